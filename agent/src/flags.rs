@@ -1,6 +1,7 @@
 //! The agent's command-line flags. Names match Mesos where Mesos has the flag; underscores work too.
 
 pub(crate) mod access;
+mod disks;
 mod images;
 mod networks;
 
@@ -26,6 +27,7 @@ use mezzo_types::{format_domain, format_duration, parse_domain, parse_duration};
 
 use crate::dns::parse_resolver;
 use crate::flags::access::AccessFlags;
+use crate::flags::disks::DiskFlags;
 use crate::flags::images::ImageFlags;
 use crate::flags::networks::NetworkFlags;
 
@@ -317,6 +319,9 @@ pub struct Flags {
     /// Path of `mezzo-launcher` [default: in the directory of this program]
     #[arg(long, env = "MEZZO_LAUNCHER")]
     pub launcher: Option<PathBuf>,
+
+    #[command(flatten)]
+    pub disks: DiskFlags,
 
     #[command(flatten)]
     pub images: ImageFlags,
@@ -645,6 +650,7 @@ impl Flags {
         let more_values = more_values.map(|(name, value)| (name, Some(value)));
         values
             .into_iter()
+            .chain(self.disks.flag_values())
             .chain(self.images.flag_values())
             .chain(self.networks.flag_values())
             .chain(more_values)
@@ -682,7 +688,7 @@ fn parse_interval(text: &str) -> Result<Duration, String> {
 }
 
 /// Parses a size in Mesos' notation: `512KB`, `1.5GB`.
-fn parse_log_bytes(text: &str) -> Result<u64, String> {
+fn parse_bytes(text: &str) -> Result<u64, String> {
     let unit_start = text.find(|c: char| c.is_ascii_alphabetic()).unwrap_or(text.len());
     let (number, unit) = text.split_at(unit_start);
     let factor = match unit {
@@ -693,8 +699,15 @@ fn parse_log_bytes(text: &str) -> Result<u64, String> {
         _ => return Err("must be a number followed by B, KB, MB or GB, such as 100MB".to_owned()),
     };
     let number: f64 = number.trim().parse().map_err(|_| format!("'{number}' is not a number"))?;
+    if number < 0.0 {
+        return Err("must not be negative".to_owned());
+    }
     // The cast saturates, which is fine: no disk is that large.
-    match (number * factor as f64) as u64 {
+    Ok((number * factor as f64) as u64)
+}
+
+fn parse_log_bytes(text: &str) -> Result<u64, String> {
+    match parse_bytes(text)? {
         bytes if bytes < LOG_BYTES_MIN => {
             Err(format!("the log size must be at least {}KB", LOG_BYTES_MIN >> 10))
         }

@@ -9,6 +9,7 @@ use mezzo_agent_accounting::{self as accounting, Feature, Status};
 use mezzo_agent_containerizer::Containerizer;
 use mezzo_agent_containerizer::accounts::Totals;
 use mezzo_agent_containerizer::cgroups::Usage;
+use mezzo_agent_containerizer::disks::DiskUsage;
 use mezzo_agent_containerizer::host::clock::Clock;
 use mezzo_proto::v1;
 use mezzo_proto::v1::agent::{Denial, FeatureOff, KernelStatistics};
@@ -191,11 +192,28 @@ impl Meter {
     ) -> Option<Reading> {
         let usage = containers.usage(&target.container)?;
         let mut statistics = statistics(&target, &usage, self.clock.now().unix_secs_f64());
+        fill_disk_statistics(&mut statistics, containers.disks().usage(&target.container));
         if let Some(kernel) = &kernel {
             kernel::fill_mesos_statistics(&mut statistics, &kernel.counters, &features.enabled);
         }
         Some(Reading { target, usage, kernel, statistics })
     }
+}
+
+/// Adds the disk usage of a container, and of each of its persistent volumes.
+fn fill_disk_statistics(statistics: &mut v1::ResourceStatistics, usage: DiskUsage) {
+    statistics.disk_used_bytes = usage.used_bytes;
+    statistics.disk_limit_bytes = usage.limit_bytes;
+    statistics.disk_statistics.extend(usage.volumes.into_iter().filter_map(|volume| {
+        let v1::resource::DiskInfo { source, persistence, .. } =
+            *volume.resource?.to_proto().disk?;
+        Some(v1::DiskStatistics {
+            source,
+            persistence,
+            limit_bytes: volume.size_bytes,
+            used_bytes: volume.used_bytes,
+        })
+    }));
 }
 
 /// Converts usage to Mesos' format. `timestamp` is in Unix seconds. Values that are not measured stay unset.

@@ -1,5 +1,6 @@
 //! The agent's metrics, under the names that Mesos documents (`docs/operations/monitoring.md`).
 
+mod disks;
 mod kernel;
 pub(crate) mod launch_times;
 mod tasks;
@@ -20,6 +21,7 @@ use tokio::sync::watch;
 
 use crate::view::View;
 
+pub(crate) use disks::register as register_disks;
 pub(crate) use tasks::register as register_tasks;
 
 /// Gauges for non-terminal task states.

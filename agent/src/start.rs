@@ -42,7 +42,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task;
 use tokio::time::timeout;
 
-use crate::api::{self, Context, Files, MESOS_VERSION, NamespaceServices, OpenFiles};
+use crate::api::{self, Context, Files, MESOS_VERSION, NamespaceServices, OpenFiles, VolumeApi};
 use crate::checkpoint::marker::{self, MarkerError};
 use crate::checkpoint::{CheckpointError, CheckpointStore, store_path};
 use crate::dns::AgentDns;
@@ -336,6 +336,7 @@ impl PreparedAgent {
             accounts: flags.accounts_options(self.address.port(), offered_ports),
             master_user: flags.master_user.as_ref().map(|user| user.uid),
             sandboxes: flags.sandbox_options(),
+            disks: flags.disks.options(),
             agent_endpoint: SocketAddr::new(
                 advertised::local_ip(self.address.ip()),
                 self.address.port(),
@@ -464,6 +465,8 @@ impl RecoveredAgent {
         );
         metrics::register_store(&metrics, records.store());
         let volumes = VolumeQueue::new(Volumes::start(&work_dir, core.total()));
+        containers.disks().set_volumes(core.total());
+        metrics::register_disks(&metrics, Arc::clone(containers.disks()));
         let launch_times = LaunchTimes::new(metrics.timer("containerizer/launch_ms"));
         let open_files = OpenFiles::new(raise_open_files());
         let files = Files::new(view.clone(), &work_dir, locks, open_files);
@@ -499,6 +502,7 @@ impl RecoveredAgent {
             metrics,
             files,
             images: containers.images().clone(),
+            volumes: Some(VolumeApi::new(Arc::clone(containers.disks()), volumes.storage())),
             executors,
             tokens,
             store: store.clone(),

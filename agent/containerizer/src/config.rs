@@ -12,6 +12,7 @@ use mezzo_agent_network::NetworkError;
 
 use crate::accounts::AccountsOptions;
 use crate::cgroups::{CgroupError, DetectError};
+use crate::disks::DiskOptions;
 use crate::isolators::{DEFAULT_ISOLATION, IsolationError, IsolationOptions, IsolatorError};
 use crate::sandbox::SandboxOptions;
 use crate::secrets::Secrets;
@@ -42,6 +43,7 @@ pub struct ContainerizerConfig {
     pub master_user: Option<u32>,
     /// Settings for how long old sandboxes are kept, and for the rotation of their logs.
     pub sandboxes: SandboxOptions,
+    pub disks: DiskOptions,
     /// `host:port` of the agent's API, passed to tasks as MESOS_AGENT_ENDPOINT.
     pub agent_endpoint: String,
     /// Socket that reserves the port of the agent's API. The launcher keeps the socket open while the agent is down, so
@@ -94,6 +96,7 @@ impl ContainerizerConfig {
             accounts: AccountsOptions::default(),
             master_user: None,
             sandboxes: SandboxOptions::default(),
+            disks: DiskOptions::default(),
             agent_endpoint: String::new(),
             port_reservation: None,
             task_environment: Vec::new(),

@@ -19,6 +19,7 @@ use tokio::task::{self, JoinSet};
 
 use crate::accounts::Accounts;
 use crate::cgroups::Usage;
+use crate::disks::{self, Disks};
 use crate::fetcher::Fetches;
 use crate::gpus::NotEnoughGpus;
 use crate::isolators::ContainerDemand;
@@ -125,6 +126,12 @@ impl Containerizer {
         self.spawn(collect_images(
             self.images().clone(),
             self.shared.config.sandboxes.disk_watch_interval,
+        ));
+        self.spawn(disks::monitor(Arc::clone(self.disks())));
+        self.spawn(disks::keep_reserve(
+            Arc::clone(self.disks()),
+            self.sandboxes().clone(),
+            self.images().clone(),
         ));
         Ok(observed)
     }
@@ -354,6 +361,11 @@ impl Containerizer {
 
     pub fn sandboxes(&self) -> &Sandboxes {
         &self.shared.sandboxes
+    }
+
+    /// Returns the disk usage and limits of containers and volumes.
+    pub fn disks(&self) -> &Arc<Disks> {
+        &self.shared.disks
     }
 
     pub fn runtime_dir(&self) -> &Path {

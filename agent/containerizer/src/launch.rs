@@ -28,7 +28,7 @@ mod user;
 
 use std::sync::Arc;
 
-use mezzo_agent_container::{ContainerEvent, ContainerSpec};
+use mezzo_agent_container::{ContainerEvent, ContainerSpec, LaunchStage};
 use mezzo_types::ContainerRequest;
 use tokio::task;
 use tokio_util::sync::CancellationToken;
@@ -85,6 +85,7 @@ pub(crate) async fn launch(
             .await;
     }
     let launch = Arc::new(ValidatedLaunch { request, images, network });
+    admit_to_disks(&shared, &spec, &launch).await?;
 
     // Wait for the container's GPUs, which a container that is being destroyed may still hold.
     unless_cancelled(&cancellation, shared.gpus().wait_until_ready(&spec.container_id)).await?;
@@ -134,9 +135,31 @@ pub(crate) async fn launch(
     blocking::run_limited(start, permits).await?
 }
 
+/// Registers the container for disk isolation. The directory of its writable layers must get its project quota before
+/// the later steps, which fill that directory from two threads.
+async fn admit_to_disks(
+    shared: &Arc<Shared>,
+    spec: &ContainerSpec,
+    launch: &ValidatedLaunch,
+) -> Result<(), LaunchError> {
+    shared.disks.admit(spec, &launch.request).map_err(invalid_task)?;
+    if launch.images.is_empty() || !shared.disks.has_layer_quotas() {
+        return Ok(());
+    }
+    let (shared, id) = (Arc::clone(shared), spec.container_id.clone());
+    let create = move || {
+        shared
+            .provisioner
+            .create_directory(&id)
+            .map(|path| shared.disks.add_layer_quota(&id, &path))
+    };
+    task::spawn_blocking(create).await?.map_err(LaunchError::at_stage(LaunchStage::Image))
+}
+
 fn preparing(shared: &Shared) -> prepare::Services<'_> {
-    let Shared { config, isolators, sandboxes, provisioner, proc_mounts, fetcher, .. } = shared;
-    prepare::Services { config, isolators, sandboxes, provisioner, proc_mounts, fetcher }
+    let Shared { config, isolators, sandboxes, disks, provisioner, proc_mounts, fetcher, .. } =
+        shared;
+    prepare::Services { config, isolators, sandboxes, disks, provisioner, proc_mounts, fetcher }
 }
 
 fn starting<'a>(shared: &'a Shared, spec: &ContainerSpec) -> start::Services<'a> {

@@ -17,6 +17,7 @@
 //! | [`isolators`] | Limits, selected by `--isolation` |
 //! | [`cgroups`], [`accounts`], [`seccomp`], [`gpus`] | The mechanisms behind the isolators: cgroups, eBPF, filters, devices |
 //! | [`sandbox`], [`fetcher`], [`volumes`], [`secrets`] | The files of a container |
+//! | [`disks`] | Limits on the space that those files take |
 //! | `provisioner` | Protects the images in use from garbage collection, and creates writable layers |
 //! | `networks` | Network namespaces, addresses and port mappings |
 //! | `checks` | Health checks |
@@ -29,6 +30,7 @@ mod checks;
 mod config;
 mod container;
 mod device_guard;
+pub mod disks;
 pub mod fetcher;
 mod framework_permits;
 pub mod gpus;

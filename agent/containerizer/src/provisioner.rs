@@ -24,7 +24,7 @@ use crate::sandbox::{FileOwner, remove_tree};
 /// Directory of the image store, in the work directory.
 pub const IMAGES: &str = "images";
 /// Directory of the writable layers, in the work directory.
-const WRITABLE_LAYERS: &str = "rootfs";
+pub(crate) const WRITABLE_LAYERS: &str = "rootfs";
 
 /// Id of an extra overlay layer that the agent stacks on top of every image. The layer contains the mount points
 /// (`/proc`, `/sys`, …), so they need not be created for each container. It also hides any symbolic links that an image

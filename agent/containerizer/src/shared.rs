@@ -17,6 +17,7 @@ use crate::cgroups::{CgroupMounts, Cgroups, ContainerCgroup};
 use crate::checks::Checks;
 use crate::container::Containers;
 use crate::device_guard::DeviceAccess;
+use crate::disks::Disks;
 use crate::fetcher::{self, Fetcher};
 use crate::gpus::Gpus;
 use crate::host::proc_mounts::ProcMounts;
@@ -66,6 +67,7 @@ pub(crate) struct Shared {
     pub(crate) isolators: Isolators,
     pub(crate) proc_mounts: ProcMounts,
     pub(crate) sandboxes: Sandboxes,
+    pub(crate) disks: Arc<Disks>,
     pub(crate) fetcher: Fetcher,
     pub(crate) provisioner: Arc<Provisioner>,
     pub(crate) user_namespaces: Arc<UserNamespaces>,
@@ -119,6 +121,11 @@ impl Shared {
         }
         let sandboxes = Sandboxes::start(&config.work_dir, config.sandboxes)
             .map_err(|source| StartError::Sandboxes { path: config.work_dir.clone(), source })?;
+        let disks = Disks::open(&config).map_err(|source| StartError::ReadDirectory {
+            path: config.work_dir.clone(),
+            source,
+        })?;
+        let isolators = isolators.with(disks.clone());
         let null: OwnedFd = fs::File::open("/dev/null").map_err(StartError::Null)?.into();
         let checks = Arc::new(Checks::new().map_err(StartError::Null)?);
         let boot_id = mezzo_agent_sys::boot_id().map_err(StartError::BootId)?;
@@ -154,6 +161,7 @@ impl Shared {
             cgroups,
             isolators,
             sandboxes,
+            disks,
             checks,
             link,
             mailboxes,

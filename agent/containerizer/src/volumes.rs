@@ -45,7 +45,7 @@ pub use self::host_paths::AllowedHostPaths;
 pub(crate) use self::host_paths::{HostPath, HostPathError};
 pub(crate) use self::link::{PersistentVolume, claim, link, put_link};
 pub(crate) use self::live_mount::mount_into_container;
-pub(crate) use self::named::{fill_named, open_named};
+pub(crate) use self::named::{fill_named, list_named, named_path, open_named};
 use self::remover::Remover;
 pub(crate) use self::visible::Visibility;
 pub use self::visible::VolumeRoot;
@@ -201,7 +201,23 @@ impl Volumes {
     /// Syncs the moves of [`Self::remove`], so that they survive a power loss, and schedules the deletion of the data.
     /// Syncs each directory only once.
     pub fn finish_removals(&self) {
-        let Removals { to_sync, to_empty, .. } = std::mem::take(&mut *self.removals());
+        let removals = std::mem::take(&mut *self.removals());
+        self.finish(removals);
+    }
+
+    /// Removes the named volume at `path`, and schedules the deletion of its data. A task can make this call block for
+    /// hours.
+    pub(crate) fn remove_named(&self, path: &Path) -> Result<(), VolumeError> {
+        let (mut removals, removed_dir) =
+            (Removals::default(), self.work_dir.join("volumes").join(REMOVED));
+        for path in [named::staging_path(path), path.to_owned()] {
+            removals.add(VolumeLocation { path, removed_dir: removed_dir.clone() })?;
+        }
+        self.finish(removals);
+        Ok(())
+    }
+
+    fn finish(&self, Removals { to_sync, to_empty, .. }: Removals) {
         for path in to_sync {
             if let Err(error) = sync(&path) {
                 tracing::error!(path = %path.display(), %error, "could not sync the removal of destroyed volumes to disk");

@@ -22,6 +22,7 @@ mod source;
 mod state;
 mod statistics;
 mod virtual_path;
+mod volumes;
 
 use mezzo_access::ExecutorTokens;
 use mezzo_agent_images::Images;
@@ -37,6 +38,7 @@ pub(crate) use namespaces::NamespaceServices;
 pub(crate) use open_files::OpenFiles;
 pub use routes::RoutesError;
 pub(crate) use routes::{GUARDED_ENDPOINTS, endpoint, is_under, router};
+pub(crate) use volumes::VolumeApi;
 
 use self::encoding::HttpError;
 use crate::event_loop::executors::ExecutorHandle;
@@ -64,6 +66,8 @@ pub(crate) struct Context {
     pub(crate) budget: Budget,
     pub(crate) files: Files,
     pub(crate) images: Images,
+    /// `None` in tests without a containerizer.
+    pub(crate) volumes: Option<VolumeApi>,
     pub(crate) executors: ExecutorHandle,
     /// Verifies executor tokens; `None` if executor authentication is off.
     pub(crate) tokens: Option<ExecutorTokens>,
@@ -102,6 +106,7 @@ impl Context {
             budget: Budget::new(1 << 20),
             files,
             images: Images::new(mezzo_agent_images::ImagesConfig::new(missing_dir.to_owned())),
+            volumes: None,
             executors: ExecutorHandle::new().0,
             tokens: None,
             store: Store::open(dir.path(), &layout).unwrap(),

@@ -9,6 +9,7 @@ use mezzo_authorization::Action;
 use mezzo_http_server::{SMALL_MESSAGE_BYTES, attach_messages, detach_messages};
 use mezzo_proto::v1::agent::images_server::ImagesServer;
 use mezzo_proto::v1::agent::operator_server::OperatorServer;
+use mezzo_proto::v1::agent::volumes_server::VolumesServer;
 use mezzo_telemetry::Metrics;
 
 use super::browse::json_text_response;
@@ -65,11 +66,14 @@ pub(crate) async fn router(context: Context) -> Result<axum::Router, RoutesError
     let executor = ExecutorService::new(executor_grpc::Api::new(context.clone()));
     health.set_serving::<ExecutorService>().await;
     let images = ImagesServer::new(images_grpc::Api(context.images.clone()));
-    let routes = tonic::service::Routes::new(operator)
+    let mut routes = tonic::service::Routes::new(operator)
         .add_service(images)
         .add_service(executor)
         .add_service(reflection)
         .add_service(health_service.max_decoding_message_size(SMALL_MESSAGE_BYTES));
+    if let Some(volumes) = context.volumes.clone().map(VolumesServer::new) {
+        routes = routes.add_service(volumes.max_decoding_message_size(SMALL_MESSAGE_BYTES));
+    }
     Ok(grpc_router(routes).fallback_service(axum::routing::any(dispatch).with_state(context)))
 }
 

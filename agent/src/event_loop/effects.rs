@@ -141,6 +141,7 @@ impl EventLoop {
             ViewChange::TokenKey(secret) => {
                 self.agent.agent_key.replace(AgentKey::new(self.agent.id(), secret));
             }
+            ViewChange::Total(total) => self.agent.containers.disks().set_volumes(total),
             ViewChange::Task(task) => {
                 if let Some(status) = &task.status {
                     tracing::debug!(

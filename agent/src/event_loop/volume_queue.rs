@@ -78,6 +78,11 @@ impl VolumeQueue {
         }
     }
 
+    /// Returns the [`Volumes`] with which to remove named volumes, which no operation waits for.
+    pub(crate) fn storage(&self) -> Arc<Volumes> {
+        Arc::clone(&self.volumes)
+    }
+
     /// Returns the [`Volumes`] with which to create `volumes`. Fails if a removal in the same role has not finished.
     pub(super) fn allow_creation(&self, volumes: &Resources) -> Result<Arc<Volumes>, String> {
         let mut batches = self.running.iter().map(|job| &job.batch).chain([&self.next]);

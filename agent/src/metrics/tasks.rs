@@ -4,6 +4,7 @@ use mezzo_agent_accounting::Feature;
 use mezzo_agent_containerizer::accounts::Totals;
 use mezzo_telemetry::{Families, Labels, Metrics};
 
+use super::disks;
 use super::kernel::{self, MetricScope};
 use crate::meter::{Features, Meter, Reading};
 
@@ -21,6 +22,7 @@ pub(crate) fn register(metrics: &Metrics, meter: Meter) {
                 ("role", &reading.target.role),
             ]);
             add_cgroup_metrics(families, &labels, reading);
+            disks::add_task(families, &labels, &reading.statistics);
             if let Some(usage) = &reading.kernel {
                 kernel::add(families, MetricScope::Task, &labels, usage, enabled);
             }

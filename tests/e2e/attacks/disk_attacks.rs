@@ -31,7 +31,8 @@ impl Attack {
             Cluster::prepare(Options::default()).expect("the cluster should be set up");
         let disk = Disk::mount(&cluster.agent_work_dir(), SMALL_DISK_MIB)
             .expect("the test disk should mount");
-        cluster.set_agent_flags(&["--disk-watch-interval", "100ms"]);
+        // Without a reserve the task is not evicted, like a task that fills the disk through a host path.
+        cluster.set_agent_flags(&["--disk-watch-interval", "100ms", "--disk-reserve=0"]);
         cluster.start_master().expect("the master should start");
         cluster.start_agent().expect("the agent should start");
         let mut probe = Probe::connect(&cluster).await;

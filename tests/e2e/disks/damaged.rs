@@ -170,6 +170,8 @@ async fn full_sandbox_disk_fails_launches_until_gc() {
     let _disk = Disk::mount(&cluster.agent_work_dir().join("slaves"), 32)
         .expect("the test disk should mount");
     cluster.start_master().expect("the master should start");
+    // With a reserve, the agent would end the task before the disk is full.
+    cluster.set_agent_flags(&["--disk-reserve=0"]);
     cluster.start_agent().expect("the agent should start with a separate sandbox disk");
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("runs").shell(script_until_go_file(&cluster)));

@@ -590,6 +590,8 @@ fn agent_table(fixture: &Fixture) -> Vec<String> {
         ("mezzo.v1.agent.Images/Pull", framed(&())),
         ("mezzo.v1.agent.Images/Remove", framed(&())),
         ("mezzo.v1.agent.Images/Prune", framed(&())),
+        ("mezzo.v1.agent.Volumes/List", framed(&())),
+        ("mezzo.v1.agent.Volumes/Remove", framed(&())),
     ] {
         rows.push(fixture.row_at(
             address,

@@ -193,7 +193,7 @@ impl ContainerCgroup {
                         usage::read_memory(&cgroup_dir.dir, cgroup_dir.version, &mut cgroup_usage)?;
                     }
                     Controller::Pids => usage::read_pids(&cgroup_dir.dir, &mut cgroup_usage)?,
-                    Controller::Devices => {}
+                    Controller::Devices | Controller::Blkio | Controller::Io => {}
                 }
             }
         }
@@ -210,6 +210,15 @@ impl ContainerCgroup {
             }
             Version::V2 => Ok(()),
         }
+    }
+
+    /// Returns the CPU time of all processes so far, from a single file. Returns `None` if it is not counted.
+    pub fn cpu_time_ns(&self) -> Option<u64> {
+        if let Ok(cpuacct) = self.cgroup_dir(Controller::Cpuacct) {
+            return files::read_number(&cpuacct.dir.join("cpuacct.usage")).ok();
+        }
+        let stat = files::read_io(&self.unified()?.join("cpu.stat")).ok()?;
+        Some(files::keyed_value(&stat, "usage_usec").saturating_mul(1000))
     }
 
     /// Fills in the memory usage.

@@ -23,6 +23,10 @@ pub enum CgroupError {
     )]
     MissingController { controller: Controller },
     #[error(
+        "I/O limits need the cgroup controller 'io' or 'blkio', which this agent lacks; remove the limits"
+    )]
+    NoIoController,
+    #[error(
         "cgroup root {path} is in use by another agent; stop it, or give this agent another --cgroups-root"
     )]
     RootInUse { path: PathBuf },

@@ -9,6 +9,7 @@
 //! - [`Cgroups`] is the agent's root in each hierarchy; it creates, finds and lists container groups.
 //! - [`ContainerCgroup`] sets one container's limits, reads its usage, kills its processes and removes its cgroups.
 //! - The v1 devices controller is used only if eBPF cannot control devices ([`Cgroups::guard_devices`]).
+//! - The I/O controller is used only for containers with I/O limits ([`Cgroups::limit_io`]).
 //! - [`OomWatch`] reports out-of-memory kills from kernel events.
 //!
 //! The crate `cgroups-rs` is used for the settings that it handles correctly on both v1 and v2. This module implements
@@ -17,6 +18,7 @@
 //! Rules that hold everywhere in this module: limits are in place, and read back, before any process enters;
 //! a group that was killed is never used again; nothing outside the agent's root is touched.
 
+mod block_io;
 mod container;
 mod devices;
 mod error;

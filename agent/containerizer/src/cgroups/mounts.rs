@@ -17,6 +17,10 @@ pub enum Controller {
     Pids,
     /// Exists on v1 only; v2 restricts device access with eBPF.
     Devices,
+    /// The I/O controller of v1.
+    Blkio,
+    /// The I/O controller of v2.
+    Io,
 }
 
 impl Controller {
@@ -28,6 +32,8 @@ impl Controller {
             Controller::Memory => "memory",
             Controller::Pids => "pids",
             Controller::Devices => "devices",
+            Controller::Blkio => "blkio",
+            Controller::Io => "io",
         }
     }
 
@@ -38,6 +44,8 @@ impl Controller {
             Controller::Memory,
             Controller::Pids,
             Controller::Devices,
+            Controller::Blkio,
+            Controller::Io,
         ];
         all.into_iter().find(|controller| controller.name() == name)
     }

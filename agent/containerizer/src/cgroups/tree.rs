@@ -8,10 +8,12 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use mezzo_types::IoLimits;
 use nix::fcntl::Flock;
 
 use super::{
-    CgroupError, CgroupMounts, ContainerCgroup, Controller, Hierarchy, Version, files, limits,
+    CgroupError, CgroupMounts, ContainerCgroup, Controller, Hierarchy, Version, block_io, files,
+    limits,
 };
 use crate::host::directory_lock::lock_directory;
 use crate::host::open_directory::create_traversable;
@@ -43,6 +45,8 @@ struct Inner {
     devices: Option<Hierarchy>,
     /// The agent's root cgroup in the v1 devices hierarchy, set on first use.
     devices_dir: OnceLock<CgroupDir>,
+    /// The hierarchy with the I/O controller.
+    io: Option<Hierarchy>,
     /// Lock on the root cgroup, held while this agent uses the root. The kernel releases the lock when the agent exits or
     /// is killed.
     _lock: Flock<File>,
@@ -137,6 +141,10 @@ impl Cgroups {
             cgroup_dirs,
             devices: devices.cloned(),
             devices_dir: OnceLock::new(),
+            io: mounts
+                .hierarchy_of(Controller::Blkio)
+                .or(mounts.hierarchy_of(Controller::Io))
+                .cloned(),
             _lock: lock,
         };
         let cgroups = Cgroups { inner: Arc::new(inner) };
@@ -188,11 +196,49 @@ impl Cgroups {
         Ok(group)
     }
 
+    /// Limits the block I/O of a new container. Processes must join the returned cgroup, which on v1 has one more
+    /// directory. The controller is enabled at its first use, so that other launches do not pay for it.
+    pub fn limit_io(
+        &self,
+        group: ContainerCgroup,
+        limits: &IoLimits,
+    ) -> Result<ContainerCgroup, CgroupError> {
+        if limits.is_unlimited() {
+            return Ok(group);
+        }
+        let hierarchy = self.inner.io.as_ref().ok_or(CgroupError::NoIoController)?;
+        let parts = Vec::from_iter(self.inner.root.split('/'));
+        let dir = open_cgroup_dir(hierarchy, &parts, vec![Controller::Io])?.dir.join(group.id());
+        fs::create_dir_all(&dir)
+            .map_err(|source| CgroupError::Create { path: dir.clone(), source })?;
+        block_io::set(&dir, hierarchy.version, limits)?;
+        Ok(self.with_blkio(group))
+    }
+
+    /// Adds the container's directory in the v1 I/O hierarchy, if it exists. That directory comes first and so is
+    /// removed first: [`list`](Self::list) finds a partly removed cgroup only by its other directories.
+    fn with_blkio(&self, group: ContainerCgroup) -> ContainerCgroup {
+        let dir = self.blkio_root().map(|root| root.join(group.id()));
+        let Some(dir) =
+            dir.filter(|dir| dir.is_dir() && group.directories().all(|known| known != dir))
+        else {
+            return group;
+        };
+        let blkio = CgroupDir { dir, version: Version::V1, controllers: vec![Controller::Blkio] };
+        ContainerCgroup::new(group.id(), [&[blkio], group.cgroup_dirs()].concat())
+    }
+
+    fn blkio_root(&self) -> Option<PathBuf> {
+        let hierarchy =
+            self.inner.io.as_ref().filter(|hierarchy| hierarchy.version == Version::V1)?;
+        Some(hierarchy.mount_point.join(&self.inner.root))
+    }
+
     /// Returns the cgroup of a container from this or a previous run of the agent, or `None` if no hierarchy has the
     /// cgroup.
     pub fn find(&self, id: &str) -> Result<Option<ContainerCgroup>, CgroupError> {
         check_name(id)?;
-        let group = self.group(id);
+        let group = self.with_blkio(self.group(id));
         Ok(group.cgroup_dirs().iter().any(|cgroup_dir| cgroup_dir.dir.is_dir()).then_some(group))
     }
 
@@ -253,6 +299,7 @@ impl Cgroups {
 
     /// Removes the root and the launcher's cgroup unless they are in use.
     pub fn remove_unused(&self) {
+        let _ = self.blkio_root().map(fs::remove_dir);
         for cgroup_dir in self.inner.cgroup_dirs() {
             let _ = fs::remove_dir(cgroup_dir.dir.join(LAUNCHER));
             let _ = fs::remove_dir(&cgroup_dir.dir);

@@ -9,6 +9,9 @@ pub(crate) const MOUNT_TABLE: &str = "/proc/self/mountinfo";
 /// One line of the mount table.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Mount<'a> {
+    pub(crate) id: u64,
+    /// Path of the mounted directory within its file system.
+    pub(crate) root: PathBuf,
     pub(crate) mount_point: PathBuf,
     /// Type of the file system, such as `proc`.
     pub(crate) kind: &'a str,
@@ -24,11 +27,12 @@ pub(crate) fn mounts(table: &[u8]) -> impl Iterator<Item = Mount<'_>> {
 /// Parses `31 23 0:28 / /mount/point rw,options [tags…] - type source super,options`.
 fn parse_line(line: &[u8]) -> Option<Mount<'_>> {
     let mut fields = line.split(|&byte| byte == b' ');
-    let mount_point = unescape(fields.nth(4)?);
+    let id = str::from_utf8(fields.next()?).ok()?.parse().ok()?;
+    let (root, mount_point) = (unescape(fields.nth(2)?), unescape(fields.next()?));
     fields.find(|field| *field == b"-")?;
     let kind = str::from_utf8(fields.next()?).ok()?;
     let super_options = str::from_utf8(fields.nth(1)?).unwrap_or_default();
-    Some(Mount { mount_point, kind, super_options })
+    Some(Mount { id, root, mount_point, kind, super_options })
 }
 
 /// Decodes a path in which the kernel has escaped space, tab, newline and backslash as three octal digits.
@@ -53,7 +57,13 @@ mod tests {
             b"31 23 0:28 / /a\\040b/\\134/\xff/123 rw shared:1 master:2 - proc none rw,hidepid=2\n\
               incomplete line\n";
         let mount_point = OsString::from_vec(b"/a b/\\/\xff/123".to_vec()).into();
-        let expected = Mount { mount_point, kind: "proc", super_options: "rw,hidepid=2" };
+        let expected = Mount {
+            id: 31,
+            root: "/".into(),
+            mount_point,
+            kind: "proc",
+            super_options: "rw,hidepid=2",
+        };
         assert_eq!(Vec::from_iter(mounts(table)), [expected]);
     }
 }

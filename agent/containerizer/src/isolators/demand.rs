@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use mezzo_proto::v1;
-use mezzo_types::{Resources, Scalar};
+use mezzo_types::{IoLimits, Resources, Scalar};
 
 use super::SystemCalls;
 
@@ -24,6 +24,7 @@ pub struct ContainerDemand {
     pub resources: Resources,
     pub cpus: Limit,
     pub mem: Limit,
+    pub io: IoLimits,
     /// Ids of the GPUs that were assigned to the container.
     pub gpu_ids: Vec<String>,
     pub system_calls: SystemCalls,

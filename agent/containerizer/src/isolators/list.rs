@@ -40,6 +40,11 @@ impl Isolators {
         Isolators(isolators.into())
     }
 
+    /// Appends an isolator that `--isolation` does not select.
+    pub(crate) fn with(self, isolator: Arc<dyn Isolator>) -> Self {
+        Isolators(self.0.iter().cloned().chain([isolator]).collect())
+    }
+
     pub(crate) fn controllers(&self) -> Vec<Controller> {
         self.0.iter().flat_map(|isolator| isolator.controllers()).copied().collect()
     }

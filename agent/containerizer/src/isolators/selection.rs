@@ -116,6 +116,8 @@ impl Isolators {
                     let isolator = SeccompIsolator::new(options.profiles.clone(), capabilities);
                     Arc::new(isolator.map_err(IsolationError::Seccomp)?)
                 }
+                // Disk space and I/O are always isolated.
+                "disk" | "disk/du" | "disk/xfs" | "posix/disk" | "cgroups/blkio" => continue,
                 "gpus" | "gpu/nvidia" => {
                     Arc::new(GpusIsolator::new(options.gpus.clone(), options.cdi_spec_dirs.clone()))
                 }

@@ -14,6 +14,7 @@ use super::environment::{add_library_directory, environment, image_variables};
 use super::mounts::Sources;
 use super::settings::{self, Policy};
 use super::{CommandLine, LaunchError, User, logs, network, rootfs, secret_files};
+use crate::disks::Disks;
 use crate::fetcher::Fetcher;
 use crate::gpus::{DriverFiles, Gpus};
 use crate::host::proc_mounts::ProcMounts;
@@ -28,6 +29,7 @@ pub(super) struct Services<'a> {
     pub(super) config: &'a ContainerizerConfig,
     pub(super) isolators: &'a Isolators,
     pub(super) sandboxes: &'a Sandboxes,
+    pub(super) disks: &'a Disks,
     pub(super) provisioner: &'a Provisioner,
     pub(super) proc_mounts: &'a ProcMounts,
     pub(super) fetcher: &'a Fetcher,
@@ -94,6 +96,10 @@ pub(super) fn prepare(
 
     let owner = FileOwner { uid: user.uid, gid: user.gid };
     let sandbox = create_sandbox(services.sandboxes, spec, owner)?;
+    services.disks.add_sandbox(&spec.container_id, &sandbox.path).map_err(|error| LaunchError {
+        stage: LaunchStage::Sandbox,
+        message: format!("could not store the disk limit of the sandbox: {error}"),
+    })?;
     logs::configure(&request.logs, config.sandboxes.logs, &sandbox);
     if image.is_some() {
         plan.cdi.warnings.iter().for_each(|warning| logs::warn(&sandbox, warning));
@@ -164,6 +170,7 @@ fn demand(
     Ok(ContainerDemand {
         system_calls,
         privileged: request.privileged,
+        io: request.io_limits,
         own_network: request.network != NetworkMode::Host,
         ..demand
     })

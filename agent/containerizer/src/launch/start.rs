@@ -118,6 +118,7 @@ pub(super) async fn isolate(
     // is chosen, the cgroup must also be created in the v1 devices hierarchy.
     services.device_access.guard_for(&plan.grant.devices);
     let cgroup = cgroup.map_or_else(|| services.cgroups.create(spec.container_id.as_str()), Ok);
+    let cgroup = cgroup.and_then(|cgroup| services.cgroups.limit_io(cgroup, &demand.io));
     let container = services.containers.insert(Container {
         id: spec.container_id.clone(),
         principal: short_principal(&spec.framework),

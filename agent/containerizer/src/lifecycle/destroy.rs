@@ -44,6 +44,7 @@ async fn remove(shared: Arc<Shared>, id: ContainerId) {
             "could not destroy a container; the agent tries again at its next start"
         );
     }
+    shared.disks.release(&id);
     shared.accounts.remove(&id);
     mezzo_fault_points::hit!("agent.destroy.accounted");
 }

@@ -44,6 +44,9 @@ impl ContainerTask {
         }
         self.set_state(State::Ended);
         self.exit_watch = ExitWatch::none();
+        if !self.limitation_reported {
+            self.shared.disks.measure_after_exit(&self.id).await;
+        }
         if !self.limitation_reported
             && let Some(container) = self.container()
             && let Some(limitation) = self.shared.isolators.breached(&container)

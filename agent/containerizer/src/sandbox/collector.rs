@@ -13,9 +13,10 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 use std::time::{Duration, SystemTime};
 
+use mezzo_agent_disk::Reserve;
 use mezzo_agent_sys::clear_protection;
 use mezzo_store::is_low_on_space;
 use mezzo_types::ContainerId;
@@ -54,6 +55,8 @@ pub(super) struct Collector {
     removing_dir: PathBuf,
     clock: Clock,
     retention: Retention,
+    /// Space to keep free at any age of the sandboxes. Set when that space is first missing.
+    reserve: OnceLock<Reserve>,
     interval: Duration,
     state: Mutex<State>,
     /// Keeps the removal of empty parent directories (write lock) from racing with the creation of a new sandbox in
@@ -97,6 +100,7 @@ impl Collector {
             removing_dir,
             clock: Clock::start(),
             retention,
+            reserve: OnceLock::new(),
             interval,
             state: Mutex::default(),
             layout_lock: RwLock::default(),
@@ -174,6 +178,17 @@ impl Collector {
         self.changed.notify_one();
     }
 
+    pub(super) fn free_reserve(&self, reserve: Reserve) {
+        self.reserve.get_or_init(|| reserve);
+        self.changed.notify_one();
+    }
+
+    fn lacks_reserve(&self) -> bool {
+        self.reserve
+            .get()
+            .is_some_and(|reserve| reserve.shortage(&disk_of_sandboxes(&self.work_dir)).is_some())
+    }
+
     pub(super) fn stop(&self) {
         self.stop.store(true, Ordering::Relaxed);
     }
@@ -192,7 +207,7 @@ impl Collector {
     /// which on a small disk happens before the formula of [`Retention`] reaches zero.
     pub(super) fn allowed_age(&self) -> Duration {
         let disk = disk_of_sandboxes(&self.work_dir);
-        match is_low_on_space(&disk) {
+        match is_low_on_space(&disk) || self.lacks_reserve() {
             true => Duration::ZERO,
             false => self.retention.allowed_age(disk_usage(&disk)),
         }
@@ -208,7 +223,7 @@ impl Collector {
                 last_disk_check = self.clock.now();
                 self.retry_unmoved();
                 self.retry_stuck();
-            } else if allowed_age.is_zero() {
+            } else if allowed_age.is_zero() || self.lacks_reserve() {
                 // Measure the disk again, because recent removals may have freed enough space.
                 allowed_age = self.allowed_age();
             }

@@ -35,9 +35,10 @@ use std::sync::{Arc, PoisonError, RwLock};
 use std::time::SystemTime;
 
 use bytes::Bytes;
+use mezzo_agent_disk::{create_uncounted, rename_uncounted};
 use mezzo_agent_sys::{get_xattr, set_xattr};
 use nix::errno::Errno;
-use nix::fcntl::{AtFlags, FallocateFlags, OFlag, fallocate, open, openat, renameat};
+use nix::fcntl::{AtFlags, FallocateFlags, OFlag, fallocate, open, openat};
 use nix::sys::stat::Mode;
 use nix::unistd::{UnlinkatFlags, Whence, lseek, unlinkat};
 
@@ -375,15 +376,7 @@ impl Log {
         length: u64,
         original: &std::fs::Metadata,
     ) -> io::Result<u64> {
-        let flags =
-            OFlag::O_RDWR | OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
-        let draft = openat(
-            &self.directory,
-            self.draft_name().as_str(),
-            flags,
-            Mode::from_bits_truncate(0o644),
-        )?;
-        let draft = File::from(draft);
+        let draft = create_uncounted(self.directory.as_fd(), &self.draft_name())?;
         let copied = self.fill_draft(&draft, head, length, original);
         if copied.is_err() {
             self.remove(&self.draft_name())?;
@@ -447,7 +440,7 @@ impl Log {
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        Ok(renameat(&self.directory, from, &self.directory, to)?)
+        rename_uncounted(self.directory.as_fd(), from, to)
     }
 
     fn exists(&self, name: &str) -> io::Result<bool> {
@@ -578,12 +571,22 @@ impl Log {
     }
 
     fn piece_name(&self, number: u32) -> String {
-        format!("{}.{number}", self.name)
+        piece_name(&self.name, number)
     }
 
     fn draft_name(&self) -> String {
-        format!(".{}.rotating", self.name)
+        draft_name(&self.name)
     }
+}
+
+/// Returns the name of a rotated file of `output`.
+pub(crate) fn piece_name(output: &str, number: u32) -> String {
+    format!("{output}.{number}")
+}
+
+/// Returns the name of the temporary file that a rotation of `output` writes.
+pub(crate) fn draft_name(output: &str) -> String {
+    format!(".{output}.rotating")
 }
 
 /// Returns the offset of the first data byte at or after `offset`, or the file's length if no data follows.

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use mezzo_agent_disk::Reserve;
 use mezzo_types::ContainerId;
 use tokio::task::AbortHandle;
 
@@ -111,6 +112,11 @@ impl Sandboxes {
         self.rotation.forget(container);
         let (collector, container) = (Arc::clone(&self.collector), container.clone());
         run_delayable(move || collector.mark_ended(&container)).await;
+    }
+
+    /// Starts removing the sandboxes of ended containers, oldest first, until their disk has `reserve` free.
+    pub(crate) fn free_reserve(&self, reserve: Reserve) {
+        self.collector.free_reserve(reserve);
     }
 
     pub fn removals(&self) -> Removals {

@@ -1,4 +1,4 @@
-//! Named volumes, like those of Docker's `local` driver: directories that are created at their first use and never removed.
+//! Named volumes, like those of Docker's `local` driver: directories that are created at their first use, and removed only on request.
 
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -14,6 +14,25 @@ use crate::sandbox::FileOwner;
 
 /// Directory beside a role's volumes in which their first content is prepared. No volume's name begins with a dot.
 const STAGING: &str = ".staging";
+/// Directory of the named volumes, in the work directory.
+const NAMED: &str = "volumes/named";
+
+/// Returns the path of a named volume, which need not exist.
+pub(crate) fn named_path(work_dir: &Path, role: &str, name: &str) -> PathBuf {
+    work_dir.join(NAMED).join(role.replace('/', " ")).join(name)
+}
+
+/// Returns the paths of all named volumes.
+pub(crate) fn list_named(work_dir: &Path) -> impl Iterator<Item = PathBuf> {
+    let entries = |path: PathBuf| {
+        fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path())
+    };
+    entries(work_dir.join(NAMED)).flat_map(entries).filter(|path| !path.ends_with(STAGING))
+}
+
+pub(super) fn staging_path(volume: &Path) -> PathBuf {
+    volume.with_file_name(STAGING).join(volume.file_name().unwrap_or_default())
+}
 
 /// Returns the canonical path of a named volume, and creates the directory if necessary. Volume names are scoped to the
 /// role. The volume belongs to the user of the first task that uses it.
@@ -24,9 +43,8 @@ pub(crate) fn open_named(
     owner: FileOwner,
 ) -> io::Result<PathBuf> {
     // The role and the volume's name were validated, so the path built from them cannot lead out of `volumes/named`.
-    let role_dir = work_dir.join("volumes/named").join(role.replace('/', " "));
-    DirBuilder::new().recursive(true).mode(0o700).create(&role_dir)?;
-    let path = role_dir.join(name);
+    let path = named_path(work_dir, role, name);
+    DirBuilder::new().recursive(true).mode(0o700).create(path.parent().unwrap_or(work_dir))?;
     DirBuilder::new().recursive(true).mode(0o755).create(&path)?;
     set_owner(&path, true, owner)?;
     path.canonicalize()
@@ -41,7 +59,7 @@ pub(crate) fn fill_named(
     volume: &Path,
     write: impl FnOnce(&Path) -> io::Result<bool>,
 ) -> io::Result<()> {
-    let staging = volume.with_file_name(STAGING).join(volume.file_name().unwrap_or_default());
+    let staging = staging_path(volume);
     fs::create_dir_all(&staging)?;
     let lock = File::open(&staging)?;
     lock.lock()?;

@@ -1,0 +1,297 @@
+//! The disk usage and the limit of one container.
+
+use std::cell::LazyCell;
+use std::io;
+use std::sync::{Arc, Mutex};
+
+use mezzo_agent_disk::{Shortage, Usage, deleted_files};
+use mezzo_types::{ContainerId, Resources};
+
+use super::breach::BreachSignal;
+use super::deleted::MountRoots;
+use super::lock;
+use super::logs::Logs;
+use super::marker::Marker;
+use super::monitor::{Measurable, Turn};
+use super::pace::Pace;
+use super::tree::Tree;
+use super::volume::Volume;
+use crate::cgroups::ContainerCgroup;
+use crate::isolators::memory_bytes;
+
+#[derive(Debug)]
+pub(super) struct Account {
+    pub(super) id: ContainerId,
+    pub(super) breach: BreachSignal,
+    pub(super) state: Mutex<State>,
+    turn: Turn,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct State {
+    pub(super) is_enforced: bool,
+    /// True for a container that a release without disk isolation has started.
+    pub(super) is_exempt: bool,
+    pub(super) allocated_bytes: u64,
+    pub(super) sandbox: Option<(Tree, Marker)>,
+    /// The writable layers of the container's images.
+    pub(super) layers: Option<Tree>,
+    pub(super) volumes: Vec<Arc<Volume>>,
+    /// Set when the container's files are ready to be measured.
+    pub(super) cgroup: Option<ContainerCgroup>,
+    /// True from a restart of the agent until the first measurement.
+    pub(super) needs_repair: bool,
+    pub(super) latest: Option<Measurement>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Measurement {
+    sandbox: Usage,
+    layers: Usage,
+    uncounted_log_bytes: u64,
+    /// The container's CPU time before the measurement, if it is known.
+    cpu_ns: Option<u64>,
+}
+
+impl Measurement {
+    pub(super) fn total(&self) -> Usage {
+        self.sandbox + self.layers
+    }
+}
+
+/// Returns the `disk` for the sandbox and the writable layers: neither volumes nor PATH and MOUNT disks.
+pub(super) fn allocated_bytes(resources: &Resources) -> u64 {
+    let own = resources.filter(|resource| {
+        resource
+            .disk
+            .as_ref()
+            .is_none_or(|disk| disk.persistence.is_none() && disk.source.is_none())
+    });
+    memory_bytes(own.disk_mb())
+}
+
+impl State {
+    pub(super) fn limit(&self) -> Option<Usage> {
+        let (_, marker) = self.sandbox.as_ref()?;
+        Usage::limit(marker.limit_bytes)
+            .filter(|_| self.is_enforced && !self.is_exempt && self.allocated_bytes > 0)
+    }
+
+    pub(super) fn trees(&self) -> impl Iterator<Item = &Tree> {
+        self.sandbox.iter().map(|(tree, _)| tree).chain(&self.layers)
+    }
+
+    /// Gives each project the whole limit. If there are two projects, measurements limit their sum.
+    pub(super) fn apply_limit(&self) {
+        self.trees().for_each(|tree| tree.set_limit(self.limit()));
+    }
+
+    /// Measures the files that have a name.
+    fn measure_trees(
+        &self,
+        sandbox: &Tree,
+        logs: &Logs,
+        visit: &mut impl FnMut(),
+    ) -> io::Result<Measurement> {
+        // A walk ends at the limit, because a task can create files faster than they are counted.
+        let limit = self.limit().map(|limit| sandbox.tolerated(limit));
+        let mut proceed = |usage: Usage| {
+            visit();
+            limit.is_none_or(|limit| !usage.exceeds(limit))
+        };
+        let names = logs.names();
+        let files = sandbox.usage(|name| names.iter().any(|log| log == name), &mut proceed)?;
+        let logs = logs.measure(&sandbox.path, &names);
+        let layers = self.layers.as_ref().filter(|layers| !layers.shares_project_with(sandbox));
+        Ok(Measurement {
+            sandbox: files + Usage { bytes: logs.counted, inodes: 0 },
+            layers: layers
+                .map(|layers| layers.usage(|_| false, proceed))
+                .transpose()?
+                .unwrap_or_default(),
+            uncounted_log_bytes: logs.uncounted,
+            cpu_ns: None,
+        })
+    }
+
+    /// Measures the deleted files that the processes `pids` keep and that no project counts.
+    fn measure_deleted(
+        &self,
+        sandbox: &Tree,
+        logs: &Logs,
+        pids: &[i32],
+        visit: &mut impl FnMut(),
+    ) -> Deleted {
+        let mut deleted =
+            Deleted { volumes: vec![Usage::default(); self.volumes.len()], ..Deleted::default() };
+        let (roots, log_names) =
+            (LazyCell::new(|| MountRoots::of(pids)), LazyCell::new(|| logs.names()));
+        let proceed = || {
+            visit();
+            true
+        };
+        for file in deleted_files(pids, proceed) {
+            let volume = self.volumes.iter().position(|volume| roots.was_in(&file, &volume.path));
+            let is_hidden =
+                volume.is_none() && file.device == sandbox.device && roots.is_hidden(&file);
+            if let Some(layers) = self.layers.as_ref().filter(|_| file.is_on_overlay) {
+                if layers.project.is_none() {
+                    deleted.layers += file.usage;
+                }
+            } else if is_hidden || roots.was_in(&file, &sandbox.path) {
+                if sandbox.project.is_none()
+                    || log_names.iter().any(|name| file.path.ends_with(name))
+                {
+                    deleted.sandbox += file.usage;
+                }
+            } else if let Some(index) = volume {
+                deleted.volumes[index] += file.usage;
+            }
+        }
+        deleted
+    }
+}
+
+#[derive(Debug, Default)]
+struct Deleted {
+    sandbox: Usage,
+    layers: Usage,
+    /// In the order of [`State::volumes`].
+    volumes: Vec<Usage>,
+}
+
+impl Account {
+    pub(super) fn new(id: ContainerId, state: State) -> Arc<Account> {
+        Arc::new(Account {
+            id,
+            breach: BreachSignal::default(),
+            state: Mutex::new(state),
+            turn: Turn::default(),
+        })
+    }
+
+    pub(super) fn snapshot(&self) -> State {
+        lock(&self.state).clone()
+    }
+
+    pub(super) fn add_volume(&self, volume: Arc<Volume>) {
+        let volumes = &mut lock(&self.state).volumes;
+        if !volumes.iter().any(|known| Arc::ptr_eq(known, &volume)) {
+            volumes.push(volume);
+        }
+    }
+
+    /// Returns whether the container has run since its last measurement began. Blocks to read one cgroup file.
+    pub(super) fn may_have_changed(&self) -> bool {
+        let state = lock(&self.state);
+        let measured_at = state.latest.and_then(|latest| latest.cpu_ns);
+        state
+            .cgroup
+            .as_ref()
+            .is_some_and(|cgroup| measured_at.is_none() || cgroup.cpu_time_ns() != measured_at)
+    }
+
+    /// Applies the changed resources of an executor.
+    pub(super) fn reallocate(&self, resources: &Resources) -> io::Result<()> {
+        let (bytes, mut state) = (allocated_bytes(resources), lock(&self.state));
+        if std::mem::replace(&mut state.allocated_bytes, bytes) == bytes || state.is_exempt {
+            return Ok(());
+        }
+        let Some((sandbox, marker)) = &mut state.sandbox else { return Ok(()) };
+        marker.limit_bytes = marker.limit_bytes.max(bytes);
+        let (path, marker) = (sandbox.path.clone(), *marker);
+        drop(state);
+        self.snapshot().apply_limit();
+        marker.write(&path)
+    }
+
+    /// Measures a container that has no processes left, and signals a breach. Blocks.
+    pub(super) fn measure_after_exit(&self, pace: &Pace) -> io::Result<()> {
+        let state = self.snapshot();
+        let Some((sandbox, marker)) = &state.sandbox else { return Ok(()) };
+        self.record(sandbox, state.measure_trees(sandbox, &marker.logs, &mut pace.throttle())?);
+        Ok(())
+    }
+
+    fn record(&self, sandbox: &Tree, measurement: Measurement) {
+        let (mut state, used) = (lock(&self.state), measurement.total());
+        (state.latest, state.needs_repair) = (Some(measurement), false);
+        if let Some(limit) = state.limit().filter(|limit| used.exceeds(sandbox.tolerated(*limit))) {
+            self.breach.exceeded("the task", used, limit, "request more disk");
+        }
+    }
+
+    /// Returns the amounts by which the sandbox and the layers exceed the allocation on one file system. Logs count
+    /// if the container has no allocation, or writes faster than they are rotated.
+    pub(super) fn excess(&self, device: u64, shortage: &Shortage) -> Usage {
+        let state = lock(&self.state);
+        let Some(((_, marker), latest)) = state.sandbox.as_ref().zip(state.latest) else {
+            return Usage::default();
+        };
+        let log_allowance =
+            if state.allocated_bytes > 0 { marker.logs.capacity_bytes() } else { 0 };
+        let logs =
+            Usage { bytes: latest.uncounted_log_bytes.saturating_sub(log_allowance), inodes: 0 };
+        let parts = state.trees().zip([latest.sandbox + logs, latest.layers]);
+        let used = parts.filter(|(tree, _)| tree.device == device).map(|(_, usage)| usage).sum();
+        shortage.excess(used, state.allocated_bytes)
+    }
+}
+
+impl Measurable for Account {
+    fn turn(&self) -> &Turn {
+        &self.turn
+    }
+
+    fn measure(&self, pace: &Pace) {
+        let state = self.snapshot();
+        let (Some((sandbox, Marker { logs, .. })), Some(cgroup)) = (&state.sandbox, &state.cgroup)
+        else {
+            return;
+        };
+        if state.needs_repair && sandbox.project.is_some() {
+            logs.repair(&sandbox.path);
+        }
+        let (cpu_ns, mut visit) = (cgroup.cpu_time_ns(), pace.throttle());
+        // Deleted files come first, so that a file that is deleted meanwhile does not count twice.
+        let deleted =
+            state.measure_deleted(sandbox, logs, &cgroup.pids().unwrap_or_default(), &mut visit);
+        for (volume, usage) in state.volumes.iter().zip(deleted.volumes) {
+            volume.report_activity(&self.id, usage);
+        }
+        match state.measure_trees(sandbox, logs, &mut visit) {
+            Ok(mut measurement) => {
+                measurement.sandbox += deleted.sandbox;
+                measurement.layers += deleted.layers;
+                self.record(sandbox, Measurement { cpu_ns, ..measurement });
+            }
+            Err(error) => {
+                tracing::warn!(container = %self.id, %error, "could not measure the disk usage of a container")
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sandbox::SandboxOptions;
+
+    #[test]
+    fn limit_of_executor_grows_but_does_not_shrink() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path();
+        let marker =
+            Marker { limit_bytes: 0, logs: Logs::found_in(path, SandboxOptions::default().logs) };
+        let sandbox = Some((Tree { path: path.to_owned(), device: 0, project: None }, marker));
+        let account =
+            Account::new("c".into(), State { is_enforced: true, sandbox, ..State::default() });
+        for (resources, limit_mib) in
+            [("disk:5", Some(5)), ("disk:8", Some(8)), ("disk:2", Some(8)), ("mem:1", None)]
+        {
+            account.reallocate(&Resources::parse(resources, "*").unwrap()).unwrap();
+            assert_eq!(account.snapshot().limit().map(|limit| limit.bytes >> 20), limit_mib);
+        }
+        assert_eq!(Marker::read(path), Some(Marker { limit_bytes: 8 << 20, ..marker }));
+    }
+}

@@ -1,0 +1,43 @@
+//! Decides from which directory a container has deleted a file that it keeps open.
+
+use std::collections::HashMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use mezzo_agent_disk::DeletedFile;
+
+use crate::host::mount_table::mounts;
+
+/// For each mount id of a container, the mounted directory's path within its file system.
+#[derive(Debug, Default)]
+pub(super) struct MountRoots(HashMap<u64, PathBuf>);
+
+impl MountRoots {
+    /// Reads the mounts of the first process that still exists.
+    pub(super) fn of(pids: &[i32]) -> Self {
+        let table = pids.iter().find_map(|pid| fs::read(format!("/proc/{pid}/mountinfo")).ok());
+        MountRoots(mounts(&table.unwrap_or_default()).map(|mount| (mount.id, mount.root)).collect())
+    }
+
+    /// Returns whether the container has mounted a sandbox or volume.
+    pub(super) fn include(&self, directory: &Path) -> bool {
+        self.0.values().any(|root| leads_through(root, directory))
+    }
+
+    /// Returns whether `file` was in a sandbox or volume.
+    pub(super) fn was_in(&self, file: &DeletedFile, directory: &Path) -> bool {
+        file.path.starts_with(directory)
+            || self.0.get(&file.mount_id).is_some_and(|root| leads_through(root, directory))
+    }
+
+    /// Returns whether the file's mount is not listed. A process can hide its mounts with chroot(2).
+    pub(super) fn is_hidden(&self, file: &DeletedFile) -> bool {
+        !self.0.contains_key(&file.mount_id)
+    }
+}
+
+/// Returns whether a mount's `root` is `directory` or below it. The two paths begin at different places, so this compares
+/// the last three names of `directory`. They contain the container id, or the kind, role and name of a volume.
+fn leads_through(root: &Path, directory: &Path) -> bool {
+    root.ancestors().any(|path| path.iter().rev().take(3).eq(directory.iter().rev().take(3)))
+}

@@ -1,0 +1,257 @@
+//! [`Disks`]: the disk usage and the limits of all containers and volumes.
+
+use std::collections::HashMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use mezzo_agent_container::ContainerSpec;
+use mezzo_agent_disk::{FileSystem, Project};
+use mezzo_telemetry::Counter;
+use mezzo_types::{ContainerId, ContainerRequest, Resources, VolumeSource};
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use super::account::{Account, State, allocated_bytes};
+use super::logs::Logs;
+use super::marker::Marker;
+use super::pace::Pace;
+use super::tree::{FileSystems, Tree};
+use super::volume_table::VolumeTable;
+use super::{DiskOptions, NamedVolumeError, VolumeUsage, lock};
+use crate::ContainerizerConfig;
+use crate::blocking::run_delayable;
+use crate::provisioner::WRITABLE_LAYERS;
+use crate::sandbox::LogLimits;
+use crate::volumes::Volumes;
+
+/// Maximum time by which the last measurement delays the end of a task.
+const LAST_MEASUREMENT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The disk usage of a container at its latest measurement.
+#[derive(Clone, Debug, Default)]
+pub struct DiskUsage {
+    /// Space that the sandbox and the writable layers take; `None` before the first measurement.
+    pub used_bytes: Option<u64>,
+    /// `None` if no limit is enforced.
+    pub limit_bytes: Option<u64>,
+    pub volumes: Vec<VolumeUsage>,
+}
+
+/// The disk usage and the limits of all containers and volumes. Methods return at once unless they say that they block.
+#[derive(Debug)]
+pub struct Disks {
+    pub(super) options: DiskOptions,
+    pub(super) log_limits: LogLimits,
+    pub(super) layers_dir: PathBuf,
+    pub(super) file_systems: Arc<FileSystems>,
+    pub(super) volumes: VolumeTable,
+    pub(super) pace: Arc<Pace>,
+    accounts: watch::Sender<HashMap<ContainerId, Arc<Account>>>,
+    evictions: Counter,
+}
+
+impl Disks {
+    /// Probes the file systems, and logs how each is limited. Blocks.
+    pub(crate) fn open(config: &ContainerizerConfig) -> io::Result<Arc<Disks>> {
+        let (options, file_systems) = (config.disks, Arc::new(FileSystems::probe(config)?));
+        for file_system in file_systems.distinct() {
+            log_method(file_system, options);
+            if file_system.quotas.is_ok()
+                && let Err(error) = Project::remove_unused(file_system)
+            {
+                tracing::warn!(path = ?file_system.path, %error, "could not remove unused project quotas");
+            }
+        }
+        Ok(Arc::new(Disks {
+            options,
+            log_limits: config.sandboxes.logs,
+            layers_dir: config.work_dir.join(WRITABLE_LAYERS),
+            volumes: VolumeTable::open(
+                &config.work_dir,
+                Arc::clone(&file_systems),
+                options.enforce,
+            ),
+            file_systems,
+            pace: Arc::new(Pace::new()),
+            accounts: watch::Sender::default(),
+            evictions: Counter::default(),
+        }))
+    }
+
+    /// Returns a directory of each file system, and whether project quotas enforce the limits there.
+    pub fn methods(&self) -> impl Iterator<Item = (&Path, bool)> {
+        self.file_systems
+            .distinct()
+            .into_iter()
+            .map(|system| (&*system.path, self.uses_quotas(&system.path)))
+    }
+
+    /// Returns the counter of containers that were ended to keep the reserve free.
+    pub fn evictions(&self) -> &Counter {
+        &self.evictions
+    }
+
+    /// Returns the usage of a container, which is empty if the container is unknown.
+    pub fn usage(&self, id: &ContainerId) -> DiskUsage {
+        let Some(account) = self.account(id) else { return DiskUsage::default() };
+        let state = lock(&account.state);
+        DiskUsage {
+            used_bytes: state.latest.map(|latest| latest.total().bytes),
+            limit_bytes: state.limit().map(|limit| limit.bytes),
+            volumes: state.volumes.iter().map(|volume| volume.usage()).collect(),
+        }
+    }
+
+    /// Lists the persistent and the named volumes.
+    pub fn volumes(&self) -> Vec<VolumeUsage> {
+        self.volumes.all().iter().map(|volume| volume.usage()).collect()
+    }
+
+    /// Makes the quotas follow the persistent volumes in the agent's `total` resources. Needs a tokio runtime.
+    pub fn set_volumes(&self, total: &Resources) {
+        let destroyed = self.volumes.set_persistent(total);
+        if !destroyed.is_empty() {
+            tokio::task::spawn_blocking(move || {
+                destroyed.iter().for_each(|volume| volume.remove_quota())
+            });
+        }
+    }
+
+    /// Removes a named volume. Its data is deleted in the background. A task can make this call block for hours.
+    ///
+    /// # Errors
+    /// Fails if the volume is unknown, or a container uses it.
+    pub fn remove_named_volume(
+        &self,
+        storage: &Volumes,
+        role: &str,
+        name: &str,
+    ) -> Result<(), NamedVolumeError> {
+        self.volumes.remove_named(storage, role, name)
+    }
+
+    /// Registers a container before it has files. Call [`release`](Self::release) even if this call fails.
+    pub(crate) fn admit(
+        &self,
+        spec: &ContainerSpec,
+        request: &ContainerRequest,
+    ) -> Result<(), NamedVolumeError> {
+        let (id, layers) = (&spec.container_id, self.layers_dir.join(spec.container_id.as_str()));
+        let layers =
+            request.images().next().map(|_| Tree::walked(self.file_systems.of(&layers), &layers));
+        let account = self.insert(id, &spec.resources, State { layers, ..State::default() });
+        for volume in &request.volumes {
+            if let VolumeSource::Named { name, .. } = &volume.source {
+                let breach = (!volume.read_only).then(|| account.breach.clone());
+                account.add_volume(self.volumes.use_named(&spec.role(), name, id, breach)?);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether a container with images needs [`add_layer_quota`](Self::add_layer_quota).
+    pub(crate) fn has_layer_quotas(&self) -> bool {
+        self.uses_quotas(&self.layers_dir)
+    }
+
+    /// Gives a project to the empty directory of a container's writable layers. Blocks briefly.
+    pub(crate) fn add_layer_quota(&self, id: &ContainerId, directory: &Path) {
+        let Some(account) = self.account(id) else { return };
+        let layers = Tree::with_quota(self.file_systems.of(directory), directory, None);
+        lock(&account.state).layers = Some(layers);
+    }
+
+    /// Limits a new sandbox. Its `stdout` and `stderr` already exist, and so stay out of its project. Blocks briefly.
+    pub(crate) fn add_sandbox(&self, id: &ContainerId, path: &Path) -> io::Result<()> {
+        let Some(account) = self.account(id) else { return Ok(()) };
+        let state = account.snapshot();
+        let marker = Marker {
+            limit_bytes: state.allocated_bytes,
+            logs: Logs::found_in(path, self.log_limits),
+        };
+        marker.write(path)?;
+        let tree = match self.uses_quotas(path) {
+            true => Tree::with_quota(self.file_systems.of(path), path, state.layers.as_ref()),
+            false => Tree::walked(self.file_systems.of(path), path),
+        };
+        lock(&account.state).sandbox = Some((tree, marker));
+        account.snapshot().apply_limit();
+        Ok(())
+    }
+
+    /// Measures a container whose command has exited, unless quotas have enforced its limit. Otherwise a short task
+    /// would succeed or fail depending on the moment of the periodic measurement.
+    pub(crate) async fn measure_after_exit(&self, id: &ContainerId) {
+        let is_needed = |state: &State| {
+            state.limit().is_some() && state.trees().any(|tree| tree.project.is_none())
+        };
+        let Some(account) = self.account(id).filter(|account| is_needed(&lock(&account.state)))
+        else {
+            return;
+        };
+        let pace = Arc::clone(&self.pace);
+        // A task that cannot be measured in time keeps its exit status.
+        let measure = run_delayable(move || drop(account.measure_after_exit(&pace)));
+        let _ = timeout(LAST_MEASUREMENT_TIMEOUT, measure).await;
+    }
+
+    /// Forgets a container that has no processes left, and removes its quota. Blocks briefly.
+    pub(crate) fn release(&self, id: &ContainerId) {
+        let Some(state) = self.account(id).map(|account| account.snapshot()) else { return };
+        state.trees().for_each(|tree| tree.set_limit(None));
+        state.volumes.iter().for_each(|volume| self.volumes.release(volume, id));
+        self.accounts.send_modify(|accounts| drop(accounts.remove(id)));
+    }
+
+    pub(super) fn insert(
+        &self,
+        id: &ContainerId,
+        resources: &Resources,
+        state: State,
+    ) -> Arc<Account> {
+        let state = State {
+            is_enforced: self.options.enforce,
+            allocated_bytes: allocated_bytes(resources),
+            ..state
+        };
+        let account = Account::new(id.clone(), state);
+        self.accounts
+            .send_modify(|accounts| drop(accounts.insert(id.clone(), Arc::clone(&account))));
+        account
+    }
+
+    pub(super) fn account(&self, id: &ContainerId) -> Option<Arc<Account>> {
+        self.accounts.borrow().get(id).cloned()
+    }
+
+    pub(super) fn accounts(&self) -> Vec<Arc<Account>> {
+        self.accounts.borrow().values().cloned().collect()
+    }
+
+    /// Waits until the agent has a container.
+    pub(super) async fn wait_for_container(&self) {
+        // The wait cannot fail, because `self` has the sender.
+        let _ = self.accounts.subscribe().wait_for(|accounts| !accounts.is_empty()).await;
+    }
+
+    fn uses_quotas(&self, path: &Path) -> bool {
+        self.options.enforce && self.file_systems.of(path).quotas.is_ok()
+    }
+}
+
+fn log_method(
+    FileSystem { path, quotas, .. }: &FileSystem,
+    DiskOptions { enforce, interval, .. }: DiskOptions,
+) {
+    match quotas {
+        _ if !enforce => tracing::info!(?path, "disk limits are not enforced"),
+        Ok(()) => tracing::info!(?path, "enforcing disk limits with project quotas"),
+        Err(remedy) => tracing::info!(
+            ?path,
+            "enforcing disk limits by measuring every {interval:?}, so tasks can overshoot; \
+             for project quotas, which are exact and need Linux 5.14, {remedy}"
+        ),
+    }
+}

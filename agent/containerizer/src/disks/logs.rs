@@ -1,0 +1,90 @@
+//! The captured output of a container, which does not count as far as rotation limits it.
+//!
+//! A task can write to these files directly. So the parts that rotation would never remove do count.
+
+use std::fs::{self, File};
+use std::os::fd::AsFd;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+use mezzo_agent_disk::{Usage, stop_counting};
+
+use crate::sandbox::log::{draft_name, piece_name};
+use crate::sandbox::{LogLimits, OUTPUTS};
+
+/// Space that the file system may add to a small file, for metadata and alignment.
+const OVERHEAD_BYTES: u64 = 1 << 20;
+
+/// The log files of one sandbox.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Logs {
+    /// Inode numbers of the [`OUTPUTS`]. A file that replaces an output is not rotated.
+    pub(super) inodes: [u64; 2],
+    pub(super) limits: LogLimits,
+}
+
+/// Space that log files take, in bytes.
+#[derive(Debug, Default)]
+pub(super) struct LogUsage {
+    pub(super) counted: u64,
+    pub(super) uncounted: u64,
+}
+
+impl Logs {
+    /// Assumes that the outputs in `sandbox` are those that the agent created.
+    pub(super) fn found_in(sandbox: &Path, limits: LogLimits) -> Logs {
+        let inode =
+            |output| fs::symlink_metadata(sandbox.join(output)).map_or(0, |file| file.ino());
+        Logs { inodes: OUTPUTS.map(inode), limits }
+    }
+
+    /// Returns the names of all log files that the sandbox can have.
+    pub(super) fn names(&self) -> Vec<String> {
+        OUTPUTS.map(str::to_owned).into_iter().chain(self.rotated_names()).collect()
+    }
+
+    fn rotated_names(&self) -> impl Iterator<Item = String> {
+        OUTPUTS.into_iter().flat_map(|output| {
+            (1..=self.limits.pieces)
+                .map(move |number| piece_name(output, number))
+                .chain([draft_name(output)])
+        })
+    }
+
+    /// Returns the size of all log files together, if rotation keeps up with the task.
+    pub(super) fn capacity_bytes(&self) -> u64 {
+        self.limits.max_bytes.saturating_mul(self.names().len() as u64)
+    }
+
+    /// Measures the log files with these `names`.
+    pub(super) fn measure(&self, sandbox: &Path, names: &[String]) -> LogUsage {
+        let mut usage = LogUsage::default();
+        for name in names {
+            let Some(file) =
+                fs::symlink_metadata(sandbox.join(name)).ok().filter(fs::Metadata::is_file)
+            else {
+                continue;
+            };
+            let length = match OUTPUTS.iter().position(|output| output == name) {
+                Some(index) if self.inodes[index] == file.ino() => file.len(),
+                Some(_) => 0,
+                None => file.len().min(self.limits.max_bytes),
+            };
+            // XFS preallocates up to twice the length of a growing file.
+            let allowed = length.saturating_mul(3).saturating_add(OVERHEAD_BYTES);
+            let bytes = Usage::of_file(file.blocks()).bytes;
+            usage.uncounted += bytes.min(allowed);
+            usage.counted += bytes.saturating_sub(allowed);
+        }
+        usage
+    }
+
+    /// Takes the files out of the sandbox's project that an interrupted rotation has left there.
+    pub(super) fn repair(&self, sandbox: &Path) {
+        let Ok(directory) = File::open(sandbox) else { return };
+        for name in self.rotated_names() {
+            // Most of these files do not exist.
+            let _ = stop_counting(directory.as_fd(), &name);
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! Limits the disk space of containers and volumes (`docs/tasks/disk.md`). [`Disks`] is the entry point.
+//!
+//! - `account`, `volume`: the usage and the limit of one container, and of one volume;
+//! - `tree`: a directory that either has a project quota or is walked;
+//! - `logs`, `deleted`: the files that do not count, and the files that a walk cannot see;
+//! - `marker`: the data about a container that survives a restart of the agent;
+//! - `monitor`, `pace`: when to measure, and how fast;
+//! - `eviction`: keeps the agent's reserve free;
+//! - `isolator`: the connection to the life cycle of containers.
+//!
+//! A task can delay system calls on its files for hours, so no lock is held while such files are measured.
+
+mod account;
+mod breach;
+mod deleted;
+mod eviction;
+mod handle;
+mod isolator;
+mod logs;
+mod marker;
+mod monitor;
+mod options;
+mod pace;
+mod tree;
+mod volume;
+mod volume_table;
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+pub(crate) use eviction::keep_reserve;
+pub use handle::{DiskUsage, Disks};
+pub use mezzo_agent_disk::Reserve;
+pub(crate) use monitor::monitor;
+pub use options::DiskOptions;
+pub use volume::VolumeUsage;
+pub use volume_table::NamedVolumeError;
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,158 @@
+//! All persistent and named volumes of the agent.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+
+use mezzo_types::{ContainerId, Resource, Resources};
+use tokio::sync::Notify;
+
+use super::breach::BreachSignal;
+use super::lock;
+use super::tree::FileSystems;
+use super::volume::Volume;
+use crate::volumes::{VolumeError, Volumes, list_named, locate, named_path};
+
+/// Failure to use or remove a named volume.
+#[derive(Debug, thiserror::Error)]
+pub enum NamedVolumeError {
+    #[error("role '{role}' has no named volume '{name}'")]
+    NotFound { role: String, name: String },
+    #[error("the volume '{0}' is in use; end its tasks first")]
+    InUse(String),
+    #[error("the volume '{0}' is being removed; try again")]
+    Removing(String),
+    #[error(transparent)]
+    Remove(#[from] VolumeError),
+}
+
+#[derive(Debug)]
+pub(super) struct VolumeTable {
+    work_dir: PathBuf,
+    file_systems: Arc<FileSystems>,
+    is_enforced: bool,
+    entries: Mutex<Entries>,
+    /// Notified when a volume needs a measurement.
+    pub(super) changed: Arc<Notify>,
+}
+
+/// The volumes by path. The number of volumes on the disks bounds their number.
+#[derive(Debug, Default)]
+struct Entries {
+    volumes: BTreeMap<PathBuf, Arc<Volume>>,
+    removing: BTreeSet<PathBuf>,
+}
+
+impl VolumeTable {
+    /// Finds the named volumes. Blocks.
+    pub(super) fn open(work_dir: &Path, file_systems: Arc<FileSystems>, is_enforced: bool) -> Self {
+        let (entries, changed) = Default::default();
+        let table = VolumeTable {
+            work_dir: work_dir.to_owned(),
+            file_systems,
+            is_enforced,
+            entries,
+            changed,
+        };
+        for path in list_named(work_dir) {
+            table.entry(&mut lock(&table.entries), path);
+        }
+        table
+    }
+
+    pub(super) fn all(&self) -> Vec<Arc<Volume>> {
+        lock(&self.entries).volumes.values().cloned().collect()
+    }
+
+    /// Returns the volume of a container's `resource`, or `None` if that is not a persistent volume.
+    pub(super) fn persistent(&self, resource: &Resource) -> Option<Arc<Volume>> {
+        resource.persistence_id()?;
+        let path = locate(&self.work_dir, resource).ok()?.path;
+        let volume = self.entry(&mut lock(&self.entries), path);
+        // Containers are recovered before the agent's resources.
+        if !volume.is_persistent() {
+            volume.set_resource(resource);
+        }
+        Some(volume)
+    }
+
+    /// Replaces the persistent volumes with those in `total`, and returns the destroyed volumes.
+    pub(super) fn set_persistent(&self, total: &Resources) -> Vec<Arc<Volume>> {
+        let mut kept = BTreeSet::new();
+        for resource in total.iter() {
+            if let Some(volume) = self.persistent(resource) {
+                volume.set_resource(resource);
+                kept.insert(volume.path.clone());
+            }
+        }
+        let mut entries = lock(&self.entries);
+        let destroyed = entries
+            .volumes
+            .extract_if(.., |path, volume| volume.is_persistent() && !kept.contains(path));
+        destroyed.map(|(_, volume)| volume).collect()
+    }
+
+    /// Protects a named volume, which need not exist yet, from removal.
+    pub(super) fn use_named(
+        &self,
+        role: &str,
+        name: &str,
+        user: &ContainerId,
+        breach: Option<BreachSignal>,
+    ) -> Result<Arc<Volume>, NamedVolumeError> {
+        let (path, mut entries) = (named_path(&self.work_dir, role, name), lock(&self.entries));
+        if entries.removing.contains(&path) {
+            return Err(NamedVolumeError::Removing(name.to_owned()));
+        }
+        let volume = self.entry(&mut entries, path);
+        volume.add_user(user, breach);
+        Ok(volume)
+    }
+
+    /// Ends a container's use of a volume. Forgets a named volume that a failed launch has not created. Blocks.
+    pub(super) fn release(&self, volume: &Volume, user: &ContainerId) {
+        let is_missing = !volume.is_persistent() && !volume.path.exists();
+        let mut entries = lock(&self.entries);
+        volume.remove_user(user);
+        if is_missing && !volume.usage().in_use {
+            entries.volumes.remove(&volume.path);
+        }
+    }
+
+    pub(super) fn remove_named(
+        &self,
+        storage: &Volumes,
+        role: &str,
+        name: &str,
+    ) -> Result<(), NamedVolumeError> {
+        let mut entries = lock(&self.entries);
+        // The names are untrusted, so only the path of a known volume reaches the file system.
+        let volume = entries.volumes.get(&named_path(&self.work_dir, role, name));
+        let Some(volume) = volume.filter(|volume| !volume.is_persistent()).cloned() else {
+            return Err(NamedVolumeError::NotFound {
+                role: role.to_owned(),
+                name: name.to_owned(),
+            });
+        };
+        if volume.usage().in_use {
+            return Err(NamedVolumeError::InUse(name.to_owned()));
+        }
+        if !entries.removing.insert(volume.path.clone()) {
+            return Err(NamedVolumeError::Removing(name.to_owned()));
+        }
+        drop(entries);
+        let removed = storage.remove_named(&volume.path);
+        let mut entries = lock(&self.entries);
+        entries.removing.remove(&volume.path);
+        removed?;
+        entries.volumes.remove(&volume.path);
+        Ok(())
+    }
+
+    fn entry(&self, entries: &mut Entries, path: PathBuf) -> Arc<Volume> {
+        Arc::clone(entries.volumes.entry(path).or_insert_with_key(|path| {
+            let file_system = Arc::clone(self.file_systems.of(path));
+            Volume::new(path.clone(), file_system, self.is_enforced, Arc::clone(&self.changed))
+        }))
+    }
+}

@@ -1,0 +1,86 @@
+//! The gRPC service that lists volumes and removes named volumes.
+
+use std::sync::Arc;
+
+use http::StatusCode;
+use mezzo_access::{AuditGuard, Caller};
+use mezzo_agent_containerizer::disks::{Disks, NamedVolumeError, VolumeUsage};
+use mezzo_agent_containerizer::volumes::Volumes;
+use mezzo_authorization::Action;
+use mezzo_proto::v1::agent::{
+    ListVolumesRequest, ListVolumesResponse, RemoveVolumeRequest, RemoveVolumeResponse,
+    StoredVolume, volumes_server,
+};
+use tokio::sync::Mutex;
+use tonic::{Request, Response, Status};
+
+use super::encoding::HttpError;
+use super::operator_grpc::http_error_status;
+
+#[derive(Clone, Debug)]
+pub(crate) struct VolumeApi {
+    disks: Arc<Disks>,
+    /// Locked during a removal. A task can block removals, which must not use up the blocking threads.
+    storage: Arc<Mutex<Arc<Volumes>>>,
+}
+
+impl VolumeApi {
+    pub(crate) fn new(disks: Arc<Disks>, storage: Arc<Volumes>) -> Self {
+        VolumeApi { disks, storage: Arc::new(Mutex::new(storage)) }
+    }
+
+    async fn remove_named(
+        &self,
+        caller: &Caller,
+        role: String,
+        name: String,
+    ) -> Result<(), Status> {
+        // A named volume has no creator that an ACL could name.
+        caller
+            .check_all(Action::DestroyVolumes)
+            .map_err(|denied| http_error_status(denied.into()))?;
+        let (disks, storage) =
+            (Arc::clone(&self.disks), Arc::clone(&self.storage).lock_owned().await);
+        let removal =
+            tokio::task::spawn_blocking(move || disks.remove_named_volume(&storage, &role, &name));
+        removal.await.map_err(|error| Status::internal(error.to_string()))?.map_err(|error| {
+            let code = match error {
+                NamedVolumeError::NotFound { .. } => StatusCode::NOT_FOUND,
+                NamedVolumeError::InUse(_) | NamedVolumeError::Removing(_) => StatusCode::CONFLICT,
+                NamedVolumeError::Remove(_) => StatusCode::INTERNAL_SERVER_ERROR,
+            };
+            http_error_status(HttpError { code, message: error.to_string() })
+        })
+    }
+}
+
+#[tonic::async_trait]
+impl volumes_server::Volumes for VolumeApi {
+    async fn list(
+        &self,
+        request: Request<ListVolumesRequest>,
+    ) -> Result<Response<ListVolumesResponse>, Status> {
+        let caller = Caller::of(request.extensions());
+        let mut volumes = self.disks.volumes();
+        volumes.retain(|volume| caller.may(Action::ViewRoles, Some(&volume.role)));
+        let to_proto = |VolumeUsage { role, name, resource, used_bytes, in_use, .. }| {
+            let resource = resource.map(|resource| resource.to_proto());
+            StoredVolume { role, name, resource, used_bytes, in_use }
+        };
+        Ok(Response::new(ListVolumesResponse {
+            volumes: volumes.into_iter().map(to_proto).collect(),
+        }))
+    }
+
+    async fn remove(
+        &self,
+        request: Request<RemoveVolumeRequest>,
+    ) -> Result<Response<RemoveVolumeResponse>, Status> {
+        let caller = Caller::of(request.extensions());
+        let RemoveVolumeRequest { role, name } = request.into_inner();
+        let audit_guard = AuditGuard::new(&caller, format!("REMOVE_VOLUME {name} of role {role}"));
+        let outcome = self.remove_named(&caller, role, name).await;
+        audit_guard.log_outcome(&outcome.as_ref().map_err(Status::message));
+        outcome.map(|()| Response::new(RemoveVolumeResponse {}))
+    }
+}
