@@ -99,7 +99,7 @@ mod transport;
 
 pub use mezzo_access::{Credential, Identity, IdentityError, IdentityFlags, MASTER_NAME};
 pub use mezzo_proto::v1;
-pub use mezzo_types::is_terminal;
+pub use mezzo_types::{IoLimits, is_terminal};
 
 pub use crate::check::{Check, CheckPort, HealthCheck};
 pub use crate::error::{CallError, ConnectError, OperatorError, ServerKind, SubscriptionEnd};

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use mezzo_types::IoLimits;
+
 use crate::check::{Check, HealthCheck, ports_of};
 use crate::image::{Image, Volume};
 use crate::network::{NetworkSettings, Port, container_port};
@@ -30,6 +32,7 @@ pub struct Task {
     name: String,
     demand: Demand,
     cpu_limit: Option<f64>,
+    io_limits: IoLimits,
     command: v1::CommandInfo,
     kill_grace: Option<Duration>,
     labels: Vec<v1::Label>,
@@ -55,6 +58,7 @@ impl Task {
             name: name.into(),
             demand: Demand::default(),
             cpu_limit: None,
+            io_limits: IoLimits::default(),
             command: v1::CommandInfo::default(),
             kill_grace: None,
             labels: Vec::new(),
@@ -106,7 +110,14 @@ impl Task {
         self
     }
 
-    /// Megabytes of disk.
+    /// Limits the task's block I/O. The master refuses less than 1 MiB or 10 operations per second.
+    pub fn io_limits(mut self, limits: IoLimits) -> Self {
+        self.io_limits = limits;
+        self
+    }
+
+    /// Megabytes of disk: the limit for the sandbox and the image's writable layer together. The default, 0, sets no
+    /// limit.
     pub fn disk(mut self, disk_mb: f64) -> Self {
         self.demand.disk_mb = disk_mb;
         self
@@ -325,15 +336,19 @@ impl Task {
     }
 
     fn container_message(&self) -> Option<v1::ContainerInfo> {
+        let io_limits = (!self.io_limits.is_unlimited()).then(|| self.io_limits.into());
         let kind = match &self.image {
             Some(_) => v1::container_info::Type::Docker,
-            None if self.volumes.is_empty() => return None,
+            None if self.volumes.is_empty() && io_limits.is_none() => return None,
             None => v1::container_info::Type::Mesos,
         };
         Some(v1::ContainerInfo {
             r#type: kind as i32,
             docker: self.image.as_ref().map(Image::message),
             volumes: self.volumes.clone(),
+            linux_info: io_limits
+                .is_some()
+                .then(|| v1::LinuxInfo { io_limits, ..Default::default() }),
             ..Default::default()
         })
     }

@@ -21,6 +21,13 @@ class ContainerTest(unittest.TestCase):
         modes = [volume.mode for volume in info.volumes]
         self.assertEqual(modes, [v1.Volume.RO, v1.Volume.RW, v1.Volume.RW])
 
+    def test_io_limits_apply_with_and_without_an_image(self):
+        limits = v1.LinuxInfo.IoLimits(write_bytes_per_second=10 << 20)
+        for image in ["nginx", None]:
+            info = mezzo.container(image, io_limits=limits)
+            self.assertEqual(info.linux_info.io_limits, limits)
+            self.assertFalse(mezzo.container(image).HasField("linux_info"))
+
     def test_network_uses_the_notation_of_the_container_type(self):
         publish = [mezzo.port_mapping(8000, 80)]
         docker = mezzo.on_network(mezzo.container("nginx"), publish=publish).docker

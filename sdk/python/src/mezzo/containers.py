@@ -14,19 +14,24 @@ def container(
     options: Iterable[tuple[str, str]] = (),
     always_pull: bool = False,
     credentials: v1.Secret | None = None,
+    io_limits: v1.LinuxInfo.IoLimits | None = None,
 ) -> v1.ContainerInfo:
-    """Creates a container with an image, with volumes, or with both.
+    """Creates a container with an image, volumes or I/O limits.
 
     With an image, the task's command follows the rules of `docker run`: give it
     `shell=False` and no `value`, and its `arguments` follow the image's entrypoint.
     `options` are long options of `docker run`, such as `("shm-size", "1g")`.
     `credentials` is a Docker configuration file.
+    `io_limits` limits block I/O, to at least 1 MiB or 10 operations per second.
     """
+    linux = None if io_limits is None else v1.LinuxInfo(io_limits=io_limits)
     parameters = [v1.Parameter(key=key, value=value) for key, value in options]
     if image is None:
         if parameters or always_pull or credentials is not None:
             raise ValueError("options, always_pull and credentials need an image")
-        return v1.ContainerInfo(type=v1.ContainerInfo.MESOS, volumes=volumes)
+        return v1.ContainerInfo(
+            type=v1.ContainerInfo.MESOS, volumes=volumes, linux_info=linux
+        )
     docker = v1.ContainerInfo.DockerInfo(
         image=image,
         parameters=parameters,
@@ -34,7 +39,7 @@ def container(
         config=credentials,
     )
     return v1.ContainerInfo(
-        type=v1.ContainerInfo.DOCKER, docker=docker, volumes=volumes
+        type=v1.ContainerInfo.DOCKER, docker=docker, volumes=volumes, linux_info=linux
     )
 
 

@@ -3,6 +3,7 @@
 mod containers;
 mod images;
 mod queries;
+mod volumes;
 
 use crate::detection::{Detector, no_address};
 use crate::endpoint::{MAX_MESSAGE_BYTES, Target};
