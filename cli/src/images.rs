@@ -1,19 +1,16 @@
 //! `mezzo images`: lists, pulls and removes the images of agents.
 
-use futures::{StreamExt, stream};
+use mezzo_sdk::Agent;
+use mezzo_sdk::v1::AgentInfo;
 use mezzo_sdk::v1::agent::StoredImage;
-use mezzo_sdk::v1::master::response::get_agents;
-use mezzo_sdk::{Agent, OperatorError};
 use serde::Serialize;
 
+use crate::agent_calls::Agents;
 use crate::arguments::Global;
-use crate::failure::{Failure, note, warn};
+use crate::failure::{Failure, note};
 use crate::output::{self, Row};
+use crate::quantity;
 use crate::usage::amount::bytes;
-use crate::{find, quantity};
-
-/// Number of agents that are called concurrently. This also limits the load on an image registry.
-const AGENTS_AT_ONCE: usize = 16;
 
 /// Length of `sha256:` and twelve digits, which is how Docker abbreviates digests.
 const SHORT_DIGEST_LEN: usize = 19;
@@ -51,7 +48,7 @@ pub(crate) async fn images(global: &Global, arguments: ImagesArguments) -> Resul
     match arguments.command.unwrap_or(ImagesCommand::Ls) {
         ImagesCommand::Ls => list(&agents).await,
         ImagesCommand::Pull { image } => {
-            let pull = async |agent: Agent, host: &str| {
+            let pull = async |agent: Agent, AgentInfo { hostname: host, .. }: &AgentInfo| {
                 let digest =
                     agent.pull_image(&image, |state| note(&format!("{host}: {state}"))).await?;
                 note(&format!("{host}: pulled {image} with digest {digest}"));
@@ -61,7 +58,7 @@ pub(crate) async fn images(global: &Global, arguments: ImagesArguments) -> Resul
         }
         ImagesCommand::Rm { image } => remove(&agents, &image).await,
         ImagesCommand::Prune { except } => {
-            let prune = async |agent: Agent, host: &str| {
+            let prune = async |agent: Agent, AgentInfo { hostname: host, .. }: &AgentInfo| {
                 let pruned = agent.remove_unused_images(except.clone()).await?;
                 let noun = if pruned.images == 1 { "image" } else { "images" };
                 note(&format!(
@@ -77,7 +74,7 @@ pub(crate) async fn images(global: &Global, arguments: ImagesArguments) -> Resul
 }
 
 async fn list(agents: &Agents<'_>) -> Result<(), Failure> {
-    let fetch_rows = async |agent: Agent, host: &str| {
+    let fetch_rows = async |agent: Agent, AgentInfo { hostname: host, .. }: &AgentInfo| {
         Ok(Vec::from_iter(
             agent.images().await?.into_iter().map(|image| ImageRow::new(image, host)),
         ))
@@ -90,7 +87,10 @@ async fn list(agents: &Agents<'_>) -> Result<(), Failure> {
 }
 
 async fn remove(agents: &Agents<'_>, image: &str) -> Result<(), Failure> {
-    let remove = async |agent: Agent, host: &str| match agent.remove_image(image).await {
+    let remove = async |agent: Agent, AgentInfo { hostname: host, .. }: &AgentInfo| match agent
+        .remove_image(image)
+        .await
+    {
         Err(error) if error.is_not_found() => Ok(false),
         removed => removed.inspect(|()| note(&format!("{host}: removed {image}"))).map(|()| true),
     };
@@ -100,60 +100,6 @@ async fn remove(agents: &Agents<'_>, image: &str) -> Result<(), Failure> {
         true => Ok(()),
         false => Err(Failure::new(format!("no agent has the image {image:?}"))
             .hint("`mezzo images` lists the stored images")),
-    }
-}
-
-/// The agents that a command applies to.
-struct Agents<'a> {
-    global: &'a Global,
-    agent_filter: Option<&'a str>,
-}
-
-struct AgentResults<T> {
-    results: Vec<T>,
-    /// Number of agents that failed. Their errors have been printed.
-    failed: usize,
-}
-
-impl Agents<'_> {
-    /// Runs `call` with each agent and its host name. One agent's failure does not stop the other agents.
-    async fn for_each_agent<T>(
-        &self,
-        call: impl AsyncFn(Agent, &str) -> Result<T, OperatorError>,
-    ) -> Result<AgentResults<T>, Failure> {
-        let master = self.global.connect().await?;
-        let mut agents = master.agents().await?.agents;
-        if let Some(wanted) = self.agent_filter {
-            let id = find::agent_id(&master, wanted).await?;
-            agents.retain(|agent| agent.agent_info.id.as_ref() == Some(&id));
-        }
-        if agents.is_empty() {
-            return Err(Failure::new(
-                "found no agent that is connected to the master, so no images can be managed",
-            )
-            .hint("`mezzo agents` lists the agents and their states"));
-        }
-        let call_agent = async |agent: &get_agents::Agent| {
-            let host = &agent.agent_info.hostname;
-            let result = async { call(master.agent(agent).await?, host).await }.await;
-            result.inspect_err(|error| warn(&format!("{host}: {}", Failure::of(error)))).ok()
-        };
-        let outcomes: Vec<Option<T>> =
-            stream::iter(&agents).map(call_agent).buffer_unordered(AGENTS_AT_ONCE).collect().await;
-        let results = Vec::from_iter(outcomes.into_iter().flatten());
-        Ok(AgentResults { failed: agents.len() - results.len(), results })
-    }
-}
-
-impl<T> AgentResults<T> {
-    fn check(&self) -> Result<(), Failure> {
-        match self.failed {
-            0 => Ok(()),
-            1 => Err(Failure::new("the command failed on 1 agent; see the error above")),
-            failed => Err(Failure::new(format!(
-                "the command failed on {failed} agents; see the errors above"
-            ))),
-        }
     }
 }
 

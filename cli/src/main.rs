@@ -28,6 +28,7 @@
 //! `mezzo run` exits with the code of its task.
 
 mod admin;
+mod agent_calls;
 mod app;
 mod arguments;
 mod can_i;
