@@ -23,6 +23,7 @@ use crate::logs::LogsArguments;
 use crate::output::Format;
 use crate::run::RunArguments;
 use crate::usage::{StatsArguments, TopArguments};
+use crate::volumes::VolumesArguments;
 
 /// Mezzo runs your programs on a cluster of Linux machines.
 #[derive(Debug, Parser)]
@@ -146,6 +147,8 @@ pub(crate) enum Command {
     Cp(CpArguments),
     /// List, pull and remove the container images of agents.
     Images(ImagesArguments),
+    /// List and remove persistent and named volumes.
+    Volumes(VolumesArguments),
     /// Show the resource usage of a running task.
     Stats(StatsArguments),
     /// Watch the resource usage of all running tasks.

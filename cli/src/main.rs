@@ -11,6 +11,7 @@
 //! | `log` | inspection, backup and restore of the replicated log |
 //! | `logs`, `files`, `kill` | reading a task's output and files, killing a task |
 //! | `images` | listing, pulling and removing images |
+//! | `volumes` | listing and removing volumes |
 //! | `find` | lookup of tasks, agents and frameworks |
 //! | `usage` | `mezzo stats`, `mezzo top` |
 //! | `gone` | `mezzo mark-agent-gone` |
@@ -56,6 +57,7 @@ mod run;
 mod secret;
 mod terminal;
 mod usage;
+mod volumes;
 mod waiting;
 
 use std::io::Write;
@@ -150,6 +152,7 @@ async fn dispatch(arguments: Arguments) -> Result<u8, Failure> {
         Command::Logs(arguments) => logs::logs(&global, &arguments).await,
         Command::Fs(arguments) => files::fs(&global, &arguments).await,
         Command::Cp(arguments) => files::cp(&global, &arguments).await,
+        Command::Volumes(arguments) => volumes::volumes(&global, arguments).await,
         Command::Images(arguments) => images::images(&global, arguments).await,
         Command::Stats(arguments) => usage::stats(&global, &arguments).await,
         Command::Top(arguments) => usage::top(&global, &arguments).await,

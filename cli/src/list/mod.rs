@@ -1,6 +1,7 @@
 //! `mezzo ps`, `mezzo agents` and `mezzo frameworks`.
 
 mod agent_row;
+mod disk_usage;
 mod framework_row;
 mod task_network;
 mod task_row;
@@ -15,6 +16,7 @@ use crate::arguments::Global;
 use crate::failure::{Failure, note};
 use crate::find;
 use crate::list::agent_row::AgentRow;
+use crate::list::disk_usage::DiskUsage;
 use crate::list::framework_row::FrameworkRow;
 use crate::list::task_row::TaskRow;
 use crate::output;
@@ -67,11 +69,15 @@ pub(crate) async fn tasks(global: &Global, arguments: &PsArguments) -> Result<()
         })
         .collect();
     let now = now_seconds();
-    let mut rows: Vec<TaskRow> = all_tasks(&tasks)
+    let listed: Vec<&v1::Task> = all_tasks(&tasks)
         .filter(|task| arguments.all || !is_terminal(task.state()))
         .filter(|task| framework.as_ref().is_none_or(|id| task.framework_id.value == *id))
-        .map(|task| TaskRow::new(task, hostnames.get(task.agent_id.value.as_str()).copied(), now))
         .collect();
+    let usage = DiskUsage::fetch(&master, &agents.agents, &listed).await;
+    let mut rows = Vec::from_iter(listed.into_iter().map(|task| {
+        let hostname = hostnames.get(task.agent_id.value.as_str()).copied();
+        TaskRow::new(task, hostname, now).with_disk_usage(usage.of(task))
+    }));
     let connected = frameworks.frameworks.iter().filter(|framework| framework.connected);
     let infos = connected.map(|framework| &framework.framework_info).filter(|info| {
         framework

@@ -1,7 +1,7 @@
 //! A line of `mezzo ps`.
 
 use mezzo_sdk::v1::task_status::Reason;
-use mezzo_sdk::v1::{CheckStatusInfo, FrameworkInfo, Task, TaskState};
+use mezzo_sdk::v1::{CheckStatusInfo, FrameworkInfo, ResourceStatistics, Task, TaskState};
 use mezzo_sdk::{ProcessExit, is_terminal, state_name};
 use serde::Serialize;
 
@@ -35,6 +35,9 @@ pub(crate) struct TaskRow {
     cpus: f64,
     mem_mb: f64,
     disk_mb: f64,
+    /// Usage and enforced limit of the sandbox and the writable layer, if the task runs and its agent has answered.
+    disk_used_bytes: Option<u64>,
+    disk_limit_bytes: Option<u64>,
     /// Port ranges, such as `31000-31002,31007`; empty without ports.
     ports: String,
     #[serde(flatten)]
@@ -89,6 +92,8 @@ impl TaskRow {
             cpus: quantity::scalar(&task.resources, "cpus"),
             mem_mb: quantity::scalar(&task.resources, "mem"),
             disk_mb: quantity::scalar(&task.resources, "disk"),
+            disk_used_bytes: None,
+            disk_limit_bytes: None,
             ports: quantity::ports(&task.resources),
             network: TaskNetwork::of(task),
             // Show "healthy" only while the task runs, but keep "unhealthy" after a health check has killed the task.
@@ -117,6 +122,13 @@ impl TaskRow {
             age_seconds: since.map(|since| now - since),
             unknown_health: expects_health,
         }
+    }
+
+    pub(crate) fn with_disk_usage(self, statistics: Option<&ResourceStatistics>) -> Self {
+        let Some(&ResourceStatistics { disk_used_bytes, disk_limit_bytes, .. }) = statistics else {
+            return self;
+        };
+        TaskRow { disk_used_bytes, disk_limit_bytes, ..self }
     }
 
     /// Builds a single row that stands for all of a framework's tasks that are still waiting for an offer.
@@ -161,10 +173,23 @@ impl TaskRow {
         parts.join(", ")
     }
 
+    /// Formats disk usage and limit, as in `12/100 MB`.
+    fn disk(&self) -> String {
+        let megabytes = |bytes: u64| bytes.saturating_add(1 << 19) >> 20;
+        match (self.disk_used_bytes.map(megabytes), self.disk_limit_bytes.map(megabytes)) {
+            (Some(used), Some(limit)) => format!("{used}/{limit} MB"),
+            (Some(used), None) => format!("{used} MB"),
+            (None, Some(limit)) => format!("-/{limit} MB"),
+            (None, None) if self.disk_mb > 0.0 => format!("-/{} MB", amount(self.disk_mb)),
+            (None, None) => "-".to_owned(),
+        }
+    }
+
     /// Returns why the agent killed the task. The exit status of such a task shows only how it reacted to the signal.
     fn kill_cause(&self) -> Option<&'static str> {
         match self.reason.and_then(Reason::from_str_name) {
             Some(Reason::ContainerLimitationMemory) => Some("out of memory"),
+            Some(Reason::ContainerLimitationDisk) => Some("out of disk space"),
             Some(Reason::AgentDraining) => Some("agent drained"),
             Some(Reason::MaxCompletionTimeReached) => Some("time limit reached"),
             _ if self.state == "TASK_KILLED" && self.healthy == Some(false) => {
@@ -218,8 +243,8 @@ fn check_result(status: &CheckStatusInfo) -> Option<String> {
 
 impl Row for TaskRow {
     const HEADINGS: &'static [&'static str] = &[
-        "TASK", "NAME", "STATE", "HEALTH", "SINCE", "AGENT", "CPUS", "MEM", "ADDRESS", "PORTS",
-        "DETAILS",
+        "TASK", "NAME", "STATE", "HEALTH", "SINCE", "AGENT", "CPUS", "MEM", "DISK", "ADDRESS",
+        "PORTS", "DETAILS",
     ];
 
     fn cells(&self) -> Vec<String> {
@@ -232,6 +257,7 @@ impl Row for TaskRow {
             self.agent.clone().unwrap_or_else(|| self.agent_id.clone()),
             amount(self.cpus),
             format!("{} MB", amount(self.mem_mb)),
+            self.disk(),
             self.network.addresses(),
             self.network.port_mappings().unwrap_or_else(|| self.ports.clone()),
             self.details(),
@@ -299,6 +325,7 @@ mod tests {
                 "node1",
                 "0.1",
                 "32 MB",
+                "-",
                 "",
                 "",
                 "out of memory"
@@ -364,7 +391,7 @@ mod tests {
                 r#"{"task_id":"web.1","name":"web","state":"TASK_FAILED","framework_id":"f","#,
                 r#""agent_id":"a","agent":null,"user":null,"role":"ads","#,
                 r#""image":null,"image_digest":null,"cpus":0.1,"mem_mb":32.0,"#,
-                r#""disk_mb":0.0,"ports":"","addresses":[],"port_mappings":[],"#,
+                r#""disk_mb":0.0,"disk_used_bytes":null,"disk_limit_bytes":null,"ports":"","addresses":[],"port_mappings":[],"#,
                 r#""healthy":null,"check":null,"since":30.0,"started":10.0,"exit_code":null,"#,
                 r#""signal":9,"reason":"REASON_CONTAINER_LIMITATION_MEMORY","#,
                 r#""message":"out of memory"}"#

@@ -9,6 +9,7 @@ use mezzo_sdk::{Secret, Task};
 use crate::failure::Failure;
 use crate::quantity::{parse_amount, parse_duration, parse_megabytes};
 use crate::run::container::ContainerArguments;
+use crate::run::disk::{IoArguments, parse_disk};
 use crate::run::health::HealthArguments;
 use crate::run::network::NetworkArguments;
 use crate::run::placement::PlacementArguments;
@@ -44,9 +45,9 @@ pub(crate) struct RunArguments {
     #[arg(long, value_name = "SIZE", default_value = "32", value_parser = parse_memory)]
     pub(crate) mem: f64,
 
-    /// Disk to allocate per instance, in megabytes or with a unit, such as 10G. Used for scheduling only;
-    /// an instance can write more.
-    #[arg(long, value_name = "SIZE", value_parser = parse_megabytes)]
+    /// Disk space per instance, in megabytes or with a unit, such as 10G. An instance that writes more gets an error
+    /// or is killed [default: no limit]
+    #[arg(long, value_name = "SIZE", value_parser = parse_disk)]
     pub(crate) disk: Option<f64>,
 
     /// Number of ports per instance, passed in the variables PORT0, PORT1 and so on.
@@ -119,6 +120,9 @@ pub(crate) struct RunArguments {
     pub(crate) network: NetworkArguments,
 
     #[command(flatten)]
+    pub(crate) io: IoArguments,
+
+    #[command(flatten)]
     pub(crate) health: HealthArguments,
 
     #[command(flatten)]
@@ -176,6 +180,7 @@ impl RunArguments {
             .mem(self.mem)
             .ports(usize::from(self.ports).max(check_ports))
             .gpus(self.gpus)
+            .io_limits(self.io.limits())
             .argv(self.command.iter().map(String::as_str));
         task = self.container.apply(task);
         task = self.network.apply(task);

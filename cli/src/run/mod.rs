@@ -13,6 +13,7 @@
 mod arguments;
 mod batch;
 mod container;
+mod disk;
 mod ending;
 mod health;
 mod network;

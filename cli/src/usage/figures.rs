@@ -6,6 +6,7 @@ use serde::Serialize;
 
 use crate::output::Row;
 use crate::usage::amount::{absent, bit_rate, bytes, cpus, short_bytes};
+use crate::usage::disk::DiskSpace;
 use crate::usage::kernel::Kernel;
 
 /// Maximum width of a task id in `mezzo top`.
@@ -36,6 +37,8 @@ pub(crate) struct Figures {
     mem_swap_bytes: Option<u64>,
     mem_limit_bytes: Option<u64>,
     threads: Option<u32>,
+    #[serde(flatten)]
+    disk: DiskSpace,
     ingress_limit_bits_per_second: Option<u64>,
     egress_limit_bits_per_second: Option<u64>,
     #[serde(flatten)]
@@ -104,6 +107,7 @@ impl Figures {
             mem_swap_bytes: statistics.mem_swap_bytes,
             mem_limit_bytes: statistics.mem_limit_bytes,
             threads: statistics.threads,
+            disk: DiskSpace::new(&statistics),
             ingress_limit_bits_per_second: statistics.net_rx_rate_limit.map(bits),
             egress_limit_bits_per_second: statistics.net_tx_rate_limit.map(bits),
             denials: kernel.denials(),
@@ -172,6 +176,7 @@ impl Figures {
         ];
         let line = |(name, value): (&str, Option<String>)| Some(Figure::new(name, value?));
         let mut lines = Vec::from_iter(figures.into_iter().filter_map(line));
+        lines.extend(self.disk.lines());
         lines.extend(self.kernel.lines());
         lines
     }

@@ -2,6 +2,7 @@
 
 pub(crate) mod amount;
 mod denial;
+mod disk;
 mod figures;
 mod kernel;
 mod poller;
