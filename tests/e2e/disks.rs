@@ -1,5 +1,11 @@
-//! Disks that are full, slow or damaged.
+//! Disks that are full, slow or damaged, and the limits that keep tasks from filling them.
 
 mod damaged;
 pub mod faults;
+mod fixture;
+mod io_limits;
+mod limits;
+mod project_quotas;
+mod reserve;
 mod slow;
+mod volumes;

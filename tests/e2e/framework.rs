@@ -51,6 +51,11 @@ impl Probe {
         Self::connect_as(cluster, Self::framework().without_capability(partition_aware)).await
     }
 
+    /// Subscribes in `role`, to get offers of its reservations and volumes.
+    pub(crate) async fn connect_in_role(cluster: &Cluster, role: &str) -> Self {
+        Self::connect_as(cluster, Self::framework().roles([role.to_owned()])).await
+    }
+
     fn framework() -> Framework {
         Framework::new("probe", "root").failover_timeout(Duration::from_secs(600))
     }

@@ -1,4 +1,4 @@
-//! A small dedicated file system for tests: ext4, or btrfs with a quota, on a loop device.
+//! A small dedicated file system for tests: ext4, XFS or btrfs on a loop device.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -40,6 +40,20 @@ impl Disk {
         let mount_point = directory.display().to_string();
         run("btrfs", &["quota", "enable", &mount_point])?;
         run("btrfs", &["qgroup", "limit", &format!("{quota_mib}M"), &mount_point])?;
+        Ok(disk)
+    }
+
+    /// Creates `directory` and mounts a new file system of `mib` MiB with project quotas on it. `mkfs` is the program
+    /// that creates the file system, with its options.
+    pub fn with_project_quotas(directory: &Path, mib: u64, mkfs: (&str, &[&str])) -> Result<Self> {
+        fs::create_dir_all(directory).context("cannot create the mount point")?;
+        let image = tempfile::Builder::new().prefix("mezzo-disk-").tempdir()?;
+        let disk = Self { image, mount_point: directory.to_owned() };
+        File::create(disk.image())?.set_len(mib << 20)?;
+        let image = disk.image().display().to_string();
+        run(mkfs.0, &[mkfs.1, &["-q", &image]].concat())?;
+        run("modprobe", &["-a", "loop", "quota_v2", "xfs"])?;
+        run("mount", &["-o", "loop,prjquota", &image, &directory.display().to_string()])?;
         Ok(disk)
     }
 

@@ -253,6 +253,11 @@ const MACHINE: &[Package] = &[
         is_present: || vm::file_server().is_some(),
     },
     Package {
+        package: "xfsprogs",
+        reason: "creates XFS file systems for the tests of project quotas",
+        is_present: || on_path("mkfs.xfs"),
+    },
+    Package {
         package: "seabios",
         reason: "boots the virtual machine",
         is_present: || Path::new("/usr/share/seabios/bios-256k.bin").exists(),

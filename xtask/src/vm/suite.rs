@@ -53,6 +53,7 @@ const SELECTIONS: &[TestSelection] = &[
         names: &[
             "tasks::gpus::",
             "images::cgroups::",
+            "disks::io_limits::",
             "guards::",
             "survival::",
             "lifecycle::cpu_limit",
@@ -64,6 +65,8 @@ const SELECTIONS: &[TestSelection] = &[
             "usage::",
         ],
     },
+    // Tests that run only here, because not every kernel has project quotas.
+    TestSelection { binary_id: "mezzo-tests::e2e", names: &["disks::project_quotas::"] },
 ];
 
 /// Builds the tests and runs them in a single boot.

@@ -1,0 +1,78 @@
+//! Tasks without `disk` cannot take the space that the agent needs.
+
+use anyhow::Result;
+use mezzo_sdk::{Image, Volume};
+use mezzo_tests::{Disk, Registry};
+
+use super::fixture::{Fixture, WAIT, assert_limited, writer};
+
+const EVICTED: &str = "this task exceeds its allocation most";
+
+/// Starts an agent on a disk of `mib` MiB, of which about three quarters are left for tasks.
+async fn small_disk(mib: u64, flags: &[&str]) -> Result<Fixture> {
+    Fixture::on_disk(flags, |work_dir| Disk::mount(work_dir, mib).map(Some)).await
+}
+
+#[tokio::test]
+async fn frees_images_and_old_sandboxes_before_it_ends_a_task() -> Result<()> {
+    let registry = Registry::start()?;
+    let image = Image::named(registry.push_busybox("busybox", "", &[])?);
+    let mut fixture = small_disk(512, &["--disk-reserve=150MB"]).await?;
+    fixture.assert_succeeds(writer("pulls", "true").image(image)).await;
+    fixture.assert_succeeds(writer("old", "fallocate -l 180M file")).await;
+    let old_sandbox = fixture.sandbox("old");
+    assert!(old_sandbox.exists());
+
+    fixture.launch(writer("new", &format!("fallocate -l 150M file; {WAIT}"))).await;
+    fixture.cluster.wait("the image and the sandbox to be removed", |cluster| {
+        let images = String::from_utf8(cluster.mezzo(&["images"]).ok()?.stdout).ok()?;
+        (!images.contains("busybox") && !old_sandbox.exists()).then_some(())
+    })?;
+    fixture.until_gauge("task_disk_bytes", "new", 150).await;
+    fixture.go("new")?;
+    fixture.assert_finishes("new").await;
+    Ok(())
+}
+
+#[tokio::test]
+async fn ends_the_task_that_fills_a_named_volume_but_not_its_next_user() -> Result<()> {
+    let mut fixture = small_disk(128, &["--disk-reserve=50MB"]).await?;
+    let user = |id, script: &str| writer(id, script).volume(Volume::named("notes", "notes"));
+    let status = fixture.probe.run(user("fills", "fallocate -l 50M notes/file; sleep 600")).await;
+    assert_limited(&status, EVICTED);
+    fixture.launch(user("cleans", &format!("{WAIT}; rm notes/file"))).await;
+    assert_limited(&fixture.probe.run(writer("other", "put 2 file; sleep 600")).await, EVICTED);
+    fixture.go("cleans")?;
+    fixture.assert_finishes("cleans").await;
+    Ok(())
+}
+
+#[tokio::test]
+async fn ends_only_the_task_that_exceeds_its_allocation_most() -> Result<()> {
+    let mut fixture = small_disk(128, &[]).await?;
+    fixture.launch(writer("allocated", &format!("fallocate -l 50M file; {WAIT}")).disk(51.0)).await;
+    fixture.launch(writer("modest", &format!("put 2 file; {WAIT}"))).await;
+    fixture.until_gauge("task_disk_bytes", "allocated", 50).await;
+    fixture.until_gauge("task_disk_bytes", "modest", 2).await;
+    for (id, script) in [
+        ("blocks", "while :; do put 1 file 2>&- || sleep 0.1; done"),
+        ("inodes", "seq $(($(stat -f -c %d .) - 6000)) | xargs touch; sleep 600"),
+    ] {
+        assert_limited(&fixture.probe.run(writer(id, script)).await, EVICTED);
+        let (cluster, sandbox) = (&fixture.cluster, fixture.sandbox(id));
+        let has_recovered = || {
+            let metrics =
+                cluster.get(cluster.agent_address(), "/metrics/snapshot").unwrap_or_default();
+            !sandbox.exists()
+                && metrics.contains("removals_pending\":0")
+                && metrics.contains("store_refusing\":0")
+        };
+        fixture.probe.until_seen("the space to be freed", has_recovered).await;
+    }
+    fixture.assert_succeeds(writer("later", "put 1 file")).await;
+    for id in ["allocated", "modest"] {
+        fixture.go(id)?;
+        fixture.assert_finishes(id).await;
+    }
+    Ok(())
+}
