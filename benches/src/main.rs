@@ -9,6 +9,7 @@
 //! - `api`: a master under load.
 //! - `apps`: the app scheduler.
 //! - `launch`: the latency and cost of tasks.
+//! - `disks`: the cost of disk limits.
 //! - `ebpf`: the overhead of eBPF accounting.
 //! - `failover`: the downtime after the leader fails.
 //! - `images`: starts in an image, and pulls.
@@ -27,6 +28,7 @@ mod apps;
 mod baseline;
 mod conditions;
 mod counters;
+mod disks;
 mod ebpf;
 mod failover;
 mod images;
@@ -50,7 +52,7 @@ use self::rivals::mesos;
 type Bench = fn(&Sizes, &mut dyn FnMut(Measurement)) -> Result<()>;
 
 /// All benchmarks. The argument `api` selects every name that starts with `api/`.
-const BENCHES: [(&str, Bench); 17] = [
+const BENCHES: [(&str, Bench); 18] = [
     ("allocator", allocator::run),
     ("api/state", api::state),
     ("api/watchers", api::watchers),
@@ -61,6 +63,7 @@ const BENCHES: [(&str, Bench); 17] = [
     ("apps/start", apps::start::run),
     ("apps/updates", apps::updates::run),
     ("apps/scale", apps::scale::run),
+    ("disks", disks::run),
     ("ebpf", ebpf::run),
     ("failover", failover::run),
     ("images", images::run),

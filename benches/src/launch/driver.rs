@@ -58,8 +58,13 @@ impl Driver {
 
     /// Launches `count` identical tasks and returns their TASK_RUNNING statuses.
     pub async fn start_many(&mut self, argv: &[&str], count: usize) -> Result<Vec<TaskStatus>> {
-        let mut waiting = VecDeque::from_iter((0..count).map(|_| self.task(argv)));
-        let mut running = Vec::new();
+        let tasks = VecDeque::from_iter((0..count).map(|_| self.task(argv)));
+        self.start_tasks(tasks).await
+    }
+
+    /// Like [`start_many`](Self::start_many), for the given tasks.
+    pub async fn start_tasks(&mut self, mut waiting: VecDeque<Task>) -> Result<Vec<TaskStatus>> {
+        let (count, mut running) = (waiting.len(), Vec::new());
         while running.len() < count {
             self.launch_waiting(&mut waiting)?;
             let Some(status) = self.next().await? else { continue };
