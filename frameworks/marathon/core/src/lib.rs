@@ -15,3 +15,37 @@
 //! | `kills` | Tasks that must end |
 //! | `releases` | Volumes that must be destroyed |
 //! | `store` | Changed records |
+
+mod agents;
+mod calls;
+mod catalog;
+mod config;
+mod context;
+mod deployments;
+mod error;
+mod event;
+mod instance;
+mod io;
+mod kills;
+mod offer;
+mod plan;
+mod queue;
+mod releases;
+mod roles;
+mod scheduler;
+mod store;
+mod timers;
+mod workload;
+mod workloads;
+
+pub use catalog::{Catalog, Group, GroupSettings};
+pub use config::Config;
+pub use deployments::Deployment;
+pub use error::{Error, RestoreError, Violation};
+pub use event::Event;
+pub use instance::{Goal, Health, Instance, InstanceId, Task};
+pub use io::{Batch, Change, Command, Effect, Input};
+pub use plan::{Action, ActionKind, DeploymentId, GroupTransition, Plan, Transition};
+pub use queue::{OfferStatistics, QueueEntry, UnusedOffer};
+pub use scheduler::Scheduler;
+pub use workload::Failure;

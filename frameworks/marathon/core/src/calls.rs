@@ -1,0 +1,67 @@
+//! Calls to the master.
+
+use std::time::Duration;
+
+use mezzo_proto::v1;
+use mezzo_proto::v1::scheduler::Call;
+use mezzo_proto::v1::scheduler::call::{self, Type};
+use mezzo_types::{AgentId, OfferId, TaskId};
+
+fn of_type(kind: Type) -> Call {
+    Call { r#type: Some(kind as i32), ..Call::default() }
+}
+
+/// Returns ACCEPT, or DECLINE if there are no operations.
+pub(crate) fn answer(
+    id: v1::OfferId,
+    operations: Vec<v1::offer::Operation>,
+    refuse: Duration,
+) -> Call {
+    let offer_ids = vec![id];
+    let filters = Some(v1::Filters { refuse_seconds: Some(refuse.as_secs_f64()) });
+    if operations.is_empty() {
+        return Call {
+            decline: Some(call::Decline { offer_ids, filters }),
+            ..of_type(Type::Decline)
+        };
+    }
+    Call { accept: Some(call::Accept { offer_ids, operations, filters }), ..of_type(Type::Accept) }
+}
+
+pub(crate) fn decline_inverse_offer(id: &OfferId) -> Call {
+    let decline =
+        call::DeclineInverseOffers { inverse_offer_ids: vec![id.to_proto()], filters: None };
+    Call { decline_inverse_offers: Some(decline), ..of_type(Type::DeclineInverseOffers) }
+}
+
+pub(crate) fn revive(roles: Vec<String>) -> Call {
+    Call { revive: Some(call::Revive { roles }), ..of_type(Type::Revive) }
+}
+
+pub(crate) fn suppress(roles: Vec<String>) -> Call {
+    Call { suppress: Some(call::Suppress { roles }), ..of_type(Type::Suppress) }
+}
+
+pub(crate) fn kill(task: &TaskId) -> Call {
+    let kill = call::Kill { task_id: task.to_proto(), ..call::Kill::default() };
+    Call { kill: Some(kill), ..of_type(Type::Kill) }
+}
+
+/// Returns `None` if the status needs no acknowledgement.
+pub(crate) fn acknowledge(status: v1::TaskStatus) -> Option<Call> {
+    let acknowledge = call::Acknowledge {
+        agent_id: status.agent_id?,
+        task_id: status.task_id,
+        uuid: status.uuid?,
+    };
+    Some(Call { acknowledge: Some(acknowledge), ..of_type(Type::Acknowledge) })
+}
+
+/// Without tasks, the master reports all tasks that it knows.
+pub(crate) fn reconcile(tasks: &[(TaskId, AgentId)]) -> Call {
+    let tasks = tasks.iter().map(|(task, agent)| call::reconcile::Task {
+        task_id: task.to_proto(),
+        agent_id: Some(agent.to_proto()),
+    });
+    Call { reconcile: Some(call::Reconcile { tasks: tasks.collect() }), ..of_type(Type::Reconcile) }
+}

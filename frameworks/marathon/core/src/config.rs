@@ -1,0 +1,44 @@
+//! Settings of the scheduler.
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+/// Settings of a [`Scheduler`](crate::Scheduler). The defaults are Marathon's where it has the setting.
+#[derive(Clone, Debug)]
+pub struct Config {
+    /// Role that the framework has even if no app uses it.
+    pub default_role: String,
+    /// The framework's principal, which reservations and volumes must name.
+    pub principal: Option<String>,
+    /// Range from which service ports are assigned.
+    pub service_ports: RangeInclusive<u16>,
+    /// Maximum number of running deployments.
+    pub deployments_max: usize,
+    /// Maximum number of versions of each app and group. Versions that are in use are kept in addition.
+    pub versions_max: usize,
+    /// Time after which a task that does not run yet is replaced.
+    pub launch_timeout: Duration,
+    /// Time before an agent's maintenance window from which the agent gets no new instances.
+    pub maintenance_lead: Duration,
+    /// Size of all records above which apps cannot be created or grow. It must leave room in the masters' store for
+    /// the instances that have yet to start.
+    pub stored_bytes_max: usize,
+    /// Maximum size of a [`Batch`](crate::Batch). A value has at most half of this size.
+    pub batch_bytes_max: usize,
+}
+
+impl Default for Config {
+    fn default() -> Config {
+        Config {
+            default_role: "*".to_owned(),
+            principal: None,
+            service_ports: 10_000..=20_000,
+            deployments_max: 100,
+            versions_max: 50,
+            launch_timeout: Duration::from_secs(300),
+            maintenance_lead: Duration::from_secs(300),
+            stored_bytes_max: 160 << 20,
+            batch_bytes_max: 4 << 20,
+        }
+    }
+}

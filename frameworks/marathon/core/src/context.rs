@@ -1,0 +1,131 @@
+//! The services that all apps share, and the output of the current round.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::time::Duration;
+
+use mezzo_marathon_model::{PathId, Timestamp};
+use mezzo_proto::v1::scheduler::Call;
+use mezzo_toolkit::{BackoffPolicy, Retries};
+use mezzo_types::{AgentId, IdSource, Now, TaskId};
+
+use crate::agents::Agents;
+use crate::kills::Kills;
+use crate::releases::Releases;
+use crate::roles::Roles;
+use crate::store::Store;
+use crate::timers::{Timer, Timers};
+use crate::{Config, Effect, Event, InstanceId, calls};
+
+/// A new master reports a task only after its agent has registered, which takes from milliseconds to minutes.
+const RECONCILIATION_RETRIES: BackoffPolicy = BackoffPolicy {
+    initial: Duration::from_millis(250),
+    factor: 1.5,
+    max: Duration::from_secs(30),
+};
+/// Maximum number of tasks in one RECONCILE, which keeps the call near one megabyte.
+const RECONCILED_MAX: usize = 10_000;
+
+pub(crate) struct Context {
+    pub config: Config,
+    pub now: Now,
+    pub ids: IdSource,
+    pub store: Store,
+    pub agents: Agents,
+    pub kills: Kills,
+    pub releases: Releases,
+    pub roles: Roles,
+    /// Tasks whose state the master has yet to report.
+    pub reconciliation: Retries<(TaskId, AgentId)>,
+    /// Instances to write at the end of the round, so that several changes are encoded once.
+    pub changed_instances: BTreeSet<InstanceId>,
+    pub changed_endpoints: BTreeSet<PathId>,
+    subscribed: bool,
+    timers: Timers,
+    effects: VecDeque<Effect>,
+}
+
+impl Context {
+    pub fn new(config: Config, now: Now, seed: [u64; 2], store: Store) -> Context {
+        Context {
+            config,
+            now,
+            ids: IdSource::new(seed),
+            store,
+            agents: Agents::default(),
+            kills: Kills::default(),
+            releases: Releases::default(),
+            roles: Roles::default(),
+            reconciliation: Retries::new(RECONCILIATION_RETRIES),
+            changed_instances: BTreeSet::new(),
+            changed_endpoints: BTreeSet::new(),
+            subscribed: false,
+            timers: Timers::default(),
+            effects: VecDeque::new(),
+        }
+    }
+
+    pub fn time(&self) -> Timestamp {
+        self.now.into()
+    }
+
+    pub fn is_subscribed(&self) -> bool {
+        self.subscribed
+    }
+
+    /// Forgets the calls of the previous subscription. Reconciliation shows which calls are still needed.
+    pub fn set_subscribed(&mut self, subscribed: bool) {
+        self.subscribed = subscribed;
+        self.kills = Kills::default();
+        self.reconciliation = Retries::new(RECONCILIATION_RETRIES);
+        self.roles.resubscribe();
+        self.effects.retain(|effect| matches!(effect, Effect::Event(_)));
+        self.set_timer(Timer::Reconciliation, subscribed.then_some(Duration::ZERO));
+    }
+
+    /// Restarts a timer, or cancels it if `delay` is `None`. A delay of zero ends within the current input.
+    pub fn set_timer(&mut self, timer: Timer, delay: Option<Duration>) {
+        self.timers.set(timer, delay.map(|delay| self.now.plus(delay)));
+    }
+
+    pub fn pop_due_timer(&mut self) -> Option<Timer> {
+        self.timers.pop_due(self.now)
+    }
+
+    pub fn call(&mut self, call: Call) {
+        self.effects.push_back(Effect::Call(call));
+    }
+
+    pub fn emit(&mut self, event: Event) {
+        self.effects.push_back(Effect::Event(event));
+    }
+
+    pub fn poll_timeout(&self) -> Option<u64> {
+        let retries = [self.kills.next_deadline(), self.reconciliation.poll_timeout()];
+        retries.into_iter().flatten().chain(self.timers.next_deadline()).min()
+    }
+
+    /// Returns the writes first, then the endpoints, so that both precede the launches and kills that depend on them.
+    pub fn poll_effect(&mut self) -> Option<Effect> {
+        if let Some(batch) = self.store.poll_batch() {
+            return Some(Effect::Persist(batch));
+        }
+        if let Some(app) = self.changed_endpoints.pop_first() {
+            return Some(Effect::EndpointsChanged(app));
+        }
+        if self.effects.is_empty() && self.subscribed {
+            self.queue_due_calls();
+        }
+        self.effects.pop_front()
+    }
+
+    fn queue_due_calls(&mut self) {
+        while let Some(task) = self.kills.poll(self.now) {
+            self.call(calls::kill(&task));
+        }
+        let tasks = self.reconciliation.take_due(self.now, RECONCILED_MAX);
+        if !tasks.is_empty() {
+            self.call(calls::reconcile(&tasks));
+        }
+        self.roles.flush(&self.config.default_role, &mut self.effects);
+    }
+}

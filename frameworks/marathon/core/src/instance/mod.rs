@@ -1,0 +1,186 @@
+//! An instance of an app: a sequence of tasks with the same index and volumes.
+
+mod id;
+mod task;
+
+use std::sync::Arc;
+
+use mezzo_marathon_model::{App, Timestamp};
+use mezzo_proto::v1::TaskState;
+use mezzo_toolkit::AgentProfile;
+use mezzo_types::TaskId;
+use serde::{Deserialize, Serialize};
+
+pub use id::InstanceId;
+pub use task::{Health, Task};
+pub(crate) use task::{condition_of, has_ended, message_of, state_name};
+
+use crate::RestoreError;
+use crate::catalog::VersionCache;
+
+/// An instance of an app or job.
+#[derive(Clone, Debug)]
+pub struct Instance {
+    pub id: InstanceId,
+    /// Number that the instance shares only with its replacement.
+    pub index: u32,
+    /// Number of the job's run.
+    pub run: Option<u64>,
+    /// The definition with which the task was launched.
+    pub app: Arc<App>,
+    pub agent: Arc<AgentProfile>,
+    /// Persistence ids, in the order of the definition.
+    pub volumes: Vec<String>,
+    pub goal: Goal,
+    pub task: Task,
+    pub(crate) volume_state: VolumeState,
+    /// False until the master has reported the task in the current subscription.
+    pub(crate) confirmed: bool,
+    /// True if the instance must leave its agent.
+    pub(crate) evacuating: bool,
+}
+
+/// The future of an instance after the end of its task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Goal {
+    /// The instance gets a new task, unless another instance has taken over its index.
+    Running,
+    /// The instance keeps its volumes until the app is scaled up.
+    Stopped,
+    /// The instance is forgotten, and its volumes are destroyed.
+    Decommissioned,
+}
+
+impl Goal {
+    /// Returns Marathon's name of the goal.
+    pub fn name(self) -> &'static str {
+        match self {
+            Goal::Running => "Running",
+            Goal::Stopped => "Stopped",
+            Goal::Decommissioned => "Decommissioned",
+        }
+    }
+}
+
+/// The knowledge about a resident instance's volumes, which are created in the same ACCEPT as its first task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum VolumeState {
+    /// The ACCEPT may have been lost.
+    Requested,
+    /// The reservation exists, but the agent may have failed to create a volume.
+    Reserved,
+    /// A task has run, so a missing volume must not be replaced with an empty volume.
+    Used,
+}
+
+impl VolumeState {
+    pub fn implied_by(state: TaskState) -> VolumeState {
+        match state {
+            TaskState::TaskRunning | TaskState::TaskFinished => VolumeState::Used,
+            TaskState::TaskStarting | TaskState::TaskFailed | TaskState::TaskKilled => {
+                VolumeState::Reserved
+            }
+            _ => VolumeState::Requested,
+        }
+    }
+}
+
+/// The state of an instance, from the least to the most useful.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Phase {
+    /// The task has ended.
+    Idle,
+    /// The task has been unreachable long enough to be replaced.
+    Inactive,
+    /// The task finishes its requests, or is being killed.
+    Stopping,
+    Unreachable,
+    /// The task does not run yet.
+    Staging,
+    /// The task does not pass its checks, or its agent is killing it.
+    NotReady,
+    /// The task receives requests.
+    Ready,
+    /// The task has been ready for `minHealthyTime`.
+    Available,
+}
+
+impl Instance {
+    /// Returns the id of the latest task.
+    pub fn task_id(&self) -> TaskId {
+        self.id.task_id(self.task.incarnation)
+    }
+
+    /// Returns whether the instance should receive requests.
+    pub fn is_ready(&self) -> bool {
+        self.phase() >= Phase::Ready
+    }
+
+    /// Returns Marathon's name of the instance's state, such as `Running`.
+    pub fn condition(&self) -> &'static str {
+        if self.task.inactive { "UnreachableInactive" } else { condition_of(self.task.state) }
+    }
+
+    pub(crate) fn phase(&self) -> Phase {
+        let task = &self.task;
+        let is_healthy = self.app.health_checks.is_empty() || task.health.healthy == Some(true);
+        let passes_checks = is_healthy && (self.app.readiness_checks.is_empty() || task.ready);
+        match task.state {
+            state if has_ended(state) => Phase::Idle,
+            _ if task.stopping => Phase::Stopping,
+            TaskState::TaskUnreachable if task.inactive => Phase::Inactive,
+            TaskState::TaskUnreachable => Phase::Unreachable,
+            TaskState::TaskStaging | TaskState::TaskStarting => Phase::Staging,
+            TaskState::TaskRunning if passes_checks && task.available => Phase::Available,
+            TaskState::TaskRunning if passes_checks => Phase::Ready,
+            _ => Phase::NotReady,
+        }
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        has_ended(self.task.state)
+    }
+
+    pub(crate) fn is_resident(&self) -> bool {
+        !self.volumes.is_empty()
+    }
+
+    pub(crate) fn record(&self) -> InstanceRecord {
+        let Instance { id, index, run, app, agent, volumes, goal, task, volume_state, .. } =
+            self.clone();
+        let (version, agent) = (app.version, AgentProfile::clone(&agent));
+        InstanceRecord { id, index, run, version, agent, volumes, goal, task, volume_state }
+    }
+}
+
+/// The stored form of an [`Instance`].
+#[derive(Serialize, Deserialize)]
+pub(crate) struct InstanceRecord {
+    id: InstanceId,
+    index: u32,
+    run: Option<u64>,
+    version: Timestamp,
+    agent: AgentProfile,
+    volumes: Vec<String>,
+    goal: Goal,
+    task: Task,
+    volume_state: VolumeState,
+}
+
+impl InstanceRecord {
+    pub fn restore(self, versions: &mut VersionCache) -> Result<Instance, RestoreError> {
+        Ok(Instance {
+            app: versions.get(&self.id.app, self.version)?,
+            id: self.id,
+            index: self.index,
+            run: self.run,
+            agent: Arc::new(self.agent),
+            volumes: self.volumes,
+            goal: self.goal,
+            task: self.task,
+            volume_state: self.volume_state,
+            confirmed: false,
+            evacuating: false,
+        })
+    }
+}

@@ -1,0 +1,81 @@
+//! Inputs and effects of the scheduler.
+
+use mezzo_marathon_model::{Definitions, PathId, Timestamp};
+use mezzo_proto::v1;
+use mezzo_types::{AgentId, FrameworkId, OfferId};
+
+use crate::{DeploymentId, Event, InstanceId};
+
+/// An event of the subscription. The framework needs the capabilities `PARTITION_AWARE`, `MULTI_ROLE`,
+/// `TASK_KILLING_STATE` and `RESERVATION_REFINEMENT`.
+#[derive(Clone, Debug)]
+pub enum Input {
+    Subscribed(FrameworkId),
+    Disconnected,
+    Offers(Vec<v1::Offer>),
+    InverseOffers(Vec<v1::InverseOffer>),
+    InverseRescinded(OfferId),
+    /// A status update, which the scheduler acknowledges itself.
+    Update(v1::TaskStatus),
+    /// A FAILURE event without an executor.
+    AgentRemoved(AgentId),
+}
+
+/// A request that changes definitions; see [`Scheduler::plan`](crate::Scheduler::plan).
+#[derive(Clone, Debug)]
+pub enum Change {
+    /// Creates or replaces apps and groups.
+    Define(Definitions),
+    /// Removes an app, and destroys its persistent volumes.
+    RemoveApp(PathId),
+    /// Removes a group with all its content.
+    RemoveGroup(PathId),
+    /// Replaces all instances of an app.
+    Restart(PathId),
+    /// Multiplies the instances of each app in a group, and rounds up.
+    ScaleGroup(PathId, f64),
+    /// Returns to an earlier version of an app.
+    RevertApp(PathId, Timestamp),
+    /// Returns to the apps of an earlier version of a group. The settings of groups stay as they are.
+    RevertGroup(PathId, Timestamp),
+    /// Cancels a deployment, and restores the definitions that it changed.
+    RollBack(DeploymentId),
+    /// Stops instances, and scales their apps down accordingly.
+    KillAndScale(Vec<InstanceId>),
+}
+
+/// A request that changes no definition.
+#[derive(Clone, Debug)]
+pub enum Command {
+    /// Ends a deployment without a rollback. Its apps keep approaching their definitions, without order or deadline.
+    Cancel(DeploymentId),
+    /// Stops instances, which are then replaced. `wipe` also destroys their persistent volumes.
+    Kill { instances: Vec<InstanceId>, wipe: bool },
+    /// Ends an app's launch delay, and resumes an app that has given up.
+    ResetDelay(PathId),
+    /// Continues an app's update after its canaries or a pause.
+    Promote(PathId),
+    /// Starts a run of a job.
+    StartRun(PathId),
+    /// Stops the active runs of a job.
+    StopRuns(PathId),
+}
+
+/// Keys with their new values, or with `None` to delete them. If a key occurs twice, its last entry counts.
+pub type Batch = Vec<(String, Option<Vec<u8>>)>;
+
+/// I/O for the shell. The shell carries out the effects in order, and finishes each `Persist` before it continues.
+/// It answers requests after the last `Persist` of their round.
+#[derive(Clone, Debug)]
+pub enum Effect {
+    /// Writes the batch atomically. If that is impossible, the shell must restore a new scheduler from the store.
+    Persist(Batch),
+    /// Sends a call, which lacks the framework id. The scheduler recovers from lost calls by itself.
+    Call(v1::scheduler::Call),
+    /// Sends UPDATE_FRAMEWORK.
+    Roles { roles: Vec<String>, suppressed: Vec<String> },
+    /// Updates DNS and the router: the app's definition or its [ready](crate::Instance::is_ready) instances changed.
+    EndpointsChanged(PathId),
+    /// Informs the subscribers of the event stream.
+    Event(Event),
+}

@@ -1,0 +1,224 @@
+//! A change while it is being planned.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use mezzo_marathon_model::{App, Definitions, Invalid, PathId, Timestamp, VersionInfo};
+
+use super::{GroupTransition, Plan, Transition, order, validation};
+use crate::catalog::within;
+use crate::{Catalog, Config, Error, Group, GroupSettings};
+
+/// New definitions on top of the catalog, which stays unchanged. `None` removes an app or group.
+pub(crate) struct Draft<'a> {
+    pub(super) catalog: &'a Catalog,
+    pub(super) apps: BTreeMap<PathId, Option<App>>,
+    pub(super) groups: BTreeMap<PathId, Option<GroupSettings>>,
+    version: Timestamp,
+    /// Configuration versions that do not follow from the definition: new for a restart, and old for a rollback.
+    config_versions: BTreeMap<PathId, Timestamp>,
+}
+
+impl<'a> Draft<'a> {
+    pub fn new(catalog: &'a Catalog, time: Timestamp) -> Draft<'a> {
+        // Versions must grow, even within one millisecond or if a new leader's clock is behind.
+        let latest = catalog.group(&PathId::root()).map(Group::version).unwrap_or_default();
+        Draft {
+            catalog,
+            apps: BTreeMap::new(),
+            groups: BTreeMap::new(),
+            version: time.max(latest.plus(Duration::from_millis(1))),
+            config_versions: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn app(&self, id: &PathId) -> Option<&App> {
+        self.apps.get(id).map_or_else(|| self.catalog.app(id).map(Arc::as_ref), Option::as_ref)
+    }
+
+    pub(super) fn group(&self, id: &PathId) -> Option<&GroupSettings> {
+        let stored = || self.catalog.group(id).map(|group| &group.settings);
+        self.groups.get(id).map_or_else(stored, Option::as_ref)
+    }
+
+    pub(super) fn apps_within(&self, group: &PathId) -> impl Iterator<Item = &App> {
+        let unchanged = self.catalog.apps(group).filter(|app| !self.apps.contains_key(&app.id));
+        unchanged.map(Arc::as_ref).chain(within(&self.apps, group).flatten())
+    }
+
+    /// Returns a copy of an app's definition to change.
+    pub fn existing_app(&self, id: &PathId) -> Result<App, Error> {
+        self.app(id).cloned().ok_or_else(|| Error::UnknownApp(id.clone()))
+    }
+
+    pub fn put(&mut self, app: App) {
+        self.create_parents(&app.id);
+        self.apps.insert(app.id.clone(), Some(app));
+    }
+
+    /// Puts an earlier definition, whose remaining instances then count as up to date.
+    pub fn put_back(&mut self, app: &App) {
+        self.config_versions.insert(app.id.clone(), app.config_version());
+        self.put(app.clone());
+    }
+
+    pub fn restart(&mut self, id: &PathId) -> Result<(), Error> {
+        self.put(self.existing_app(id)?);
+        self.config_versions.insert(id.clone(), self.version);
+        Ok(())
+    }
+
+    pub fn remove_app(&mut self, id: &PathId) -> Result<(), Error> {
+        self.apps.insert(self.existing_app(id)?.id, None);
+        Ok(())
+    }
+
+    pub fn remove_group(&mut self, id: &PathId) -> Result<(), Error> {
+        self.catalog.group(id).ok_or_else(|| Error::UnknownGroup(id.clone()))?;
+        self.apps.extend(self.catalog.apps(id).map(|app| (app.id.clone(), None)));
+        let groups = self.catalog.groups(id).filter(|group| !group.id.is_root());
+        self.groups.extend(groups.map(|group| (group.id.clone(), None)));
+        Ok(())
+    }
+
+    pub fn define(&mut self, definitions: Definitions) -> Result<(), Error> {
+        let catalog = self.catalog;
+        let ids = definitions.groups.iter().map(|group| &group.id);
+        let named = BTreeSet::from_iter(ids.flat_map(|id| id.ancestors().chain([id.clone()])));
+        for group in &definitions.groups {
+            let is_child = |id: &&PathId| id.parent().as_ref() == Some(&group.id);
+            if group.replaces_apps {
+                let children = catalog.apps(&group.id).map(|app| &app.id).filter(is_child);
+                self.apps.extend(children.map(|id| (id.clone(), None)));
+            }
+            if group.replaces_groups {
+                let children = catalog.groups(&group.id).map(|child| &child.id).filter(is_child);
+                children
+                    .filter(|id| !named.contains(id))
+                    .try_for_each(|id| self.remove_group(id))?;
+            }
+        }
+        for group in definitions.groups {
+            let old = self.group(&group.id).cloned().unwrap_or_default();
+            let settings = GroupSettings {
+                dependencies: group.dependencies.unwrap_or(old.dependencies),
+                enforce_role: group.enforce_role.unwrap_or(old.enforce_role),
+            };
+            self.put_group(group.id, settings);
+        }
+        definitions.apps.into_iter().for_each(|app| self.put(app));
+        Ok(())
+    }
+
+    pub fn scale_group(&mut self, id: &PathId, factor: f64) -> Result<(), Error> {
+        self.group(id).ok_or_else(|| Error::UnknownGroup(id.clone()))?;
+        for app in self.catalog.apps(id) {
+            let instances = (f64::from(app.instances) * factor).ceil() as u32;
+            if instances > 1 && app.is_single_instance() {
+                let message = format!("'{}' may have only 1 instance, not {instances}", app.id);
+                return Err(Invalid::at("/scaleBy", message).into());
+            }
+            self.put(App { instances, ..App::clone(app) });
+        }
+        Ok(())
+    }
+
+    pub fn revert_app(&mut self, id: &PathId, version: Timestamp) -> Result<(), Error> {
+        self.existing_app(id)?;
+        let app = self.catalog.app_version(id, version);
+        self.put(Arc::unwrap_or_clone(
+            app.ok_or_else(|| Error::UnknownVersion(id.clone(), version))?,
+        ));
+        Ok(())
+    }
+
+    pub fn revert_group(&mut self, id: &PathId, version: Timestamp) -> Result<(), Error> {
+        self.apps.extend(self.catalog.apps(id).map(|app| (app.id.clone(), None)));
+        for app in self.catalog.apps_at(id, version)? {
+            self.put(Arc::unwrap_or_clone(app));
+        }
+        Ok(())
+    }
+
+    pub fn roll_back(&mut self, plan: &Plan) {
+        for (id, transition) in &plan.apps {
+            match &transition.old {
+                Some(old) => self.put_back(old),
+                None => _ = self.apps.insert(id.clone(), None),
+            }
+        }
+        self.roll_back_groups(plan);
+    }
+
+    /// Restores the groups of `plan`. Groups are not locked, so later settings and later content stay.
+    pub fn roll_back_groups(&mut self, plan: &Plan) {
+        for (id, transition) in plan.groups.iter().rev() {
+            if self.catalog.group(id).map(|group| &group.settings) != transition.new.as_ref() {
+                continue;
+            }
+            if let Some(old) = &transition.old {
+                self.put_group(id.clone(), old.clone());
+            } else if self.apps_within(id).next().is_none()
+                && self.catalog.groups(id).skip(1).all(|child| self.group(&child.id).is_none())
+            {
+                self.groups.insert(id.clone(), None);
+            }
+        }
+    }
+
+    fn put_group(&mut self, id: PathId, settings: GroupSettings) {
+        self.create_parents(&id);
+        self.groups.insert(id, Some(settings));
+    }
+
+    fn create_parents(&mut self, id: &PathId) {
+        for parent in id.ancestors() {
+            if self.group(&parent).is_none() {
+                let stored = self.catalog.group(&parent).map(|group| group.settings.clone());
+                self.groups.insert(parent, Some(stored.unwrap_or_default()));
+            }
+        }
+    }
+
+    /// Validates the draft. `stable` returns the last definition of an app that worked.
+    pub fn finish(
+        mut self,
+        config: &Config,
+        stable: impl Fn(&PathId) -> Option<Arc<App>>,
+    ) -> Result<Plan, Error> {
+        validation::assign_service_ports(&mut self, &config.service_ports)?;
+        validation::check(&self)?;
+        let depths = order::depths(&self)?;
+        let mut plan = Plan { version: self.version, ..Plan::default() };
+        for (id, new) in std::mem::take(&mut self.apps) {
+            let (old, stable) = (self.catalog.app(&id).cloned(), stable(&id));
+            let new = new.map(|new| Arc::new(self.stamp(new, old.as_deref(), stable.as_deref())));
+            let is_unchanged = old.as_ref().zip(new.as_ref()).is_some_and(|(old, new)| {
+                old.config_version() == new.config_version() && old.same_definition(new)
+            });
+            if !is_unchanged {
+                plan.apps.insert(id, Transition { old, new, stable });
+            }
+        }
+        for (id, new) in self.groups {
+            let old = self.catalog.group(&id).map(|group| group.settings.clone());
+            if old != new {
+                plan.groups.insert(id, GroupTransition { old, new });
+            }
+        }
+        plan.steps = order::steps(&plan.apps, &depths);
+        Ok(plan)
+    }
+
+    /// Sets the versions. A return to the stable configuration keeps the instances that still run it.
+    fn stamp(&self, app: App, old: Option<&App>, stable: Option<&App>) -> App {
+        let known = old.into_iter().chain(stable).find(|known| !app.needs_restart(known));
+        let given = self.config_versions.get(&app.id).copied();
+        let version_info = Some(VersionInfo {
+            last_scaling_at: self.version,
+            last_config_change_at: given.or(known.map(App::config_version)).unwrap_or(self.version),
+        });
+        App { version: self.version, version_info, ..app }
+    }
+}

@@ -1,0 +1,136 @@
+//! Plans: the new definitions of a change, and the order in which the apps adopt them.
+
+mod draft;
+mod order;
+mod validation;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use mezzo_marathon_model::{App, PathId, Timestamp};
+use mezzo_types::Uuid16;
+use serde::{Deserialize, Serialize};
+
+pub(crate) use draft::Draft;
+
+use crate::catalog::VersionCache;
+use crate::{GroupSettings, InstanceId, RestoreError};
+
+/// The id of a deployment, written as a UUID.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct DeploymentId(pub(crate) [u8; 16]);
+
+impl DeploymentId {
+    /// Parses a UUID.
+    pub fn parse(text: &str) -> Option<DeploymentId> {
+        Uuid16::parse(text).map(|uuid| DeploymentId(uuid.0))
+    }
+}
+
+impl fmt::Display for DeploymentId {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        Uuid16(self.0).fmt(formatter)
+    }
+}
+
+/// A validated change.
+#[derive(Clone, Debug, Default)]
+pub struct Plan {
+    /// All zeros until the plan is deployed.
+    pub id: DeploymentId,
+    /// The version of the new definitions.
+    pub version: Timestamp,
+    /// The apps that change.
+    pub apps: BTreeMap<PathId, Transition>,
+    /// The groups that are created or removed, or whose settings change.
+    pub groups: BTreeMap<PathId, GroupTransition>,
+    /// The actions of a step run together. A step starts when the previous step is complete.
+    pub steps: Vec<Vec<Action>>,
+    /// The deployment that this plan rolls back.
+    pub(crate) reverts: Option<DeploymentId>,
+    /// The instances that the user has chosen for scaling down.
+    pub(crate) victims: Vec<InstanceId>,
+}
+
+/// The definitions of an app before and after a change; `None` if the app does not exist.
+#[derive(Clone, Debug)]
+pub struct Transition {
+    pub old: Option<Arc<App>>,
+    pub new: Option<Arc<App>>,
+    /// The last definition that worked. It differs from `old` if the deployment of `old` did not succeed.
+    pub(crate) stable: Option<Arc<App>>,
+}
+
+/// The settings of a group before and after a change; `None` if the group does not exist.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct GroupTransition {
+    pub old: Option<GroupSettings>,
+    pub new: Option<GroupSettings>,
+}
+
+/// The work of a step on one app.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Action {
+    pub kind: ActionKind,
+    pub app: PathId,
+}
+
+/// The kind of an [`Action`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ActionKind {
+    Stop,
+    /// Has no effect. As in Marathon, a later `Scale` starts the instances of a new app.
+    Start,
+    Scale,
+    Restart,
+}
+
+impl ActionKind {
+    /// Returns Marathon's name of the action.
+    pub fn name(self) -> &'static str {
+        match self {
+            ActionKind::Stop => "StopApplication",
+            ActionKind::Start => "StartApplication",
+            ActionKind::Scale => "ScaleApplication",
+            ActionKind::Restart => "RestartApplication",
+        }
+    }
+}
+
+impl Transition {
+    /// Returns the versions of `old`, `new` and `stable`.
+    pub(crate) fn versions(&self) -> [Option<Timestamp>; 3] {
+        [&self.old, &self.new, &self.stable].map(|app| app.as_ref().map(|app| app.version))
+    }
+}
+
+/// The stored form of a [`Plan`].
+#[derive(Serialize, Deserialize)]
+pub(crate) struct PlanRecord {
+    id: DeploymentId,
+    version: Timestamp,
+    apps: Vec<(PathId, [Option<Timestamp>; 3])>,
+    groups: BTreeMap<PathId, GroupTransition>,
+    steps: Vec<Vec<Action>>,
+    reverts: Option<DeploymentId>,
+}
+
+impl PlanRecord {
+    pub fn of(plan: &Plan) -> PlanRecord {
+        let Plan { id, version, apps, groups, steps, reverts, .. } = plan.clone();
+        let apps = apps.into_iter().map(|(id, transition)| (id, transition.versions())).collect();
+        PlanRecord { id, version, apps, groups, steps, reverts }
+    }
+
+    pub fn restore(self, cache: &mut VersionCache) -> Result<Plan, RestoreError> {
+        let PlanRecord { id, version, apps, groups, steps, reverts } = self;
+        let mut plan = Plan { id, version, groups, steps, reverts, ..Plan::default() };
+        for (id, versions) in apps {
+            let [old, new, stable] =
+                versions.map(|version| version.map(|version| cache.get(&id, version)).transpose());
+            plan.apps.insert(id, Transition { old: old?, new: new?, stable: stable? });
+        }
+        Ok(plan)
+    }
+}

@@ -1,0 +1,116 @@
+//! Reservations and volumes that must be destroyed when they are offered.
+//!
+//! Marathon destroys every volume whose instance it does not know. This scheduler needs a stored request, so restoring
+//! the masters from an older backup deletes no data.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use mezzo_toolkit::OfferPool;
+use mezzo_types::{AgentId, Now};
+use serde::{Deserialize, Serialize};
+
+use crate::roles::Roles;
+use crate::store::{Snapshot, Store, Table};
+use crate::{Instance, InstanceId, RestoreError};
+
+/// Maximum number of requests. Requests for agents that never return would otherwise accumulate.
+const RELEASES_MAX: usize = 100_000;
+/// A reservation counts as destroyed when its agent's offers have lacked it for this time. A single offer proves
+/// nothing, because a task or another offer may still hold the reservation.
+const ABSENCE: Duration = Duration::from_secs(600);
+
+#[derive(Serialize, Deserialize)]
+struct Release {
+    instance: InstanceId,
+    role: String,
+    agent: String,
+    #[serde(skip)]
+    absent_since_ns: Option<u64>,
+}
+
+#[derive(Default)]
+pub(crate) struct Releases {
+    by_instance: BTreeMap<InstanceId, Release>,
+    by_agent: BTreeMap<AgentId, BTreeSet<InstanceId>>,
+}
+
+impl Releases {
+    pub fn restore(&mut self, snapshot: &Snapshot, roles: &mut Roles) -> Result<(), RestoreError> {
+        for release in snapshot.read(Table::Releases) {
+            self.insert(release?, roles);
+        }
+        Ok(())
+    }
+
+    pub fn request(&mut self, instance: &Instance, store: &mut Store, roles: &mut Roles) {
+        if self.by_instance.len() >= RELEASES_MAX
+            && let Some(evicted) = self.by_instance.keys().next().cloned()
+        {
+            self.remove(&evicted, store, roles);
+        }
+        let release = Release {
+            instance: instance.id.clone(),
+            role: instance.app.role.clone(),
+            agent: instance.agent.id.to_string(),
+            absent_since_ns: None,
+        };
+        store.put(Table::Releases, &instance.id, &release);
+        self.insert(release, roles);
+    }
+
+    pub fn contains(&self, instance: &InstanceId) -> bool {
+        self.by_instance.contains_key(instance)
+    }
+
+    /// Forgets the completed requests. `owners` are the instances that have reservations in the offer.
+    pub fn observe(
+        &mut self,
+        now: Now,
+        offer: &OfferPool,
+        owners: &[InstanceId],
+        store: &mut Store,
+        roles: &mut Roles,
+    ) {
+        let agent = &offer.agent().id;
+        for owner in owners {
+            let Some(release) = self.by_instance.get_mut(owner) else { continue };
+            release.absent_since_ns = None;
+            // An agent that leaves the cluster and joins again keeps its reservations, but gets a new id.
+            if release.agent != agent.as_str() {
+                let old = std::mem::replace(&mut release.agent, agent.to_string());
+                store.put(Table::Releases, owner, release);
+                self.unindex(&old, owner);
+                self.by_agent.entry(agent.clone()).or_default().insert(owner.clone());
+            }
+        }
+        for id in self.by_agent.get(agent).cloned().unwrap_or_default() {
+            if let Some(release) = self.by_instance.get_mut(&id)
+                && release.role == offer.role()
+                && now.since(*release.absent_since_ns.get_or_insert(now.mono_ns)) >= ABSENCE
+            {
+                self.remove(&id, store, roles);
+            }
+        }
+    }
+
+    fn insert(&mut self, release: Release, roles: &mut Roles) {
+        roles.add_waiter(&release.role);
+        let agent = AgentId::from(release.agent.as_str());
+        self.by_agent.entry(agent).or_default().insert(release.instance.clone());
+        self.by_instance.insert(release.instance.clone(), release);
+    }
+
+    fn remove(&mut self, id: &InstanceId, store: &mut Store, roles: &mut Roles) {
+        let Some(release) = self.by_instance.remove(id) else { return };
+        store.delete(Table::Releases, id);
+        roles.remove_waiter(&release.role);
+        self.unindex(&release.agent, id);
+    }
+
+    fn unindex(&mut self, agent: &str, id: &InstanceId) {
+        if self.by_agent.get_mut(agent).is_some_and(|ids| ids.remove(id) && ids.is_empty()) {
+            self.by_agent.remove(agent);
+        }
+    }
+}

@@ -1,0 +1,254 @@
+//! The scheduler, which passes inputs to its parts.
+
+mod requests;
+mod views;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use mezzo_marathon_model::PathId;
+use mezzo_proto::v1::{self, TaskState};
+use mezzo_types::{AgentId, FrameworkId, Now, OfferId, TaskId, is_terminal};
+
+use crate::catalog::VersionCache;
+use crate::context::Context;
+use crate::deployments::Deployments;
+use crate::instance::{condition_of, has_ended};
+use crate::offer::Offer;
+use crate::queue::Queue;
+use crate::store::{Store, Table};
+use crate::timers::Timer;
+use crate::workload::Progress;
+use crate::workloads::Workloads;
+use crate::{Catalog, Config, Effect, Event, Input, InstanceId, RestoreError, Violation, calls};
+
+/// Interval of the search for tasks that belong to no instance, as in Marathon.
+const RECONCILIATION_INTERVAL: Duration = Duration::from_secs(600);
+
+/// The state of the leading scheduler.
+pub struct Scheduler {
+    /// The framework's first id and its current id, which differ after a teardown. Reservations carry the first id, so
+    /// resident instances still find their volumes.
+    framework_ids: Option<[FrameworkId; 2]>,
+    catalog: Catalog,
+    deployments: Deployments,
+    workloads: Workloads,
+    queue: Queue,
+    cx: Context,
+}
+
+impl Scheduler {
+    /// Continues from the stored records, which are empty at the first start. `seed` must be random.
+    pub fn restore(
+        config: Config,
+        now: Now,
+        seed: [u64; 2],
+        records: impl IntoIterator<Item = (String, Vec<u8>)>,
+    ) -> Result<Scheduler, RestoreError> {
+        let (store, snapshot) = Store::open(config.batch_bytes_max, records);
+        let mut cx = Context::new(config, now, seed, store);
+        cx.releases.restore(&snapshot, &mut cx.roles)?;
+        let ids = snapshot.read::<[String; 2]>(Table::Framework).next().transpose()?;
+        let framework_ids = ids.map(|ids| ids.map(FrameworkId::from));
+        let catalog = Catalog::restore(&snapshot, now.into())?;
+        cx.changed_endpoints.extend(catalog.apps(&PathId::root()).map(|app| app.id.clone()));
+        let mut versions = VersionCache::new(&catalog);
+        let deployments = Deployments::restore(&snapshot, &mut versions)?;
+        let mut workloads = Workloads::restore(&snapshot, &mut versions, &mut cx)?;
+        deployments.iter().for_each(|deployment| workloads.begin_step(deployment, &mut cx));
+        let queue = Queue::default();
+        let mut scheduler = Scheduler { framework_ids, catalog, deployments, workloads, queue, cx };
+        scheduler.settle();
+        Ok(scheduler)
+    }
+
+    /// Handles an event of the subscription.
+    pub fn handle(&mut self, now: Now, input: Input) {
+        self.cx.now = now;
+        match input {
+            Input::Subscribed(id) => {
+                if self.framework_id() != Some(&id) {
+                    let first = self.framework_ids.take().map_or(id.clone(), |[first, _]| first);
+                    self.cx.store.put(Table::Framework, "ids", &[first.as_str(), id.as_str()]);
+                    self.framework_ids = Some([first, id]);
+                }
+                self.set_subscribed(true);
+            }
+            Input::Disconnected if self.cx.is_subscribed() => self.set_subscribed(false),
+            Input::Disconnected => {}
+            Input::Offers(offers) => self.use_offers(offers),
+            Input::InverseOffers(offers) => offers.iter().for_each(|offer| self.start_drain(offer)),
+            Input::InverseRescinded(id) => self.cancel_drains(|inverse_offer| *inverse_offer == id),
+            Input::Update(status) => self.update(status),
+            Input::AgentRemoved(agent) => {
+                self.queue.forget_agent(&agent);
+                for id in self.cx.agents.instances(&agent) {
+                    self.workloads
+                        .change(&id.app, |workload| workload.agent_lost(&id, &mut self.cx));
+                }
+            }
+        }
+        self.settle();
+    }
+
+    /// Fires the timers that are due.
+    pub fn handle_timeout(&mut self, now: Now) {
+        self.cx.now = now;
+        self.settle();
+    }
+
+    /// Returns the next deadline in monotonic nanoseconds. Take all effects first.
+    pub fn poll_timeout(&self) -> Option<u64> {
+        self.cx.poll_timeout()
+    }
+
+    /// Returns the next effect. Take all effects at the end of each round; its changes are then stored atomically.
+    pub fn poll_effect(&mut self) -> Option<Effect> {
+        while let Some(id) = self.cx.changed_instances.pop_first() {
+            match self.workloads.instance(&id) {
+                Some(instance) => self.cx.store.put(Table::Instances, id, &instance.record()),
+                None => self.cx.store.delete(Table::Instances, id),
+            }
+        }
+        self.cx.poll_effect()
+    }
+
+    /// Checks the consistency of the whole state, for tests.
+    pub fn check_invariants(&self) -> Result<(), Violation> {
+        for workload in self.workloads.iter() {
+            workload.check_invariants()?;
+            let app = workload.id().clone();
+            if workload.versions().any(|version| self.catalog.app_version(&app, version).is_none())
+            {
+                return Err(Violation { app, rule: "each version in use must be stored" });
+            }
+        }
+        Ok(())
+    }
+
+    /// Fires timers and examines changed apps until nothing changes.
+    fn settle(&mut self) {
+        loop {
+            while let Some(timer) = self.cx.pop_due_timer() {
+                self.fire(timer);
+            }
+            let cx = &mut self.cx;
+            let Some((id, workload)) = self.workloads.pop_changed(cx) else { return };
+            let (progress, need) = match workload {
+                Some(workload) => (workload.converge(cx), workload.need(cx.now)),
+                None => (Progress::Complete, None),
+            };
+            self.queue.set(&id, need, cx);
+            match progress {
+                Progress::Ongoing => {}
+                Progress::Complete => {
+                    if let Some(deployment) = self.deployments.complete(&id, cx) {
+                        self.workloads.begin_step(deployment, cx);
+                    }
+                }
+                Progress::Failed(limit) => self.fail_deployment_of(&id, &limit),
+            }
+        }
+    }
+
+    fn fire(&mut self, timer: Timer) {
+        let (workloads, cx) = (&mut self.workloads, &mut self.cx);
+        match timer {
+            Timer::Instance(id) => {
+                _ = workloads.change(&id.app, |workload| workload.handle_instance_timer(&id, cx))
+            }
+            Timer::App(id, timer) => {
+                _ = workloads.change(&id, |workload| workload.handle_timer(timer, cx))
+            }
+            Timer::Reconciliation => {
+                cx.call(calls::reconcile(&[]));
+                cx.set_timer(timer, Some(RECONCILIATION_INTERVAL));
+            }
+        }
+    }
+
+    fn set_subscribed(&mut self, is_subscribed: bool) {
+        self.cx.set_subscribed(is_subscribed);
+        // The master repeats its inverse offers in each subscription.
+        self.cancel_drains(|_| true);
+        self.workloads.iter_mut().for_each(|workload| workload.reconcile(&mut self.cx));
+    }
+
+    fn use_offers(&mut self, messages: Vec<v1::Offer>) {
+        let Scheduler { catalog, workloads, queue, cx, .. } = self;
+        let Some([first_id, _]) = &self.framework_ids else { return };
+        let mut by_role: BTreeMap<String, Vec<Offer>> = BTreeMap::new();
+        for message in messages {
+            let offer = Offer::receive(message, first_id.clone(), cx);
+            by_role.entry(offer.role().to_owned()).or_default().push(offer);
+        }
+        for (role, mut offers) in by_role {
+            queue.for_each_due(&role, |need, statistics| {
+                let group = need.app.id.top_level_group().and_then(|id| catalog.group(&id));
+                let enforce_role = group.is_some_and(|group| group.settings.enforce_role);
+                workloads.change(&need.app.id, |workload| {
+                    workload.launch(need, enforce_role, &mut offers, statistics, cx)
+                });
+            });
+            offers.into_iter().for_each(|offer| offer.answer(cx));
+        }
+    }
+
+    fn update(&mut self, status: v1::TaskStatus) {
+        let cx = &mut self.cx;
+        let (task, state) = (TaskId::from(&status.task_id), status.state());
+        let id = InstanceId::parse(task.as_str());
+
+        if let Some(id) =
+            id.clone().filter(|id| is_terminal(state) && self.workloads.instance(id).is_none())
+        {
+            cx.emit(Event::UnknownInstanceTerminated { id, condition: condition_of(state) });
+        }
+        let is_known = id.and_then(|id| {
+            self.workloads.change(&id.app, |workload| workload.update(&id, &status, cx))
+        });
+        if let Some(key) = status.agent_id.as_ref().map(|agent| (task.clone(), agent.into())) {
+            // These states can follow a lost launch. The master then does not know the task, and will not report by
+            // itself that the agent has returned or left.
+            if is_known == Some(true)
+                && matches!(state, TaskState::TaskUnreachable | TaskState::TaskDropped)
+            {
+                cx.reconciliation.insert(cx.now, key);
+            } else {
+                cx.reconciliation.remove(&key);
+            }
+        }
+        if has_ended(state) || matches!(state, TaskState::TaskKilling | TaskState::TaskUnreachable)
+        {
+            cx.kills.answered(&task);
+        } else if is_known != Some(true) {
+            cx.kills.request(task);
+        }
+        if let Some(call) = calls::acknowledge(status) {
+            cx.call(call);
+        }
+    }
+
+    /// Moves instances off a draining agent. As in Marathon, a maintenance schedule moves nothing.
+    fn start_drain(&mut self, offer: &v1::InverseOffer) {
+        let Some(agent) = offer.agent_id.as_ref().filter(|_| offer.draining()) else { return };
+        let (agent, inverse_offer, cx) =
+            (AgentId::from(agent), OfferId::from(&offer.id), &mut self.cx);
+        let mut moving = BTreeSet::from_iter(cx.agents.instances(&agent));
+        moving.retain(|id| {
+            self.workloads.change(&id.app, |workload| workload.evacuate(id, cx)) == Some(true)
+        });
+        if moving.is_empty() {
+            cx.call(calls::decline_inverse_offer(&inverse_offer));
+        } else {
+            cx.agents.start_drain(agent, inverse_offer, moving);
+        }
+    }
+
+    fn cancel_drains(&mut self, matches: impl Fn(&OfferId) -> bool) {
+        for id in self.cx.agents.cancel_drains(matches) {
+            self.workloads
+                .change(&id.app, |workload| workload.cancel_evacuation(&id, &mut self.cx));
+        }
+    }
+}

@@ -1,0 +1,243 @@
+//! Changes and commands of users, and the automatic rollback.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use mezzo_marathon_model::{App, Invalid, OnFailure, PathId};
+use mezzo_types::Now;
+
+use super::Scheduler;
+use crate::context::Context;
+use crate::plan::Draft;
+use crate::store::encode;
+use crate::workload::Workload;
+use crate::{
+    Change, Command, DeploymentId, Error, Event, Goal, Instance, InstanceId, Plan, Transition,
+};
+
+/// Estimated size of an instance's record.
+const INSTANCE_BYTES: usize = 1024;
+
+impl Scheduler {
+    /// Validates a change and returns its effects, without changing anything.
+    pub fn plan(&self, now: Now, change: Change) -> Result<Plan, Error> {
+        let mut draft = Draft::new(&self.catalog, now.into());
+        let (mut reverts, mut victims) = (None, Vec::new());
+        match change {
+            Change::Define(definitions) => draft.define(definitions)?,
+            Change::RemoveApp(id) => draft.remove_app(&id)?,
+            Change::RemoveGroup(id) => draft.remove_group(&id)?,
+            Change::Restart(id) => draft.restart(&id)?,
+            Change::ScaleGroup(id, factor) => draft.scale_group(&id, factor)?,
+            Change::RevertApp(id, version) => draft.revert_app(&id, version)?,
+            Change::RevertGroup(id, version) => draft.revert_group(&id, version)?,
+            Change::RollBack(id) => {
+                draft.roll_back(
+                    self.deployments.get(id).ok_or(Error::UnknownDeployment(id))?.plan(),
+                );
+                reverts = Some(id);
+            }
+            Change::KillAndScale(ids) => victims = self.scale_down(&mut draft, ids)?,
+        }
+        Ok(Plan { reverts, victims, ..self.finish(draft)? })
+    }
+
+    /// Stores the definitions of a plan, and starts its deployment. `force` cancels the deployments that have locked its
+    /// apps. The scheduler must not have changed since [`plan`](Self::plan).
+    pub fn deploy(&mut self, now: Now, plan: Plan, force: bool) -> Result<Arc<Plan>, Error> {
+        self.cx.now = now;
+        let (conflicts, max) = (self.conflicts(&plan), self.cx.config.deployments_max);
+        let is_in_use =
+            |id: &PathId| self.workloads.get(id).is_some() || self.deployments.of(id).is_some();
+        self.catalog.purge_removed(&mut self.cx, is_in_use);
+        if plan.reverts.is_none() {
+            if !force && !conflicts.is_empty() {
+                return Err(Error::Locked(conflicts.into_iter().collect()));
+            }
+            if conflicts.is_empty() && self.deployments.iter().len() >= max {
+                return Err(Error::TooManyDeployments(max));
+            }
+            check_storage(&plan, &self.cx)?;
+        }
+        let reason = if plan.reverts.is_some() {
+            "a user rolled it back"
+        } else {
+            "a forced change replaced it"
+        };
+        let plan = self.start(plan, reason);
+        self.settle();
+        Ok(plan)
+    }
+
+    /// Carries out a command.
+    pub fn execute(&mut self, now: Now, command: Command) -> Result<(), Error> {
+        self.cx.now = now;
+        match command {
+            Command::Cancel(id) => {
+                self.deployments.get(id).ok_or(Error::UnknownDeployment(id))?;
+                self.cancel(id, "a user cancelled it", None);
+            }
+            Command::Kill { instances, wipe } => {
+                instances.iter().try_for_each(|id| self.existing_instance(id).map(drop))?;
+                for id in instances {
+                    self.workloads
+                        .change(&id.app, |workload| workload.kill(&id, wipe, &mut self.cx));
+                }
+            }
+            Command::ResetDelay(id) => _ = self.command(&id, Workload::reset_failures)?,
+            Command::Promote(id) => {
+                self.command(&id, Workload::promote)?.ok_or(Error::NothingToPromote(id))??
+            }
+            Command::StartRun(id) => {
+                self.command(&id, Workload::start_run)?.ok_or(Error::NotAJob(id))??
+            }
+            Command::StopRuns(id) => {
+                self.command(&id, Workload::stop_runs)?.ok_or(Error::NotAJob(id))??
+            }
+        }
+        self.settle();
+        Ok(())
+    }
+
+    /// Pauses or rolls back the deployment that waits for an app, because the app has exceeded `limit`.
+    pub(super) fn fail_deployment_of(&mut self, id: &PathId, limit: &str) {
+        let deployment =
+            self.deployments.of(id).filter(|deployment| deployment.pending().contains(id));
+        let Some(plan) = deployment.map(|deployment| deployment.plan().clone()) else { return };
+        let reason = match self
+            .workloads
+            .get(id)
+            .and_then(|workload| workload.cause(self.queue.rejections(id)))
+        {
+            Some(cause) => format!("{id}: {limit}; {cause}"),
+            None => format!("{id}: {limit}"),
+        };
+        if self.catalog.app(id).is_some_and(|app| app.mezzo.on_failure == Some(OnFailure::Pause)) {
+            self.workloads.change(id, |workload| workload.pause(reason, &mut self.cx));
+        } else if let Some(rollback) = self.plan_automatic_rollback(&plan) {
+            self.start(rollback, &reason);
+        } else {
+            self.cancel(plan.id, &reason, None);
+        }
+    }
+
+    /// Returns to the definitions that last worked. An app that never worked stays, so that users can inspect it.
+    fn plan_automatic_rollback(&self, failed: &Plan) -> Option<Plan> {
+        let mut draft = Draft::new(&self.catalog, self.cx.time());
+        failed
+            .apps
+            .values()
+            .flat_map(|transition| &transition.stable)
+            .for_each(|app| draft.put_back(app));
+        draft.roll_back_groups(failed);
+        let plan = Plan { reverts: Some(failed.id), ..self.finish(draft).ok()? };
+        (failed.reverts.is_none() && !plan.apps.is_empty()).then_some(plan)
+    }
+
+    /// Lowers `instances` by one for each index, and returns the instances that are not already leaving.
+    fn scale_down(
+        &self,
+        draft: &mut Draft,
+        ids: Vec<InstanceId>,
+    ) -> Result<Vec<InstanceId>, Error> {
+        let (mut slots, mut victims) = (BTreeSet::new(), Vec::new());
+        for id in ids {
+            let (instance, app) = (self.existing_instance(&id)?, draft.existing_app(&id.app)?);
+            if app.mezzo.job.is_some() || app.mezzo.instances.is_some() {
+                let message =
+                    format!("'{}' has no fixed number of instances; kill without scale", app.id);
+                return Err(Invalid::at("/instances", message).into());
+            }
+            if instance.goal == Goal::Running && slots.insert((id.app.clone(), instance.index)) {
+                draft.put(App { instances: app.instances.saturating_sub(1), ..app });
+                victims.push(id);
+            }
+        }
+        Ok(victims)
+    }
+
+    fn finish(&self, draft: Draft) -> Result<Plan, Error> {
+        draft.finish(&self.cx.config, |id| self.workloads.get(id)?.stable().cloned())
+    }
+
+    fn conflicts(&self, plan: &Plan) -> BTreeSet<DeploymentId> {
+        let locking = plan.apps.keys().filter_map(|id| self.deployments.of(id));
+        locking.map(|deployment| deployment.plan().id).chain(plan.reverts).collect()
+    }
+
+    /// Starts a plan, and cancels the conflicting deployments with `reason`.
+    fn start(&mut self, plan: Plan, reason: &str) -> Arc<Plan> {
+        let plan = Arc::new(Plan { id: DeploymentId(self.cx.ids.next_uuid().0), ..plan });
+        for id in self.conflicts(&plan) {
+            self.cancel(id, reason, Some(&plan));
+        }
+        let Scheduler { catalog, deployments, workloads, cx, .. } = self;
+        catalog.commit(&plan, cx, |id| {
+            let running = workloads.get(id).into_iter().flat_map(Workload::versions);
+            running.chain(plan.apps[id].versions().into_iter().flatten()).collect()
+        });
+        plan.apps.values().for_each(|transition| announce_health_checks(transition, cx));
+        for id in &plan.victims {
+            let Some(app) = catalog.app(&id.app) else { continue };
+            let workload = workloads.get_or_create(app);
+            workload.set_target(app, false, cx);
+            workload.retire(id, cx);
+        }
+        if let Some(deployment) = deployments.start(&plan, cx) {
+            workloads.begin_step(deployment, cx);
+        }
+        plan
+    }
+
+    /// Ends a deployment. The apps that `successor` does not take over adopt their definitions at once.
+    fn cancel(&mut self, id: DeploymentId, reason: &str, successor: Option<&Plan>) {
+        let cx = &mut self.cx;
+        let rollback = successor.filter(|plan| plan.reverts == Some(id)).map(|plan| plan.id);
+        let Some(plan) = self.deployments.fail(id, reason, rollback, cx) else { return };
+        for app in plan.apps.values().flat_map(|transition| &transition.new) {
+            if successor.is_none_or(|plan| !plan.apps.contains_key(&app.id)) {
+                self.workloads.get_or_create(app).set_target(app, plan.reverts.is_some(), cx);
+            }
+            self.workloads.change(&app.id, |workload| workload.watch(false, cx));
+        }
+    }
+
+    /// Passes a command to an app's workload. Returns `None` if no deployment has reached the app yet.
+    fn command<T>(
+        &mut self,
+        id: &PathId,
+        command: fn(&mut Workload, &mut Context) -> T,
+    ) -> Result<Option<T>, Error> {
+        self.catalog.app(id).ok_or_else(|| Error::UnknownApp(id.clone()))?;
+        Ok(self.workloads.change(id, |workload| command(workload, &mut self.cx)))
+    }
+
+    fn existing_instance(&self, id: &InstanceId) -> Result<&Instance, Error> {
+        self.workloads.instance(id).ok_or_else(|| Error::UnknownInstance(id.clone()))
+    }
+}
+
+/// Refuses a plan that could fill the store, because a scheduler that cannot write cannot replace failed instances.
+fn check_storage(plan: &Plan, cx: &Context) -> Result<(), Error> {
+    let apps = plan.apps.values().filter_map(|Transition { old, new, .. }| {
+        let (old, new) = (old.as_deref(), new.as_deref()?);
+        let added = new.instances.saturating_sub(old.map_or(0, |old| old.instances)) as usize;
+        let shrinks =
+            old.is_some_and(|old| new.instances < old.instances && !new.needs_restart(old));
+        (!shrinks).then(|| encode(new).len() + added * INSTANCE_BYTES)
+    });
+    let groups = plan.groups.iter().filter(|(_, group)| group.new.is_some());
+    let growth: usize = apps.chain(groups.map(|group| encode(&group).len())).sum();
+    let (bytes, max) = (cx.store.bytes() + growth, cx.config.stored_bytes_max);
+    if growth > 0 && bytes > max { Err(Error::StoreFull { bytes, max }) } else { Ok(()) }
+}
+
+fn announce_health_checks(transition: &Transition, cx: &mut Context) {
+    let [old, new] = [&transition.old, &transition.new]
+        .map(|app| app.as_ref().filter(|app| !app.health_checks.is_empty()));
+    if old.map(|app| app.config_version()) != new.map(|app| app.config_version()) {
+        let removed = old.map(|app| Event::HealthChecksRemoved(app.id.clone()));
+        let added = new.cloned().map(Event::HealthChecksAdded);
+        removed.into_iter().chain(added).for_each(|event| cx.emit(event));
+    }
+}

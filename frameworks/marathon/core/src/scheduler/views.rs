@@ -1,0 +1,162 @@
+//! Read access for the API.
+
+use std::sync::Arc;
+
+use mezzo_marathon_model::api::{self, DeploymentState};
+use mezzo_marathon_model::{App, PathId, Stored};
+use mezzo_toolkit::{Mismatch, Rejections};
+use mezzo_types::{FrameworkId, Now};
+
+use super::Scheduler;
+use crate::workload::Workload;
+use crate::{Catalog, Deployment, DeploymentId, Failure, Instance, InstanceId, QueueEntry};
+
+impl Scheduler {
+    /// Returns the id to subscribe with; `None` before the first subscription.
+    pub fn framework_id(&self) -> Option<&FrameworkId> {
+        self.framework_ids.as_ref().map(|[_, current]| current)
+    }
+
+    /// Returns the definitions of apps and groups.
+    pub fn catalog(&self) -> &Catalog {
+        &self.catalog
+    }
+
+    /// Returns an app's instances that have a task, by index. A removed app has instances until its tasks have ended.
+    pub fn instances<'a>(&'a self, app: &PathId) -> impl Iterator<Item = &'a Instance> + use<'a> {
+        self.workloads
+            .get(app)
+            .into_iter()
+            .flat_map(Workload::instances)
+            .filter(|instance| !instance.is_idle())
+    }
+
+    /// Returns an app's instances that have volumes but no task.
+    pub fn reservations<'a>(
+        &'a self,
+        app: &PathId,
+    ) -> impl Iterator<Item = &'a Instance> + use<'a> {
+        let instances = self.workloads.get(app).into_iter().flat_map(Workload::instances);
+        instances.filter(|instance| instance.is_idle() && instance.is_resident())
+    }
+
+    /// Returns the instances of all apps that have a task.
+    pub fn all_instances(&self) -> impl Iterator<Item = &Instance> {
+        self.workloads.iter().flat_map(Workload::instances).filter(|instance| !instance.is_idle())
+    }
+
+    /// Returns an instance that has a task or volumes.
+    pub fn instance(&self, id: &InstanceId) -> Option<&Instance> {
+        self.workloads.instance(id).filter(|instance| !instance.is_idle() || instance.is_resident())
+    }
+
+    /// Returns the latest failure of an app's tasks.
+    pub fn last_failure(&self, app: &PathId) -> Option<&Failure> {
+        self.workloads.get(app)?.last_failure()
+    }
+
+    /// Returns the active and the latest ended runs of a job, oldest first.
+    pub fn runs(&self, job: &PathId) -> &[api::Run] {
+        self.workloads.get(job).map_or(&[], Workload::runs)
+    }
+
+    /// Returns the running deployments.
+    pub fn deployments(&self) -> impl Iterator<Item = &Deployment> {
+        self.deployments.iter()
+    }
+
+    /// Returns a running deployment.
+    pub fn deployment(&self, id: DeploymentId) -> Option<&Deployment> {
+        self.deployments.get(id)
+    }
+
+    /// Returns the deployment that has locked an app.
+    pub fn deployment_of(&self, app: &PathId) -> Option<&Deployment> {
+        self.deployments.of(app)
+    }
+
+    /// Returns the state of a deployment that is running, or has recently ended under this leader.
+    pub fn deployment_status(&self, id: DeploymentId) -> Option<api::Deployment> {
+        let Some(running) = self.deployments.get(id) else {
+            return self.deployments.ended(id).cloned();
+        };
+        Some(self.status_of(running, running.plan().apps.keys().cloned().collect()))
+    }
+
+    /// Returns the apps that have instances to launch.
+    pub fn queue(&self, now: Now) -> impl Iterator<Item = QueueEntry<'_>> {
+        self.queue.iter().filter(|(need, _)| need.count > 0).filter_map(move |(need, offers)| {
+            let delay = self.workloads.get(&need.app.id)?.delay(now);
+            Some(QueueEntry { app: &need.app, count: need.count, delay, offers })
+        })
+    }
+
+    /// Returns the state of an app or job, without `router_port`. Its deployment lists no other apps.
+    pub fn status(&self, now: Now, id: &PathId) -> Option<api::AppStatus> {
+        let (app, workload) = (self.catalog.app(id)?, self.workloads.get(id));
+        let last_failure = self.last_failure(id).cloned();
+        Some(api::AppStatus {
+            app: App::clone(app),
+            target: workload.map_or(app.instances, Workload::desired),
+            instances: workload.into_iter().flat_map(Workload::instance_statuses).collect(),
+            deployment: self
+                .deployments
+                .of(id)
+                .map(|running| self.status_of(running, vec![id.clone()])),
+            waiting: self.obstacle(now, app),
+            gave_up: workload.is_some_and(Workload::gave_up),
+            last_failure: last_failure.map(|Failure { task_id, host, message, time, .. }| {
+                api::TaskFailure { task_id, host, message, time }
+            }),
+            router_port: None,
+            last_run: self.runs(id).last().cloned(),
+        })
+    }
+
+    /// Explains why an app has fewer instances than it should. Only the agents that have made offers are listed.
+    pub fn explain(&self, now: Now, id: &PathId) -> Option<api::Explanation> {
+        let obstacle = self.obstacle(now, self.catalog.app(id)?);
+        let summary = obstacle.or_else(|| Some(self.workloads.get(id)?.summary(now)))?;
+        let rejections = self.queue.rejections(id).into_iter().flat_map(Rejections::iter);
+        let agents = rejections.map(|(_, rejection)| api::AgentReason {
+            host: rejection.hostname.clone(),
+            reason: Vec::from_iter(rejection.mismatches.iter().map(Mismatch::to_string)).join("; "),
+        });
+        Some(api::Explanation { summary, agents: agents.collect() })
+    }
+
+    fn obstacle(&self, now: Now, app: &App) -> Option<String> {
+        let (workload, rejections) = (self.workloads.get(&app.id), self.queue.rejections(&app.id));
+        if let Some(deployment) = self.deployments.of(&app.id)
+            && workload.is_none_or(|workload| workload.app().version != app.version)
+        {
+            let (step, steps) = (deployment.step() + 1, deployment.plan().steps.len());
+            let other = deployment.pending().first()?;
+            return Some(format!("the deployment waits for {other} in step {step} of {steps}"));
+        }
+        if rejections.is_some() && !self.cx.is_subscribed() {
+            return Some(
+                "no instance can start, because the scheduler is not connected to a master"
+                    .to_owned(),
+            );
+        }
+        workload?.obstacle(now, rejections)
+    }
+
+    fn status_of(&self, deployment: &Deployment, apps: Vec<PathId>) -> api::Deployment {
+        let mut pending = apps.iter().filter(|id| deployment.pending().contains(id));
+        let held = pending.find_map(|id| self.workloads.get(id)?.held_state());
+        let (state, reason) = held.unwrap_or((DeploymentState::Running, None));
+        deployment.status(apps, state, reason)
+    }
+}
+
+impl Stored for Scheduler {
+    fn app(&self, id: &PathId) -> Option<&App> {
+        self.catalog.app(id).map(Arc::as_ref)
+    }
+
+    fn enforces_role(&self, group: &PathId) -> Option<bool> {
+        self.catalog.group(group).map(|group| group.settings.enforce_role)
+    }
+}

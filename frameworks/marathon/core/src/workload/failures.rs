@@ -1,0 +1,99 @@
+//! Failed tasks of an app: the launch delay, and giving up.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use mezzo_marathon_model::{App, Timestamp};
+use mezzo_proto::v1::TaskState;
+use mezzo_toolkit::{Backoff, BackoffPolicy};
+use mezzo_types::Now;
+use serde::{Deserialize, Serialize};
+
+use crate::Instance;
+use crate::instance::state_name;
+
+/// Upper bound on `restart.attempts`, because the time of each failure is stored.
+const ATTEMPTS_MAX: u32 = 1000;
+
+/// A task that ended although it should have continued or succeeded; Marathon's `lastTaskFailure`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Failure {
+    pub task_id: String,
+    pub agent_id: String,
+    pub host: String,
+    #[serde(with = "state_name")]
+    pub state: TaskState,
+    pub message: String,
+    pub time: Timestamp,
+    /// Version of the app with which the task was launched.
+    pub version: Timestamp,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Failures {
+    last: Option<Failure>,
+    /// Number of failures since the last reset.
+    count: u32,
+    /// Times of the failures that count toward `restart.attempts`.
+    recent: VecDeque<Timestamp>,
+    gave_up: bool,
+    #[serde(skip)]
+    backoff: Backoff,
+}
+
+impl Failures {
+    pub fn last(&self) -> Option<&Failure> {
+        self.last.as_ref()
+    }
+
+    pub fn count(&self) -> u32 {
+        self.count
+    }
+
+    pub fn gave_up(&self) -> bool {
+        self.gave_up
+    }
+
+    pub fn delay(&self, now: Now) -> Duration {
+        self.backoff.remaining(now)
+    }
+
+    pub fn reset(&mut self) {
+        *self = Failures { last: self.last.take(), ..Failures::default() };
+    }
+
+    pub fn reset_delay(&mut self) {
+        self.backoff.reset();
+    }
+
+    pub fn set_last(&mut self, instance: &Instance, message: String, time: Timestamp) {
+        self.last = Some(Failure {
+            task_id: instance.task_id().to_string(),
+            agent_id: instance.agent.id.to_string(),
+            host: instance.agent.hostname.clone(),
+            state: instance.task.state,
+            message,
+            time,
+            version: instance.app.version,
+        });
+    }
+
+    pub fn increase_delay(&mut self, app: &App, now: Now) {
+        let policy = BackoffPolicy {
+            initial: Duration::from_secs(app.backoff_seconds.into()),
+            factor: app.backoff_factor,
+            max: Duration::from_secs(app.max_launch_delay_seconds.into()),
+        };
+        self.backoff.fail(now, &policy);
+    }
+
+    /// Counts a failure that the app itself has caused.
+    pub fn blame(&mut self, app: &App, time: Timestamp) {
+        self.count = self.count.saturating_add(1);
+        let Some(policy) = app.mezzo.restart.filter(|_| !self.gave_up) else { return };
+        self.recent
+            .retain(|failed| policy.within.is_none_or(|within| time.since(*failed) < within.0));
+        self.recent.push_back(time);
+        self.gave_up = self.recent.len() > policy.attempts.min(ATTEMPTS_MAX) as usize;
+    }
+}

@@ -1,0 +1,254 @@
+//! The life cycle of instances. Every change passes through this module, which stores it, publishes it, and sets the
+//! timer of the instance's phase.
+
+use std::ops::Deref;
+use std::time::Duration;
+
+use mezzo_marathon_model::UnreachableStrategy;
+use mezzo_proto::v1::task_status::Reason;
+use mezzo_proto::v1::{TaskState, TaskStatus};
+
+use super::slots::{SlotKey, Slots};
+use super::target::{Kind, Target};
+use crate::context::Context;
+use crate::instance::{Phase, VolumeState, message_of};
+use crate::timers::Timer;
+use crate::{Event, Goal, Instance, InstanceId, calls};
+
+/// Interval at which the master is asked about a task that does not run yet, in case its ACCEPT was lost.
+const LAUNCH_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+/// Time to wait for volumes that may never have been created; Marathon's `--task_reservation_timeout`.
+const RESERVATION_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The instances of one app. They can be read as [`Slots`].
+pub(super) struct Instances {
+    slots: Slots,
+    /// Time from ready to available.
+    min_healthy_time: Duration,
+}
+
+impl Deref for Instances {
+    type Target = Slots;
+
+    fn deref(&self) -> &Slots {
+        &self.slots
+    }
+}
+
+impl Instances {
+    pub fn new(target: Target) -> Instances {
+        Instances { slots: Slots::new(target, []), min_healthy_time: Duration::ZERO }
+    }
+
+    pub fn set_target(&mut self, target: Target, min_healthy_time: Duration) {
+        self.slots.set_target(target);
+        self.min_healthy_time = min_healthy_time;
+    }
+
+    pub fn free_slot(&mut self) -> SlotKey {
+        self.slots.free_slot()
+    }
+
+    pub fn ids(&self, matches: impl Fn(&Instance) -> bool) -> Vec<InstanceId> {
+        self.iter()
+            .filter(|instance| matches(instance))
+            .map(|instance| instance.id.clone())
+            .collect()
+    }
+
+    pub fn restore(&mut self, instance: Instance, cx: &mut Context) {
+        cx.agents.add(&instance);
+        self.slots.insert(instance);
+    }
+
+    /// Adds an instance with a new task.
+    pub fn launch(&mut self, instance: Instance, cx: &mut Context) {
+        self.forget(&instance.id, cx);
+        self.set_timer(&instance, cx);
+        cx.emit(Event::InstanceChanged(instance.clone()));
+        self.restore(instance, cx);
+    }
+
+    /// Changes an instance, and returns the result.
+    pub fn edit(
+        &mut self,
+        id: &InstanceId,
+        cx: &mut Context,
+        change: impl FnOnce(&mut Instance),
+    ) -> Option<&Instance> {
+        let old = self.get(id)?;
+        let mut new = old.clone();
+        change(&mut new);
+        new.task.available &= new.is_ready();
+        // TASK_STARTING is not worth a write, which would delay its acknowledgement and thus TASK_RUNNING.
+        let is_staging = (old.phase(), new.phase()) == (Phase::Staging, Phase::Staging);
+        if (&old.task, old.goal) != (&new.task, new.goal) && !is_staging {
+            cx.changed_instances.insert(id.clone());
+        }
+        if old.is_ready() != new.is_ready() {
+            cx.changed_endpoints.insert(id.app.clone());
+        }
+        if (old.phase(), old.confirmed) != (new.phase(), new.confirmed) {
+            self.set_timer(&new, cx);
+        }
+        if old.condition() != new.condition() {
+            cx.emit(Event::InstanceChanged(new.clone()));
+        }
+        self.slots.insert(new);
+        self.get(id)
+    }
+
+    /// Applies a status of the instance's live task. Returns the instance if the task has ended.
+    pub fn update(
+        &mut self,
+        id: &InstanceId,
+        status: &TaskStatus,
+        cx: &mut Context,
+    ) -> Option<Instance> {
+        let (old, time) = (self.get(id)?.task.clone(), cx.time());
+        let instance = self.edit(id, cx, |instance| {
+            instance.task.apply(status, time);
+            instance.volume_state =
+                instance.volume_state.max(VolumeState::implied_by(status.state()));
+            instance.confirmed = true;
+        })?;
+        let health = &instance.task.health;
+        if instance.task.state != old.state {
+            cx.emit(Event::StatusUpdate {
+                instance: instance.clone(),
+                message: message_of(status),
+            });
+        }
+        if health.consecutive_failures > old.health.consecutive_failures {
+            cx.emit(Event::HealthCheckFailed(instance.clone()));
+        }
+        if health.healthy != old.health.healthy {
+            cx.emit(Event::HealthChanged(instance.clone()));
+        }
+        if instance.task.stopping && instance.task.state == TaskState::TaskUnreachable {
+            return self.expunge(id, cx);
+        }
+        let ended = instance.is_idle().then(|| instance.clone())?;
+        self.dispose(
+            &ended,
+            status.reason() == Reason::AgentDraining || is_agent_lost(status.state()),
+            cx,
+        );
+        Some(ended)
+    }
+
+    /// Takes an instance out of routing, and kills its task after the drain time. A goal is never made weaker.
+    pub fn stop(&mut self, id: &InstanceId, goal: Goal, cx: &mut Context) {
+        let stopped = self.edit(id, cx, |instance| {
+            let has_nothing_to_keep = goal == Goal::Stopped && !instance.is_resident();
+            instance.goal =
+                if has_nothing_to_keep { Goal::Decommissioned } else { goal.max(instance.goal) };
+            instance.task.stopping = true;
+        });
+        match stopped.cloned() {
+            Some(instance) if instance.is_idle() => self.dispose(&instance, false, cx),
+            Some(instance) if instance.task.state == TaskState::TaskUnreachable => {
+                _ = self.expunge(id, cx)
+            }
+            _ => {}
+        }
+    }
+
+    /// Stops waiting for an unreachable task. If the task returns, it is killed like any unknown task.
+    pub fn expunge(&mut self, id: &InstanceId, cx: &mut Context) -> Option<Instance> {
+        let expunged = self.edit(id, cx, |instance| {
+            instance.task.state = TaskState::TaskUnknown;
+            instance.task.inactive = false;
+            instance.confirmed = true;
+        });
+        let expunged = expunged?.clone();
+        self.dispose(&expunged, true, cx);
+        Some(expunged)
+    }
+
+    /// Keeps an instance without a task for its next launch, or removes it.
+    pub fn dispose(&mut self, instance: &Instance, is_agent_lost: bool, cx: &mut Context) {
+        if let Some(inverse_offer) = cx.agents.task_ended(instance) {
+            cx.call(calls::decline_inverse_offer(&inverse_offer));
+        }
+        let mut slot = self.slot((instance.run, instance.index)).iter();
+        let is_replaced = slot.any(|other| other.id != instance.id && other.goal == Goal::Running);
+        // These states prove that the task never ran, so its volumes are empty or missing.
+        let is_unused = instance.volume_state == VolumeState::Requested
+            && matches!(instance.task.state, TaskState::TaskDropped | TaskState::TaskError);
+        let is_decommissioned = instance.goal == Goal::Decommissioned;
+        if instance.is_resident() {
+            if is_decommissioned || is_unused {
+                cx.releases.request(instance, &mut cx.store, &mut cx.roles);
+                self.forget(&instance.id, cx);
+            }
+        } else if is_decommissioned
+            || is_replaced
+            || (is_agent_lost && self.target().kind == Kind::PerAgent)
+        {
+            self.forget(&instance.id, cx);
+        }
+    }
+
+    /// Removes an instance, and leaves its volumes alone.
+    pub fn forget(&mut self, id: &InstanceId, cx: &mut Context) {
+        cx.changed_instances.insert(id.clone());
+        if let Some(instance) = self.slots.remove(id) {
+            cx.agents.remove(&instance);
+            cx.set_timer(Timer::Instance(id.clone()), None);
+        }
+    }
+
+    /// Distrusts the state of all tasks after a change of the subscription, and asks the master about them.
+    pub fn reconcile(&mut self, cx: &mut Context) {
+        let is_per_agent = self.target().kind == Kind::PerAgent;
+        for id in self.ids(|_| true) {
+            let is_subscribed = cx.is_subscribed();
+            let instance = self
+                .edit(&id, cx, |instance| instance.confirmed = is_subscribed && instance.is_idle());
+            // The answer for an ended task shows whether its agent still exists.
+            if let Some(instance) =
+                instance.filter(|instance| is_subscribed && (!instance.is_idle() || is_per_agent))
+            {
+                cx.reconciliation.insert(cx.now, (instance.task_id(), instance.agent.id.clone()));
+            }
+        }
+    }
+
+    /// Starts the timer of the instance's phase.
+    pub fn set_timer(&self, instance: &Instance, cx: &mut Context) {
+        let task = &instance.task;
+        let unreachable =
+            task.unreachable_since.map_or(Duration::ZERO, |since| cx.time().since(since));
+        let after = |seconds| Some(Duration::from_secs(seconds).saturating_sub(unreachable));
+        let delay = match (instance.phase(), instance.app.unreachable_strategy) {
+            _ if !instance.confirmed => None,
+            (Phase::Idle, _)
+                if instance.is_resident() && instance.volume_state == VolumeState::Requested =>
+            {
+                Some(RESERVATION_TIMEOUT)
+            }
+            (Phase::Unreachable, UnreachableStrategy::Enabled { inactive_after_seconds, .. }) => {
+                after(inactive_after_seconds)
+            }
+            (Phase::Inactive, UnreachableStrategy::Enabled { expunge_after_seconds, .. }) => {
+                after(expunge_after_seconds)
+            }
+            (Phase::Stopping, _) if task.started_at.is_none() => Some(Duration::ZERO),
+            // Routes can be added and removed without a restart.
+            (Phase::Stopping, _) => {
+                Some(instance.app.drain_time().max(self.target().app.drain_time()))
+            }
+            (Phase::Staging, _) => Some(LAUNCH_CHECK_INTERVAL),
+            (Phase::Ready, _) => Some(self.min_healthy_time),
+            _ => None,
+        };
+        cx.set_timer(Timer::Instance(instance.id.clone()), delay);
+    }
+}
+
+/// Returns whether the state says that the task's agent is no longer part of the cluster.
+pub(super) fn is_agent_lost(state: TaskState) -> bool {
+    use TaskState::{TaskGoneByOperator, TaskLost, TaskUnknown, TaskUnreachable};
+    matches!(state, TaskLost | TaskUnknown | TaskUnreachable | TaskGoneByOperator)
+}

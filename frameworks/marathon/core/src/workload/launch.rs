@@ -1,0 +1,202 @@
+//! Launches of a workload's missing instances on offers.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap};
+use std::sync::Arc;
+
+use mezzo_marathon_model::{App, Launch};
+use mezzo_toolkit::{Allocation, Demand, Mismatch};
+use mezzo_types::{AgentId, Now};
+
+use super::Workload;
+use super::slots::SlotKey;
+use super::target::{Kind, Mark};
+use crate::context::Context;
+use crate::instance::VolumeState;
+use crate::offer::Offer;
+use crate::queue::Need;
+use crate::{Goal, Instance, InstanceId, OfferStatistics, Task};
+
+/// The launches of one definition on one set of offers.
+struct Attempt<'a> {
+    app: &'a Arc<App>,
+    demand: Demand,
+    enforce_role: bool,
+    /// For an app with one instance per agent, the instances that wait for their agents.
+    idle_by_agent: BTreeMap<AgentId, InstanceId>,
+}
+
+impl Workload {
+    /// Returns the next launches, or `None` if the workload has no use for offers.
+    pub fn need(&self, now: Now) -> Option<Need> {
+        if self.record.removed || self.record.failures.gave_up() {
+            return None;
+        }
+        let (app, count) = match &self.app().mezzo.job {
+            Some(job) => {
+                let retries = self.instances.count(Mark::Vacant);
+                (self.app(), self.record.runs.missing_slots(job).saturating_add(retries))
+            }
+            None => self.capacity().launches(&self.instances),
+        };
+        (count > 0 || (self.kind() == Kind::PerAgent && self.app().instances > 0)).then(|| Need {
+            app: app.clone(),
+            count,
+            tasks: self.instances.counts().tasks,
+            is_delayed: !self.delay(now).is_zero(),
+        })
+    }
+
+    /// Launches each needed instance on the least crowded offer that fits.
+    pub fn launch(
+        &mut self,
+        need: &Need,
+        enforce_role: bool,
+        offers: &mut [Offer],
+        statistics: &mut OfferStatistics,
+        cx: &mut Context,
+    ) {
+        let (app, is_per_agent) = (&need.app, self.kind() == Kind::PerAgent);
+        let vacant = self.instances.marked(Mark::Vacant).take_while(|_| is_per_agent);
+        let idle = vacant.filter_map(|key| self.idle_instance(key));
+        let idle_by_agent = idle.map(|idle| (idle.agent.id.clone(), idle.id.clone())).collect();
+        let mut attempt = Attempt { app, demand: app.demand(), enforce_role, idle_by_agent };
+
+        let rank = |workload: &Workload, offer: &Offer| {
+            (workload.instances.placement(app).crowding(offer.agent()), offer.launches())
+        };
+        let ranks = offers.iter().map(|offer| rank(self, offer));
+        let mut candidates = BinaryHeap::from_iter(ranks.zip(0_usize..).map(Reverse));
+        let (mut launched, mut is_constrained) = (0, false);
+        while (is_per_agent || launched < need.count)
+            && let Some(Reverse((queued, index))) = candidates.pop()
+        {
+            let offer = &mut offers[index];
+            let agent = offer.agent().clone();
+            let is_covered = is_per_agent
+                && self.instances.placement_of_all().instances_on(&agent.id) > 0
+                && !attempt.idle_by_agent.contains_key(&agent.id);
+            if is_covered || offer.is_full() {
+                continue;
+            }
+            // Ranks only grow, so it is enough to correct a rank when it reaches the front.
+            if rank(self, offer) <= queued {
+                if let Err(mismatches) = self.launch_one(&mut attempt, offer, cx) {
+                    is_constrained |= matches!(mismatches[..], [Mismatch::Constraint { .. }, ..]);
+                    statistics.record_unused(cx.time(), offer.message(), &agent, mismatches);
+                    continue;
+                }
+                statistics.record_used(cx.time(), &agent.id);
+                launched += 1;
+            }
+            candidates.push(Reverse((rank(self, offer), index)));
+        }
+        // With GROUP_BY, a launch in one group can make room in a group whose offer was declined.
+        if (1..need.count).contains(&launched) && is_constrained {
+            cx.roles.revive(&app.role);
+        }
+        if launched > 0 && self.kind() == Kind::Job {
+            self.save(cx);
+        }
+    }
+
+    fn launch_one(
+        &mut self,
+        attempt: &mut Attempt,
+        offer: &mut Offer,
+        cx: &mut Context,
+    ) -> Result<(), Vec<Mismatch>> {
+        let mut owners = offer.owners().iter().chain(attempt.idle_by_agent.get(&offer.agent().id));
+        let pinned =
+            owners.find_map(|id| self.instances.get(id).filter(|instance| is_waiting(instance)));
+        let (id, key, allocation) = if let Some(instance) = pinned {
+            let may_create = instance.volume_state != VolumeState::Used;
+            let allocation = offer.take(&attempt.demand, &instance.id, may_create, cx)?;
+            (instance.id.clone(), (instance.run, instance.index), allocation)
+        } else {
+            self.check_agent(attempt.app, offer, cx)?;
+            let new_id = InstanceId { app: self.id().clone(), uuid: cx.ids.next_uuid() };
+            let allocation = offer.take(&attempt.demand, &new_id, true, cx)?;
+            let key = self.next_slot();
+            (self.idle_instance(key).map_or(new_id, |idle| idle.id.clone()), key, allocation)
+        };
+        attempt.idle_by_agent.remove(&offer.agent().id);
+        self.start_task(attempt, id, key, allocation, offer, cx);
+        Ok(())
+    }
+
+    /// Checks that an instance that is not bound to the offer's agent may start there.
+    fn check_agent(&self, app: &App, offer: &Offer, cx: &Context) -> Result<(), Vec<Mismatch>> {
+        let capacity = self.capacity();
+        if self.kind() == Kind::Resident && capacity.missing_slots(&self.instances) == 0 {
+            return Err(vec![Mismatch::Reservation]);
+        }
+        let mut mismatches = self.instances.placement(app).check(offer.agent(), capacity.desired);
+        if mismatches.is_empty() && self.instances.target().matches(app) {
+            mismatches = self.instances.placement_of_all().check(offer.agent(), capacity.desired);
+        }
+        mismatches.extend(offer.check_maintenance(cx));
+        if mismatches.is_empty() { Ok(()) } else { Err(mismatches) }
+    }
+
+    /// Chooses the slot of a launch. Missing instances come before replacements.
+    fn next_slot(&mut self) -> SlotKey {
+        let first = |mark| self.instances.marked(mark).next();
+        let target = self.instances.target();
+        let key = match &target.app.mezzo.job {
+            Some(job) => first(Mark::Vacant).or_else(|| self.record.runs.take_slot(job)),
+            None if target.is_pinned() => None,
+            None if self.capacity().missing_slots(&self.instances) > 0 => first(Mark::Vacant),
+            None => [Mark::Vacant, Mark::Leaving, Mark::Outdated].into_iter().find_map(first),
+        };
+        key.unwrap_or_else(|| self.instances.free_slot())
+    }
+
+    fn idle_instance(&self, key: SlotKey) -> Option<&Instance> {
+        self.instances.slot(key).iter().find(|instance| is_waiting(instance))
+    }
+
+    fn start_task(
+        &mut self,
+        attempt: &Attempt,
+        id: InstanceId,
+        (run, index): SlotKey,
+        allocation: Allocation,
+        offer: &mut Offer,
+        cx: &mut Context,
+    ) {
+        let previous = self.instances.get(&id);
+        let incarnation = previous.map_or(1, |previous| previous.task.incarnation + 1);
+        let agent = offer.agent().clone();
+        offer.launch(attempt.app.task_info(&Launch {
+            task_id: id.task_id(incarnation).to_string(),
+            agent_id: agent.id.to_string(),
+            host: agent.hostname.clone(),
+            resources: allocation.resources.to_proto(),
+            host_ports: allocation.ports.clone(),
+            index,
+            run,
+            enforce_role: attempt.enforce_role,
+        }));
+        let instance = Instance {
+            id,
+            index,
+            run,
+            app: attempt.app.clone(),
+            agent,
+            volumes: allocation.volumes,
+            goal: Goal::Running,
+            task: Task::staged(incarnation, allocation.ports, cx.time()),
+            volume_state: previous.map_or(VolumeState::Requested, |previous| {
+                previous.volume_state.max(VolumeState::Reserved)
+            }),
+            confirmed: true,
+            evacuating: false,
+        };
+        self.instances.launch(instance, cx);
+    }
+}
+
+pub(super) fn is_waiting(instance: &Instance) -> bool {
+    instance.is_idle() && instance.goal == Goal::Running
+}

@@ -1,0 +1,293 @@
+//! The controller of one app or job. It compares the instances with the definition that is in effect, stops surplus
+//! instances, and reports the missing instances to the launch queue.
+
+mod failures;
+mod instances;
+mod launch;
+mod report;
+mod rollout;
+mod runs;
+mod slots;
+mod target;
+mod tasks;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use mezzo_marathon_model::{App, PathId, Promote, Timestamp};
+use mezzo_toolkit::Placement;
+use serde::{Deserialize, Serialize};
+
+pub use failures::Failure;
+use failures::Failures;
+use instances::Instances;
+use rollout::Capacity;
+use runs::Runs;
+use target::{Kind, Mark, Target};
+
+use crate::catalog::VersionCache;
+use crate::context::Context;
+use crate::store::Table;
+use crate::timers::{AppTimer, Timer};
+use crate::{Error, Goal, RestoreError};
+
+/// Upper bound on `minHealthyTime` outside an update. No old instance is at stake, so only an immediate crash matters.
+const FIRST_HEALTHY_TIME_MAX: Duration = Duration::from_secs(1);
+/// Longest wait for a job's schedule. Timers are monotonic, and the wall clock can jump.
+const SCHEDULE_WAIT_MAX: Duration = Duration::from_secs(600);
+
+/// The stored part of a [`Workload`].
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct WorkloadRecord {
+    id: PathId,
+    target: Timestamp,
+    stable: Option<Timestamp>,
+    /// True if the app no longer exists. The workload remains until its tasks have ended.
+    removed: bool,
+    hold: Option<Hold>,
+    failures: Failures,
+    runs: Runs,
+}
+
+/// The reason why an update waits for its promotion.
+#[derive(PartialEq, Serialize, Deserialize)]
+enum Hold {
+    Canaries,
+    Paused(String),
+}
+
+/// The state of an app's part in a deployment.
+pub(crate) enum Progress {
+    Ongoing,
+    Complete,
+    Failed(String),
+}
+
+/// Enforces `progressDeadline` and `maxFailures` during a deployment.
+#[derive(Default)]
+struct Watch {
+    /// Highest number of available new instances so far.
+    best: u32,
+    is_overdue: bool,
+}
+
+pub(crate) struct Workload {
+    record: WorkloadRecord,
+    instances: Instances,
+    /// The last definition that is known to work.
+    stable: Option<Arc<App>>,
+    watch: Option<Watch>,
+}
+
+impl Workload {
+    /// Creates a workload that counts as removed until [`set_target`](Self::set_target).
+    pub fn new(app: &Arc<App>) -> Workload {
+        let record = WorkloadRecord { id: app.id.clone(), removed: true, ..Default::default() };
+        let instances = Instances::new(Target::new(app.clone(), None));
+        Workload { record, instances, stable: None, watch: None }
+    }
+
+    pub fn restore(
+        record: WorkloadRecord,
+        versions: &mut VersionCache,
+        cx: &mut Context,
+    ) -> Result<Workload, RestoreError> {
+        let app = versions.get(&record.id, record.target)?;
+        let stable = record.stable.map(|version| versions.get(&record.id, version)).transpose()?;
+        let mut workload = Workload { record, stable, ..Workload::new(&app) };
+        workload.aim_at(app, cx);
+        Ok(workload)
+    }
+
+    pub fn id(&self) -> &PathId {
+        &self.record.id
+    }
+
+    /// Returns the definition that is in effect.
+    pub fn app(&self) -> &Arc<App> {
+        &self.instances.target().app
+    }
+
+    fn kind(&self) -> Kind {
+        self.instances.target().kind
+    }
+
+    pub fn stable(&self) -> Option<&Arc<App>> {
+        self.stable.as_ref()
+    }
+
+    /// Puts a definition into effect. A rollback skips the canaries.
+    pub fn set_target(&mut self, app: &Arc<App>, is_rollback: bool, cx: &mut Context) {
+        let is_new = std::mem::take(&mut self.record.removed);
+        if !is_new && app.version == self.app().version {
+            return;
+        }
+        let has_canaries = self.is_update(app) && !is_rollback && app.mezzo.canary > Some(0);
+        let is_promoted = self.instances.target().matches(app) && self.record.hold.is_none();
+        self.record.hold = (has_canaries && !is_promoted).then_some(Hold::Canaries);
+        self.record.failures.reset();
+        if let Some(job) = &app.mezzo.job {
+            self.record.runs.define(job, is_new, &mut self.instances, cx);
+        }
+        self.aim_at(app.clone(), cx);
+        if self.kind() == Kind::PerAgent {
+            let rules = Placement::new(app.placement_constraints());
+            for id in self.instances.ids(|instance| !rules.check(&instance.agent, 1).is_empty()) {
+                self.instances.stop(&id, Goal::Decommissioned, cx);
+            }
+        }
+        self.save(cx);
+    }
+
+    /// Stops all instances for good.
+    pub fn remove(&mut self, cx: &mut Context) {
+        (self.record, self.stable) = (Workload::new(self.app()).record, None);
+        for id in self.instances.ids(|_| true) {
+            self.instances.stop(&id, Goal::Decommissioned, cx);
+        }
+        self.set_schedule_timer(cx);
+        self.save(cx);
+    }
+
+    /// Returns whether nothing is left of a removed app.
+    pub fn has_ended(&self) -> bool {
+        self.record.removed && self.instances.iter().next().is_none()
+    }
+
+    /// Starts or ends the enforcement of the deployment's limits.
+    pub fn watch(&mut self, is_watched: bool, cx: &mut Context) {
+        self.watch = is_watched.then(Watch::default);
+        self.restart_deadline(cx);
+    }
+
+    pub fn pause(&mut self, reason: String, cx: &mut Context) {
+        self.set_hold(Some(Hold::Paused(reason)), cx);
+    }
+
+    pub fn promote(&mut self, cx: &mut Context) -> Result<(), Error> {
+        self.record.hold.as_ref().ok_or_else(|| Error::NothingToPromote(self.id().clone()))?;
+        self.record.failures.reset();
+        self.set_hold(None, cx);
+        Ok(())
+    }
+
+    pub fn reset_failures(&mut self, cx: &mut Context) {
+        self.record.failures.reset();
+        self.save(cx);
+    }
+
+    /// Acts on the changes since the last call.
+    pub fn converge(&mut self, cx: &mut Context) -> Progress {
+        let delay = Some(self.delay(cx.now)).filter(|delay| !delay.is_zero());
+        self.set_timer(AppTimer::Backoff, delay, cx);
+        if self.record.removed {
+            return Progress::Ongoing;
+        }
+        if self.awaits_promotion() && self.app().mezzo.promote == Some(Promote::Auto) {
+            self.set_hold(None, cx);
+        }
+        if self.kind() != Kind::Job {
+            let capacity = self.capacity();
+            rollout::converge(&mut self.instances, capacity, cx);
+        }
+        let is_complete = self.kind() == Kind::Job || self.capacity().is_reached(&self.instances);
+        let done = self.instances.count(Mark::Done);
+        let works = is_complete || (self.stable.is_none() && done > 0);
+        if works && self.record.stable != Some(self.app().version) {
+            self.stable = Some(self.app().clone());
+            self.save(cx);
+        }
+        if is_complete {
+            if self.record.hold.is_some() {
+                self.set_hold(None, cx);
+            }
+            self.watch(false, cx);
+            return Progress::Complete;
+        }
+        if let Some(watch) = self.watch.as_mut().filter(|watch| done > watch.best) {
+            watch.best = done;
+            self.restart_deadline(cx);
+        }
+        self.exceeded_limit().map_or(Progress::Ongoing, Progress::Failed)
+    }
+
+    pub fn handle_timer(&mut self, timer: AppTimer, cx: &mut Context) {
+        match timer {
+            AppTimer::Backoff => {}
+            AppTimer::ProgressDeadline => {
+                // The new version is not to blame while it waits for a user, a master, or the end of old tasks.
+                let is_excused = self.awaits_promotion()
+                    || !cx.is_subscribed()
+                    || self.instances.counts().unconfirmed > 0
+                    || self.instances.count(Mark::Done)
+                        >= self.capacity().desired.max(self.app().instances.min(1));
+                match &mut self.watch {
+                    Some(watch) if !is_excused => watch.is_overdue = true,
+                    _ => self.restart_deadline(cx),
+                }
+            }
+            AppTimer::Schedule => {
+                if let Some(job) = &self.app().clone().mezzo.job
+                    && self.record.runs.follow_schedule(job, &mut self.instances, cx)
+                {
+                    self.save(cx);
+                }
+                self.set_schedule_timer(cx);
+            }
+        }
+    }
+
+    fn capacity(&self) -> Capacity {
+        let canaries = self.app().mezzo.canary.filter(|_| self.record.hold == Some(Hold::Canaries));
+        Capacity::new(&self.instances, canaries.unwrap_or(0))
+    }
+
+    fn awaits_promotion(&self) -> bool {
+        self.record.hold == Some(Hold::Canaries)
+            && self.instances.count(Mark::Done) >= self.capacity().canaries
+    }
+
+    /// Returns whether `app` replaces instances that are known to work.
+    fn is_update(&self, app: &App) -> bool {
+        let stable = self.stable.as_ref().filter(|stable| stable.instances > 0);
+        stable.is_some_and(|stable| stable.config_version() != app.config_version())
+    }
+
+    fn set_hold(&mut self, hold: Option<Hold>, cx: &mut Context) {
+        self.record.hold = hold;
+        self.aim_at(self.app().clone(), cx);
+        self.watch(self.watch.is_some(), cx);
+        self.save(cx);
+    }
+
+    fn aim_at(&mut self, app: Arc<App>, cx: &mut Context) {
+        let wanted = app.mezzo.min_healthy_time.unwrap_or_default().0;
+        let min_healthy_time =
+            if self.is_update(&app) { wanted } else { wanted.min(FIRST_HEALTHY_TIME_MAX) };
+        let fallback =
+            self.record.hold.as_ref().map(|_| self.stable.as_ref().unwrap_or(&app).clone());
+        self.instances.set_target(Target::new(app, fallback), min_healthy_time);
+        self.set_schedule_timer(cx);
+    }
+
+    fn restart_deadline(&self, cx: &mut Context) {
+        let deadline = self.watch.as_ref().and(self.app().mezzo.progress_deadline);
+        let delay = deadline.map(|deadline| deadline.0).filter(|delay| !delay.is_zero());
+        self.set_timer(AppTimer::ProgressDeadline, delay, cx);
+    }
+
+    fn set_schedule_timer(&self, cx: &mut Context) {
+        let delay = self.record.runs.due().map(|due| due.since(cx.time()).min(SCHEDULE_WAIT_MAX));
+        self.set_timer(AppTimer::Schedule, delay, cx);
+    }
+
+    fn set_timer(&self, timer: AppTimer, delay: Option<Duration>, cx: &mut Context) {
+        cx.set_timer(Timer::App(self.id().clone(), timer), delay);
+    }
+
+    fn save(&mut self, cx: &mut Context) {
+        self.record.target = self.app().version;
+        self.record.stable = self.stable.as_ref().map(|stable| stable.version);
+        cx.store.put(Table::Workloads, self.id(), &self.record);
+    }
+}

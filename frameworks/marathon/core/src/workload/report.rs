@@ -1,0 +1,209 @@
+//! The state of a workload, as values and as sentences.
+
+use std::time::Duration;
+
+use mezzo_marathon_model::Timestamp;
+use mezzo_marathon_model::api::{self, DeploymentState, InstanceState};
+use mezzo_proto::v1::TaskState;
+use mezzo_toolkit::Rejections;
+use mezzo_types::Now;
+
+use super::launch::is_waiting;
+use super::target::{Kind, Mark};
+use super::{Failure, Hold, Workload};
+use crate::instance::Phase;
+use crate::{Instance, InstanceId, Violation};
+
+impl Workload {
+    pub fn instance(&self, id: &InstanceId) -> Option<&Instance> {
+        self.instances.get(id)
+    }
+
+    /// Returns all instances by index, including the instances without a task.
+    pub fn instances(&self) -> impl Iterator<Item = &Instance> {
+        self.instances.iter()
+    }
+
+    /// Returns the versions of the app that the workload's records refer to.
+    pub fn versions(&self) -> impl Iterator<Item = Timestamp> {
+        let launched = self.instances().map(|instance| &instance.app);
+        launched.chain([self.app()]).chain(&self.stable).map(|app| app.version)
+    }
+
+    pub fn runs(&self) -> &[api::Run] {
+        self.record.runs.all()
+    }
+
+    pub fn last_failure(&self) -> Option<&Failure> {
+        self.record.failures.last()
+    }
+
+    pub fn gave_up(&self) -> bool {
+        self.record.failures.gave_up()
+    }
+
+    /// Returns the remaining launch delay.
+    pub fn delay(&self, now: Now) -> Duration {
+        self.record.failures.delay(now)
+    }
+
+    /// Returns the number of instances that should run.
+    pub fn desired(&self) -> u32 {
+        match &self.app().mezzo.job {
+            Some(job) => self
+                .record
+                .runs
+                .missing_slots(job)
+                .saturating_add(self.instances.count(Mark::Member)),
+            None => self.capacity().desired,
+        }
+    }
+
+    /// Returns the state of the app's deployment, and its reason, if the deployment waits for a user.
+    pub fn held_state(&self) -> Option<(DeploymentState, Option<String>)> {
+        match &self.record.hold {
+            Some(Hold::Paused(reason)) => Some((DeploymentState::Paused, Some(reason.clone()))),
+            _ => self.awaits_promotion().then_some((DeploymentState::AwaitingPromotion, None)),
+        }
+    }
+
+    /// Describes the limit that fails the app's deployment.
+    pub(super) fn exceeded_limit(&self) -> Option<String> {
+        let (settings, failures) = (&self.app().mezzo, self.record.failures.count());
+        if matches!(self.record.hold, Some(Hold::Paused(_))) {
+            return None;
+        }
+        let is_over_max = settings.max_failures.is_some_and(|max| (1..=failures).contains(&max));
+        if self.gave_up() || (is_over_max && self.watch.is_some()) {
+            return Some(format!("{} failed", counted(failures, "new instance")));
+        }
+        let deadline =
+            self.watch.as_ref().filter(|watch| watch.is_overdue).and(settings.progress_deadline)?;
+        Some(format!("no further instance became ready within {} s", deadline.0.as_secs_f64()))
+    }
+
+    /// Returns the likely cause of a failed deployment.
+    pub fn cause(&self, rejections: Option<&Rejections>) -> Option<String> {
+        self.failure_phrase().or_else(|| rejections?.summary()).or_else(|| self.checks_phrase())
+    }
+
+    /// Returns the reason why instances are missing, unless they are just starting.
+    pub fn obstacle(&self, now: Now, rejections: Option<&Rejections>) -> Option<String> {
+        let failure = self.failure_phrase().map_or(String::new(), |phrase| format!("; {phrase}"));
+        let failures = counted(self.record.failures.count(), "failure");
+        if self.gave_up() {
+            return Some(format!("gave up after {failures}{failure}"));
+        }
+        let Some(need) = self.need(now).filter(|need| need.count > 0 || self.desired() == 0) else {
+            return self.checks_phrase();
+        };
+        let instances = counted(need.count.max(1), "instance");
+        if need.is_delayed {
+            let seconds = self.delay(now).as_secs_f64().ceil();
+            return Some(format!("{instances} will start in {seconds} s{failure}"));
+        }
+        let summary = rejections?.summary()?;
+        let resident =
+            self.instances().find(|instance| is_waiting(instance) && instance.is_resident());
+        let home = resident.map_or(String::new(), |instance| {
+            format!(
+                "; the volumes of instance {} are on {}",
+                instance.index, instance.agent.hostname
+            )
+        });
+        Some(format!("{instances} cannot start: {summary}{home}"))
+    }
+
+    /// Describes the instances when there is no [`obstacle`](Self::obstacle).
+    pub fn summary(&self, now: Now) -> String {
+        if let Some(need) = self.need(now).filter(|need| need.count > 0 || self.desired() == 0) {
+            let instances = counted(need.count.max(1), "instance");
+            return format!(
+                "{instances} cannot start: no agent has offered resources to the role {}",
+                need.app.role
+            );
+        }
+        if self.kind() == Kind::Job {
+            let next = self
+                .record
+                .runs
+                .due()
+                .map_or(String::new(), |due| format!("; the next run starts at {due}"));
+            return format!("{} running{next}", counted(self.instances.counts().tasks, "task"));
+        }
+        let is_current = |instance: &&Instance| self.instances.target().matches(&instance.app);
+        let ready =
+            self.instances().filter(is_current).filter(|instance| instance.is_ready()).count();
+        let hold = match self.held_state() {
+            Some((_, Some(reason))) => format!("; the update is paused: {reason}"),
+            Some(_) => "; the update waits for its promotion".to_owned(),
+            None => String::new(),
+        };
+        format!("{ready} of {} ready{hold}", counted(self.desired(), "instance"))
+    }
+
+    fn failure_phrase(&self) -> Option<String> {
+        let failure = self.last_failure().filter(|_| self.record.failures.count() > 0)?;
+        Some(format!("last failure on {}: {}", failure.host, failure.message))
+    }
+
+    fn checks_phrase(&self) -> Option<String> {
+        let in_state = |state| {
+            Vec::from_iter(self.instances().filter(|instance| state_of(instance) == Some(state)))
+        };
+        let of_all = |instances: &[&Instance]| {
+            format!("{} of {}", instances.len(), counted(self.desired(), "instance"))
+        };
+        let (unhealthy, unreachable) =
+            (in_state(InstanceState::Unhealthy), in_state(InstanceState::Unreachable));
+        match unhealthy
+            .first()
+            .and_then(|instance| instance.task.health.last_failure_cause.as_ref())
+        {
+            Some(cause) => Some(format!("{} unhealthy: {cause}", of_all(&unhealthy))),
+            None => Some(format!(
+                "{} unreachable, on {}",
+                of_all(&unreachable),
+                unreachable.first()?.agent.hostname
+            )),
+        }
+    }
+
+    pub fn instance_statuses(&self) -> impl Iterator<Item = api::Instance> {
+        self.instances().filter_map(|instance| {
+            Some(api::Instance {
+                state: state_of(instance)?,
+                index: instance.index,
+                task_id: instance.task_id().to_string(),
+                outdated: !self.instances.target().matches(&instance.app),
+                host: instance.agent.hostname.clone(),
+                ports: instance.task.ports.clone(),
+                started_at: instance.task.started_at,
+            })
+        })
+    }
+
+    pub fn check_invariants(&self) -> Result<(), Violation> {
+        let rule = "the marks and counts must match the instances";
+        self.instances
+            .is_consistent()
+            .then_some(())
+            .ok_or_else(|| Violation { app: self.id().clone(), rule })
+    }
+}
+
+fn state_of(instance: &Instance) -> Option<InstanceState> {
+    Some(match instance.phase() {
+        Phase::Idle => return None,
+        Phase::Inactive | Phase::Unreachable => InstanceState::Unreachable,
+        Phase::Ready | Phase::Available => InstanceState::Ready,
+        Phase::Stopping => InstanceState::Stopping,
+        _ if instance.task.health.healthy == Some(false) => InstanceState::Unhealthy,
+        _ if instance.task.state == TaskState::TaskKilling => InstanceState::Stopping,
+        Phase::Staging | Phase::NotReady => InstanceState::Starting,
+    })
+}
+
+fn counted(count: u32, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}

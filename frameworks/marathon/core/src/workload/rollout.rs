@@ -1,0 +1,153 @@
+//! Scaling and rolling updates. The decisions depend only on the current instances, so a rollback, a forced update and
+//! a failover need no rules of their own.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use mezzo_marathon_model::{App, KillSelection};
+use mezzo_toolkit::{Operator, Placement};
+
+use super::instances::Instances;
+use super::slots::{SlotKey, Slots};
+use super::target::{Kind, Mark};
+use crate::context::Context;
+use crate::instance::Phase;
+use crate::{Goal, Instance};
+
+/// The numbers of instances that an app's upgrade strategy allows.
+#[derive(Clone, Copy)]
+pub(super) struct Capacity {
+    pub desired: u32,
+    /// Number of instances of the target that run beside the fallback.
+    pub canaries: u32,
+    min_healthy: u32,
+    max_tasks: u32,
+}
+
+impl Capacity {
+    pub fn new(slots: &Slots, canaries: u32) -> Capacity {
+        let target = slots.target();
+        let follows_agents = target.kind == Kind::PerAgent && target.app.instances > 0;
+        let desired = if follows_agents { slots.count(Mark::Member) } else { target.app.instances };
+        let strategy = target.app.upgrade_strategy;
+        let mut min_healthy = (f64::from(desired) * strategy.minimum_health_capacity).ceil() as u32;
+        let mut max_tasks = (f64::from(desired) * (1.0 + strategy.maximum_over_capacity)) as u32;
+        // As in Marathon, a strategy that leaves no room is widened by one instance.
+        if target.is_pinned() {
+            (min_healthy, max_tasks) = (min_healthy.min(desired.saturating_sub(1)), u32::MAX);
+        } else {
+            max_tasks = max_tasks.max(min_healthy.saturating_add(1));
+        }
+        // Outside an update, an instance that leaves its agent waits for its replacement if the strategy has room.
+        if max_tasks > desired && (slots.count(Mark::Stale) == 0 || target.fallback.is_some()) {
+            min_healthy = desired;
+        }
+        let canaries = canaries.min(desired);
+        Capacity { desired, canaries, min_healthy, max_tasks: max_tasks.saturating_add(canaries) }
+    }
+
+    /// Returns the number of slots to add.
+    pub fn missing_slots(self, slots: &Slots) -> u32 {
+        self.desired.saturating_sub(slots.count(Mark::Member))
+    }
+
+    /// Returns the definition and the number of the next launches.
+    pub fn launches(self, slots: &Slots) -> (&Arc<App>, u32) {
+        let target = slots.target();
+        let empty =
+            self.missing_slots(slots) + slots.count(Mark::Vacant) + slots.count(Mark::Leaving);
+        let outdated = slots.count(Mark::Outdated);
+        let (app, count) = match &target.fallback {
+            None => (&target.app, empty + outdated),
+            Some(fallback) if empty > 0 || self.canaries == 0 => (fallback, empty),
+            Some(_) => (
+                &target.app,
+                outdated.min(self.canaries.saturating_sub(slots.count(Mark::Current))),
+            ),
+        };
+        let is_scaling_down = slots.count(Mark::Member) > self.desired;
+        let room =
+            if is_scaling_down { 0 } else { self.max_tasks.saturating_sub(slots.counts().tasks) };
+        (app, count.min(room))
+    }
+
+    /// Returns whether exactly the desired instances run, and are available.
+    pub fn is_reached(self, slots: &Slots) -> bool {
+        let counts = slots.counts();
+        counts.unconfirmed == 0
+            && [slots.count(Mark::Member), slots.count(Mark::Done), counts.tasks]
+                == [self.desired; 3]
+            && (self.desired > 0 || slots.target().app.instances == 0)
+    }
+}
+
+/// Resumes suspended instances, and stops the instances that the app can do without.
+pub(super) fn converge(instances: &mut Instances, capacity: Capacity, cx: &mut Context) {
+    let resumed =
+        instances.marked(Mark::Suspended).take(capacity.missing_slots(instances) as usize);
+    let resumed = resumed
+        .flat_map(|key| instances.slot(key))
+        .filter(|instance| instance.goal == Goal::Stopped);
+    for id in Vec::from_iter(resumed.map(|instance| instance.id.clone())) {
+        instances.edit(&id, cx, |instance| instance.goal = Goal::Running);
+    }
+    // An instance that is stored as healthy may have failed since.
+    if instances.counts().unconfirmed > 0 && capacity.desired > 0 {
+        return;
+    }
+    for key in surplus_slots(instances, capacity.desired) {
+        retire(instances, key, cx);
+    }
+    while let Some(id) = next_to_stop(instances, capacity).map(|instance| instance.id.clone()) {
+        instances.stop(&id, Goal::Running, cx);
+    }
+}
+
+/// Stops the instances of a slot without a replacement.
+pub(super) fn retire(instances: &mut Instances, key: SlotKey, cx: &mut Context) {
+    for id in Vec::from_iter(instances.slot(key).iter().map(|instance| instance.id.clone())) {
+        instances.stop(&id, Goal::Stopped, cx);
+    }
+}
+
+fn next_to_stop(slots: &Slots, capacity: Capacity) -> Option<&Instance> {
+    let first = |mark| {
+        let slot = slots.slot(slots.marked(mark).next()?);
+        slot.iter().find(|instance| slots.target().reason_to_stop(instance, slot) == Some(mark))
+    };
+    let can_spare = slots.counts().healthy > capacity.min_healthy;
+    let ready = [Mark::Superseded, Mark::Replaceable].into_iter().filter(|_| can_spare);
+    [Mark::Useless].into_iter().chain(ready).find_map(first)
+}
+
+/// Chooses the slots for scaling down: by health, then by the balance of `GROUP_BY`, then by `killSelection`.
+fn surplus_slots(slots: &Slots, desired: u32) -> Vec<SlotKey> {
+    let surplus = slots.count(Mark::Member).saturating_sub(desired) as usize;
+    if surplus == 0 {
+        return Vec::new();
+    }
+    let app = &slots.target().app;
+    let best = |key| slots.slot(key).iter().max_by_key(|instance| instance.phase());
+    let health = |instance: &Instance| instance.phase().min(Phase::Ready);
+    let sign = if app.kill_selection == KillSelection::OldestFirst { 1 } else { -1 };
+    let mut candidates = Vec::from_iter(slots.marked(Mark::Member).filter_map(best));
+    candidates.sort_by_key(|instance| {
+        (health(instance), sign * instance.task.staged_at.unix_ms(), Reverse(instance.index))
+    });
+
+    let mut groups = app.placement_constraints();
+    groups.retain(|constraint| matches!(constraint.operator(), Operator::GroupBy(_)));
+    if !groups.is_empty() && desired > 0 {
+        let mut placement = Placement::new(groups);
+        candidates.iter().for_each(|instance| placement.add(&instance.agent));
+        for chosen in 0..surplus {
+            let rank = |instance: &Instance| {
+                (health(instance), Reverse(placement.crowding(&instance.agent)))
+            };
+            let worst = (chosen..candidates.len()).min_by_key(|&index| rank(candidates[index]));
+            candidates[chosen..=worst.unwrap_or(chosen)].rotate_right(1);
+            placement.remove(&candidates[chosen].agent);
+        }
+    }
+    candidates[..surplus].iter().map(|instance| (instance.run, instance.index)).collect()
+}

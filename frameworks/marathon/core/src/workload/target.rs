@@ -1,0 +1,160 @@
+//! The definition that an app's instances approach, and their distance from it.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use mezzo_marathon_model::App;
+
+use crate::instance::Phase;
+use crate::{Goal, Instance};
+
+/// The way in which an app gets its instances.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// The instances can run anywhere. Only this kind starts a replacement before the old task has ended.
+    Movable,
+    /// Each instance stays with its volumes.
+    Resident,
+    /// Each agent has one instance.
+    PerAgent,
+    Job,
+}
+
+/// A property of a slot, which consists of the instances that share an index.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Mark {
+    /// The slot counts toward the app's `instances`.
+    Member,
+    /// The slot is no member, but keeps volumes.
+    Suspended,
+    /// The slot needs a launch, because it has no task.
+    Vacant,
+    /// The slot needs a launch, because its task must leave its agent.
+    Leaving,
+    /// The slot needs a launch, because its task has an earlier configuration.
+    Outdated,
+    /// The slot has a task of the target's configuration.
+    Current,
+    /// That task is available.
+    Done,
+    /// The slot has a task of an earlier configuration, with or without a replacement.
+    Stale,
+    /// The slot has a task that must go and is not ready.
+    Useless,
+    /// The slot has a ready task whose replacement is available.
+    Superseded,
+    /// The slot has a ready task that must go, but no available replacement.
+    Replaceable,
+}
+
+impl Mark {
+    pub const COUNT: usize = Mark::Replaceable as usize + 1;
+}
+
+/// An instance replaces the instances of lower tiers in its slot.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Tier {
+    Evacuating,
+    Outdated,
+    Current,
+}
+
+#[derive(Clone)]
+pub(super) struct Target {
+    pub app: Arc<App>,
+    pub kind: Kind,
+    /// Set while an update waits for its promotion. Outdated instances then stay, and this definition replaces the
+    /// instances that fail.
+    pub fallback: Option<Arc<App>>,
+}
+
+impl Target {
+    pub fn new(app: Arc<App>, fallback: Option<Arc<App>>) -> Target {
+        let kind = match &app.mezzo {
+            mezzo if mezzo.job.is_some() => Kind::Job,
+            mezzo if mezzo.instances.is_some() => Kind::PerAgent,
+            _ if app.is_resident() => Kind::Resident,
+            _ => Kind::Movable,
+        };
+        Target { app, kind, fallback }
+    }
+
+    /// Returns whether a relaunch must use the same agent.
+    pub fn is_pinned(&self) -> bool {
+        matches!(self.kind, Kind::Resident | Kind::PerAgent)
+    }
+
+    /// Returns whether `app` has the target's configuration. The tasks of a job finish as they were started.
+    pub fn matches(&self, app: &App) -> bool {
+        self.kind == Kind::Job || app.config_version() == self.app.config_version()
+    }
+
+    /// Returns whether an instance counts toward the minimum health. Only new instances must prove themselves.
+    pub fn counts_as_healthy(&self, instance: &Instance) -> bool {
+        instance.is_ready() && (instance.task.available || self.tier(instance) != Tier::Current)
+    }
+
+    pub fn marks(&self, slot: &[Instance]) -> Vec<Mark> {
+        let has_goal = |goal| slot.iter().any(|instance| instance.goal == goal);
+        if !has_goal(Goal::Running) {
+            return Vec::from_iter(has_goal(Goal::Stopped).then_some(Mark::Suspended));
+        }
+        let mut marks = vec![Mark::Member];
+        let is_movable = self.kind == Kind::Movable;
+        marks.extend(match active(slot).map(|instance| self.tier(instance)).max() {
+            None => (is_movable || slot.iter().any(Instance::is_idle)).then_some(Mark::Vacant),
+            Some(Tier::Evacuating) => Some(Mark::Leaving),
+            Some(Tier::Outdated) => is_movable.then_some(Mark::Outdated),
+            Some(Tier::Current) => Some(Mark::Current),
+        });
+        for instance in active(slot) {
+            let is_done =
+                self.tier(instance) == Tier::Current && instance.phase() == Phase::Available;
+            marks.extend(is_done.then_some(Mark::Done));
+            marks.extend((!self.matches(&instance.app)).then_some(Mark::Stale));
+            marks.extend(self.reason_to_stop(instance, slot));
+        }
+        marks
+    }
+
+    /// Returns `Useless`, `Superseded` or `Replaceable` if the instance's task must go.
+    pub fn reason_to_stop(&self, instance: &Instance, slot: &[Instance]) -> Option<Mark> {
+        let tier = self.tier(instance);
+        let rank = |instance: &Instance| {
+            (instance.phase(), Reverse(instance.task.staged_at), instance.id.uuid)
+        };
+        // A tier has two instances if, for example, an unreachable instance returns after it was replaced.
+        let is_duplicate =
+            active(slot).any(|other| self.tier(other) == tier && rank(other) > rank(instance));
+        let is_unwanted =
+            tier == Tier::Evacuating || (tier == Tier::Outdated && self.fallback.is_none());
+        let replaces =
+            |other: &Instance| self.tier(other) > tier && other.phase() == Phase::Available;
+        if !is_active(instance) || !(is_duplicate || is_unwanted) {
+            None
+        } else if !instance.is_ready() {
+            Some(Mark::Useless)
+        } else if is_duplicate || slot.iter().any(replaces) {
+            Some(Mark::Superseded)
+        } else {
+            Some(Mark::Replaceable)
+        }
+    }
+
+    fn tier(&self, instance: &Instance) -> Tier {
+        match (instance.evacuating, self.matches(&instance.app)) {
+            (true, _) => Tier::Evacuating,
+            (false, false) => Tier::Outdated,
+            (false, true) => Tier::Current,
+        }
+    }
+}
+
+/// Returns whether the instance is ready or may become ready.
+pub(super) fn is_active(instance: &Instance) -> bool {
+    instance.phase() > Phase::Stopping
+}
+
+fn active(slot: &[Instance]) -> impl Iterator<Item = &Instance> {
+    slot.iter().filter(|instance| is_active(instance))
+}

@@ -1,0 +1,185 @@
+//! A workload's reactions to its tasks and their agents, and to requests to start and stop tasks.
+
+use mezzo_proto::v1::task_status::Reason;
+use mezzo_proto::v1::{TaskState, TaskStatus};
+
+use super::instances::is_agent_lost;
+use super::target::Kind;
+use super::{Workload, rollout};
+use crate::context::Context;
+use crate::instance::{Phase, message_of};
+use crate::{Error, Event, Goal, Instance, InstanceId};
+
+impl Workload {
+    pub fn restore_instance(&mut self, instance: Instance, cx: &mut Context) {
+        self.instances.restore(instance, cx);
+    }
+
+    /// Reacts to the start or end of a subscription.
+    pub fn reconcile(&mut self, cx: &mut Context) {
+        self.instances.reconcile(cx);
+        self.restart_deadline(cx);
+    }
+
+    /// Applies a status. Returns false if the status is not about the instance's live task.
+    pub fn update(&mut self, id: &InstanceId, status: &TaskStatus, cx: &mut Context) -> bool {
+        let is_latest = |instance: &&Instance| instance.task_id() == *status.task_id.value;
+        let Some(instance) = self.instances.get(id).filter(is_latest) else { return false };
+        if instance.is_idle() {
+            if is_agent_lost(status.state()) {
+                self.agent_lost(id, cx);
+            }
+            return false;
+        }
+        let Some(instance) = self.instances.update(id, status, cx) else { return true };
+        let is_unhealthy = status.state() == TaskState::TaskKilled
+            && status.healthy == Some(false)
+            && !instance.task.stopping;
+        if is_unhealthy {
+            cx.emit(Event::UnhealthyKill {
+                instance: instance.clone(),
+                reason: message_of(status),
+            });
+        }
+        if status.reason() == Reason::AgentDraining {
+            self.record.failures.reset_delay();
+        } else {
+            self.task_ended(&instance, message_of(status), is_unhealthy, cx);
+        }
+        true
+    }
+
+    /// Ends the current phase of an instance.
+    pub fn handle_instance_timer(&mut self, id: &InstanceId, cx: &mut Context) {
+        let Some(instance) = self.instances.get(id).cloned() else { return };
+        let staged = cx.time().since(instance.task.staged_at);
+        match instance.phase() {
+            // The volumes were probably never created. If they were, they may hold data, so they are not released.
+            Phase::Idle => self.instances.forget(id, cx),
+            Phase::Unreachable => {
+                _ = self.instances.edit(id, cx, |instance| instance.task.inactive = true)
+            }
+            Phase::Inactive => {
+                if let Some(instance) = self.instances.expunge(id, cx) {
+                    self.task_ended(&instance, "the agent is unreachable".to_owned(), false, cx);
+                }
+            }
+            Phase::Stopping => cx.kills.request(instance.task_id()),
+            Phase::Staging if staged < cx.config.launch_timeout => {
+                cx.reconciliation.insert(cx.now, (instance.task_id(), instance.agent.id.clone()));
+                self.instances.set_timer(&instance, cx);
+            }
+            Phase::Staging => {
+                self.instances.stop(id, Goal::Running, cx);
+                let message = format!("the task did not start within {} s", staged.as_secs());
+                self.task_ended(&instance, message, true, cx);
+            }
+            Phase::Ready => {
+                _ = self.instances.edit(id, cx, |instance| instance.task.available = true)
+            }
+            Phase::NotReady | Phase::Available => {}
+        }
+    }
+
+    /// Counts the end of a task. `is_unresponsive` means that the task was killed because it did not work.
+    fn task_ended(
+        &mut self,
+        instance: &Instance,
+        message: String,
+        is_unresponsive: bool,
+        cx: &mut Context,
+    ) {
+        use TaskState::{TaskDropped, TaskError, TaskFailed, TaskFinished, TaskGone, TaskKilled};
+        if instance.task.stopping {
+            return;
+        }
+        let (app, state) = (self.app().clone(), instance.task.state);
+        let is_own_fault =
+            is_unresponsive || matches!(state, TaskFailed | TaskFinished | TaskError);
+        let succeeded = instance.run.is_some() && state == TaskFinished;
+        if succeeded {
+            self.instances.forget(&instance.id, cx);
+        } else if state != TaskKilled || is_unresponsive || instance.run.is_some() {
+            let (target, failures) = (self.instances.target(), &mut self.record.failures);
+            failures.set_last(instance, message, cx.time());
+            // The failures of an old version must not delay the version that repairs it.
+            let is_relaunched = target.matches(&instance.app) || target.fallback.is_some();
+            if is_relaunched
+                && matches!(state, TaskFailed | TaskFinished | TaskError | TaskDropped | TaskGone)
+            {
+                failures.increase_delay(&app, cx.now);
+            }
+            if is_own_fault && target.matches(&instance.app) {
+                failures.blame(&app, cx.time());
+            }
+        } else {
+            return;
+        }
+        // A launch that was lost on its way does not use up a retry.
+        if let (Some(job), Some(run)) = (&app.mezzo.job, instance.run)
+            && (is_own_fault || instance.task.started_at.is_some())
+        {
+            self.record.runs.record(job, run, succeeded, &mut self.instances, cx);
+        }
+        self.save(cx);
+    }
+
+    /// Stops waiting for offers from the instance's agent, unless the agent has the instance's volumes.
+    pub fn agent_lost(&mut self, id: &InstanceId, cx: &mut Context) {
+        if let Some(instance) =
+            self.instances.get(id).filter(|instance| instance.is_idle()).cloned()
+        {
+            self.instances.dispose(&instance, true, cx);
+        }
+    }
+
+    /// Starts to move an instance to another agent. Returns false if the instance has no task or cannot move.
+    pub fn evacuate(&mut self, id: &InstanceId, cx: &mut Context) -> bool {
+        self.agent_lost(id, cx);
+        let has_task = self.instances.get(id).is_some_and(|instance| !instance.is_idle());
+        let can_move = has_task && self.kind() == Kind::Movable && !self.record.failures.gave_up();
+        if can_move {
+            self.instances.edit(id, cx, |instance| instance.evacuating = true);
+            self.record.failures.reset_delay();
+        }
+        can_move
+    }
+
+    pub fn cancel_evacuation(&mut self, id: &InstanceId, cx: &mut Context) {
+        self.instances.edit(id, cx, |instance| instance.evacuating = false);
+    }
+
+    /// Stops an instance, which is then replaced.
+    pub fn kill(&mut self, id: &InstanceId, wipe: bool, cx: &mut Context) {
+        let wipes = wipe && self.kind() == Kind::Resident;
+        self.instances.stop(id, if wipes { Goal::Decommissioned } else { Goal::Running }, cx);
+    }
+
+    /// Stops an instance and gives up its index.
+    pub fn retire(&mut self, id: &InstanceId, cx: &mut Context) {
+        if let Some(key) = self.instances.get(id).map(|instance| (instance.run, instance.index)) {
+            rollout::retire(&mut self.instances, key, cx);
+        }
+    }
+
+    pub fn start_run(&mut self, cx: &mut Context) -> Result<(), Error> {
+        self.require_job()?;
+        if !self.record.runs.start(cx.time()) {
+            return Err(Error::TooManyRuns(self.id().clone()));
+        }
+        self.reset_failures(cx);
+        Ok(())
+    }
+
+    pub fn stop_runs(&mut self, cx: &mut Context) -> Result<(), Error> {
+        self.require_job()?;
+        self.record.runs.stop(&mut self.instances, cx);
+        self.save(cx);
+        Ok(())
+    }
+
+    fn require_job(&self) -> Result<(), Error> {
+        let is_job = self.kind() == Kind::Job && !self.record.removed;
+        if is_job { Ok(()) } else { Err(Error::NotAJob(self.id().clone())) }
+    }
+}

@@ -1,0 +1,96 @@
+//! The workloads of all apps.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use mezzo_marathon_model::{App, PathId};
+
+use crate::catalog::VersionCache;
+use crate::context::Context;
+use crate::instance::InstanceRecord;
+use crate::store::{Snapshot, Table};
+use crate::workload::Workload;
+use crate::{Deployment, Event, Instance, InstanceId, RestoreError};
+
+/// Workloads by app. Mutable access marks a workload as changed, and only changed workloads are examined.
+#[derive(Default)]
+pub(crate) struct Workloads {
+    by_app: BTreeMap<PathId, Box<Workload>>,
+    changed: BTreeSet<PathId>,
+}
+
+impl Workloads {
+    pub fn restore(
+        snapshot: &Snapshot,
+        versions: &mut VersionCache,
+        cx: &mut Context,
+    ) -> Result<Workloads, RestoreError> {
+        let mut workloads = Workloads::default();
+        for record in snapshot.read(Table::Workloads) {
+            let workload = Workload::restore(record?, versions, cx)?;
+            workloads.changed.insert(workload.id().clone());
+            workloads.by_app.insert(workload.id().clone(), Box::new(workload));
+        }
+        for record in snapshot.read::<InstanceRecord>(Table::Instances) {
+            let instance = record?.restore(versions)?;
+            workloads.get_or_create(&instance.app).restore_instance(instance, cx);
+        }
+        Ok(workloads)
+    }
+
+    pub fn get(&self, id: &PathId) -> Option<&Workload> {
+        self.by_app.get(id).map(Box::as_ref)
+    }
+
+    pub fn instance(&self, id: &InstanceId) -> Option<&Instance> {
+        self.get(&id.app)?.instance(id)
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = &Workload> {
+        self.by_app.values().map(Box::as_ref)
+    }
+
+    /// Changes an app's workload, if the app has one.
+    pub fn change<T>(&mut self, id: &PathId, change: impl FnOnce(&mut Workload) -> T) -> Option<T> {
+        self.changed.insert(id.clone());
+        self.by_app.get_mut(id).map(|workload| change(workload))
+    }
+
+    pub fn iter_mut(&mut self) -> impl Iterator<Item = &mut Workload> {
+        self.changed.extend(self.by_app.keys().cloned());
+        self.by_app.values_mut().map(Box::as_mut)
+    }
+
+    pub fn get_or_create(&mut self, app: &Arc<App>) -> &mut Workload {
+        self.changed.insert(app.id.clone());
+        self.by_app.entry(app.id.clone()).or_insert_with(|| Box::new(Workload::new(app)))
+    }
+
+    /// Puts the definitions of the deployment's current step into effect. Repeating this has no effect on instances.
+    pub fn begin_step(&mut self, deployment: &Deployment, cx: &mut Context) {
+        let plan = deployment.plan();
+        let is_rollback = plan.reverts.is_some();
+        for id in deployment.pending() {
+            if let Some(app) = &plan.apps[id].new {
+                let workload = self.get_or_create(app);
+                workload.set_target(app, is_rollback, cx);
+                // A rollback has no limits, because there is nothing better to return to.
+                workload.watch(!is_rollback, cx);
+            } else {
+                self.change(id, |workload| workload.remove(cx));
+            }
+        }
+    }
+
+    /// Returns the next changed app with its workload. A workload that has ended is dropped first.
+    pub fn pop_changed(&mut self, cx: &mut Context) -> Option<(PathId, Option<&mut Workload>)> {
+        let id = self.changed.pop_first()?;
+        if self.get(&id).is_some_and(Workload::has_ended) {
+            self.by_app.remove(&id);
+            cx.store.delete(Table::Workloads, &id);
+            cx.emit(Event::AppTerminated(id.clone()));
+        }
+        let workload = self.by_app.get_mut(&id).map(Box::as_mut);
+        Some((id, workload))
+    }
+}
