@@ -142,7 +142,7 @@ impl Calls {
 
     /// Queues a call without waiting for the response. Drops the call if the subscription has ended. Cancel-safe: if
     /// the future is dropped before it completes, the call has not been queued.
-    pub(crate) async fn queue(&self, mut call: Call) {
+    pub async fn queue(&self, mut call: Call) {
         let name = name_of(&call);
         call.framework_id = Some(self.framework_id.clone());
         if let Ok(permit) = self.commands.reserve().await {
