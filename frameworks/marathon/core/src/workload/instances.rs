@@ -85,7 +85,15 @@ impl Instances {
         if (&old.task, old.goal) != (&new.task, new.goal) && !is_staging {
             cx.changed_instances.insert(id.clone());
         }
-        if old.is_ready() != new.is_ready() {
+        let endpoint = |instance: &Instance| {
+            (
+                instance.is_ready(),
+                instance.is_idle(),
+                instance.task.stopping,
+                instance.task.health.healthy,
+            )
+        };
+        if endpoint(old) != endpoint(&new) {
             cx.changed_endpoints.insert(id.app.clone());
         }
         if (old.phase(), old.confirmed) != (new.phase(), new.confirmed) {

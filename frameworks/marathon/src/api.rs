@@ -1,0 +1,76 @@
+//! The leader's REST API: `/v2` of Marathon 1.10, and `/mezzo/v1`.
+//!
+//! A handler is a plain function of the state and the request. Every change of a definition passes through
+//! `changes`, which checks the caller's permissions for each app that the change would touch.
+
+mod apps;
+mod call;
+mod changes;
+mod deployments;
+mod error;
+mod explain;
+mod groups;
+mod info;
+mod native;
+mod permissions;
+pub(crate) mod response;
+pub(crate) mod selector;
+mod streams;
+mod table;
+mod tasks;
+
+use std::net::IpAddr;
+
+use axum::extract::Request;
+use axum::response::Response;
+use mezzo_access::{AuditGuard, Caller};
+use mezzo_authorization::Action;
+
+use self::call::Call;
+pub(crate) use self::error::ApiError;
+pub(crate) use self::permissions::Permissions;
+use self::table::Handler;
+use crate::leader::Handle;
+use crate::server::Node;
+
+pub(crate) type Reply = Result<Response, ApiError>;
+
+pub(crate) async fn answer(
+    node: &Node,
+    leader: &Handle,
+    caller: Caller,
+    ip: Option<IpAddr>,
+    request: Request,
+) -> Reply {
+    let (head, body) = request.into_parts();
+    let (handler, captures) = table::find(&head.method, head.uri.path())?;
+    let mut call = Call::new(caller, ip, &head, captures);
+    match handler {
+        Handler::Read(read) => leader.read(move |state| read(state, &call)).await?,
+        Handler::Stream(open) => leader.write(move |state| open(state, &call)).await,
+        Handler::Explain => explain::explain(leader, call).await,
+        Handler::Write(change) => {
+            let audit = AuditGuard::new(&call.caller, format!("{} {}", head.method, head.uri));
+            let writing = async {
+                // Spend no memory on the body of a caller that may change nothing.
+                call.caller.acls().check_each(call.caller.name(), Action::ManageApps, [])?;
+                call.read_body(node, &head.headers, body).await?;
+                leader
+                    .write(move |state| {
+                        if state.master.is_some() {
+                            change(state, &mut call)
+                        } else {
+                            Err(ApiError::NoMaster)
+                        }
+                    })
+                    .await
+            };
+            let reply = writing.await;
+            // Dropping the guard logs that the outcome is unknown.
+            if !matches!(reply, Err(ApiError::Interrupted)) {
+                audit.log_outcome(&reply);
+            }
+            reply
+        }
+    }
+}

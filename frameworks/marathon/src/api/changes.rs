@@ -1,0 +1,117 @@
+//! The path of every change to definitions: parse, plan, authorize, deploy.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use mezzo_access::Caller;
+use mezzo_marathon_core::{Change, Deployment, Plan};
+use mezzo_marathon_model::{App, Parser, PathId, Stored};
+use serde_json::json;
+
+use super::{ApiError, Call, Permissions};
+use crate::leader::State;
+use crate::view::{Audience, Notification};
+
+/// Maximum number of apps that the log names for a deployment, which may have thousands.
+const LOGGED_APPS_MAX: usize = 10;
+
+/// The stored apps that a caller may change. Hiding the other apps keeps their fields out of validation errors.
+struct Managed<'a>(&'a State, &'a Caller);
+
+impl Stored for Managed<'_> {
+    fn app(&self, id: &PathId) -> Option<&App> {
+        self.0.core.app(id).filter(|_| self.1.check_manage(id).is_ok())
+    }
+
+    fn enforces_role(&self, group: &PathId) -> Option<bool> {
+        self.0.core.enforces_role(group)
+    }
+}
+
+pub(super) fn parse<T>(state: &State, call: &Call, read: impl FnOnce(&Parser<'_>) -> T) -> T {
+    read(&Parser::new(&state.settings, &Managed(state, &call.caller)))
+}
+
+/// Returns the plan of a change, if the caller may carry it out.
+pub(super) fn plan(state: &State, call: &Call, change: Change) -> Result<Plan, ApiError> {
+    let caller = &call.caller;
+    // The plan omits unchanged apps, so a caller could otherwise test guesses about a foreign definition.
+    if let Change::Define(definitions) = &change {
+        definitions.groups.iter().try_for_each(|group| caller.check_manage_group(&group.id))?;
+        definitions.apps.iter().try_for_each(|app| caller.check_manage(&app.id))?;
+    }
+    let plan = state.core.plan(state.now(), change)?;
+    // The missing parents of a new app need no permission.
+    for (id, _) in plan.groups.iter().filter(|(_, group)| group.old.is_some()) {
+        caller.check_manage_group(id)?;
+    }
+    for (id, transition) in &plan.apps {
+        caller.check_manage(id)?;
+        if let Some(app) = &transition.new {
+            check_run(state, call, app)?;
+        }
+    }
+    Ok(plan)
+}
+
+/// Checks that the caller may run `app`, and that the master will let the scheduler run it.
+pub(super) fn check_run(state: &State, call: &Call, app: &App) -> Result<(), ApiError> {
+    let node = &state.node;
+    call.caller.check_run(app, &node.flags.mesos_user)?;
+    if node.principal.is_some() {
+        Caller::new(node.principal.clone(), node.acls.snapshot())
+            .check_run(app, &node.flags.mesos_user)?;
+    }
+    Ok(())
+}
+
+/// Plans and starts a deployment, with the request's parameter `force`.
+pub(super) fn deploy(
+    state: &mut State,
+    call: &Call,
+    change: Change,
+) -> Result<Arc<Plan>, ApiError> {
+    let plan = plan(state, call, change)?;
+    start(state, call, plan, call.flag("force"))
+}
+
+/// Starts the deployment of a [`plan`].
+pub(super) fn start(
+    state: &mut State,
+    call: &Call,
+    plan: Plan,
+    force: bool,
+) -> Result<Arc<Plan>, ApiError> {
+    if force {
+        // Force cancels whole deployments, which may include the apps of other tenants.
+        let cancelled =
+            plan.apps.keys().filter_map(|id| state.core.deployment_of(id)).map(Deployment::plan);
+        let cancelled = BTreeMap::from_iter(cancelled.map(|plan| (plan.id, plan)));
+        cancelled
+            .values()
+            .flat_map(|plan| plan.apps.keys())
+            .try_for_each(|id| call.caller.check_manage(id))?;
+    }
+    let group = enclosing_group(&plan);
+    let mut fields = json!({ "groupId": group, "version": plan.version });
+    let outcome = state.core.deploy(state.now(), plan, force);
+    let kind = match &outcome {
+        Ok(plan) => {
+            let apps = plan.apps.keys().take(LOGGED_APPS_MAX).map(PathId::as_str);
+            tracing::info!(id = %plan.id, principal = call.caller.name(), apps = ?Vec::from_iter(apps), "deployment started");
+            "group_change_success"
+        }
+        Err(error) => {
+            fields["reason"] = json!(error.to_string());
+            "group_change_failed"
+        }
+    };
+    state.events.push(Notification { kind, audience: Audience::Group(group), fields });
+    Ok(outcome?)
+}
+
+/// Returns the innermost group that contains all apps of a plan.
+fn enclosing_group(plan: &Plan) -> PathId {
+    let mut candidates = plan.apps.keys().take(1).flat_map(PathId::ancestors);
+    candidates.find(|group| plan.apps.keys().all(|id| id.is_within(group))).unwrap_or_default()
+}

@@ -1,0 +1,127 @@
+//! Refusals of requests, with Marathon's status codes and bodies.
+
+use axum::response::{IntoResponse, Response};
+use http::StatusCode;
+use http::header::ALLOW;
+use mezzo_authorization::AccessDenied;
+use mezzo_http_server::BodyError;
+use mezzo_marathon_core::Error;
+use mezzo_marathon_model::{Invalid, PathId, TimestampError};
+use serde_json::json;
+
+use super::response;
+use super::selector::SelectorError;
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ApiError {
+    #[error(transparent)]
+    Core(#[from] Error),
+    #[error(transparent)]
+    Denied(#[from] AccessDenied),
+    #[error(transparent)]
+    Body(#[from] BodyError),
+    #[error("Invalid JSON: {0}")]
+    Json(#[from] serde_json::Error),
+    #[error(transparent)]
+    Selector(#[from] SelectorError),
+    #[error(transparent)]
+    Version(#[from] TimestampError),
+    #[error("scale and wipe exclude each other; wipe the instances first, and then scale the app")]
+    ScaleAndWipe,
+    #[error("the masters store all apps; use `mezzo log backup` and `mezzo log restore` instead")]
+    Backup,
+    // Scripts look for Marathon's wording of this error.
+    #[error("An app with id [{0}] already exists.")]
+    AppExists(PathId),
+    #[error("Group '{0}' already exists; change it with PUT")]
+    GroupExists(PathId),
+    #[error("Task '{0}' does not exist")]
+    UnknownTask(String),
+    #[error("Deployment '{0}' does not exist")]
+    UnknownDeployment(String),
+    #[error("the app scheduler has no such endpoint; /v2/apps lists the apps")]
+    UnknownEndpoint,
+    #[error("pods are not supported yet")]
+    Pods,
+    #[error("this endpoint accepts only {allowed}")]
+    Method { allowed: String },
+    #[error("this principal has too many open event streams; close a stream first")]
+    TooManyStreams,
+    #[error("no copy of the app scheduler leads; try again, or check that a master leads")]
+    NoLeader,
+    #[error("the app scheduler cannot reach a leading master; apps keep running, try again later")]
+    NoMaster,
+    #[error(
+        "the scheduler or its master lost the leadership; check whether the request took effect"
+    )]
+    Interrupted,
+    #[error("could not forward the request to the leading app scheduler: {0}")]
+    Forward(std::io::Error),
+    #[error("could not build the response; see the scheduler's log")]
+    Internal,
+}
+
+impl From<Invalid> for ApiError {
+    fn from(invalid: Invalid) -> Self {
+        Self::Core(Error::Invalid(invalid))
+    }
+}
+
+impl ApiError {
+    fn status(&self) -> StatusCode {
+        match self {
+            Self::Core(error) => core_status(error),
+            Self::Body(error) => error.status(),
+            Self::Denied(_) => StatusCode::FORBIDDEN,
+            Self::Json(_) | Self::Version(_) | Self::ScaleAndWipe | Self::Backup => {
+                StatusCode::BAD_REQUEST
+            }
+            Self::Selector(_) => StatusCode::UNPROCESSABLE_ENTITY,
+            Self::AppExists(_) | Self::GroupExists(_) => StatusCode::CONFLICT,
+            Self::UnknownTask(_)
+            | Self::UnknownDeployment(_)
+            | Self::UnknownEndpoint
+            | Self::Pods => StatusCode::NOT_FOUND,
+            Self::Method { .. } => StatusCode::METHOD_NOT_ALLOWED,
+            Self::TooManyStreams => StatusCode::TOO_MANY_REQUESTS,
+            Self::NoLeader | Self::NoMaster | Self::Interrupted => StatusCode::SERVICE_UNAVAILABLE,
+            Self::Forward(_) => StatusCode::BAD_GATEWAY,
+            Self::Internal => StatusCode::INTERNAL_SERVER_ERROR,
+        }
+    }
+}
+
+fn core_status(error: &Error) -> StatusCode {
+    match error {
+        Error::UnknownApp(_)
+        | Error::UnknownGroup(_)
+        | Error::UnknownVersion(..)
+        | Error::UnknownDeployment(_)
+        | Error::UnknownInstance(_) => StatusCode::NOT_FOUND,
+        Error::Locked(_)
+        | Error::NothingToPromote(_)
+        | Error::NotAJob(_)
+        | Error::TooManyRuns(_) => StatusCode::CONFLICT,
+        Error::TooManyDeployments(_) => StatusCode::FORBIDDEN,
+        Error::Invalid(_) => StatusCode::UNPROCESSABLE_ENTITY,
+        Error::StoreFull { .. } => StatusCode::INSUFFICIENT_STORAGE,
+    }
+}
+
+impl IntoResponse for ApiError {
+    fn into_response(self) -> Response {
+        let mut body = json!({ "message": self.to_string() });
+        let mut headers = None;
+        match &self {
+            Self::Core(Error::Invalid(invalid)) => {
+                body = json!({ "message": "Object is not valid", "details": invalid.details })
+            }
+            Self::Core(Error::Locked(ids)) => {
+                body["deployments"] = ids.iter().map(|id| json!({ "id": id.to_string() })).collect()
+            }
+            Self::Method { allowed } => headers = Some([(ALLOW, allowed.clone())]),
+            _ => {}
+        }
+        (self.status(), headers, response::json(&body)).into_response()
+    }
+}

@@ -1,0 +1,57 @@
+//! `/mezzo/v1/explain`. The core explains the offers that it declined; only the master knows why it makes no offer.
+
+use mezzo_sdk::v1::master::ExplainResponse;
+use mezzo_sdk::v1::master::agents_verdict::Obstacle;
+use mezzo_sdk::v1::master::explain_request::Subject;
+
+use super::{ApiError, Call, Reply, response};
+use crate::leader::Handle;
+
+pub(super) async fn explain(leader: &Handle, call: Call) -> Reply {
+    let reading = leader.read(move |state| {
+        let (core, now, app) = (&state.core, state.now(), call.visible_app(state)?);
+        let explanation = core.explain(now, &app.id).ok_or(ApiError::Internal)?;
+        let wants_offers =
+            core.queue(now).any(|entry| entry.app.id == app.id && entry.delay.is_zero());
+        let asks_master = wants_offers && explanation.agents.is_empty() && state.master.is_some();
+        let framework = core.framework_id().filter(|_| asks_master).map(ToString::to_string);
+        Ok::<_, ApiError>((explanation, framework, app.role.clone()))
+    });
+    let (mut explanation, framework, role) = reading.await??;
+    // The masters' ACLs may deny the question; the core's explanation is then all there is.
+    if let Some(framework) = framework
+        && let Ok(answer) = leader.master.explain(Subject::FrameworkId(framework)).await
+    {
+        explanation.summary = format!("{}: {}", explanation.summary, obstacles(&answer, &role));
+    }
+    Ok(response::json(&explanation))
+}
+
+fn obstacles(answer: &ExplainResponse, role: &str) -> String {
+    let Some(claim) = answer.claims.iter().find(|claim| claim.role == role) else {
+        return format!(
+            "check that the masters' ACLs let the scheduler use and view the role '{role}'"
+        );
+    };
+    let counts = claim.agents.iter().map(|verdict| (verdict.agents, describe(verdict.obstacle())));
+    let counts = counts.chain([(answer.inactive_agents, "deactivated, draining or disconnected")]);
+    let phrases = Vec::from_iter(counts.filter_map(|(count, state)| match count {
+        0 => None,
+        1 => Some(format!("1 agent is {state}")),
+        _ => Some(format!("{count} agents are {state}")),
+    }));
+    if phrases.is_empty() { "no agent has free resources".to_owned() } else { phrases.join(", ") }
+}
+
+fn describe(obstacle: Obstacle) -> &'static str {
+    match obstacle {
+        Obstacle::None | Obstacle::Refused => "due to be offered",
+        Obstacle::TooLittle => "almost full or reserved for other roles",
+        Obstacle::Limit => "withheld because the role has reached its quota limit",
+        Obstacle::Headroom => "kept free for the quota guarantees of other roles",
+        Obstacle::Kept => "held back for another framework",
+        Obstacle::Gpus | Obstacle::Region | Obstacle::Constraints => {
+            "not available to the scheduler"
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! `/mezzo/v1`, which [`mezzo_marathon_model::api`] describes.
+
+use axum::response::IntoResponse;
+use http::StatusCode;
+use mezzo_marathon_core::{Change, Command, DeploymentId, Error, Plan};
+use mezzo_marathon_model::api::{self, AppStatus, Apply, ApplyMode};
+use mezzo_marathon_model::{AppChange, ChangeKind, PathId};
+
+use super::{ApiError, Call, Permissions, Reply, apps, changes, response};
+use crate::leader::State;
+
+pub(super) fn apply(state: &mut State, call: &mut Call) -> Reply {
+    let Apply { definition, mode, force, dry_run } = serde_json::from_value(call.take_body()?)?;
+    // Report a missing or existing app first, because it can cause misleading errors in the parser.
+    if mode != ApplyMode::Replace
+        && definition.get("apps").or(definition.get("groups")).is_none()
+        && let Some(Ok(id)) = definition["id"].as_str().map(str::parse)
+    {
+        check_mode(state, call, &id, mode)?;
+    }
+    let definitions = changes::parse(state, call, |parser| parser.apply(definition, mode))?;
+    let ids = Vec::from_iter(definitions.apps.iter().map(|app| app.id.clone()));
+    ids.iter().try_for_each(|id| check_mode(state, call, id, mode))?;
+    let plan = changes::plan(state, call, Change::Define(definitions))?;
+    let mut result = api::Plan {
+        deployment_id: None,
+        changes: ids.into_iter().map(|id| describe(&plan, id)).collect(),
+    };
+    let is_empty = plan.apps.is_empty() && plan.groups.is_empty();
+    if !dry_run && !is_empty {
+        let plan = changes::start(state, call, plan, force)?;
+        plan.apps.keys().for_each(|id| apps::announce(state, call, id));
+        result.deployment_id = Some(plan.id.to_string());
+    }
+    Ok(response::json(&result))
+}
+
+fn check_mode(state: &State, call: &Call, id: &PathId, mode: ApplyMode) -> Result<(), ApiError> {
+    call.caller.check_manage(id)?;
+    match (mode, state.core.catalog().app(id)) {
+        (ApplyMode::Create, Some(_)) => Err(ApiError::AppExists(id.clone())),
+        (ApplyMode::Update, None) => Err(Error::UnknownApp(id.clone()).into()),
+        _ => Ok(()),
+    }
+}
+
+fn describe(plan: &Plan, id: PathId) -> AppChange {
+    match plan.apps.get(&id).map(|transition| (transition.old.as_deref(), &transition.new)) {
+        Some((old, Some(new))) => AppChange::between(old, new),
+        _ => AppChange { id, kind: ChangeKind::Unchanged, fields: Vec::new() },
+    }
+}
+
+pub(super) fn list(state: &State, call: &Call) -> Reply {
+    Ok(response::array(
+        call.visible_apps(state)?.into_iter().filter_map(|app| status(state, call, &app.id)),
+    ))
+}
+
+pub(super) fn show(state: &State, call: &Call) -> Reply {
+    Ok(response::json(&status(state, call, &call.visible_app(state)?.id)))
+}
+
+fn status(state: &State, call: &Call, id: &PathId) -> Option<AppStatus> {
+    let status = state.core.status(state.now(), id)?;
+    let deployment = status.deployment.map(|deployment| redacted(call, deployment));
+    Some(AppStatus { deployment, router_port: state.node.router_port(), ..status })
+}
+
+pub(super) fn deployment(state: &State, call: &Call) -> Reply {
+    let deployment =
+        DeploymentId::parse(call.item()).and_then(|id| state.core.deployment_status(id));
+    let deployment =
+        deployment.ok_or_else(|| ApiError::UnknownDeployment(call.item().to_owned()))?;
+    Ok(response::json(&redacted(call, deployment)))
+}
+
+/// Removes the apps that the caller may not view, and the reason, which may describe those apps.
+fn redacted(call: &Call, mut deployment: api::Deployment) -> api::Deployment {
+    if deployment.apps.extract_if(.., |app| !call.caller.may_view(app)).count() > 0 {
+        deployment.reason = None;
+    }
+    deployment
+}
+
+pub(super) fn promote(state: &mut State, call: &mut Call) -> Reply {
+    let id = call.managed_app(state)?.id.clone();
+    let plan = state
+        .core
+        .deployment_of(&id)
+        .ok_or_else(|| Error::NothingToPromote(id.clone()))?
+        .plan()
+        .clone();
+    plan.apps.keys().try_for_each(|app| call.caller.check_manage(app))?;
+    state.core.execute(state.now(), Command::Promote(id))?;
+    Ok(response::json(&state.core.deployment_status(plan.id)))
+}
+
+pub(super) fn runs(state: &State, call: &Call) -> Reply {
+    Ok(response::json(&state.core.runs(&call.visible_app(state)?.id)))
+}
+
+pub(super) fn start_run(state: &mut State, call: &mut Call) -> Reply {
+    let job = call.managed_app(state)?;
+    changes::check_run(state, call, &job)?;
+    state.core.execute(state.now(), Command::StartRun(job.id.clone()))?;
+    Ok(response::json(&state.core.runs(&job.id).last()))
+}
+
+pub(super) fn stop_runs(state: &mut State, call: &mut Call) -> Reply {
+    let job = call.managed_app(state)?;
+    state.core.execute(state.now(), Command::StopRuns(job.id.clone()))?;
+    Ok(StatusCode::NO_CONTENT.into_response())
+}

@@ -1,0 +1,68 @@
+//! Maps apps and groups to the objects of ACLs.
+//!
+//! The object of an app is its id. The object of a group ends with a slash, so `/shop/%` covers the group `/shop` with
+//! all its content, but not an app that is named `/shop`.
+
+use mezzo_access::Caller;
+use mezzo_authorization::{AccessDenied, Action};
+use mezzo_marathon_model::{App, PathId};
+
+use crate::view::Audience;
+
+/// The permissions of a caller for apps.
+pub(crate) trait Permissions {
+    fn may_view(&self, app: &PathId) -> bool;
+    fn may_view_group(&self, group: &PathId) -> bool;
+    fn belongs_to(&self, audience: &Audience) -> bool;
+    fn check_manage(&self, app: &PathId) -> Result<(), AccessDenied>;
+    fn check_manage_group(&self, group: &PathId) -> Result<(), AccessDenied>;
+
+    /// Applies the checks that the master would apply if the caller ran `app` with its own framework. The role also
+    /// decides which secrets and named volumes the app gets.
+    fn check_run(&self, app: &App, default_user: &str) -> Result<(), AccessDenied>;
+}
+
+impl Permissions for Caller {
+    fn may_view(&self, app: &PathId) -> bool {
+        self.may(Action::ViewApps, Some(app.as_str()))
+    }
+
+    fn may_view_group(&self, group: &PathId) -> bool {
+        self.may(Action::ViewApps, Some(&group_object(group)))
+    }
+
+    fn belongs_to(&self, audience: &Audience) -> bool {
+        match audience {
+            Audience::Everyone => true,
+            Audience::App(id) => self.may_view(id),
+            Audience::Group(id) => self.may_view_group(id),
+            Audience::Deployment(plan) => plan.apps.keys().all(|id| self.may_view(id)),
+            Audience::AllApps => self.may_all(Action::ViewApps),
+        }
+    }
+
+    fn check_manage(&self, app: &PathId) -> Result<(), AccessDenied> {
+        self.check(Action::ManageApps, Some(app.as_str()))
+    }
+
+    fn check_manage_group(&self, group: &PathId) -> Result<(), AccessDenied> {
+        self.check(Action::ManageApps, Some(&group_object(group)))
+    }
+
+    fn check_run(&self, app: &App, default_user: &str) -> Result<(), AccessDenied> {
+        let is_confined =
+            app.container_request().is_ok_and(|request| !request.is_root_equivalent());
+        let user = if is_confined { app.user.as_deref().unwrap_or(default_user) } else { "root" };
+        self.check(Action::RunTasks, Some(user))?;
+        self.check(Action::RegisterFrameworks, Some(&app.role))?;
+        if app.is_resident() {
+            self.check(Action::ReserveResources, Some(&app.role))?;
+            self.check(Action::CreateVolumes, Some(&app.role))?;
+        }
+        Ok(())
+    }
+}
+
+fn group_object(group: &PathId) -> String {
+    format!("{}/", group.as_str().trim_end_matches('/'))
+}

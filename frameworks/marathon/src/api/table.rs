@@ -1,0 +1,137 @@
+//! Finds the handler of a request. Ids contain slashes and may be followed by further segments, which axum's router
+//! cannot express.
+
+use http::Method;
+use mezzo_http_server::percent_decoded;
+
+use self::Handler::{Explain, Read, Stream, Write};
+use super::{ApiError, Call, Reply, apps, deployments, groups, info, native, streams, tasks};
+use crate::endpoints;
+use crate::leader::State;
+
+#[derive(Clone, Copy)]
+pub(super) enum Handler {
+    Read(fn(&State, &Call) -> Reply),
+    /// Runs in the leader's loop, and needs a master.
+    Write(fn(&mut State, &mut Call) -> Reply),
+    /// Runs in the leader's loop, so that no event is lost after a snapshot.
+    Stream(fn(&mut State, &Call) -> Reply),
+    /// Also asks the master.
+    Explain,
+}
+
+/// The first match counts. `APP` stands for at least one segment, `GROUP` for any number, and `ITEM` for exactly one.
+const ENDPOINTS: &[(&str, &str, Handler)] = &[
+    ("GET", "/v2/apps", Read(apps::list)),
+    ("POST", "/v2/apps", Write(apps::create)),
+    ("PUT", "/v2/apps", Write(apps::update_many)),
+    ("PATCH", "/v2/apps", Write(apps::update_many)),
+    ("GET", "/v2/apps/GROUP/*", Read(apps::list_in_group)),
+    ("GET", "/v2/apps/GROUP/*/tasks", Read(tasks::list_in_group)),
+    ("GET", "/v2/apps/APP/tasks", Read(tasks::list_of_app)),
+    ("DELETE", "/v2/apps/APP/tasks", Write(tasks::kill_of_app)),
+    ("DELETE", "/v2/apps/APP/tasks/ITEM", Write(tasks::kill_one)),
+    ("GET", "/v2/apps/APP/versions", Read(apps::versions)),
+    ("GET", "/v2/apps/APP/versions/ITEM", Read(apps::version)),
+    ("POST", "/v2/apps/APP/restart", Write(apps::restart)),
+    ("GET", "/v2/apps/APP", Read(apps::show)),
+    ("PUT", "/v2/apps/APP", Write(apps::update)),
+    ("PATCH", "/v2/apps/APP", Write(apps::update)),
+    ("DELETE", "/v2/apps/APP", Write(apps::remove)),
+    ("GET", "/v2/groups/GROUP/apps", Read(groups::apps)),
+    ("GET", "/v2/groups/GROUP/versions", Read(groups::versions)),
+    ("GET", "/v2/groups/GROUP/versions/ITEM", Read(groups::version)),
+    ("GET", "/v2/groups/GROUP", Read(groups::show)),
+    ("POST", "/v2/groups/GROUP", Write(groups::create)),
+    ("PUT", "/v2/groups/GROUP", Write(groups::update)),
+    ("PATCH", "/v2/groups/GROUP", Write(groups::patch)),
+    ("DELETE", "/v2/groups/GROUP", Write(groups::remove)),
+    ("GET", "/v2/tasks", Read(tasks::list_in_group)),
+    ("POST", "/v2/tasks/delete", Write(tasks::kill_listed)),
+    ("GET", "/v2/deployments", Read(deployments::list)),
+    ("DELETE", "/v2/deployments/ITEM", Write(deployments::cancel)),
+    ("GET", "/v2/queue", Read(deployments::queue)),
+    ("DELETE", "/v2/queue/APP/delay", Write(deployments::reset_delay)),
+    ("GET", "/v2/events", Stream(streams::events)),
+    ("GET", "/v2/info", Read(info::info)),
+    ("GET", "/v2/leader", Read(info::leader)),
+    ("DELETE", "/v2/leader", Write(info::abdicate)),
+    ("GET", "/v2/plugins", Read(info::plugins)),
+    ("POST", "/mezzo/v1/apply", Write(native::apply)),
+    ("GET", "/mezzo/v1/apps", Read(native::list)),
+    ("GET", "/mezzo/v1/apps/APP", Read(native::show)),
+    ("GET", "/mezzo/v1/explain/APP", Explain),
+    ("GET", "/mezzo/v1/deployments/ITEM", Read(native::deployment)),
+    ("POST", "/mezzo/v1/promote/APP", Write(native::promote)),
+    ("GET", "/mezzo/v1/runs/APP", Read(native::runs)),
+    ("POST", "/mezzo/v1/runs/APP", Write(native::start_run)),
+    ("DELETE", "/mezzo/v1/runs/APP", Write(native::stop_runs)),
+    ("GET", "/mezzo/v1/changes", Stream(streams::changes)),
+    ("GET", endpoints::PATH, Stream(streams::endpoints)),
+];
+
+/// The variable parts of a path.
+#[derive(Debug, Default)]
+pub(super) struct Captures {
+    /// The segments of `APP` or `GROUP`.
+    pub(super) id: String,
+    pub(super) item: String,
+}
+
+pub(super) fn find(method: &Method, path: &str) -> Result<(Handler, Captures), ApiError> {
+    let method = if method == Method::HEAD { "GET" } else { method.as_str() };
+    let path = percent_decoded(path);
+    // Clients append absolute ids, as in `/v2/apps//web`.
+    let segments = Vec::from_iter(path.split('/').filter(|segment| !segment.is_empty()));
+    let mut allowed = Vec::new();
+    for (accepted, pattern, handler) in ENDPOINTS {
+        match capture(pattern, &segments) {
+            Some(captures) if *accepted == method => return Ok((*handler, captures)),
+            Some(_) if !allowed.contains(accepted) => allowed.push(*accepted),
+            _ => {}
+        }
+    }
+    Err(match segments[..] {
+        ["v2", "pods", ..] => ApiError::Pods,
+        _ if allowed.is_empty() => ApiError::UnknownEndpoint,
+        _ => ApiError::Method { allowed: allowed.join(", ") },
+    })
+}
+
+fn capture(pattern: &str, mut segments: &[&str]) -> Option<Captures> {
+    let mut captures = Captures::default();
+    let mut parts = pattern.split('/').skip(1);
+    while let Some(part) = parts.next() {
+        let length = match part {
+            "APP" | "GROUP" => segments.len().checked_sub(parts.clone().count())?,
+            _ => 1,
+        };
+        match (part, segments.split_off(..length)?) {
+            ("APP", []) => return None,
+            ("APP" | "GROUP", id) => captures.id = id.join("/"),
+            ("ITEM", item) => captures.item = item.concat(),
+            (_, found) if found == [part] => {}
+            _ => return None,
+        }
+    }
+    segments.is_empty().then_some(captures)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn separates_id_from_following_segments() {
+        for (path, id, item) in [
+            ("/v2/apps//shop/web/", "shop/web", ""),
+            ("/v2/apps/%2Fshop%2Fweb/versions/12%3A00", "shop/web", "12:00"),
+            ("/v2/apps/tasks", "tasks", ""),
+            ("/v2/apps/shop/*/tasks", "shop", ""),
+            ("/v2/groups/versions", "", ""),
+        ] {
+            let (_, captures) = find(&Method::GET, path).unwrap();
+            assert_eq!((&*captures.id, &*captures.item), (id, item), "{path}");
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! The addresses at which the instances of an app serve.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use mezzo_marathon_core::{Instance, Scheduler};
+use mezzo_marathon_model::PathId;
+use serde::{Deserialize, Serialize};
+
+/// Path of the stream of [`Update`]s.
+pub(crate) const PATH: &str = "/mezzo/v1/endpoints";
+
+/// The `host:port` of the ready instances, by the host name of each route.
+pub(crate) type Backends = BTreeMap<String, Vec<String>>;
+
+/// An event of the endpoints stream.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(tag = "type", rename_all = "camelCase")]
+pub(crate) enum Update {
+    /// Replaces the endpoints of an app.
+    App(Endpoints),
+    Removed {
+        id: PathId,
+    },
+    /// All apps that existed at the start of the stream have been sent.
+    Synced,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Endpoints {
+    pub(crate) id: PathId,
+    pub(crate) routes: Backends,
+    instances: Vec<Endpoint>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Endpoint {
+    task_id: String,
+    /// `host:port` for each port of the app; `None` while the container has no address.
+    addresses: Vec<Option<String>>,
+    healthy: Option<bool>,
+    ready: bool,
+    draining: bool,
+}
+
+impl Update {
+    /// Describes the current state of an app.
+    pub(crate) fn of(core: &Scheduler, id: &PathId) -> Update {
+        if core.catalog().app(id).is_none() {
+            return Update::Removed { id: id.clone() };
+        }
+        let instances = core.instances(id).map(|instance| Endpoint {
+            task_id: instance.task_id().to_string(),
+            addresses: addresses(instance),
+            healthy: instance.task.health.healthy,
+            ready: instance.is_ready(),
+            draining: instance.task.stopping,
+        });
+        Update::App(Endpoints {
+            id: id.clone(),
+            routes: backends(core, id),
+            instances: instances.collect(),
+        })
+    }
+}
+
+pub(crate) fn backends(core: &Scheduler, id: &PathId) -> Backends {
+    let Some(app) = core.catalog().app(id) else { return Backends::new() };
+    let routes = app.mezzo.routes.iter().map(|route| {
+        let backend = |instance: &Instance| {
+            // An update may have reordered the ports, so an outdated instance keeps the port that it was started with.
+            let is_outdated = instance.app.config_version() != app.config_version();
+            let former = instance
+                .app
+                .mezzo
+                .routes
+                .iter()
+                .find(|former| is_outdated && former.host == route.host);
+            addresses(instance).into_iter().nth(former.unwrap_or(route).port_index)?
+        };
+        let ready = core.instances(id).filter(|instance| instance.is_ready());
+        (route.host.clone(), ready.filter_map(backend).collect())
+    });
+    routes.collect()
+}
+
+/// Returns `host:port` for each port of an instance. A port without a host port is reached at the container's address.
+pub(crate) fn addresses(instance: &Instance) -> Vec<Option<String>> {
+    let Instance { app, agent, task, .. } = instance;
+    let ports =
+        app.assigned_ports(&task.ports).into_iter().map(|port| match (port.host_port, agent.ip) {
+            (Some(port), Some(ip)) if !ip.is_unspecified() => {
+                Some(SocketAddr::new(ip, port).to_string())
+            }
+            (Some(port), _) => Some(join_host_port(&agent.hostname, port)),
+            (None, _) => {
+                Some(SocketAddr::new(*task.addresses.first()?, port.container_port).to_string())
+            }
+        });
+    ports.collect()
+}
+
+/// Returns `host:port`, with brackets around an IPv6 address.
+pub(crate) fn join_host_port(host: &str, port: u16) -> String {
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+}

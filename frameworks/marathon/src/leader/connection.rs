@@ -1,0 +1,146 @@
+//! The scheduler's subscription to the master.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use mezzo_sdk::state::Lease;
+use mezzo_sdk::v1::framework_info::capability::Type as Capability;
+use mezzo_sdk::v1::scheduler::Call;
+use mezzo_sdk::{
+    Acknowledgement, CallError, Calls, ConnectError, Events, Framework, Scheduler, v1,
+};
+use mezzo_types::FrameworkId;
+
+use crate::server::Node;
+
+/// Time for which a new leader tries to subscribe before it lets another copy try.
+const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Bounds of the pause between attempts to subscribe. Failed instances are not replaced in the meantime.
+const PAUSE_MIN: Duration = Duration::from_millis(5);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// The text by which schedulers of Mesos recognise that their framework id is no longer valid.
+const REMOVED: &str = "Framework has been removed";
+
+enum Outgoing {
+    Call(Call),
+    Roles { roles: Vec<String>, suppressed: Vec<String> },
+}
+
+pub(super) struct Connection {
+    pub(super) events: Events,
+    calls: Calls,
+    info: v1::FrameworkInfo,
+    /// Roles of apps that the masters' ACLs deny the scheduler.
+    denied_roles: BTreeSet<String>,
+    /// Calls of the current round.
+    outbox: Vec<Outgoing>,
+}
+
+impl Connection {
+    pub(super) async fn open(
+        node: &Node,
+        lease: &Lease,
+        id: Option<&FrameworkId>,
+    ) -> Result<Self, ConnectError> {
+        let info = framework_info(node);
+        let subscribe = |id: Option<&FrameworkId>| {
+            Scheduler::new(
+                &node.flags.master,
+                v1::FrameworkInfo { id: id.map(Into::into), ..info.clone() },
+            )
+            .identity(node.identity.clone())
+            .lease(lease)
+            .acknowledgement(Acknowledgement::Manual)
+            .suppressed_roles(&info.roles)
+            .backoff(PAUSE_MIN, PAUSE_MAX)
+            .start_timeout(SUBSCRIBE_TIMEOUT)
+            .start()
+        };
+        let (calls, events) = match subscribe(id).await {
+            Err(ConnectError::Refused { message, .. }) if message.contains(REMOVED) => {
+                tracing::warn!(
+                    reason = message,
+                    "subscribing as a new framework to start all apps again"
+                );
+                subscribe(None).await?
+            }
+            subscribed => subscribed?,
+        };
+        Ok(Self { events, calls, info, denied_roles: BTreeSet::new(), outbox: Vec::new() })
+    }
+
+    pub(super) fn framework_id(&self) -> &v1::FrameworkId {
+        self.calls.framework_id()
+    }
+
+    pub(super) fn push_call(&mut self, call: Call) {
+        self.outbox.push(Outgoing::Call(call));
+    }
+
+    pub(super) fn push_roles(&mut self, roles: Vec<String>, suppressed: Vec<String>) {
+        self.outbox.push(Outgoing::Roles { roles, suppressed });
+    }
+
+    /// Sends the calls of a round in order. The core repeats the calls that get lost.
+    pub(super) async fn flush(&mut self) {
+        for outgoing in std::mem::take(&mut self.outbox) {
+            match outgoing {
+                Outgoing::Call(call) => self.send(call).await,
+                Outgoing::Roles { roles, suppressed } => self.set_roles(roles, &suppressed).await,
+            }
+        }
+    }
+
+    async fn send(&mut self, mut call: Call) {
+        let revived = call.revive.as_mut().map(|revive| &mut revive.roles);
+        let roles = revived.or(call.suppress.as_mut().map(|suppress| &mut suppress.roles));
+        // An empty list stands for all roles.
+        if let Some(roles) = roles.filter(|roles| !roles.is_empty()) {
+            roles.retain(|role| !self.denied_roles.contains(role));
+            if roles.is_empty() {
+                return;
+            }
+        }
+        self.calls.queue(call).await;
+    }
+
+    /// Subscribes to as many of `roles` as the master allows, so that a denied role does not stop other apps.
+    async fn set_roles(&mut self, roles: Vec<String>, suppressed: &[String]) {
+        self.denied_roles.clear();
+        let Err(CallError::Refused { .. }) = self.update(roles.clone(), suppressed).await else {
+            return;
+        };
+        let mut allowed = Vec::new();
+        for role in roles {
+            allowed.push(role);
+            if let Err(error) = self.update(allowed.clone(), suppressed).await {
+                tracing::error!(role = allowed.last(), %error, "the apps of a role cannot start");
+                self.denied_roles.extend(allowed.pop());
+            }
+        }
+    }
+
+    async fn update(&mut self, roles: Vec<String>, suppressed: &[String]) -> Result<(), CallError> {
+        let suppressed = suppressed.iter().filter(|role| roles.contains(role)).cloned().collect();
+        self.calls
+            .update_framework(v1::FrameworkInfo { roles, ..self.info.clone() }, suppressed, None)
+            .await
+    }
+}
+
+fn framework_info(node: &Node) -> v1::FrameworkInfo {
+    let flags = &node.flags;
+    let framework = Framework::new(&flags.framework_name, &flags.mesos_user)
+        .roles([&flags.mesos_role])
+        .hostname(flags.host())
+        .failover_timeout(flags.failover_timeout)
+        .capability(Capability::GpuResources)
+        .capability(Capability::RegionAware);
+    v1::FrameworkInfo {
+        webui_url: Some(node.url()),
+        principal: node.principal.as_ref().map(ToString::to_string),
+        ..framework.into()
+    }
+}

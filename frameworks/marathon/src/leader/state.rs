@@ -1,0 +1,131 @@
+//! The state that the leader's loop shares with request handlers.
+
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+use mezzo_marathon_core::{Config, Input, RestoreError, Scheduler};
+use mezzo_marathon_model::Settings;
+use mezzo_sdk::state::Entry;
+use mezzo_sdk::{Event, v1};
+use mezzo_types::Now;
+use serde_json::json;
+use tokio::time::Instant;
+
+use super::subscribers::Subscribers;
+use crate::endpoints::join_host_port;
+use crate::server::Node;
+use crate::view::Notification;
+
+pub(crate) struct State {
+    pub(crate) node: Arc<Node>,
+    pub(crate) core: Scheduler,
+    pub(crate) settings: Settings,
+    /// `host:port` of the master while the scheduler is subscribed.
+    pub(crate) master: Option<String>,
+    pub(crate) subscribers: Subscribers,
+    /// Events of the current round.
+    pub(crate) events: Vec<Notification>,
+    /// True if the leadership ends after the current round.
+    pub(crate) abdicates: bool,
+    /// False during a round, and therefore after a round that failed or was cancelled.
+    pub(super) is_stored: bool,
+    /// Origin of the core's monotonic time.
+    start: Instant,
+}
+
+impl State {
+    pub(super) fn restore(node: Arc<Node>, entries: Vec<Entry>) -> Result<Self, RestoreError> {
+        let flags = &node.flags;
+        let config = Config {
+            default_role: flags.mesos_role.clone(),
+            principal: node.principal.as_ref().map(ToString::to_string),
+            service_ports: flags.local_port_min..=flags.local_port_max,
+            deployments_max: flags.max_running_deployments,
+            launch_timeout: flags.task_launch_timeout,
+            ..Config::default()
+        };
+        let settings = Settings {
+            default_role: flags.mesos_role.clone(),
+            default_network_name: flags.default_network_name.clone(),
+            new_group_enforce_role: flags.new_group_enforce_role == "top",
+        };
+        let (start, seed) = (Instant::now(), uuid::Uuid::new_v4().as_u64_pair().into());
+        let records = entries.into_iter().map(|entry| (entry.key, entry.value.into()));
+        Ok(Self {
+            core: Scheduler::restore(config, now(start), seed, records)?,
+            node,
+            settings,
+            master: None,
+            subscribers: Subscribers::new(),
+            events: Vec::new(),
+            abdicates: false,
+            is_stored: true,
+            start,
+        })
+    }
+
+    pub(crate) fn now(&self) -> Now {
+        now(self.start)
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        Some(self.start + Duration::from_nanos(self.core.poll_timeout()?))
+    }
+
+    /// Passes an event of the master to the core.
+    pub(super) fn handle(&mut self, event: Event) {
+        let input = match event {
+            Event::Subscribed { framework_id, master } => {
+                self.master = Some(master.and_then(address_of).unwrap_or_default());
+                self.events.push(Notification::public(
+                    "scheduler_reregistered_event",
+                    json!({ "master": self.master }),
+                ));
+                Input::Subscribed((&framework_id).into())
+            }
+            Event::Disconnected { reason } => {
+                tracing::warn!(reason, "the app scheduler lost its connection to the master");
+                self.master = None;
+                self.events.push(Notification::public("scheduler_disconnected_event", json!({})));
+                Input::Disconnected
+            }
+            Event::Offers(offers) => Input::Offers(offers),
+            Event::InverseOffers(offers) => Input::InverseOffers(offers),
+            Event::InverseRescinded(id) => Input::InverseRescinded((&id).into()),
+            Event::Update(status) => Input::Update(status),
+            Event::Failure { agent_id: Some(id), executor_id: None, .. } => {
+                Input::AgentRemoved((&id).into())
+            }
+            Event::Message { agent_id, executor_id, data } => {
+                let fields = json!({ "executorId": executor_id.value, "slaveId": agent_id.value, "message": data });
+                return self
+                    .events
+                    .push(Notification::restricted("framework_message_event", fields));
+            }
+            _ => return,
+        };
+        self.core.handle(self.now(), input);
+    }
+
+    /// Sends the events of a round that has been stored.
+    pub(super) fn finish_round(&mut self) {
+        let time = self.now().into();
+        let detached = self.subscribers.remove_closed();
+        for event in std::mem::take(&mut self.events).into_iter().chain(detached) {
+            self.subscribers.send_event(event, time);
+        }
+        self.subscribers.send_change();
+    }
+}
+
+fn now(start: Instant) -> Now {
+    Now {
+        mono_ns: start.elapsed().as_nanos().try_into().unwrap_or(u64::MAX),
+        unix_ns: UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos().try_into().unwrap_or(i64::MAX),
+    }
+}
+
+fn address_of(master: v1::MasterInfo) -> Option<String> {
+    let address = master.address?;
+    Some(join_host_port(&address.hostname.or(address.ip)?, address.port.try_into().ok()?))
+}
