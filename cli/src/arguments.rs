@@ -90,7 +90,9 @@ pub(crate) enum Command {
     Master(Box<daemon::master::Flags>),
     /// Start an agent on this machine.
     Agent(Box<daemon::agent::Flags>),
-    /// Start a master and an agent in one process, to try things out.
+    /// Start the app scheduler, which keeps apps running and serves Marathon's API.
+    Marathon(Box<daemon::marathon::Flags>),
+    /// Start a master, an agent and the app scheduler in one process, to try things out.
     #[command(args(hidden_global_flags()))]
     Dev(DevFlags),
     /// Run services: keep them alive, route requests to them, and update them without downtime.

@@ -3,7 +3,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | `arguments` | definition of the command line |
-//! | `daemon` | `mezzo master`, `mezzo agent`, `mezzo dev` |
+//! | `daemon` | `mezzo master`, `mezzo agent`, `mezzo marathon`, `mezzo dev` |
 //! | `app` | `mezzo app`, `mezzo job` |
 //! | `run` | `mezzo run`, a small framework |
 //! | `list` | `mezzo ps`, `mezzo agents`, `mezzo frameworks` |
@@ -132,6 +132,7 @@ async fn dispatch(arguments: Arguments) -> Result<u8, Failure> {
     let result = match command {
         Command::Master(flags) => daemon::master::run(&global, *flags).await,
         Command::Agent(flags) => daemon::agent::run(&global, *flags).await,
+        Command::Marathon(flags) => daemon::marathon::run(&global, *flags).await,
         Command::Dev(flags) => daemon::dev::run(flags).await,
         Command::App(arguments) => app::app(&global, arguments).await,
         Command::Job(arguments) => app::job(&global, arguments).await,

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use clap::Parser;
 use mezzo_access::{create_owner_writable, protected_directory};
 use mezzo_agent::Shutdown;
+use mezzo_marathon::{PortChoice, Server};
 use mezzo_sdk::IdentityFlags;
 use mezzo_telemetry::{Heartbeat, init_logging};
 use tokio::sync::oneshot;
@@ -22,7 +23,7 @@ use crate::output::print_text;
 When the cluster is ready, it prints `ready HOST:PORT` with the master's address on stdout.
 
 Ctrl-C stops the tasks, then the agent and the master; a second Ctrl-C exits immediately. The \
-data is kept for the next `mezzo dev`.")]
+data is kept for the next `mezzo dev`, which starts the apps again.")]
 pub(crate) struct DevFlags {
     /// Data directory. Tasks of other users need access to it, so avoid home directories.
     #[arg(long, value_name = "DIR", default_value = "/var/lib/mezzo/dev")]
@@ -36,7 +37,15 @@ pub(crate) struct DevFlags {
     #[arg(long, default_value_t = 5051)]
     agent_port: u16,
 
-    /// Encrypt all connections and require client certificates. Creates certificates for the master, the agent
+    /// Port of the app scheduler's API. If it is in use, the next free port is taken.
+    #[arg(long, default_value_t = 8080)]
+    app_port: u16,
+
+    /// Port of the HTTP router in front of apps. If it is in use, the next free port is taken.
+    #[arg(long, default_value_t = 8088)]
+    router_port: u16,
+
+    /// Encrypt all connections and require client certificates. Creates certificates for the daemons
     /// and you in the data directory, and prints how to use yours.
     #[arg(long)]
     tls: bool,
@@ -51,11 +60,12 @@ pub(crate) struct DevFlags {
     log_level: Option<String>,
 }
 
-/// TLS flags (certificate, key and CA) of the master, the agent and the user's CLI commands. Empty without `--tls`.
+/// TLS flags (certificate, key and CA) of the daemons and of the user's CLI commands. Empty without `--tls`.
 #[derive(Debug, Default)]
 struct Identities {
     master: IdentityFlags,
     agent: IdentityFlags,
+    scheduler: IdentityFlags,
     user: IdentityFlags,
 }
 
@@ -75,6 +85,7 @@ impl Identities {
         Ok(Identities {
             master: issue("master", &local_hosts)?,
             agent: issue("agent", &local_hosts)?,
+            scheduler: issue("marathon", &local_hosts)?,
             user: issue("you", &[])?,
         })
     }
@@ -94,6 +105,12 @@ struct MasterFlags {
 struct AgentFlags {
     #[command(flatten)]
     flags: mezzo_agent::Flags,
+}
+
+#[derive(Debug, Parser)]
+struct SchedulerFlags {
+    #[command(flatten)]
+    flags: mezzo_marathon::Flags,
 }
 
 /// Runs until it is interrupted.
@@ -127,6 +144,13 @@ pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
     });
     let master_address = master.ready().await?;
 
+    let server = bind_scheduler(&flags, master_address, identities.scheduler).await?;
+    let (app_url, router_port) = (server.url(), server.router_port().unwrap_or_default());
+    let mut scheduler = Daemon::start(|ready, stop| async move {
+        let stop = async { stop.await.unwrap_or(()) };
+        server.run(Heartbeat::default(), ready, stop).await.map_err(|error| Failure::of(&error))
+    });
+
     let agent_flags = mezzo_agent::Flags {
         identity: identities.agent,
         ..agent_flags(&flags, &directory, master_address)?
@@ -139,11 +163,14 @@ pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
     });
     let started = tokio::select! {
         // Both arms are cancel-safe: cancelling either wait loses neither the agent's address nor a signal.
-        address = agent.ready() => address.map(Some),
+        address = async { scheduler.ready().await?; agent.ready().await } => address.map(Some),
         _ = interrupts.next() => Ok(None),
     };
     match started {
         Ok(Some(agent_address)) => {
+            note(&format!(
+                "apps have their API at {app_url} and their routes on port {router_port}"
+            ));
             note(&welcome(master_address, agent_address, &directory, &identities.user));
             print_text(&format!("ready {master_address}\n"))?;
         }
@@ -162,6 +189,11 @@ pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
                 agent.stop(Shutdown::Stop).await?;
                 return result;
             }
+            result = scheduler.wait() => {
+                agent.stop(Shutdown::Stop).await?;
+                master.stop(()).await?;
+                return result;
+            }
             result = agent.wait() => {
                 master.stop(()).await?;
                 return result;
@@ -170,9 +202,11 @@ pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
     }
     note("stopping the tasks, the agent and the master; press Ctrl-C again to exit now");
     let graceful_shutdown = async {
+        // Stop the scheduler first, so that it does not replace the tasks that the agent ends.
+        let scheduler = scheduler.stop(()).await;
         let agent = agent.stop(Shutdown::EndTasksAndLeave).await;
         let master = master.stop(()).await;
-        agent.and(master)
+        scheduler.and(agent).and(master)
     };
     tokio::select! {
         // A second Ctrl-C exits immediately. It deliberately cancels the graceful shutdown.
@@ -214,7 +248,7 @@ impl<S> Daemon<S> {
             Ok(address) => Ok(address),
             Err(_) => {
                 self.wait().await?;
-                Err(Failure::new("the master or agent of `mezzo dev` exited before it was ready"))
+                Err(Failure::new("a daemon of `mezzo dev` exited before it was ready"))
             }
         }
     }
@@ -289,6 +323,24 @@ fn agent_flags(
     }
 }
 
+async fn bind_scheduler(
+    flags: &DevFlags,
+    master: SocketAddr,
+    identity: IdentityFlags,
+) -> Result<Server, Failure> {
+    // After a crash, the next `mezzo dev` waits until the lease has expired.
+    let defaults = SchedulerFlags::try_parse_from(["marathon", "--lease-timeout=2s"])
+        .map_err(|error| Failure::from_error("invalid flags for the app scheduler", &error))?;
+    let flags = mezzo_marathon::Flags {
+        master: master.to_string(),
+        identity,
+        port: flags.app_port,
+        router_port: flags.router_port,
+        ..defaults.flags
+    };
+    Server::bind(flags, PortChoice::NextFree).await.map_err(|error| Failure::of(&error))
+}
+
 fn path_flag(name: &str, path: &Path) -> OsString {
     let mut option = OsString::from(name);
     option.push(path);
@@ -325,6 +377,7 @@ fn welcome(
          Ctrl-C stops the cluster and all its tasks. In another terminal{as_root}:\n\n\
          {export}  \
          mezzo run -- echo hello\n  \
+         mezzo app create web --image nginx -p 80 --instances 3 --route web.localhost --wait\n  \
          mezzo run --detach --name sleeper -- sleep 1000\n  \
          mezzo ps\n  \
          mezzo logs -f sleeper\n  \

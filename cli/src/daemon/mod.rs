@@ -1,7 +1,8 @@
-//! The daemons: `mezzo master`, `mezzo agent`, and both at once as `mezzo dev`.
+//! The daemons: `mezzo master`, `mezzo agent`, `mezzo marathon`, and all at once as `mezzo dev`.
 
 pub(crate) mod agent;
 pub(crate) mod dev;
+pub(crate) mod marathon;
 pub(crate) mod master;
 mod repair;
 mod variables;
@@ -18,7 +19,10 @@ const DAEMON_OOM_SCORE: &str = "-900";
 const UMASK: Mode = Mode::S_IWGRP.union(Mode::S_IWOTH);
 
 fn is_daemon(command: &Command) -> bool {
-    matches!(command, Command::Master(_) | Command::Agent(_) | Command::Dev(_))
+    matches!(
+        command,
+        Command::Master(_) | Command::Agent(_) | Command::Marathon(_) | Command::Dev(_)
+    )
 }
 
 /// Replaces the inherited umask if this process is a daemon. A looser umask would let other users write to its files

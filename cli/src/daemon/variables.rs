@@ -1,4 +1,4 @@
-//! Environment variables that set the flags of `mezzo master`.
+//! Environment variables that set the flags of `mezzo master` and `mezzo marathon`.
 
 use std::env::var_os;
 
@@ -10,8 +10,13 @@ use clap::Arg;
 /// A few flags have a variable that several programs read, such as `MEZZO_TLS_CERT`. That variable applies
 /// unless the master's own variable is set.
 pub(super) fn add_variable(flag: Arg) -> Arg {
+    add_variable_of("MASTER", flag)
+}
+
+/// Like [`add_variable`], with `daemon` in place of `MASTER`.
+pub(super) fn add_variable_of(daemon: &str, flag: Arg) -> Arg {
     let Some(name) = flag.get_long() else { return flag };
-    let variable = format!("MEZZO_MASTER_{}", name.replace('-', "_").to_uppercase());
+    let variable = format!("MEZZO_{daemon}_{}", name.replace('-', "_").to_uppercase());
     let has_shared = flag.get_env().is_some_and(|shared| var_os(shared).is_some());
     if has_shared && var_os(&variable).is_none() { flag } else { flag.env(variable) }
 }
