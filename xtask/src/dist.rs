@@ -25,9 +25,11 @@ const COMPLETIONS: &[(&str, &str)] = &[
 /// Files of the repository, and where they are installed.
 const FILES: &[(&str, &str)] = &[
     ("packaging/mezzo-agent.service", "usr/lib/systemd/system/mezzo-agent.service"),
+    ("packaging/mezzo-marathon.service", "usr/lib/systemd/system/mezzo-marathon.service"),
     ("packaging/mezzo-master.service", "usr/lib/systemd/system/mezzo-master.service"),
     ("packaging/mezzo.sysusers", "usr/lib/sysusers.d/mezzo.conf"),
     ("packaging/mezzo-agent.default", "etc/default/mezzo-agent"),
+    ("packaging/mezzo-marathon.default", "etc/default/mezzo-marathon"),
     ("packaging/mezzo-master.default", "etc/default/mezzo-master"),
     ("packaging/debian/copyright", "usr/share/doc/mezzo/copyright"),
     ("docs/operations/install.md", "usr/share/doc/mezzo/install.md"),

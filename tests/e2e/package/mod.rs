@@ -88,6 +88,7 @@ fn wait_for_state(machine: &mut Machine, task: &str, expected: &str) {
 }
 
 const AGENT: &str = "mezzo-agent.service";
+const MARATHON: &str = "mezzo-marathon.service";
 const MASTER: &str = "mezzo-master.service";
 
 #[test]
@@ -116,7 +117,7 @@ fn task_survives_package_restart_upgrade_and_removal() {
     // Install the package. That must neither start nor enable the master or the agent.
     machine.run_ok(&["dpkg", "--install", "/root/first.deb"]);
     machine.run_ok(&["dpkg", "--verify", "mezzo"]);
-    for unit in [AGENT, MASTER] {
+    for unit in [AGENT, MARATHON, MASTER] {
         let path = format!("/usr/lib/systemd/system/{unit}");
         assert_eq!(machine.run_ok(&["systemd-analyze", "verify", &path]), "");
         assert!(!is_active(&machine, unit));
@@ -133,6 +134,12 @@ fn task_survives_package_restart_upgrade_and_removal() {
     assert_eq!(property(&machine, AGENT, "StatusText"), "serving at 127.0.0.1:5051");
     let master = property(&machine, MASTER, "MainPID");
     assert_eq!(machine.run_ok(&["stat", "--format=%U", &format!("/proc/{master}")]), "mezzo");
+
+    // The app scheduler works within its sandbox, and its router can use a privileged port.
+    let defaults = "MEZZO_MARATHON_ROUTER_PORT=80\n";
+    machine.write("/etc/default/mezzo-marathon", defaults).expect("the write should succeed");
+    machine.run_ok(&["systemctl", "enable", "--now", MARATHON]);
+    assert_eq!(machine.run_ok(&["curl", "--silent", "127.0.0.1:8080/v2/apps"]), r#"{"apps":[]}"#);
 
     // Run tasks.
     let hello = machine.run_ok(&["mezzo", "run", "--mem", "32", "--", "echo", "hello"]);
