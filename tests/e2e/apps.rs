@@ -1,5 +1,13 @@
 //! Apps: `mezzo marathon` with real masters, agents and clients.
 
+mod access;
+mod clients;
+mod dev;
+mod failover;
+mod instances;
+mod rest;
+mod traffic;
+
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 

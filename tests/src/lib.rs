@@ -22,7 +22,7 @@ pub use masters::{Masters, reserve_port};
 pub use network::Network;
 pub use podman::Podman;
 pub use processes::{Daemon, Init, Programs};
-pub use python::{bash_with_downloads, python};
+pub use python::{bash_with_downloads, installed, python};
 pub use registry::Registry;
 pub use throttle::{Speed, Throttle};
 pub use timeouts::{end_of, first_line, output, output_of, scaled_timeout};

@@ -1,4 +1,4 @@
-//! Installs Python clients for tests: [`python`].
+//! Installs clients for tests: [`python`] and [`installed`].
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -13,6 +13,11 @@ use crate::timeouts::output;
 /// # Errors
 /// Fails with the script's output if the script fails.
 pub fn python(name: &str, install: &Path) -> Result<PathBuf> {
+    Ok(installed(name, install)?.join("bin/python"))
+}
+
+/// Like [`python`], but for any kind of program. Returns the populated directory.
+pub fn installed(name: &str, install: &Path) -> Result<PathBuf> {
     let executable =
         std::env::current_exe().context("cannot find the path of this test's executable")?;
     let target = executable
@@ -27,7 +32,7 @@ pub fn python(name: &str, install: &Path) -> Result<PathBuf> {
         String::from_utf8_lossy(&output.stdout),
         String::from_utf8_lossy(&output.stderr)
     );
-    Ok(directory.join("bin/python"))
+    Ok(directory)
 }
 
 /// Returns a `bash` command that leaves the test's own network namespace (`private_network.sh`), from which no package

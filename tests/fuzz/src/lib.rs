@@ -41,6 +41,7 @@ pub const TARGETS: &[Target] = &[
         seeds: seeds::protobuf_answers,
     },
     Target { name: "resources", body: text::resources, seeds: seeds::resources },
+    Target { name: "label_selectors", body: text::label_selectors, seeds: seeds::label_selectors },
     Target { name: "attributes", body: text::attributes, seeds: seeds::attributes },
     Target { name: "agent_records", body: agent::records, seeds: seeds::agent_records },
     Target { name: "agent_messages", body: agent::messages, seeds: seeds::agent_messages },

@@ -230,6 +230,10 @@ pub(super) fn attributes() -> Vec<Vec<u8>> {
     texts.iter().map(|text| text.as_bytes().to_vec()).collect()
 }
 
+pub(super) fn label_selectors() -> Vec<Vec<u8>> {
+    ["public, tier==web", r"a\ b != \ü", "zone in (a, b), rack notin ()"].map(Vec::from).into()
+}
+
 fn json_array(elements: &[String]) -> String {
     format!("[{}]", elements.join(","))
 }

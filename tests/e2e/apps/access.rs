@@ -1,0 +1,301 @@
+//! TLS, authentication and permissions of the app scheduler.
+
+use std::io::{BufRead, BufReader};
+use std::os::unix::fs::PermissionsExt;
+use std::process::{Command, Stdio};
+
+use mezzo_tests::{Cluster, Marathon, Options, output};
+use serde_json::Value::{self, Null};
+use serde_json::json;
+
+use super::{Fixture, items, sleeper, text, wait, with};
+use crate::images::succeeded;
+
+/// A cluster with certificates and ACLs. `ann` owns `/shop`, and `ops` everything; `guest` has only a password.
+struct Secured {
+    standby: Marathon,
+    leader: Marathon,
+    cluster: Cluster,
+}
+
+impl Secured {
+    fn start() -> Secured {
+        let mut cluster =
+            Cluster::prepare(Options::default()).expect("the cluster should be set up");
+        let directory = cluster.directory().display().to_string();
+        for name in ["master", "agent", "marathon", "ops", "ann"] {
+            succeeded(
+                &cluster
+                    .mezzo(&["certs", "--dir", &directory, name, "--host=127.0.0.1"])
+                    .expect("mezzo should run"),
+            );
+        }
+        let credentials = format!("{directory}/credentials");
+        let known = json!({ "credentials": [{ "principal": "guest", "secret": "g1" }] });
+        std::fs::write(&credentials, known.to_string()).expect("the write should succeed");
+        std::fs::set_permissions(&credentials, PermissionsExt::from_mode(0o600))
+            .expect("chmod should succeed");
+        let flags =
+            |name| [tls_flags(&directory, name), vec![format!("--acls={}", acls())]].concat();
+        cluster.options().master_flags = flags("master");
+        cluster.options().agent_flags = flags("agent");
+        cluster.start_master().expect("the master should start");
+        cluster.start_agent_alone().expect("the agent should start");
+        let flags = flags("marathon");
+        let flags = Vec::from_iter(
+            flags.iter().map(String::as_str).chain(["--http-credentials", &credentials]),
+        );
+        let start =
+            || Marathon::start(cluster.address(), &flags).expect("the scheduler should start");
+        Secured { leader: start(), standby: start(), cluster }
+    }
+
+    /// `caller` is the name of a certificate, or `PRINCIPAL:SECRET`, or empty.
+    fn curl(&self, copy: &Marathon, caller: &str, path: &str) -> Command {
+        let mut curl = curl(&format!("https://{}{path}", copy.address()));
+        curl.current_dir(self.cluster.directory()).args(["--cacert", "ca.pem"]);
+        if caller.contains(':') {
+            curl.args(["--user", caller]);
+        } else if !caller.is_empty() {
+            curl.args(["--cert", &format!("{caller}.pem"), "--key", &format!("{caller}-key.pem")]);
+        }
+        curl
+    }
+
+    /// Sends a request through the standby, which must respond with `status`.
+    #[track_caller]
+    fn expect(&self, status: u16, caller: &str, method: &str, path: &str, body: &Value) -> Value {
+        let mut curl = self.curl(&self.standby, caller, path);
+        if !body.is_null() {
+            curl.args(["--data", &body.to_string()]);
+        }
+        expect(status, curl.args(["--request", method]))
+    }
+}
+
+fn tls_flags(directory: &str, name: &str) -> Vec<String> {
+    vec![
+        format!("--tls-ca={directory}/ca.pem"),
+        format!("--tls-cert={directory}/{name}.pem"),
+        format!("--tls-key={directory}/{name}-key.pem"),
+    ]
+}
+
+fn acls() -> Value {
+    let rule = |principal: &str, kind: &str, objects: &[&str]| json!({ "principals": { "values": [principal] }, kind: { "values": objects } });
+    json!({
+        "permissive": false,
+        "administrators": { "values": ["ops", "agent"] },
+        "store_state": [rule("marathon", "namespaces", &["marathon"])],
+        "register_frameworks": [rule("marathon", "roles", &["marathon", "shop"]), rule("ann", "roles", &["shop"])],
+        "run_tasks": [rule("marathon", "users", &["root", "nobody"]), rule("ann", "users", &["nobody"])],
+        "view_frameworks": [rule("ann", "users", &["root"])],
+        "view_apps": [rule("ann", "apps", &["/shop/%"])],
+        "manage_apps": [rule("ann", "apps", &["/shop/%"])],
+    })
+}
+
+fn curl(url: &str) -> Command {
+    let mut curl = Command::new("curl");
+    curl.args([
+        "--silent",
+        "--show-error",
+        "--no-buffer",
+        "--noproxy",
+        "*",
+        "--max-time",
+        "120",
+        url,
+    ]);
+    curl
+}
+
+#[track_caller]
+fn expect(status: u16, curl: &mut Command) -> Value {
+    let printed =
+        succeeded(&output(curl.args(["--write-out", "%{http_code}"])).expect("curl should run"));
+    let (body, code) = printed.split_at(printed.len() - 3);
+    assert_eq!(code, status.to_string(), "{curl:?}: {body}");
+    serde_json::from_str(body).unwrap_or_default()
+}
+
+fn anns_app() -> Value {
+    with(sleeper("/shop/web", 1), json!({ "user": "nobody", "role": "shop" }))
+}
+
+#[test]
+fn caller_sees_and_changes_only_own_group() {
+    let secured = Secured::start();
+    for copy in [&secured.leader, &secured.standby] {
+        for (status, caller, path) in [
+            (200, "", "/ping"),
+            (401, "", "/v2/apps"),
+            (401, "guest:wrong", "/v2/apps"),
+            (200, "guest:g1", "/v2/apps"),
+            (403, "guest:g1", "/v2/events"),
+            (403, "ann", "/metrics"),
+        ] {
+            expect(status, &mut secured.curl(copy, caller, path));
+        }
+        let forged = r#"Mezzo-Forwarded: {"token": "", "sender": "Standby"}"#;
+        expect(503, secured.curl(copy, "", "/v2/apps").args(["--header", forged]));
+    }
+    assert_eq!(secured.expect(200, "ann", "GET", "/v2/info", &Null)["marathon_config"], json!({}));
+
+    let streams = ["/v2/events", "/mezzo/v1/endpoints"].map(|path| {
+        let mut curl = secured.curl(&secured.standby, "ann", path);
+        let mut curl = curl
+            .args(["--dump-header", "-"])
+            .stdout(Stdio::piped())
+            .spawn()
+            .expect("curl should start");
+        let mut lines = BufReader::new(curl.stdout.take().expect("the output should be piped"))
+            .lines()
+            .map_while(Result::ok);
+        assert!(lines.next().is_some_and(|status| status.contains("200")));
+        (curl, lines)
+    });
+    // One instance runs, and the other instance keeps the app in the queue and its deployment running.
+    let vault = with(sleeper("/bank/vault", 2), json!({ "constraints": [["hostname", "UNIQUE"]] }));
+    let created = secured.expect(201, "ops", "POST", "/v2/apps", &vault);
+    let task = wait("the task", || {
+        items(&secured.expect(200, "ops", "GET", "/v2/tasks?status=running", &Null)["tasks"])
+            .first()
+            .cloned()
+    });
+    secured.expect(201, "ann", "POST", "/v2/apps", &anns_app());
+    for (mut curl, mut lines) in streams {
+        let first = lines.find(|line| line.contains("bank") || line.contains("shop"));
+        assert!(first.as_ref().is_some_and(|line| !line.contains("bank")), "{first:?}");
+        curl.kill().and_then(|()| curl.wait()).expect("curl should exit");
+    }
+    for path in
+        ["/v2/apps", "/v2/groups", "/v2/tasks", "/v2/queue", "/v2/deployments", "/mezzo/v1/apps"]
+    {
+        let sees_bank =
+            |caller| secured.expect(200, caller, "GET", path, &Null).to_string().contains("bank");
+        assert!(sees_bank("ops") && !sees_bank("ann"), "{path}");
+    }
+    for path in [
+        "/v2/apps/bank/vault",
+        "/v2/apps/bank/vault/versions",
+        "/v2/groups/bank",
+        "/mezzo/v1/explain/bank/vault",
+    ] {
+        secured.expect(404, "ann", "GET", path, &Null);
+    }
+    for (method, path, body) in [
+        ("PUT", "/v2/apps", json!([vault])),
+        ("POST", "/mezzo/v1/apply", json!({ "definition": vault, "dryRun": true })),
+        ("DELETE", "/v2/apps/shop%2F..%2Fbank/vault", Null),
+        ("POST", "/v2/tasks/delete", json!({ "ids": [task["id"]] })),
+        ("PUT", "/v2/groups", json!({ "groups": [] })),
+        (
+            "DELETE",
+            &format!("/v2/deployments/{}?force=true", text(&created["deployments"][0]["id"])),
+            Null,
+        ),
+        ("DELETE", "/v2/leader", Null),
+    ] {
+        secured.expect(403, "ann", method, path, &body);
+    }
+    let flags = tls_flags(&secured.cluster.directory().display().to_string(), "ann");
+    let arguments = Vec::from_iter(flags.iter().map(String::as_str).chain(["app", "ls"]));
+    assert!(
+        succeeded(&secured.cluster.mezzo(&arguments).expect("mezzo should run"))
+            .contains("shop/web")
+    );
+}
+
+#[test]
+fn caller_gains_no_user_role_or_privilege() {
+    let secured = Secured::start();
+    let volume = json!({ "containerPath": "data", "mode": "RW", "persistent": { "size": 32 } });
+    for (fields, action) in [
+        (json!({ "user": "root" }), "run_tasks"),
+        (json!({ "user": null }), "run_tasks"),
+        (
+            json!({ "container": { "docker": { "image": "busybox", "privileged": true } } }),
+            "run_tasks",
+        ),
+        (json!({ "role": "marathon" }), "register_frameworks"),
+        (json!({ "container": { "type": "MESOS", "volumes": [volume] } }), "reserve_resources"),
+    ] {
+        let refusal = secured.expect(403, "ann", "POST", "/v2/apps", &with(anns_app(), fields));
+        assert!(
+            text(&refusal["message"]).contains(&format!("'ann' may not {action}")),
+            "{refusal}"
+        );
+    }
+    // The scheduler itself lacks this role.
+    secured.expect(
+        403,
+        "ops",
+        "POST",
+        "/v2/apps",
+        &with(sleeper("/bank/web", 1), json!({ "role": "bank" })),
+    );
+
+    // A partial update and a rollback would inherit the user that an administrator chose.
+    let as_root = secured.expect(
+        201,
+        "ops",
+        "POST",
+        "/v2/apps",
+        &with(anns_app(), json!({ "user": "root", "instances": 0 })),
+    );
+    secured.expect(403, "ann", "PATCH", "/v2/apps/shop/web", &json!({ "cmd": "id" }));
+    secured.expect(200, "ann", "PUT", "/v2/apps/shop/web", &anns_app());
+    for path in ["/v2/apps/shop/web?force=true", "/v2/groups/shop?force=true"] {
+        secured.expect(403, "ann", "PUT", path, &json!({ "version": as_root["version"] }));
+    }
+    wait("the permitted app", || {
+        (secured.expect(200, "ann", "GET", "/v2/apps/shop/web", &Null)["app"]["tasksRunning"] == 1)
+            .then_some(())
+    });
+}
+
+#[test]
+fn open_scheduler_follows_rules_of_daemons() {
+    let acls = json!({ "register_frameworks": [{ "principals": { "type": "NONE" }, "roles": { "values": ["bank"] } }] });
+    let options = Options {
+        root_submissions: false,
+        master_flags: vec![format!("--acls={acls}")],
+        ..Options::default()
+    };
+    let fixture = Fixture::start_with(options, &[]);
+    for flag in ["--ip=0.0.0.0", "--credential=/dev/null"] {
+        let refused = fixture.cluster.mezzo(&["marathon", flag]).expect("mezzo should run");
+        assert!(
+            String::from_utf8_lossy(&refused.stderr).contains("without authentication"),
+            "{refused:?}"
+        );
+    }
+    let url = format!("http://{}/v2/apps", fixture.marathon.address());
+    for header in
+        ["Host: evil.example", "Origin: http://evil.example", "Sec-Fetch-Site: cross-site"]
+    {
+        expect(
+            403,
+            curl(&url).args(["--header", header, "--data", &sleeper("/evil", 1).to_string()]),
+        );
+    }
+    expect(200, curl(&url).args(["--header", "Host: marathon.mesos:8080"]));
+
+    // The master refuses a user and a role, but other apps still start.
+    for app in [
+        sleeper("/root", 1),
+        with(anns_app(), json!({ "id": "/bank/web", "role": "bank" })),
+        anns_app(),
+    ] {
+        fixture.expect(201, "POST", "/v2/apps", &app);
+    }
+    wait("the refusal", || {
+        fixture.get("/v2/apps/root")["app"]["lastTaskFailure"]["message"]
+            .as_str()?
+            .contains("--root-submissions")
+            .then_some(())
+    });
+    wait("the permitted app", || fixture.task_ids("/shop/web").pop_first());
+    assert!(fixture.task_ids("/bank/web").is_empty());
+}

@@ -1,0 +1,129 @@
+//! Unmodified clients of Marathon.
+
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command};
+
+use mezzo_tests::{http_request, installed, output, python, reserve_port};
+use serde_json::{Value, json};
+
+use super::{Fixture, routed, wait, web_server, with};
+use crate::images::succeeded;
+
+fn file(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("e2e/apps").join(name)
+}
+
+/// A server from `install_tools.sh`. Dropping it kills the process.
+struct Tool {
+    child: Child,
+    address: String,
+    _reservation: tokio::net::TcpSocket,
+}
+
+impl Tool {
+    /// `listen_flag` gets a free address as its value.
+    fn start(name: &str, directory: &Path, listen_flag: &str, flags: &[&str]) -> Tool {
+        let tools = installed("marathon-tools", &file("install_tools.sh"))
+            .expect("the tools should be installed");
+        let reservation = reserve_port().expect("a port should be free");
+        let address = reservation.local_addr().expect("the port should be bound").to_string();
+        let mut command = Command::new(tools.join("bin").join(name));
+        command.current_dir(directory).arg(format!("{listen_flag}={address}")).args(flags);
+        Tool {
+            child: command.spawn().expect("the tool should start"),
+            address,
+            _reservation: reservation,
+        }
+    }
+}
+
+impl Drop for Tool {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+#[test]
+fn python_client_manages_apps() {
+    let python = python("marathon-client", &file("install_python.sh"))
+        .expect("the client should be installed");
+    let fixture = Fixture::start();
+    let url = format!("http://{}", fixture.marathon.address());
+    succeeded(
+        &output(Command::new(python).arg(file("client.py")).arg(url)).expect("Python should run"),
+    );
+}
+
+#[test]
+fn traefik_follows_updates_of_app() {
+    let fixture = Fixture::start();
+    let labels = json!({ "traefik.enable": "true", "traefik.http.routers.web.rule": "Host(`web.example.org`)" });
+    let endpoint = format!("--providers.marathon.endpoint=http://{}", fixture.marathon.address());
+    let flags = [
+        &endpoint,
+        "--providers.marathon.exposedByDefault=false",
+        "--providers.marathon.respectReadinessChecks=true",
+        "--providers.providersThrottleDuration=100ms",
+    ];
+    let traefik =
+        Tool::start("traefik", fixture.cluster.directory(), "--entrypoints.web.address", &flags);
+    // Traefik does not poll, so it learns of the second version only from events.
+    for text in ["one", "two"] {
+        fixture.deploy(&with(web_server("/web", 1, text), json!({ "labels": labels })));
+        wait("Traefik to route to the app", || {
+            routed(&traefik.address, "web.example.org").filter(|body| body == text)
+        });
+    }
+}
+
+#[test]
+fn prometheus_discovers_instances_and_scrapes_scheduler() {
+    let fixture = Fixture::start();
+    fixture.deploy(&web_server("/web", 2, "visitors 21\n"));
+    let (scheduler, directory) = (fixture.marathon.address(), fixture.cluster.directory());
+    let config = json!({
+        "global": { "scrape_interval": "1s" },
+        "scrape_configs": [{
+            "job_name": "apps",
+            "metrics_path": "/",
+            "marathon_sd_configs": [{ "servers": [format!("http://{scheduler}")] }],
+            "relabel_configs": [{ "source_labels": ["__meta_marathon_app"], "target_label": "app" }],
+        }, {
+            "job_name": "scheduler",
+            "metrics_path": "/metrics/prometheus",
+            "static_configs": [{ "targets": [scheduler] }],
+        }],
+    });
+    std::fs::write(directory.join("prometheus.yml"), config.to_string())
+        .expect("the write should succeed");
+    let prometheus = Tool::start("prometheus", directory, "--web.listen-address", &[]);
+    for (query, expected) in [
+        ("sum(visitors%7Bapp='/web'%7D)", "42"),
+        ("mezzo_marathon_instances_ready", "2"),
+        ("mezzo_marathon_deployments_succeeded_total", "1"),
+    ] {
+        wait(query, || {
+            let reply = http_request(
+                &prometheus.address,
+                "localhost",
+                "GET",
+                &format!("/api/v1/query?query={query}"),
+                "",
+            )
+            .ok()?;
+            (reply.json()["data"]["result"][0]["value"][1] == expected).then_some(())
+        });
+    }
+
+    let metrics = fixture.expect(200, "GET", "/metrics/prometheus", &Value::Null).body;
+    let exported = metrics.lines().filter_map(|line| line.strip_prefix("# TYPE "));
+    let catalog = include_str!("../../../frameworks/marathon/src/catalog.tsv");
+    assert_eq!(
+        exported.clone().count(),
+        catalog.lines().filter(|row| !row.starts_with('#')).count()
+    );
+    for family in exported {
+        assert!(catalog.contains(&family.replace(' ', "\t")), "the catalog lacks {family}");
+    }
+}

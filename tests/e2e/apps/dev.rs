@@ -1,0 +1,84 @@
+//! Apps in `mezzo dev`.
+
+use std::net::TcpListener;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+
+use mezzo_tests::{Registry, binary, end_of, first_line, http_get, output};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
+use super::instances::resident_app;
+use super::{routed, wait};
+use crate::images::succeeded;
+
+const ROUTER: &str = "127.0.0.1:8088";
+
+/// `mezzo dev` on its default ports. Dropping it presses Ctrl-C.
+struct Dev(Child);
+
+impl Dev {
+    fn start(directory: &Path) -> Dev {
+        let mut command = mezzo(&["dev", "--resources=cpus:8;mem:4096;disk:4096", "--data-dir"]);
+        command.arg(directory).env("MEZZO_IMAGE_DISK_HEADROOM", "0").stdout(Stdio::piped());
+        let mut dev = Dev(command.spawn().expect("the process should start"));
+        assert!(
+            first_line(&mut dev.0).expect("the process should print a line").starts_with("ready ")
+        );
+        dev
+    }
+}
+
+impl Drop for Dev {
+    fn drop(&mut self) {
+        let _ = kill(Pid::from_raw(self.0.id().cast_signed()), Signal::SIGINT);
+        assert!(
+            end_of(&mut self.0).is_ok_and(|status| status.success()) || std::thread::panicking()
+        );
+    }
+}
+
+fn mezzo(arguments: &[&str]) -> Command {
+    let mut command = Command::new(binary("mezzo").expect("the binary should be built"));
+    command.args(arguments);
+    command
+}
+
+#[test]
+fn apps_return_with_their_volumes_after_interrupt() {
+    let registry = Registry::start().expect("the registry should start");
+    let image = registry
+        .push_busybox(
+            "web",
+            "printf hello > index.html",
+            &["--config.cmd=httpd", "--config.cmd=-f"],
+        )
+        .expect("the image should be pushed");
+    let directory = tempfile::tempdir().expect("a temporary directory should be created");
+    let (data, file) = (directory.path().join("data"), directory.path().join("marathon.json"));
+    std::fs::write(&file, resident_app().to_string()).expect("the write should succeed");
+    let run = |line: &str| {
+        succeeded(&output(&mut mezzo(&Vec::from_iter(line.split(' ')))).expect("mezzo should run"))
+    };
+
+    let dev = Dev::start(&data);
+    run(&format!(
+        "app create web --image {image} -p 80 --instances 3 --route web.localhost --wait"
+    ));
+    assert_eq!(routed(ROUTER, "web.localhost:8088").as_deref(), Some("hello"));
+    run(&format!("app apply -f {} --wait", file.display()));
+    assert_eq!(routed(ROUTER, "db.localhost").as_deref(), Some("x"));
+    drop(dev);
+
+    let _other_program = TcpListener::bind("127.0.0.1:8080").expect("the port should be free");
+    let _dev = Dev::start(&data);
+    assert_eq!(
+        http_get("127.0.0.1:8081", "/ping").expect("the scheduler should take the next port"),
+        "pong"
+    );
+    // Until the scheduler has learned of the ended tasks, their ports may belong to the other app.
+    for (host, text) in [("web.localhost", "hello"), ("db.localhost", "xx")] {
+        wait(host, || routed(ROUTER, host).filter(|body| body == text));
+    }
+    assert!(run("app ls").contains("web"));
+}

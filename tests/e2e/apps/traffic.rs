@@ -1,0 +1,108 @@
+//! Routes under constant load.
+
+use std::sync::mpsc::{self, Sender, TryRecvError};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use mezzo_tests::{Marathon, http_request};
+use serde_json::{Value, json};
+
+use super::instances::cgi_server;
+use super::{Fixture, items, routed, text, wait, web_server, with};
+
+pub(super) const HOST: &str = "web.localhost";
+
+/// Returns `/web` with a route for [`HOST`].
+pub(super) fn routed_app(instances: u32, text: &str) -> Value {
+    with(web_server("/web", instances, text), json!({ "mezzo": { "routes": [HOST] } }))
+}
+
+/// A client that sends one request after another to a router.
+pub(super) struct Load {
+    stop: Sender<()>,
+    client: JoinHandle<()>,
+}
+
+impl Load {
+    pub(super) fn start(copy: &Marathon, path: &'static str) -> Load {
+        let router = copy.router_address().to_owned();
+        wait("the route", || routed(&router, HOST));
+        let (stop, stopped) = mpsc::channel();
+        let client = std::thread::spawn(move || {
+            while stopped.try_recv() == Err(TryRecvError::Empty) {
+                let reply = http_request(&router, HOST, "GET", path, "")
+                    .expect("the router should respond");
+                assert!(reply.status == 200 && !reply.body.is_empty(), "{reply:?}");
+                // Limits the CPU time of the test.
+                std::thread::sleep(Duration::from_millis(20));
+            }
+        });
+        Load { stop, client }
+    }
+
+    pub(super) fn finish(self) {
+        drop(self.stop);
+        self.client.join().expect("no request should fail");
+    }
+}
+
+#[test]
+fn update_rollback_and_graceful_drain_fail_no_request() {
+    let fixture = Fixture::start();
+    let standby =
+        Marathon::start(fixture.cluster.address(), &[]).expect("the standby should start");
+    // The body of this response arrives late, so the router cannot hide an early kill by a retry.
+    let app = |text| with(routed_app(3, text), json!({ "cmd": cgi_server("sleep 0.2; echo end") }));
+    fixture.deploy(&app("one"));
+    let first = fixture.get("/v2/apps/web")["app"].take();
+    let loads = [&fixture.marathon, &standby]
+        .map(|copy| ["/", "/cgi-bin/run"].map(|path| Load::start(copy, path)));
+
+    fixture.deploy(&app("two"));
+    assert_eq!(routed(standby.router_address(), HOST).as_deref(), Some("two"));
+    fixture.deploy(&json!({ "id": "/web", "version": first["version"] }));
+    assert_eq!(routed(standby.router_address(), HOST).as_deref(), Some("one"));
+
+    let _second_agent = fixture.add_agent(&[]);
+    let drained = text(&first["tasks"][0]["slaveId"]);
+    fixture.mezzo(&["drain", "--graceful", drained]);
+    wait("the instances to move", || {
+        let app = fixture.get("/v2/apps/web")["app"].take();
+        (app["tasksHealthy"] == 3
+            && items(&app["tasks"]).iter().all(|task| task["slaveId"] != drained))
+        .then_some(())
+    });
+    loads.into_iter().flatten().for_each(Load::finish);
+}
+
+#[test]
+fn route_belongs_to_one_group_and_ends_with_its_apps() {
+    let fixture = Fixture::start();
+    let router = fixture.marathon.router_address();
+    fixture.deploy(&with(routed_app(1, "blue"), json!({ "id": "/shop/blue" })));
+    fixture.deploy(&with(routed_app(1, "green"), json!({ "id": "/shop/green" })));
+    fixture.expect(422, "PUT", "/v2/apps/other/web", &routed_app(1, "thief"));
+    for text in ["blue", "green"] {
+        wait(text, || routed(router, HOST).filter(|body| body == text));
+    }
+
+    let mut updates =
+        fixture.marathon.events("/mezzo/v1/endpoints").expect("the stream should open");
+    assert_eq!(
+        Vec::from_iter(updates.by_ref().take(3).map(|mut update| update["type"].take())),
+        ["app", "app", "synced"]
+    );
+    fixture.expect(200, "PATCH", "/v2/apps/shop/blue", &json!({ "instances": 0 }));
+    assert!(
+        updates.any(|update| update["instances"][0]["draining"] == true
+            && update["routes"][HOST] == json!([]))
+    );
+    assert!(updates.any(|update| update["instances"] == json!([])));
+    assert!((0..4).all(|_| routed(router, HOST).as_deref() == Some("green")));
+
+    fixture.expect(200, "DELETE", "/v2/groups/shop?force=true", &Value::Null);
+    assert_eq!(
+        http_request(router, HOST, "GET", "/", "").expect("the router should respond").status,
+        404
+    );
+}
