@@ -26,7 +26,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use self::metrics::{AGENT, Catalog, MASTER};
+use self::metrics::{AGENT, Catalog, MARATHON, MASTER};
 use crate::{cargo, host, prebuilt};
 
 const SUMMARY: &str = "docs/SUMMARY.md";
@@ -95,7 +95,12 @@ pub fn build(binaries: &Path) -> Result<()> {
 /// also runs the commands in the tutorial and the guides.
 fn generate(binaries: &Path, listed: &[&Path]) -> Result<BTreeMap<PathBuf, String>> {
     let (master, agent) = (Catalog::read(MASTER)?, Catalog::read(AGENT)?);
-    let metrics = format!("\n## Master\n{}\n## Agent\n{}", master.table(), agent.table());
+    let scheduler = Catalog::parse(&read_source(MARATHON)?)?.table();
+    let metrics = format!(
+        "\n## Master\n{}\n## Agent\n{}\n## App scheduler\n{scheduler}",
+        master.table(),
+        agent.table()
+    );
     check_alerts(&read_source("docs/operations/alerts.md")?, &metrics)?;
     let commands = reference::commands(&binaries.join("mezzo"), &[])?;
     command_lines::check(&commands, listed)?;

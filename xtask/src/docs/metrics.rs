@@ -13,6 +13,7 @@ use super::tutorial::{Scrape, matches};
 /// Catalog of the metrics that both daemons export.
 const SHARED: &str = "crates/telemetry/src/catalog.tsv";
 pub const MASTER: &str = "master/src/metrics/catalog.tsv";
+pub const MARATHON: &str = "frameworks/marathon/src/catalog.tsv";
 pub const AGENT: &str = "agent/src/metrics/catalog.tsv";
 
 /// The declared metrics of one daemon.
@@ -45,7 +46,8 @@ impl Catalog {
         Catalog::parse(&(read_source(path)? + &read_source(SHARED)?))
     }
 
-    fn parse(text: &str) -> Result<Catalog> {
+    /// Parses a catalog without adding the shared metrics.
+    pub fn parse(text: &str) -> Result<Catalog> {
         let rows = text.lines().filter(|line| !line.starts_with('#'));
         let parse = |row: &str| Metric::parse(row).with_context(|| format!("invalid row {row:?}"));
         rows.map(parse).collect::<Result<_>>().map(Catalog)
