@@ -5,7 +5,8 @@ use mezzo_agent_images::Image;
 use mezzo_agent_sys::hard_resource_limit;
 use mezzo_proto::v1::r_limit_info::r_limit::Type;
 use mezzo_types::{
-    ContainerError, ContainerRequest, NetworkMode, Rlimit, SeccompRequest, parse_stop_signal,
+    BRIDGE_NETWORK, ContainerError, ContainerRequest, NetworkMode, Rlimit, SeccompRequest,
+    capability_bit, parse_stop_signal,
 };
 use nix::libc;
 
@@ -123,16 +124,17 @@ fn set_capabilities(
             Err(needs_isolator("capabilities", "confinement"))
         };
     };
+    let allowed = confinement.capabilities
+        | ping_capability(request, policy.is_root || !confinement.no_new_privileges);
     // When root executes a program, it gains all capabilities of its bounding set. So for root, use the requested
     // effective capabilities as the bounding set.
     let bounding_set = wanted.effective.filter(|_| policy.is_root);
-    let bounding_set =
-        bounding_set.unwrap_or_else(|| wanted.bounding_set(confinement.capabilities));
+    let bounding_set = bounding_set.unwrap_or_else(|| wanted.bounding_set(allowed));
     let ambient = wanted.effective.filter(|_| !policy.is_root).unwrap_or(0) & bounding_set;
     // Restrict the requested capabilities only for a task without an image. A task with an image normally runs in a
     // user namespace, where capabilities give no power over the host.
     if request.image.is_none() {
-        if bounding_set & !confinement.capabilities != 0 {
+        if bounding_set & !allowed != 0 {
             let rule = "each of them must be in the agent's --bounding-capabilities";
             return Err(ContainerError::new("the capabilities of a task without an image", rule));
         }
@@ -149,6 +151,18 @@ fn set_capabilities(
         request.no_new_privileges || (confinement.no_new_privileges && !policy.is_root);
     process.ambient_capabilities = ambient;
     Ok(())
+}
+
+/// Returns `NET_RAW` if the container can do no harm with it, and otherwise the empty set. Many distributions give `ping`
+/// this file capability, and the kernel executes such a file only if the capability is in the bounding set.
+///
+/// The bridge drops forged packets. A CNI network may not, so there the capability must be without effect.
+fn ping_capability(request: &ContainerRequest, can_gain_capabilities: bool) -> u64 {
+    let is_filtered =
+        request.network.networks().iter().all(|network| network.name == BRIDGE_NETWORK);
+    let is_harmless = request.network != NetworkMode::Host
+        && (is_filtered || request.has_user_namespace() || !can_gain_capabilities);
+    capability_bit("NET_RAW").filter(|_| is_harmless).unwrap_or(0)
 }
 
 /// Validates an rlimit that a task requests. Unless the agent allows privileged containers, the value must not exceed
