@@ -14,6 +14,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use crate::certs;
+use crate::daemon::dev_ports::with_ports;
 use crate::failure::{Failure, note, warn};
 use crate::interrupt::Interrupts;
 use crate::output::print_text;
@@ -50,7 +51,8 @@ pub(crate) struct DevFlags {
     #[arg(long)]
     tls: bool,
 
-    /// Resources available to tasks, such as `cpus:4;mem:8192`. Omitted resources are detected.
+    /// Resources available to tasks, such as `cpus:4;mem:8192`. Omitted resources are detected. The ports default
+    /// to 1024-32000, without those of the daemons.
     #[arg(long)]
     resources: Option<String>,
 
@@ -146,6 +148,10 @@ pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
 
     let server = bind_scheduler(&flags, master_address, identities.scheduler).await?;
     let (app_url, router_port) = (server.url(), server.router_port().unwrap_or_default());
+    let daemon_ports =
+        [master_address.port(), flags.agent_port, server.address().port(), router_port];
+    let flags =
+        DevFlags { resources: Some(with_ports(flags.resources.as_deref(), daemon_ports)), ..flags };
     let mut scheduler = Daemon::start(|ready, stop| async move {
         let stop = async { stop.await.unwrap_or(()) };
         server.run(Heartbeat::default(), ready, stop).await.map_err(|error| Failure::of(&error))
@@ -313,6 +319,8 @@ fn agent_flags(
         "--allowed-host-paths=/:idmap".into(),
         "--image-local-dirs=/".into(),
         "--allow-privileged".into(),
+        // Recover the tasks of a previous run that offered fewer ports.
+        "--reconfiguration-policy=additive".into(),
     ];
     if let Some(resources) = &flags.resources {
         line.push(format!("--resources={resources}").into());
@@ -329,7 +337,7 @@ async fn bind_scheduler(
     identity: IdentityFlags,
 ) -> Result<Server, Failure> {
     // After a crash, the next `mezzo dev` waits until the lease has expired.
-    let defaults = SchedulerFlags::try_parse_from(["marathon", "--lease-timeout=2s"])
+    let defaults = SchedulerFlags::try_parse_from(["marathon", "--lease-timeout=2secs"])
         .map_err(|error| Failure::from_error("invalid flags for the app scheduler", &error))?;
     let flags = mezzo_marathon::Flags {
         master: master.to_string(),

@@ -2,6 +2,7 @@
 
 pub(crate) mod agent;
 pub(crate) mod dev;
+mod dev_ports;
 pub(crate) mod marathon;
 pub(crate) mod master;
 mod repair;
