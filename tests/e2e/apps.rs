@@ -1,6 +1,7 @@
 //! Apps: `mezzo marathon` with real masters, agents and clients.
 
 mod access;
+mod cli;
 mod clients;
 mod dev;
 mod failover;

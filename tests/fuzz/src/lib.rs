@@ -4,6 +4,7 @@
 //! (`fuzz/`). The test `fuzz` runs them for a minute in every test run and also limits the memory used per input.
 
 mod agent;
+mod apps;
 mod framework_state;
 mod framing;
 mod launcher;
@@ -43,6 +44,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "resources", body: text::resources, seeds: seeds::resources },
     Target { name: "label_selectors", body: text::label_selectors, seeds: seeds::label_selectors },
     Target { name: "attributes", body: text::attributes, seeds: seeds::attributes },
+    Target { name: "app_definitions", body: apps::definitions, seeds: apps::seeds },
     Target { name: "agent_records", body: agent::records, seeds: seeds::agent_records },
     Target { name: "agent_messages", body: agent::messages, seeds: seeds::agent_messages },
     Target { name: "master_records", body: master::records, seeds: seeds::master_records },

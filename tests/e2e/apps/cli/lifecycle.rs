@@ -1,0 +1,90 @@
+//! The start, checks and stop of instances.
+
+use std::fs;
+
+use mezzo_tests::Options;
+use serde_json::json;
+
+use super::assert_contains;
+use crate::apps::{Fixture, items, wait, web_server, with};
+use crate::images::assert_failed;
+
+#[test]
+fn instance_is_routed_while_ready_and_all_health_checks_pass() {
+    let fixture = Fixture::start();
+    let (page, alive) =
+        (fixture.scratch_file("index.html", "hi"), fixture.scratch_file("alive", ""));
+    let check = |protocol, path| json!({ "protocol": protocol, "path": path, "intervalSeconds": 1, "maxConsecutiveFailures": 0 });
+    let fields = json!({
+        "cmd": format!("exec busybox httpd -f -p $PORT_DEFAULT -h $(dirname {page})"),
+        "healthChecks": [check("TCP", "/"), check("HTTP", "/alive")],
+        "readinessChecks": [{ "portName": "default", "path": "/warm", "intervalSeconds": 2, "timeoutSeconds": 1 }],
+        "mezzo": { "routes": ["web.localhost"] },
+    });
+    let file =
+        fixture.scratch_file("web.json", &with(web_server("web", 1, ""), fields).to_string());
+    fixture.cli(&format!("app apply -f {file}"));
+    let wait_for =
+        |count| wait(count, || (fixture.get("/v2/apps/web")["app"][count] == 1).then_some(()));
+    wait_for("tasksHealthy");
+    assert_eq!(fixture.web_page(), None);
+
+    fixture.scratch_file("warm", "");
+    fixture.cli(&format!("app apply -f {file} --wait"));
+    assert_eq!(fixture.web_page().unwrap(), "hi");
+    fs::remove_file(alive).unwrap();
+    wait_for("tasksUnhealthy");
+    assert_eq!(fixture.web_page(), None);
+}
+
+#[test]
+fn pre_stop_command_ends_before_the_signal() {
+    let fixture = Fixture::start();
+    let log = fixture.scratch_path("log");
+    let hook = format!("--pre-stop=sleep 0.2; echo $MARATHON_APP_ID >> {log}");
+    let script = format!("trap 'echo signal >> {log}; exit' TERM; touch {log}; sleep 1000 & wait");
+    fixture.mezzo(&["app", "create", "web", &hook, "--wait", "--", "sh", "-c", &script]);
+    wait("the signal handler", || fs::metadata(&log).ok());
+    fixture.cli("app rm web --wait");
+    assert_eq!(fs::read_to_string(log).unwrap(), "/web\nsignal\n");
+}
+
+#[test]
+fn scheduler_gives_up_after_the_allowed_restarts() {
+    let fixture = Fixture::start();
+    let log = fixture.scratch_path("log");
+    fixture.cli(&format!(
+        "app create crash --max-restarts 1 -- echo $MEZZO_INSTANCE_INDEX >> {log}; exit 7"
+    ));
+    wait("the app to fail", || (fixture.cli_json("app ls")[0]["state"] == "failed").then_some(()));
+    assert_contains(&fixture.cli("app explain crash"), "status 7");
+    assert_eq!(fs::read_to_string(log).unwrap(), "0\n0\n");
+}
+
+#[test]
+fn new_agent_gets_an_instance_of_a_per_agent_app() {
+    let fixture = Fixture::start();
+    fixture.cli("app create monitor --instances every --wait -- exec sleep 1000");
+    let _agent = fixture.add_agent(&[]);
+    wait("the second instance", || (fixture.task_ids("/monitor").len() == 2).then_some(()));
+    let response = fixture.get("/v2/tasks");
+    let [first, second] = items(&response["tasks"]) else { panic!("{response}") };
+    assert_ne!(first["slaveId"], second["slaveId"]);
+}
+
+#[test]
+fn persistent_volume_keeps_a_secret_across_restarts() {
+    let secrets = tempfile::tempdir().unwrap();
+    fs::create_dir(secrets.path().join("all")).unwrap();
+    fs::write(secrets.path().join("all/word"), "sesame").unwrap();
+    let agent_flags = vec![format!("--secrets={}", secrets.path().display())];
+    let fixture = Fixture::start_with(Options { agent_flags, ..Options::default() }, &[]);
+    let script = "echo $WORD >> var/data/log; cat var/data/log; exec sleep 1000";
+    fixture.cli(&format!("app create db --persistent-volume var/data:64 --secret WORD=word --min-healthy-time 0 --wait -- {script}"));
+    let wait_for = |log| wait(log, || (fixture.cli("app logs db") == log).then_some(()));
+    wait_for("sesame");
+    fixture.cli("app restart db --wait");
+    wait_for("sesame\nsesame");
+    assert_failed(&fixture.try_cli("app rm db"), "would delete the data");
+    fixture.cli("app rm db --force --wait");
+}
