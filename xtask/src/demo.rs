@@ -1,12 +1,13 @@
-//! `cargo xtask demo`: demonstrates isolation and recovery on a single-machine cluster.
+//! `cargo xtask demo`: demonstrates apps, isolation and recovery on a single-machine cluster.
 //!
 //! The cluster uses one temporary directory, loopback and one cgroup root. It is removed at the end, on failure and on
 //! Ctrl-C.
 //!
-//! - `cluster`: starts and removes the master and the agent.
-//! - `scenarios`, `image`: the scenarios.
+//! - `cluster`: starts and removes the daemons.
+//! - `app`, `scenarios`, `image`: the scenarios.
 //! - `processes`: reads `/proc` to check Mezzo's reports.
 
+mod app;
 mod cluster;
 mod image;
 mod processes;
@@ -48,13 +49,20 @@ pub fn run() -> Result<()> {
 }
 
 fn run_scenarios(cluster: &mut Cluster) -> Result<()> {
-    println!("starting a master and an agent, data in {}", cluster.directory().display());
+    println!(
+        "starting a master, an agent and the app scheduler, data in {}",
+        cluster.directory().display()
+    );
     cluster.start_master()?;
     cluster.start_agent()?;
     cluster.wait_for_agent()?;
+    cluster.start_app_scheduler()?;
 
     type Scenario = fn(&mut Cluster) -> Result<String>;
-    let all_scenarios: [(&'static str, Scenario); 5] = [
+    let all_scenarios: [(&'static str, Scenario); 8] = [
+        ("an app runs behind the router", app::create),
+        ("it is updated without downtime", app::update),
+        ("a broken version rolls back by itself", app::roll_back),
         ("a CPU burner is limited to its share", scenarios::burner),
         ("a memory hog is killed and reported", scenarios::hog),
         ("a task survives kill -9 of the agent", scenarios::survivor),

@@ -32,6 +32,7 @@ pub struct Cluster {
     mezzo: PathBuf,
     master_port: u16,
     agent_port: u16,
+    router_port: u16,
     cgroup: String,
     daemons: Vec<(&'static str, Child)>,
     interrupted: Arc<AtomicBool>,
@@ -51,6 +52,7 @@ impl Cluster {
             mezzo,
             master_port: free_port()?,
             agent_port: free_port()?,
+            router_port: free_port()?,
             cgroup: format!("mezzo-demo-{}", std::process::id()),
             daemons: Vec::new(),
             interrupted,
@@ -107,6 +109,19 @@ impl Cluster {
             &cgroup,
         ];
         self.start("agent", &arguments)
+    }
+
+    /// Starts `mezzo marathon`, and waits until it answers.
+    pub fn start_app_scheduler(&mut self) -> Result<()> {
+        let router_port = self.router_port.to_string();
+        self.start("scheduler", &["marathon", "--port", "0", "--router-port", &router_port])?;
+        self.wait("the app scheduler", |cluster| {
+            Ok(cluster.mezzo(["app", "ls"]).output()?.status.success().then_some(()))
+        })
+    }
+
+    pub fn router_port(&self) -> u16 {
+        self.router_port
     }
 
     /// Waits until the master has exactly one active agent.
@@ -201,7 +216,7 @@ impl Cluster {
     }
 
     pub fn print_logs(&self) {
-        for name in ["master", "agent"] {
+        for name in ["master", "agent", "scheduler"] {
             let log = std::fs::read_to_string(self.log_path(name)).unwrap_or_default();
             let lines = Vec::from_iter(log.lines());
             eprintln!("-- the end of the {name}'s log:");

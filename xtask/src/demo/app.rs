@@ -1,0 +1,69 @@
+//! The scenarios with an app: three web servers behind the router, which answers requests throughout.
+
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::process::Stdio;
+
+use anyhow::{Context, Result, ensure};
+
+use super::cluster::{Cluster, TIMEOUT};
+
+const HOST: &str = "web.localhost";
+const SERVER: &str = "echo $TEXT > index.html; exec busybox httpd -f -p 127.0.0.1:$PORT0";
+
+/// Creates the app.
+pub fn create(cluster: &mut Cluster) -> Result<String> {
+    let flags = "app create web --instances 3 -e TEXT=one --min-healthy-time 1s --wait --route";
+    let create = cluster.mezzo(flags.split(' ').chain([HOST, "--", "sh", "-c", SERVER]));
+    let output = cluster.output(create, TIMEOUT)?;
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());
+    Ok(format!("3 instances answer {:?} at http://{HOST}:{}", get(cluster)?, cluster.router_port()))
+}
+
+/// Replaces all instances.
+pub fn update(cluster: &mut Cluster) -> Result<String> {
+    update_under_load(cluster, &["-e", "TEXT=two"], true)
+}
+
+/// Deploys a version that crashes, and then removes the app.
+pub fn roll_back(cluster: &mut Cluster) -> Result<String> {
+    let outcome = update_under_load(cluster, &["--", "false"], false);
+    let output = cluster.output(cluster.mezzo(["app", "rm", "web", "--wait"]), TIMEOUT)?;
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());
+    outcome
+}
+
+/// Shows the progress of `mezzo app update`, and sends requests until it ends.
+fn update_under_load(
+    cluster: &mut Cluster,
+    flags: &[&str],
+    should_succeed: bool,
+) -> Result<String> {
+    println!("  $ mezzo app update web --wait {}", flags.join(" "));
+    let mut update = cluster.mezzo(["app", "update", "web", "--wait"]);
+    let mut update =
+        update.args(flags).stdout(Stdio::null()).spawn().context("cannot start mezzo")?;
+    let mut requests = 0;
+    let status = cluster.wait("the update", |cluster| {
+        requests += 1;
+        get(cluster)?;
+        Ok(update.try_wait()?)
+    });
+    // The command still runs if a request failed.
+    let _ = update.kill();
+    let status = status?;
+    ensure!(status.success() == should_succeed, "the update ended with {status}");
+    let page = get(cluster)?;
+    ensure!(page == "two", "the app answers {page:?}");
+    Ok(format!("0 of {requests} requests failed; the app answers {page:?}"))
+}
+
+fn get(cluster: &Cluster) -> Result<String> {
+    let mut stream = TcpStream::connect(("127.0.0.1", cluster.router_port()))?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    write!(stream, "GET / HTTP/1.0\r\nHost: {HOST}\r\n\r\n")?;
+    let mut response = String::new();
+    stream.read_to_string(&mut response)?;
+    ensure!(response.split(' ').nth(1) == Some("200"), "a request failed: {response}");
+    Ok(response.lines().last().unwrap_or_default().to_owned())
+}
