@@ -9,8 +9,9 @@ use super::{guides, read_source};
 use crate::registry;
 
 /// Pages and headings of the sections whose commands run against `mezzo dev`.
-const ON_DEV_CLUSTER: [(&str, &str); 3] = [
+const ON_DEV_CLUSTER: [(&str, &str); 4] = [
     ("README.md", "## Quick start"),
+    ("docs/apps/jobs.md", "# Run jobs"),
     ("docs/tasks/health-checks.md", "# Health checks"),
     ("docs/tasks/run.md", "# Run tasks"),
 ];
