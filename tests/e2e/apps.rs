@@ -7,6 +7,7 @@ mod dev;
 mod failover;
 mod instances;
 mod rest;
+mod slow_requests;
 mod traffic;
 
 use std::collections::BTreeSet;

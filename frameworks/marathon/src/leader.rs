@@ -12,9 +12,10 @@ mod subscribers;
 use std::sync::Arc;
 
 use futures::FutureExt;
-use mezzo_marathon_core::Effect;
+use mezzo_marathon_core::{Effect, InstanceId};
 use mezzo_marathon_model::PathId;
 use mezzo_sdk::state::{Batch, Lease};
+use mezzo_sdk::v1::scheduler::Call;
 use mezzo_sdk::{Event, Master};
 use tokio::sync::{RwLock, mpsc};
 use tokio::time::{Instant, sleep_until};
@@ -132,7 +133,7 @@ impl<'a> Leader<'a> {
                 let _timing = state.node.metrics.writes.start();
                 self.lease.write(batch).await?;
             }
-            Effect::Call(call) => self.connection.push_call(call),
+            Effect::Call(call) => self.push_call(state, call),
             Effect::Roles { roles, suppressed } => self.connection.push_roles(roles, suppressed),
             Effect::EndpointsChanged(id) => self.publish_endpoints(state, &id),
             Effect::Event(event) => {
@@ -143,6 +144,18 @@ impl<'a> Leader<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Queues a call. A kill first waits for the requests that the router has sent to the instance.
+    fn push_call(&mut self, state: &State, call: Call) {
+        let requests = call.kill.as_ref().and_then(|kill| {
+            let instance = state.core.instance(&InstanceId::parse(&kill.task_id.value)?)?;
+            self.routes.requests_to(endpoints::addresses(instance).into_iter().flatten())
+        });
+        match requests {
+            Some(requests) => self.connection.kill_after(requests, call),
+            None => self.connection.push_call(call),
+        }
     }
 
     fn publish_endpoints(&mut self, state: &mut State, id: &PathId) {

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use futures::FutureExt;
+use futures::future::{BoxFuture, join_all};
 use mezzo_marathon_model::PathId;
 use mezzo_router::Router;
 
@@ -44,6 +46,16 @@ impl Routes {
         for app in Vec::from_iter(self.hosts.keys().filter(|app| !exists(app)).cloned()) {
             self.remove(&app);
         }
+    }
+
+    /// Returns a future that ends with the router's requests to `backends`, or `None` if there are no such requests.
+    pub(crate) fn requests_to(
+        &self,
+        backends: impl Iterator<Item = String>,
+    ) -> Option<BoxFuture<'static, ()>> {
+        let mut requests =
+            join_all(backends.map(|backend| self.router.idle(&backend))).map(drop).boxed();
+        (&mut requests).now_or_never().is_none().then_some(requests)
     }
 
     fn update(&mut self, host: &str, app: &PathId, backends: Option<&[String]>) {

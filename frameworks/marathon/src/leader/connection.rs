@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use mezzo_sdk::state::Lease;
 use mezzo_sdk::v1::framework_info::capability::Type as Capability;
 use mezzo_sdk::v1::scheduler::Call;
@@ -10,6 +11,7 @@ use mezzo_sdk::{
     Acknowledgement, CallError, Calls, ConnectError, Events, Framework, Scheduler, v1,
 };
 use mezzo_types::FrameworkId;
+use tokio::task::JoinSet;
 
 use crate::server::Node;
 
@@ -19,6 +21,10 @@ const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Bounds of the pause between attempts to subscribe. Failed instances are not replaced in the meantime.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// Maximum time for which requests delay a kill; a WebSocket may never end. It is below the time after which the core
+/// repeats a kill, so the core's limit on unanswered kills also limits the delayed kills.
+const KILL_DELAY_MAX: Duration = Duration::from_secs(20);
 
 /// The text by which schedulers of Mesos recognise that their framework id is no longer valid.
 const REMOVED: &str = "Framework has been removed";
@@ -36,6 +42,7 @@ pub(super) struct Connection {
     denied_roles: BTreeSet<String>,
     /// Calls of the current round.
     outbox: Vec<Outgoing>,
+    delayed_kills: JoinSet<()>,
 }
 
 impl Connection {
@@ -68,7 +75,14 @@ impl Connection {
             }
             subscribed => subscribed?,
         };
-        Ok(Self { events, calls, info, denied_roles: BTreeSet::new(), outbox: Vec::new() })
+        Ok(Self {
+            events,
+            calls,
+            info,
+            denied_roles: BTreeSet::new(),
+            outbox: Vec::new(),
+            delayed_kills: JoinSet::new(),
+        })
     }
 
     pub(super) fn framework_id(&self) -> &v1::FrameworkId {
@@ -77,6 +91,16 @@ impl Connection {
 
     pub(super) fn push_call(&mut self, call: Call) {
         self.outbox.push(Outgoing::Call(call));
+    }
+
+    /// Sends `kill` when `requests` have ended, or after [`KILL_DELAY_MAX`].
+    pub(super) fn kill_after(&mut self, requests: BoxFuture<'static, ()>, kill: Call) {
+        while self.delayed_kills.try_join_next().is_some() {}
+        let calls = self.calls.clone();
+        self.delayed_kills.spawn(async move {
+            let _ = tokio::time::timeout(KILL_DELAY_MAX, requests).await;
+            calls.queue(kill).await;
+        });
     }
 
     pub(super) fn push_roles(&mut self, roles: Vec<String>, suppressed: Vec<String>) {
