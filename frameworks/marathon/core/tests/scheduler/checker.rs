@@ -1,0 +1,127 @@
+//! The scheduler's promises, checked from its inputs, its calls and its published endpoints. The checker uses none of
+//! the scheduler's counts.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use mezzo_marathon_core::Input;
+use mezzo_marathon_model::App;
+use mezzo_proto::v1::TaskState;
+use mezzo_proto::v1::scheduler::Call;
+
+use crate::cluster::Cluster;
+use crate::task::Task;
+
+/// An app and an index.
+type Slot = (String, u32);
+
+#[derive(Default)]
+pub struct Checker {
+    /// Health of each task, according to its latest status in this subscription.
+    healthy: BTreeMap<String, bool>,
+    /// The tasks that receive requests, by app.
+    pub published: BTreeMap<String, BTreeSet<String>>,
+    /// For each app, the lowest minimum health of the definitions that may be in effect.
+    minimums: BTreeMap<String, usize>,
+    launched: BTreeMap<String, Task>,
+    owners: BTreeMap<String, Slot>,
+    /// The volumes of the tasks that have run.
+    data: BTreeMap<Slot, String>,
+    /// Beginnings of the ids of the tasks that a user has killed, and of the volumes that a user has given up.
+    pub killed: Vec<String>,
+    pub wiped: Vec<String>,
+}
+
+impl Checker {
+    pub fn launches(&self) -> usize {
+        self.launched.len()
+    }
+
+    pub fn definition(&mut self, id: &str, app: Option<&App>, is_deploying: bool) {
+        let minimum = app.filter(|app| app.mezzo.instances.is_none()).map_or(0, |app| {
+            let share =
+                (f64::from(app.instances) * app.upgrade_strategy.minimum_health_capacity).ceil();
+            (share as usize).min((app.instances as usize).saturating_sub(app.is_resident().into()))
+        });
+        let known = self.minimums.entry(id.to_owned()).or_insert(minimum);
+        *known = if is_deploying { minimum.min(*known) } else { minimum };
+    }
+
+    pub fn input(&mut self, input: &Input) {
+        match input {
+            Input::Subscribed(_) | Input::Disconnected => self.healthy.clear(),
+            Input::Update(status) => {
+                // An update from before the first health check can follow a newer answer to RECONCILE.
+                let healthy = self.healthy.entry(status.task_id.value.clone()).or_default();
+                *healthy =
+                    status.state() == TaskState::TaskRunning && status.healthy.unwrap_or(*healthy);
+            }
+            _ => {}
+        }
+    }
+
+    /// Checks the minimum health. The stop of an instance begins when it is withdrawn from routing.
+    pub fn publish(&mut self, app: &str, tasks: BTreeSet<String>) {
+        let healthy = tasks.iter().filter(|task| self.healthy.get(*task) == Some(&true)).count();
+        for task in self.published.remove(app).unwrap_or_default().difference(&tasks) {
+            let minimum = self.minimums[app];
+            let is_excused = self.healthy.get(task) == Some(&false) || matches(&self.killed, task);
+            assert!(
+                is_excused || healthy >= minimum,
+                "minimum-health: {healthy} of {minimum} without {task}"
+            );
+        }
+        self.published.insert(app.to_owned(), tasks);
+    }
+
+    pub fn call(&mut self, call: &Call, cluster: &Cluster) {
+        if let Some(kill) = &call.kill {
+            let task = &kill.task_id.value;
+            assert!(
+                !self.published.values().any(|tasks| tasks.contains(task)),
+                "withdraw-before-kill: {task}"
+            );
+        }
+        if let Some(id) = call.acknowledge.as_ref().map(|call| &call.task_id.value)
+            && self.published.values().any(|tasks| tasks.contains(id))
+            && let task = &self.launched[id]
+            && let Some(volume) = task.volume()
+        {
+            self.data.insert((task.app.clone(), task.index), volume.to_owned());
+        }
+        for operation in call.accept.iter().flat_map(|accept| &accept.operations) {
+            self.data.retain(|_, volume| !matches(&self.wiped, volume));
+            let created = operation.create.iter().flat_map(|create| &create.volumes);
+            for volume in
+                created.chain(operation.destroy.iter().flat_map(|destroy| &destroy.volumes))
+            {
+                let id = &volume.disk.as_ref().unwrap().persistence.as_ref().unwrap().id;
+                assert!(
+                    !self.data.values().any(|volume| volume == id),
+                    "no-data-lost: {id} is replaced"
+                );
+            }
+            for info in operation.launch.iter().flat_map(|launch| &launch.task_infos) {
+                self.launch(Task::new(info, 0, 0), cluster);
+            }
+        }
+    }
+
+    fn launch(&mut self, task: Task, cluster: &Cluster) {
+        if let Some(volume) = task.volume() {
+            let slot = (task.app.clone(), task.index);
+            let is_mounted = cluster.live_tasks().any(|other| other.volume() == Some(volume));
+            let owner = self.owners.entry(volume.to_owned()).or_insert(slot.clone());
+            assert!(*owner == slot && !is_mounted, "one-owner: {volume}");
+            assert!(
+                self.data.get(&slot).is_none_or(|data| data == volume),
+                "no-data-lost: {slot:?} starts empty"
+            );
+        }
+        let earlier = self.launched.insert(task.id.clone(), task);
+        assert!(earlier.is_none(), "launch-once: {earlier:?}");
+    }
+}
+
+fn matches(prefixes: &[String], id: &str) -> bool {
+    prefixes.iter().any(|prefix| id.starts_with(prefix))
+}

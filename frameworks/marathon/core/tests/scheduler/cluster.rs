@@ -1,0 +1,264 @@
+//! A master and its agents, as one framework with one role sees them.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use mezzo_marathon_core::Input;
+use mezzo_proto::v1::TaskState::{
+    TaskDropped, TaskGone, TaskKilling, TaskUnknown, TaskUnreachable,
+};
+use mezzo_proto::v1::scheduler::Call;
+use mezzo_proto::v1::{self, TaskState};
+use mezzo_types::{ResourceOperation, Resources};
+
+use crate::task::{Task, status};
+
+pub const ROLE: &str = "apps";
+
+#[derive(Default)]
+pub struct Agent {
+    pub id: v1::AgentId,
+    pub free: Resources,
+    pub is_unreachable: bool,
+    pub is_draining: bool,
+    offer: Option<v1::OfferId>,
+    /// End of the decline filter. Freed resources end it early.
+    refused_until_ms: u64,
+}
+
+#[derive(Default)]
+pub struct Cluster {
+    pub now_ms: u64,
+    pub agents: Vec<Agent>,
+    pub tasks: BTreeMap<String, Task>,
+    /// Events on their way to the scheduler.
+    pub events: VecDeque<Input>,
+    pub is_suppressed: bool,
+    pub declined_drains: usize,
+    serial: u64,
+}
+
+impl Cluster {
+    /// Adds the agent `hostN`. Agents alternate between two racks.
+    pub fn add_agent(&mut self) {
+        let free: Resources = "cpus:16;mem:8192;disk:1000".parse().unwrap();
+        let id = v1::AgentId { value: self.next_id() };
+        self.agents.push(Agent { id, free: free.allocate(ROLE), ..Agent::default() });
+    }
+
+    pub fn live_tasks(&self) -> impl Iterator<Item = &Task> {
+        self.tasks.values().filter(|task| task.is_live())
+    }
+
+    /// Starts a new stream. The events of the old stream are lost.
+    pub fn subscribe(&mut self, framework: &str) {
+        self.events = [Input::Subscribed(framework.into())].into();
+        for agent in 0..self.agents.len() {
+            self.agents[agent].offer = None;
+            self.tasks_on(agent).iter().for_each(|id| self.forward(id));
+            if self.agents[agent].is_draining {
+                self.set_draining(agent, true);
+            }
+        }
+    }
+
+    pub fn set_unreachable(&mut self, agent: usize, is_unreachable: bool) {
+        (self.agents[agent].is_unreachable, self.agents[agent].offer) = (is_unreachable, None);
+        for id in self.tasks_on(agent) {
+            self.reconcile(&v1::TaskId { value: id.clone() }, None);
+            self.forward(&id);
+        }
+        if is_unreachable {
+            self.events.push_back(Input::AgentRemoved((&self.agents[agent].id).into()));
+        }
+    }
+
+    /// Lets an agent leave and join under a new id. It loses its tasks and their updates, and keeps its volumes.
+    pub fn rejoin(&mut self, agent: usize) {
+        self.set_draining(agent, false);
+        for id in self.tasks_on(agent) {
+            let mut task = self.tasks.remove(&id).unwrap();
+            if task.is_live() {
+                self.agents[agent].free += &task.resources;
+            }
+            task.status.set_state(TaskState::TaskLost);
+            self.events.push_back(Input::Update(task.status));
+        }
+        self.events.push_back(Input::AgentRemoved((&self.agents[agent].id).into()));
+        let (id, free) = (v1::AgentId { value: self.next_id() }, self.agents[agent].free.clone());
+        self.agents[agent] = Agent { id, free, ..Agent::default() };
+    }
+
+    pub fn set_draining(&mut self, agent: usize, is_draining: bool) {
+        let agent = &mut self.agents[agent];
+        (agent.is_draining, agent.offer) = (is_draining, None);
+        let (id, agent_id) =
+            (v1::OfferId { value: agent.id.value.clone() }, Some(agent.id.clone()));
+        self.events.push_back(if is_draining {
+            Input::InverseOffers(vec![v1::InverseOffer {
+                id,
+                agent_id,
+                draining: Some(true),
+                ..Default::default()
+            }])
+        } else {
+            Input::InverseRescinded((&id).into())
+        });
+    }
+
+    /// Changes the state of a live task.
+    pub fn report(&mut self, id: &str, state: TaskState) {
+        let uuid = Some(self.next_id().into_bytes().into());
+        let task = self.tasks.get_mut(id).unwrap();
+        task.status.set_state(state);
+        task.updates.push_back(v1::TaskStatus { uuid, ..task.status.clone() });
+        if !task.is_live() {
+            task.next_step_ms = None;
+            self.agents[task.agent].free += &task.resources;
+            self.agents[task.agent].refused_until_ms = 0;
+        }
+        if task.updates.len() == 1 {
+            self.forward(id);
+        }
+    }
+
+    pub fn next_deadline_ms(&self) -> Option<u64> {
+        let filters = self.agents.iter().map(|agent| agent.refused_until_ms);
+        let steps = self.tasks.values().filter_map(|task| task.next_step_ms);
+        steps.chain(filters.filter(|end| *end > self.now_ms)).min()
+    }
+
+    pub fn advance_to(&mut self, now_ms: u64) {
+        self.now_ms = now_ms;
+        let due = self
+            .tasks
+            .values_mut()
+            .filter(|task| task.next_step_ms.is_some_and(|due| due <= now_ms));
+        for (id, state) in Vec::from_iter(due.map(|task| (task.id.clone(), task.step(now_ms)))) {
+            self.report(&id, state);
+        }
+    }
+
+    pub fn allocate(&mut self) {
+        let mut offers = Vec::new();
+        for (index, agent) in self.agents.iter_mut().enumerate() {
+            let is_withheld = self.is_suppressed || agent.refused_until_ms > self.now_ms;
+            if is_withheld || agent.is_unreachable || agent.is_draining || agent.offer.is_some() {
+                continue;
+            }
+            self.serial += 1;
+            let text = Some(v1::value::Text { value: format!("rack{}", index % 2) });
+            let (name, r#type) = ("rack".to_owned(), v1::value::Type::Text as i32);
+            offers.push(v1::Offer {
+                id: agent.offer.insert(v1::OfferId { value: self.serial.to_string() }).clone(),
+                agent_id: agent.id.clone(),
+                hostname: format!("host{index}"),
+                attributes: vec![v1::Attribute { name, r#type, text, ..Default::default() }],
+                resources: agent.free.to_proto(),
+                allocation_info: Some(v1::resource::AllocationInfo { role: Some(ROLE.to_owned()) }),
+                ..Default::default()
+            });
+        }
+        self.events.extend((!offers.is_empty()).then_some(Input::Offers(offers)));
+    }
+
+    pub fn call(&mut self, call: Call) {
+        if let Some(accept) = call.accept {
+            self.accept(&accept.offer_ids[0], &accept.operations, accept.filters);
+        } else if let Some(decline) = call.decline {
+            self.accept(&decline.offer_ids[0], &[], decline.filters);
+        } else if let Some(kill) = call.kill {
+            self.kill(&kill.task_id);
+        } else if let Some(acknowledge) = call.acknowledge {
+            let id = acknowledge.task_id.value;
+            let Some(task) = self.tasks.get_mut(&id) else { return };
+            if task
+                .updates
+                .pop_front_if(|update| update.uuid.as_ref() == Some(&acknowledge.uuid))
+                .is_some()
+            {
+                self.forward(&id);
+            }
+        } else if let Some(reconcile) = call.reconcile {
+            let all = self.tasks.values().take_while(|_| reconcile.tasks.is_empty());
+            let mut tasks = Vec::from_iter(all.map(|task| (task.status.task_id.clone(), None)));
+            tasks.extend(reconcile.tasks.into_iter().map(|task| (task.task_id, task.agent_id)));
+            tasks.into_iter().for_each(|(task, agent)| self.reconcile(&task, agent));
+        } else if call.decline_inverse_offers.is_some() {
+            self.declined_drains += 1;
+        } else {
+            self.is_suppressed = call.suppress.is_some();
+            self.agents.iter_mut().for_each(|agent| agent.refused_until_ms = 0);
+        }
+    }
+
+    fn accept(
+        &mut self,
+        offer: &v1::OfferId,
+        operations: &[v1::offer::Operation],
+        filters: Option<v1::Filters>,
+    ) {
+        let tasks = operations
+            .iter()
+            .flat_map(|operation| &operation.launch)
+            .flat_map(|launch| &launch.task_infos);
+        let Some(index) = self.agents.iter().position(|agent| agent.offer.as_ref() == Some(offer))
+        else {
+            let dropped =
+                tasks.map(|task| status(&task.task_id, Some(task.agent_id.clone()), TaskDropped));
+            return self.events.extend(dropped.map(Input::Update));
+        };
+        let agent = &mut self.agents[index];
+        agent.offer = None;
+        agent.refused_until_ms = self.now_ms + (filters.unwrap().refuse_seconds() * 1000.0) as u64;
+        for operation in operations.iter().filter(|operation| operation.launch.is_none()) {
+            let conversions = ResourceOperation::from_proto(operation).unwrap().conversions();
+            agent.free = agent.free.convert(&conversions).unwrap();
+        }
+        for task in tasks.map(|info| Task::new(info, index, self.now_ms + 100)) {
+            agent.free =
+                agent.free.checked_sub(&task.resources).expect("the resources must be free");
+            self.tasks.insert(task.id.clone(), task);
+        }
+    }
+
+    fn kill(&mut self, id: &v1::TaskId) {
+        match self.tasks.get_mut(&id.value) {
+            Some(task) if task.is_live() && !self.agents[task.agent].is_unreachable => {
+                task.next_step_ms = Some(self.now_ms + 100);
+                self.report(&id.value, TaskKilling);
+            }
+            _ => self.reconcile(id, None),
+        }
+    }
+
+    fn reconcile(&mut self, id: &v1::TaskId, agent_id: Option<v1::AgentId>) {
+        let task = self.tasks.get(&id.value);
+        let agent_id = task.map_or(agent_id, |task| task.status.agent_id.clone());
+        let agent = self.agents.iter().find(|agent| Some(&agent.id) == agent_id.as_ref());
+        self.events.push_back(Input::Update(match (agent, task) {
+            (None, _) => status(id, agent_id, TaskUnknown),
+            (Some(agent), _) if agent.is_unreachable => status(id, agent_id, TaskUnreachable),
+            (_, None) => status(id, agent_id, TaskGone),
+            (_, Some(task)) => task.status.clone(),
+        }));
+    }
+
+    /// Sends a task's oldest update, or forgets the task after its last update.
+    fn forward(&mut self, id: &str) {
+        let task = &self.tasks[id];
+        if task.updates.is_empty() && !task.is_live() {
+            self.tasks.remove(id);
+        } else if !self.agents[task.agent].is_unreachable {
+            self.events.extend(task.updates.front().cloned().map(Input::Update));
+        }
+    }
+
+    fn tasks_on(&self, agent: usize) -> Vec<String> {
+        self.tasks.values().filter(|task| task.agent == agent).map(|task| task.id.clone()).collect()
+    }
+
+    fn next_id(&mut self) -> String {
+        self.serial += 1;
+        self.serial.to_string()
+    }
+}

@@ -1,0 +1,210 @@
+//! Random requests and faults. `MEZZO_SIM_SEED=N` runs only the seed N.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use mezzo_marathon_core::{Change, Command, Config};
+use mezzo_marathon_model::api::RunState;
+use mezzo_proto::v1::TaskState;
+use serde_json::{Value, json};
+
+use crate::world::{World, app, id, job, resident};
+
+const AGENTS: usize = 3;
+const ACTIONS: usize = 16;
+const BROKEN: [&str; 2] = ["crash", "sick"];
+
+#[test]
+fn promises_hold_for_seeds_0_to_499() {
+    simulate_all(0..500);
+}
+
+#[test]
+fn promises_hold_for_seeds_500_to_999() {
+    simulate_all(500..1000);
+}
+
+#[test]
+fn same_seed_gives_same_records() {
+    assert_eq!(simulate(7).records, simulate(7).records);
+}
+
+fn simulate_all(seeds: Range<u64>) {
+    let chosen = chosen_seed().map(|seed| seed..seed + 1);
+    let fails = |seed: &u64| std::panic::catch_unwind(|| simulate(*seed)).is_err();
+    let failed = Vec::from_iter(chosen.unwrap_or(seeds).filter(fails).take(3));
+    assert!(failed.is_empty(), "the seeds {failed:?} failed; repeat one with MEZZO_SIM_SEED=N");
+}
+
+fn chosen_seed() -> Option<u64> {
+    std::env::var_os("MEZZO_SIM_SEED")?.to_str()?.parse().ok()
+}
+
+fn simulate(seed: u64) -> World {
+    // Small limits exercise the write-ahead log and the pruning of versions.
+    let config = Config { batch_bytes_max: 3000, versions_max: 2, ..Config::default() };
+    let mut world = World::with(AGENTS, seed, config);
+    let apps = apps(&mut world);
+    world.put(&apps);
+    let head_start = pick(&mut world, &[0.0, 3.0, 3.0]);
+    world.run(head_start);
+    for _ in 0..ACTIONS {
+        if world.below(2) == 0 {
+            request(&mut world, &apps)
+        } else {
+            fault(&mut world)
+        }
+        // The next action often meets messages that are still on their way.
+        let end_ms = world.cluster.now_ms + pick(&mut world, &[500, 2000, 8000]);
+        for _ in 0..pick(&mut world, &[2, 5, 15, 60]) {
+            world.step(end_ms);
+        }
+    }
+    heal(&mut world);
+    check_final_state(&world);
+    world
+}
+
+fn pick<T: Clone>(world: &mut World, choices: &[T]) -> T {
+    choices[world.below(choices.len())].clone()
+}
+
+/// Returns `/web`, followed by an app of another kind.
+fn apps(world: &mut World) -> [Value; 2] {
+    let other = match world.below(4) {
+        0 => app("/node", 1, json!({"mezzo": {"instances": "every"}})),
+        1 => job(json!({"completions": 3, "parallelism": 2, "retries": 1}), "exit"),
+        _ => resident("/db", 2),
+    };
+    let patient = json!({"inactiveAfterSeconds": 1, "expungeAfterSeconds": 10});
+    let fields = json!({
+        "dependencies": [other["id"]],
+        "constraints": pick(world, &[json!([]), json!([]), json!([["rack", "GROUP_BY", "2"]])]),
+        "upgradeStrategy": {
+            "minimumHealthCapacity": pick(world, &[0.0, 0.5, 1.0, 1.0]),
+            "maximumOverCapacity": pick(world, &[0.0, 0.5, 1.0]),
+        },
+        "unreachableStrategy": pick(world, &[json!({}), patient, json!("disabled")]),
+        "mezzo": pick(world, &[
+            json!({}),
+            json!({"progressDeadline": 5, "minHealthyTime": 1, "preStop": {"wait": 2}}),
+            json!({"maxFailures": 2, "onFailure": "pause"}),
+            json!({"canary": 1}),
+            json!({"canary": 2, "promote": "auto", "maxFailures": 2}),
+        ]),
+    });
+    [app("/web", 3, fields), other]
+}
+
+/// Makes a request, which the scheduler may refuse.
+fn request(world: &mut World, apps: &[Value; 2]) {
+    let chosen = &apps[world.below(3) / 2];
+    let name = id(chosen["id"].as_str().unwrap());
+    let deployment =
+        world.scheduler.deployment_of(&name).map(|deployment| deployment.plan().clone());
+    let command = pick(world, &["v1", "v2", "v3", "v4", BROKEN[0], BROKEN[1]]);
+    let (instances, force) = (1 + world.below(4), world.below(4) > 0);
+    let change = match (world.below(12), deployment) {
+        _ if world.scheduler.catalog().app(&name).is_none() => world.define(apps),
+        _ if name == id("/job") => return drop(world.execute(Command::StartRun(name))),
+        (0, Some(plan)) => return drop(world.execute(Command::Cancel(plan.id))),
+        (1 | 2, Some(plan)) if plan.apps.values().all(|app| app.old.is_some()) => {
+            Change::RollBack(plan.id)
+        }
+        (3, Some(_)) => return drop(world.execute(Command::Promote(name))),
+        (4, _) => return drop(random_task(world).map(|task| world.kill(&task, !force))),
+        (5, _) if name == id("/web") && !force => Change::RemoveApp(name),
+        (5, _) => Change::Restart(name),
+        (6, _) => world.define(apps),
+        (7, _) => world.define(&[json!({"id": name, "instances": instances - 1})]),
+        (8, _) => world.define(&[json!({"id": name, "instances": instances, "cmd": command})]),
+        _ => world.define(&[json!({"id": name, "cmd": command})]),
+    };
+    _ = world.try_change(change, force);
+}
+
+fn fault(world: &mut World) {
+    let agent = world.below(AGENTS);
+    match world.below(10) {
+        0 | 1 => world.cluster.set_unreachable(agent, !world.cluster.agents[agent].is_unreachable),
+        2 => world.cluster.set_draining(agent, !world.cluster.agents[agent].is_draining),
+        3 => world.cluster.rejoin(agent),
+        4 | 5 => world.crash_after = Some(world.below(12)),
+        6 => {
+            world.calls.retain(|call| call.kill.is_none() && call.reconcile.is_none());
+            world
+                .calls
+                .iter_mut()
+                .flat_map(|call| &mut call.accept)
+                .for_each(|accept| accept.operations.clear());
+        }
+        7 => _ = random_task(world).map(|task| world.cluster.report(&task, TaskState::TaskFailed)),
+        8 => {
+            let Some(task) = random_task(world) else { return };
+            // An unhealthy task recovers at its next step.
+            let sick = world.cluster.tasks.get_mut(&task).unwrap();
+            if sick.next_step_ms.is_none() {
+                (sick.status.healthy, sick.next_step_ms) =
+                    (Some(false), Some(world.cluster.now_ms + 3000));
+                world.cluster.report(&task, TaskState::TaskRunning);
+            }
+        }
+        _ => world.reconnect(),
+    }
+    // The news of a fault can be lost too.
+    if world.below(6) == 0 {
+        world.reconnect();
+    }
+}
+
+fn random_task(world: &mut World) -> Option<String> {
+    let tasks = Vec::from_iter(world.cluster.live_tasks().map(|task| task.id.clone()));
+    (!tasks.is_empty()).then(|| pick(world, &tasks))
+}
+
+/// Ends the faults, and makes the deployments satisfiable: replaces broken commands, and promotes canaries.
+fn heal(world: &mut World) {
+    world.crash_after = None;
+    for agent in 0..AGENTS {
+        world.cluster.set_draining(agent, false);
+        if world.cluster.agents[agent].is_unreachable {
+            world.cluster.set_unreachable(agent, false);
+        }
+    }
+    for seconds in [30.0, 30.0, 60.0] {
+        for app in Vec::from_iter(world.scheduler.catalog().apps(&id("/")).cloned()) {
+            if BROKEN.contains(&app.cmd.as_deref().unwrap()) {
+                world.put(&[json!({"id": app.id, "cmd": "repaired"})]);
+            }
+            _ = world.execute(Command::Promote(app.id.clone()));
+        }
+        world.run(seconds);
+    }
+}
+
+fn check_final_state(world: &World) {
+    let running = Vec::from_iter(
+        world.scheduler.deployments().map(|running| &running.plan().steps[running.step()]),
+    );
+    assert!(running.is_empty(), "deployments-end: {running:?}");
+    let mut total = 0;
+    for app in world.scheduler.catalog().apps(&id("/")) {
+        let is_per_agent = app.mezzo.instances.is_some() && app.instances > 0;
+        let (name, count) =
+            (app.id.as_str(), if is_per_agent { AGENTS } else { app.instances as usize });
+        let expected = vec![app.cmd.clone().unwrap(); count];
+        assert_eq!(
+            world.commands(name),
+            expected,
+            "exact-instances: {name}: {}",
+            world.explain(name)
+        );
+        let places =
+            world.tasks(name, |task| if is_per_agent { task.agent } else { task.index as usize });
+        assert_eq!(BTreeSet::from_iter(places).len(), count, "exact-instances: {name} has doubles");
+        assert_eq!(world.checker.published[name], BTreeSet::from_iter(world.ids(name)));
+        assert!(world.scheduler.runs(&app.id).iter().all(|run| run.state != RunState::Active));
+        total += count;
+    }
+    assert_eq!(world.cluster.live_tasks().count(), total, "exact-instances: tasks without an app");
+}

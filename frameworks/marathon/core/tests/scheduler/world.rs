@@ -1,0 +1,275 @@
+//! The scheduler's shell and its users, in virtual time.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use mezzo_marathon_core::{
+    Change, Command, Config, Effect, Error, Event, Input, InstanceId, Plan, Scheduler,
+};
+use mezzo_marathon_model::api::DeploymentState;
+use mezzo_marathon_model::{Definitions, Parser, PathId, Settings};
+use mezzo_proto::v1::scheduler::Call;
+use mezzo_types::{IdSource, Now};
+use serde_json::{Value, json};
+
+use crate::checker::Checker;
+use crate::cluster::{Cluster, ROLE};
+use crate::task::Task;
+
+/// 2027-01-01T00:00:00Z.
+const START: Now = Now { mono_ns: 0, unix_ns: 1_798_761_600_000_000_000 };
+/// More steps in one call of [`World::run`] mean that the scheduler is in a loop.
+const STEPS_MAX: usize = 100_000;
+
+pub fn id(text: &str) -> PathId {
+    text.parse().unwrap()
+}
+
+/// Returns the definition of an app with a health check, plus `fields`.
+pub fn app(id: &str, instances: u32, fields: Value) -> Value {
+    let mut app = json!({
+        "id": id, "instances": instances, "cmd": "v1", "portDefinitions": [],
+        "healthChecks": [{"protocol": "COMMAND", "command": {"value": "true"}}],
+    });
+    app.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+    app
+}
+
+pub fn resident(id: &str, instances: u32) -> Value {
+    let volume = json!({"containerPath": "data", "mode": "RW", "persistent": {"size": 10}});
+    app(id, instances, json!({"container": {"type": "MESOS", "volumes": [volume]}}))
+}
+
+pub fn job(settings: Value, command: &str) -> Value {
+    json!({"id": "/job", "cmd": command, "portDefinitions": [], "mezzo": {"job": settings}})
+}
+
+pub struct World {
+    pub scheduler: Scheduler,
+    pub cluster: Cluster,
+    pub checker: Checker,
+    pub records: BTreeMap<String, Vec<u8>>,
+    pub written_bytes: usize,
+    pub events: Vec<Event>,
+    /// Calls on their way to the master.
+    pub calls: VecDeque<Call>,
+    /// Number of effects after which the scheduler crashes.
+    pub crash_after: Option<usize>,
+    /// Highest number of simultaneous tasks.
+    pub peak_tasks: usize,
+    config: Config,
+    random: IdSource,
+}
+
+impl World {
+    pub fn new(agents: usize) -> World {
+        World::with(agents, 0, Config::default())
+    }
+
+    pub fn with(agents: usize, seed: u64, config: Config) -> World {
+        let config = Config { default_role: ROLE.to_owned(), ..config };
+        let mut world = World {
+            scheduler: Scheduler::restore(config.clone(), START, [seed, 1], []).unwrap(),
+            cluster: Cluster::default(),
+            checker: Checker::default(),
+            records: BTreeMap::new(),
+            written_bytes: 0,
+            events: Vec::new(),
+            calls: VecDeque::new(),
+            crash_after: None,
+            peak_tasks: 0,
+            config,
+            random: IdSource::new([seed, 2]),
+        };
+        (0..agents).for_each(|_| world.cluster.add_agent());
+        world.reconnect();
+        world.run(0.0);
+        world
+    }
+
+    /// Returns a world in which the apps have been deployed.
+    pub fn running(agents: usize, apps: &[Value]) -> World {
+        let mut world = World::new(agents);
+        let plan = world.put(apps);
+        world.run(5.0);
+        assert_eq!(world.state(&plan), DeploymentState::Succeeded);
+        world
+    }
+
+    pub fn now(&self) -> Now {
+        START.advanced(Duration::from_millis(self.cluster.now_ms))
+    }
+
+    pub fn below(&mut self, bound: usize) -> usize {
+        (self.random.next_u64() % bound as u64) as usize
+    }
+
+    /// Returns the change that creates the apps, or updates the given fields.
+    pub fn define(&self, apps: &[Value]) -> Change {
+        let settings = Settings { default_role: ROLE.to_owned(), ..Settings::default() };
+        let parser = Parser::new(&settings, &self.scheduler);
+        let apps = apps.iter().map(|app| parser.update(None, app.clone()).unwrap()).collect();
+        Change::Define(Definitions { apps, groups: Vec::new() })
+    }
+
+    pub fn try_change(&mut self, change: Change, force: bool) -> Result<Arc<Plan>, Error> {
+        let plan = self.scheduler.plan(self.now(), change)?;
+        let result = self.scheduler.deploy(self.now(), plan, force);
+        self.finish_round();
+        result
+    }
+
+    pub fn change(&mut self, change: Change) -> Arc<Plan> {
+        self.try_change(change, true).unwrap()
+    }
+
+    pub fn put(&mut self, apps: &[Value]) -> Arc<Plan> {
+        self.change(self.define(apps))
+    }
+
+    pub fn execute(&mut self, command: Command) -> Result<(), Error> {
+        let result = self.scheduler.execute(self.now(), command);
+        self.finish_round();
+        result
+    }
+
+    pub fn kill(&mut self, task: &str, wipe: bool) -> Result<(), Error> {
+        let instance = InstanceId::parse(task).unwrap();
+        self.checker
+            .killed
+            .extend(self.scheduler.instance(&instance).map(|found| found.task_id().to_string()));
+        self.checker.wiped.extend(wipe.then(|| instance.to_string()));
+        self.execute(Command::Kill { instances: vec![instance], wipe })
+    }
+
+    pub fn state(&self, plan: &Plan) -> DeploymentState {
+        self.scheduler.deployment_status(plan.id).unwrap().state
+    }
+
+    pub fn explain(&self, app: &str) -> String {
+        self.scheduler.explain(self.now(), &id(app)).unwrap().summary
+    }
+
+    /// Returns a property of each of the app's live tasks in the cluster, by index.
+    pub fn tasks<T>(&self, app: &str, property: impl Fn(Task) -> T) -> Vec<T> {
+        let mut tasks =
+            Vec::from_iter(self.cluster.live_tasks().filter(|task| task.app == app).cloned());
+        tasks.sort_by_key(|task| (task.index, task.command.clone()));
+        tasks.into_iter().map(property).collect()
+    }
+
+    pub fn ids(&self, app: &str) -> Vec<String> {
+        self.tasks(app, |task| task.id)
+    }
+
+    pub fn commands(&self, app: &str) -> Vec<String> {
+        self.tasks(app, |task| task.command)
+    }
+
+    /// Breaks the stream, as a failover of the master does.
+    pub fn reconnect(&mut self) {
+        self.calls.clear();
+        self.cluster.subscribe("framework");
+        self.deliver(Input::Disconnected);
+    }
+
+    /// Replaces the scheduler with a new leader.
+    pub fn fail_over(&mut self) {
+        let seed = [self.random.next_u64(), self.random.next_u64()];
+        self.scheduler =
+            Scheduler::restore(self.config.clone(), self.now(), seed, self.records.clone())
+                .unwrap();
+        self.checker.published.clear();
+        self.reconnect();
+    }
+
+    pub fn run(&mut self, seconds: f64) {
+        let end_ms = self.cluster.now_ms + (seconds * 1000.0) as u64;
+        assert!((0..STEPS_MAX).any(|_| !self.step(end_ms)), "the scheduler does not come to rest");
+        self.scheduler.check_invariants().unwrap();
+    }
+
+    /// Delivers one message, or moves to the next deadline. Returns false if nothing is left to do until `end_ms`.
+    pub fn step(&mut self, end_ms: u64) -> bool {
+        if self.calls.is_empty() {
+            self.cluster.allocate();
+        }
+        if (self.cluster.events.is_empty() || self.below(2) == 0)
+            && let Some(call) = self.calls.pop_front()
+        {
+            let is_accept = call.accept.is_some();
+            self.cluster.call(call);
+            if is_accept {
+                self.peak_tasks = self.peak_tasks.max(self.cluster.live_tasks().count());
+            }
+        } else if let Some(input) = self.cluster.events.pop_front() {
+            self.deliver(input);
+        } else if self.cluster.now_ms < end_ms {
+            let timeout =
+                self.scheduler.poll_timeout().map(|deadline| deadline.div_ceil(1_000_000));
+            let next =
+                timeout.into_iter().chain(self.cluster.next_deadline_ms()).fold(end_ms, u64::min);
+            self.cluster.advance_to(next);
+            if timeout == Some(next) {
+                self.scheduler.handle_timeout(self.now());
+                self.finish_round();
+            }
+        } else {
+            return false;
+        }
+        true
+    }
+
+    fn deliver(&mut self, input: Input) {
+        self.checker.input(&input);
+        self.scheduler.handle(self.now(), input);
+        self.finish_round();
+    }
+
+    fn finish_round(&mut self) {
+        while let Some(effect) = self.scheduler.poll_effect() {
+            if self.crash_after.take_if(|count| *count == 0).is_some() {
+                return self.fail_over();
+            }
+            self.crash_after = self.crash_after.map(|count| count - 1);
+            self.carry_out(effect);
+        }
+    }
+
+    fn carry_out(&mut self, effect: Effect) {
+        match effect {
+            Effect::Persist(batch) => {
+                let bytes: usize = batch.iter().flat_map(|(_, value)| value).map(Vec::len).sum();
+                assert!(bytes <= self.config.batch_bytes_max);
+                self.written_bytes += bytes;
+                for (key, value) in batch {
+                    self.records.remove(&key);
+                    self.records.extend(value.map(|value| (key, value)));
+                }
+            }
+            Effect::Call(call) => {
+                self.checker.call(&call, &self.cluster);
+                self.calls.push_back(call);
+            }
+            Effect::Roles { suppressed, .. } => self.cluster.is_suppressed = !suppressed.is_empty(),
+            Effect::EndpointsChanged(app) => {
+                let definition = self.scheduler.catalog().app(&app).map(Arc::as_ref);
+                self.checker.definition(app.as_str(), definition, true);
+                let ready = self.scheduler.instances(&app).filter(|instance| instance.is_ready());
+                self.checker.publish(
+                    app.as_str(),
+                    ready.map(|instance| instance.task_id().to_string()).collect(),
+                );
+            }
+            Effect::Event(event) => {
+                if let Event::DeploymentSucceeded(plan) = &event {
+                    for (app, transition) in &plan.apps {
+                        self.checker.definition(app.as_str(), transition.new.as_deref(), false);
+                    }
+                }
+                self.events.push(event);
+            }
+        }
+    }
+}
