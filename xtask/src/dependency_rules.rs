@@ -23,6 +23,7 @@ const PURE: &[&str] = &[
     "mezzo-authorization",
     "mezzo-limits",
     "mezzo-toolkit",
+    "mezzo-marathon-core",
     "mezzo-status-updates",
     "mezzo-master-allocator",
     "mezzo-master-core",
