@@ -38,7 +38,7 @@ fn app_is_created_filtered_changed_and_removed() {
     let curl = output(Command::new("curl").args(["--header", "Accept: text/plain", &url]));
     let line = succeeded(&curl.expect("curl should run"));
     assert!(
-        line.starts_with("shop_web\t10000\t") && line.matches("127.0.0.1:").count() == 2,
+        line.starts_with("shop_web\t15000\t") && line.matches("127.0.0.1:").count() == 2,
         "{line}"
     );
 

@@ -2,14 +2,15 @@
 
 use serde_json::json;
 
-use crate::apps::{Fixture, sleeper, web_server, with};
+use crate::apps::{Fixture, sleeper, with};
 use crate::images::assert_failed;
 
 #[test]
 fn export_of_all_groups_is_applied_unchanged() {
     let (source, target) = (Fixture::start(), Fixture::start());
-    let front =
-        json!({ "id": "front", "dependencies": ["../db"], "apps": [web_server("web", 2, "hi")] });
+    // The first service port that Marathon assigns.
+    let web = with(sleeper("web", 2), json!({ "ports": [10_000] }));
+    let front = json!({ "id": "front", "dependencies": ["../db"], "apps": [web] });
     let db = with(sleeper("db", 1), json!({ "ports": [10_500], "labels": { "tier": "data" } }));
     let shop = json!({ "id": "shop", "enforceRole": true, "apps": [db], "groups": [front, { "id": "empty" }] });
     source.expect(201, "POST", "/v2/groups", &shop);
@@ -26,7 +27,7 @@ fn export_of_all_groups_is_applied_unchanged() {
         group.lines().filter(|line| !line.contains("Z\"")).collect::<String>()
     };
     assert_eq!(without_times(&target), without_times(&source));
-    for fixture in [source, target] {
+    for fixture in [&source, &target] {
         assert_eq!(fixture.cli(&apply), "/shop/db: unchanged\n/shop/front/web: unchanged");
     }
 }

@@ -43,13 +43,14 @@ impl Claims {
     }
 
     /// Returns all ports of `range`, beginning after the highest used port, where the search usually ends at once.
+    /// The lower half comes last, because definitions that users bring from Marathon already name those ports.
     pub fn port_candidates(
         &self,
         range: &RangeInclusive<u16>,
     ) -> impl Iterator<Item = u16> + use<> {
         let (first, last) = (*range.start(), *range.end());
         let highest = self.ports.range(..(last, PathId::root())).next_back();
-        let start = highest.map_or(first, |(port, _)| first.max(port + 1));
+        let start = highest.map_or(0, |(port, _)| port + 1).max(first.midpoint(last));
         (start..=last).chain(first..start)
     }
 }
