@@ -34,8 +34,6 @@ pub enum Change {
     Restart(PathId),
     /// Multiplies the instances of each app in a group, and rounds up.
     ScaleGroup(PathId, f64),
-    /// Returns to an earlier version of an app.
-    RevertApp(PathId, Timestamp),
     /// Returns to the apps of an earlier version of a group. The settings of groups stay as they are.
     RevertGroup(PathId, Timestamp),
     /// Cancels a deployment, and restores the definitions that it changed.
@@ -74,7 +72,8 @@ pub enum Effect {
     Call(v1::scheduler::Call),
     /// Sends UPDATE_FRAMEWORK.
     Roles { roles: Vec<String>, suppressed: Vec<String> },
-    /// Updates DNS and the router: the app's definition or its [ready](crate::Instance::is_ready) instances changed.
+    /// Updates DNS and the router: the app's definition or its [ready](crate::Instance::is_ready) instances changed, or an
+    /// instance changed its health, began to stop or ended.
     EndpointsChanged(PathId),
     /// Informs the subscribers of the event stream.
     Event(Event),

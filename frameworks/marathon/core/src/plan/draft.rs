@@ -124,15 +124,6 @@ impl<'a> Draft<'a> {
         Ok(())
     }
 
-    pub fn revert_app(&mut self, id: &PathId, version: Timestamp) -> Result<(), Error> {
-        self.existing_app(id)?;
-        let app = self.catalog.app_version(id, version);
-        self.put(Arc::unwrap_or_clone(
-            app.ok_or_else(|| Error::UnknownVersion(id.clone(), version))?,
-        ));
-        Ok(())
-    }
-
     pub fn revert_group(&mut self, id: &PathId, version: Timestamp) -> Result<(), Error> {
         self.apps.extend(self.catalog.apps(id).map(|app| (app.id.clone(), None)));
         for app in self.catalog.apps_at(id, version)? {

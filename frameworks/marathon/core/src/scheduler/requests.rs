@@ -29,7 +29,6 @@ impl Scheduler {
             Change::RemoveGroup(id) => draft.remove_group(&id)?,
             Change::Restart(id) => draft.restart(&id)?,
             Change::ScaleGroup(id, factor) => draft.scale_group(&id, factor)?,
-            Change::RevertApp(id, version) => draft.revert_app(&id, version)?,
             Change::RevertGroup(id, version) => draft.revert_group(&id, version)?,
             Change::RollBack(id) => {
                 draft.roll_back(

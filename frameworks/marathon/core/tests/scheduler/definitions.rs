@@ -97,7 +97,8 @@ fn history_is_bounded_but_keeps_running_version() {
     assert_eq!(world.scheduler.catalog().versions(&id("/web")).count(), 4);
     let group = world.try_change(Change::RevertGroup(id("/"), first.version), true);
     assert!(matches!(group, Err(Error::UnknownVersion(..))));
-    world.change(Change::RevertApp(id("/web"), first.version));
+    let former = world.scheduler.catalog().app_version(&id("/web"), first.version).unwrap();
+    world.change(Change::Define(Definitions { apps: vec![(*former).clone()], groups: Vec::new() }));
     world.run(1.0);
     assert_eq!((world.ids("/web"), world.scheduler.deployments().count()), (before, 0));
 }
