@@ -10,6 +10,7 @@
 //! | `metered_socket` | the bytes that peers send before they authenticate |
 //! | `open_files` | the share of file descriptors for connections |
 //! | `shares` | the connections of each principal |
+//! | `upgrades` | connections that switch to WebSocket |
 
 pub(crate) mod busy_connections;
 pub(crate) mod connection;
@@ -19,3 +20,4 @@ pub(crate) mod eviction;
 pub(crate) mod metered_socket;
 pub(crate) mod open_files;
 pub(crate) mod shares;
+pub(crate) mod upgrades;

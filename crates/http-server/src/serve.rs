@@ -26,6 +26,7 @@ use crate::connections::connection::{ClientStream, Connection};
 use crate::connections::connection_limiter::ConnectionLimiter;
 use crate::connections::connection_permit::{BusyGuard, ConnectionPermit};
 use crate::connections::metered_socket::MeteredSocket;
+use crate::connections::upgrades::{self, UpgradeSender};
 use crate::grpc::frames::Frames;
 use crate::grpc::grpc_requests::{grpc_refusal, is_grpc_path};
 use crate::heavy_work;
@@ -109,6 +110,7 @@ pub async fn serve(
         }
         let (connection_memory, priority) =
             (unread.connection_of(permit.principal()), Priority::default());
+        let (upgrade, upgraded_protocol) = upgrades::channel(Arc::clone(&permit));
         let mut connection_service = ConnectionService {
             router: router.clone(),
             limits,
@@ -122,6 +124,7 @@ pub async fn serve(
             addresses: SocketAddresses::of(&stream).ok(),
             pages: pages.clone(),
             is_encrypted: false,
+            upgrade,
         };
         let acceptor = acceptor.clone();
         connections.spawn(async move {
@@ -173,14 +176,19 @@ pub async fn serve(
             let requests = RequestQueue::default();
             let builder = builder(limits.peer, requests.clone());
             // Box the connection, so that `with_requests` owns it and can drop it.
-            let mut http = Box::pin(builder.serve_connection(TokioIo::new(connection), service));
+            let mut http =
+                Box::pin(builder.serve_connection_with_upgrades(TokioIo::new(connection), service));
             let serving = poll_fn(move |context| {
                 let polled = http.as_mut().poll(context);
                 polled_data.record_poll();
                 polled
             });
             let is_unauthenticated = || permit.is_unauthenticated();
-            let serving = pin!(with_requests(serving, requests, is_unauthenticated));
+            let serving = pin!(async {
+                let result = with_requests(serving, requests, is_unauthenticated).await;
+                upgraded_protocol.await;
+                result
+            });
             let mut serving = pin!(share_threads(serving, priority));
             loop {
                 // All arms are cancel-safe.
@@ -284,6 +292,7 @@ struct ConnectionService {
     addresses: Option<SocketAddresses>,
     pages: PageRules,
     is_encrypted: bool,
+    upgrade: UpgradeSender,
 }
 
 /// Resources that a request holds until its response is sent or aborted.
@@ -328,6 +337,9 @@ impl ConnectionService {
         }
         if let Some(addresses) = self.addresses {
             request.extensions_mut().insert(addresses);
+        }
+        if request.headers().contains_key(http::header::UPGRADE) {
+            request.extensions_mut().insert(self.upgrade);
         }
         let (mut parts, body) = request.into_parts();
         let body = match small_message.clone() {
