@@ -72,11 +72,25 @@ export function HeaderCell<Row>({ column, sort, children }: HeaderCellProps<Row>
 interface TableRowProps<Row> extends RowLayout<Row> {
   row: Row;
   rowIndex?: number;
+  /** True if the row no longer receives updates. */
+  isStale?: boolean;
 }
 
-export function TableRow<Row>({ row, rowIndex, columns, href, logsHref }: TableRowProps<Row>) {
+export function TableRow<Row>({
+  row,
+  rowIndex,
+  isStale,
+  columns,
+  href,
+  logsHref,
+}: TableRowProps<Row>) {
   return (
-    <tr aria-rowindex={rowIndex} data-logs={logsHref?.(row)} style={{ height: ROW_HEIGHT }}>
+    <tr
+      aria-rowindex={rowIndex}
+      data-stale={isStale}
+      data-logs={logsHref?.(row)}
+      style={{ height: ROW_HEIGHT }}
+    >
       {columns.map(({ title, cell, align, from }, index) => (
         <td key={title} data-from={from} data-align={align}>
           {index === 0 && href ? (

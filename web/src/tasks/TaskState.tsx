@@ -1,0 +1,24 @@
+import { Badge, type Tone } from "../components/Badge";
+import { formatConstant } from "../format";
+
+const TONES: Partial<Record<string, Tone>> = {
+  TASK_STAGING: "busy",
+  TASK_STARTING: "busy",
+  TASK_RUNNING: "good",
+  TASK_KILLING: "busy",
+  TASK_FINISHED: "idle",
+  TASK_KILLED: "idle",
+  TASK_UNREACHABLE: "warning",
+  TASK_UNKNOWN: "warning",
+};
+
+export function taskTone(state: string): Tone {
+  return TONES[state] ?? "bad";
+}
+
+export function TaskState({ task }: { task: { state: string; healthy?: boolean | null } }) {
+  if (task.state === "TASK_RUNNING" && task.healthy === false) {
+    return <Badge tone="warning">Unhealthy</Badge>;
+  }
+  return <Badge tone={taskTone(task.state)}>{formatConstant(task.state)}</Badge>;
+}
