@@ -161,5 +161,9 @@ fn run_checked(cluster: &mut Cluster, command: std::process::Command) -> Result<
 }
 
 fn wait_for_shell(cluster: &mut Cluster, argument: &str) -> Result<Process> {
-    cluster.wait("the task's process", |_| Ok(processes::shells_with_argument(argument).pop()))
+    cluster.wait("the task's process", |_| {
+        Ok(processes::shells_with_argument(argument)
+            .into_iter()
+            .min_by_key(|shell| (shell.start_time_ticks, shell.pid)))
+    })
 }
