@@ -20,7 +20,7 @@ use crate::{NetworkError, sysctl};
 /// Maximum number of bridge networks on a machine. The slots divide the default subnets among themselves.
 pub(super) const SLOTS: usize = 64;
 
-const PREFIX: &str = "mezzo";
+pub(super) const PREFIX: &str = "mezzo";
 
 /// The MAC address by which an agent recognises its gateway. The kernel sets it atomically with the link's creation.
 #[derive(Clone, Copy)]
@@ -80,12 +80,8 @@ impl Gateway {
         ["", "o"].map(|suffix| format!("{}-{number:x}{suffix}", self.name()))
     }
 
-    /// Assigns the host's addresses and enables forwarding.
+    /// Assigns the host's addresses.
     pub(super) fn configure(self, links: &mut Links, subnets: Subnets) -> io::Result<()> {
-        sysctl::enable("ipv4/ip_forward")?;
-        if subnets.v6.is_some() {
-            sysctl::enable("ipv6/conf/all/forwarding")?;
-        }
         sysctl::set_ipv6(&self.name(), subnets.v6.is_some())?;
         links.set_flags(&self.name(), LinkFlags::Up)?;
         for (subnet, address) in subnets.iter().zip(subnets.addresses(GATEWAY)) {

@@ -5,9 +5,11 @@
 //! - `gateway`: the link that holds the host's addresses.
 //! - `veth`, `shaping`: the links of one container, and their rate limits.
 //! - `rules`, `rules_watch`, `conntrack`: port mappings, masquerading and filters.
+//! - `forwarding`: the host's setting for IP forwarding.
 //! - `probe`: detection of firewalls that drop forwarded packets.
 
 mod conntrack;
+mod forwarding;
 mod gateway;
 mod pool;
 mod probe;
@@ -205,7 +207,10 @@ impl Bridge {
             .map_err(failed_to("listen for DNS queries of the bridge network"))?;
         let watch = rules_watch::spawn(Arc::downgrade(self))
             .map_err(failed_to("subscribe to changes of nftables"))?;
-        let rules = Rules::install(gateway, subnets, dns_port, pool)?;
+        let filter = forwarding::filter(links, subnets)
+            .map_err(failed_to("read the settings for IP forwarding"))?;
+        let rules = Rules::install(gateway, subnets, dns_port, pool, &filter)?;
+        forwarding::enable(subnets).map_err(failed_to("enable IP forwarding"))?;
         tracing::info!(link = gateway.name(), subnet = %subnets.v4, "the bridge network is ready");
         Ok(Host { gateway, subnets, mtu, rules, _tasks: [dns, watch] })
     }

@@ -39,19 +39,21 @@ pub(super) struct Rules {
 }
 
 impl Rules {
-    /// Creates or atomically replaces the table, with the mappings of all leases.
+    /// Creates or atomically replaces the table, with the mappings of all leases. Every load also runs `extra_script`.
     pub(super) fn install(
         gateway: Gateway,
         subnets: Subnets,
         dns_port: u16,
         pool: &Pool,
+        extra_script: &str,
     ) -> Result<Self, NetworkError> {
         let netlink = Netlink::open(NETLINK_NETFILTER).map_err(failed_to("connect to nftables"))?;
         let script = include_str!("rules.nft")
             .replace("$table", &gateway.name())
             .replace("$gateway", &subnets.gateway_v4().to_string())
             .replace("$dns_port", &dns_port.to_string())
-            .replace("$echo_port", &ECHO_PORT.to_string());
+            .replace("$echo_port", &ECHO_PORT.to_string())
+            + extra_script;
         let mut rules = Self { netlink, table: gateway.name(), script, handle: None };
         rules.load(pool)?;
         Ok(rules)

@@ -87,6 +87,8 @@ fn attributes(lease: &Lease, namespace: &Namespace, mtu: u32) -> Vec<LinkAttribu
 
 fn configure_host(links: &mut Links, name: &str, index: u32, lease: &Lease) -> io::Result<()> {
     sysctl::set_ipv6(name, lease.subnets.v6.is_some())?;
+    // Unlike the rules, this filter survives a firewall's reload while the agent is down.
+    sysctl::set(&format!("ipv4/conf/{name}/rp_filter"), "1")?;
     links.set_flags(name, FLAGS)?;
     for (address, gateway) in lease.addresses().zip(lease.subnets.addresses(GATEWAY)) {
         links.add_peer_route(index, address, gateway)?;

@@ -24,9 +24,9 @@ fn cannot_exceed_bandwidth() {
 #[test]
 fn cannot_spoof_source_address() {
     let machine = Machine::new();
-    machine.host.sh("echo 0 | tee /proc/sys/net/ipv4/conf/*/rp_filter");
     let (remote, agent) = (machine.remote(), machine.agent(dual_stack()));
     let [attacker, neighbour, _victim] = ["a", "b", "c"].map(|id| agent.attach(id, bridge(&[])));
+    machine.host.sh("echo 0 | tee /proc/sys/net/ipv4/conf/*/rp_filter");
     let attack = |own: &str, forged: &[&str], targets: [&str; 3]| {
         for source in forged {
             attacker.sh(&format!("ip address add {source} dev eth0"));
@@ -106,6 +106,82 @@ fn other_machine_reaches_neither_unmapped_ports_nor_dns() {
     assert_eq!(receive(&server), "dns");
     attacker.set_nonblocking(true).unwrap();
     assert_eq!(attacker.recv(&mut []).unwrap_err().kind(), ErrorKind::WouldBlock);
+}
+
+#[test]
+fn cannot_spoof_ipv4_address_while_agent_and_rules_are_gone() {
+    let machine = Machine::new();
+    machine.host.sh("echo 0 | tee /proc/sys/net/ipv4/conf/*/rp_filter");
+    let attacker = machine.agent(Config::default()).attach("a", bridge(&[]));
+    machine.host.sh("nft flush ruleset");
+    attacker.sh("ip address add 10.208.0.9 dev eth0");
+    let server = machine.host.udp(attacker.gateway(), 80);
+    for source in ["10.208.0.9", "10.208.0.2"] {
+        attacker.udp(ip(source), 0).send_to(source.as_bytes(), (attacker.gateway(), 80)).unwrap();
+    }
+    assert_eq!(receive(&server), "10.208.0.2");
+}
+
+#[test]
+fn cannot_use_mapped_or_privileged_port_of_host() {
+    let machine = Machine::new();
+    let (remote, agent) = (machine.remote(), machine.agent(dual_stack()));
+    let (attacker, victim) = (agent.attach("a", bridge(&[])), agent.attach("b", bridge(&[8000])));
+    let (client, server) = (remote.udp(ip("::"), 4000), victim.udp(ip("::"), 80));
+    let sockets = [8000, 700].map(|port| attacker.udp(ip("::"), port));
+    for (host, remote) in [("192.0.2.1", "192.0.2.2"), ("2001:db8::1", "2001:db8::2")] {
+        for socket in &sockets {
+            socket.send_to(b"forged", (ip(remote), 4000)).unwrap();
+            let (_, source) = client.recv_from(&mut []).unwrap();
+            assert!(source.port() >= 32768, "{source}");
+        }
+        client.send_to(b"secret", (ip(host), 8000)).unwrap();
+        assert_eq!(receive(&server), "secret");
+    }
+}
+
+#[test]
+fn host_does_not_become_a_router() {
+    let machine = Machine::new();
+    let (outside, inside) = (routed_neighbour(&machine, 1), routed_neighbour(&machine, 2));
+    let agent = machine.agent(dual_stack());
+    let container = agent.attach("a", bridge(&[]));
+    // This link stands for a CNI network or Docker.
+    let later = routed_neighbour(&machine, 3);
+    container.reach(Tcp, (ip("10.0.2.2"), 80), &inside);
+    outside.reach(Tcp, (ip("10.0.3.2"), 80), &later);
+    agent.detach("a");
+    agent.shut_down();
+    let server = inside.udp(ip("::"), 80);
+    for target in ["10.0.2.2", "fd02::2"] {
+        outside.udp(ip("::"), 0).send_to(b"routed", (ip(target), 80)).unwrap();
+        later.udp(ip("::"), 0).send_to(b"permitted", (ip(target), 80)).unwrap();
+        assert_eq!(receive(&server), "permitted");
+    }
+}
+
+#[test]
+fn router_keeps_routing() {
+    let machine = Machine::new();
+    let (outside, inside) = (routed_neighbour(&machine, 1), routed_neighbour(&machine, 2));
+    machine.host.sh("echo 1 >/proc/sys/net/ipv4/ip_forward");
+    machine.agent(dual_stack()).attach("a", bridge(&[]));
+    outside.reach(Tcp, (ip("10.0.2.2"), 80), &inside);
+}
+
+/// Connects a machine with the addresses `10.0.N.2` and `fd0N::2`, whose default routes lead to the host.
+fn routed_neighbour(machine: &Machine, n: u8) -> Node {
+    let (host, neighbour) = (&machine.host, machine.host.run(Node::unshare));
+    host.sh(&format!("ip link add lan{n} type veth peer name lan{n} netns {}", neighbour.path()));
+    for (node, end) in [(host, 1), (&neighbour, 2)] {
+        node.sh(&format!(
+            "echo 0 >/proc/sys/net/ipv6/conf/lan{n}/accept_dad; ip link set lan{n} up
+             ip address add 10.0.{n}.{end}/24 dev lan{n}; ip address add fd0{n}::{end}/64 dev lan{n}"
+        ));
+    }
+    neighbour
+        .sh(&format!("ip route add default via 10.0.{n}.1; ip route add default via fd0{n}::1"));
+    neighbour
 }
 
 fn sniffer(node: &Node) -> Socket {

@@ -33,7 +33,7 @@ impl Machine {
         let (host, directory) = (Node::unshare(), TempDir::new().unwrap());
         unshare(CloneFlags::CLONE_NEWNS).unwrap();
         host.sh(&format!(
-            "mount --make-rslave /; mount -t tmpfs tmpfs {}; ip link set lo up; echo 0 >/proc/sys/net/ipv4/ip_forward",
+            "mount --make-rslave /; mount -t tmpfs tmpfs {}; ip link set lo up; echo 0 | tee /proc/sys/net/ipv?/conf/all/forwarding",
             directory.path().display()
         ));
         Machine { host, directory }

@@ -35,7 +35,8 @@ fn restart_keeps_live_containers_and_removes_the_rest() {
     drop(agent);
 
     let agent = machine.agent(changed);
-    assert!(host.links().is_empty() && host.sh("nft list ruleset").is_empty());
+    assert!(host.links().is_empty());
+    assert_eq!(host.sh("nft list tables"), "table ip mezzo_transit\ntable ip6 mezzo_transit");
     wait_until("records and pins are gone", || agent.is_empty());
     assert_eq!(agent.attach("last", bridge(&[])).ip(), ip("10.9.0.2"));
 }
@@ -51,7 +52,7 @@ fn detach_cleans_up_after_cancelled_attach_and_open_namespace() {
     agent.detach("b");
     agent.detach("a");
     assert!(agent.is_empty());
-    assert!(!machine.host.sh("nft list ruleset").contains("elements"));
+    assert!(!machine.host.sh("nft list table inet mezzo0").contains("elements"));
     wait_until("the links are gone", || machine.host.links() == ["mezzo0"]);
     assert!(!machine.read("log").contains("WARN"));
 }
@@ -70,6 +71,6 @@ fn agents_share_a_machine() {
     first.shut_down();
     second.shut_down();
     assert_eq!(machine.host.links(), ["mezzo1", "mezzo1-2"]);
-    assert_eq!(machine.host.sh("nft list tables"), "table inet mezzo1");
+    assert_eq!(machine.host.sh("nft list tables"), "table ip mezzo_transit\ntable inet mezzo1");
     machine.host.reach(Tcp, (ip("127.0.0.1"), 9000), &server);
 }
