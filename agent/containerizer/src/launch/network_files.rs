@@ -9,6 +9,9 @@ use mezzo_types::{BRIDGE_NETWORK, DnsRequest};
 pub(super) const RESOLV_CONF: &str = "/etc/resolv.conf";
 const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 const LOOPBACK_HOSTS: &str = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n";
+/// Makes musl repeat a query every second for ten seconds, so that a restart of the agent only delays the answer. By
+/// default, musl sends its last query after 2.5 seconds.
+const MUSL_RETRIES: &str = "timeout:10 attempts:10";
 
 /// The facts about a container that decide the content of its files.
 pub(super) struct NetworkFiles<'a> {
@@ -61,8 +64,13 @@ impl NetworkFiles<'_> {
         let search = first_filled([self.dns.search.clone(), network.search, domain, host_search]);
         // With `rotate`, some queries for the cluster's names would go to the host's servers.
         let host_options = settings(host_file, &["options"]).flatten().filter(|it| it != "rotate");
-        let options =
+        let mut options =
             first_filled([self.dns.options.clone(), network.options, host_options.collect()]);
+        let has_timing =
+            options.iter().any(|it| it.starts_with("timeout:") || it.starts_with("attempts:"));
+        if self.uses_musl && self.dns.servers.is_empty() && !has_timing {
+            options.push(MUSL_RETRIES.to_owned());
+        }
 
         let servers = self.nameservers(host_file);
         let mut lines =
@@ -141,6 +149,9 @@ mod tests {
         let files = NetworkFiles { attachment: Some(&attachment), ..on_host(&dns) };
         let base = "nameserver 127.0.0.53\nnameserver 192.0.2.1\noptions rotate";
         assert_eq!(files.resolv_conf(base), "nameserver 10.0.0.1\nnameserver 192.0.2.1\n");
-        assert_eq!(NetworkFiles { uses_musl: true, ..files }.nameservers(base), ["10.0.0.1"]);
+        assert_eq!(
+            NetworkFiles { uses_musl: true, ..files }.resolv_conf(base),
+            "nameserver 10.0.0.1\noptions timeout:10 attempts:10\n"
+        );
     }
 }
