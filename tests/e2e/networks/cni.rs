@@ -24,7 +24,7 @@ fn start(timeout: &str) -> Result<(TempDir, Fixture)> {
 }
 
 /// Defines the network `blue`: the plugin `bridge`, followed by `second_plugin`.
-fn define(directory: &TempDir, dns: &Value, second_plugin: &str) -> Result<()> {
+pub(super) fn define(directory: &TempDir, dns: &Value, second_plugin: &str) -> Result<()> {
     let ipam = json!({"type": "host-local", "subnet": "10.99.0.0/24", "dataDir": directory.path()});
     let list = json!({"cniVersion": "1.0.0", "name": "blue", "plugins": [
         {"type": "bridge", "bridge": "blue", "isDefaultGateway": true, "ipam": ipam, "dns": dns},

@@ -4,6 +4,7 @@ import base64
 import http.client
 import json
 import os
+import subprocess
 import time
 
 TOKEN = {"Authorization": "Bearer " + os.environ["MESOS_EXECUTOR_AUTHENTICATION_TOKEN"]}
@@ -19,6 +20,13 @@ def post(call, headers=TOKEN, path="/api/v1/executor"):
     headers = {"Content-Type": "application/json", **headers}
     connection.request("POST", path, json.dumps(ids | call), headers)
     return connection.getresponse()
+
+
+def grpc_headers(authorization):
+    url = os.environ["MESOS_AGENT_ENDPOINT"] + "/mezzo.v1.executor.Executor/Connect"
+    headers = ["-H", "Content-Type: application/grpc", "-H", "Authorization: " + authorization]
+    curl = ["curl", "-si", "--http2-prior-knowledge", "-X", "POST", *headers, url]
+    return subprocess.check_output(curl, text=True).splitlines()
 
 
 def subscribe():
@@ -41,6 +49,9 @@ def report(state):
 
 assert post(SUBSCRIBE, headers={}).status == 401
 assert post(SUBSCRIBE | {"executor_id": {"value": "other"}}).status == 403
+# UNAUTHENTICATED without the token; with it, INVALID_ARGUMENT for the empty stream.
+assert "grpc-status: 16" in grpc_headers("")
+assert "grpc-status: 3" in grpc_headers(TOKEN["Authorization"])
 for path in ["/state", "/api/v1", "/files/debug"]:
     assert post({"type": "GET_STATE"}, path=path).status == 404
 

@@ -8,16 +8,21 @@ use crate::images::assert_failed;
 use crate::tasks::volumes::Client;
 
 #[test]
-fn root_on_the_bridge_is_not_a_local_caller() -> anyhow::Result<()> {
+fn root_in_its_own_network_is_not_a_local_caller() -> anyhow::Result<()> {
+    let directory = tempfile::tempdir()?;
+    super::cni::define(&directory, &json!({}), "portmap")?;
+    let cni = format!("--network-cni-config-dir={}", directory.path().display());
     let fixture = Fixture::start_with(Options {
         master_flags: vec!["--ip=0.0.0.0".to_owned(), "--insecure".to_owned()],
-        agent_flags: vec![SUBNET.to_owned()],
+        agent_flags: vec![SUBNET.to_owned(), cni],
         ..Options::default()
     });
     let master = fixture.cluster.address().replace("0.0.0.0", GATEWAY);
     let backup = format!("{} --master {master} log backup copy", binary("mezzo")?.display());
     let run = |network| fixture.try_shell(&["--mem=256", "--network", network], &backup);
-    assert_failed(&run("bridge"), "the caller is on another machine");
+    for network in ["bridge", "blue"] {
+        assert_failed(&run(network), "the caller is on another machine");
+    }
     crate::images::succeeded(&run("host"));
     Ok(())
 }

@@ -5,8 +5,8 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use mezzo_sdk::state::Name;
-use mezzo_sdk::v1::TaskState;
-use mezzo_sdk::{Master, Port, Task};
+use mezzo_sdk::v1::{FrameworkInfo, TaskState};
+use mezzo_sdk::{Framework, Master, Port, Scheduler, Task};
 use mezzo_tests::{Cluster, Options, output};
 use nix::sys::signal::Signal;
 
@@ -149,6 +149,32 @@ async fn cached_answers_outlast_the_master_and_its_uninformed_successor() {
     wait_for(&mut second, 2, "web.probe.mesos", "127.0.0.1, 192.0.2.2");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn other_principal_cannot_take_a_domain_even_after_a_master_restart() {
+    let mut cluster = start(&[]);
+    let mut frameworks = Vec::new();
+    // The rival's principal sorts first.
+    for principal in ["zoe", "ann"] {
+        let framework = Framework::new("shop", "root").failover_timeout(Duration::from_secs(600));
+        let info = FrameworkInfo { principal: Some(principal.to_owned()), ..framework.into() };
+        frameworks.push(Scheduler::connect(cluster.address(), info).await.unwrap());
+    }
+    let [owner, rival] = [0, 1].map(|index| frameworks[index].0.framework_id());
+    let publish_both = async |cluster: &mut Cluster, address: &str| {
+        let namespace = Master::connect(cluster.address()).await.unwrap().namespace("shop");
+        namespace.publish(owner, vec![name("db", &[], &[address])], Vec::new()).await.unwrap();
+        let forged = vec![name("db", &[], &["192.0.2.66"])];
+        let error = namespace.publish(rival, forged, Vec::new()).await.unwrap_err();
+        assert!(format!("{error:?}").contains("belongs to another principal"), "{error:?}");
+        wait_for(cluster, 1, "db.shop.mesos", address);
+    };
+    publish_both(&mut cluster, "192.0.2.1").await;
+    cluster.kill_master().unwrap();
+    cluster.start_master().unwrap();
+    wait_for(&mut cluster, 1, "leader.mesos", "127.0.0.1");
+    publish_both(&mut cluster, "192.0.2.2").await;
+}
+
 #[test]
 fn agent_on_all_addresses_is_no_open_resolver() {
     succeeded(
@@ -172,7 +198,10 @@ fn agent_runs_tasks_while_port_53_is_taken_or_dns_is_off() {
     }
     drop(other_server);
     cluster.kill_agent().unwrap();
-    cluster.set_agent_flags(&["--no-dns"]);
+    cluster.set_agent_flags(&["--no-dns", "--bridge-subnet=10.88.0.0/24"]);
     cluster.start_agent().unwrap();
     UdpSocket::bind("0.0.0.0:53").expect("the agent should leave port 53 alone");
+    let file =
+        succeeded(&cluster.mezzo(&["run", "-p", "80", "--", "cat", "/etc/resolv.conf"]).unwrap());
+    assert!(!file.contains("10.88.0.1") && !file.contains(" 127."), "{file}");
 }
