@@ -1,5 +1,6 @@
 //! The addresses at which the instances of an app serve.
 
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
@@ -88,15 +89,14 @@ pub(crate) fn backends(core: &Scheduler, id: &PathId) -> Backends {
 /// Returns `host:port` for each port of an instance. A port without a host port is reached at the container's address.
 pub(crate) fn addresses(instance: &Instance) -> Vec<Option<String>> {
     let Instance { app, agent, task, .. } = instance;
+    let own_ip = LazyCell::new(|| task.addresses.first().filter(|_| app.has_routable_address()));
     let ports =
         app.assigned_ports(&task.ports).into_iter().map(|port| match (port.host_port, agent.ip) {
             (Some(port), Some(ip)) if !ip.is_unspecified() => {
                 Some(SocketAddr::new(ip, port).to_string())
             }
             (Some(port), _) => Some(join_host_port(&agent.hostname, port)),
-            (None, _) => {
-                Some(SocketAddr::new(*task.addresses.first()?, port.container_port).to_string())
-            }
+            (None, _) => own_ip.map(|ip| SocketAddr::new(*ip, port.container_port).to_string()),
         });
     ports.collect()
 }

@@ -225,13 +225,6 @@ impl App {
         Some(self.executor.as_str()).filter(|path| !matches!(*path, "" | "//cmd"))
     }
 
-    /// Returns the users that the definition names, in `user` and in Docker parameters.
-    pub fn users(&self) -> impl Iterator<Item = &str> {
-        let parameters = self.docker().into_iter().flat_map(|docker| &docker.parameters);
-        let users = parameters.filter(|parameter| parameter.key == "user");
-        self.user.iter().chain(users.map(|parameter| &parameter.value)).map(String::as_str)
-    }
-
     /// Returns the time between the removal of an instance from routing and its kill.
     pub fn drain_time(&self) -> Duration {
         let default = if self.mezzo.routes.is_empty() { Duration::ZERO } else { ROUTED_DRAIN_TIME };

@@ -21,6 +21,16 @@ impl App {
         let host_ports = Vec::from_iter((1..=u16::MAX).take(self.ports().count()));
         ContainerRequest::parse(build(self, 0, &self.assigned_ports(&host_ports)).as_ref())
     }
+
+    /// Returns whether requests may be sent to the address in a task's status. That needs a CNI network: the address of
+    /// the host or of a bridge also leads to the ports of other programs, and a custom executor can report any address.
+    pub fn has_routable_address(&self) -> bool {
+        let is_on_cni = |request: ContainerRequest| {
+            let networks = request.network.networks();
+            !networks.is_empty() && networks.iter().all(|network| network.name != BRIDGE_NETWORK)
+        };
+        self.custom_executor().is_none() && self.container_request().is_ok_and(is_on_cni)
+    }
 }
 
 pub(super) fn build(app: &App, index: u32, ports: &[Port<'_>]) -> Option<v1::ContainerInfo> {

@@ -41,6 +41,13 @@ pub(super) fn validate(app: &App, errors: &mut Invalid) {
     {
         errors.add("/container", error);
     }
+    if errors.details.is_empty() && !app.has_routable_address() {
+        errors.each("/mezzo/routes", &app.mezzo.routes, |route, errors| {
+            let host_port = app.ports().nth(route.port_index).and_then(|port| port.host_port);
+            let rule = "needs a hostPort, unless the app has only CNI networks and no executor";
+            errors.require(host_port.is_some(), "/portIndex", rule);
+        });
+    }
 }
 
 fn volume(app: &App, volume: &Volume, errors: &mut Invalid) {

@@ -92,3 +92,21 @@ fn custom_executor_gets_the_command_and_its_resources() {
     assert_eq!(executor.resources, ["cpus:0.2", "mem:64", "disk:10"].map(resources).concat());
     assert!(executor.command.unwrap().value().ends_with("exec '/opt/executor' --verbose"));
 }
+
+#[test]
+fn route_cannot_lead_to_a_foreign_address() {
+    for (network, executor, is_valid) in [
+        ("overlay", "", true),
+        ("overlay", "./liar", false),
+        ("host", "", false),
+        ("bridge", "", false),
+    ] {
+        let definition = serde_json::json!({
+            "id": "web", "cmd": "serve", "executor": executor, "networks": [{"name": network}],
+            "container": {"type": "MESOS", "portMappings": [{"containerPort": 5051}]},
+            "mezzo": {"routes": ["localhost"]},
+        });
+        let errors = replace(None, definition).err().map(crate::paths).unwrap_or_default();
+        assert_eq!(errors, Vec::from_iter((!is_valid).then_some("/mezzo/routes(0)/portIndex")));
+    }
+}
