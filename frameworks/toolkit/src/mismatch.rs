@@ -30,6 +30,8 @@ pub enum Mismatch {
     Reservation,
     /// The agent is, or will soon be, under maintenance.
     Maintenance,
+    /// A rule of the scheduler itself forbids the launch. The text is the phrase.
+    Policy(&'static str),
 }
 
 impl Mismatch {
@@ -37,7 +39,7 @@ impl Mismatch {
     pub fn marathon_reason(&self) -> &'static str {
         match self {
             Self::Role { .. } => "UnfulfilledRole",
-            Self::Constraint { .. } => "UnfulfilledConstraint",
+            Self::Constraint { .. } | Self::Policy(_) => "UnfulfilledConstraint",
             Self::Scalar { name, .. } if *name == ResourceName::CPUS => "InsufficientCpus",
             Self::Scalar { name, .. } if *name == ResourceName::MEM => "InsufficientMemory",
             Self::Scalar { name, .. } if *name == ResourceName::GPUS => "InsufficientGpus",
@@ -61,6 +63,7 @@ impl Mismatch {
             }
             Self::Reservation => "the instance's volumes are not offered".to_owned(),
             Self::Maintenance => "maintenance is scheduled".to_owned(),
+            Self::Policy(phrase) => (*phrase).to_owned(),
         }
     }
 

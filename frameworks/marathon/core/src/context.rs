@@ -28,6 +28,8 @@ const RECONCILED_MAX: usize = 10_000;
 pub(crate) struct Context {
     pub config: Config,
     pub now: Now,
+    /// The region of the leading master.
+    pub region: Option<String>,
     pub ids: IdSource,
     pub store: Store,
     pub agents: Agents,
@@ -49,6 +51,7 @@ impl Context {
         Context {
             config,
             now,
+            region: None,
             ids: IdSource::new(seed),
             store,
             agents: Agents::default(),

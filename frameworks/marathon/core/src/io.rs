@@ -10,7 +10,11 @@ use crate::{DeploymentId, Event, InstanceId};
 /// `TASK_KILLING_STATE` and `RESERVATION_REFINEMENT`.
 #[derive(Clone, Debug)]
 pub enum Input {
-    Subscribed(FrameworkId),
+    Subscribed {
+        id: FrameworkId,
+        /// The region of the leading master.
+        region: Option<String>,
+    },
     Disconnected,
     Offers(Vec<v1::Offer>),
     InverseOffers(Vec<v1::InverseOffer>),

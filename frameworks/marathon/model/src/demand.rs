@@ -31,6 +31,12 @@ impl App {
         self.constraints.iter().flat_map(|words| parse_constraint(words)).collect()
     }
 
+    /// Returns whether instances may run outside the masters' region. As in Marathon, a constraint must ask for that.
+    pub fn may_leave_region(&self) -> bool {
+        let mut fields = self.constraints.iter().filter_map(|words| words.first());
+        self.mezzo.instances.is_some() || fields.any(|field| field == "@region" || field == "@zone")
+    }
+
     /// Returns `executorResources`, which apply only to a custom executor.
     pub(crate) fn executor_demand(&self) -> ExecutorResources {
         let nothing = ExecutorResources { cpus: 0.0, mem: 0.0, disk: 0.0 };

@@ -76,12 +76,13 @@ impl State {
     pub(super) fn handle(&mut self, event: Event) {
         let input = match event {
             Event::Subscribed { framework_id, master } => {
+                let region = master.as_ref().and_then(region_of);
                 self.master = Some(master.and_then(address_of).unwrap_or_default());
                 self.events.push(Notification::public(
                     "scheduler_reregistered_event",
                     json!({ "master": self.master }),
                 ));
-                Input::Subscribed((&framework_id).into())
+                Input::Subscribed { id: (&framework_id).into(), region }
             }
             Event::Disconnected { reason } => {
                 tracing::warn!(reason, "the app scheduler lost its connection to the master");
@@ -128,4 +129,8 @@ fn now(start: Instant) -> Now {
 fn address_of(master: v1::MasterInfo) -> Option<String> {
     let address = master.address?;
     Some(join_host_port(&address.hostname.or(address.ip)?, address.port.try_into().ok()?))
+}
+
+fn region_of(master: &v1::MasterInfo) -> Option<String> {
+    Some(master.domain.as_ref()?.fault_domain.as_ref()?.region.name.clone())
 }

@@ -66,7 +66,8 @@ impl Scheduler {
     pub fn handle(&mut self, now: Now, input: Input) {
         self.cx.now = now;
         match input {
-            Input::Subscribed(id) => {
+            Input::Subscribed { id, region } => {
+                self.cx.region = region;
                 if self.framework_id() != Some(&id) {
                     let first = self.framework_ids.take().map_or(id.clone(), |[first, _]| first);
                     self.cx.store.put(Table::Framework, "ids", &[first.as_str(), id.as_str()]);

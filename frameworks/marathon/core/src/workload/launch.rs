@@ -74,7 +74,7 @@ impl Workload {
             let offer = &mut offers[index];
             let agent = offer.agent().clone();
             let is_covered = is_per_agent
-                && self.instances.placement_of_all().instances_on(&agent.id) > 0
+                && self.instances.occupancy().instances_on(&agent.id) > 0
                 && !attempt.idle_by_agent.contains_key(&agent.id);
             if is_covered || offer.is_full() {
                 continue;
@@ -133,9 +133,13 @@ impl Workload {
         }
         let mut mismatches = self.instances.placement(app).check(offer.agent(), capacity.desired);
         if mismatches.is_empty() && self.instances.target().matches(app) {
-            mismatches = self.instances.placement_of_all().check(offer.agent(), capacity.desired);
+            mismatches = self.instances.occupancy().check(offer.agent(), capacity.desired);
         }
         mismatches.extend(offer.check_maintenance(cx));
+        let is_remote = offer.agent().region.is_some() && offer.agent().region != cx.region;
+        if is_remote && !app.may_leave_region() {
+            mismatches.push(Mismatch::Policy("a remote region needs a constraint for @region"));
+        }
         if mismatches.is_empty() { Ok(()) } else { Err(mismatches) }
     }
 

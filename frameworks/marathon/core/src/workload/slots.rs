@@ -34,8 +34,9 @@ pub(super) struct Slots {
     current: Placement,
     /// The instances of earlier configurations, under the constraints of the fallback.
     earlier: Placement,
-    /// The instances of all configurations, under `UNIQUE` and `MAX_PER`, which also hold during an update.
-    all: Placement,
+    /// The instances that count toward `UNIQUE` and `MAX_PER`, including those that are stopping. As in Marathon, a
+    /// replacement may start beside an instance of an earlier configuration.
+    occupancy: Placement,
     /// All lower indexes are members.
     free_from: u32,
 }
@@ -54,7 +55,7 @@ impl Slots {
             counts: Counts::default(),
             current: Placement::new(constraints),
             earlier: Placement::new(earlier.unwrap_or_default()),
-            all: Placement::new(limits),
+            occupancy: Placement::new(limits),
             free_from: 0,
         };
         instances.into_iter().for_each(|instance| slots.insert(instance));
@@ -98,8 +99,8 @@ impl Slots {
         if self.target.matches(app) { &self.current } else { &self.earlier }
     }
 
-    pub fn placement_of_all(&self) -> &Placement {
-        &self.all
+    pub fn occupancy(&self) -> &Placement {
+        &self.occupancy
     }
 
     /// Returns the slot with the lowest index that is no member.
@@ -172,7 +173,10 @@ impl Slots {
         for (placement, applies) in [
             (&mut self.current, is_pinned || (is_active(instance) && is_current)),
             (&mut self.earlier, is_pinned || (is_active(instance) && !is_current)),
-            (&mut self.all, is_pinned || has_task),
+            (
+                &mut self.occupancy,
+                is_pinned || (has_task && (is_current || self.target.is_pinned())),
+            ),
         ] {
             if applies {
                 change(placement, &instance.agent);

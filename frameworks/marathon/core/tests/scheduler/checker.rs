@@ -48,7 +48,7 @@ impl Checker {
 
     pub fn input(&mut self, input: &Input) {
         match input {
-            Input::Subscribed(_) | Input::Disconnected => self.healthy.clear(),
+            Input::Subscribed { .. } | Input::Disconnected => self.healthy.clear(),
             Input::Update(status) => {
                 // An update from before the first health check can follow a newer answer to RECONCILE.
                 let healthy = self.healthy.entry(status.task_id.value.clone()).or_default();

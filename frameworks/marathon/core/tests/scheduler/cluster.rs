@@ -13,11 +13,14 @@ use mezzo_types::{ResourceOperation, Resources};
 use crate::task::{Task, status};
 
 pub const ROLE: &str = "apps";
+/// The region of the master.
+pub const REGION: &str = "home";
 
 #[derive(Default)]
 pub struct Agent {
     pub id: v1::AgentId,
     pub free: Resources,
+    pub region: Option<&'static str>,
     pub is_unreachable: bool,
     pub is_draining: bool,
     offer: Option<v1::OfferId>,
@@ -51,7 +54,8 @@ impl Cluster {
 
     /// Starts a new stream. The events of the old stream are lost.
     pub fn subscribe(&mut self, framework: &str) {
-        self.events = [Input::Subscribed(framework.into())].into();
+        self.events =
+            [Input::Subscribed { id: framework.into(), region: Some(REGION.to_owned()) }].into();
         for agent in 0..self.agents.len() {
             self.agents[agent].offer = None;
             self.tasks_on(agent).iter().for_each(|id| self.forward(id));
@@ -154,6 +158,7 @@ impl Cluster {
                 hostname: format!("host{index}"),
                 attributes: vec![v1::Attribute { name, r#type, text, ..Default::default() }],
                 resources: agent.free.to_proto(),
+                domain: agent.region.map(domain),
                 allocation_info: Some(v1::resource::AllocationInfo { role: Some(ROLE.to_owned()) }),
                 ..Default::default()
             });
@@ -261,4 +266,10 @@ impl Cluster {
         self.serial += 1;
         self.serial.to_string()
     }
+}
+
+fn domain(region: &str) -> v1::DomainInfo {
+    let mut domain = v1::DomainInfo::default();
+    region.clone_into(&mut domain.fault_domain.get_or_insert_default().region.name);
+    domain
 }

@@ -4,6 +4,7 @@ use mezzo_marathon_core::{Change, Command, Event, Instance, InstanceId};
 use mezzo_proto::v1::TaskState;
 use serde_json::json;
 
+use crate::cluster::REGION;
 use crate::world::{World, app, id};
 
 fn agents(world: &World, app: &str) -> Vec<usize> {
@@ -189,4 +190,25 @@ fn every_matching_agent_gets_one_instance() {
     world.run(10.0);
     assert_eq!((agents(&world, "/node"), world.peak_tasks), (vec![0, 2], 3));
     assert_eq!(world.commands("/node"), ["v2"; 2]);
+}
+
+#[test]
+fn update_with_unique_hosts_needs_no_spare_agent() {
+    let fields = json!({"constraints": [["hostname", "UNIQUE"]]});
+    let mut world = World::running(2, &[app("/web", 2, fields)]);
+    world.put(&[json!({"id": "/web", "cmd": "v2"})]);
+    world.run(5.0);
+    assert_eq!(world.commands("/web"), ["v2", "v2"]);
+    assert_eq!(agents(&world, "/web"), [0, 1]);
+}
+
+#[test]
+fn remote_region_needs_a_constraint() {
+    let mut world = World::new(2);
+    world.cluster.agents[0].region = Some("away");
+    world.cluster.agents[1].region = Some(REGION);
+    let remote = json!({"constraints": [["@region", "LIKE", "aw.*"]]});
+    world.put(&[app("/near", 2, json!({})), app("/far", 2, remote)]);
+    world.run(1.0);
+    assert_eq!([agents(&world, "/near"), agents(&world, "/far")], [[1, 1], [0, 0]]);
 }
