@@ -8,6 +8,8 @@ use std::time::Duration;
 pub struct Config {
     /// Role that the framework has even if no app uses it.
     pub default_role: String,
+    /// Value of `enforceRole` for a new top-level group.
+    pub new_group_enforce_role: bool,
     /// The framework's principal, which reservations and volumes must name.
     pub principal: Option<String>,
     /// Range from which service ports are assigned.
@@ -31,6 +33,7 @@ impl Default for Config {
     fn default() -> Config {
         Config {
             default_role: "*".to_owned(),
+            new_group_enforce_role: false,
             principal: None,
             service_ports: 10_000..=20_000,
             deployments_max: 100,

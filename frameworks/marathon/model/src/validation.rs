@@ -21,7 +21,8 @@ const AMOUNT_MAX: f64 = 1e10;
 const CONSTRAINTS_MAX: usize = 32;
 
 impl App {
-    pub(crate) fn validate(&self) -> Result<(), Invalid> {
+    /// Checks a definition that has changed since the [`Parser`](crate::Parser) read it.
+    pub fn validate(&self) -> Result<(), Invalid> {
         let mut errors = Invalid::default();
         errors.require(!self.id.is_root(), "/id", "must not be the root group");
         let is_independent = !self.dependencies.contains(&self.id);

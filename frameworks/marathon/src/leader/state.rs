@@ -38,6 +38,7 @@ impl State {
         let flags = &node.flags;
         let config = Config {
             default_role: flags.mesos_role.clone(),
+            new_group_enforce_role: flags.new_group_enforce_role == "top",
             principal: node.principal.as_ref().map(ToString::to_string),
             service_ports: flags.local_port_min..=flags.local_port_max,
             deployments_max: flags.max_running_deployments,
@@ -47,7 +48,7 @@ impl State {
         let settings = Settings {
             default_role: flags.mesos_role.clone(),
             default_network_name: flags.default_network_name.clone(),
-            new_group_enforce_role: flags.new_group_enforce_role == "top",
+            new_group_enforce_role: config.new_group_enforce_role,
         };
         let (start, seed) = (Instant::now(), uuid::Uuid::new_v4().as_u64_pair().into());
         let records = entries.into_iter().map(|entry| (entry.key, entry.value.into()));

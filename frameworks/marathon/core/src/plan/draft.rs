@@ -15,17 +15,19 @@ pub(crate) struct Draft<'a> {
     pub(super) catalog: &'a Catalog,
     pub(super) apps: BTreeMap<PathId, Option<App>>,
     pub(super) groups: BTreeMap<PathId, Option<GroupSettings>>,
+    config: &'a Config,
     version: Timestamp,
     /// Configuration versions that do not follow from the definition: new for a restart, and old for a rollback.
     config_versions: BTreeMap<PathId, Timestamp>,
 }
 
 impl<'a> Draft<'a> {
-    pub fn new(catalog: &'a Catalog, time: Timestamp) -> Draft<'a> {
+    pub fn new(catalog: &'a Catalog, config: &'a Config, time: Timestamp) -> Draft<'a> {
         // Versions must grow, even within one millisecond or if a new leader's clock is behind.
         let latest = catalog.group(&PathId::root()).map(Group::version).unwrap_or_default();
         Draft {
             catalog,
+            config,
             apps: BTreeMap::new(),
             groups: BTreeMap::new(),
             version: time.max(latest.plus(Duration::from_millis(1))),
@@ -100,7 +102,7 @@ impl<'a> Draft<'a> {
             }
         }
         for group in definitions.groups {
-            let old = self.group(&group.id).cloned().unwrap_or_default();
+            let old = self.group(&group.id).cloned().unwrap_or_else(|| self.new_group(&group.id));
             let settings = GroupSettings {
                 dependencies: group.dependencies.unwrap_or(old.dependencies),
                 enforce_role: group.enforce_role.unwrap_or(old.enforce_role),
@@ -115,11 +117,11 @@ impl<'a> Draft<'a> {
         self.group(id).ok_or_else(|| Error::UnknownGroup(id.clone()))?;
         for app in self.catalog.apps(id) {
             let instances = (f64::from(app.instances) * factor).ceil() as u32;
-            if instances > 1 && app.is_single_instance() {
-                let message = format!("'{}' may have only 1 instance, not {instances}", app.id);
-                return Err(Invalid::at("/scaleBy", message).into());
-            }
-            self.put(App { instances, ..App::clone(app) });
+            let scaled = App { instances, ..App::clone(app) };
+            scaled.validate().map_err(|error| {
+                Invalid::at("/scaleBy", format!("'{}' would be invalid: {error}", app.id))
+            })?;
+            self.put(scaled);
         }
         Ok(())
     }
@@ -158,6 +160,11 @@ impl<'a> Draft<'a> {
         }
     }
 
+    fn new_group(&self, id: &PathId) -> GroupSettings {
+        let enforce_role = self.config.new_group_enforce_role && id.segments().count() == 1;
+        GroupSettings { enforce_role, ..GroupSettings::default() }
+    }
+
     fn put_group(&mut self, id: PathId, settings: GroupSettings) {
         self.create_parents(&id);
         self.groups.insert(id, Some(settings));
@@ -167,18 +174,16 @@ impl<'a> Draft<'a> {
         for parent in id.ancestors() {
             if self.group(&parent).is_none() {
                 let stored = self.catalog.group(&parent).map(|group| group.settings.clone());
-                self.groups.insert(parent, Some(stored.unwrap_or_default()));
+                let settings = stored.unwrap_or_else(|| self.new_group(&parent));
+                self.groups.insert(parent, Some(settings));
             }
         }
     }
 
     /// Validates the draft. `stable` returns the last definition of an app that worked.
-    pub fn finish(
-        mut self,
-        config: &Config,
-        stable: impl Fn(&PathId) -> Option<Arc<App>>,
-    ) -> Result<Plan, Error> {
-        validation::assign_service_ports(&mut self, &config.service_ports)?;
+    pub fn finish(mut self, stable: impl Fn(&PathId) -> Option<Arc<App>>) -> Result<Plan, Error> {
+        let ports = &self.config.service_ports;
+        validation::assign_service_ports(&mut self, ports)?;
         validation::check(&self)?;
         let depths = order::depths(&self)?;
         let mut plan = Plan { version: self.version, ..Plan::default() };

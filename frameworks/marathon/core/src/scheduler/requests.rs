@@ -21,7 +21,7 @@ const INSTANCE_BYTES: usize = 1024;
 impl Scheduler {
     /// Validates a change and returns its effects, without changing anything.
     pub fn plan(&self, now: Now, change: Change) -> Result<Plan, Error> {
-        let mut draft = Draft::new(&self.catalog, now.into());
+        let mut draft = Draft::new(&self.catalog, &self.cx.config, now.into());
         let (mut reverts, mut victims) = (None, Vec::new());
         match change {
             Change::Define(definitions) => draft.define(definitions)?,
@@ -122,7 +122,7 @@ impl Scheduler {
 
     /// Returns to the definitions that last worked. An app that never worked stays, so that users can inspect it.
     fn plan_automatic_rollback(&self, failed: &Plan) -> Option<Plan> {
-        let mut draft = Draft::new(&self.catalog, self.cx.time());
+        let mut draft = Draft::new(&self.catalog, &self.cx.config, self.cx.time());
         failed
             .apps
             .values()
@@ -156,7 +156,7 @@ impl Scheduler {
     }
 
     fn finish(&self, draft: Draft) -> Result<Plan, Error> {
-        draft.finish(&self.cx.config, |id| self.workloads.get(id)?.stable().cloned())
+        draft.finish(|id| self.workloads.get(id)?.stable().cloned())
     }
 
     fn conflicts(&self, plan: &Plan) -> BTreeSet<DeploymentId> {

@@ -138,3 +138,20 @@ fn full_store_accepts_apps_again_after_removal() {
     world.change(Change::RemoveGroup(id("/shop")));
     world.change(more);
 }
+
+#[test]
+fn new_top_level_groups_can_enforce_their_role() {
+    let mut world = World::with(0, 0, Config { new_group_enforce_role: true, ..Config::default() });
+    world.put(&[app("/shop/eu/web", 0, json!({}))]);
+    world.change(group(GroupDefinition { id: id("/bank"), ..Default::default() }));
+    let enforcing =
+        world.scheduler.catalog().groups(&id("/")).filter(|group| group.settings.enforce_role);
+    assert_eq!(Vec::from_iter(enforcing.map(|group| group.id.as_str())), ["/bank", "/shop"]);
+}
+
+#[test]
+fn scaling_a_group_keeps_its_apps_valid() {
+    let mut world = World::running(1, &[app("/web", 1, json!({}))]);
+    let result = world.try_change(Change::ScaleGroup(id("/"), 100_001.0), true);
+    assert!(matches!(result, Err(Error::Invalid(_))), "{result:?}");
+}
