@@ -17,6 +17,10 @@ use crate::keys;
 const PRINCIPAL_BYTES_MAX: usize = 256 << 20;
 /// Maximum size of all records: half of the largest snapshot that a master accepts.
 const TOTAL_BYTES_MAX: usize = 512 << 20;
+/// Part of the total that only principals with at most [`SMALL_PRINCIPAL_BYTES`] may use, so that two large principals
+/// cannot stop all other schedulers.
+const RESERVE_BYTES: usize = 128 << 20;
+const SMALL_PRINCIPAL_BYTES: usize = 32 << 20;
 /// Estimated memory of a record beyond its encoding and the second copy of its key.
 const RECORD_OVERHEAD_BYTES: usize = 256;
 /// Maximum number of one principal's leases. Leases have a limit of their own, because a scheduler whose store is full
@@ -157,9 +161,11 @@ impl Records {
             return Err(StateError::TooManyLeases(LEASES_MAX));
         }
         let added = growth(charged_bytes);
+        let is_small = self.bytes.usage(principal) + added <= SMALL_PRINCIPAL_BYTES;
+        let reserve = if is_small { 0 } else { RESERVE_BYTES };
         for (owner, used, max_bytes) in [
             ("this principal", self.bytes.usage(principal), PRINCIPAL_BYTES_MAX),
-            ("all principals", self.bytes.total(), TOTAL_BYTES_MAX),
+            ("all principals", self.bytes.total(), TOTAL_BYTES_MAX - reserve),
         ] {
             if added > 0 && used + added > max_bytes {
                 return Err(StateError::Full { owner, max_bytes });

@@ -29,6 +29,14 @@ pub struct Config {
     pub batch_bytes_max: usize,
 }
 
+impl Config {
+    /// Returns the size of all records at which new instances, scaling down and rollbacks end too, because they also add
+    /// records. The rest of the masters' store is left for replacing instances and removing apps.
+    pub(crate) fn stored_bytes_ceiling(&self) -> usize {
+        self.stored_bytes_max.saturating_add(self.stored_bytes_max / 4)
+    }
+}
+
 impl Default for Config {
     fn default() -> Config {
         Config {

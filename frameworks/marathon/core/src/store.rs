@@ -17,6 +17,8 @@ const STAGED: &str = "staged/";
 const COMMITTED: &str = "committed";
 /// Size that the masters add to each key and value.
 const ENTRY_BYTES: usize = 256;
+/// Estimated size of the principal and namespace, which the masters put before each key.
+const KEY_PREFIX_BYTES: usize = 64;
 
 /// A kind of record. Values are JSON; give new fields a default, so that older records stay readable.
 #[derive(Clone, Copy)]
@@ -101,7 +103,7 @@ impl Store {
         for (key, part) in records.into_iter().filter(|(_, part)| !part.is_empty()) {
             let name = key.split_once('#').map_or(key.as_str(), |(name, _)| name);
             values.entry(name.to_owned()).or_default().extend(&part);
-            store.bytes += key.len() + part.len();
+            store.bytes += stored_bytes(&key, part.len());
             store.sizes.insert(key, part.len());
         }
         (store, Snapshot(values))
@@ -109,7 +111,7 @@ impl Store {
 
     /// Returns the size of all records, as the masters count it.
     pub fn bytes(&self) -> usize {
-        self.bytes + self.sizes.len() * ENTRY_BYTES
+        self.bytes
     }
 
     pub fn put(&mut self, table: Table, name: impl Display, record: &impl Serialize) {
@@ -128,9 +130,9 @@ impl Store {
             if old_size.is_none() && part.is_none() {
                 return;
             }
-            self.bytes -= old_size.map_or(0, |size| key.len() + size);
+            self.bytes -= old_size.map_or(0, |size| stored_bytes(&key, size));
             if let Some(part) = part {
-                self.bytes += key.len() + part.len();
+                self.bytes += stored_bytes(&key, part.len());
                 self.sizes.insert(key.clone(), part.len());
             }
             self.changes.insert(key, part.map(<[u8]>::to_vec));
@@ -167,6 +169,11 @@ impl Store {
         }
         self.writes.push_back((COMMITTED.to_owned(), None));
     }
+}
+
+/// The masters hold each key twice.
+fn stored_bytes(key: &str, value_bytes: usize) -> usize {
+    ENTRY_BYTES + 2 * (KEY_PREFIX_BYTES + key.len()) + value_bytes
 }
 
 fn size((key, value): &(String, Option<Vec<u8>>)) -> usize {

@@ -107,10 +107,11 @@ fn full_store_still_grants_lease_and_deletes_keys() {
     let (mut masters, value) = (Masters::new(), Bytes::from(vec![0; 4 << 20]));
     let large =
         |key: usize| write([Change { value: Some(value.clone()), ..put(&key.to_string(), None) }]);
-    let mut fill = |principal| {
+    let fill = |principal| {
         (0..).take_while(|key| masters.call_as(principal, 0, large(*key)).is_ok()).count()
     };
-    assert_eq!([fill("ann"), fill("bob"), fill("eve")], [63, 63, 1]);
+    let principals = ["bob", "eve", "ann", "b", "c", "d", "e", "f"];
+    assert_eq!(principals.map(fill), [63, 32, 7, 7, 7, 7, 4, 0]);
     let epoch = masters.acquire("holder").epoch;
     masters.call(epoch, write([delete("0")]));
     masters.call(epoch, large(100));

@@ -15,8 +15,8 @@ use crate::{
     Change, Command, DeploymentId, Error, Event, Goal, Instance, InstanceId, Plan, Transition,
 };
 
-/// Estimated size of an instance's record.
-const INSTANCE_BYTES: usize = 1024;
+/// Estimated size of a record, without the definition that it may contain.
+const RECORD_BYTES: usize = 1024;
 
 impl Scheduler {
     /// Validates a change and returns its effects, without changing anything.
@@ -56,8 +56,8 @@ impl Scheduler {
             if conflicts.is_empty() && self.deployments.iter().len() >= max {
                 return Err(Error::TooManyDeployments(max));
             }
-            check_storage(&plan, &self.cx)?;
         }
+        check_storage(&plan, &self.cx)?;
         let reason = if plan.reverts.is_some() {
             "a user rolled it back"
         } else {
@@ -218,16 +218,20 @@ impl Scheduler {
 
 /// Refuses a plan that could fill the store, because a scheduler that cannot write cannot replace failed instances.
 fn check_storage(plan: &Plan, cx: &Context) -> Result<(), Error> {
-    let apps = plan.apps.values().filter_map(|Transition { old, new, .. }| {
-        let (old, new) = (old.as_deref(), new.as_deref()?);
-        let added = new.instances.saturating_sub(old.map_or(0, |old| old.instances)) as usize;
-        let shrinks =
-            old.is_some_and(|old| new.instances < old.instances && !new.needs_restart(old));
-        (!shrinks).then(|| encode(new).len() + added * INSTANCE_BYTES)
-    });
     let groups = plan.groups.iter().filter(|(_, group)| group.new.is_some());
-    let growth: usize = apps.chain(groups.map(|group| encode(&group).len())).sum();
-    let (bytes, max) = (cx.store.bytes() + growth, cx.config.stored_bytes_max);
+    let mut growth: usize = groups.map(|group| encode(&group).len() + RECORD_BYTES).sum();
+    let mut only_scales_down = growth == 0;
+    for Transition { old, new, .. } in plan.apps.values() {
+        let (old, Some(new)) = (old.as_deref(), new.as_deref()) else { continue };
+        let added = new.instances.saturating_sub(old.map_or(0, |old| old.instances)) as usize;
+        // An app has records for its version, its workload and each instance.
+        growth += encode(new).len() + (2 + added) * RECORD_BYTES;
+        only_scales_down &=
+            old.is_some_and(|old| new.instances < old.instances && !new.needs_restart(old));
+    }
+    let is_remedy = only_scales_down || plan.reverts.is_some();
+    let max = if is_remedy { cx.config.stored_bytes_ceiling() } else { cx.config.stored_bytes_max };
+    let bytes = cx.store.bytes() + growth;
     if growth > 0 && bytes > max { Err(Error::StoreFull { bytes, max }) } else { Ok(()) }
 }
 

@@ -136,6 +136,10 @@ impl Workload {
             mismatches = self.instances.occupancy().check(offer.agent(), capacity.desired);
         }
         mismatches.extend(offer.check_maintenance(cx));
+        let reuses_record = self.kind() == Kind::Movable && self.instances.count(Mark::Vacant) > 0;
+        if !reuses_record && cx.store.bytes() > cx.config.stored_bytes_ceiling() {
+            mismatches.push(Mismatch::Policy("the scheduler's full storage prevents a start"));
+        }
         let is_remote = offer.agent().region.is_some() && offer.agent().region != cx.region;
         if is_remote && !app.may_leave_region() {
             mismatches.push(Mismatch::Policy("a remote region needs a constraint for @region"));

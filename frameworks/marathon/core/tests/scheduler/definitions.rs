@@ -4,7 +4,7 @@ use mezzo_marathon_core::{Change, Config, Error};
 use mezzo_marathon_model::{Definitions, GroupDefinition};
 use serde_json::{Value, json};
 
-use crate::world::{World, app, id};
+use crate::world::{World, app, id, job};
 
 fn idle_apps(count: usize) -> Vec<Value> {
     (0..count).map(|number| app(&format!("/shop/app{number}"), 0, json!({}))).collect()
@@ -132,7 +132,9 @@ fn change_writes_same_amount_whatever_the_number_of_apps() {
 #[test]
 fn full_store_accepts_apps_again_after_removal() {
     let mut world = World::with(0, 0, Config { stored_bytes_max: 10_000, ..Config::default() });
-    world.put(&idle_apps(10));
+    for app in idle_apps(10) {
+        _ = world.try_change(world.define(&[app]), false);
+    }
     let more = world.define(&[app("/web", 0, json!({}))]);
     assert!(matches!(world.try_change(more.clone(), false), Err(Error::StoreFull { .. })));
     world.change(Change::RemoveGroup(id("/shop")));
@@ -154,4 +156,31 @@ fn scaling_a_group_keeps_its_apps_valid() {
     let mut world = World::running(1, &[app("/web", 1, json!({}))]);
     let result = world.try_change(Change::ScaleGroup(id("/"), 100_001.0), true);
     assert!(matches!(result, Err(Error::Invalid(_))), "{result:?}");
+}
+
+#[test]
+fn scaling_down_cannot_overflow_the_store() {
+    let mut world = World::with(0, 0, Config { stored_bytes_max: 100_000, ..Config::default() });
+    world.put(&[app("/web", 5, json!({"cmd": "x".repeat(50_000)}))]);
+    let accepted = [4, 3].map(|count| {
+        let change = world.define(&[json!({"id": "/web", "instances": count})]);
+        world.try_change(change, true).is_ok()
+    });
+    assert_eq!(accepted, [true, false]);
+    world.change(Change::RemoveApp(id("/web")));
+}
+
+#[test]
+fn full_store_replaces_instances_but_adds_none() {
+    let mut world = World::with(2, 0, Config { stored_bytes_max: 10_000, ..Config::default() });
+    world.put(&[app("/web", 1, json!({}))]);
+    world.run(1.0);
+    world.put(&[job(json!({"completions": 40, "parallelism": 40}), "v1")]);
+    world.run(1.0);
+    let (tasks, before) = (world.ids("/job").len(), world.ids("/web"));
+    world.cluster.add_agent();
+    world.kill(&before[0], false).unwrap();
+    world.run(5.0);
+    assert_eq!((world.ids("/job").len(), world.ids("/web").len()), (tasks, 1));
+    assert_ne!(world.ids("/web"), before);
 }
