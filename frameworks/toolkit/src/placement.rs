@@ -8,6 +8,9 @@ use mezzo_types::AgentId;
 
 use crate::{AgentProfile, Allocation, Constraint, Demand, Mismatch, OfferPool, Operator};
 
+/// Number of characters of a constraint in a [`Mismatch`], which schedulers keep for many agents.
+const QUOTED_LENGTH_MAX: usize = 128;
+
 /// The constraints of a set of instances, and the counts that are needed to check them without visiting each instance.
 #[derive(Clone, Debug, Default)]
 pub struct Placement {
@@ -70,7 +73,7 @@ impl Placement {
         let violations = self.constraints.iter().filter_map(|(constraint, counts)| {
             let value = agent.field(constraint.field());
             (!constraint.allows(value, counts, target)).then(|| Mismatch::Constraint {
-                constraint: constraint.to_string(),
+                constraint: constraint.to_string().chars().take(QUOTED_LENGTH_MAX).collect(),
                 value: value.map(str::to_owned),
                 instances: value.and_then(|value| counts.get(value)).copied().unwrap_or(0),
             })

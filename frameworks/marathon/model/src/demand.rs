@@ -26,9 +26,23 @@ impl App {
         }
     }
 
-    /// Returns the parsed `constraints`. Keep the result, because this compiles regular expressions.
-    pub fn placement_constraints(&self) -> Vec<Constraint> {
-        self.constraints.iter().flat_map(|words| parse_constraint(words)).collect()
+    /// Returns the constraints that have no regular expression.
+    pub fn plain_constraints(&self) -> Vec<Constraint> {
+        self.constraints
+            .iter()
+            .filter(|words| !is_pattern(words))
+            .flat_map(|words| parse_constraint(words))
+            .collect()
+    }
+
+    /// Returns the constraints `LIKE` and `UNLIKE`. Do not keep them for every app: a compiled expression can be
+    /// thousands of times larger than its text.
+    pub fn pattern_constraints(&self) -> Vec<Constraint> {
+        self.constraints
+            .iter()
+            .filter(|words| is_pattern(words))
+            .flat_map(|words| parse_constraint(words))
+            .collect()
     }
 
     /// Returns whether instances may run outside the masters' region. As in Marathon, a constraint must ask for that.
@@ -59,6 +73,10 @@ pub(crate) fn parse_constraint(words: &[String]) -> Result<Constraint, Invalid> 
     };
     Constraint::new(field, operator, words.get(2).map(String::as_str))
         .map_err(|error| Invalid::at("/", error))
+}
+
+fn is_pattern(words: &[String]) -> bool {
+    words.get(1).is_some_and(|operator| operator.to_ascii_uppercase().ends_with("LIKE"))
 }
 
 fn volume_demand((volume, persistent): (&Volume, &PersistentVolume)) -> VolumeDemand {

@@ -6,6 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Seconds, Timestamp};
 
+/// The longest time until February 29 falls on the same weekday again.
+const SEARCHED_YEARS: i16 = 40;
+
 /// The key `mezzo.job`. A run starts on request or by the schedule. A job without a schedule also runs when it is
 /// created.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -56,11 +59,22 @@ impl Default for Schedule {
 impl Schedule {
     /// Returns the first scheduled time after `time`, or `None` if the schedule is suspended or has ended.
     pub fn next_after(&self, time: Timestamp) -> Option<Timestamp> {
-        let cron = self.cron.parse::<Cron>().ok().filter(|_| !self.suspended)?;
         let second = Timestamp::from_unix_ms(time.unix_ms() / 1000 * 1000);
         let start = second.to_jiff().to_zoned_datetime(self.zone()?);
+        let cron = self.cron_from(start.year()).parse::<Cron>().ok().filter(|_| !self.suspended)?;
         let next = cron.find_next_occurrence(&start, false).ok()?;
         Some(Timestamp::from_unix_ms(next.timestamp().as_millisecond()))
+    }
+
+    /// Adds a range of years to the expression. The search would otherwise try each second that daylight saving time
+    /// skips, until the year 5000.
+    fn cron_from(&self, year: i16) -> String {
+        let seconds = match self.cron.split_whitespace().count() {
+            1 => return self.cron.clone(),
+            5 => "0 ",
+            _ => "",
+        };
+        format!("{seconds}{} {year}-{}", self.cron, year + SEARCHED_YEARS)
     }
 
     /// Looks the zone up in the built-in database, so that all copies of the scheduler agree.
@@ -96,6 +110,11 @@ mod tests {
     fn next_run_is_strictly_later() {
         assert_eq!(next("@daily", "2026-01-10T23:00:00Z"), "2026-01-11T23:00:00.000Z");
         assert_eq!(next("* * * * * *", "2026-01-10T23:00:00.7Z"), "2026-01-10T23:00:01.000Z");
+    }
+
+    #[test]
+    fn bounded_search_finds_the_rarest_date() {
+        assert_eq!(next("0 12 * 2 1#5", "2072-03-01T00:00:00Z"), "2112-02-29T11:00:00.000Z");
     }
 
     #[test]

@@ -17,6 +17,8 @@ use crate::{App, Invalid, PathId, Timestamp};
 
 /// Maximum size of an app's JSON. The masters store each version, and each task repeats most of the definition.
 const APP_BYTES_MAX: usize = 256 << 10;
+/// Maximum number of dependencies of an app or group. A plan visits those of a group once for each of its apps.
+const DEPENDENCIES_MAX: usize = 256;
 
 /// The scheduler's flags that affect definitions.
 #[derive(Clone, Debug)]
@@ -214,6 +216,10 @@ fn resolve_dependencies<'a>(
     paths: &[String],
     base: impl Fn(&str) -> &'a PathId,
 ) -> Result<BTreeSet<PathId>, Invalid> {
+    if paths.len() > DEPENDENCIES_MAX {
+        let rule = format!("may have at most {DEPENDENCIES_MAX} entries; name a group instead");
+        return Err(Invalid::at("/dependencies", rule));
+    }
     let resolve = |(index, path): (usize, &String)| {
         base(path).join(path).map_err(|error| Invalid::at(format!("/dependencies({index})"), error))
     };

@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 
 /// Maximum length of an id. The ids of tasks and executors add up to 71 bytes, and must be valid file names.
 const BYTES_MAX: usize = 180;
+/// Maximum number of names in an id. Each name can create a group, and each change writes all enclosing groups.
+const SEGMENTS_MAX: usize = 16;
 
 /// The absolute path of an app or group, such as `/shop/web`. The default is the root group, `/`.
 ///
@@ -23,7 +25,7 @@ pub enum PathIdError {
         "invalid name '{0}': use lowercase letters and digits, with hyphens or dots between them"
     )]
     Segment(String),
-    #[error("an id may have at most {BYTES_MAX} characters")]
+    #[error("an id may have at most {BYTES_MAX} characters and {SEGMENTS_MAX} levels")]
     TooLong,
     #[error("'..' must not lead above the root group")]
     AboveRoot,
@@ -50,7 +52,11 @@ impl PathId {
             }
         }
         let id = format!("/{}", segments.join("/"));
-        if id.len() > BYTES_MAX { Err(PathIdError::TooLong) } else { Ok(PathId(id.into())) }
+        if id.len() > BYTES_MAX || segments.len() > SEGMENTS_MAX {
+            Err(PathIdError::TooLong)
+        } else {
+            Ok(PathId(id.into()))
+        }
     }
 
     /// Returns the id with its leading slash.
@@ -177,6 +183,7 @@ mod tests {
         assert_eq!(id("shop").join("/db").unwrap().as_str(), "/db");
         assert_eq!(id("shop").join("../.."), Err(PathIdError::AboveRoot));
         assert_eq!(id("shop").join(&"a".repeat(178)), Err(PathIdError::TooLong));
+        assert_eq!(id("shop").join(&"a/".repeat(16)), Err(PathIdError::TooLong));
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BinaryHeap};
 use std::sync::Arc;
 
 use mezzo_marathon_model::{App, Launch};
-use mezzo_toolkit::{Allocation, Demand, Mismatch};
+use mezzo_toolkit::{Allocation, Demand, Mismatch, Placement};
 use mezzo_types::{AgentId, Now};
 
 use super::Workload;
@@ -21,6 +21,7 @@ use crate::{Goal, Instance, InstanceId, OfferStatistics, Task};
 struct Attempt<'a> {
     app: &'a Arc<App>,
     demand: Demand,
+    patterns: Placement,
     enforce_role: bool,
     /// For an app with one instance per agent, the instances that wait for their agents.
     idle_by_agent: BTreeMap<AgentId, InstanceId>,
@@ -60,7 +61,9 @@ impl Workload {
         let vacant = self.instances.marked(Mark::Vacant).take_while(|_| is_per_agent);
         let idle = vacant.filter_map(|key| self.idle_instance(key));
         let idle_by_agent = idle.map(|idle| (idle.agent.id.clone(), idle.id.clone())).collect();
-        let mut attempt = Attempt { app, demand: app.demand(), enforce_role, idle_by_agent };
+        let patterns = Placement::new(app.pattern_constraints());
+        let mut attempt =
+            Attempt { app, demand: app.demand(), patterns, enforce_role, idle_by_agent };
 
         let rank = |workload: &Workload, offer: &Offer| {
             (workload.instances.placement(app).crowding(offer.agent()), offer.launches())
@@ -114,7 +117,7 @@ impl Workload {
             let allocation = offer.take(&attempt.demand, &instance.id, may_create, cx)?;
             (instance.id.clone(), (instance.run, instance.index), allocation)
         } else {
-            self.check_agent(attempt.app, offer, cx)?;
+            self.check_agent(attempt, offer, cx)?;
             let new_id = InstanceId { app: self.id().clone(), uuid: cx.ids.next_uuid() };
             let allocation = offer.take(&attempt.demand, &new_id, true, cx)?;
             let key = self.next_slot();
@@ -126,8 +129,13 @@ impl Workload {
     }
 
     /// Checks that an instance that is not bound to the offer's agent may start there.
-    fn check_agent(&self, app: &App, offer: &Offer, cx: &Context) -> Result<(), Vec<Mismatch>> {
-        let capacity = self.capacity();
+    fn check_agent(
+        &self,
+        attempt: &Attempt,
+        offer: &Offer,
+        cx: &Context,
+    ) -> Result<(), Vec<Mismatch>> {
+        let (app, capacity) = (attempt.app, self.capacity());
         if self.kind() == Kind::Resident && capacity.missing_slots(&self.instances) == 0 {
             return Err(vec![Mismatch::Reservation]);
         }
@@ -135,6 +143,7 @@ impl Workload {
         if mismatches.is_empty() && self.instances.target().matches(app) {
             mismatches = self.instances.occupancy().check(offer.agent(), capacity.desired);
         }
+        mismatches.extend(attempt.patterns.check(offer.agent(), capacity.desired));
         mismatches.extend(offer.check_maintenance(cx));
         let reuses_record = self.kind() == Kind::Movable && self.instances.count(Mark::Vacant) > 0;
         if !reuses_record && cx.store.bytes() > cx.config.stored_bytes_ceiling() {

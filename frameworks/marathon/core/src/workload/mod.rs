@@ -131,7 +131,8 @@ impl Workload {
         }
         self.aim_at(app.clone(), cx);
         if self.kind() == Kind::PerAgent {
-            let rules = Placement::new(app.placement_constraints());
+            let rules =
+                Placement::new([app.plain_constraints(), app.pattern_constraints()].concat());
             for id in self.instances.ids(|instance| !rules.check(&instance.agent, 1).is_empty()) {
                 self.instances.stop(&id, Goal::Decommissioned, cx);
             }

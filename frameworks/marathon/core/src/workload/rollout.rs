@@ -2,10 +2,11 @@
 //! a failover need no rules of their own.
 
 use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap};
 use std::sync::Arc;
 
 use mezzo_marathon_model::{App, KillSelection};
-use mezzo_toolkit::{Operator, Placement};
+use mezzo_toolkit::{Constraint, Operator, Placement};
 
 use super::instances::Instances;
 use super::slots::{SlotKey, Slots};
@@ -128,26 +129,55 @@ fn surplus_slots(slots: &Slots, desired: u32) -> Vec<SlotKey> {
     }
     let app = &slots.target().app;
     let best = |key| slots.slot(key).iter().max_by_key(|instance| instance.phase());
-    let health = |instance: &Instance| instance.phase().min(Phase::Ready);
+
     let sign = if app.kill_selection == KillSelection::OldestFirst { 1 } else { -1 };
     let mut candidates = Vec::from_iter(slots.marked(Mark::Member).filter_map(best));
     candidates.sort_by_key(|instance| {
         (health(instance), sign * instance.task.staged_at.unix_ms(), Reverse(instance.index))
     });
 
-    let mut groups = app.placement_constraints();
+    let mut groups = app.plain_constraints();
     groups.retain(|constraint| matches!(constraint.operator(), Operator::GroupBy(_)));
     if !groups.is_empty() && desired > 0 {
-        let mut placement = Placement::new(groups);
-        candidates.iter().for_each(|instance| placement.add(&instance.agent));
-        for chosen in 0..surplus {
-            let rank = |instance: &Instance| {
-                (health(instance), Reverse(placement.crowding(&instance.agent)))
-            };
-            let worst = (chosen..candidates.len()).min_by_key(|&index| rank(candidates[index]));
-            candidates[chosen..=worst.unwrap_or(chosen)].rotate_right(1);
-            placement.remove(&candidates[chosen].agent);
-        }
+        candidates = balanced(candidates, &groups).take(surplus).collect();
     }
     candidates[..surplus].iter().map(|instance| (instance.run, instance.index)).collect()
+}
+
+/// Yields the instances by health, and then always from the most crowded group and agent. Ties keep their order.
+fn balanced<'a>(
+    instances: Vec<&'a Instance>,
+    groups: &[Constraint],
+) -> impl Iterator<Item = &'a Instance> {
+    // The order within a group is fixed, so each step compares groups instead of instances.
+    let mut placement = Placement::new(groups.to_vec());
+    let mut queues: BTreeMap<_, BinaryHeap<_>> = BTreeMap::new();
+    for (position, instance) in instances.iter().enumerate().rev() {
+        placement.add(&instance.agent);
+        let values = Vec::from_iter(groups.iter().map(|group| instance.agent.field(group.field())));
+        let entry = (placement.instances_on(&instance.agent.id), Reverse(position));
+        queues.entry((health(instance), values)).or_default().push(entry);
+    }
+    let mut queues = Vec::from_iter(queues.into_values());
+    let mut ranks = BinaryHeap::from_iter((0..queues.len()).map(|queue| Reverse((None, queue))));
+    std::iter::from_fn(move || {
+        loop {
+            let Reverse((queued, queue)) = ranks.pop()?;
+            let Some(&(_, Reverse(position))) = queues[queue].peek() else { continue };
+            let instance = instances[position];
+            // Ranks only grow, so it is enough to correct a rank when it reaches the front.
+            let rank =
+                Some((health(instance), Reverse(placement.crowding(&instance.agent)), position));
+            ranks.push(Reverse((rank, queue)));
+            if rank == queued {
+                queues[queue].pop();
+                placement.remove(&instance.agent);
+                return Some(instance);
+            }
+        }
+    })
+}
+
+fn health(instance: &Instance) -> Phase {
+    instance.phase().min(Phase::Ready)
 }

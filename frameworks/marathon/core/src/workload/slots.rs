@@ -43,10 +43,10 @@ pub(super) struct Slots {
 
 impl Slots {
     pub fn new(target: Target, instances: impl IntoIterator<Item = Instance>) -> Slots {
-        let constraints = target.app.placement_constraints();
+        let constraints = target.app.plain_constraints();
         let mut limits = constraints.clone();
         limits.retain(|limit| matches!(limit.operator(), Operator::Unique | Operator::MaxPer(_)));
-        let earlier = target.fallback.as_deref().map(App::placement_constraints);
+        let earlier = target.fallback.as_deref().map(App::plain_constraints);
         let mut slots = Slots {
             target,
             slots: BTreeMap::new(),

@@ -212,3 +212,14 @@ fn remote_region_needs_a_constraint() {
     world.run(1.0);
     assert_eq!([agents(&world, "/near"), agents(&world, "/far")], [[1, 1], [0, 0]]);
 }
+
+#[test]
+fn scaling_down_balances_racks_and_their_agents() {
+    let fields = json!({"constraints": [["rack", "GROUP_BY", "2"]]});
+    let mut world = World::running(3, &[app("/web", 24, fields)]);
+    world.put(&[json!({"id": "/web", "instances": 4})]);
+    world.run(5.0);
+    let mut remaining = agents(&world, "/web");
+    remaining.sort_unstable();
+    assert_eq!(remaining, [0, 1, 1, 2]);
+}

@@ -58,3 +58,9 @@ fn apply_patches_and_enables_rollback_for_changed_apps() {
     assert_eq!(json!(changed.env), json!({ "B": "b", "C": "c" }));
     assert_eq!(changed.mezzo.on_failure, Some(OnFailure::Rollback));
 }
+
+#[test]
+fn dependencies_are_limited() {
+    let body = json!({ "dependencies": vec!["/db"; 257] });
+    assert_eq!(paths(shop(body).unwrap_err()), ["/dependencies"]);
+}
