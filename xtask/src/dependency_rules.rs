@@ -3,7 +3,7 @@
 //! 1. *Pure*: the crates in `PURE`, such as the master's and the agent's cores, must do no I/O. They must not depend
 //!    on an I/O crate, even transitively.
 //! 2. *Wall*: master crates and agent crates must not depend on each other. Only the command line tool, tests and
-//!    benches may depend on both.
+//!    benches may depend on both. All other crates, such as the frameworks, may depend on neither.
 //! 3. *One importer*: some dependencies are reserved for one crate, such as `rocksdb` for `mezzo-store`. No crate may
 //!    depend on `mezzo-agent-simulated`.
 //! 4. *Thin xtask*: `xtask` depends on no other crate of the workspace.
@@ -80,12 +80,15 @@ const ONE_IMPORTER: &[(&str, &str)] = &[
 /// `containerizer` share only the types in `container`, and only `containerizer` may use `launcher`. A new crate must
 /// be listed here before it can depend on another agent crate.
 const AGENT_LAYERS: &[(&str, &[&str])] = &[
-    ("mezzo-agent", &["accounting", "container", "containerizer", "core", "images", "sys"]),
+    (
+        "mezzo-agent",
+        &["accounting", "container", "containerizer", "core", "dns", "images", "network", "sys"],
+    ),
     ("mezzo-agent-simulated", &["container", "core"]),
     ("mezzo-agent-core", &["container"]),
     (
         "mezzo-agent-containerizer",
-        &["accounting", "container", "disk", "images", "launcher", "sys"],
+        &["accounting", "container", "disk", "images", "launcher", "network", "sys"],
     ),
     ("mezzo-agent-disk", &["sys"]),
     ("mezzo-agent-images", &[]),
@@ -323,6 +326,8 @@ mod tests {
             ("mezzo-master", "mezzo-agent-core", "not part of the agent"),
             ("mezzo-agent", "mezzo-master", "not part of the master"),
             ("mezzo-types", "mezzo-master-core", "not part of the master"),
+            ("mezzo-marathon", "mezzo-master-state", "not part of the master"),
+            ("mezzo-toolkit", "mezzo-agent-core", "not part of the agent"),
             ("mezzo-master", "rocksdb", "only mezzo-store may"),
             ("mezzo-agent", "raft", "only mezzo-replicated-log may"),
             ("mezzo-agent", "cgroups-rs", "only mezzo-agent-containerizer may"),
