@@ -7,8 +7,9 @@ import { Field } from "./Field";
 import { Notice } from "./Notice";
 
 interface ActionProps extends Appearance {
-  /** Verb on the button, and on the dialog's submit button. */
   label: string;
+  /** Verb on the dialog's submit button; `label` by default. */
+  submitLabel?: string;
   title: string;
   /** Performs the action. If it throws, the dialog stays open and shows the error. */
   run: (form: FormData) => Promise<unknown>;
@@ -58,7 +59,7 @@ function ActionDialog(props: ActionProps & { onClose: () => void }) {
             variant={variant === "danger" ? "danger" : "primary"}
             disabled={isPending || typed !== confirmText}
           >
-            {label}
+            {props.submitLabel ?? label}
           </Button>
         </footer>
       </form>

@@ -1,0 +1,46 @@
+import { useWatch } from "../api/hooks";
+import type { Overview } from "../api/protocol";
+import { Chart } from "../components/Chart";
+import { formatCount, formatNumber } from "../format";
+import { CPUS, MEMORY } from "../resources";
+
+export function AllocationCharts({ overview }: { overview: Overview }) {
+  const { total, allocated, tasks, agents, frameworks } = overview;
+  const history = useWatch("history", {}).data ?? [];
+  // The current values are newer than the last sample, even if the browser's clock is behind.
+  const time = Math.max(Date.now() / 1000, history.at(-1)?.time ?? 0);
+  const points = [...history, { time, total, allocated, tasks }];
+
+  return (
+    <div className="grid">
+      {[CPUS, MEMORY].map(({ name, label, format }) => {
+        const capacity = total[name] ?? 0;
+        return (
+          <Chart
+            key={name}
+            title={label}
+            note={`${format(capacity - (allocated[name] ?? 0))} free`}
+            points={points}
+            series={[
+              {
+                label: `of ${format(capacity)} allocated`,
+                value: (point) => point.allocated[name] ?? 0,
+              },
+            ]}
+            limit={capacity}
+            format={format}
+          />
+        );
+      })}
+      <Chart
+        title="Tasks"
+        note={formatCount(agents.active ?? 0, "active agent")}
+        points={points}
+        series={[
+          { label: `in ${formatCount(frameworks, "framework")}`, value: (point) => point.tasks },
+        ]}
+        format={formatNumber}
+      />
+    </div>
+  );
+}

@@ -1,0 +1,88 @@
+import { Link } from "wouter";
+import { useWatch } from "../api/hooks";
+import type { ClusterEvent, Overview, Severity } from "../api/protocol";
+import { Deployments } from "../apps/Deployments";
+import { type Tone, ToneIcon } from "../components/Badge";
+import { Card } from "../components/Card";
+import { Loaded } from "../components/Loaded";
+import { Page } from "../components/Page";
+import { Empty } from "../components/Placeholder";
+import { Time } from "../components/Time";
+import { targetPath } from "../paths";
+import { AllocationCharts } from "./AllocationCharts";
+import { ClusterMap } from "./ClusterMap";
+import "./OverviewPage.css";
+
+const TONES: Record<Severity, Tone> = { info: "idle", warning: "warning", critical: "bad" };
+
+export function OverviewPage() {
+  const remote = useWatch("overview", {});
+  const { cluster, version } = remote.data ?? {};
+  return (
+    <Page
+      title="Overview"
+      command="mezzo top"
+      status={cluster && <span className="tag">{cluster}</span>}
+      actions={version && <span className="muted">Mezzo {version}</span>}
+    >
+      <Loaded remote={remote}>
+        {(overview) => (
+          <>
+            <Health overview={overview} />
+            <AllocationCharts overview={overview} />
+            <div className="split">
+              <ClusterMap />
+              <div className="stack">
+                <Deployments />
+                <Events events={overview.events} />
+              </div>
+            </div>
+          </>
+        )}
+      </Loaded>
+    </Page>
+  );
+}
+
+function Health({ overview: { summary, problems } }: { overview: Overview }) {
+  const worst = problems.find(({ severity }) => severity !== "info");
+  return (
+    <section className="card health" aria-label="Health">
+      <p>
+        <ToneIcon tone={worst ? TONES[worst.severity] : "good"} />
+        <strong>{summary}</strong>
+      </p>
+      {problems.map(({ message, target }) => (
+        <Link key={message} href={targetPath(target)}>
+          {message}
+        </Link>
+      ))}
+    </section>
+  );
+}
+
+function Events({ events }: { events: ClusterEvent[] }) {
+  return (
+    <Card title="Latest events" flush>
+      {events.length === 0 ? (
+        <Empty title="No events since the last election" />
+      ) : (
+        <ol className="activity">
+          {events.map(({ severity, message, target, time }) => (
+            <li key={`${time} ${targetPath(target)} ${message}`}>
+              <Link href={targetPath(target)} title={message}>
+                {severity === "info" ? (
+                  <span className="activity-dot" />
+                ) : (
+                  <ToneIcon tone={TONES[severity]} />
+                )}
+                <span className="truncate">{message}</span>
+                <Time at={time} />
+              </Link>
+            </li>
+          ))}
+        </ol>
+      )}
+    </Card>
+  );
+}

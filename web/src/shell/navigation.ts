@@ -1,0 +1,42 @@
+import {
+  Box,
+  CalendarClock,
+  Crown,
+  Gauge,
+  HardDrive,
+  Layers,
+  Scale,
+  Server,
+  Workflow,
+  Wrench,
+} from "lucide-react";
+
+export const NAVIGATION = [
+  { title: null, screens: [{ label: "Overview", href: "/", icon: Gauge, keys: "g o" }] },
+  {
+    title: "Workloads",
+    screens: [
+      { label: "Apps", href: "/apps", icon: Layers, keys: "g s" },
+      { label: "Jobs", href: "/jobs", icon: CalendarClock, keys: "g j" },
+      { label: "Tasks", href: "/tasks", icon: Box, keys: "g t" },
+      { label: "Frameworks", href: "/frameworks", icon: Workflow, keys: "g f" },
+    ],
+  },
+  {
+    title: "Resources",
+    screens: [
+      { label: "Agents", href: "/agents", icon: Server, keys: "g a" },
+      { label: "Roles", href: "/roles", icon: Scale, keys: "g r" },
+      { label: "Volumes", href: "/volumes", icon: HardDrive, keys: "g v" },
+    ],
+  },
+  {
+    title: "Operations",
+    screens: [
+      { label: "Masters", href: "/masters", icon: Crown, keys: "g m" },
+      { label: "Maintenance", href: "/maintenance", icon: Wrench, keys: "g w" },
+    ],
+  },
+];
+
+export const SCREENS = NAVIGATION.flatMap((group) => group.screens);

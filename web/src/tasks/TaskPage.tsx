@@ -1,0 +1,72 @@
+import { useLocation } from "wouter";
+import { connection } from "../api/connection";
+import { usePermission, useWatch } from "../api/hooks";
+import type { TaskDetail } from "../api/protocol";
+import { ActionButton } from "../components/ActionButton";
+import { MissingPage } from "../components/MissingPage";
+import { Page } from "../components/Page";
+import { TaskFiles } from "../files/TaskFiles";
+import { shellQuote } from "../format";
+import { usePathSegments } from "../hooks/usePathSegments";
+import { useShortcuts } from "../hooks/useShortcuts";
+import { TaskLogs } from "../logs/TaskLogs";
+import { agentPath, taskPath } from "../paths";
+import { TaskState } from "./TaskState";
+import { TaskSummary } from "./TaskSummary";
+import { TaskList } from "./TaskTable";
+
+const LIST = { label: "Tasks", href: "/tasks" };
+const COMMANDS: Partial<Record<string, string>> = { logs: "logs --follow", files: "fs" };
+
+export default function TaskPage() {
+  const [, frameworkId = "", taskId = "", tab = ""] = usePathSegments();
+  const [, navigate] = useLocation();
+  const path = taskPath({ frameworkId, taskId });
+  // In the list of runs, the key opens the logs of the focused row.
+  useShortcuts(tab === "runs" ? {} : { l: () => navigate(`${path}/logs`) });
+
+  const remote = useWatch("task", { frameworkId, taskId });
+  const task = remote.data;
+  if (!task) return <MissingPage kind="Task" id={taskId} list={LIST} remote={remote} />;
+
+  return (
+    <Page
+      title={task.name || taskId}
+      crumbs={[{ label: task.hostname || task.agentId, href: agentPath(task.agentId) }]}
+      command={`mezzo ${COMMANDS[tab] ?? "explain task"} ${shellQuote(taskId)}`}
+      status={<TaskState task={task} />}
+      actions={task.endedAt === null && <Kill task={task} />}
+      fill={tab !== ""}
+      tabs={[
+        { label: "Summary", href: path },
+        { label: "Logs", href: `${path}/logs` },
+        { label: "Files", href: `${path}/files` },
+        { label: "Runs", href: `${path}/runs` },
+      ]}
+    >
+      {tab === "" && <TaskSummary task={task} />}
+      {tab === "logs" && <TaskLogs task={task} />}
+      {tab === "files" && <TaskFiles task={task} />}
+      {tab === "runs" && <TaskList scope={{ name: task.name }} />}
+    </Page>
+  );
+}
+
+function Kill({ task }: { task: TaskDetail }) {
+  const { frameworkId, taskId } = task;
+  return (
+    <ActionButton
+      label="Kill"
+      variant="danger"
+      title={`Kill ${task.name}?`}
+      command={`mezzo kill ${shellQuote(taskId)}`}
+      denied={usePermission("teardown_frameworks", task.frameworkPrincipal)}
+      run={() => connection.call("killTask", { frameworkId, taskId })}
+    >
+      <p>
+        The task gets its stop signal, and SIGKILL after its grace period. Its framework may start a
+        replacement.
+      </p>
+    </ActionButton>
+  );
+}

@@ -1,0 +1,100 @@
+import { Link } from "wouter";
+import type { TaskDetail, TaskStatus } from "../api/protocol";
+import { Card } from "../components/Card";
+import { Copy } from "../components/Copy";
+import { Fact, Facts } from "../components/Facts";
+import { Notice } from "../components/Notice";
+import { Tags } from "../components/Tags";
+import { Time } from "../components/Time";
+import { formatConstant } from "../format";
+import { agentPath, frameworkPath, rolePath } from "../paths";
+import { formatAmounts } from "../resources";
+import { TaskState, taskTone } from "./TaskState";
+import { TaskUsage } from "./TaskUsage";
+import "./TaskSummary.css";
+
+export function TaskSummary({ task }: { task: TaskDetail }) {
+  const history = (
+    <Card title="History">
+      <ol className="task-history">
+        {task.statuses.map((status, index) => <Status key={index} status={status} />).reverse()}
+      </ol>
+      {task.statuses.length === 0 && <p className="muted">The agent has not reported yet.</p>}
+    </Card>
+  );
+  const isRunning = task.state === "TASK_RUNNING";
+  return (
+    <>
+      {!isRunning && task.message && <Notice tone={taskTone(task.state)}>{task.message}</Notice>}
+      <div className="split">
+        <div className="stack">{isRunning ? <TaskUsage task={task} /> : history}</div>
+        <div className="stack">
+          <Details task={task} />
+          {isRunning && history}
+        </div>
+      </div>
+    </>
+  );
+}
+
+function Status({ status }: { status: TaskStatus }) {
+  const { time, message, reason, source, exitCode, signal, outOfMemory } = status;
+  const causes = [
+    outOfMemory && "Out of memory",
+    exitCode !== null && `Exit code ${exitCode}`,
+    signal !== null && `Signal ${signal}`,
+    reason && formatConstant(reason),
+    source && `Reported by the ${formatConstant(source).toLowerCase()}`,
+  ];
+  return (
+    <li>
+      <div className="row">
+        <TaskState task={status} />
+        {time !== null && <Time at={time} absolute />}
+      </div>
+      <div className="task-history-cause">
+        {message && <p>{message}</p>}
+        <p className="muted">{causes.filter(Boolean).join(" · ")}</p>
+      </div>
+    </li>
+  );
+}
+
+function Details({ task }: { task: TaskDetail }) {
+  const addresses = [...task.ports.map((port) => `${task.hostname}:${port}`), ...task.ipAddresses];
+  return (
+    <Card title="Details">
+      <Facts>
+        <Fact label="Id">
+          <Copy text={task.taskId} />
+        </Fact>
+        <Fact label="Framework">
+          <Link href={frameworkPath(task.frameworkId)}>
+            {task.frameworkName || task.frameworkId}
+          </Link>
+        </Fact>
+        <Fact label="Agent">
+          <Link href={agentPath(task.agentId)}>{task.hostname || task.agentId}</Link>
+        </Fact>
+        <Fact label="Role">{task.role && <Link href={rolePath(task.role)}>{task.role}</Link>}</Fact>
+        <Fact label="Addresses">
+          {addresses.length > 0 &&
+            addresses.map((address) => (
+              <div key={address}>
+                <Copy text={address} />
+              </div>
+            ))}
+        </Fact>
+        <Fact label="Image">{task.image && <Copy text={task.image} />}</Fact>
+        <Fact label="User">{task.user}</Fact>
+        <Fact label="Requests">{formatAmounts(task.resources)}</Fact>
+        <Fact label="Limits">{formatAmounts(task.limits)}</Fact>
+        <Fact label="Started">{task.startedAt && <Time at={task.startedAt} />}</Fact>
+        <Fact label="Ended">{task.endedAt && <Time at={task.endedAt} />}</Fact>
+        <Fact label="Labels">
+          <Tags values={task.labels} />
+        </Fact>
+      </Facts>
+    </Card>
+  );
+}

@@ -1,0 +1,39 @@
+import { connection } from "../api/connection";
+import { usePermission } from "../api/hooks";
+import { callOperator } from "../api/operator";
+import type { StoredVolume } from "../api/protocol";
+import { ActionButton } from "../components/ActionButton";
+import { shellQuote } from "../format";
+
+interface DestroyVolumeProps {
+  volume: StoredVolume & { agentId: string; principal?: string };
+  onDestroyed?: () => void;
+}
+
+export function DestroyVolume({ volume, onDestroyed }: DestroyVolumeProps) {
+  const { agentId, role, name, resource, principal } = volume;
+  const denied = usePermission("destroy_volumes", principal);
+
+  async function destroy() {
+    if (resource) {
+      await callOperator("DESTROY_VOLUMES", { agent_id: { value: agentId }, volumes: [resource] });
+    } else {
+      await connection.call("removeVolume", { agentId, role, name });
+    }
+    onDestroyed?.();
+  }
+
+  return (
+    <ActionButton
+      label="Destroy"
+      variant="danger"
+      title="Destroy this volume?"
+      confirmText={name}
+      command={`mezzo volumes rm --agent ${shellQuote(agentId)} ${shellQuote(name)}`}
+      denied={principal === undefined ? undefined : denied}
+      run={destroy}
+    >
+      <p>All data in the volume is deleted. This cannot be undone.</p>
+    </ActionButton>
+  );
+}
