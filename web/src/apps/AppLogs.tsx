@@ -1,0 +1,46 @@
+import { Segments } from "../components/Filters";
+import { Loaded } from "../components/Loaded";
+import { Notice } from "../components/Notice";
+import { formatNumber } from "../format";
+import { useQueryParameter } from "../hooks/useQueryParameter";
+import { LogViewer } from "../logs/LogViewer";
+import { type AppProps, useAppTasks } from "./api";
+import { shortInstanceId } from "./paths";
+
+/** Each task takes two streams through the master. */
+const TASKS_MAX = 20;
+
+const SCOPES = [
+  { value: "active", label: "Active tasks" },
+  { value: "all", label: "With ended" },
+];
+
+export function AppLogs(props: AppProps) {
+  const { app, ready } = props.status;
+  // The output of a job, or of an app that keeps crashing, is in the tasks that have ended.
+  const [scope, setScope] = useQueryParameter(
+    "tasks",
+    app.mezzo.job || ready === 0 ? "all" : "active",
+  );
+  const tasks = useAppTasks(props, TASKS_MAX, scope === "all" ? undefined : scope);
+  return (
+    <Loaded remote={tasks}>
+      {({ rows, total }) => (
+        <>
+          {total > TASKS_MAX && (
+            <Notice tone="idle">
+              This is the output of the newest {TASKS_MAX} of {formatNumber(total)} tasks.
+            </Notice>
+          )}
+          <LogViewer
+            tasks={rows
+              .toReversed()
+              .map((task) => ({ ...task, label: shortInstanceId(task.taskId) }))}
+          >
+            <Segments label="Tasks" value={scope} options={SCOPES} onChange={setScope} />
+          </LogViewer>
+        </>
+      )}
+    </Loaded>
+  );
+}

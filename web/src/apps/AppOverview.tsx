@@ -1,0 +1,40 @@
+import { Stat, Stats } from "../components/Stats";
+import { Time } from "../components/Time";
+import { AppExplanation } from "../explain/AppExplanation";
+import { formatMebibytes, formatNumber } from "../format";
+import type { AppProps } from "./api";
+import { Configuration } from "./Configuration";
+import { DeploymentProgress } from "./DeploymentProgress";
+import { Instances } from "./Instances";
+
+export function AppOverview(props: AppProps) {
+  const { status } = props;
+  const { app, ready, target, deployment } = status;
+  return (
+    <>
+      <AppExplanation status={status} />
+      {deployment && <DeploymentProgress status={status} deployment={deployment} />}
+      <Stats>
+        <Stat
+          label="Ready instances"
+          detail={app.healthChecks ? "Passing their health check" : "No health check"}
+        >
+          {ready} / {target}
+        </Stat>
+        <Stat label="CPUs" detail={`${formatNumber(app.cpus)} per instance`}>
+          {formatNumber(app.cpus * target)}
+        </Stat>
+        <Stat label="Memory" detail={`${formatMebibytes(app.mem)} per instance`}>
+          {formatMebibytes(app.mem * target)}
+        </Stat>
+        <Stat label="Changed" detail={<Time at={app.version} absolute />}>
+          <Time at={app.version} />
+        </Stat>
+      </Stats>
+      <div className="split">
+        <Instances {...props} />
+        <Configuration {...props} />
+      </div>
+    </>
+  );
+}

@@ -1,0 +1,67 @@
+import { Redirect, useLocation } from "wouter";
+import { Notice } from "../components/Notice";
+import { Page } from "../components/Page";
+import { useShortcuts } from "../hooks/useShortcuts";
+import { AppActions } from "./actions/AppActions";
+import { JobActions } from "./actions/JobActions";
+import type { AppProps } from "./api";
+import { AppEvents } from "./AppEvents";
+import { AppLogs } from "./AppLogs";
+import { AppOverview } from "./AppOverview";
+import { AppVersions } from "./AppVersions";
+import { DeploymentOutcome } from "./DeploymentProgress";
+import { JobOverview } from "./JobOverview";
+import { kindOf } from "./model";
+import { appPath, crumbsOf, lastSegment } from "./paths";
+import { AppBadge } from "./states";
+
+const SECTIONS = [
+  { name: "", label: "Overview", Content: Overview },
+  { name: "logs", label: "Logs", Content: AppLogs },
+  { name: "versions", label: "Versions", Content: AppVersions },
+  { name: "events", label: "Events", Content: AppEvents },
+];
+
+interface AppPageProps extends AppProps {
+  section: string;
+  /** The reason why `status` is out of date. */
+  error?: Error;
+}
+
+export function AppPage({ status, frameworkId, section, error }: AppPageProps) {
+  const { id } = status.app;
+  const kind = kindOf(status.app);
+  const path = appPath(id, kind);
+  const [location, navigate] = useLocation();
+  useShortcuts({
+    l: () => document.activeElement?.closest("[data-logs]") ?? navigate(`${path}/logs`),
+  });
+
+  const Content = SECTIONS.find(({ name }) => name === section)?.Content;
+  // A link from a task cannot know whether the task belongs to a job.
+  if (!Content || !location.startsWith(path)) return <Redirect to={path} replace />;
+  return (
+    <Page
+      title={lastSegment(id)}
+      crumbs={crumbsOf(id, kind)}
+      command={`mezzo ${section === "versions" ? "app" : kind} ${section || "show"} ${id}`}
+      status={<AppBadge status={status} />}
+      actions={kind === "job" ? <JobActions status={status} /> : <AppActions status={status} />}
+      tabs={SECTIONS.map(({ name, label }) => ({ label, href: name ? `${path}/${name}` : path }))}
+      fill={section === "logs"}
+    >
+      {error && (
+        <Notice tone="warning">
+          The state of this {kind} is out of date: {error.message}
+        </Notice>
+      )}
+      <DeploymentOutcome running={status.deployment} />
+      <Content status={status} frameworkId={frameworkId} />
+    </Page>
+  );
+}
+
+function Overview(props: AppProps) {
+  const { job } = props.status.app.mezzo;
+  return job ? <JobOverview {...props} job={job} /> : <AppOverview {...props} />;
+}

@@ -1,0 +1,135 @@
+import { Box, CalendarClock, Folder } from "lucide-react";
+import { Copy } from "../components/Copy";
+import { Meter } from "../components/Meter";
+import { type Column, Table } from "../components/Table";
+import { Time } from "../components/Time";
+import { formatMebibytes, formatNumber } from "../format";
+import { type AppStatus, commandOf, type Kind, routesOf } from "./model";
+import { appPath, groupPath, groupsOf, lastSegment, LIST_TITLES } from "./paths";
+import { AppBadge } from "./states";
+
+interface TreeRow {
+  id: string;
+  depth: number;
+  /** Missing for a group. */
+  status?: AppStatus;
+}
+
+const STATE: Column<AppStatus> = {
+  title: "State",
+  width: 130,
+  cell: (status) => <AppBadge status={status} />,
+};
+const PROGRAM: Column<AppStatus> = {
+  title: "Image or command",
+  from: "wide",
+  cell: ({ app }) => (
+    <code className="muted">{app.container?.docker?.image ?? commandOf(app)}</code>
+  ),
+};
+
+const COLUMNS: Record<Kind, Column<AppStatus>[]> = {
+  app: [
+    STATE,
+    {
+      title: "Ready",
+      width: 140,
+      from: "medium",
+      cell: ({ ready, target }) => (
+        <Meter label="Ready instances" value={ready} max={target}>
+          {ready} / {target}
+        </Meter>
+      ),
+    },
+    PROGRAM,
+    { title: "Address", from: "wide", cell: (status) => <FirstRoute status={status} /> },
+    {
+      title: "CPUs",
+      width: 60,
+      align: "right",
+      from: "medium",
+      cell: ({ app, target }) => formatNumber(app.cpus * target),
+    },
+    {
+      title: "Memory",
+      width: 90,
+      align: "right",
+      from: "medium",
+      cell: ({ app, target }) => formatMebibytes(app.mem * target),
+    },
+    {
+      title: "Changed",
+      width: 110,
+      align: "right",
+      from: "wide",
+      cell: ({ app }) => <Time at={app.version} />,
+    },
+  ],
+  job: [
+    STATE,
+    PROGRAM,
+    {
+      title: "Schedule",
+      width: 140,
+      from: "medium",
+      cell: ({ app }) => <code>{app.mezzo.job?.schedule?.cron}</code>,
+    },
+    {
+      title: "Last run",
+      width: 110,
+      align: "right",
+      from: "medium",
+      cell: ({ lastRun }) => lastRun && <Time at={lastRun.startedAt} />,
+    },
+    {
+      title: "Next run",
+      width: 110,
+      align: "right",
+      from: "medium",
+      cell: ({ nextRunAt }) => nextRunAt && <Time at={nextRunAt} />,
+    },
+  ],
+};
+
+/** Shows apps, which are ordered by id, below their groups. */
+export function AppTree({ kind, root, apps }: { kind: Kind; root: string; apps: AppStatus[] }) {
+  const columns = COLUMNS[kind].map((column) => ({
+    ...column,
+    cell: ({ status }: TreeRow) => status && column.cell(status),
+  }));
+  return (
+    <Table
+      label={LIST_TITLES[kind]}
+      rows={treeRows(root, apps)}
+      rowKey={({ id }) => id}
+      columns={[{ title: "Name", cell: (row) => <Name {...row} /> }, ...columns]}
+      href={({ id, status }) => (status ? appPath(id, kind) : groupPath(id, kind))}
+      logsHref={({ id, status }) => (status ? `${appPath(id, kind)}/logs` : "")}
+    />
+  );
+}
+
+function treeRows(root: string, apps: AppStatus[]): TreeRow[] {
+  const rows = new Map<string, TreeRow>();
+  for (const status of apps) {
+    const groups = groupsOf(status.app.id).filter((id) => id.length > root.length);
+    groups.forEach((id, depth) => rows.set(id, { id, depth }));
+    rows.set(status.app.id, { id: status.app.id, depth: groups.length, status });
+  }
+  return [...rows.values()];
+}
+
+function Name({ id, depth, status }: TreeRow) {
+  const Icon = status?.app.mezzo.job ? CalendarClock : Box;
+  return (
+    <span className="tree-name" data-group={!status} style={{ paddingLeft: `${depth * 1.75}em` }}>
+      {status ? <Icon /> : <Folder />}
+      <span className="truncate">{lastSegment(id)}</span>
+    </span>
+  );
+}
+
+function FirstRoute({ status }: { status: AppStatus }) {
+  const [route] = routesOf(status);
+  return route && <Copy text={route} />;
+}

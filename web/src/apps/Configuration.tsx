@@ -1,0 +1,68 @@
+import { Link } from "wouter";
+import { LinkButton } from "../components/Button";
+import { Card } from "../components/Card";
+import { Copy } from "../components/Copy";
+import { Fact, Facts } from "../components/Facts";
+import { Time } from "../components/Time";
+import { formatCount, formatDuration, formatMebibytes } from "../format";
+import { rolePath, taskPath } from "../paths";
+import type { AppProps } from "./api";
+import { commandOf, type HealthCheck, routesOf } from "./model";
+
+/** The narrow column of an app's or job's overview. */
+export function Configuration(props: AppProps) {
+  const { app } = props.status;
+  const image = app.container?.docker?.image;
+  const command = commandOf(app);
+  return (
+    <div className="stack">
+      <LastFailure {...props} />
+      <Card title="Configuration">
+        <Facts>
+          <Fact label="Id">
+            <Copy text={app.id} />
+          </Fact>
+          {routesOf(props.status).map((route) => (
+            <Fact key={route} label="Route">
+              <Copy text={route} />
+            </Fact>
+          ))}
+          <Fact label="Image">{image && <Copy text={image} />}</Fact>
+          <Fact label="Command">{command && <Copy text={command} />}</Fact>
+          <Fact label="Resources">
+            {formatCount(app.cpus, "CPU")}, {formatMebibytes(app.mem)}
+          </Fact>
+          <Fact label="Health check">{app.healthChecks?.map(describeCheck).join(", ")}</Fact>
+          <Fact label="Constraints">
+            {app.constraints?.map((words) => words.join(":")).join(", ")}
+          </Fact>
+          <Fact label="User">{app.user}</Fact>
+          <Fact label="Role">
+            <Link href={rolePath(app.role)}>{app.role}</Link>
+          </Fact>
+        </Facts>
+      </Card>
+    </div>
+  );
+}
+
+function describeCheck({ protocol, path = "", intervalSeconds }: HealthCheck): string {
+  return `${protocol.replace("MESOS_", "")} ${path} every ${formatDuration(intervalSeconds)}`;
+}
+
+function LastFailure({ status, frameworkId }: AppProps) {
+  if (!status.lastFailure) return null;
+  const { taskId, host, message, time } = status.lastFailure;
+  const logs = `${taskPath({ frameworkId, taskId })}/logs`;
+  return (
+    <Card title="Last failure" actions={<LinkButton href={logs}>Read its output</LinkButton>}>
+      <Facts>
+        <Fact label="Time">
+          <Time at={time} />
+        </Fact>
+        <Fact label="Agent">{host}</Fact>
+        <Fact label="Reason">{message}</Fact>
+      </Facts>
+    </Card>
+  );
+}

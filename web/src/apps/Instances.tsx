@@ -1,0 +1,96 @@
+import { Box } from "lucide-react";
+import { useState } from "react";
+import { Card } from "../components/Card";
+import { Copy } from "../components/Copy";
+import { Empty } from "../components/Placeholder";
+import { type Column, Table } from "../components/Table";
+import { Time } from "../components/Time";
+import { taskPath } from "../paths";
+import { type AppProps, PAGE_SIZE } from "./api";
+import type { Instance } from "./model";
+import { Pager } from "./Pager";
+import { shortInstanceId } from "./paths";
+import { StateBadge } from "./states";
+
+const COLUMNS: Column<Instance>[] = [
+  {
+    title: "Instance",
+    width: 150,
+    cell: ({ index, taskId }) => (
+      <code>
+        #{index} <span className="muted">{shortInstanceId(taskId)}</span>
+      </code>
+    ),
+  },
+  { title: "State", width: 130, cell: ({ state }) => <StateBadge state={state} /> },
+  {
+    title: "Address",
+    from: "medium",
+    cell: ({ host, ports: [port] }) => <Copy text={port ? `${host}:${port}` : host} />,
+  },
+  {
+    title: "Started",
+    width: 110,
+    align: "right",
+    from: "medium",
+    cell: ({ startedAt }) => startedAt && <Time at={startedAt} />,
+  },
+];
+
+/** Shows a table for each version that has instances, newest first. */
+export function Instances({ status: { instances, target }, frameworkId }: AppProps) {
+  const versions = [...new Set(instances.map(({ version }) => version))].sort().reverse();
+  if (versions.length === 0) {
+    return (
+      <Card title="Instances">
+        <Empty icon={Box} title="No instance runs">
+          {target === 0 && "Scale the app to start it again."}
+        </Empty>
+      </Card>
+    );
+  }
+  return (
+    <div className="stack">
+      {versions.map((version) => (
+        <VersionInstances
+          key={version}
+          version={version}
+          frameworkId={frameworkId}
+          instances={instances.filter((instance) => instance.version === version)}
+        />
+      ))}
+    </div>
+  );
+}
+
+interface VersionInstancesProps {
+  version: string;
+  frameworkId: string;
+  instances: Instance[];
+}
+
+function VersionInstances({ version, frameworkId, instances }: VersionInstancesProps) {
+  const [first, setFirst] = useState(0);
+  const title = instances[0]?.outdated ? "Outdated instances" : "Instances";
+  const href = ({ taskId }: Instance) => taskPath({ frameworkId, taskId });
+  const actions = (
+    <>
+      <span className="muted">
+        Version of <Time at={version} absolute />
+      </span>
+      <Pager first={first} total={instances.length} onChange={setFirst} />
+    </>
+  );
+  return (
+    <Card title={title} actions={actions} flush>
+      <Table
+        label={title}
+        columns={COLUMNS}
+        rows={instances.slice(first, first + PAGE_SIZE)}
+        rowKey={({ taskId }) => taskId}
+        href={href}
+        logsHref={(instance) => `${href(instance)}/logs`}
+      />
+    </Card>
+  );
+}

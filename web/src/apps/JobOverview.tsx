@@ -1,0 +1,102 @@
+import { CalendarClock } from "lucide-react";
+import { Card } from "../components/Card";
+import { Loaded } from "../components/Loaded";
+import { Meter } from "../components/Meter";
+import { Empty } from "../components/Placeholder";
+import { Stat, Stats } from "../components/Stats";
+import { type Column, Table } from "../components/Table";
+import { Time } from "../components/Time";
+import { AppExplanation } from "../explain/AppExplanation";
+import { formatDuration } from "../format";
+import { useNow } from "../hooks/useNow";
+import { type AppProps, useScheduler } from "./api";
+import { Configuration } from "./Configuration";
+import { Instances } from "./Instances";
+import type { Job, Run } from "./model";
+import { StateBadge } from "./states";
+
+export function JobOverview({ job, ...props }: AppProps & { job: Job }) {
+  const { app, instances, lastRun, nextRunAt } = props.status;
+  const { schedule } = job;
+  return (
+    <>
+      <AppExplanation status={props.status} />
+      <Stats>
+        <Stat label="Last run" detail={lastRun && <Time at={lastRun.startedAt} absolute />}>
+          {lastRun ? <Time at={lastRun.startedAt} /> : "Never"}
+        </Stat>
+        <Stat
+          label="Next run"
+          detail={schedule ? `${schedule.cron} (${schedule.timeZone})` : "No schedule"}
+        >
+          {nextRunAt ? <Time at={nextRunAt} /> : "On request"}
+        </Stat>
+        <Stat label="Tasks per run" detail={`${job.parallelism} at a time`}>
+          {job.completions}
+        </Stat>
+        <Stat label="Retries" detail="Before a run fails">
+          {job.retries}
+        </Stat>
+      </Stats>
+      <div className="split">
+        <div className="stack">
+          {instances.length > 0 && <Instances {...props} />}
+          <Runs id={app.id} completions={job.completions} />
+        </div>
+        <Configuration {...props} />
+      </div>
+    </>
+  );
+}
+
+function Runs({ id, completions }: { id: string; completions: number }) {
+  const runs = useScheduler<Run[]>(`/mezzo/v1/runs${id}`);
+  const columns: Column<Run>[] = [
+    { title: "Run", width: 70, cell: ({ number }) => <code>#{number}</code> },
+    { title: "State", cell: ({ state }) => <StateBadge state={state} /> },
+    {
+      title: "Completed tasks",
+      from: "medium",
+      cell: ({ succeeded }) => (
+        <Meter label="Completed tasks" value={succeeded} max={completions}>
+          {succeeded} / {completions}
+        </Meter>
+      ),
+    },
+    { title: "Failures", width: 80, align: "right", from: "medium", cell: ({ failed }) => failed },
+    {
+      title: "Duration",
+      width: 90,
+      align: "right",
+      from: "medium",
+      cell: (run) => <Duration {...run} />,
+    },
+    {
+      title: "Started",
+      width: 110,
+      align: "right",
+      cell: ({ startedAt }) => <Time at={startedAt} />,
+    },
+  ];
+  return (
+    <Card title="Runs" flush>
+      <Loaded remote={runs}>
+        {(rows) => (
+          <Table
+            label="Runs"
+            columns={columns}
+            rows={rows.toReversed()}
+            rowKey={({ number }) => String(number)}
+            empty={<Empty icon={CalendarClock} title="The job has not run yet" />}
+          />
+        )}
+      </Loaded>
+    </Card>
+  );
+}
+
+function Duration({ startedAt, endedAt }: Run) {
+  const now = useNow();
+  const end = endedAt ? Date.parse(endedAt) / 1000 : now;
+  return formatDuration(end - Date.parse(startedAt) / 1000);
+}

@@ -1,0 +1,48 @@
+import { CalendarClock, Pause, Play, Square } from "lucide-react";
+import { apply, request } from "../api";
+import type { AppStatus } from "../model";
+import { AppAction, Edit, Remove } from "./AppAction";
+
+export function JobActions({ status }: { status: AppStatus }) {
+  const { id, mezzo } = status.app;
+  const runs = `/mezzo/v1/runs${id}`;
+  const schedule = mezzo.job?.schedule;
+  const setSuspended = (suspended: boolean) =>
+    apply({ definition: { id, mezzo: { job: { schedule: { suspended } } } }, mode: "update" });
+  return (
+    <>
+      <AppAction
+        status={status}
+        label="Run"
+        icon={Play}
+        command={`mezzo job run ${id}`}
+        run={() => request("POST", runs)}
+      >
+        <p>Starts a run now.</p>
+      </AppAction>
+      {(status.lastRun?.state === "active" || status.instances.length > 0) && (
+        <AppAction
+          status={status}
+          label="Stop"
+          icon={Square}
+          command={`mezzo job stop ${id}`}
+          run={() => request("DELETE", runs)}
+        >
+          <p>Kills the tasks of all active runs.</p>
+        </AppAction>
+      )}
+      {schedule && (
+        <AppAction
+          status={status}
+          label={schedule.suspended ? "Resume" : "Suspend"}
+          icon={schedule.suspended ? CalendarClock : Pause}
+          run={() => setSuspended(!schedule.suspended)}
+        >
+          <p>While a job is suspended, its schedule starts no runs. Active runs continue.</p>
+        </AppAction>
+      )}
+      <Remove status={status} />
+      <Edit status={status} />
+    </>
+  );
+}

@@ -1,0 +1,89 @@
+/** Requests to the app scheduler, which the master relays. */
+
+import { connection } from "../api/connection";
+import { type Reloadable, type Remote, useCall, useWatch } from "../api/hooks";
+import { RequestError } from "../api/multiplexer";
+import type { SchedulerResponse } from "../api/protocol";
+import { useWindow } from "../api/useWindow";
+import type { AppChange, Apply, AppStatus, Kind } from "./model";
+import { taskIdPrefix } from "./paths";
+
+/** The scheduler's `AppPage::SIZE`. */
+export const PAGE_SIZE = 100;
+
+interface RefusalBody {
+  message?: string;
+  details?: { path: string; errors: string[] }[];
+}
+
+/** A response of the scheduler with an error status. */
+export class Refusal extends RequestError {
+  /** The errors of the validator. */
+  readonly fields: { path: string; message: string }[];
+
+  constructor({ status, body }: SchedulerResponse) {
+    const {
+      message = `The app scheduler answered with status ${status}.`,
+      details = [],
+    }: RefusalBody = body ?? {};
+    const fields = details.map(({ path, errors }) => ({ path, message: errors.join(", and ") }));
+    super({
+      status,
+      message: fields.map((field) => `${field.path}: ${field.message}`).join("; ") || message,
+    });
+    this.fields = fields;
+  }
+}
+
+export async function request<T>(method: string, path: string, body?: unknown): Promise<T> {
+  const response = await connection.call("scheduler", { method, path, body });
+  if (response.status >= 400) throw new Refusal(response);
+  return response.body as T;
+}
+
+export function apply(body: Apply) {
+  return request<{ changes: AppChange[] }>("POST", "/mezzo/v1/apply", body);
+}
+
+/** Follows the response to a `GET`. */
+export function useScheduler<T>(path: string): Reloadable<T> {
+  return unwrap(useWatch("schedulerWatch", { path }));
+}
+
+/** Reads a response that does not change, or that is too expensive to follow. */
+export function useSchedulerOnce<T>(path: string): Reloadable<T> {
+  return unwrap(useCall("scheduler", { method: "GET", path }));
+}
+
+function unwrap<T>({ data, ...remote }: Reloadable<SchedulerResponse>): Reloadable<T> {
+  if (data && data.status >= 400) return { ...remote, error: new Refusal(data) };
+  return { ...remote, data: data?.body as T | undefined };
+}
+
+interface PageQuery {
+  group?: string;
+  kind?: Kind;
+  text: string;
+  first?: number;
+}
+
+export function useAppPage({
+  group = "",
+  first = 0,
+  ...filter
+}: PageQuery): Remote<{ total: number; apps: AppStatus[] }> {
+  const query = new URLSearchParams({ ...filter, first: String(first) });
+  return useScheduler(`/mezzo/v1/page/${encodeURIComponent(group)}?${query}`);
+}
+
+/** An app, with the id of the framework that runs its tasks. */
+export interface AppProps {
+  status: AppStatus;
+  frameworkId: string;
+}
+
+/** Follows the newest tasks of an app. Only the master remembers the tasks that have ended. */
+export function useAppTasks({ status, frameworkId }: AppProps, count: number, state?: string) {
+  const filter = { frameworkId, idPrefix: taskIdPrefix(status.app.id), state };
+  return useWindow({ table: "tasks", filter, first: 0, count });
+}

@@ -1,0 +1,43 @@
+import { Badge, type Tone } from "../components/Badge";
+import { formatConstant } from "../format";
+import type { AppStatus, Instance, Run } from "./model";
+
+type State = Instance["state"] | Run["state"];
+
+const TONES: Record<State, Tone> = {
+  starting: "busy",
+  ready: "good",
+  unhealthy: "bad",
+  stopping: "idle",
+  unreachable: "warning",
+  active: "busy",
+  succeeded: "good",
+  failed: "bad",
+  stopped: "idle",
+};
+
+/** Shows the state of an instance or a run. */
+export function StateBadge({ state }: { state: State }) {
+  return <Badge tone={TONES[state]}>{formatConstant(state)}</Badge>;
+}
+
+export function AppBadge({ status }: { status: AppStatus }) {
+  const [tone, word] = status.app.mezzo.job ? jobState(status) : appState(status);
+  return <Badge tone={tone}>{word}</Badge>;
+}
+
+function appState({ app, target, ready, deployment, waiting, gaveUp }: AppStatus): [Tone, string] {
+  if (gaveUp) return ["bad", "Failed"];
+  if (deployment?.state === "paused") return ["warning", "Paused"];
+  if (deployment?.state === "awaitingPromotion") return ["busy", "Canary"];
+  if (waiting) return ["warning", ready > 0 && ready < target ? "Degraded" : "Waiting"];
+  if (deployment) return ["busy", "Deploying"];
+  if (app.instances === 0) return ["idle", "Suspended"];
+  return ready < target ? ["busy", "Starting"] : ["good", "Running"];
+}
+
+function jobState({ app, lastRun, waiting }: AppStatus): [Tone, string] {
+  if (lastRun?.state === "active") return waiting ? ["warning", "Waiting"] : ["busy", "Active"];
+  if (app.mezzo.job?.schedule?.suspended) return ["idle", "Suspended"];
+  return lastRun ? [TONES[lastRun.state], formatConstant(lastRun.state)] : ["idle", "Scheduled"];
+}

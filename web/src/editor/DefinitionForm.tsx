@@ -1,0 +1,77 @@
+import { useId, useState } from "react";
+import { isObject } from "../apps/json";
+import type { Kind } from "../apps/model";
+import { Field } from "../components/Field";
+import { parse, print, type Problem } from "./document";
+import { type Input, NAME, SECTIONS } from "./sections";
+
+interface DefinitionFormProps {
+  kind: Kind;
+  isNew: boolean;
+  text: string;
+  problems: Problem[];
+  onChange: (text: string) => void;
+}
+
+export function DefinitionForm({ kind, isNew, text, problems, onChange }: DefinitionFormProps) {
+  // While the JSON is broken, the form is locked and shows the last readable text.
+  const [readable, setReadable] = useState(text);
+  const isReadable = isObject(parse(text).definition);
+  if (isReadable && text !== readable) setReadable(text);
+  const { definition } = parse(readable);
+
+  const problemOf = ({ binding }: Input) =>
+    problems.find(({ path }) => binding.path.every((key, index) => key === path[index]));
+  return (
+    <div className="definition-form">
+      {Object.entries(SECTIONS[kind]).map(([title, inputs]) => (
+        <fieldset key={title} disabled={!isReadable}>
+          <legend>{title}</legend>
+          {inputs.map((input) => (
+            <FormInput
+              key={input.label}
+              input={input}
+              value={input.binding.read(definition)}
+              error={problemOf(input)?.message}
+              readOnly={input === NAME && !isNew}
+              onChange={(value) => onChange(print(input.binding.write(definition, value)))}
+            />
+          ))}
+        </fieldset>
+      ))}
+    </div>
+  );
+}
+
+interface FormInputProps {
+  input: Input;
+  value: string;
+  error?: string;
+  readOnly: boolean;
+  onChange: (value: string) => void;
+}
+
+function FormInput({ input, value, error, readOnly, onChange }: FormInputProps) {
+  // Unfinished input such as "0." would not survive the trip through JSON.
+  const [typed, setTyped] = useState<string>();
+  const hintId = useId();
+  const hint = error ?? input.hint;
+  const Control = input.isMultiline ? "textarea" : "input";
+  return (
+    <Field label={input.label} hint={hint && <span id={hintId}>{hint}</span>}>
+      <Control
+        value={typed ?? value}
+        readOnly={readOnly}
+        spellCheck={false}
+        autoCapitalize="off"
+        aria-invalid={error !== undefined}
+        aria-describedby={hint && hintId}
+        onBlur={() => setTyped(undefined)}
+        onChange={({ target }) => {
+          setTyped(target.value);
+          onChange(target.value);
+        }}
+      />
+    </Field>
+  );
+}

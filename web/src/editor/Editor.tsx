@@ -1,0 +1,101 @@
+import { Rocket } from "lucide-react";
+import { useLocation } from "wouter";
+import { ForceField } from "../apps/actions/AppAction";
+import { apply } from "../apps/api";
+import { type AppStatus, definitionOf, type Kind } from "../apps/model";
+import { appPath, crumbsOf, lastSegment } from "../apps/paths";
+import { ActionButton } from "../components/ActionButton";
+import { Button } from "../components/Button";
+import { Card } from "../components/Card";
+import { Notice } from "../components/Notice";
+import { Page } from "../components/Page";
+import { DefinitionForm } from "./DefinitionForm";
+import { print } from "./document";
+import { JsonEditor } from "./JsonEditor";
+import { Plan } from "./Plan";
+import { useDraft } from "./useDraft";
+import { useDryRun } from "./useDryRun";
+import "./editor.css";
+
+const TEMPLATES = {
+  app: { id: "", instances: 1, cpus: 0.1, mem: 128 },
+  job: {
+    id: "",
+    cpus: 0.1,
+    mem: 128,
+    mezzo: { job: { completions: 1, parallelism: 1, retries: 0 } },
+  },
+};
+
+/** Edits the app of `status`, or a new app or job. */
+export default function Editor({ kind, status }: { kind: Kind; status?: AppStatus }) {
+  const [, navigate] = useLocation();
+  const app = status?.app;
+  const mode = app ? "replace" : "create";
+  const draft = useDraft(app?.id ?? kind, print(app ? definitionOf(app) : TEMPLATES[kind]));
+  const dryRun = useDryRun(draft.isEdited ? draft.text : undefined, mode);
+
+  async function deploy(form: FormData) {
+    const { changes } = await apply({
+      definition: JSON.parse(draft.text),
+      mode,
+      force: form.has("force"),
+    });
+    const [first, second] = changes;
+    draft.discard();
+    navigate(first && !second ? appPath(first.id, kind) : `/${kind}s`);
+  }
+
+  const actions = (
+    <>
+      {draft.isEdited && (
+        <Button variant="quiet" onClick={draft.discard}>
+          Discard draft
+        </Button>
+      )}
+      <ActionButton
+        label="Deploy"
+        title="Deploy this plan"
+        variant="primary"
+        icon={Rocket}
+        run={deploy}
+      >
+        <Plan dryRun={dryRun} />
+        {status?.deployment && <ForceField />}
+      </ActionButton>
+    </>
+  );
+  const appCrumbs = app ? [{ label: lastSegment(app.id), href: appPath(app.id, kind) }] : [];
+  return (
+    <Page
+      title={app ? `Edit ${lastSegment(app.id)}` : `New ${kind}`}
+      crumbs={[...crumbsOf(app?.id ?? "", kind), ...appCrumbs]}
+      command={`mezzo ${kind} apply -f ${kind}.json`}
+      status={draft.isEdited && <span className="tag">Draft saved in this browser</span>}
+      actions={actions}
+    >
+      {app && draft.isStale && (
+        <Notice tone="warning">
+          The {kind} has changed since you began this draft. Deploying the draft undoes that change.
+        </Notice>
+      )}
+      <div className="editor">
+        <DefinitionForm
+          kind={kind}
+          isNew={!app}
+          text={draft.text}
+          problems={dryRun?.problems ?? []}
+          onChange={draft.edit}
+        />
+        <div className="stack">
+          <Card title="JSON" actions={<span className="muted">Has all fields</span>} flush>
+            <JsonEditor text={draft.text} dryRun={dryRun} onChange={draft.edit} />
+          </Card>
+          <Card title="Plan" actions={<span className="muted">Dry run</span>}>
+            <Plan dryRun={dryRun} />
+          </Card>
+        </div>
+      </div>
+    </Page>
+  );
+}

@@ -1,0 +1,119 @@
+/** Translates between the inputs of the form and a definition. Other fields stay as they are. */
+
+import { asArray, asObject, type Path, valueAt, withValue } from "../apps/json";
+
+export interface Binding {
+  /** The field whose errors appear at the input. */
+  path: Path;
+  read(definition: unknown): string;
+  write(definition: unknown, input: string): unknown;
+}
+
+function show(value: unknown): string {
+  return typeof value === "string" ? value : (JSON.stringify(value ?? undefined) ?? "");
+}
+
+export function text(...path: Path): Binding {
+  return {
+    path,
+    read: (definition) => show(valueAt(definition, path)),
+    write: (definition, input) => withValue(definition, path, input || undefined),
+  };
+}
+
+/** Keeps other input as text, which the validator then rejects or reads as a duration. */
+export function number(...path: Path): Binding {
+  const convert = (input: string) => (Number.isFinite(Number(input)) ? Number(input) : input);
+  return {
+    ...text(...path),
+    write: (definition, input) => withValue(definition, path, input ? convert(input) : undefined),
+  };
+}
+
+/** Binds the main field of an object. Input creates the object, and empty input removes it. */
+function mainField(binding: Binding, defaults = {}): Binding {
+  const parent = binding.path.slice(0, -1);
+  return {
+    ...binding,
+    write: (definition, input) =>
+      input
+        ? binding.write(withDefault(definition, parent, defaults), input)
+        : withValue(definition, parent, undefined),
+  };
+}
+
+function withDefault(definition: unknown, path: Path, value: unknown): unknown {
+  return withValue(definition, path, valueAt(definition, path) ?? value);
+}
+
+/** Adjusts the fields that depend on an input. */
+function adjusting(binding: Binding, adjust: Binding["write"]): Binding {
+  return {
+    ...binding,
+    write: (definition, input) => adjust(binding.write(definition, input), input),
+  };
+}
+
+export const schedule = mainField(text("mezzo", "job", "schedule", "cron"));
+
+export const healthPath = mainField(text("healthChecks", 0, "path"), {
+  protocol: "MESOS_HTTP",
+  delaySeconds: 1,
+  intervalSeconds: 2,
+});
+
+/** The default type of a container, `DOCKER`, requires an image. */
+export const image = adjusting(mainField(text("container", "docker", "image")), withValidType);
+
+function withValidType(definition: unknown): unknown {
+  const hasImage = valueAt(definition, ["container", "docker"]) !== undefined;
+  return hasImage ? definition : withValue(definition, ["container", "type"], "MESOS");
+}
+
+/** Port mappings require a network other than the host's. */
+export const containerPort = adjusting(
+  mainField(number("container", "portMappings", 0, "containerPort")),
+  (definition, input) => {
+    const mode = valueAt(definition, ["networks", 0, "mode"]) ?? "host";
+    if (!input || mode !== "host") return definition;
+    const networks = [{ mode: "container/bridge" }];
+    return withValidType({ ...asObject(definition), networks, portDefinitions: undefined });
+  },
+);
+
+const ROUTES = ["mezzo", "routes"];
+const routesOf = (definition: unknown) => asArray(valueAt(definition, ROUTES));
+const hostOf = (route: unknown) => show(valueAt(route, ["host"]) ?? route);
+
+/** Host names, separated by commas. An edited route keeps its port. */
+export const routes: Binding = {
+  path: ROUTES,
+  read: (definition) => routesOf(definition).map(hostOf).join(", "),
+  write(definition, input) {
+    const old = routesOf(definition);
+    const edited = (input.match(/[^\s,]+/g) ?? []).map(
+      (host, index) =>
+        old.find((route) => hostOf(route) === host) ?? { ...asObject(old[index]), host },
+    );
+    return withValue(definition, ROUTES, edited);
+  },
+};
+
+const variablesOf = (definition: unknown) => Object.entries(asObject(valueAt(definition, ["env"])));
+const fitsLine = ([, value]: [string, unknown]) =>
+  typeof value === "string" && !value.includes("\n");
+
+/** Lines of `NAME=value`. Secrets and values of several lines appear only in the JSON. */
+export const environment: Binding = {
+  path: ["env"],
+  read: (definition) =>
+    variablesOf(definition)
+      .filter(fitsLine)
+      .map((variable) => variable.join("="))
+      .join("\n"),
+  write(definition, input) {
+    const hidden = variablesOf(definition).filter((variable) => !fitsLine(variable));
+    const typed = Array.from(input.matchAll(/^([^=\n]+)=?(.*)$/gm), (match) => match.slice(1));
+    return withValue(definition, ["env"], Object.fromEntries([...hidden, ...typed]));
+  },
+};

@@ -1,0 +1,62 @@
+import { expect, test } from "vitest";
+import { differences } from "../apps/json";
+import * as bind from "./bindings";
+import { lineNumber, locate, parse, print } from "./document";
+
+test("an input changes only its own field", () => {
+  const app = { id: "/web", container: { docker: { image: "a", privileged: true } }, future: [1] };
+  expect(differences(app, bind.image.write(app, "b"))).toEqual([
+    { path: "container.docker.image", old: "a", new: "b" },
+  ]);
+});
+
+test.each([
+  ["0.5", 0.5],
+  ["0", 0],
+  ["many", "many"],
+  ["", undefined],
+])("the number input %j becomes %j", (input, cpus) => {
+  expect(bind.number("cpus").write({ cpus: 1 }, input)).toEqual({ cpus });
+});
+
+test("a job without a schedule stays a job", () => {
+  const scheduled = bind.schedule.write({ mezzo: { job: {} } }, "@daily");
+  expect(bind.schedule.read(scheduled)).toBe("@daily");
+  expect(bind.schedule.write(scheduled, "")).toEqual({ mezzo: { job: {} } });
+});
+
+test("a container port moves the app from the host's network to the bridge", () => {
+  expect(bind.containerPort.write({ portDefinitions: [{}] }, "80")).toEqual({
+    container: { type: "MESOS", portMappings: [{ containerPort: 80 }] },
+    networks: [{ mode: "container/bridge" }],
+  });
+});
+
+test("the environment keeps values that the form cannot show", () => {
+  const hidden = { KEY: { secret: "key" }, PEM: "a\nb" };
+  const app = { env: { ...hidden, A: "1" } };
+  expect(bind.environment.read(app)).toBe("A=1");
+  expect(bind.environment.write(app, "B=x=y\n")).toEqual({ env: { ...hidden, B: "x=y" } });
+});
+
+test("a renamed route keeps its port", () => {
+  expect(bind.routes.write({ mezzo: { routes: [{ host: "a", portIndex: 1 }] } }, "b, c")).toEqual({
+    mezzo: { routes: [{ host: "b", portIndex: 1 }, { host: "c" }] },
+  });
+});
+
+test.each([
+  ["/volumes(1)/mode", '"mode": "XX"'],
+  ["/volumes(2)/mode", '"volumes": ['],
+  ["/mode", '"mode": 1'],
+  ["/", "{"],
+])("an error at %s marks %s", (path, marked) => {
+  const text = print({ volumes: [{ mode: "RW" }, { mode: "XX" }], mode: 1 });
+  const { from, to } = locate(text, path, "is invalid");
+  expect(text.slice(from, to)).toBe(marked);
+});
+
+test("a syntax error is reported at its line", () => {
+  const text = '{\n"a": 1,\n"b": nope\n}';
+  expect(lineNumber(text, parse(text).syntaxError?.from ?? 0)).toBe(3);
+});

@@ -1,0 +1,88 @@
+/** The inputs of the form: the most common fields of a definition. */
+
+import type { Kind } from "../apps/model";
+import * as bind from "./bindings";
+
+export interface Input {
+  label: string;
+  binding: bind.Binding;
+  hint?: string;
+  isMultiline?: boolean;
+}
+
+export const NAME: Input = {
+  label: "Name",
+  binding: bind.text("id"),
+  hint: "Slashes form groups: /shop/web",
+};
+
+const PROGRAM: Input[] = [
+  NAME,
+  { label: "Image", binding: bind.image, hint: "Optional, for example nginx:alpine" },
+  {
+    label: "Command",
+    binding: bind.text("cmd"),
+    hint: "Runs in a shell. Optional with an image",
+    isMultiline: true,
+  },
+  {
+    label: "Environment",
+    binding: bind.environment,
+    hint: "One NAME=value per line",
+    isMultiline: true,
+  },
+];
+
+const RESOURCES: Input[] = [
+  { label: "CPUs", binding: bind.number("cpus") },
+  { label: "Memory (MiB)", binding: bind.number("mem") },
+];
+
+const PERMISSIONS: Input[] = [
+  { label: "User", binding: bind.text("user"), hint: "The scheduler's user by default" },
+  { label: "Role", binding: bind.text("role"), hint: "The scheduler's role by default" },
+];
+
+/** Inputs by the title of their section. */
+export const SECTIONS: Record<Kind, Record<string, Input[]>> = {
+  app: {
+    Program: PROGRAM,
+    Resources: [{ label: "Instances", binding: bind.number("instances") }, ...RESOURCES],
+    Network: [
+      { label: "Container port", binding: bind.containerPort, hint: "Or listen on $PORT0" },
+      { label: "Routes", binding: bind.routes, hint: "Such as web.localhost" },
+      { label: "Health check path", binding: bind.healthPath, hint: "Such as /health" },
+    ],
+    Updates: [
+      {
+        label: "Canaries",
+        binding: bind.number("mezzo", "canary"),
+        hint: "New instances that wait for promotion",
+      },
+      {
+        label: "Healthy time (s)",
+        binding: bind.number("mezzo", "minHealthyTime"),
+        hint: "Before an old instance is stopped",
+      },
+    ],
+    Permissions: PERMISSIONS,
+  },
+  job: {
+    Program: PROGRAM,
+    Resources: RESOURCES,
+    Runs: [
+      { label: "Tasks", binding: bind.number("mezzo", "job", "completions") },
+      { label: "At a time", binding: bind.number("mezzo", "job", "parallelism") },
+      { label: "Retries", binding: bind.number("mezzo", "job", "retries") },
+    ],
+    Schedule: [
+      { label: "Cron", binding: bind.schedule, hint: "Such as 30 2 * * *. Empty to run now" },
+      {
+        label: "Time zone",
+        binding: bind.text("mezzo", "job", "schedule", "timeZone"),
+        hint: "UTC by default",
+      },
+    ],
+    Permissions: PERMISSIONS,
+  },
+};
