@@ -169,9 +169,15 @@ fn caller_sees_and_changes_only_own_group() {
         assert!(first.as_ref().is_some_and(|line| !line.contains("bank")), "{first:?}");
         curl.kill().and_then(|()| curl.wait()).expect("curl should exit");
     }
-    for path in
-        ["/v2/apps", "/v2/groups", "/v2/tasks", "/v2/queue", "/v2/deployments", "/mezzo/v1/apps"]
-    {
+    for path in [
+        "/v2/apps",
+        "/v2/groups",
+        "/v2/tasks",
+        "/v2/queue",
+        "/v2/deployments",
+        "/mezzo/v1/apps",
+        "/mezzo/v1/page",
+    ] {
         let sees_bank =
             |caller| secured.expect(200, caller, "GET", path, &Null).to_string().contains("bank");
         assert!(sees_bank("ops") && !sees_bank("ann"), "{path}");

@@ -5,6 +5,7 @@
 //! | `POST /apply` with [`Apply`] | [`Plan`] |
 //! | `GET /apps` | List of [`AppStatus`], for apps and jobs |
 //! | `GET /apps/ID` | [`AppStatus`] |
+//! | `GET /page/GROUP` | [`AppPage`] |
 //! | `GET /explain/ID` | [`Explanation`] |
 //! | `GET /deployments/ID` | [`Deployment`], also if it has recently ended |
 //! | `POST /promote/ID` | [`Deployment`] that continues after its canaries or a pause |
@@ -64,6 +65,8 @@ pub struct AppStatus {
     pub app: App,
     /// Number of instances that should run.
     pub target: u32,
+    /// Number of ready instances of any version.
+    pub ready: usize,
     pub instances: Vec<Instance>,
     /// The deployment that is changing the app.
     pub deployment: Option<Deployment>,
@@ -75,6 +78,23 @@ pub struct AppStatus {
     /// The port of this scheduler's router, if it has a router.
     pub router_port: Option<u16>,
     pub last_run: Option<Run>,
+    pub next_run_at: Option<Timestamp>,
+}
+
+/// A part of the list of apps and jobs, ordered by id.
+///
+/// The parameters `kind` (`app` or `job`) and `text` (part of the id) filter the list, and `first` skips entries.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct AppPage {
+    /// Number of entries that match the filters.
+    pub total: usize,
+    /// At most [`AppPage::SIZE`] entries, without their instances.
+    pub apps: Vec<AppStatus>,
+}
+
+impl AppPage {
+    /// Number of entries of a full page. A browser reads its page again after every change.
+    pub const SIZE: usize = 100;
 }
 
 /// An instance that has a task.
@@ -84,6 +104,8 @@ pub struct Instance {
     pub index: u32,
     pub task_id: String,
     pub state: InstanceState,
+    /// The version that introduced the instance's configuration.
+    pub version: Timestamp,
     /// True if the instance runs an earlier configuration.
     pub outdated: bool,
     pub host: String,

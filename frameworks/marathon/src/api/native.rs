@@ -3,7 +3,7 @@
 use axum::response::IntoResponse;
 use http::StatusCode;
 use mezzo_marathon_core::{Change, Command, DeploymentId, Error, Plan};
-use mezzo_marathon_model::api::{self, AppStatus, Apply, ApplyMode};
+use mezzo_marathon_model::api::{self, AppPage, AppStatus, Apply, ApplyMode};
 use mezzo_marathon_model::{AppChange, ChangeKind, PathId};
 
 use super::{ApiError, Call, Permissions, Reply, apps, changes, response};
@@ -55,6 +55,21 @@ pub(super) fn list(state: &State, call: &Call) -> Reply {
     Ok(response::array(
         call.visible_apps(state)?.into_iter().filter_map(|app| status(state, call, &app.id)),
     ))
+}
+
+pub(super) fn page(state: &State, call: &Call) -> Reply {
+    let wants_jobs = call.parameter("kind").map(|kind| kind == "job");
+    let text = call.parameter("text").unwrap_or_default().to_lowercase();
+    let first = call.parameter("first").and_then(|first| first.parse().ok()).unwrap_or(0);
+    let mut matches = call.visible_apps(state)?;
+    matches.retain(|app| {
+        wants_jobs.is_none_or(|jobs| jobs == app.mezzo.job.is_some())
+            && app.id.as_str().contains(&text)
+    });
+    let apps = matches.iter().skip(first).take(AppPage::SIZE).filter_map(|app| {
+        Some(AppStatus { instances: Vec::new(), ..status(state, call, &app.id)? })
+    });
+    Ok(response::json(&AppPage { total: matches.len(), apps: apps.collect() }))
 }
 
 pub(super) fn show(state: &State, call: &Call) -> Reply {

@@ -60,6 +60,7 @@ const ENDPOINTS: &[(&str, &str, Handler)] = &[
     ("POST", "/mezzo/v1/apply", Write(native::apply)),
     ("GET", "/mezzo/v1/apps", Read(native::list)),
     ("GET", "/mezzo/v1/apps/APP", Read(native::show)),
+    ("GET", "/mezzo/v1/page/GROUP", Read(native::page)),
     ("GET", "/mezzo/v1/explain/APP", Explain),
     ("GET", "/mezzo/v1/deployments/ITEM", Read(native::deployment)),
     ("POST", "/mezzo/v1/promote/APP", Write(native::promote)),

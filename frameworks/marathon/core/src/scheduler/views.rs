@@ -103,6 +103,7 @@ impl Scheduler {
                 .deployments
                 .of(id)
                 .map(|running| self.status_of(running, vec![id.clone()])),
+            ready: self.instances(id).filter(|instance| instance.is_ready()).count(),
             waiting: self.obstacle(now, app),
             gave_up: workload.is_some_and(Workload::gave_up),
             last_failure: last_failure.map(|Failure { task_id, host, message, time, .. }| {
@@ -110,6 +111,7 @@ impl Scheduler {
             }),
             router_port: None,
             last_run: self.runs(id).last().cloned(),
+            next_run_at: workload.and_then(Workload::next_run),
         })
     }
 

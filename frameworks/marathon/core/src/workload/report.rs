@@ -34,6 +34,10 @@ impl Workload {
         self.record.runs.all()
     }
 
+    pub fn next_run(&self) -> Option<Timestamp> {
+        self.record.runs.due()
+    }
+
     pub fn last_failure(&self) -> Option<&Failure> {
         self.record.failures.last()
     }
@@ -175,6 +179,7 @@ impl Workload {
                 state: state_of(instance)?,
                 index: instance.index,
                 task_id: instance.task_id().to_string(),
+                version: instance.app.config_version(),
                 outdated: !self.instances.target().matches(&instance.app),
                 host: instance.agent.hostname.clone(),
                 ports: instance.task.ports.clone(),
