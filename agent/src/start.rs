@@ -516,6 +516,10 @@ impl RecoveredAgent {
         let router = api::router(context).await.map_err(AgentError::Api)?;
         let acls = mezzo_plugins::current_acls(flags.access.acls.as_ref());
         let router = Caller::add_middleware(router, acls, api::endpoint, api::GUARDED_ENDPOINTS);
+        let router = match flags.access.acls {
+            Some(_) => router,
+            None => mezzo_access::refuse_restricted(router, mezzo_access::ServerKind::Agent),
+        };
         let router = match authenticator {
             Some(authenticator) => authenticator.wrap(router),
             None => router,

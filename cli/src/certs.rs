@@ -5,7 +5,10 @@ use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use mezzo_access::{DirectoryError, create_and_check, create_owner_writable};
+use mezzo_access::{
+    DirectoryError, SCHEDULER_CERTIFICATE_NAME, SCHEDULER_NAME, create_and_check,
+    create_owner_writable,
+};
 use mezzo_sdk::{IdentityFlags, MASTER_NAME};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
@@ -13,7 +16,6 @@ use rcgen::{
 };
 use time::{Duration, OffsetDateTime};
 
-use crate::app::{SCHEDULER_CERTIFICATE_NAME, SCHEDULER_NAME};
 use crate::failure::{Failure, warn};
 use crate::output::print_text;
 

@@ -11,6 +11,7 @@ use mezzo_access::{
 use mezzo_discovery::ZooKeeperUrl;
 use mezzo_http_server::{Budget, ConnectionLimiter, Limits, MEMORY_BYTES, Share};
 use mezzo_master_core::Registry;
+use mezzo_master_relay::Follower;
 use mezzo_store::WriteError;
 use mezzo_telemetry::{Heartbeat, Metrics, Timer};
 use tokio::net::TcpListener;
@@ -141,7 +142,7 @@ pub async fn run(
     let zookeeper_url = zookeeper_url(&flags, is_encrypted)?;
     let access = flags.access.access(&flags.identity, has_peers);
     let access = access.map_err(|error| MasterError::Access(error.into()))?;
-    let Access { authenticator, acceptor, identity } = access;
+    let Access { authenticator, acceptor, identity, credentials } = access;
     let acls = mezzo_plugins::current_acls(flags.access.acls.as_ref());
     tokio::pin!(shutdown);
     if let Some(AclsFlag::Authorizer(socket)) = &flags.access.acls {
@@ -215,6 +216,7 @@ pub async fn run(
         Some(authenticator) => authenticator.wrap(router),
         None => router,
     };
+    let router = crate::relay::add_middleware(router, role.subscribe(), Follower::new(&identity));
     let (port_limiter, memory_budget, page_rules) =
         (limiter.clone(), budget.clone(), flags.page_rules());
     let serving = mezzo_http_server::serve(
@@ -246,6 +248,8 @@ pub async fn run(
         syncs: sync_timer,
         fetch: fetch_timer,
         acls,
+        identity,
+        credentials,
         static_routes: api::static_routes().map_err(MasterError::Api)?,
     };
     let mut ready = Some(ready);

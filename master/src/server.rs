@@ -12,6 +12,7 @@ use axum::response::{IntoResponse, Response};
 use http::{StatusCode, header};
 use mezzo_access::is_grpc;
 use mezzo_http_server::Priority;
+use mezzo_master_relay::Relay;
 use mezzo_replicated_log::Inbox;
 use mezzo_replicated_log::grpc::service;
 use mezzo_store::Store;
@@ -38,7 +39,7 @@ pub(crate) enum Role {
         leader: Option<String>,
     },
     /// This master is the leader. The router serves the API until this master loses the leadership.
-    Leading(Router),
+    Leading(Router, Relay),
 }
 
 /// Top-level request handler, with the state that a follower needs.
@@ -76,7 +77,7 @@ impl Dispatcher {
 
     async fn answer(mut self, request: Request) -> Response {
         let role = self.role.borrow().clone();
-        if let Role::Leading(api) = role {
+        if let Role::Leading(api, _) = role {
             return serve_as_leader(api, request).await;
         }
         if let Some(answer) = api::idle::answer(&self.metrics, &self.store, &request) {
@@ -86,16 +87,19 @@ impl Dispatcher {
             let readers = self.standby_readers.borrow().clone();
             return api::stale::answer(&readers, request).await;
         }
-        let has_leader = |role: &Role| !matches!(role, Role::Following { leader: None });
-        let waiting = tokio::time::timeout(ELECTION_WAIT, self.role.wait_for(has_leader));
-        let role = match waiting.await {
-            Ok(Ok(role)) => role.clone(),
-            _ => Role::Following { leader: None },
-        };
-        match role {
-            Role::Leading(api) => serve_as_leader(api, request).await,
+        match elected(&mut self.role).await {
+            Role::Leading(api, _) => serve_as_leader(api, request).await,
             Role::Following { leader } => redirect_to_leader(&request, leader.as_deref()),
         }
+    }
+}
+
+/// Returns the current role. Waits briefly if no leader is known.
+pub(crate) async fn elected(role: &mut watch::Receiver<Role>) -> Role {
+    let has_leader = |role: &Role| !matches!(role, Role::Following { leader: None });
+    match tokio::time::timeout(ELECTION_WAIT, role.wait_for(has_leader)).await {
+        Ok(Ok(role)) => role.clone(),
+        _ => Role::Following { leader: None },
     }
 }
 

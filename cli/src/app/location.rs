@@ -6,15 +6,11 @@
 use std::net::IpAddr;
 
 use hyper::Uri;
+use mezzo_access::{SCHEDULER_CERTIFICATE_NAME, SCHEDULER_NAME};
 use mezzo_sdk::Identity;
 
 use crate::arguments::Global;
 use crate::failure::Failure;
-
-/// Default name of the scheduler's framework, and the principal of its certificate.
-pub(crate) const SCHEDULER_NAME: &str = "marathon";
-/// The name that `mezzo certs marathon` adds to a certificate's host names.
-pub(crate) const SCHEDULER_CERTIFICATE_NAME: &str = "marathon.mezzo";
 
 const DEFAULT_PORT: u16 = 8080;
 

@@ -23,7 +23,6 @@ use self::deploy::{DeployFlags, WaitFlags};
 use self::flags::{Draft, ServiceFlags, TaskFlags};
 pub(crate) use self::job::{JobArguments, job};
 use self::location::SchedulerFlag;
-pub(crate) use self::location::{SCHEDULER_CERTIFICATE_NAME, SCHEDULER_NAME};
 use crate::arguments::Global;
 use crate::failure::Failure;
 use crate::logs::LogOptions;

@@ -13,6 +13,9 @@ use tonic::{Request, Status};
 use crate::Credential;
 use crate::secret_file::{self, SecretFileError};
 
+/// The gRPC metadata key with the id of the agent to which the leading master relays a call.
+pub const AGENT_HEADER: &str = "mezzo-agent";
+
 /// A channel that sends the caller's credential or token with every call.
 pub type AuthChannel = InterceptedService<Channel, AuthHeader>;
 
@@ -21,6 +24,8 @@ pub type AuthChannel = InterceptedService<Channel, AuthHeader>;
 pub struct AuthHeader {
     fixed: Option<HeaderValue>,
     token: Option<Arc<TokenFile>>,
+    /// The value of [`AGENT_HEADER`].
+    agent: Option<HeaderValue>,
 }
 
 /// A token file. Tokens expire, so the issuer replaces the file from time to time.
@@ -34,7 +39,7 @@ struct TokenFile {
 /// Uses a fixed header, such as an executor's token.
 impl From<Option<HeaderValue>> for AuthHeader {
     fn from(header: Option<HeaderValue>) -> Self {
-        Self { fixed: header, token: None }
+        Self { fixed: header, ..Self::default() }
     }
 }
 
@@ -46,7 +51,16 @@ impl AuthHeader {
     /// Uses the token in this file, which is read again for each call.
     pub(crate) fn from_token_file(path: &Path) -> Result<Self, SecretFileError> {
         let latest = Mutex::new(secret_file::read_token(path)?);
-        Ok(Self { fixed: None, token: Some(Arc::new(TokenFile { path: path.to_owned(), latest })) })
+        Ok(Self {
+            fixed: None,
+            agent: None,
+            token: Some(Arc::new(TokenFile { path: path.to_owned(), latest })),
+        })
+    }
+
+    /// Returns a copy that asks the master to relay every call to the agent with this id.
+    pub fn relayed_to(&self, agent: HeaderValue) -> Self {
+        Self { agent: Some(agent), ..self.clone() }
     }
 
     /// Returns whether the caller is anonymous.
@@ -75,6 +89,9 @@ impl Interceptor for AuthHeader {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         if let Some(value) = self.header() {
             request.metadata_mut().as_mut().insert(AUTHORIZATION, value);
+        }
+        if let Some(agent) = &self.agent {
+            request.metadata_mut().as_mut().insert(AGENT_HEADER, agent.clone());
         }
         Ok(request)
     }

@@ -83,10 +83,10 @@ impl Verifiers {
         }
     }
 
-    /// Returns whether this agent accepts the principal of a token that a master issued. The masters may know more
-    /// principals than this agent should accept. So if the agent has a credentials file and trusts no other token
+    /// Returns whether this server accepts a principal that a master has authenticated. The masters may know more
+    /// principals than this server should accept. So if the server has a credentials file and trusts no other token
     /// issuer (`keys` is `None`), it accepts only the principals in that file. Otherwise it accepts all principals.
-    fn accepts(&self, principal: &Principal) -> bool {
+    pub fn accepts(&self, principal: &Principal) -> bool {
         match (&self.credentials, &self.keys) {
             (Some(credentials), None) => credentials.contains(principal),
             _ => true,

@@ -108,6 +108,12 @@ impl Credentials {
         Ok(Self { shared: Arc::new(Shared { secrets, pool: Mutex::default() }) })
     }
 
+    /// Returns bytes that change whenever the principal's entry in the file changes. Keep them secret.
+    pub fn fingerprint(&self, principal: &str) -> Option<&[u8]> {
+        let StoredSecret { hash, digest } = self.shared.secrets.get(principal)?;
+        hash.as_deref().map(str::as_bytes).or(digest.get().map(|digest| &digest[..]))
+    }
+
     pub(crate) fn contains(&self, principal: &Principal) -> bool {
         self.shared.secrets.contains_key(&*principal.0)
     }

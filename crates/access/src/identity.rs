@@ -21,6 +21,10 @@ use crate::{AuthChannel, AuthHeader, Credential};
 
 /// The name that `mezzo certs master` adds to a certificate's host names.
 pub const MASTER_NAME: &str = "master.mezzo";
+/// Default name of the app scheduler's framework, and the principal of its certificate.
+pub const SCHEDULER_NAME: &str = "marathon";
+/// The name that `mezzo certs marathon` adds to a certificate's host names.
+pub const SCHEDULER_CERTIFICATE_NAME: &str = "marathon.mezzo";
 
 /// Authentication and TLS flags, shared by all programs.
 #[derive(Debug, Clone, Default, PartialEq, Eq, clap::Args)]
@@ -161,6 +165,17 @@ impl Identity {
     /// Returns an identity with the same certificates that authenticates with `auth_header`.
     pub fn with_auth_header(&self, auth_header: AuthHeader) -> Self {
         Self { auth_header, ..self.clone() }
+    }
+
+    /// Returns an identity that trusts the same CAs, but presents no credential, token or client certificate.
+    pub fn anonymous(&self) -> Self {
+        let tls = self.tls.as_ref().map(Tls::anonymous);
+        Self { auth_header: AuthHeader::default(), tls, allows_plaintext: self.allows_plaintext }
+    }
+
+    /// Returns this identity without TLS, if it [allows plaintext](Self::allowing_plaintext).
+    pub fn plaintext_fallback(&self) -> Option<Self> {
+        self.allows_plaintext.then(|| self.auth_header.clone().into())
     }
 
     /// Returns an identity that also connects to masters that do not use TLS yet; see

@@ -19,6 +19,8 @@
 //! | `token_keys` | keys of trusted token issuers |
 //! | `agent_tokens` | tokens that authenticate callers to one agent |
 //! | `executor_tokens` | tokens that authenticate executors to their agent |
+//! | `scheduler_leader` | the token with which standbys and masters call the app scheduler |
+//! | `restricted_callers` | relayed requests to servers without ACLs |
 //! | `connection_principal` | tracking of authenticated connections |
 //! | `authenticator` | authentication middleware |
 //! | `caller` | the sender of a request and its permissions |
@@ -62,6 +64,10 @@ mod local_server;
 mod protected_directory;
 #[cfg(feature = "server")]
 mod refusal_limit;
+#[cfg(feature = "server")]
+mod restricted_callers;
+#[cfg(feature = "server")]
+mod scheduler_leader;
 mod secret_file;
 mod socket_owner;
 mod socket_table;
@@ -81,7 +87,7 @@ pub use acls::CurrentAcls;
 pub use agent_tokens::{AgentKey, OwnAgentKey};
 #[cfg(feature = "server")]
 pub use audit::AuditGuard;
-pub use auth_header::{AuthChannel, AuthHeader};
+pub use auth_header::{AGENT_HEADER, AuthChannel, AuthHeader};
 #[cfg(feature = "server")]
 pub use authenticator::{Authenticator, HEALTH_CHECK, Realm, Verifiers, discard, is_grpc};
 #[cfg(feature = "server")]
@@ -99,10 +105,11 @@ pub use executor_tokens::{ExecutorClaims, ExecutorTokens};
 #[cfg(feature = "server")]
 pub use flag::{AclsFlag, acls_flag, json_or_file, path_flag, plugin_socket};
 pub use identity::{
-    Identity, IdentityError, IdentityFlags, MASTER_NAME, ServerKind, connect_to_peer,
+    Identity, IdentityError, IdentityFlags, MASTER_NAME, SCHEDULER_CERTIFICATE_NAME,
+    SCHEDULER_NAME, ServerKind, connect_to_peer,
 };
 pub use local_address::is_local_address;
-pub use local_server::is_untrusted_peer;
+pub use local_server::{check as check_local_server, is_untrusted_peer};
 #[cfg(feature = "server")]
 pub use mezzo_types::Principal;
 #[cfg(feature = "server")]
@@ -111,6 +118,10 @@ pub use protected_directory::{
 };
 #[cfg(feature = "server")]
 pub use refusal_limit::may_log_refusal;
+#[cfg(feature = "server")]
+pub use restricted_callers::{mark_if_restricted, refuse_restricted};
+#[cfg(feature = "server")]
+pub use scheduler_leader::{SchedulerLeader, Sender};
 pub use secret_file::{SecretFileError, warn_unless_private};
 pub use socket_owner::{SocketAddresses, SocketOwner, TrustedUsers};
 pub use tls::TlsError;

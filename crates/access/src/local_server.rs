@@ -45,8 +45,11 @@ pub fn is_untrusted_peer(error: &(dyn Error + 'static)) -> bool {
         || error.source().is_some_and(is_untrusted_peer)
 }
 
-/// Fails if the server is on this machine and no trusted user runs it.
-pub(crate) async fn check(stream: &TcpStream) -> io::Result<()> {
+/// Checks the server of an unencrypted connection.
+///
+/// # Errors
+/// The server is on this machine, and no trusted user runs it.
+pub async fn check(stream: &TcpStream) -> io::Result<()> {
     // Only Linux reports the owner of a socket.
     if !Path::new("/proc/net/tcp").exists() {
         return Ok(());

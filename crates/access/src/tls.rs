@@ -48,6 +48,8 @@ pub enum TlsError {
 #[derive(Clone)]
 pub(crate) struct Tls {
     files: Arc<Files>,
+    /// True if outgoing connections present no client certificate.
+    is_anonymous: bool,
     current: Arc<Mutex<(ModificationTimes, Arc<TlsMaterial>)>>,
 }
 
@@ -74,6 +76,7 @@ pub(crate) struct TlsMaterial {
     server_verifier: Arc<BoundedServerVerifier>,
     pub(crate) own_pem: Option<(Vec<u8>, Vec<u8>)>,
     client: Arc<ClientConfig>,
+    anonymous_client: Arc<ClientConfig>,
     /// The rustls configuration for accepting TLS connections; `None` if this process has no certificate.
     #[cfg_attr(
         not(feature = "server"),
@@ -102,7 +105,15 @@ impl Tls {
         // Read the modification times before the contents, so that a concurrent change of the files triggers a
         // reload.
         let (times, material) = (files.modification_times(), Arc::new(files.load()?));
-        Ok(Some(Self { files: Arc::new(files), current: Arc::new(Mutex::new((times, material))) }))
+        Ok(Some(Self {
+            files: Arc::new(files),
+            is_anonymous: false,
+            current: Arc::new(Mutex::new((times, material))),
+        }))
+    }
+
+    pub(crate) fn anonymous(&self) -> Self {
+        Self { is_anonymous: true, ..self.clone() }
     }
 
     /// Returns the current certificates and keys. Keeps the previous contents while the files are invalid.
@@ -153,7 +164,9 @@ impl Tls {
     ) -> Result<Endpoint, tonic::transport::Error> {
         let material = self.current();
         let mut config = ClientTlsConfig::new().domain_name(self.expected_name(server, address));
-        if let Some((cert, key)) = &material.own_pem {
+        if let Some((cert, key)) = &material.own_pem
+            && !self.is_anonymous
+        {
             config = config.identity(tonic::transport::Identity::from_pem(cert, key));
         }
         let verifier = Arc::clone(&material.server_verifier);
@@ -169,7 +182,9 @@ impl Tls {
     ) -> io::Result<TlsStream<TcpStream>> {
         let name = self.expected_name(server, address).to_owned();
         let name = ServerName::try_from(name).map_err(io::Error::other)?;
-        TlsConnector::from(Arc::clone(&self.current().client)).connect(name, stream).await
+        let material = self.current();
+        let config = if self.is_anonymous { &material.anonymous_client } else { &material.client };
+        TlsConnector::from(Arc::clone(config)).connect(name, stream).await
     }
 }
 
@@ -203,9 +218,16 @@ impl Files {
             .map_err(unusable_error)?
             .dangerous()
             .with_custom_certificate_verifier(server_verifier.clone());
+        let anonymous_client = Arc::new(client.clone().with_no_client_auth());
         let Some((cert, key)) = &self.cert_and_key else {
-            let client = Arc::new(client.with_no_client_auth());
-            return Ok(TlsMaterial { server_verifier, own_pem: None, client, server: None });
+            let client = Arc::clone(&anonymous_client);
+            return Ok(TlsMaterial {
+                server_verifier,
+                own_pem: None,
+                client,
+                anonymous_client,
+                server: None,
+            });
         };
         let cert_pem = read(cert)?;
         let key_pem =
@@ -234,6 +256,7 @@ impl Files {
             server_verifier,
             own_pem: Some((cert_pem, key_pem)),
             client: Arc::new(client),
+            anonymous_client,
             server: Some(Arc::new(server)),
         })
     }

@@ -11,7 +11,8 @@ use axum::response::{IntoResponse, Response};
 use futures::StreamExt;
 use http::header::{ACCEPT, CONTENT_TYPE};
 use mezzo_access::{
-    Authenticator, Caller, ConnectionPrincipal, Principal, Realm, SocketAddresses, Verifiers,
+    Authenticator, Caller, ConnectionPrincipal, Principal, Realm, SchedulerLeader, Sender,
+    ServerKind, SocketAddresses, Verifiers, refuse_restricted,
 };
 use mezzo_authorization::Action;
 use tokio::sync::watch;
@@ -20,7 +21,7 @@ use tokio::time::{sleep, timeout};
 use crate::api::{self, ApiError, Reply, response};
 use crate::election::Role;
 use crate::leader::Handle;
-use crate::peer::{self, Sender};
+use crate::peer;
 use crate::server::Node;
 
 /// Maximum time for which a request waits for a leader. It covers a failover with the default `--lease-timeout`.
@@ -41,16 +42,20 @@ const STANDBY: &str = "(standby)";
 struct Dispatcher {
     node: Arc<Node>,
     role: watch::Receiver<Role>,
+    verifiers: Verifiers,
 }
 
 pub(crate) fn router(node: Arc<Node>, verifiers: Verifiers, role: watch::Receiver<Role>) -> Router {
     let realm = if node.flags.authenticates() { Realm::Closed("marathon") } else { Realm::Open };
     let realm_of = move |path: &str| if path == "/ping" { Realm::Open } else { realm };
-    let for_clients = Dispatcher { node, role };
+    let has_acls = node.flags.acls.is_some();
+    let for_clients = Dispatcher { node, role, verifiers: verifiers.clone() };
     let for_standbys = for_clients.clone();
     let router = Router::new().fallback(move |request| for_clients.clone().answer_client(request));
     let router = Authenticator::new(verifiers, None, realm_of).wrap(router);
-    router.layer(from_fn(move |request, next| for_standbys.clone().answer_standby(request, next)))
+    let router = router
+        .layer(from_fn(move |request, next| for_standbys.clone().answer_standby(request, next)));
+    if has_acls { router } else { refuse_restricted(router, ServerKind::Scheduler) }
 }
 
 impl Dispatcher {
@@ -88,7 +93,7 @@ impl Dispatcher {
         });
         let response = tokio::select! {
             biased;
-            response = peer.forward(&self.node.identity, sender, request) => response.map_err(ApiError::Forward)?,
+            response = peer::forward(&peer, &self.node.identity, sender, request) => response.map_err(ApiError::Forward)?,
             () = &mut replaced => return Err(ApiError::Interrupted),
         };
         if response.headers().get(CONTENT_TYPE).is_none_or(|kind| kind != response::EVENT_STREAM) {
@@ -97,16 +102,24 @@ impl Dispatcher {
         Ok(response.map(|body| Body::from_stream(body.into_data_stream().take_until(replaced))))
     }
 
-    /// Answers a forwarded request, which the standby has authenticated. Passes other requests to `next`.
+    /// Answers a forwarded request, which a standby or a master has authenticated. Passes other requests to `next`.
     async fn answer_standby(self, request: Request, next: Next) -> Reply {
-        if !request.headers().contains_key(peer::HEADER) {
+        if !request.headers().contains_key(SchedulerLeader::HEADER) {
             return Ok(next.run(request).await);
         }
         let Role::Leader(leader) = self.role.borrow().clone() else {
             return Err(ApiError::NoLeader);
         };
         let sender = leader.peer.verify(request.headers()).ok_or(ApiError::NoLeader)?;
-        Ok(self.answer_as_leader(&leader, sender, request).await)
+        let response = self.answer_as_leader(&leader, sender, request).await;
+        Ok(([(SchedulerLeader::ACCEPTED_HEADER, "true")], response).into_response())
+    }
+
+    /// Returns whether this scheduler accepts a caller that the masters have accepted.
+    fn accepts(&self, principal: Option<&str>) -> bool {
+        principal.map_or(!self.node.flags.authenticates(), |name| {
+            self.verifiers.accepts(&Principal::new(name))
+        })
     }
 
     async fn answer_as_leader(
@@ -115,15 +128,16 @@ impl Dispatcher {
         sender: Sender,
         request: Request,
     ) -> Response {
+        let caller_named = |name: Option<String>| {
+            Caller::with_current(name.as_deref().map(Principal::new), self.node.acls.clone())
+        };
         let (caller, ip) = match sender {
             Sender::Standby => (Caller::new(Some(Principal::new(STANDBY)), Arc::default()), None),
-            Sender::Client { principal, ip } => (
-                Caller::with_current(
-                    principal.as_deref().map(Principal::new),
-                    self.node.acls.clone(),
-                ),
-                ip,
-            ),
+            Sender::Client { principal, ip } => (caller_named(principal), ip),
+            Sender::Relayed { principal } if self.accepts(principal.as_deref()) => {
+                (caller_named(principal), None)
+            }
+            Sender::Relayed { .. } => return ApiError::UnknownCaller.into_response(),
         };
         if let Some(principal) = caller.name() {
             ConnectionPrincipal::record(request.extensions(), principal);

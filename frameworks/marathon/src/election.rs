@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use mezzo_access::SchedulerLeader;
 use mezzo_sdk::state::{self, Lease};
 use mezzo_sdk::{Master, Transport};
 use mezzo_telemetry::chain;
@@ -11,7 +12,6 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use crate::leader::{Handle, Leader};
-use crate::peer::Peer;
 use crate::routes::Routes;
 use crate::server::Node;
 use crate::{MarathonError, standby};
@@ -24,7 +24,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 pub(crate) enum Role {
     /// No leader is ready.
     Unknown,
-    Standby(Arc<Peer>),
+    Standby(Arc<SchedulerLeader>),
     Leader(Arc<Handle>),
 }
 

@@ -12,6 +12,7 @@ mod subscribers;
 use std::sync::Arc;
 
 use futures::FutureExt;
+use mezzo_access::SchedulerLeader;
 use mezzo_marathon_core::{Effect, InstanceId};
 use mezzo_marathon_model::PathId;
 use mezzo_sdk::state::{Batch, Lease};
@@ -27,7 +28,6 @@ use self::names::Names;
 pub(crate) use self::state::State;
 pub(crate) use self::subscribers::{KEEP_ALIVE, Topic};
 use crate::endpoints::{self, Update};
-use crate::peer::{self, Peer};
 use crate::routes::Routes;
 use crate::server::Node;
 use crate::{MarathonError, view};
@@ -55,8 +55,10 @@ impl<'a> Leader<'a> {
         lease: Lease,
         routes: &'a mut Routes,
     ) -> Result<(Self, Handle), MarathonError> {
-        let peer = Peer::with_new_token(node.address());
-        lease.write(Batch::new().put(peer::KEY, serde_json::json!(peer).to_string())).await?;
+        let peer = SchedulerLeader::new(node.address(), uuid::Uuid::new_v4().to_string());
+        lease
+            .write(Batch::new().put(SchedulerLeader::KEY, serde_json::json!(peer).to_string()))
+            .await?;
         let state = State::restore(Arc::clone(node), lease.list("").await?)?;
         let connection = Connection::open(node, &lease, state.core.framework_id()).await?;
         let names = Names::load(node, &lease, connection.framework_id()).await?;

@@ -9,6 +9,7 @@ use std::time::Duration;
 use axum::body::Body;
 use futures::TryStreamExt;
 use http::Request;
+use mezzo_access::{SchedulerLeader, Sender};
 use mezzo_sdk::state::Namespace;
 use mezzo_telemetry::chain;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt};
@@ -19,7 +20,7 @@ use tokio_util::io::StreamReader;
 use crate::election::Role;
 use crate::endpoints::{self, Update};
 use crate::leader::KEEP_ALIVE;
-use crate::peer::{self, Peer, Sender};
+use crate::peer;
 use crate::routes::Routes;
 use crate::server::Node;
 
@@ -58,20 +59,21 @@ pub(crate) async fn follow(
     }
 }
 
-async fn read_peer(namespace: &Namespace) -> Option<Arc<Peer>> {
-    let entry = namespace.get(peer::KEY).await.ok()??;
-    serde_json::from_slice(&entry.value).ok().map(Arc::new)
+async fn read_peer(namespace: &Namespace) -> Option<Arc<SchedulerLeader>> {
+    let entry = namespace.get(SchedulerLeader::KEY).await.ok()??;
+    SchedulerLeader::parse(&entry.value).map(Arc::new)
 }
 
 async fn mirror(
     node: &Node,
-    leader: &Arc<Peer>,
+    leader: &Arc<SchedulerLeader>,
     role: &watch::Sender<Role>,
     routes: &mut Routes,
 ) -> io::Result<Infallible> {
     let request = Request::get(endpoints::PATH).body(Body::empty()).map_err(io::Error::other)?;
     let response =
-        timeout(SILENCE_MAX, leader.forward(&node.identity, Sender::Standby, request)).await??;
+        timeout(SILENCE_MAX, peer::forward(leader, &node.identity, Sender::Standby, request))
+            .await??;
     if !response.status().is_success() {
         return Err(io::Error::other(format!("the leader responded with {}", response.status())));
     }

@@ -32,8 +32,11 @@ impl AgentKeys {
 
     /// Issues a token for `principal`. Returns `None` if the agent is not connected.
     pub(crate) fn issue(&self, agent_id: &str, principal: &str) -> Option<String> {
-        let key = self.lock().get(agent_id)?.clone();
-        Some(key.issue(principal))
+        Some(self.get(agent_id)?.issue(principal))
+    }
+
+    pub(crate) fn get(&self, agent_id: &str) -> Option<AgentKey> {
+        self.lock().get(agent_id).cloned()
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<String, AgentKey>> {

@@ -10,6 +10,7 @@ use mezzo_access::{AuditGuard, Caller, may_log_refusal};
 use mezzo_authorization::Action;
 use mezzo_http_server::read_body;
 use mezzo_master_core::{COMMAND_BYTES_MAX, Refusal};
+use mezzo_master_relay::SESSIONS_NAMESPACE;
 use mezzo_master_state::StateError;
 use mezzo_proto::grpc::CheckedCodec;
 use mezzo_proto::v1::state::{self, Call, GetLease, call};
@@ -87,6 +88,11 @@ async fn invoke(
     caller: &Caller,
     call: Call,
 ) -> Result<state::Response, Refusal> {
+    if call.namespace == SESSIONS_NAMESPACE {
+        return Err(Refusal::BadRequest(format!(
+            "the namespace '{SESSIONS_NAMESPACE}' is reserved; choose another name"
+        )));
+    }
     let allowed = caller.check(Action::StoreState, Some(&call.namespace));
     if allowed.is_err() {
         AuditGuard::new(caller, format!("STATE namespace '{}'", call.namespace))

@@ -32,6 +32,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use mezzo_http_server::{Budget, BudgetExhausted, BufferedBody, Charge, Limits};
+use mezzo_master_relay::Relay;
 use mezzo_proto::v1::scheduler::Call;
 use mezzo_proto::{Required, memory_of, v1};
 use mezzo_store::{Shortage, Store};
@@ -70,6 +71,7 @@ pub(crate) struct Context {
     pub(crate) masters: Masters,
     pub(crate) membership: MembershipRequests,
     pub(crate) agent_keys: AgentKeys,
+    pub(crate) relay: Relay,
     /// The master's store, which handlers use to check the free disk space and to take backups.
     pub(crate) store: Store,
     pub(crate) limits: Limits,

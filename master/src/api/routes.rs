@@ -7,6 +7,7 @@ use axum::response::{IntoResponse, Response};
 use http::{Method, StatusCode, header};
 use mezzo_access::known_endpoint;
 use mezzo_http_server::{SMALL_MESSAGE_BYTES, attach_messages, detach_messages};
+use mezzo_master_relay::Relay;
 use mezzo_proto::internal::v1::agent_link_server::AgentLinkServer;
 use mezzo_proto::internal::v1::names_server::NamesServer;
 use mezzo_proto::v1::master::allocation_server::AllocationServer;
@@ -109,6 +110,7 @@ async fn dispatch(context: Context, request: Request) -> Response {
         _ if is_under(path, "/api/v1") => {
             post(request, |request| operator::handle(context, request)).await
         }
+        _ if Relay::serves(&full_path) => Box::pin(context.relay.answer(request)).await,
         _ if legacy_operator::serves(path) => {
             let path = path.to_owned();
             legacy_operator::handle(context, path, request).await

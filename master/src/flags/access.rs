@@ -3,9 +3,10 @@
 use std::path::PathBuf;
 
 use mezzo_access::{
-    Acceptor, AcceptorError, AclsFlag, Authenticator, HEALTH_CHECK, Identity, IdentityError,
-    IdentityFlags, Plaintext, Realm, SecretFileError, Verifiers, acls_flag,
+    Acceptor, AcceptorError, AclsFlag, Authenticator, Credentials, HEALTH_CHECK, Identity,
+    IdentityError, IdentityFlags, Plaintext, Realm, SecretFileError, Verifiers, acls_flag,
 };
+use mezzo_master_relay::API_PATH;
 use mezzo_proto::v1;
 
 use crate::api::{STATE_GRPC_PATH, STATE_PATH, endpoint, is_under};
@@ -92,6 +93,7 @@ pub(crate) struct Access {
     pub(crate) authenticator: Option<Authenticator>,
     pub(crate) acceptor: Option<Acceptor>,
     pub(crate) identity: Identity,
+    pub(crate) credentials: Option<Credentials>,
 }
 
 impl AccessFlags {
@@ -141,13 +143,14 @@ impl AccessFlags {
             return Err(AccessError::NoPeerCredential);
         }
         let verifiers = Verifiers::read(self.credentials.as_deref(), self.jwt_keys.as_deref())?;
+        let credentials = verifiers.credentials.clone();
         let required = RequiredAuthentication::from_flags(self);
         // With `--allow-plaintext`, other masters may not have certificates yet.
         let requires_tls = acceptor.is_some() && !self.allow_plaintext;
         let authenticator =
             Authenticator::new(verifiers, principal, move |path| required.realm(path))
                 .requiring_master_certificate(requires_tls);
-        Ok(Access { authenticator: Some(authenticator), acceptor, identity })
+        Ok(Access { authenticator: Some(authenticator), acceptor, identity, credentials })
     }
 
     /// Returns the flags that are set, for GET_FLAGS.
@@ -211,6 +214,11 @@ impl RequiredAuthentication {
                 ("mezzo-master-agent", self.agents)
             }
             Some("mezzo.v1.scheduler.Scheduler") => ("mesos-master-scheduler", self.frameworks),
+            _ if is_under(endpoint(path), API_PATH) => {
+                ("mezzo-web", self.readonly || self.readwrite)
+            }
+            // The files of the web interface hold no data, and include the login form.
+            _ if path == "/" || is_under(path, "/ui") => return Realm::Open,
             _ => match endpoint(path.trim_end_matches('/')) {
                 "/health" | "/version" | "/redirect" => return Realm::Open,
                 STATE_PATH | STATE_GRPC_PATH => ("mesos-master-scheduler", self.frameworks),
@@ -256,7 +264,10 @@ mod tests {
             ("/api/v1/schedulers", readwrite),
             ("/quota/a", readwrite),
             ("//state", readwrite),
-            ("/", readwrite),
+            ("/", Realm::Open),
+            ("/ui/tasks", Realm::Open),
+            ("/uix", readwrite),
+            ("/ui/api/socket", Realm::Closed("mezzo-web")),
             ("", readwrite),
             ("/mezzo.v1.scheduler.Scheduler/Connect", scheduler),
             ("/mezzo.v1.master.Operator/Invoke", readwrite),

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use mezzo_access::CurrentAcls;
+use mezzo_access::{Credentials, CurrentAcls, Identity};
 use mezzo_http_server::{Budget, ConnectionLimiter, Limits};
+use mezzo_master_relay::Relay;
 use mezzo_proto::v1;
 use mezzo_telemetry::{Heartbeat, Timer};
 use tokio::sync::{mpsc, watch};
@@ -24,6 +25,7 @@ use crate::master::MasterError;
 use crate::metrics::{self, Meters};
 use crate::registry::replica::{LogNotification, Replica, ReplicatedLog};
 use crate::registry::standby::Standby;
+use crate::relay::LeaderState;
 use crate::server::Role;
 use crate::view::MasterFacts;
 
@@ -49,6 +51,9 @@ pub(crate) struct SharedState {
     pub(crate) fetch: Timer,
     /// Access control lists.
     pub(crate) acls: CurrentAcls,
+    pub(crate) identity: Identity,
+    /// The credentials that this master accepts.
+    pub(crate) credentials: Option<Credentials>,
     /// API routes that do not depend on the term.
     pub(crate) static_routes: Routes,
 }
@@ -60,6 +65,7 @@ pub(crate) struct Leadership {
     applying: JoinHandle<Result<Replica, crate::registry::replica::ReplicaError>>,
     helpers: Vec<AbortOnDrop>,
     api: axum::Router,
+    relay: Relay,
 }
 
 impl Leadership {
@@ -91,6 +97,13 @@ impl Leadership {
         let flag_values = Arc::new(flags.flag_values());
         let elected_time = clock.now().unix_secs_f64();
         let (masters, versions_handle) = (replica.masters().clone(), handle.clone());
+        let agent_keys = AgentKeys::default();
+        let cluster = LeaderState {
+            view: view.clone(),
+            handle: handle.clone(),
+            agent_keys: agent_keys.clone(),
+        };
+        let relay = Relay::new(Arc::new(cluster), &shared.identity, shared.credentials.clone());
         let context = Context {
             handle: handle.clone(),
             limits: shared.limits,
@@ -100,7 +113,8 @@ impl Leadership {
             metrics,
             masters: masters.clone(),
             membership: membership.clone(),
-            agent_keys: AgentKeys::default(),
+            agent_keys,
+            relay: relay.clone(),
             store: replica.store().store().clone(),
             master_facts: Arc::new(MasterFacts {
                 version: api::MESOS_VERSION.to_owned(),
@@ -125,7 +139,7 @@ impl Leadership {
         let leader = Leader::begin((core, state), *clock, log, view, statistics, inbox, meters)
             .map_err(MasterError::Leader)?
             .with_acls(shared.acls.clone());
-        Ok(Self { leader, notifications, applying, helpers, api })
+        Ok(Self { leader, notifications, applying, helpers, api, relay })
     }
 
     /// Serves until the leadership is lost or `stop` is set, then returns the replica.
@@ -135,14 +149,15 @@ impl Leadership {
         heartbeat: Heartbeat,
         stop: watch::Receiver<bool>,
     ) -> Result<Replica, MasterError> {
-        let Self { leader, notifications, applying, helpers, api } = self;
+        let Self { leader, notifications, applying, helpers, api, relay } = self;
         // Run the loop in its own task, because the calling task may poll many other futures.
         let leading = tokio::spawn(leader.run(notifications, heartbeat, stop.clone()));
-        role.send_replace(Role::Leading(api));
+        role.send_replace(Role::Leading(api, relay.clone()));
         let outcome = leading.await;
         // From here on, new requests are told that no leader is known. Open streams were already closed when the loop
         // ended.
         role.send_replace(Role::Following { leader: None });
+        relay.close();
         drop(helpers);
         match outcome {
             // The process is stopping, so abort the task that applies committed entries instead of waiting for it.

@@ -17,6 +17,7 @@
 //! | `idle` | eviction of unused encodings |
 //! | `event`, `watch` | the operator event stream |
 
+mod addresses;
 mod agent;
 mod endpoints;
 mod entries;

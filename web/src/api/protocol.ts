@@ -5,24 +5,16 @@
 // `end` or `error`. The socket closes when the leader changes, the ACLs change or the login ends.
 // The page then connects again and repeats its open watches and streams.
 //
+// Logins and downloads use plain HTTP: see `docs/security/web.md`.
+//
 // Times are seconds since 1970. Types with snake_case fields are messages of `proto/` in Mesos'
 // JSON, which omits empty lists and may omit zero, false and "".
 
 export const SOCKET_PATH = "/ui/api/socket";
-/** `GET` returns a `Login`, or 401. `POST` with `Credentials` logs in. `DELETE` logs out. */
-export const SESSION_PATH = "/ui/api/session";
-/** `GET` with the fields of `FileRef` as query parameters downloads a file. */
-export const DOWNLOAD_PATH = "/ui/api/download";
-
-/** `principal` is null in an open cluster. */
-export type Login = { principal: string | null };
-/** `mezzo ui` prints a link that ends with `#ticket=TICKET`. */
-export type Credentials = { principal: string; secret: string } | { ticket: string };
 
 /** A request replaces the open request with the same id. At most 256 requests can be open. */
 export type ClientMessage =
-  | { id: number; method: keyof Methods; params: unknown }
-  | { id: number; method: "cancel" };
+  { id: number; method: keyof Methods; params: unknown } | { id: number; method: "cancel" };
 
 /** Messages may still arrive for a cancelled id. A heartbeat follows 5 s without a message. */
 export type ServerMessage =
@@ -429,7 +421,7 @@ export interface ReadFile extends FileRef {
   withRotated?: boolean;
 }
 
-/** `data` is base64. */
+/** `data` is base64. The first chunk is empty, and repeats the requested offset. */
 export type FileChunk = { offset: number; data: string };
 export type SchedulerResponse = { status: number; body: unknown };
 export type FeatureOff = { name: string; reason: string; instead: string };

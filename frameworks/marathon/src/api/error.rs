@@ -41,6 +41,10 @@ pub(crate) enum ApiError {
     UnknownDeployment(String),
     #[error("the app scheduler has no such endpoint; /v2/apps lists the apps")]
     UnknownEndpoint,
+    #[error(
+        "the app scheduler does not know this caller; log in as a principal of its --http-credentials"
+    )]
+    UnknownCaller,
     #[error("pods are not supported yet")]
     Pods,
     #[error("this endpoint accepts only {allowed}")]
@@ -72,7 +76,7 @@ impl ApiError {
         match self {
             Self::Core(error) => core_status(error),
             Self::Body(error) => error.status(),
-            Self::Denied(_) => StatusCode::FORBIDDEN,
+            Self::Denied(_) | Self::UnknownCaller => StatusCode::FORBIDDEN,
             Self::Json(_) | Self::Version(_) | Self::ScaleAndWipe | Self::Backup => {
                 StatusCode::BAD_REQUEST
             }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use mezzo_access::SchedulerLeader;
 use mezzo_http_server::HeavyWork;
 use mezzo_sdk::Master;
 use tokio::sync::{RwLock, mpsc, oneshot};
@@ -10,7 +11,6 @@ use tokio::time::timeout;
 
 use super::State;
 use crate::api::{ApiError, Reply};
-use crate::peer::Peer;
 
 /// Maximum time for a request. Requests wait while a write waits for a leading master.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -32,7 +32,7 @@ impl Job {
 }
 
 pub(crate) struct Handle {
-    pub(crate) peer: Peer,
+    pub(crate) peer: SchedulerLeader,
     pub(crate) master: Master,
     state: Arc<RwLock<State>>,
     jobs: mpsc::Sender<Job>,
@@ -40,7 +40,7 @@ pub(crate) struct Handle {
 
 impl Handle {
     pub(super) fn new(
-        peer: Peer,
+        peer: SchedulerLeader,
         master: Master,
         state: Arc<RwLock<State>>,
         jobs: mpsc::Sender<Job>,

@@ -10,6 +10,11 @@ use crate::view::event::EventData;
 use crate::view::role::Direction;
 
 impl State {
+    pub(in crate::view) fn registered_agent(&self, id: &str) -> Option<&Arc<AgentEntry>> {
+        let (AgentList::Registered, position) = self.agent_index.get(id)? else { return None };
+        self.agents.registered.get(*position)
+    }
+
     pub(super) fn put_agent(&mut self, facts: AgentFacts) {
         let Some(id) = facts.info.id.as_ref().map(AgentId::from) else { return };
         let (old_state, load) = match self.take_agent(&id) {

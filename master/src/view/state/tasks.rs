@@ -10,11 +10,28 @@ use mezzo_types::{AgentId, FrameworkId, Resources, TaskId};
 use super::{State, TaskIndex};
 use crate::view::agent::adjust_count;
 use crate::view::event::EventData;
-use crate::view::framework::FrameworkFacts;
+use crate::view::framework::{FrameworkEntry, FrameworkFacts};
 use crate::view::role::Direction;
 use crate::view::task::{TaskEntry, holds_resources};
 
 impl State {
+    /// Returns a current or completed framework, and its task with this id if that task is active.
+    pub(in crate::view) fn framework_and_task(
+        &self,
+        framework: &str,
+        task: &str,
+    ) -> Option<(Arc<FrameworkEntry>, Option<TaskEntry>)> {
+        let Some(index) = self.framework_index.get(framework) else {
+            return Some((
+                Arc::clone(self.completed.iter().find(|entry| entry.id() == framework)?),
+                None,
+            ));
+        };
+        let entry = self.frameworks.get(index.position)?;
+        let active = index.tasks.get(task).and_then(|task| entry.tasks.get(task.position));
+        Some((Arc::clone(entry), active.filter(|active| active.task_id() == task).cloned()))
+    }
+
     pub(super) fn put_task(&mut self, task: v1::Task) {
         let framework = FrameworkId::from(task.framework_id.value.as_str());
         let id = TaskId::from(task.task_id.value.as_str());

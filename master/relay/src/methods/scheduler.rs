@@ -1,0 +1,118 @@
+//! Requests, watches and events of the app scheduler.
+
+use std::io;
+use std::time::Duration;
+
+use axum::body::{Body, to_bytes};
+use axum::response::Response;
+use futures::{Stream, StreamExt, TryStreamExt, future, stream};
+use http::Request;
+use http::header::CONTENT_TYPE;
+use mezzo_http_server::HeavyWork;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt};
+use tokio::time::{sleep, timeout};
+use tokio_util::io::StreamReader;
+
+use super::{Client, Reply};
+use crate::RelayError;
+
+/// Maximum size of a response or an event; enough for the status of several thousand apps.
+const BYTES_MAX: usize = 16 << 20;
+/// Timeout for a body, and for the next event or heartbeat.
+const SILENCE_MAX: Duration = Duration::from_secs(60);
+/// Pause before a watch repeats its request. It merges the changes of a deployment.
+const WATCH_PAUSE: Duration = Duration::from_millis(250);
+/// Maximum number of waiting changes that one repetition covers.
+const CHANGES_MAX: usize = 4096;
+
+/// Keeps large responses away from the threads that also send the Raft heartbeats.
+static PARSING: HeavyWork = HeavyWork::new();
+
+#[derive(Deserialize)]
+pub(super) struct Call {
+    method: String,
+    path: String,
+    body: Option<Value>,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Watch {
+    path: String,
+}
+
+pub(super) async fn request(client: Client, Call { method, path, body }: Call) -> Reply {
+    let body = body.map(|body| Body::from(body.to_string())).unwrap_or_default();
+    let request = Request::builder()
+        .method(&*method)
+        .uri(path)
+        .header(CONTENT_TYPE, "application/json")
+        .body(body)?;
+    let response = client.relay.scheduler(&client.caller, request).await?;
+    let mut reply = json!({ "status": response.status().as_u16() });
+    reply["body"] = read_json(response).await?;
+    Ok(reply)
+}
+
+pub(super) async fn watch(
+    client: Client,
+    Watch { path }: Watch,
+) -> Result<impl Stream<Item = Reply>, RelayError> {
+    // Subscribe before the first request, so that no change is missed.
+    let changes = subscribe(client.clone(), "/mezzo/v1/changes").await?.map_ok(drop);
+    let merged = changes.ready_chunks(CHANGES_MAX).then(|changes| async {
+        sleep(WATCH_PAUSE).await;
+        Result::<(), _>::from_iter(changes)
+    });
+    let get = move |()| {
+        request(client.clone(), Call { method: "GET".to_owned(), path: path.clone(), body: None })
+    };
+    Ok(stream::once(future::ok(())).chain(merged).and_then(get))
+}
+
+pub(super) async fn events(client: Client) -> Result<impl Stream<Item = Reply>, RelayError> {
+    let events = subscribe(client, "/v2/events").await?;
+    Ok(events.map(|data| serde_json::from_str(&data?).map_err(RelayError::unreadable)))
+}
+
+/// Returns the data of the server-sent events at `path`. The stream always ends with an error, so that the page
+/// subscribes again.
+async fn subscribe(
+    client: Client,
+    path: &'static str,
+) -> Result<impl Stream<Item = Result<String, RelayError>>, RelayError> {
+    let request = Request::get(path).body(Body::empty())?;
+    let response = client.relay.scheduler(&client.caller, request).await?;
+    let status = response.status();
+    if !status.is_success() {
+        let message = read_json(response).await?["message"].as_str().unwrap_or_default().to_owned();
+        return Err(RelayError::Scheduler { status, message });
+    }
+    let reader =
+        StreamReader::new(response.into_body().into_data_stream().map_err(io::Error::other));
+    let events = stream::try_unfold(reader, |mut reader| async move {
+        loop {
+            let mut line = String::new();
+            timeout(SILENCE_MAX, (&mut reader).take(BYTES_MAX as u64).read_line(&mut line))
+                .await??;
+            let line = line.strip_suffix('\n').ok_or(io::ErrorKind::UnexpectedEof)?;
+            if let Some(data) = line.strip_prefix("data:") {
+                return Ok(Some((data.to_owned(), reader)));
+            }
+        }
+    });
+    Ok(events.map_err(RelayError::SchedulerLost))
+}
+
+/// Reads a body. An empty body becomes `null`, and plain text becomes a `message`.
+async fn read_json(response: Response) -> Reply {
+    let body = timeout(SILENCE_MAX, to_bytes(response.into_body(), BYTES_MAX)).await;
+    let body = body.map_err(RelayError::unreadable)?.map_err(RelayError::unreadable)?;
+    let parse = move || match serde_json::from_slice(&body) {
+        Ok(value) => value,
+        Err(_) if body.is_empty() => Value::Null,
+        Err(_) => json!({ "message": String::from_utf8_lossy(&body) }),
+    };
+    PARSING.run(parse).await.map_err(RelayError::unreadable)
+}

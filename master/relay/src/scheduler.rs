@@ -1,0 +1,147 @@
+//! Finds and calls the app scheduler.
+//!
+//! Any framework can call itself `marathon` and announce any `webui_url`. The server at that URL gets a caller's request
+//! only if it passes two checks:
+//!
+//! 1. It may be the scheduler: it has the scheduler's certificate. Without TLS, a trusted user runs it on this machine,
+//!    or its framework has authenticated as `marathon`, or the caller is anonymous and so has no privileges to lose.
+//! 2. It is that framework's server: it answers a fixed request, which carries the token that the framework has stored
+//!    on the masters, as only the leading scheduler does. A framework thus cannot point the relay at another service.
+
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::Request;
+use axum::response::Response;
+use http::header::HOST;
+use http::{HeaderMap, Uri};
+use hyper::client::conn::http1::SendRequest;
+use mezzo_access::{
+    Caller, Identity, SCHEDULER_CERTIFICATE_NAME, SCHEDULER_NAME, SchedulerLeader, Sender,
+    ServerKind, dial, is_local_address, mark_if_restricted,
+};
+use mezzo_authorization::Action;
+use mezzo_proto::v1::state::{Call, Get, call};
+use tokio::time::timeout;
+
+use crate::error::Cause;
+use crate::{Registration, Relay, RelayError, upstream};
+
+/// Maximum number of frameworks that are tried for one request.
+const CANDIDATES_MAX: usize = 4;
+/// Timeout for the head of a response.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The permissions that the scheduler checks for apps.
+const ACTIONS: [Action; 4] =
+    [Action::ViewApps, Action::ManageApps, Action::RunTasks, Action::RegisterFrameworks];
+
+/// A connection to a verified scheduler.
+struct Connection {
+    client: SendRequest<Body>,
+    address: String,
+    /// The headers that every request needs.
+    headers: HeaderMap,
+}
+
+impl Relay {
+    /// Sends a request to the app scheduler with the permissions of `caller`. The response is safe to pass to a browser.
+    ///
+    /// # Errors
+    /// The path is not below `/v2` or `/mezzo/v1`, or no trusted scheduler answers.
+    pub(crate) async fn scheduler(
+        &self,
+        caller: &Caller,
+        request: Request,
+    ) -> Result<Response, RelayError> {
+        if !["/v2/", "/mezzo/v1/"].iter().any(|prefix| request.uri().path().starts_with(prefix)) {
+            return Err(RelayError::UnknownEndpoint);
+        }
+        let slot = self.slots.take(caller.principal())?;
+        let Connection { mut client, address, headers } = self.find_scheduler(caller).await?;
+        let mut request =
+            upstream::stripped(request, &["accept", "content-length", "content-type"]);
+        request.headers_mut().extend(headers);
+        mark_if_restricted(request.headers_mut(), caller, &ACTIONS);
+        let sending = async {
+            Ok::<_, Cause>(timeout(RESPONSE_TIMEOUT, client.send_request(request)).await??)
+        };
+        let response = sending
+            .await
+            .map_err(|cause| RelayError::unreachable(ServerKind::Scheduler, &address, cause))?;
+        Ok(upstream::inert(response.map(|body| upstream::holding(Body::new(body), slot))))
+    }
+
+    async fn find_scheduler(&self, caller: &Caller) -> Result<Connection, RelayError> {
+        let mut candidates = self.cluster.frameworks(SCHEDULER_NAME);
+        // The sort is stable, so a framework cannot displace an older scheduler unless it has the scheduler's principal.
+        candidates.sort_by_key(|framework| framework.principal.as_deref() != Some(SCHEDULER_NAME));
+        candidates.truncate(CANDIDATES_MAX);
+        let mut first_error = None;
+        for framework in candidates {
+            match self.connect_to_scheduler(caller, &framework).await {
+                Ok(connection) => return Ok(connection),
+                Err(error) => first_error = first_error.or(Some(error)),
+            }
+        }
+        Err(first_error.unwrap_or(RelayError::NoScheduler))
+    }
+
+    async fn connect_to_scheduler(
+        &self,
+        caller: &Caller,
+        framework: &Registration,
+    ) -> Result<Connection, RelayError> {
+        let url: Uri = framework.webui_url.parse().map_err(|_| RelayError::NoScheduler)?;
+        let address = url.authority().ok_or(RelayError::NoScheduler)?.to_string();
+        let stored = self.stored_leader(framework).await?;
+        let (owner, leader) = stored.ok_or_else(|| RelayError::NotScheduler(address.clone()))?;
+        let mut headers = leader.vouch_for(Sender::Relayed { principal: caller.principal() })?;
+        headers.insert(HOST, address.parse().map_err(http::Error::from)?);
+        let may_be_remote = owner == Some(SCHEDULER_NAME) || caller.name().is_none();
+        let attempt = |identity| verify(identity, &address, &headers, may_be_remote);
+        match upstream::connect(&self.anonymous, attempt).await {
+            Ok(verified) => Ok(Connection { client: verified?, address, headers }),
+            Err(cause) => Err(RelayError::unreachable(ServerKind::Scheduler, &address, cause)),
+        }
+    }
+
+    /// Returns the framework's record of its leader, and the authenticated principal that stored it.
+    async fn stored_leader<'a>(
+        &self,
+        framework: &'a Registration,
+    ) -> Result<Option<(Option<&'a str>, SchedulerLeader)>, RelayError> {
+        // A framework that does not authenticate stores its state anonymously, whatever principal it claims.
+        for owner in [framework.principal.as_deref(), None] {
+            let get = call::Call::Get(Get { key: SchedulerLeader::KEY.to_owned() });
+            let call = Call { namespace: SCHEDULER_NAME.to_owned(), epoch: 0, call: Some(get) };
+            if let Some(entry) = self.cluster.state(owner, call).await?.entries.pop() {
+                return Ok(SchedulerLeader::parse(&entry.value).map(|leader| (owner, leader)));
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// Connects and makes both checks. The outer error is a failure of the connection.
+async fn verify(
+    identity: Identity,
+    address: &str,
+    headers: &HeaderMap,
+    may_be_remote: bool,
+) -> Result<Result<SendRequest<Body>, RelayError>, Cause> {
+    let stream = dial(address).await?;
+    if !(identity.is_encrypted() || may_be_remote || is_local_address(stream.peer_addr()?.ip())?) {
+        return Ok(Err(RelayError::UntrustedScheduler(address.to_owned())));
+    }
+    let mut client =
+        upstream::http1(&identity, ServerKind::Scheduler, SCHEDULER_CERTIFICATE_NAME, stream)
+            .await?;
+    let mut probe = Request::head("/ping").body(Body::empty())?;
+    *probe.headers_mut() = headers.clone();
+    if !client.send_request(probe).await?.headers().contains_key(SchedulerLeader::ACCEPTED_HEADER) {
+        return Ok(Err(RelayError::NotScheduler(address.to_owned())));
+    }
+    client.ready().await?;
+    Ok(Ok(client))
+}

@@ -1,0 +1,61 @@
+//! Limits the number of relayed requests, each of which holds a connection and its buffers.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use mezzo_limits::Budget;
+
+use crate::RelayError;
+
+const REQUESTS_MAX: usize = 2048;
+const REQUESTS_PER_CALLER_MAX: usize = 512;
+
+/// The number of open requests of each caller.
+#[derive(Debug, Clone)]
+pub(crate) struct Slots(Arc<Mutex<Budget<String>>>);
+
+/// Counts one request until it is dropped.
+#[derive(Debug)]
+pub(crate) struct Slot {
+    slots: Slots,
+    caller: String,
+}
+
+impl Slots {
+    pub(crate) fn new() -> Self {
+        Self(Arc::new(Mutex::new(Budget::shared(REQUESTS_MAX, REQUESTS_PER_CALLER_MAX))))
+    }
+
+    /// Fails instead of waiting, because a stream can keep its slot for days.
+    pub(crate) fn take(&self, caller: Option<String>) -> Result<Slot, RelayError> {
+        let caller = caller.unwrap_or_default();
+        match self.lock().try_take(&caller, 1) {
+            true => Ok(Slot { slots: self.clone(), caller }),
+            false => Err(RelayError::TooManyRequests),
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Budget<String>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        self.slots.lock().release(&self.caller, 1);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn caller_at_its_limit_leaves_slots_for_other_callers() {
+        let slots = Slots::new();
+        let mut taken = Vec::from_iter(std::iter::from_fn(|| slots.take(None).ok()));
+        assert_eq!(taken.len(), REQUESTS_PER_CALLER_MAX);
+        assert!(slots.take(Some("ops".to_owned())).is_ok());
+        taken.pop();
+        assert!(slots.take(None).is_ok());
+    }
+}

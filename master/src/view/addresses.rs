@@ -1,0 +1,59 @@
+//! Tells the relay where agents, tasks and frameworks are.
+
+use mezzo_access::Caller;
+use mezzo_master_relay::{Registration, TaskRoute};
+
+use super::View;
+use super::visibility::Viewer;
+
+impl View {
+    /// Returns the `host:port` of a registered agent.
+    pub(crate) fn agent_address(&self, id: &str) -> Option<String> {
+        let state = self.lock();
+        let info = &state.registered_agent(id)?.facts.info;
+        Some(match info.hostname.parse::<std::net::Ipv6Addr>() {
+            Ok(ip) => format!("[{ip}]:{}", info.port()),
+            Err(_) => format!("{}:{}", info.hostname, info.port()),
+        })
+    }
+
+    /// Locates the latest run of a task that `caller` may view.
+    pub(crate) fn task_route(
+        &self,
+        caller: &Caller,
+        framework: &str,
+        id: &str,
+    ) -> Option<TaskRoute> {
+        let (framework, active) = self.lock().framework_and_task(framework, id)?;
+        let runs = framework
+            .unreachable
+            .iter()
+            .chain(framework.completed.iter())
+            .filter(|task| task.task_id() == id);
+        let task = active
+            .as_ref()
+            .or_else(|| runs.max_by(|a, b| a.start_time().total_cmp(&b.start_time())))?;
+        let is_visible = Viewer::of(caller)
+            .is_none_or(|viewer| viewer.sees_task(task.user(), &framework.facts.info));
+        let task = is_visible.then(|| task.decode())?;
+        Some(TaskRoute {
+            agent_id: task.agent_id.value,
+            executor_id: task.executor_id.map(|id| id.value),
+        })
+    }
+
+    /// Returns the frameworks with this name that announce a URL, oldest first.
+    pub(crate) fn registrations(&self, name: &str) -> Vec<Registration> {
+        let frameworks = self.lock().frameworks.clone();
+        let facts = frameworks.iter().map(|framework| &framework.facts);
+        let mut named = Vec::from_iter(facts.filter(|facts| facts.info.name == name));
+        named.sort_by_key(|facts| facts.registered_unix_ns);
+        let registrations = named.into_iter().filter_map(|facts| {
+            Some(Registration {
+                principal: facts.info.principal.clone(),
+                webui_url: facts.info.webui_url.clone()?,
+            })
+        });
+        registrations.collect()
+    }
+}
