@@ -59,7 +59,7 @@ impl From<std::io::Error> for CopyError {
 /// A file to copy and the agent to copy it from.
 #[derive(Debug, Clone)]
 pub(crate) struct Source {
-    /// Client for the master, which issues a new token for each connection to the agent.
+    /// Client for the master, which relays the calls to the agent.
     pub(crate) master: Master,
     pub(crate) agent: get_agents::Agent,
     pub(crate) request: FileRequest,

@@ -11,6 +11,8 @@ use tokio::task::JoinSet;
 use crate::failure::Failure;
 use crate::usage::figures::{AgentRef, Figures};
 
+/// Maximum number of agents that are polled through the master, which would otherwise carry thousands of connections.
+const RELAYED_AGENTS_MAX: usize = 128;
 /// Timeout after which an agent is left out of the current poll.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// Number of agents queried concurrently.
@@ -57,6 +59,7 @@ impl Poller {
         let mut before = std::mem::take(&mut self.previous);
         let mut requests = JoinSet::new();
         let mut connections = std::mem::take(&mut self.connections);
+        let is_relayed = agent_filter.is_some() || agents.len() <= RELAYED_AGENTS_MAX;
         for agent in agents {
             let hostname = agent.agent_info.hostname.clone();
             let agent_id =
@@ -74,9 +77,11 @@ impl Poller {
             }
             let master = master.clone();
             requests.spawn(async move {
-                let result =
-                    tokio::time::timeout(TIMEOUT, fetch_statistics(connection, &master, &agent))
-                        .await;
+                let result = tokio::time::timeout(
+                    TIMEOUT,
+                    fetch_statistics(connection, &master, &agent, is_relayed),
+                )
+                .await;
                 (agent_ref, result.ok())
             });
         }
@@ -129,18 +134,22 @@ impl Poller {
 }
 
 /// Fetches an agent's task statistics over an existing `connection`. Without a connection, or if the call fails,
-/// gets a new access token from the master and reconnects.
+/// reconnects.
 async fn fetch_statistics(
     connection: Option<Agent>,
     master: &Master,
     agent: &get_agents::Agent,
+    is_relayed: bool,
 ) -> PollResult {
     if let Some(agent) = connection
         && let Ok(response) = agent.statistics(None).await
     {
         return Ok((agent, response));
     }
-    let agent = master.agent(agent).await?;
+    let agent = match is_relayed {
+        true => master.agent(agent).await?,
+        false => master.agent_directly(agent).await?,
+    };
     let response = agent.statistics(None).await?;
     Ok((agent, response))
 }

@@ -88,6 +88,16 @@ impl Agent {
         Err(last_error)
     }
 
+    /// Checks that the agent at `address` answers on `channel`, which leads to the master's relay.
+    pub(super) async fn over_relay(
+        address: String,
+        channel: AuthChannel,
+    ) -> Result<Self, OperatorError> {
+        let agent = Agent { address, transport: Transport::Grpc, backend: Backend::Grpc(channel) };
+        agent.send_query(call::Type::GetHealth).await?;
+        Ok(agent)
+    }
+
     async fn connect_to(transport: Transport, target: &Target) -> Result<Self, ConnectError> {
         let backend = match Encoding::of(transport) {
             None => Backend::Grpc(target.connect().await?),

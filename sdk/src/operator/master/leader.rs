@@ -23,14 +23,20 @@ const NO_PAUSES: Pauses =
 #[derive(Debug, Clone)]
 pub(super) struct Leader {
     detector: Detector,
-    channel: Arc<Mutex<AuthChannel>>,
+    /// The master that answered last, and the channel to it.
+    current: Arc<Mutex<(Target, AuthChannel)>>,
 }
 
 impl Leader {
     /// Connects to `target`. `detector` supplies other candidates when the leader changes.
     pub async fn connect(detector: Detector, target: &Target) -> Result<Self, ConnectError> {
-        let channel = Arc::new(Mutex::new(target.connect().await?));
-        Ok(Leader { detector, channel })
+        let current = Arc::new(Mutex::new((target.clone(), target.connect().await?)));
+        Ok(Leader { detector, current })
+    }
+
+    /// Returns the master that answered the last call.
+    pub fn target(&self) -> Target {
+        self.current.lock().unwrap_or_else(PoisonError::into_inner).0.clone()
     }
 
     /// Makes a call of the operator API; see [`Leader::call_leader`].
@@ -50,7 +56,7 @@ impl Leader {
         &self,
         call: impl Fn(AuthChannel) -> A,
     ) -> Result<T, Status> {
-        let channel = self.channel.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let channel = self.current.lock().unwrap_or_else(PoisonError::into_inner).1.clone();
         let mut refusal = match call(channel).await {
             Err(status) if is_refusal(&status) => status,
             answer => return answer,
@@ -62,14 +68,16 @@ impl Leader {
         search.begin_round(candidates);
         search.refused(leader_of(&refusal));
         while let SearchStep::Try(address) = search.step() {
-            let Ok(channel) = self.detector.target(&address).connect().await else { continue };
+            let target = self.detector.target(&address);
+            let Ok(channel) = target.connect().await else { continue };
             match call(channel.clone()).await {
                 Err(status) if is_refusal(&status) => {
                     search.refused(leader_of(&status));
                     refusal = status;
                 }
                 answer => {
-                    *self.channel.lock().unwrap_or_else(PoisonError::into_inner) = channel;
+                    *self.current.lock().unwrap_or_else(PoisonError::into_inner) =
+                        (target, channel);
                     return answer;
                 }
             }
