@@ -101,6 +101,8 @@ pub(crate) enum Command {
     Job(JobArguments),
     /// Run a command on the cluster, show its output and exit with its exit code.
     Run(RunArguments),
+    /// Print a link that logs in to the web interface once, within five minutes.
+    Ui,
     /// List tasks.
     Ps(PsArguments),
     /// List agents.

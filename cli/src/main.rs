@@ -14,6 +14,7 @@
 //! | `volumes` | listing and removing volumes |
 //! | `find` | lookup of tasks, agents and frameworks |
 //! | `usage` | `mezzo stats`, `mezzo top` |
+//! | `ui` | login links for the web interface |
 //! | `gone` | `mezzo mark-agent-gone` |
 //! | `explain` | offer decisions and task histories |
 //! | `waiting` | tasks that wait for an offer, and why |
@@ -56,6 +57,7 @@ mod quantity;
 mod run;
 mod secret;
 mod terminal;
+mod ui;
 mod usage;
 mod volumes;
 mod waiting;
@@ -138,6 +140,7 @@ async fn dispatch(arguments: Arguments) -> Result<u8, Failure> {
         Command::Job(arguments) => app::job(&global, arguments).await,
         Command::Run(arguments) => return run::run(&global, arguments).await,
         Command::Ps(arguments) => list::tasks(&global, &arguments).await,
+        Command::Ui => ui::print_link(&global).await,
         Command::Agents => list::agents(&global).await,
         Command::Masters => masters::list(&global).await,
         Command::Log(command) => log::run(&global, command).await,

@@ -375,6 +375,10 @@ fn welcome(
     // With `--tls`, the suggested commands need the client's private key. Only root can read that key, so tell the user
     // to run them as root.
     let as_root = if user.tls_key.is_some() { ", as root" } else { "" };
+    let (scheme, login) = match user.tls_ca {
+        Some(_) => ("https", " (`mezzo ui` prints a link that logs in)"),
+        None => ("http", ""),
+    };
     let master_variable = (master.port() != 5050).then(|| ("master", master.to_string()));
     let variables = master_variable.into_iter().chain(user.flag_values());
     let export = variables
@@ -382,6 +386,7 @@ fn welcome(
         .collect::<String>();
     format!(
         "a cluster is running on this machine: master {master}, agent {agent}, data in {}\n\
+         Web interface: {scheme}://{master}/ui/{login}\n\
          Ctrl-C stops the cluster and all its tasks. In another terminal{as_root}:\n\n\
          {export}  \
          mezzo run -- echo hello\n  \
