@@ -24,6 +24,11 @@ pub fn command<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Command {
 pub fn in_workspace(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
     command.current_dir(root());
+    let node = crate::prebuilt::node_directory().join("bin");
+    if node.exists() {
+        let path = [node.into_os_string(), std::env::var_os("PATH").unwrap_or_default()];
+        command.env("PATH", path.join(OsStr::new(":")));
+    }
     // Remove two kinds of variables that the outer `cargo run` has set. The first kind describes the xtask crate. Some
     // build scripts, such as ring's, read these variables. A plain `cargo build` does not set them, so alternating
     // between it and xtask would rerun those scripts. The second kind points to the prebuilt RocksDB, which may have

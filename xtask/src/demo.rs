@@ -17,7 +17,7 @@ use std::time::Instant;
 
 use anyhow::{Result, bail};
 
-use self::cluster::Cluster;
+pub use self::cluster::Cluster;
 use crate::{cargo, host, registry};
 
 /// The result of one scenario, shown as one line of the demo's table.
@@ -53,9 +53,9 @@ fn run_scenarios(cluster: &mut Cluster) -> Result<()> {
         "starting a master, an agent and the app scheduler, data in {}",
         cluster.directory().display()
     );
-    cluster.start_master()?;
+    cluster.start_master(&[])?;
     cluster.start_agent()?;
-    cluster.wait_for_agent()?;
+    cluster.wait_for_agents(1)?;
     cluster.start_app_scheduler()?;
 
     type Scenario = fn(&mut Cluster) -> Result<String>;

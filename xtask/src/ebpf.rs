@@ -12,8 +12,9 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 
-use self::manifest::{Manifest, digest};
+use self::manifest::Manifest;
 use self::toolchain::Toolchain;
+use crate::digest::{digest, list_digests};
 use crate::{cargo, nextest};
 
 /// Source directory of the programs, relative to the repository's root.
@@ -102,36 +103,9 @@ pub fn verify() -> Result<()> {
 
 /// Returns the digest of all build inputs: file names, file contents and [`FLAGS`].
 fn sources_digest() -> Result<String> {
-    let root = cargo::root().join(SOURCES);
-    let mut files = Vec::new();
-    for name in ["Cargo.toml", "Cargo.lock", "common/Cargo.toml"] {
-        files.push(root.join(name));
-    }
-    collect_files(&root.join("src"), &mut files)?;
-    collect_files(&root.join("common/src"), &mut files)?;
-    files.sort();
-    let mut listing = Vec::new();
-    for path in &files {
-        let content = std::fs::read(path).with_context(|| format!("cannot read {path:?}"))?;
-        let name = path.strip_prefix(&root).unwrap_or(path).to_string_lossy().into_owned();
-        listing.extend_from_slice(format!("{name} {}\n", digest(&content)).as_bytes());
-    }
-    listing.extend_from_slice(FLAGS.join(" ").as_bytes());
-    Ok(digest(&listing))
-}
-
-fn collect_files(directory: &Path, files: &mut Vec<PathBuf>) -> Result<()> {
-    let entries =
-        std::fs::read_dir(directory).with_context(|| format!("cannot list {directory:?}"))?;
-    for entry in entries {
-        let path = entry.with_context(|| format!("cannot list {directory:?}"))?.path();
-        if path.is_dir() {
-            collect_files(&path, files)?;
-        } else {
-            files.push(path);
-        }
-    }
-    Ok(())
+    let paths = ["Cargo.toml", "Cargo.lock", "src", "common/Cargo.toml", "common/src"];
+    let listing = list_digests(&cargo::root().join(SOURCES), &paths)? + &FLAGS.join(" ");
+    Ok(digest(listing.as_bytes()))
 }
 
 /// Compiles the programs and returns the stripped object.

@@ -2,9 +2,11 @@
 //!
 //! - `host`: installs missing packages.
 //! - `environment`: sets the variables of all builds, including a plain `cargo build`.
-//! - `prebuilt`: installs RocksDB, nextest and mdBook from conda-forge.
+//! - `prebuilt`: installs RocksDB, nextest, mdBook and Node.js from conda-forge.
 //! - `cargo`: runs child commands.
 //! - `ebpf`: builds and checks the eBPF object.
+//! - `web`, `screenshots`: build, check and photograph the web interface.
+//! - `digest`: hashes the sources of committed build results.
 //! - `dependency_rules`: checks the dependencies between crates (`cargo xtask law`).
 //! - `verify`: runs the static checks.
 //! - `test`: runs the checks of CI and the named suites.
@@ -22,6 +24,7 @@ mod cargo;
 mod chaos;
 mod demo;
 mod dependency_rules;
+mod digest;
 mod dist;
 mod docs;
 mod ebpf;
@@ -32,11 +35,13 @@ mod nextest;
 mod outages;
 mod prebuilt;
 mod registry;
+mod screenshots;
 mod sim;
 mod steps;
 mod test;
 mod verify;
 mod vm;
+mod web;
 
 use std::process::ExitCode;
 
@@ -95,6 +100,10 @@ enum Command {
         #[arg(long)]
         check: bool,
     },
+    /// Build the files of the web interface that ordinary builds embed
+    BuildWeb,
+    /// Take screenshots of the web interface on a cluster with sample apps (needs root)
+    Screenshots(screenshots::Options),
     /// Build the documentation site, check its links and run its tutorial
     Docs(docs::Options),
     /// Build the Debian package
@@ -121,6 +130,8 @@ fn main() -> ExitCode {
         Command::Outages(options) => outages::run(&options),
         Command::BuildEbpf { check: false } => ebpf::build(),
         Command::BuildEbpf { check: true } => ebpf::check(),
+        Command::BuildWeb => web::build(),
+        Command::Screenshots(options) => screenshots::run(&options),
         Command::Docs(options) => docs::run(&options),
         Command::Dist(options) => dist::run(&options),
         Command::Bench(options) => bench::run(&options),

@@ -1,4 +1,4 @@
-//! Prebuilt packages from conda-forge: nextest, mdBook, and RocksDB as a shared library for development builds.
+//! Prebuilt packages from conda-forge: nextest, mdBook, Node.js, and RocksDB as a shared library for development builds.
 //!
 //! Programs load RocksDB by its absolute path. Setting `LD_LIBRARY_PATH` would also work, but every task that an agent
 //! starts would inherit that variable.
@@ -14,6 +14,8 @@ use crate::{cargo, host};
 const MANAGERS: [&str; 3] = ["micromamba", "mamba", "conda"];
 /// The crate whose version ends in the RocksDB version, as in `0.19.0+11.8.1`.
 const CRATE: &str = "librocksdb-sys";
+/// Oldest major and minor version of Node.js that Vite supports.
+const OLDEST_NODE: (u32, u32) = (20, 19);
 
 pub const NEXTEST: Tool =
     Tool { name: "cargo-nextest", version: "0.9.132", features: "default-no-update" };
@@ -87,6 +89,33 @@ impl Tool {
         }
         Ok(directory.join("bin").join(name))
     }
+}
+
+/// Returns the directory into which [`install_node`] installs. [`cargo::in_workspace`] puts its programs on the `PATH`.
+pub fn node_directory() -> PathBuf {
+    cargo::root().join("target/nodejs")
+}
+
+/// Installs Node.js, unless a recent enough version is on the `PATH`.
+///
+/// # Errors
+/// When no conda package manager is available, or the installation fails.
+pub fn install_node() -> Result<()> {
+    if node_version().is_some_and(|version| version >= OLDEST_NODE) {
+        return Ok(());
+    }
+    let (major, minor) = OLDEST_NODE;
+    let manager = manager().with_context(|| {
+        format!("Node.js {major}.{minor} or newer is missing; install Node.js or micromamba")
+    })?;
+    create_environment(manager, &node_directory(), &["nodejs=22"])
+}
+
+fn node_version() -> Option<(u32, u32)> {
+    let output = cargo::in_workspace("node").arg("--version").output().ok()?;
+    let text = String::from_utf8(output.stdout).ok()?;
+    let mut parts = text.strip_prefix('v')?.split('.');
+    Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
 }
 
 fn manager() -> Option<&'static str> {

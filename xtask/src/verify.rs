@@ -3,7 +3,7 @@
 use anyhow::Result;
 
 use crate::steps::Steps;
-use crate::{cargo, dependency_rules, ebpf, host};
+use crate::{cargo, dependency_rules, ebpf, host, web};
 
 /// `cargo xtask verify`.
 ///
@@ -25,6 +25,8 @@ pub fn run_all(steps: &mut Steps) {
     });
     steps.run("law", dependency_rules::run);
     steps.run("ebpf hash", ebpf::verify);
+    steps.run("web hash", web::verify);
+    steps.run("web", || web::run_script("check", &[]));
     steps.run("lints", || {
         let arguments = ["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"];
         cargo::run(cargo::command(arguments))
@@ -46,5 +48,6 @@ pub fn fix() -> Result<()> {
     host::prepare_to_build()?;
     let arguments = ["clippy", "--workspace", "--all-targets", "--fix", "--allow-dirty"];
     cargo::run(cargo::command(arguments))?;
-    cargo::run(cargo::command(["fmt", "--all"]))
+    cargo::run(cargo::command(["fmt", "--all"]))?;
+    web::run_script("format", &[])
 }

@@ -72,7 +72,7 @@ impl Cluster {
         Ok(())
     }
 
-    pub fn start_master(&mut self) -> Result<()> {
+    pub fn start_master(&mut self, flags: &[&str]) -> Result<()> {
         let port = self.master_port.to_string();
         let work_dir = self.path("master");
         let arguments = [
@@ -85,7 +85,7 @@ impl Cluster {
             &work_dir,
             "--root-submissions",
         ];
-        self.start("master", &arguments)
+        self.start("master", &[&arguments, flags].concat())
     }
 
     pub fn start_agent(&mut self) -> Result<()> {
@@ -111,6 +111,15 @@ impl Cluster {
         self.start("agent", &arguments)
     }
 
+    /// Starts one of several agents, with its own directories and cgroup.
+    pub fn start_named_agent(&mut self, hostname: &str, flags: &[String]) -> Result<()> {
+        let mut command = self.mezzo(["agent", "--port", "0", "--no-dns", "--hostname", hostname]);
+        command.args(["--work-dir", &self.path(hostname), "--bpffs", &self.path("bpf")]);
+        command.args(["--runtime-dir", &self.path(&format!("{hostname}-run"))]);
+        command.args(["--cgroups-root", &format!("{}/{hostname}", self.cgroup)]).args(flags);
+        self.spawn("agent", command)
+    }
+
     /// Starts `mezzo marathon`, and waits until it answers.
     pub fn start_app_scheduler(&mut self) -> Result<()> {
         let router_port = self.router_port.to_string();
@@ -124,12 +133,12 @@ impl Cluster {
         self.router_port
     }
 
-    /// Waits until the master has exactly one active agent.
-    pub fn wait_for_agent(&mut self) -> Result<()> {
-        self.wait("the agent to be registered", |cluster| {
+    /// Waits until the master has exactly `count` active agents.
+    pub fn wait_for_agents(&mut self, count: usize) -> Result<()> {
+        self.wait("the agents to be registered", |cluster| {
             let agents = cluster.list("agents");
             let active = agents.iter().filter(|agent| agent["state"] == "active");
-            Ok((active.count() == 1).then_some(()))
+            Ok((active.count() == count).then_some(()))
         })
     }
 
@@ -347,7 +356,7 @@ impl Cluster {
         self.directory.path().join(name).display().to_string()
     }
 
-    fn address(&self) -> String {
+    pub fn address(&self) -> String {
         format!("127.0.0.1:{}", self.master_port)
     }
 }

@@ -4,10 +4,10 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result};
 use serde_json::{Value, json};
-use sha2::{Digest, Sha256};
 
 use super::toolchain::{LINKER_VERSION, Toolchain};
 use crate::cargo;
+use crate::digest::digest;
 
 const MANIFEST: &str = "agent-ebpf/object/manifest.json";
 
@@ -75,11 +75,6 @@ impl Manifest {
     pub fn tools(&self) -> String {
         format!("rustc {}, LLVM {}, bpf-linker {}", self.rustc, self.llvm, self.bpf_linker)
     }
-}
-
-/// SHA-256 in hexadecimal.
-pub fn digest(bytes: &[u8]) -> String {
-    Sha256::digest(bytes).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 fn path() -> PathBuf {
