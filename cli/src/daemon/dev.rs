@@ -148,8 +148,9 @@ pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
 
     let server = bind_scheduler(&flags, master_address, identities.scheduler).await?;
     let (app_url, router_port) = (server.url(), server.router_port().unwrap_or_default());
-    let daemon_ports =
-        [master_address.port(), flags.agent_port, server.address().port(), router_port];
+    // Use the configured ports. The bound ports can differ between runs, and an agent refuses to recover if it has
+    // lost a port.
+    let daemon_ports = [flags.port, flags.agent_port, flags.app_port, flags.router_port];
     let flags =
         DevFlags { resources: Some(with_ports(flags.resources.as_deref(), daemon_ports)), ..flags };
     let mut scheduler = Daemon::start(|ready, stop| async move {

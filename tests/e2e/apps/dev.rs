@@ -1,5 +1,6 @@
 //! Apps in `mezzo dev`.
 
+use std::mem::ManuallyDrop;
 use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -27,6 +28,11 @@ impl Dev {
         );
         dev
     }
+
+    fn crash(self) {
+        let mut dev = ManuallyDrop::new(self);
+        dev.0.kill().and_then(|()| dev.0.wait()).expect("the process should end");
+    }
 }
 
 impl Drop for Dev {
@@ -45,7 +51,7 @@ fn mezzo(arguments: &[&str]) -> Command {
 }
 
 #[test]
-fn apps_return_with_their_volumes_after_interrupt() {
+fn apps_return_with_their_volumes_after_interrupt_and_crash() {
     let registry = Registry::start().expect("the registry should start");
     let image = registry
         .push_busybox(
@@ -70,8 +76,8 @@ fn apps_return_with_their_volumes_after_interrupt() {
     assert_eq!(routed(ROUTER, "db.localhost").as_deref(), Some("x"));
     drop(dev);
 
-    let _other_program = TcpListener::bind("127.0.0.1:8080").expect("the port should be free");
-    let _dev = Dev::start(&data);
+    let other_program = TcpListener::bind("127.0.0.1:8080").expect("the port should be free");
+    let dev = Dev::start(&data);
     assert_eq!(
         http_get("127.0.0.1:8081", "/ping").expect("the scheduler should take the next port"),
         "pong"
@@ -81,4 +87,10 @@ fn apps_return_with_their_volumes_after_interrupt() {
         wait(host, || routed(ROUTER, host).filter(|body| body == text));
     }
     assert!(run("app ls").contains("web"));
+
+    // The scheduler returns to port 8080, and the running task is recovered.
+    dev.crash();
+    drop(other_program);
+    let _dev = Dev::start(&data);
+    assert_eq!(wait("the route", || routed(ROUTER, "db.localhost")), "xx");
 }
