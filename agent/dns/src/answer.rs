@@ -70,6 +70,19 @@ pub(crate) fn of_instances(
     response
 }
 
+/// Returns an instance as a bridged task sees it. Such a task has its own loopback interface, so it reaches the machine of
+/// an agent on loopback at `gateway`.
+pub(crate) fn seen_from_bridge(instance: &Instance, gateway: IpAddr) -> Instance {
+    let mut seen = instance.clone();
+    if instance.host_address.parse().is_ok_and(|host: IpAddr| host.is_loopback()) {
+        let addresses = seen.addresses.iter_mut().chain([&mut seen.host_address]);
+        for address in addresses.filter(|address| **address == instance.host_address) {
+            *address = gateway.to_string();
+        }
+    }
+    seen
+}
+
 fn addresses(instances: &[Instance], selection: &Selection) -> BTreeSet<IpAddr> {
     let addresses = instances.iter().flat_map(|instance| match selection.only_hosts {
         true => std::slice::from_ref(&instance.host_address),

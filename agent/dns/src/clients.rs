@@ -29,6 +29,8 @@ pub(crate) struct Client {
     pub(crate) listener: u64,
     /// `None` for all loopback addresses, among which a process can choose freely.
     pub(crate) address: Option<IpAddr>,
+    /// The server's address on the bridge; `None` for a server on loopback.
+    pub(crate) gateway: Option<IpAddr>,
     /// Counted apart, so that idle connections cannot block UDP.
     pub(crate) transport: Transport,
 }

@@ -82,8 +82,13 @@ fn subject_of(name: &Name) -> Subject {
         }
         _ => (name, None),
     };
-    let key = Key { framework: dns_label(framework), name: dns_label(&name.join(".")) };
-    Subject::Instances(key, Selection { only_hosts, protocol, port_name })
+    let name = dns_label(&name.join("."));
+    let framework = match *framework {
+        // Each `mezzo run` is a framework with its own zone, so that different principals can own different names.
+        "run" => dns_label(&format!("mezzo run {name}")),
+        framework => dns_label(framework),
+    };
+    Subject::Instances(Key { framework, name }, Selection { only_hosts, protocol, port_name })
 }
 
 /// Returns a name that contains its own address, so that any agent resolves it without a lookup.

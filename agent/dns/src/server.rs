@@ -48,14 +48,14 @@ impl Dns {
     /// keep other machines away from all other sockets.
     pub async fn serve(self, udp: UdpSocket, tcp: TcpListener) {
         let listener = fastrand::u64(..);
-        let is_loopback = udp.local_addr().is_ok_and(|local| local.ip().is_loopback());
+        let gateway = udp.local_addr().ok().map(|local| local.ip()).filter(|ip| !ip.is_loopback());
         let admit = |peer: SocketAddr, transport| {
             let address = Some(peer.ip()).filter(|address| !address.is_loopback());
             // With the sysctl `route_localnet`, which other software may set, neighbours can send packets to loopback.
-            if is_loopback && address.is_some() {
+            if gateway.is_none() && address.is_some() {
                 return None;
             }
-            self.clients.admit(Client { listener, address, transport })
+            self.clients.admit(Client { listener, address, gateway, transport })
         };
         let (mut queries, mut connections) = (FuturesUnordered::new(), FuturesUnordered::new());
         let mut buffer = vec![0; DATAGRAM_BYTES_MAX];
@@ -122,7 +122,13 @@ impl Dns {
             }
             Subject::Instances(key, selection) => {
                 match self.cache.get(&key, || slot.may_look_up()).await {
-                    Some(instances) => answer::of_instances(&message, &instances, &selection),
+                    Some(mut instances) => {
+                        if let Some(gateway) = slot.client.gateway {
+                            let seen = |instance| answer::seen_from_bridge(instance, gateway);
+                            instances = instances.iter().map(seen).collect();
+                        }
+                        answer::of_instances(&message, &instances, &selection)
+                    }
                     None => answer::empty(&message, ResponseCode::ServFail),
                 }
             }

@@ -99,3 +99,16 @@ fn impossible_request_fails_only_its_own_task() -> anyhow::Result<()> {
     fixture.shell(&["-p", "31080:80", "--instances=5"], "true");
     Ok(())
 }
+
+#[test]
+fn bridged_task_reaches_tasks_by_name_although_the_agent_is_on_loopback() {
+    let fixture = Fixture::start(&[]);
+    fixture.serve("web", &["-p", "80"]);
+    let server = "printf host >index.html; exec busybox httpd -f -p $PORT0";
+    fixture.shell(&["-d", "--name=host", "--ports=1"], server);
+    let client = "curl -sS web.run.mesos
+        set -- $(dig +short SRV _web._tcp.run.mesos); curl -sS $4:$3
+        set -- $(dig +short SRV _host._tcp.run.mesos)
+        curl -sS --retry 5 --retry-connrefused host.run.mesos:$3";
+    assert_eq!(fixture.shell(&["--network=bridge"], client), "webwebhost");
+}

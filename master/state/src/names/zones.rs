@@ -15,8 +15,8 @@ use super::task_index::TaskIndex;
 use crate::keys;
 use crate::records::{Records, delete, put};
 
-/// Labels that cannot name a framework, because mesos-dns gives them another meaning.
-const RESERVED: [&str; 4] = ["", "leader", "master", "slave"];
+/// Labels that cannot name a framework, because the agents' DNS gives them another meaning.
+const RESERVED: [&str; 5] = ["", "leader", "master", "run", "slave"];
 
 #[derive(Debug, Default)]
 pub(crate) struct Zones {
