@@ -25,6 +25,7 @@ use crate::cgroups::RefusedForks;
 use crate::checks::{Target, excuse_failure, record_baseline};
 use crate::launch::{LaunchError, SentRequest};
 use crate::mailbox::{Message, Update};
+use crate::networks::published_addresses;
 use crate::process::ExitWatch;
 use crate::shared::Shared;
 use crate::{Container, Process, blocking, chain};
@@ -193,6 +194,7 @@ impl ContainerTask {
         // Drops the results of finished checks.
         while self.checks.try_join_next().is_some() {}
         let Check { framework, kind, probe, timeout } = check;
+        let attachment = self.shared.networks.attachment(&self.id);
         let target = Target {
             container: self.id.clone(),
             framework,
@@ -204,6 +206,7 @@ impl ContainerTask {
             cgroup: self.container().map(|container| container.cgroup.clone()),
             sandbox: self.sandbox.clone(),
             has_image: self.container().is_some_and(|container| container.has_image()),
+            published: attachment.map(published_addresses).unwrap_or_default(),
             context_file: self.shared.context_path(&self.id),
             old_context_file: self.shared.old_context_dir().join(self.id.as_str()),
         };

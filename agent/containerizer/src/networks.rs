@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 use std::fmt;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroU64;
 use std::os::fd::OwnedFd;
 use std::sync::{Arc, OnceLock};
@@ -175,6 +175,18 @@ pub(crate) fn network_infos(attachment: &Attachment) -> Vec<v1::NetworkInfo> {
         return vec![v1::NetworkInfo { name: Some(NO_NETWORK.to_owned()), ..Default::default() }];
     }
     attachment.interfaces.iter().map(network_info).collect()
+}
+
+/// Returns the addresses on the bridge to which TCP port mappings lead.
+pub(crate) fn published_addresses(attachment: Attachment) -> Vec<SocketAddr> {
+    let mut published = Vec::new();
+    for interface in attachment.interfaces.iter().filter(|it| it.network == BRIDGE) {
+        for mapping in interface.ports.iter().filter(|it| it.protocol == Protocol::Tcp) {
+            let with_port = |ip: &IpAddr| SocketAddr::new(*ip, mapping.container_port);
+            published.extend(interface.addresses.iter().map(with_port));
+        }
+    }
+    published
 }
 
 fn network_info(interface: &Interface) -> v1::NetworkInfo {

@@ -112,3 +112,17 @@ fn bridged_task_reaches_tasks_by_name_although_the_agent_is_on_loopback() {
         curl -sS --retry 5 --retry-connrefused host.run.mesos:$3";
     assert_eq!(fixture.shell(&["--network=bridge"], client), "webwebhost");
 }
+
+#[test]
+fn server_on_loopback_is_healthy_only_if_its_port_is_not_published() {
+    let fixture = Fixture::start(&[]);
+    let check = "-d --health-tcp=80 --health-delay=0 --health-interval=100ms \
+                 --health-start-period=0 --health-retries=10000";
+    for flags in ["--name=private -p81", "--name=published -p80"] {
+        let flags = Vec::from_iter(flags.split(' ').chain(check.split(' ')));
+        fixture.shell(&flags, "exec busybox httpd -f -p 127.0.0.1:80");
+    }
+    wait("a successful check", || (fixture.row("private")["healthy"] == true).then_some(()));
+    wait("the reason", || fixture.row("published").to_string().find("listen on 0.0.0.0"));
+    assert_eq!(fixture.row("published")["healthy"], false);
+}

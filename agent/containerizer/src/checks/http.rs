@@ -69,6 +69,7 @@ async fn request_head(target: &Target, url: &LocalUrl) -> Result<ResponseHead, C
     let stream = network::connect(target, url.ipv6, url.port).await;
     let stream = stream.map_err(|failure| match failure {
         network::ConnectFailure::Unavailable(reason) => CheckOutcome::Unavailable(reason),
+        network::ConnectFailure::OnlyLoopback => network::only_loopback(url.port),
         network::ConnectFailure::Refused(error) => {
             CheckOutcome::Failed(format!("could not connect to port {}: {error}", url.port))
         }

@@ -3,7 +3,7 @@
 //! | probe | how |
 //! |---|---|
 //! | command | the launcher starts it in the container's namespaces and control groups, as the task's user, with the task's environment and the check's own, in the sandbox; its output goes to the task's `stderr` |
-//! | TCP | a socket of the task's network namespace connects to the loopback interface |
+//! | TCP | a socket of the task's network namespace connects to the loopback interface, or to the task's address if the bridge publishes the port |
 //! | HTTP(S) | a GET request is sent over such a socket; certificates are not verified; redirects are followed as long as they lead back to the task |
 //!
 //! TCP and HTTP checks run inside the agent and start no process. A check that times out is abandoned, and its command
@@ -29,6 +29,7 @@ mod tests;
 
 use std::fs::OpenOptions;
 use std::io;
+use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -82,6 +83,8 @@ pub(crate) struct Target {
     /// Path of the sandbox on the host.
     pub(crate) sandbox: PathBuf,
     pub(crate) has_image: bool,
+    /// The addresses on the bridge to which the container's TCP port mappings lead.
+    pub(crate) published: Vec<SocketAddr>,
     /// Path of the file with the user and the restrictions that the container was launched with.
     pub(crate) context_file: PathBuf,
     /// Path of the same file if the previous release launched the container.
@@ -128,6 +131,7 @@ impl Checks {
                             CheckOutcome::Unavailable(reason)
                         }
                         Err(network::ConnectFailure::Refused(_)) => CheckOutcome::Connected(false),
+                        Err(network::ConnectFailure::OnlyLoopback) => network::only_loopback(port),
                     }
                 })
                 .await

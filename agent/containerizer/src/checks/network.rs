@@ -7,6 +7,7 @@ use std::os::fd::AsFd;
 use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
 
+use mezzo_agent_container::CheckOutcome;
 use mezzo_agent_sys::{PidFd, tcp_socket_in_namespace};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::task;
@@ -19,6 +20,8 @@ use super::{Target, process};
 pub(super) enum ConnectFailure {
     /// The task did not accept the connection.
     Refused(io::Error),
+    /// The port is published, but the task accepts connections only on loopback.
+    OnlyLoopback,
     /// The agent could not attempt the connection.
     Unavailable(String),
 }
@@ -27,7 +30,33 @@ pub(super) fn address(ipv6: bool, port: u16) -> SocketAddr {
     if ipv6 { (Ipv6Addr::LOCALHOST, port).into() } else { (Ipv4Addr::LOCALHOST, port).into() }
 }
 
+pub(super) fn only_loopback(port: u16) -> CheckOutcome {
+    CheckOutcome::Failed(format!(
+        "the published port {port} is open only on the task's loopback; listen on 0.0.0.0"
+    ))
+}
+
+/// Connects to a published port at the address that its clients use, and to any other port on loopback.
 pub(super) async fn connect(
+    target: &Target,
+    ipv6: bool,
+    port: u16,
+) -> Result<TcpStream, ConnectFailure> {
+    let is_checked = |address: &&SocketAddr| address.port() == port && address.is_ipv6() == ipv6;
+    let Some(published) = target.published.iter().find(is_checked) else {
+        return connect_to_loopback(target, ipv6, port).await;
+    };
+    let socket =
+        socket(target, ipv6).await.map_err(|e| ConnectFailure::Unavailable(e.to_string()))?;
+    // Checks in Mesos come from loopback, and some servers allow their health page only for that source.
+    socket.bind(address(ipv6, 0)).map_err(ConnectFailure::Refused)?;
+    if let Ok(stream) = socket.connect(*published).await {
+        return Ok(stream);
+    }
+    connect_to_loopback(target, ipv6, port).await.and(Err(ConnectFailure::OnlyLoopback))
+}
+
+async fn connect_to_loopback(
     target: &Target,
     ipv6: bool,
     port: u16,

@@ -48,6 +48,7 @@ fn target_of(task: &TestProcess) -> Target {
         cgroup: None,
         sandbox: "/".into(),
         has_image: false,
+        published: Vec::new(),
         context_file: "/no/such/file".into(),
         old_context_file: "/no/such/file".into(),
     }
