@@ -78,6 +78,15 @@ fn image_is_served_and_a_broken_version_rolls_back() {
 }
 
 #[test]
+fn only_instance_that_never_listens_rolls_back_without_retries() {
+    let fixture = Fixture::start();
+    fixture.cli("app create web --ports 1 --wait -- exec busybox httpd -f -p $PORT0");
+    let check = "--health-tcp PORT0 --health-start-period 0 --health-retries 1";
+    let broken = fixture.try_cli(&format!("app update web {check} --wait -- exec sleep 1000"));
+    assert_failed(&broken, "rolled back: /web: 1 new instance failed");
+}
+
+#[test]
 fn app_is_updated_scaled_rolled_back_restarted_and_removed() {
     let fixture = Fixture::start();
     let create = format!(

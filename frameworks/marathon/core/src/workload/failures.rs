@@ -9,8 +9,8 @@ use mezzo_toolkit::{Backoff, BackoffPolicy};
 use mezzo_types::Now;
 use serde::{Deserialize, Serialize};
 
-use crate::Instance;
 use crate::instance::state_name;
+use crate::{Health, Instance};
 
 /// Upper bound on `restart.attempts`, because the time of each failure is stored.
 const ATTEMPTS_MAX: u32 = 1000;
@@ -34,6 +34,9 @@ pub(super) struct Failures {
     last: Option<Failure>,
     /// Number of failures since the last reset.
     count: u32,
+    /// Number of those failures in which the task ran, but never passed its health checks.
+    #[serde(default)]
+    never_healthy: u32,
     /// Times of the failures that count toward `restart.attempts`.
     recent: VecDeque<Timestamp>,
     gave_up: bool,
@@ -48,6 +51,10 @@ impl Failures {
 
     pub fn count(&self) -> u32 {
         self.count
+    }
+
+    pub fn never_healthy(&self) -> u32 {
+        self.never_healthy
     }
 
     pub fn gave_up(&self) -> bool {
@@ -88,7 +95,10 @@ impl Failures {
     }
 
     /// Counts a failure that the app itself has caused.
-    pub fn blame(&mut self, app: &App, time: Timestamp) {
+    pub fn blame(&mut self, app: &App, health: &Health, time: Timestamp) {
+        if health.healthy == Some(false) && health.first_success.is_none() {
+            self.never_healthy = self.never_healthy.saturating_add(1);
+        }
         self.count = self.count.saturating_add(1);
         let Some(policy) = app.mezzo.restart.filter(|_| !self.gave_up) else { return };
         self.recent

@@ -77,7 +77,12 @@ impl Workload {
         if matches!(self.record.hold, Some(Hold::Paused(_))) {
             return None;
         }
-        let is_over_max = settings.max_failures.is_some_and(|max| (1..=failures).contains(&max));
+        // An instance that never becomes healthy takes a whole grace period to fail, so a small app gets no second round.
+        let canaries = settings.canary.filter(|count| *count > 0).unwrap_or(u32::MAX);
+        let round = self.desired().min(canaries);
+        let is_round_lost = (1..=self.record.failures.never_healthy()).contains(&round);
+        let is_over_max =
+            settings.max_failures.is_some_and(|max| is_round_lost || (1..=failures).contains(&max));
         if self.gave_up() || (is_over_max && self.watch.is_some()) {
             return Some(format!("{} failed", counted(failures, "new instance")));
         }

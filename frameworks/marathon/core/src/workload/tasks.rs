@@ -110,7 +110,7 @@ impl Workload {
                 failures.increase_delay(&app, cx.now);
             }
             if is_own_fault && target.matches(&instance.app) {
-                failures.blame(&app, cx.time());
+                failures.blame(&app, &instance.task.health, cx.time());
             }
         } else {
             return;
