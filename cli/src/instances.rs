@@ -1,10 +1,36 @@
 //! Looks up all instances that share a name.
 
 use mezzo_sdk::is_terminal;
-use mezzo_sdk::v1::Task;
-use mezzo_sdk::v1::master::response::GetTasks;
+use mezzo_sdk::v1::master::response::{GetFrameworks, GetTasks};
+use mezzo_sdk::v1::{FrameworkId, Task};
 
 use crate::find::last_status_time;
+
+/// Key of the framework label that holds the number of instances of a `mezzo run`.
+pub(crate) const COUNT_LABEL: &str = "mezzo.instances";
+
+/// Returns the framework of the `mezzo run` with the name `wanted`, if it has instances left to launch. Returns `None` if
+/// the name also stands for another run, or for active tasks of another framework.
+pub(crate) fn waiting_run<'f>(
+    frameworks: &'f GetFrameworks,
+    tasks: &GetTasks,
+    wanted: &str,
+    framework: Option<&str>,
+) -> Option<&'f FrameworkId> {
+    let is_selected = |id: &FrameworkId| framework.is_none_or(|given| id.value == given);
+    let connected = frameworks.frameworks.iter().filter(|it| it.connected);
+    let runs = connected.map(|it| &it.framework_info).filter(|info| {
+        info.name.strip_prefix("mezzo run ") == Some(wanted) && info.id.iter().any(is_selected)
+    });
+    let [run] = Vec::from_iter(runs)[..] else { return None };
+    let label = run.labels.as_ref()?.labels.iter().find(|label| label.key == COUNT_LABEL)?;
+    let (id, count) = (run.id.as_ref()?, label.value().parse::<usize>().ok()?);
+    let all = tasks.tasks.iter().chain(&tasks.unreachable_tasks).chain(&tasks.completed_tasks);
+    let (launched, foreign): (Vec<&Task>, Vec<&Task>) = all
+        .filter(|task| task.name == wanted && is_selected(&task.framework_id))
+        .partition(|task| task.framework_id == *id);
+    (launched.len() < count && foreign.iter().all(|task| is_terminal(task.state()))).then_some(id)
+}
 
 /// Returns the instances of the current or latest run with the name `wanted`, in the order of their numbers. `wanted`
 /// may also be their ids without the number.

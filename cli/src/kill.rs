@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use mezzo_sdk::v1::master::KillTaskResponse;
+use mezzo_sdk::v1::master::response::GetTasks;
 use mezzo_sdk::v1::{FrameworkId, Task, TaskId};
 use mezzo_sdk::{Master, OperatorError, is_terminal};
 
 use crate::arguments::Global;
-use crate::failure::{Failure, note};
+use crate::failure::{Failure, note, warn};
 use crate::quantity::parse_duration;
 use crate::{find, instances};
 
@@ -36,6 +37,9 @@ pub(crate) async fn kill(global: &Global, arguments: KillArguments) -> Result<()
         response => return report_outcome(&arguments.task, response?),
     }
     let tasks = master.tasks().await?;
+    if end_waiting_run(&master, &tasks, &arguments.task, framework.as_deref()).await {
+        return Ok(());
+    }
     let mut active =
         instances::named(&tasks, &arguments.task, framework.as_deref()).unwrap_or_default();
     active.retain(|task| !is_terminal(task.state()));
@@ -50,6 +54,27 @@ pub(crate) async fn kill(global: &Global, arguments: KillArguments) -> Result<()
     let (task_id, framework_id) = (task.task_id.clone(), task.framework_id.clone());
     let response = master.kill_task(task_id, Some(framework_id), arguments.grace).await?;
     report_outcome(&task.task_id.value, response)
+}
+
+/// Tears down a run that would otherwise launch its waiting instances in place of the killed instances. Returns whether
+/// it did.
+async fn end_waiting_run(
+    master: &Master,
+    tasks: &GetTasks,
+    name: &str,
+    framework: Option<&str>,
+) -> bool {
+    // The user may be allowed to kill tasks but not to list frameworks.
+    let frameworks = master.frameworks().await.unwrap_or_default();
+    let Some(id) = instances::waiting_run(&frameworks, tasks, name, framework) else {
+        return false;
+    };
+    let outcome = master.teardown(id.clone()).await;
+    match &outcome {
+        Ok(()) => note(&format!("killing all running and waiting instances of {name}")),
+        Err(error) => warn(&format!("could not cancel the waiting instances of {name}: {error}")),
+    }
+    outcome.is_ok()
 }
 
 async fn kill_instances(

@@ -29,6 +29,7 @@ use mezzo_sdk::{Framework, Scheduler, is_terminal};
 
 use crate::arguments::Global;
 use crate::failure::Failure;
+use crate::instances;
 use crate::interrupt::Interrupts;
 use crate::run::batch::Batch;
 use crate::run::runner::Runner;
@@ -56,6 +57,7 @@ pub(crate) async fn run(global: &Global, arguments: RunArguments) -> Result<u8, 
     let name = arguments.name();
     let framework = Framework::new(format!("mezzo run {name}"), user)
         .roles([arguments.role.clone()])
+        .label(instances::COUNT_LABEL, arguments.instances.to_string())
         .hostname(hostname());
     // The master offers agents that have GPUs only to frameworks with the GPU_RESOURCES capability. Declare it only if
     // the tasks need GPUs.

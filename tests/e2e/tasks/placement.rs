@@ -84,3 +84,14 @@ fn graceful_drain_does_not_wait_for_tasks_that_cannot_move() {
         .unwrap();
     assert!(!attached.wait().unwrap().success());
 }
+
+#[test]
+fn kill_by_name_cancels_waiting_instances() {
+    let mut cluster = Cluster::start(Options::default()).unwrap();
+    let line = "run --name=queue --instances=3 --constraint=hostname:UNIQUE -- sleep 600";
+    let mut run = cluster.mezzo_in_background(&Vec::from_iter(line.split(' '))).unwrap();
+    wait_for_metric(&mut cluster, "master/tasks_running", 1.0);
+    assert!(mezzo(&cluster, "kill queue").contains("waiting instances"));
+    assert!(!run.wait().unwrap().success());
+    wait_for_metric(&mut cluster, "master/tasks_running", 0.0);
+}
