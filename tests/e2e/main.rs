@@ -15,4 +15,5 @@ mod package;
 mod recovery;
 mod security;
 mod tasks;
+mod web;
 mod zookeeper;

@@ -6,7 +6,7 @@ use anyhow::Result;
 use clap::ValueEnum;
 
 use crate::steps::Steps;
-use crate::{cargo, docs, ebpf, host, kills, nextest, outages, verify, vm};
+use crate::{cargo, docs, ebpf, host, kills, nextest, outages, verify, vm, web};
 
 /// Number of outages in the suite: ten rounds of 44. In total, the test kills the leader 200 times, pauses a master 100
 /// times, and injects every other kind of outage ten times.
@@ -44,6 +44,8 @@ enum Suite {
     Ebpf,
     /// Compare the results of images with those of umoci and Podman
     Comparisons,
+    /// Use the web interface by keyboard and at 360 px, and check its screens with axe
+    Accessibility,
 }
 
 impl Suite {
@@ -66,6 +68,9 @@ impl Suite {
                 host::prepare_podman()?;
                 nextest::run(["--profile=comparisons"])
             }),
+            Suite::Accessibility => {
+                steps.run("accessibility", || nextest::run(["--profile=accessibility"]))
+            }
         };
     }
 }
@@ -78,7 +83,7 @@ pub fn run(options: &Options) -> Result<()> {
     let Options { filters, full, suites } = options;
     let is_whole_tier = filters.is_empty() && suites.is_empty();
     let mut steps = Steps::default();
-    if !steps.run("host", host::prepare_to_test) {
+    if !steps.run("host", || host::prepare_to_test().and_then(|()| web::prepare())) {
         return steps.finish();
     }
     if is_whole_tier {

@@ -4,7 +4,7 @@ import { TextFilter } from "../components/Filters";
 import { Loaded } from "../components/Loaded";
 import { Page } from "../components/Page";
 import { Empty } from "../components/Placeholder";
-import { formatCount, shellQuote } from "../format";
+import { formatCount } from "../format";
 import { useQueryParameter } from "../hooks/useQueryParameter";
 import { useAppPage } from "./api";
 import { AppTree } from "./AppTree";
@@ -33,7 +33,7 @@ export function AppList({ kind }: { kind: Kind }) {
     <Page
       title={group ? lastSegment(group) : LIST_TITLES[kind]}
       crumbs={group ? crumbsOf(group, kind) : []}
-      command={group && kind === "app" ? `mezzo app ls ${shellQuote(group)}` : `mezzo ${kind} ls`}
+      command={`mezzo ${kind} ls ${group}`.trim()}
       status={page && <span className="muted">{formatCount(page.total, kind)}</span>}
       actions={
         <>

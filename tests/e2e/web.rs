@@ -1,0 +1,4 @@
+//! The web interface.
+
+mod browser;
+mod playwright;

@@ -1,0 +1,121 @@
+//! The clusters and faults for the browser tests. The files in `web/e2e` contain the steps and expectations.
+
+use anyhow::Result;
+use mezzo_tests::{Cluster, Marathon, Masters, Options};
+use nix::sys::signal::Signal;
+use serde_json::{Value, json};
+
+use super::playwright::Playwright;
+
+fn run_on_open_cluster(name: &str) -> Result<()> {
+    let cluster = Cluster::start(Options::default())?;
+    let _scheduler = Marathon::start(cluster.address(), &[])?;
+    Playwright::start(name, cluster.address()).expect_success();
+    Ok(())
+}
+
+/// Each principal's secret is `PRINCIPAL-secret`, and the key of tokens is `secret`.
+fn run_on_secured_cluster(name: &str) -> Result<()> {
+    let mut cluster = Cluster::prepare(Options::default())?;
+    let directory = cluster.directory().to_owned();
+    let file_flag = |flag: &str, content: &Value| {
+        let path = directory.join(flag);
+        std::fs::write(&path, content.to_string()).map(|()| format!("--{flag}={}", path.display()))
+    };
+    let credential = |name| json!({ "principal": name, "secret": format!("{name}-secret") });
+    let known = json!({ "credentials": (["daemon", "ops", "ann"].map(credential)) });
+    let acls = file_flag("acls", &acls())?;
+    let keys = file_flag("jwt-keys", &json!({ "keys": [{ "kty": "oct", "k": "c2VjcmV0" }] }))?;
+    let identity = file_flag("credential", &credential("daemon"))?;
+    let daemon_flags = [&*acls, &keys, &identity];
+
+    cluster.options().master_flags =
+        vec![acls.clone(), keys.clone(), file_flag("credentials", &known)?];
+    cluster.set_agent_flags(&daemon_flags);
+    cluster.start_master()?;
+    cluster.start_agent_alone()?;
+    let _scheduler = Marathon::start(cluster.address(), &daemon_flags)?;
+    Playwright::start(name, cluster.address()).expect_success();
+    Ok(())
+}
+
+/// `ann` may view the apps in `/shop` and the tasks of two users, but only the files of `nobody`.
+fn acls() -> Value {
+    let ann = |kind: &str, objects: &[&str]| json!([{ "principals": { "values": ["ann"] }, kind: { "values": objects } }]);
+    json!({
+        "permissive": false,
+        "administrators": { "values": ["daemon", "ops"] },
+        "view_apps": ann("apps", &["/shop/%"]),
+        "view_frameworks": ann("users", &["root"]),
+        "view_tasks": ann("users", &["nobody", "daemon"]),
+        "access_sandboxes": ann("users", &["nobody"]),
+    })
+}
+
+#[test]
+fn user_deploys_reads_logs_rolls_back_and_kills() -> Result<()> {
+    run_on_open_cluster("workflow")
+}
+
+#[test]
+fn user_manages_apps_groups_and_jobs() -> Result<()> {
+    run_on_open_cluster("apps")
+}
+
+#[test]
+fn page_shows_long_and_hostile_output_as_text() -> Result<()> {
+    run_on_open_cluster("output")
+}
+
+#[test]
+fn page_follows_logins_and_acls() -> Result<()> {
+    run_on_secured_cluster("access")
+}
+
+#[test]
+fn page_reports_outages_and_recovers() -> Result<()> {
+    let mut masters = Masters::prepare(3)?;
+    masters.set_flags(&["--root-submissions"]);
+    masters.start_founders()?;
+    let mut agent = Cluster::prepare(Options::default())?;
+    agent.set_master(&masters.addresses());
+    agent.start_agent_alone()?;
+    let leader = masters.leader()?;
+    let (visited, third) = ((leader + 1) % 3, (leader + 2) % 3);
+    let mut browser = Playwright::start("outages", masters.address(visited));
+
+    browser.wait_for("start the scheduler");
+    let _scheduler = Marathon::start(&masters.addresses(), &[])?;
+    browser.wait_for("kill the agent");
+    agent.kill_agent()?;
+    browser.wait_for("start the agent");
+    agent.start_agent_alone()?;
+    browser.wait_for("kill the leader");
+    // Without a majority, the outage lasts until the browser test has seen its message.
+    masters.signal_and_wait(third, Signal::SIGKILL)?;
+    masters.signal_and_wait(leader, Signal::SIGKILL)?;
+    browser.wait_for("allow an election");
+    masters.start_founder(third)?;
+    browser.expect_success();
+    Ok(())
+}
+
+/// The suite `accessibility`.
+mod accessibility {
+    use super::{Result, run_on_open_cluster, run_on_secured_cluster};
+
+    #[test]
+    fn workflow_needs_only_keyboard() -> Result<()> {
+        run_on_open_cluster("keyboard")
+    }
+
+    #[test]
+    fn workflow_fits_360_pixels() -> Result<()> {
+        run_on_open_cluster("narrow")
+    }
+
+    #[test]
+    fn no_screen_has_serious_axe_findings() -> Result<()> {
+        run_on_secured_cluster("axe")
+    }
+}

@@ -1,0 +1,80 @@
+import AxeBuilder from "@axe-core/playwright";
+import { SCREENS } from "../src/shell/navigation";
+import { deploy } from "./support/cluster";
+import { expect, test } from "./support/test";
+import type { User } from "./support/User";
+
+const COLOURS = String.raw`printf '\033[3%smcolour\n' 1 2 3 4 5 6; exec sleep 3600`;
+const VOLUME = { containerPath: "data", mode: "RW", persistent: { size: 32 } };
+const APPS = [
+  { id: "/shop/web", cmd: COLOURS, mezzo: { routes: ["shop.localhost"], minHealthyTime: 0 } },
+  { id: "/shop/db", container: { type: "MESOS", volumes: [VOLUME] } },
+  { id: "/report", cmd: "echo done", mezzo: { job: {} } },
+];
+
+test("no screen has a serious finding in either theme", async ({ page, user, request }) => {
+  await deploy(request, APPS, "ops");
+  await deploy(request, [{ id: "/large", cpus: 100 }], "ops");
+  await deploy(request, [{ id: "/large", cpus: 200 }], "ops");
+  await page.goto("/ui/apps");
+  await check(user);
+  await user.logIn("ops");
+  await expect(user.rows("Apps", "Running")).toHaveCount(2);
+
+  for (const { label } of SCREENS) {
+    await user.openScreen(label);
+    await check(user);
+  }
+  for (const [list, row] of Object.entries({
+    Agents: "Active",
+    Frameworks: "marathon",
+    Jobs: "report",
+    Apps: "large",
+    Tasks: "web",
+  })) {
+    await user.openScreen(list);
+    await user.openRow(list, row);
+    await checkTabs(user);
+  }
+  await user.follow("Files");
+  await page.getByRole("button", { name: "stdout" }).click();
+  await check(user);
+
+  await user.openScreen("Apps");
+  await user.openRow("Apps", "web");
+  await check(user);
+  await user.follow("Edit");
+  await user.fill({ CPUs: "-1" });
+  await expect(user.main.getByRole("alert")).toBeVisible();
+  await check(user);
+  for (const name of ["Deploy", "Search", "Keyboard shortcuts"]) {
+    await page.getByRole("button", { name }).click();
+    await check(user);
+    await page.keyboard.press("Escape");
+  }
+});
+
+async function checkTabs(user: User) {
+  const tabs = user.main.getByRole("navigation", { name: "Sections" }).getByRole("link");
+  await expect(tabs).not.toHaveCount(0);
+  for (const tab of await tabs.all()) {
+    await tab.click();
+    await check(user);
+  }
+}
+
+async function check({ page }: User) {
+  await expect(page.locator("h1")).toBeVisible();
+  await expect(page.getByRole("status", { name: "Loading" })).toHaveCount(0);
+  for (const colorScheme of ["light", "dark"] as const) {
+    await page.emulateMedia({ colorScheme });
+    // The default mode opens a further tab for each check, to support frames. The page has no frames.
+    const { violations } = await new AxeBuilder({ page }).setLegacyMode().analyze();
+    const findings = violations
+      .filter(({ impact }) => impact === "serious" || impact === "critical")
+      .flatMap(({ id, nodes }) =>
+        nodes.map((node) => `${id}: ${node.html}: ${node.failureSummary}`),
+      );
+    expect.soft(findings, `${page.url()} in the ${colorScheme} theme`).toEqual([]);
+  }
+}

@@ -1,0 +1,68 @@
+import { text } from "node:stream/consumers";
+import { mezzo } from "./support/cluster";
+import { expect, test } from "./support/test";
+
+const ATTACK = "<img src=x onerror=alert(1)>";
+
+test("hostile names, output and files execute nothing", async ({ page, user }) => {
+  const script = String.raw`
+    printf '\033[31m%s\033[0m \033]8;;javascript:alert(2)\007link\n' "$0"
+    mkdir "$0"; echo "$0<script>alert(3)</script>" > "$0/page.html"`;
+  mezzo("run", "--name", ATTACK, "--", "sh", "-c", script, ATTACK);
+  // The security policy would hide an injection, so the elements must not even exist.
+  const injected = user.main.locator('img, script, iframe, [href^="javascript"]');
+
+  await page.goto("/ui/tasks?state=ended");
+  await user.openRow("Tasks", ATTACK);
+  await expect(user.header).toContainText(ATTACK);
+  await expect(injected).toHaveCount(0);
+  await user.openLogs();
+  await expect(user.output).toHaveText(`${ATTACK} link`);
+  await expect(user.output.locator('[data-colour="red"]')).toHaveText(ATTACK);
+  await expect(injected).toHaveCount(0);
+
+  await user.follow("Files");
+  await user.button(ATTACK).click();
+  await page.getByRole("button", { name: "page.html" }).click();
+  await expect(page.getByLabel("File content")).toContainText(`${ATTACK}<script>`);
+  await expect(injected).toHaveCount(0);
+
+  // A link from elsewhere has no `download` attribute, so the response itself must force the download.
+  const link = page.getByRole("link", { name: "Download" });
+  await link.evaluate((node) => node.removeAttribute("download"));
+  const [download] = await Promise.all([page.waitForEvent("download"), link.click()]);
+  expect(await text(await download.createReadStream())).toContain("alert(3)");
+});
+
+test("a long log can be scrolled back, searched, and opened at a time", async ({ page, user }) => {
+  // Line N states the time N seconds after 1970.
+  mezzo(
+    "run",
+    "--name",
+    "long",
+    "--",
+    "sh",
+    "-c",
+    "seq -f @%g 20000 | date -u -f - '+%FT%TZ line %s.'",
+  );
+  const line = (number: number) => user.output.getByText(`line ${number}.`);
+  await page.goto("/ui/tasks?state=ended");
+  await user.openRow("Tasks", "long");
+  await user.openLogs();
+  await expect(line(20_000)).toBeInViewport();
+  await expect(user.main).toContainText("992 loaded lines");
+
+  await user.output.evaluate((node) => node.scrollTo({ top: 0 }));
+  await expect(user.main).toContainText("1,984 loaded lines");
+  await expect(line(19_010)).toBeInViewport();
+
+  await user.perform("Jump", { "Local time": "1970-01-01T01:00" });
+  await expect(user.main).toContainText("10,000 loaded lines");
+  await expect(line(3600)).toBeInViewport();
+
+  await user.fill({ "Search the output": "LINE 7777" });
+  await expect(user.output).toHaveText("1970-01-01T02:09:37Z line 7777.");
+  await user.fill({ "Search the output": "" });
+  await user.button("Follow").click();
+  await expect(line(20_000)).toBeInViewport();
+});
