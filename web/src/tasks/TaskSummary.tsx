@@ -1,5 +1,6 @@
 import { Link } from "wouter";
 import type { TaskDetail, TaskStatus } from "../api/protocol";
+import { appOfTask, appPath } from "../apps/paths";
 import { Card } from "../components/Card";
 import { Copy } from "../components/Copy";
 import { Fact, Facts } from "../components/Facts";
@@ -61,6 +62,7 @@ function Status({ status }: { status: TaskStatus }) {
 }
 
 function Details({ task }: { task: TaskDetail }) {
+  const app = appOfTask(task.taskId);
   const addresses = [...task.ports.map((port) => `${task.hostname}:${port}`), ...task.ipAddresses];
   return (
     <Card title="Details">
@@ -68,6 +70,7 @@ function Details({ task }: { task: TaskDetail }) {
         <Fact label="Id">
           <Copy text={task.taskId} />
         </Fact>
+        <Fact label="App">{app && <Link href={appPath(app)}>{app}</Link>}</Fact>
         <Fact label="Framework">
           <Link href={frameworkPath(task.frameworkId)}>
             {task.frameworkName || task.frameworkId}
