@@ -13,6 +13,7 @@ use http::{StatusCode, header};
 use mezzo_access::is_grpc;
 use mezzo_http_server::Priority;
 use mezzo_master_relay::Relay;
+use mezzo_master_web::serve_file;
 use mezzo_replicated_log::Inbox;
 use mezzo_replicated_log::grpc::service;
 use mezzo_store::Store;
@@ -76,6 +77,10 @@ impl Dispatcher {
     }
 
     async fn answer(mut self, request: Request) -> Response {
+        let accepts_gzip = api::accepts_gzip(request.headers());
+        if let Some(file) = serve_file(request.method(), request.uri().path(), accepts_gzip) {
+            return file;
+        }
         let role = self.role.borrow().clone();
         if let Role::Leading(api, _) = role {
             return serve_as_leader(api, request).await;

@@ -76,7 +76,34 @@ async fn check_request(trusted: TrustedUsers, request: Request, next: Next) -> R
     else {
         return next.run(request).await;
     };
-    let caller = match request.extensions().get::<SocketAddresses>() {
+    let peer = request.extensions().get::<SocketAddresses>().copied();
+    let path = request.uri().path().to_owned();
+    match check_peer(kind, peer, trusted, &path).await {
+        Ok(()) => next.run(request).await,
+        Err(reason) if is_grpc(request.headers()) => Status::permission_denied(reason).into_http(),
+        Err(reason) => (StatusCode::FORBIDDEN, format!("{reason}\n")).into_response(),
+    }
+}
+
+/// Checks that an unauthenticated user of the web interface may transfer the leadership.
+pub(crate) async fn check_hand_over(peer: Option<SocketAddresses>) -> Result<(), String> {
+    check_peer(
+        RequestKind::Membership,
+        peer,
+        TrustedUsers::new(None),
+        mezzo_master_web::SOCKET_PATH,
+    )
+    .await
+}
+
+/// Identifies and checks the user at the other end of a connection. Writes a refusal to the audit log.
+async fn check_peer(
+    kind: RequestKind,
+    peer: Option<SocketAddresses>,
+    trusted: TrustedUsers,
+    path: &str,
+) -> Result<(), String> {
+    let caller = match peer {
         Some(addresses) => addresses.client_owner().await,
         None => Ok(SocketOwner::Unowned),
     };
@@ -84,19 +111,11 @@ async fn check_request(trusted: TrustedUsers, request: Request, next: Next) -> R
         Ok(caller) => kind.check(caller, trusted),
         Err(error) => Err(format!("could not identify the calling user: {error}")),
     };
-    match result {
-        Ok(()) => next.run(request).await,
-        Err(reason) => {
-            let path = request.uri().path();
-            if mezzo_access::may_log_refusal(None, path.len() + reason.len()) {
-                tracing::warn!(target: "mezzo::audit", path, reason, "request refused");
-            }
-            match is_grpc(request.headers()) {
-                true => Status::permission_denied(reason).into_http(),
-                false => (StatusCode::FORBIDDEN, format!("{reason}\n")).into_response(),
-            }
+    result.inspect_err(|reason| {
+        if mezzo_access::may_log_refusal(None, path.len() + reason.len()) {
+            tracing::warn!(target: "mezzo::audit", path, reason, "request refused");
         }
-    }
+    })
 }
 
 #[cfg(test)]

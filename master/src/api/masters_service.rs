@@ -39,36 +39,6 @@ impl Api {
         Self { context, masters, membership, backups: Backups::default() }
     }
 
-    fn list(&self) -> Vec<MasterStatus> {
-        let log = self.membership.status();
-        let mut masters = self.masters.all();
-        for announced in self.masters.announced_records() {
-            if let Some(master) = masters.get_mut(&announced.node_id) {
-                (master.release, master.format) = (announced.release, announced.format);
-            }
-        }
-        let describe = |master: MasterRecord| {
-            let MasterRecord { node_id, address, release, format } = master;
-            let peer = log.peers.iter().find(|peer| peer.node_id == node_id);
-            let leads = log.leader == Some(node_id);
-            MasterStatus {
-                node_id,
-                address,
-                leads,
-                votes: log.voters.contains(&node_id),
-                active: leads || peer.is_some_and(|peer| peer.is_active),
-                behind: match peer {
-                    Some(peer) => log.last_index.saturating_sub(peer.matched),
-                    None if leads => 0,
-                    None => log.last_index,
-                },
-                release,
-                format,
-            }
-        };
-        masters.into_values().map(describe).collect()
-    }
-
     async fn execute(&self, caller: &Caller, command: OperatorCommand) -> Result<Answer, Status> {
         let audit = AuditGuard::new(caller, format!("{command:?}"));
         let result = self.context.handle.execute(command).await.map_err(unavailable)?;
@@ -76,6 +46,37 @@ impl Api {
         audit.log_outcome(&result);
         result.map_err(|refusal| status(refusal.http_code(), refusal.to_string()))
     }
+}
+
+/// Describes each master of the group.
+pub(super) fn statuses(known: &Masters, membership: &MembershipRequests) -> Vec<MasterStatus> {
+    let log = membership.status();
+    let mut masters = known.all();
+    for announced in known.announced_records() {
+        if let Some(master) = masters.get_mut(&announced.node_id) {
+            (master.release, master.format) = (announced.release, announced.format);
+        }
+    }
+    let describe = |master: MasterRecord| {
+        let MasterRecord { node_id, address, release, format } = master;
+        let peer = log.peers.iter().find(|peer| peer.node_id == node_id);
+        let leads = log.leader == Some(node_id);
+        MasterStatus {
+            node_id,
+            address,
+            leads,
+            votes: log.voters.contains(&node_id),
+            active: leads || peer.is_some_and(|peer| peer.is_active),
+            behind: match peer {
+                Some(peer) => log.last_index.saturating_sub(peer.matched),
+                None if leads => 0,
+                None => log.last_index,
+            },
+            release,
+            format,
+        }
+    };
+    masters.into_values().map(describe).collect()
 }
 
 /// Returns the caller if it has the permission to change the membership and take backups.
@@ -109,7 +110,7 @@ impl MastersApi for Api {
         Ok(Response::new(ListMastersResponse {
             cluster_id: self.context.master_info.id.clone(),
             term: self.membership.status().term,
-            masters: Api::list(self),
+            masters: statuses(&self.masters, &self.membership),
             format: self.masters.format(),
         }))
     }
@@ -130,7 +131,7 @@ impl MastersApi for Api {
         Ok(Response::new(AddMasterResponse {
             node_id,
             cluster_id: self.context.master_info.id.clone(),
-            masters: Api::list(self),
+            masters: statuses(&self.masters, &self.membership),
         }))
     }
 

@@ -27,12 +27,15 @@ mod scheduler_http;
 mod scheduler_service;
 pub(crate) mod stale;
 pub(crate) mod stream_names;
+pub(crate) mod web;
 
 use std::sync::Arc;
 
 use bytes::Bytes;
+use mezzo_access::CurrentAcls;
 use mezzo_http_server::{Budget, BudgetExhausted, BufferedBody, Charge, Limits};
 use mezzo_master_relay::Relay;
+use mezzo_master_web::Feeds;
 use mezzo_proto::v1::scheduler::Call;
 use mezzo_proto::{Required, memory_of, v1};
 use mezzo_store::{Shortage, Store};
@@ -49,7 +52,7 @@ pub(crate) use framework_state::{STATE_GRPC_PATH, STATE_PATH};
 pub(crate) use operator::MESOS_VERSION;
 #[cfg(test)]
 pub(crate) use operator::parse_command;
-pub(crate) use readers::Readers;
+pub(crate) use readers::{Readers, accepts_gzip};
 #[cfg(test)]
 pub(crate) use reservations::operation_of;
 pub(crate) use routes::{GUARDED_ENDPOINTS, endpoint, is_under, router, static_routes};
@@ -72,6 +75,9 @@ pub(crate) struct Context {
     pub(crate) membership: MembershipRequests,
     pub(crate) agent_keys: AgentKeys,
     pub(crate) relay: Relay,
+    /// The open queries of the web interface.
+    pub(crate) feeds: Arc<Feeds>,
+    pub(crate) acls: CurrentAcls,
     /// The master's store, which handlers use to check the free disk space and to take backups.
     pub(crate) store: Store,
     pub(crate) limits: Limits,

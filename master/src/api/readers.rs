@@ -57,6 +57,11 @@ impl Readers {
         }
     }
 
+    /// Returns the view, for lookups that are cheap and may be stale.
+    pub(crate) fn view(&self) -> &View {
+        &self.view
+    }
+
     /// Builds a response from the current state. Then waits until that state is committed and a quorum has confirmed
     /// that this master still leads (a linearizable read).
     ///
@@ -130,7 +135,7 @@ fn gzip_body(parts: Vec<Bytes>, permit: OwnedSemaphorePermit) -> Body {
 }
 
 /// Returns whether the caller accepts gzip.
-fn accepts_gzip(headers: &HeaderMap) -> bool {
+pub(crate) fn accepts_gzip(headers: &HeaderMap) -> bool {
     headers.get_all(header::ACCEPT_ENCODING).iter().any(|value| {
         let value = String::from_utf8_lossy(value.as_bytes());
         value.split(',').any(|coding| {

@@ -21,7 +21,7 @@ use super::{
     Context, STATE_GRPC_PATH, STATE_PATH, agent_link, allocation_service, endpoints, files,
     framework_state, legacy_operator, masters_service, names_service, operator,
     operator_service::OperatorService, scheduler_grpc, scheduler_http,
-    scheduler_service::SchedulerService,
+    scheduler_service::SchedulerService, web,
 };
 
 /// Endpoints that require the `get_endpoints` permission: those of Mesos, plus the Prometheus metrics.
@@ -100,6 +100,8 @@ async fn dispatch(context: Context, request: Request) -> Response {
             Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.message).into_response(),
         },
         "/redirect" => redirect(&context),
+        // Match the full path: the rules for logins and sessions do not know the prefix `/master`.
+        _ if full_path == mezzo_master_web::SOCKET_PATH => web::socket(context, request),
         STATE_PATH => post(request, |request| framework_state::over_http(context, request)).await,
         STATE_GRPC_PATH => {
             post(request, |request| framework_state::over_grpc(context, request)).await

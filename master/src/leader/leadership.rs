@@ -5,6 +5,7 @@ use std::sync::Arc;
 use mezzo_access::{Credentials, CurrentAcls, Identity};
 use mezzo_http_server::{Budget, ConnectionLimiter, Limits};
 use mezzo_master_relay::Relay;
+use mezzo_master_web::{Feeds, Source};
 use mezzo_proto::v1;
 use mezzo_telemetry::{Heartbeat, Timer};
 use tokio::sync::{mpsc, watch};
@@ -104,6 +105,15 @@ impl Leadership {
             agent_keys: agent_keys.clone(),
         };
         let relay = Relay::new(Arc::new(cluster), &shared.identity, shared.credentials.clone());
+        let store = replica.store().store().clone();
+        let describe_masters = api::web::describe_masters(
+            masters.clone(),
+            membership.clone(),
+            store.clone(),
+            info.id.clone(),
+            elected_time,
+        );
+        let web = Source::new(flags.cluster.clone(), view.clone(), describe_masters);
         let context = Context {
             handle: handle.clone(),
             limits: shared.limits,
@@ -115,7 +125,9 @@ impl Leadership {
             membership: membership.clone(),
             agent_keys,
             relay: relay.clone(),
-            store: replica.store().store().clone(),
+            feeds: Feeds::new(Arc::clone(&web)),
+            acls: shared.acls.clone(),
+            store,
             master_facts: Arc::new(MasterFacts {
                 version: api::MESOS_VERSION.to_owned(),
                 start_time: shared.start_time,
@@ -132,6 +144,7 @@ impl Leadership {
         let api = api::router(context, shared.static_routes.clone()).await;
         let helpers = vec![
             AbortOnDrop(tokio::spawn(view.clone().run_publisher())),
+            AbortOnDrop(tokio::spawn(web.record_history())),
             AbortOnDrop(tokio::spawn(versions::report_to_core(masters.clone(), versions_handle))),
             AbortOnDrop(tokio::spawn(membership::reconcile(masters, membership))),
         ];

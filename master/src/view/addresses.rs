@@ -7,10 +7,10 @@ use super::View;
 use super::visibility::Viewer;
 
 impl View {
-    /// Returns the `host:port` of a registered agent.
+    /// Returns the `host:port` of an agent.
     pub(crate) fn agent_address(&self, id: &str) -> Option<String> {
         let state = self.lock();
-        let info = &state.registered_agent(id)?.facts.info;
+        let info = &state.agent(id)?.facts.info;
         Some(match info.hostname.parse::<std::net::Ipv6Addr>() {
             Ok(ip) => format!("[{ip}]:{}", info.port()),
             Err(_) => format!("{}:{}", info.hostname, info.port()),
@@ -24,15 +24,7 @@ impl View {
         framework: &str,
         id: &str,
     ) -> Option<TaskRoute> {
-        let (framework, active) = self.lock().framework_and_task(framework, id)?;
-        let runs = framework
-            .unreachable
-            .iter()
-            .chain(framework.completed.iter())
-            .filter(|task| task.task_id() == id);
-        let task = active
-            .as_ref()
-            .or_else(|| runs.max_by(|a, b| a.start_time().total_cmp(&b.start_time())))?;
+        let (framework, task) = self.latest_run(framework, id)?;
         let is_visible = Viewer::of(caller)
             .is_none_or(|viewer| viewer.sees_task(task.user(), &framework.facts.info));
         let task = is_visible.then(|| task.decode())?;

@@ -13,12 +13,16 @@ use mezzo_legacy_json as legacy;
 
 /// An outstanding offer, stored as encoded protobuf.
 #[derive(Debug)]
-pub(super) struct OfferEntry(pub(super) NewOffer);
+pub(super) struct OfferEntry {
+    pub(super) offer: NewOffer,
+    /// Time of the offer, in seconds since 1970.
+    pub(super) since: f64,
+}
 
 impl OfferEntry {
     fn decode(&self) -> v1::Offer {
         // The core encoded the offer, so decoding cannot fail.
-        v1::Offer::decode(self.0.encoded.clone()).unwrap_or_default()
+        v1::Offer::decode(self.offer.encoded.clone()).unwrap_or_default()
     }
 }
 
@@ -36,7 +40,7 @@ fn put_json(message: &impl JsonMessage, form: Form, out: &mut Vec<u8>) {
 
 impl Entry for Arc<OfferEntry> {
     fn protobuf<'a>(&'a self, _: &'a mut Vec<u8>) -> &'a [u8] {
-        &self.0.encoded
+        &self.offer.encoded
     }
 
     fn json(&self, form: Form, out: &mut Vec<u8>) {

@@ -16,6 +16,7 @@
 //! | `visibility` | filtering by the caller's permissions |
 //! | `idle` | eviction of unused encodings |
 //! | `event`, `watch` | the operator event stream |
+//! | `web` | access for the web interface |
 
 mod addresses;
 mod agent;
@@ -37,6 +38,7 @@ mod task;
 mod totals;
 mod visibility;
 mod watch;
+mod web;
 
 #[cfg(test)]
 mod tests;
@@ -57,9 +59,11 @@ pub(crate) use state::HistoryLimits;
 pub(crate) use totals::Totals;
 pub(crate) use watch::{CloseReason, Watch};
 
+use framework::FrameworkEntry;
 use idle::LastRequests;
 use role::RoleUse;
 use state::State;
+use task::TaskEntry;
 use watch::Broadcaster;
 
 use crate::leader::settings::OperatorSettings;
@@ -162,6 +166,19 @@ impl View {
     /// Returns the number of event subscribers.
     pub(crate) fn subscribers(&self) -> usize {
         self.broadcaster.count()
+    }
+
+    /// Returns a framework, and its current task with this id, or else the task with this id that started last.
+    fn latest_run(&self, framework: &str, id: &str) -> Option<(Arc<FrameworkEntry>, TaskEntry)> {
+        let (framework, current) = {
+            let state = self.lock();
+            (Arc::clone(state.framework(framework)?), state.task(framework, id).cloned())
+        };
+        let task = current.or_else(|| {
+            let runs = framework.completed.iter().filter(|task| task.task_id() == id);
+            runs.max_by(|left, right| left.start_time().total_cmp(&right.start_time())).cloned()
+        })?;
+        Some((framework, task))
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

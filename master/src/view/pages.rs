@@ -3,6 +3,7 @@
 //! A list is a two-level tree. Cloning half a million entries copies a few hundred pointers. A change copies
 //! one page, and only if a reader still holds the old page.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
@@ -45,6 +46,7 @@ pub(super) trait Entry: Clone {
 #[derive(Debug)]
 pub(super) struct Page<T> {
     entries: Vec<T>,
+    version: u64,
     encoded: Mutex<[Option<Bytes>; FORMS]>,
 }
 
@@ -57,13 +59,28 @@ impl<T: Clone> Clone for Page<T> {
 
 impl<T> Page<T> {
     fn new(entries: Vec<T>) -> Self {
-        Page { entries, encoded: Mutex::new([const { None }; FORMS]) }
+        Page { entries, version: new_version(), encoded: Mutex::new([const { None }; FORMS]) }
+    }
+
+    /// Returns a number that identifies this page and its current content, as a key for the caches of readers.
+    pub(super) fn version(&self) -> u64 {
+        self.version
+    }
+
+    pub(super) fn entries(&self) -> &[T] {
+        &self.entries
     }
 
     fn entries_mut(&mut self) -> &mut Vec<T> {
+        self.version = new_version();
         *self.encoded.get_mut().unwrap_or_else(PoisonError::into_inner) = [const { None }; FORMS];
         &mut self.entries
     }
+}
+
+fn new_version() -> u64 {
+    static NEXT: AtomicU64 = AtomicU64::new(0);
+    NEXT.fetch_add(1, Ordering::Relaxed)
 }
 
 impl<T: Entry> Page<T> {

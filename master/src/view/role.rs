@@ -189,7 +189,7 @@ fn by_reservation(resources: &Resources) -> BTreeMap<Arc<str>, Quantities> {
 }
 
 /// Returns the roles to which a framework is subscribed.
-fn roles_of(info: &v1::FrameworkInfo) -> Vec<&str> {
+pub(super) fn roles_of(info: &v1::FrameworkInfo) -> Vec<&str> {
     if is_multi_role(info) {
         return info.roles.iter().map(String::as_str).collect();
     }

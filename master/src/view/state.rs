@@ -85,6 +85,10 @@ pub(super) struct State {
     pub(super) last_event: u64,
     /// Sum of [`EventCell::excess_bytes`] over `events`.
     events_bytes: usize,
+    /// The events that the web interface shows.
+    pub(super) latest_events: mezzo_master_web::Events,
+    /// Dropped at the next change, which wakes the receivers. Further changes then cost nothing.
+    pub(super) unchanged: Option<tokio::sync::watch::Sender<()>>,
 }
 
 /// Agents, grouped by state.
@@ -116,6 +120,15 @@ impl From<AgentState> for AgentList {
 }
 
 impl Agents {
+    fn list(&self, list: AgentList) -> &Pages<Arc<AgentEntry>> {
+        match list {
+            AgentList::Registered => &self.registered,
+            AgentList::Recovered => &self.recovered,
+            AgentList::Unreachable => &self.unreachable,
+            AgentList::Gone => &self.gone,
+        }
+    }
+
     fn list_mut(&mut self, list: AgentList) -> &mut Pages<Arc<AgentEntry>> {
         match list {
             AgentList::Registered => &mut self.registered,
@@ -154,6 +167,7 @@ impl State {
     }
 
     pub(super) fn apply(&mut self, change: ViewChange) {
+        self.unchanged = None;
         match change {
             ViewChange::Framework {
                 info,

@@ -46,6 +46,7 @@ fn status_to_store(status: &v1::TaskStatus) -> Cow<'_, v1::TaskStatus> {
 pub(super) struct TaskEntry {
     bytes: Bytes,
     start_time: f64,
+    state: i32,
 }
 
 impl TaskEntry {
@@ -54,7 +55,8 @@ impl TaskEntry {
         let start_time = status.map_or(f64::NEG_INFINITY, |status| {
             scan::double(status, STATUS_TIMESTAMP).unwrap_or_default()
         });
-        TaskEntry { bytes, start_time }
+        let state = scan::number(&bytes, STATE).unwrap_or_default();
+        TaskEntry { bytes, start_time, state: i32::try_from(state).unwrap_or_default() }
     }
 
     /// Encodes a task. `before` is the task's previous entry; the new statuses are appended to its statuses. As in
@@ -181,8 +183,7 @@ impl TaskEntry {
     }
 
     pub(super) fn state(&self) -> i32 {
-        let state = scan::number(&self.bytes, STATE).unwrap_or_default();
-        i32::try_from(state).unwrap_or_default()
+        self.state
     }
 
     /// Returns the sort key of `/tasks`: the time of the first status in seconds since 1970, or negative
@@ -196,6 +197,12 @@ impl TaskEntry {
         let last = scan::fields(&self.bytes).filter(|field| field.number == STATUSES).last();
         last.and_then(|field| scan::double(&self.bytes[field.content], STATUS_TIMESTAMP))
             .unwrap_or_default()
+    }
+
+    /// Decodes only the task's last status.
+    pub(super) fn last_status(&self) -> Option<v1::TaskStatus> {
+        let last = scan::fields(&self.bytes).filter(|field| field.number == STATUSES).last()?;
+        v1::TaskStatus::decode(&self.bytes[last.content]).ok()
     }
 
     /// Decodes only the task's resources. The rest of the task can have tens of thousands of labels.

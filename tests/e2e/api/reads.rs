@@ -144,10 +144,13 @@ fn master_serves_legacy_endpoints() {
         assert_eq!(get("/files/read").code, 400);
         assert_eq!(get("/files/browse?path=/master/log").code, 404);
     }
-    let root = get(address, "/");
-    assert_eq!(root.code, 404);
-    let root = root.text();
-    assert!(root.contains("no endpoint at '/'") && root.contains("try GET /state"), "{root}");
+    let unknown = get(address, "/unknown");
+    assert_eq!(unknown.code, 404);
+    let text = unknown.text();
+    assert!(
+        text.contains("no endpoint at '/unknown'") && text.contains("try GET /state"),
+        "{text}"
+    );
     let script = get(address, "/state?jsonp=show");
     assert_eq!(script.header("content-type"), Some("text/javascript"));
     let script = script.text();

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use mezzo_master_web::{Agent, Event};
 use mezzo_types::AgentId;
 
 use super::{AgentList, State, with_load};
@@ -10,13 +11,14 @@ use crate::view::event::EventData;
 use crate::view::role::Direction;
 
 impl State {
-    pub(in crate::view) fn registered_agent(&self, id: &str) -> Option<&Arc<AgentEntry>> {
-        let (AgentList::Registered, position) = self.agent_index.get(id)? else { return None };
-        self.agents.registered.get(*position)
+    pub(in crate::view) fn agent(&self, id: &str) -> Option<&Arc<AgentEntry>> {
+        let (list, position) = self.agent_index.get(id)?;
+        self.agents.list(*list).get(*position)
     }
 
     pub(super) fn put_agent(&mut self, facts: AgentFacts) {
         let Some(id) = facts.info.id.as_ref().map(AgentId::from) else { return };
+        let shown_state = self.agent(id.as_str()).map(|entry| entry.state());
         let (old_state, load) = match self.take_agent(&id) {
             Some(entry) => (Some(entry.facts.state), entry.load.clone()),
             None => (None, self.unknown_agents.remove(&id).unwrap_or_default()),
@@ -26,6 +28,7 @@ impl State {
             self.roles.update_agent_total(&facts.total, Direction::Add);
         }
         let entry = Arc::new(AgentEntry { facts: Arc::new(facts), load });
+        self.latest_events.record(Event::of_agent(&*entry, shown_state));
         let position = self.agents.list_mut(list).push(Arc::clone(&entry));
         self.agent_index.insert(id.clone(), (list, position));
         let was_registered = old_state.map(AgentList::from) == Some(AgentList::Registered);

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use mezzo_master_web::{Event, Framework};
 use mezzo_types::{AgentId, FrameworkId, TaskId};
 
 use super::{FrameworkIndex, State, with_load};
@@ -14,6 +15,14 @@ use crate::view::role::Direction;
 use crate::view::sum::Sum;
 
 impl State {
+    /// Looks up a current or completed framework.
+    pub(in crate::view) fn framework(&self, id: &str) -> Option<&Arc<FrameworkEntry>> {
+        match self.framework_index.get(id) {
+            Some(index) => self.frameworks.get(index.position),
+            None => self.completed.iter().find(|entry| entry.id() == id),
+        }
+    }
+
     pub(super) fn put_framework(&mut self, facts: FrameworkFacts) {
         let Some(id) = facts.info.id.as_ref().map(FrameworkId::from) else { return };
         let facts = Arc::new(facts);
@@ -21,6 +30,7 @@ impl State {
             self.forget_completed_framework(&id);
             self.roles.update_subscription(&facts.info, Direction::Add);
             let entry = FrameworkEntry::new((*facts).clone());
+            self.latest_events.record(Event::of_framework(&entry, None));
             let position = self.frameworks.push(Arc::new(entry));
             let index =
                 FrameworkIndex { position, tasks: HashMap::new(), executors: HashMap::new() };
@@ -30,7 +40,10 @@ impl State {
         if entry.facts == facts {
             return;
         }
+        let old_state = entry.state();
         let before = std::mem::replace(&mut entry.facts, Arc::clone(&facts));
+        let event = Event::of_framework(entry, Some(old_state));
+        self.latest_events.record(event);
         self.roles.update_subscription(&before.info, Direction::Subtract);
         self.roles.update_subscription(&facts.info, Direction::Add);
         self.publish(EventData::FrameworkUpdated(facts));
@@ -66,7 +79,7 @@ impl State {
         }
         let completed = Arc::make_mut(&mut entry);
         for offer in completed.offers.iter() {
-            let OfferEntry(offer) = &**offer;
+            let OfferEntry { offer, .. } = &**offer;
             self.offers.remove(&offer.id);
             self.roles.update_offered(&offer.resources, Direction::Subtract);
             with_load(
@@ -103,6 +116,7 @@ impl State {
         });
         completed.facts = Arc::clone(&facts);
         self.roles.update_subscription(&facts.info, Direction::Subtract);
+        self.latest_events.record_end(&*entry);
         self.completed.push_back(entry);
         while self.completed.len() > self.history_limits.completed_frameworks {
             let oldest = self.completed.pop_front();

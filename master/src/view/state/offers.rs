@@ -13,8 +13,8 @@ use crate::view::role::Direction;
 impl State {
     pub(super) fn put_offer(&mut self, offer: NewOffer) {
         self.remove_offer(&offer.id);
-        let entry = Arc::new(OfferEntry(offer));
-        let OfferEntry(offer) = &*entry;
+        let entry = Arc::new(OfferEntry { offer, since: mezzo_master_web::unix_time() });
+        let OfferEntry { offer, .. } = &*entry;
         let Some(framework) = self.framework_mut(&offer.framework) else { return };
         framework.offered.add(&offer.resources);
         let position = framework.offers.push(Arc::clone(&entry));
@@ -27,10 +27,11 @@ impl State {
         let Some((framework, position)) = self.offers.remove(id) else { return };
         let Some(entry) = self.framework_mut(&framework) else { return };
         let Some(offer) = entry.offers.swap_remove(position) else { return };
-        let OfferEntry(offer) = &*offer;
+        let OfferEntry { offer, .. } = &*offer;
         entry.offered.subtract(&offer.resources);
         let moved = entry.offers.get(position).map(Arc::clone);
-        if let Some((_, moved_position)) = moved.and_then(|moved| self.offers.get_mut(&moved.0.id))
+        if let Some((_, moved_position)) =
+            moved.and_then(|moved| self.offers.get_mut(&moved.offer.id))
         {
             *moved_position = position;
         }

@@ -53,7 +53,7 @@ fn key_of(task: &TaskEntry) -> (FrameworkId, AgentId) {
 
 impl State {
     pub(super) fn put_orphan_task(&mut self, mut task: v1::Task) {
-        if let Some(known) = self.known_task(&task) {
+        if let Some(known) = self.task(&task.framework_id.value, &task.task_id.value) {
             known.name().clone_into(&mut task.name);
             task.user = known.user().map(str::to_owned);
         }
@@ -73,15 +73,6 @@ impl State {
         while let Some(task) = self.orphans.pop(&key) {
             self.count_orphan_task(&task, Direction::Subtract);
         }
-    }
-
-    /// Looks up `task` among the current and unreachable tasks of its framework.
-    fn known_task(&self, task: &v1::Task) -> Option<&TaskEntry> {
-        let index = self.framework_index.get(task.framework_id.value.as_str())?;
-        let known = index.tasks.get(task.task_id.value.as_str())?;
-        let entry = self.frameworks.get(index.position)?;
-        let pages = if known.is_unreachable() { &entry.unreachable } else { &entry.tasks };
-        pages.get(known.position)
     }
 
     /// Adds a task's resources to the allocations of its role and its agent, or subtracts them.

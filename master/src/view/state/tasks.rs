@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use mezzo_master_core::TaskDelta;
+use mezzo_master_web::Event;
 use mezzo_proto::v1;
 use mezzo_proto::v1::task_status::Reason;
 use mezzo_types::{AgentId, FrameworkId, Resources, TaskId};
@@ -10,26 +11,18 @@ use mezzo_types::{AgentId, FrameworkId, Resources, TaskId};
 use super::{State, TaskIndex};
 use crate::view::agent::adjust_count;
 use crate::view::event::EventData;
-use crate::view::framework::{FrameworkEntry, FrameworkFacts};
+use crate::view::framework::FrameworkFacts;
 use crate::view::role::Direction;
 use crate::view::task::{TaskEntry, holds_resources};
 
 impl State {
-    /// Returns a current or completed framework, and its task with this id if that task is active.
-    pub(in crate::view) fn framework_and_task(
-        &self,
-        framework: &str,
-        task: &str,
-    ) -> Option<(Arc<FrameworkEntry>, Option<TaskEntry>)> {
-        let Some(index) = self.framework_index.get(framework) else {
-            return Some((
-                Arc::clone(self.completed.iter().find(|entry| entry.id() == framework)?),
-                None,
-            ));
-        };
+    /// Looks up a task among the current and unreachable tasks of its framework.
+    pub(in crate::view) fn task(&self, framework: &str, id: &str) -> Option<&TaskEntry> {
+        let index = self.framework_index.get(framework)?;
+        let known = index.tasks.get(id)?;
         let entry = self.frameworks.get(index.position)?;
-        let active = index.tasks.get(task).and_then(|task| entry.tasks.get(task.position));
-        Some((Arc::clone(entry), active.filter(|active| active.task_id() == task).cloned()))
+        let pages = if known.is_unreachable() { &entry.unreachable } else { &entry.tasks };
+        pages.get(known.position)
     }
 
     pub(super) fn put_task(&mut self, task: v1::Task) {
@@ -120,8 +113,10 @@ impl State {
         let changed_resources =
             (holds_resources(state) != holds_resources(old_state)).then(|| new.resources());
         task_index.state = state;
-        if let Some(status) = &status {
-            task_index.status_state = Some(status.state);
+        if let Some(status) = &status
+            && task_index.status_state.replace(status.state) != Some(status.state)
+        {
+            self.latest_events.record(Event::of_task(&facts.info, &new, status));
         }
         let agent = task_index.agent.clone();
         if task_index.is_unreachable() == was_unreachable {

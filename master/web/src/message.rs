@@ -1,0 +1,113 @@
+//! The envelopes of requests and replies.
+
+use std::fmt::Display;
+
+use futures::stream::{self, BoxStream, StreamExt};
+use http::StatusCode;
+use mezzo_http_server::for_same_connection;
+use mezzo_proto::json::JsonMessage;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use tokio_util::task::AbortOnDropHandle;
+use tonic::Code;
+
+pub(crate) const HEARTBEAT: &str = r#"{"type":"heartbeat"}"#;
+
+/// A request of the page.
+#[derive(Debug, Deserialize)]
+pub(crate) struct ClientMessage {
+    pub(crate) id: u64,
+    pub(crate) method: String,
+    #[serde(default)]
+    pub(crate) params: Value,
+}
+
+/// The replies to a request. The first error ends the request. The stream is not polled while the tab is slow.
+pub type Replies<T = Value> = BoxStream<'static, Result<T, Failure>>;
+
+/// The reason why a request failed, with an HTTP status code.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, thiserror::Error)]
+#[error("{message}")]
+pub struct Failure {
+    pub status: u16,
+    pub message: String,
+}
+
+impl Failure {
+    /// Creates a failure. The page shows `message` to the user.
+    pub fn new(status: StatusCode, message: impl Display) -> Self {
+        Self { status: status.as_u16(), message: message.to_string() }
+    }
+
+    /// Returns the failure for a method that this master does not have.
+    pub fn unknown_method(method: &str) -> Self {
+        Self::new(
+            StatusCode::NOT_IMPLEMENTED,
+            format!("unknown method '{method}'; reload the page"),
+        )
+    }
+
+    /// Returns the failure for parameters that break a rule.
+    pub fn invalid(reason: impl Display) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, format!("invalid request: {reason}"))
+    }
+
+    pub(crate) fn internal() -> Self {
+        let message = "could not build the response; see the master's log";
+        Self::new(StatusCode::INTERNAL_SERVER_ERROR, message)
+    }
+}
+
+impl From<tonic::Status> for Failure {
+    fn from(error: tonic::Status) -> Self {
+        let status = match error.code() {
+            Code::InvalidArgument | Code::OutOfRange => StatusCode::BAD_REQUEST,
+            Code::Unauthenticated | Code::PermissionDenied => StatusCode::FORBIDDEN,
+            Code::NotFound => StatusCode::NOT_FOUND,
+            Code::FailedPrecondition | Code::AlreadyExists => StatusCode::CONFLICT,
+            Code::Unimplemented => StatusCode::NOT_IMPLEMENTED,
+            _ => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        Self::new(status, error.message())
+    }
+}
+
+/// Parses the parameters of a request.
+///
+/// # Errors
+/// The parameters do not have the shape of `T`.
+pub fn parse<T: DeserializeOwned>(params: Value) -> Result<T, Failure> {
+    serde_json::from_value(params).map_err(Failure::invalid)
+}
+
+/// Converts a message to Mesos' JSON.
+pub fn to_json(message: &impl JsonMessage) -> Value {
+    serde_json::from_slice(&mezzo_proto::json::to_vec(message)).unwrap_or_default()
+}
+
+/// Returns the result of `call` as the only reply. The call has its own task, so that a slow tab cannot suspend the
+/// call while it holds a lock or a permit.
+pub fn reply(call: impl Future<Output = Result<Value, Failure>> + Send + 'static) -> Replies {
+    let task = AbortOnDropHandle::new(tokio::spawn(for_same_connection(call)));
+    stream::once(async { task.await.map_err(|_| Failure::internal())? }).boxed()
+}
+
+/// Wraps JSON texts in the messages for request `id`. The last message is `end` or `error`.
+pub(crate) fn envelopes(id: u64, replies: Replies<String>) -> BoxStream<'static, String> {
+    let next = move |replies: Option<Replies<String>>| async move {
+        let mut replies = replies?;
+        Some(match replies.next().await {
+            Some(Ok(data)) => {
+                (format!(r#"{{"type":"data","id":{id},"data":{data}}}"#), Some(replies))
+            }
+            Some(Err(failure)) => (error(id, &failure), None),
+            None => (json!({"type": "end", "id": id}).to_string(), None),
+        })
+    };
+    stream::unfold(Some(replies), next).boxed()
+}
+
+pub(crate) fn error(id: u64, failure: &Failure) -> String {
+    json!({"type": "error", "id": id, "error": failure}).to_string()
+}

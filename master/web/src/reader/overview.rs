@@ -1,0 +1,138 @@
+//! The overview: the cluster's health, its problems, its size and the latest events.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use super::Reader;
+use crate::cluster::{AgentState, FrameworkState, Masters, Totals};
+use crate::content::amounts;
+use crate::events::{Event, Notice, Severity, Target};
+use crate::source::unix_time;
+
+const EVENTS_SHOWN: usize = 30;
+/// Time for which the latest failure of a task counts as a problem.
+const FAILURE_SECS: f64 = 300.0;
+/// Allocated percentage of CPUs or memory from which new tasks are likely to wait.
+const FULL_PERCENT: f64 = 95.0;
+
+type AgentCounts = BTreeMap<AgentState, usize>;
+
+pub(super) fn read(reader: &Reader<'_>) -> Value {
+    let mut agents = AgentCounts::new();
+    for agent in reader.cluster.agents() {
+        *agents.entry(agent.state()).or_default() += 1;
+    }
+    let (totals, tasks, events) = (reader.totals(), reader.task_count(), reader.cluster.events());
+    let events = events.seen_by(reader.viewer);
+    let mut problems = master_problems((reader.source.masters)());
+    problems.extend(agent_problems(&agents));
+    problems.extend(framework_problems(reader));
+    problems.extend(shortages(totals));
+    problems.extend(latest_failure(&events));
+    problems.sort_by_key(|problem| problem.severity);
+    json!({
+        "cluster": reader.source.name,
+        "version": env!("CARGO_PKG_VERSION"),
+        "summary": summary(&problems, tasks, &agents),
+        "problems": problems,
+        "events": events[..events.len().min(EVENTS_SHOWN)],
+        "agents": agents,
+        "frameworks": reader.frameworks().filter(|found| found.ended_at().is_none()).count(),
+        "tasks": tasks,
+        "total": amounts(&totals.total),
+        "allocated": amounts(&totals.allocated),
+        "offered": amounts(&totals.offered),
+    })
+}
+
+fn summary(problems: &[Notice], tasks: usize, agents: &AgentCounts) -> String {
+    let agents = agents.iter().filter(|(state, _)| state.is_registered()).map(|(_, count)| count);
+    let load = format!("runs {} on {}", counted(tasks, "task"), counted(agents.sum(), "agent"));
+    match problems.iter().filter(|problem| problem.severity != Severity::Info).count() {
+        0 => format!("The cluster is healthy and {load}."),
+        count => format!("The cluster {load} and has {}.", counted(count, "problem")),
+    }
+}
+
+fn master_problems(masters: Masters) -> Vec<Notice> {
+    let silent = masters.masters.iter().filter(|master| !master.active);
+    let silent = silent.map(|master| format!("Master {} does not respond", master.address));
+    let disk = masters.disk_problem.map(|problem| format!("Leading master: {problem}"));
+    let notice =
+        |message| Notice { severity: Severity::Critical, message, target: Target::Masters };
+    disk.into_iter().chain(silent).map(notice).collect()
+}
+
+fn agent_problems(agents: &AgentCounts) -> impl Iterator<Item = Notice> {
+    let no_capacity = (!agents.contains_key(&AgentState::Active)).then(|| Notice {
+        severity: Severity::Critical,
+        message: "No agent is active, so no task can start".to_owned(),
+        target: Target::List { table: "agents", state: "" },
+    });
+    no_capacity.into_iter().chain(agents.iter().filter_map(|(state, count)| {
+        let severity = match state {
+            AgentState::Active | AgentState::Gone => return None,
+            AgentState::Deactivated | AgentState::Draining | AgentState::Drained => Severity::Info,
+            AgentState::Disconnected | AgentState::Recovered => Severity::Warning,
+            AgentState::Unreachable => Severity::Critical,
+        };
+        in_state(severity, *count, "agents", state.name())
+    }))
+}
+
+fn framework_problems(reader: &Reader<'_>) -> impl Iterator<Item = Notice> {
+    [FrameworkState::Disconnected, FrameworkState::Recovered].into_iter().filter_map(|state| {
+        let expected = reader.frameworks().filter(|framework| !framework.is_detached());
+        let count = expected.filter(|framework| framework.state() == state).count();
+        in_state(Severity::Warning, count, "frameworks", state.name())
+    })
+}
+
+/// Reports that `count` rows of a table have a state.
+fn in_state(
+    severity: Severity,
+    count: usize,
+    table: &'static str,
+    state: &'static str,
+) -> Option<Notice> {
+    let subject = counted(count, table.trim_end_matches('s'));
+    let message = match (state, count) {
+        (_, 0) => return None,
+        ("recovered", _) => format!("{subject} did not reconnect to the new leader yet"),
+        (_, 1) => format!("{subject} is {state}"),
+        _ => format!("{subject} are {state}"),
+    };
+    Some(Notice { severity, message, target: Target::List { table, state } })
+}
+
+fn shortages(totals: &Totals) -> impl Iterator<Item = Notice> {
+    [("cpus", "CPUs are"), ("mem", "memory is")].into_iter().filter_map(|(name, subject)| {
+        let [allocated, total] =
+            [&totals.allocated, &totals.total].map(|sum| sum.get(&name.into()).to_f64());
+        let percent = 100.0 * allocated / total;
+        (total > 0.0 && percent >= FULL_PERCENT).then(|| Notice {
+            severity: Severity::Warning,
+            message: format!("{:.0}% of the {subject} allocated", percent.min(100.0)),
+            target: Target::List { table: "agents", state: "" },
+        })
+    })
+}
+
+fn latest_failure(events: &[&Event]) -> Option<Notice> {
+    let since = unix_time() - FAILURE_SECS;
+    let mut recent =
+        events.iter().take_while(|event| event.time > since).map(|event| &event.notice);
+    recent
+        .find(|notice| {
+            matches!(
+                notice,
+                Notice { severity: Severity::Warning, target: Target::Task { .. }, .. }
+            )
+        })
+        .cloned()
+}
+
+fn counted(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}

@@ -1,0 +1,72 @@
+//! The objects that a user may see. The rules are those of the operator API.
+
+use std::hash::{Hash, Hasher};
+
+use mezzo_access::Caller;
+use mezzo_authorization::{Acls, Action};
+use mezzo_types::Resources;
+
+use crate::cluster::{Framework, Task};
+
+/// A user's permissions to view. Equal viewers see the same objects, and can share results. All users who see
+/// everything are equal.
+#[derive(Debug, Clone)]
+pub(crate) struct Viewer {
+    restricted: Option<Caller>,
+}
+
+impl Viewer {
+    pub(crate) fn of(caller: &Caller) -> Self {
+        let views =
+            [Action::ViewFrameworks, Action::ViewTasks, Action::ViewRoles, Action::GetQuotas];
+        let sees_all = views.into_iter().all(|action| caller.may_all(action));
+        Self { restricted: (!sees_all).then(|| caller.clone()) }
+    }
+
+    pub(crate) fn sees_all(&self) -> bool {
+        self.restricted.is_none()
+    }
+
+    pub(crate) fn may(&self, action: Action, object: &str) -> bool {
+        self.restricted.as_ref().is_none_or(|caller| caller.may(action, Some(object)))
+    }
+
+    pub(crate) fn sees_framework(&self, framework: &dyn Framework) -> bool {
+        self.may(Action::ViewFrameworks, &framework.info().user)
+    }
+
+    pub(crate) fn sees_task(&self, framework: &dyn Framework, task: &dyn Task) -> bool {
+        let user = || task.user().unwrap_or(&framework.info().user);
+        self.sees_all() || (self.sees_framework(framework) && self.may(Action::ViewTasks, user()))
+    }
+
+    /// Removes the resources that are reserved for a hidden role, or allocated to a hidden role.
+    pub(crate) fn resources(&self, resources: &Resources) -> Resources {
+        if self.sees_all() {
+            return resources.clone();
+        }
+        resources.filter(|resource| {
+            let roles = resource.reservations.iter().map(|level| &level.role);
+            roles.chain(&resource.allocation_role).all(|role| self.may(Action::ViewRoles, role))
+        })
+    }
+
+    /// The address identifies a version of the ACLs, because this viewer keeps that version alive.
+    fn identity(&self) -> Option<(Option<&str>, *const Acls)> {
+        self.restricted.as_ref().map(|caller| (caller.name(), std::ptr::from_ref(caller.acls())))
+    }
+}
+
+impl PartialEq for Viewer {
+    fn eq(&self, other: &Self) -> bool {
+        self.identity() == other.identity()
+    }
+}
+
+impl Eq for Viewer {}
+
+impl Hash for Viewer {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.identity().hash(state);
+    }
+}
