@@ -5,6 +5,7 @@ import { Loaded } from "../components/Loaded";
 import { Page } from "../components/Page";
 import { Empty } from "../components/Placeholder";
 import { formatCount } from "../format";
+import { useLastValue } from "../hooks/useLastValue";
 import { useQueryParameter } from "../hooks/useQueryParameter";
 import { useAppPage } from "./api";
 import { AppTree } from "./AppTree";
@@ -12,7 +13,6 @@ import { GroupActions } from "./actions/GroupActions";
 import type { Kind } from "./model";
 import { Pager } from "./Pager";
 import { crumbsOf, lastSegment, LIST_TITLES } from "./paths";
-import { useLastValue } from "./useLastValue";
 
 /** Excludes `..`, with which a link could aim the actions at another group than the title names. */
 const GROUP_ID = /^(\/[a-z0-9][a-z0-9.-]*)*/;

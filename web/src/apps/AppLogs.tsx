@@ -2,6 +2,7 @@ import { Segments } from "../components/Filters";
 import { Loaded } from "../components/Loaded";
 import { Notice } from "../components/Notice";
 import { formatNumber } from "../format";
+import { useLastValue } from "../hooks/useLastValue";
 import { useQueryParameter } from "../hooks/useQueryParameter";
 import { LogViewer } from "../logs/LogViewer";
 import { type AppProps, useAppTasks } from "./api";
@@ -16,15 +17,17 @@ const SCOPES = [
 ];
 
 export function AppLogs(props: AppProps) {
-  const { app, ready } = props.status;
+  const { app, ready, instances } = props.status;
   // The output of a job, or of an app that keeps crashing, is in the tasks that have ended.
   const [scope, setScope] = useQueryParameter(
     "tasks",
     app.mezzo.job || ready === 0 ? "all" : "active",
   );
-  const tasks = useAppTasks(props, TASKS_MAX, scope === "all" ? undefined : scope);
+  const { data, error } = useAppTasks(props, TASKS_MAX, scope === "all" ? undefined : scope);
+  // A new leader knows no tasks until their agents have returned. The lines stay in the meantime.
+  const known = useLastValue(data?.total === 0 && instances.length > 0 ? undefined : data);
   return (
-    <Loaded remote={tasks}>
+    <Loaded remote={{ data: known ?? data, error }}>
       {({ rows, total }) => (
         <>
           {total > TASKS_MAX && (

@@ -2,12 +2,12 @@ import { lazy, Suspense } from "react";
 import { Route, Switch, useLocation } from "wouter";
 import { Page } from "../components/Page";
 import { Failure, Loading } from "../components/Placeholder";
+import { useLastValue } from "../hooks/useLastValue";
 import { useScheduler } from "./api";
 import { AppList } from "./AppList";
 import { AppPage } from "./AppPage";
 import { type AppStatus, type Kind, kindOf } from "./model";
 import { crumbsOf, idOfSafeName, lastSegment } from "./paths";
-import { useLastValue } from "./useLastValue";
 import "./apps.css";
 
 const Editor = lazy(() => import("../editor/Editor"));

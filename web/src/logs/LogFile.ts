@@ -1,10 +1,11 @@
 import { connection } from "../api/connection";
+import { type RequestError, RETRY_DELAY_MS } from "../api/multiplexer";
 import type { ReadFile } from "../api/protocol";
 import { decodeChunk, endOf } from "../files/bytes";
 import { readRange } from "../files/read";
 import { Excerpt } from "./Excerpt";
 import { LINE_BYTES_MAX, wholeLines } from "./lines";
-import type { LogSource } from "./source";
+import type { LogSource, LogTask } from "./source";
 
 /** Amount of earlier output that is read at first, and for each request for older lines. */
 const PAGE_BYTES = 32 * 1024;
@@ -30,6 +31,10 @@ export class LogFile {
     return !this.#cancel;
   }
 
+  update(task: LogTask): void {
+    this.source.task = task;
+  }
+
   pause(): void {
     this.#cancel?.();
     this.#cancel = undefined;
@@ -44,7 +49,7 @@ export class LogFile {
         this.#report();
       },
       onEnd: () => this.#report(),
-      onError: (error) => this.#report(error.message),
+      onError: (error) => this.#fail(error),
     });
   }
 
@@ -91,6 +96,19 @@ export class LogFile {
       offset,
       withRotated: true,
     };
+  }
+
+  #fail({ status, message }: RequestError): void {
+    // The agent has yet to create the file, or to report the task to a new leader.
+    const isEarly = status === 404 && this.source.task.endedAt === null;
+    if (isEarly) {
+      const timer = setTimeout(() => {
+        this.pause();
+        this.resume();
+      }, RETRY_DELAY_MS);
+      this.#cancel = () => clearTimeout(timer);
+    }
+    this.#report(message);
   }
 
   #report(error?: string): void {

@@ -20,7 +20,6 @@ export function LogLines({ log, entries, needle, wraps }: LogLinesProps) {
   const { isFollowing, isLoading, hasOlder, hasNewer, target } = useStore(log.state);
   const viewport = useRef<HTMLDivElement>(null);
   const lastScroll = useRef({ scrollTop: 0, scrollHeight: 0 });
-  const reachedTarget = useRef<number>(undefined);
   const list = useVirtualizer({
     count: entries.length,
     getScrollElement: () => viewport.current,
@@ -34,16 +33,14 @@ export function LogLines({ log, entries, needle, wraps }: LogLinesProps) {
     overscan: 20,
   });
   const height = list.getTotalSize();
-  const targetIndex = target ? indexAt(entries, target) : -1;
+  const targetIndex = target ? entries.findIndex(({ line }) => (line.time ?? 0) >= target) : -1;
 
   useLayoutEffect(() => {
     if (isFollowing) viewport.current?.scrollTo({ top: height });
   }, [isFollowing, height, entries]);
 
   useLayoutEffect(() => {
-    if (isLoading || reachedTarget.current === target) return;
-    reachedTarget.current = target;
-    if (target) list.scrollToIndex(targetIndex, { align: "center" });
+    if (!isLoading && targetIndex >= 0) list.scrollToIndex(targetIndex, { align: "center" });
   }, [list, isLoading, target, targetIndex]);
 
   function onScroll({ currentTarget: { scrollTop, scrollHeight, clientHeight } }: UIEvent) {
@@ -55,7 +52,7 @@ export function LogLines({ log, entries, needle, wraps }: LogLinesProps) {
     if (movedUp) log.setFollowing(false);
     if (isLoading) return;
     if (movedUp && scrollTop < EDGE && hasOlder) void log.loadOlder();
-    if (isAtEnd && hasNewer) log.loadNewer();
+    if (scrollTop > last.scrollTop && isAtEnd && hasNewer) log.loadNewer();
   }
 
   return (
@@ -84,10 +81,4 @@ export function LogLines({ log, entries, needle, wraps }: LogLinesProps) {
       </div>
     </div>
   );
-}
-
-/** Returns the first line that is not older than `time`, or else the last line. */
-function indexAt(entries: LogEntry[], time: number): number {
-  const index = entries.findIndex(({ line }) => (line.time ?? 0) >= time);
-  return index >= 0 ? index : entries.length - 1;
 }

@@ -38,6 +38,7 @@ export class MergedLog {
   setSources(sources: LogSource[]): void {
     const removed = this.#select((file) => !sources.some(({ key }) => key === file.source.key));
     const added = sources.filter(({ key }) => !this.#files.has(key));
+    for (const { key, task } of sources) this.#files.get(key)?.update(task);
     for (const file of removed) {
       file.pause();
       this.#files.delete(file.source.key);
@@ -57,11 +58,13 @@ export class MergedLog {
   }
 
   loadOlder(): Promise<void> {
+    this.#target = undefined;
     const files = this.#select((file) => file.excerpt.hasOlder);
     return this.#load(files, (file) => file.loadOlder(this.#share(0.5)));
   }
 
   loadNewer(): void {
+    this.#target = undefined;
     for (const file of this.#select((file) => file.isPaused)) {
       file.excerpt.keepNewest(this.#share(0.5));
       file.resume();

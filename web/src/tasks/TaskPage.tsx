@@ -4,9 +4,11 @@ import { usePermission, useWatch } from "../api/hooks";
 import type { TaskDetail } from "../api/protocol";
 import { ActionButton } from "../components/ActionButton";
 import { MissingPage } from "../components/MissingPage";
+import { Notice } from "../components/Notice";
 import { Page } from "../components/Page";
 import { TaskFiles } from "../files/TaskFiles";
 import { shellQuote } from "../format";
+import { useLastValue } from "../hooks/useLastValue";
 import { usePathSegments } from "../hooks/usePathSegments";
 import { useShortcuts } from "../hooks/useShortcuts";
 import { TaskLogs } from "../logs/TaskLogs";
@@ -26,8 +28,10 @@ export default function TaskPage() {
   useShortcuts(tab === "runs" ? {} : { l: () => navigate(`${path}/logs`) });
 
   const remote = useWatch("task", { frameworkId, taskId });
-  const task = remote.data;
-  if (!task) return <MissingPage kind="Task" id={taskId} list={LIST} remote={remote} />;
+  // A new leader knows the task only after its agent has returned. The logs stay in the meantime.
+  const task = useLastValue(remote.data ?? undefined);
+  if (!task || taskPath(task) !== path)
+    return <MissingPage kind="Task" id={taskId} list={LIST} remote={remote} />;
 
   return (
     <Page
@@ -44,6 +48,11 @@ export default function TaskPage() {
         { label: "Runs", href: `${path}/runs` },
       ]}
     >
+      {remote.data === null && (
+        <Notice tone="warning">
+          The leading master does not know this task now. This is its last known state.
+        </Notice>
+      )}
       {tab === "" && <TaskSummary task={task} />}
       {tab === "logs" && <TaskLogs task={task} />}
       {tab === "files" && <TaskFiles task={task} />}
