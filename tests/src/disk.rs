@@ -17,14 +17,16 @@ pub struct Disk {
 impl Disk {
     /// Creates `directory` and mounts a new ext4 file system of `mib` MiB on it.
     pub fn mount(directory: &Path, mib: u64) -> Result<Self> {
+        Self::formatted(directory, mib, ("mkfs.ext4", &["-F", "-E", "root_owner=0:0"]))
+    }
+
+    /// Like [`Disk::mount`], with the program and the options that create the file system.
+    pub fn formatted(directory: &Path, mib: u64, mkfs: (&str, &[&str])) -> Result<Self> {
         fs::create_dir_all(directory).context("cannot create the mount point")?;
         let image = tempfile::Builder::new().prefix("mezzo-disk-").tempdir()?;
         let disk = Self { image, mount_point: directory.to_owned() };
         File::create(disk.image())?.set_len(mib << 20)?;
-        run(
-            "mkfs.ext4",
-            &["-q", "-F", "-E", "root_owner=0:0", &disk.image().display().to_string()],
-        )?;
+        run(mkfs.0, &[mkfs.1, &["-q", &disk.image().display().to_string()]].concat())?;
         disk.remount()?;
         Ok(disk)
     }

@@ -254,7 +254,7 @@ const MACHINE: &[Package] = &[
     },
     Package {
         package: "xfsprogs",
-        reason: "creates XFS file systems for the tests of project quotas",
+        reason: "creates XFS file systems for the tests of disk limits",
         is_present: || on_path("mkfs.xfs"),
     },
     Package {

@@ -11,6 +11,7 @@ use mezzo_agent_sys::share_descriptors;
 use rustix::fs::{AtFlags, CWD, FsWord, StatxFlags, makedev, statfs, statx};
 
 use crate::Usage;
+use crate::file_system::XFS_SUPER_MAGIC;
 
 /// The suffix of a deleted file's path in `/proc`.
 const DELETED: &[u8] = b" (deleted)";
@@ -86,13 +87,17 @@ fn inspect(link: &Path, seen: &mut HashSet<(u64, u64)>) -> Option<DeletedFile> {
         statx(CWD, link, AtFlags::STATX_DONT_SYNC, StatxFlags::BASIC_STATS | StatxFlags::MNT_ID)
             .ok()?;
     let device = makedev(stat.stx_dev_major, stat.stx_dev_minor);
-    (stat.stx_nlink == 0 && seen.insert((device, stat.stx_ino))).then(|| DeletedFile {
-        path,
-        mount_id: stat.stx_mnt_id,
-        device,
-        is_on_overlay: statfs(link).is_ok_and(|stats| stats.f_type == OVERLAYFS_SUPER_MAGIC),
-        usage: Usage::of_file(stat.stx_blocks),
-    })
+    if stat.stx_nlink > 0 || !seen.insert((device, stat.stx_ino)) {
+        return None;
+    }
+    let kind = statfs(link).map(|stats| stats.f_type);
+    let is_on_overlay = kind == Ok(OVERLAYFS_SUPER_MAGIC);
+    let mut usage = Usage::of_file(stat.stx_blocks);
+    // An overlay does not show whether its writable layer is on XFS.
+    if is_on_overlay || kind == Ok(XFS_SUPER_MAGIC) {
+        usage = usage.without_preallocation(stat.stx_size);
+    }
+    Some(DeletedFile { path, mount_id: stat.stx_mnt_id, device, is_on_overlay, usage })
 }
 
 #[cfg(test)]

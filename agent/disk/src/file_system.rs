@@ -10,7 +10,7 @@ use mezzo_agent_sys::{enforces_project_quotas, project_id};
 use rustix::fs::{FsWord, fstatfs};
 
 const EXT4_SUPER_MAGIC: FsWord = 0xef53;
-const XFS_SUPER_MAGIC: FsWord = 0x5846_5342;
+pub(crate) const XFS_SUPER_MAGIC: FsWord = 0x5846_5342;
 
 /// The reason why project quotas cannot be used. The message says how to get them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -30,6 +30,16 @@ impl Usage {
         Usage { bytes: blocks.saturating_mul(BLOCK_BYTES), inodes: 1 }
     }
 
+    /// Leaves out the space that XFS preallocates behind a growing file of this `length`, and frees later. XFS takes up
+    /// to twice the length, so a file with more space has asked for that space.
+    pub(crate) fn without_preallocation(self, length: u64) -> Usage {
+        let needed = length.div_ceil(BYTES_PER_INODE).saturating_mul(BYTES_PER_INODE);
+        match (needed..=needed.saturating_mul(3)).contains(&self.bytes) {
+            true => Usage { bytes: needed, ..self },
+            false => self,
+        }
+    }
+
     /// Returns whether the bytes or the inodes exceed those of `limit`.
     pub fn exceeds(self, limit: Usage) -> bool {
         self.bytes > limit.bytes || self.inodes > limit.inodes

@@ -6,11 +6,13 @@ use std::io;
 use std::path::Path;
 
 use rustix::fs::{
-    AtFlags, Dir, DirEntry, FileType, Mode, OFlags, ResolveFlags, Stat, open, openat2, statat,
+    AtFlags, Dir, DirEntry, FileType, Mode, OFlags, ResolveFlags, Stat, fstatfs, open, openat2,
+    statat,
 };
 use rustix::io::Errno;
 
 use crate::Usage;
+use crate::file_system::XFS_SUPER_MAGIC;
 
 /// Number of ancestors that stay open. Deeper ancestors are closed, and reopened through `..`, so that a tree of any
 /// depth needs few descriptors.
@@ -41,8 +43,8 @@ pub fn walk(
     let Some(root) = unless_changed(open(root, DIRECTORY, Mode::empty()))? else {
         return Ok(Usage::default());
     };
-    let (mut cursor, mut count) =
-        (Cursor { current: Dir::new(root)?, ancestors: Vec::new() }, Count::default());
+    let mut count = Count { is_xfs: fstatfs(&root)?.f_type == XFS_SUPER_MAGIC, ..Count::default() };
+    let mut cursor = Cursor { current: Dir::new(root)?, ancestors: Vec::new() };
     count.add(&cursor.current.stat()?);
     while let Some(entry) = cursor.next_entry()?
         && proceed(count.usage)
@@ -64,6 +66,7 @@ pub fn walk(
 
 #[derive(Default)]
 struct Count {
+    is_xfs: bool,
     usage: Usage,
     seen: HashSet<FileId>,
 }
@@ -74,7 +77,10 @@ impl Count {
         if self.seen.contains(&id(stat)) {
             return false;
         }
-        let usage = Usage::of_file(stat.st_blocks as u64);
+        let mut usage = Usage::of_file(stat.st_blocks as u64);
+        if self.is_xfs {
+            usage = usage.without_preallocation(stat.st_size as u64);
+        }
         if (stat.st_nlink > 1 || usage.bytes >= REMEMBERED_BYTES_MIN)
             && self.seen.len() < REMEMBERED_MAX
         {

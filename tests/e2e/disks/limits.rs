@@ -5,7 +5,7 @@ use std::fs::File;
 use anyhow::Result;
 use mezzo_agent_sys::set_xattr;
 use mezzo_sdk::Image;
-use mezzo_tests::{Cluster, Daemon, Options, Registry};
+use mezzo_tests::{Cluster, Daemon, Disk, Options, Registry};
 
 use super::fixture::{Fixture, WAIT, assert_limited, writer};
 
@@ -98,5 +98,24 @@ async fn flag_turns_enforcement_off() -> Result<()> {
     fixture.until_gauge("task_disk_bytes", "free", 5).await;
     fixture.go("free")?;
     fixture.assert_finishes("free").await;
+    Ok(())
+}
+
+#[tokio::test]
+async fn space_that_xfs_preallocates_does_not_count() -> Result<()> {
+    let mut fixture = Fixture::on_disk(&[], |work_dir| {
+        Disk::formatted(work_dir, 512, ("mkfs.xfs", &[])).map(Some)
+    })
+    .await?;
+    // Each file takes 8 MiB while it is open.
+    let script = format!(
+        "exec 3>kept 4>gone; rm gone; for fd in 3 4; do head -c 5M /dev/zero >&$fd; done; {WAIT}"
+    );
+    fixture.launch(writer("appends", &script).disk(11.0)).await;
+    fixture.until_gauge("task_disk_bytes", "appends", 10).await;
+    fixture.go("appends")?;
+    fixture.assert_finishes("appends").await;
+    let hides = writer("hides", "put 1 file; fallocate --keep-size -l 6M file; sleep 600");
+    assert_limited(&fixture.probe.run(hides.disk(4.0)).await, "limit is 4 MB");
     Ok(())
 }
