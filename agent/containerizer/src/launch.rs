@@ -99,9 +99,11 @@ pub(crate) async fn launch(
         let acquire_slot =
             limits.fetches.acquire(&spec.framework_id, spec.framework.principal.as_deref());
         let _fetch_slot = unless_cancelled(&cancellation, acquire_slot).await?;
-        let (shared, spec, launch, cancellation) = context();
-        let prepare = move || prepare::prepare(&preparing(&shared), &spec, &launch, &cancellation);
-        prepared = Some(task::spawn_blocking(prepare).await??);
+        let prepare = {
+            let (shared, spec, launch, cancellation) = context();
+            move || prepare::prepare(&preparing(&shared), &spec, &launch, &cancellation)
+        };
+        prepared = Some(watching_disk(&shared, &spec, task::spawn_blocking(prepare)).await??);
     }
 
     let has_volumes = !launch.request.volumes.is_empty()
@@ -154,6 +156,23 @@ async fn admit_to_disks(
             .map(|path| shared.disks.add_layer_quota(&id, &path))
     };
     task::spawn_blocking(create).await?.map_err(LaunchError::at_stage(LaunchStage::Image))
+}
+
+/// Waits for a step that fills the sandbox, and reports a breach of the disk limit meanwhile. The agent then destroys
+/// the container, which cancels the step.
+async fn watching_disk<T>(
+    shared: &Shared,
+    spec: &ContainerSpec,
+    mut step: impl Future<Output = T> + Unpin,
+) -> T {
+    let container = spec.container_id.clone();
+    // Both branches are cancel-safe.
+    let limitation = tokio::select! {
+        outcome = &mut step => return outcome,
+        Some(limitation) = shared.disks.wait_for_breach(&container) => limitation,
+    };
+    shared.emit(ContainerEvent::Limited { container, limitation }).await;
+    step.await
 }
 
 fn preparing(shared: &Shared) -> prepare::Services<'_> {

@@ -199,10 +199,13 @@ impl Core {
     }
 
     fn end_unstarted_owner(&mut self, now: Now, id: &ContainerId, cause: &str) {
-        let failure = Failure::failed(
-            Reason::ContainerLaunchFailed,
-            format!("Failed to launch container: {cause}"),
-        );
+        let failure = match self.containers.limitation(id) {
+            Some(limitation) => Failure::failed(limitation.reason, &limitation.message),
+            None => Failure::failed(
+                Reason::ContainerLaunchFailed,
+                format!("Failed to launch container: {cause}"),
+            ),
+        };
         match self.live_owner(id) {
             Some(ContainerOwner::Task(key)) => self.command_launch_failed(now, &key, &failure),
             Some(ContainerOwner::Executor(key)) => {

@@ -1,6 +1,8 @@
 //! The disk limit of a task, on a file system without project quotas.
 
 use std::fs::File;
+use std::io::{self, Read, Write};
+use std::net::TcpListener;
 
 use anyhow::Result;
 use mezzo_agent_sys::set_xattr;
@@ -117,5 +119,23 @@ async fn space_that_xfs_preallocates_does_not_count() -> Result<()> {
     fixture.assert_finishes("appends").await;
     let hides = writer("hides", "put 1 file; fallocate --keep-size -l 6M file; sleep 600");
     assert_limited(&fixture.probe.run(hides.disk(4.0)).await, "limit is 4 MB");
+    Ok(())
+}
+
+#[tokio::test]
+async fn ends_a_task_while_it_fetches_too_much() -> Result<()> {
+    let mut fixture = Fixture::start(&[]).await?;
+    let server = TcpListener::bind("127.0.0.1:0")?;
+    let uri = format!("http://{}/endless", server.local_addr()?);
+    std::thread::spawn(move || {
+        let (mut client, _) = server.accept()?;
+        client.read_exact(&mut [0])?;
+        client.write_all(b"HTTP/1.1 200 OK\r\n\r\n")?;
+        client.write_all(&vec![1; 8 << 20])?;
+        // The response stays unfinished until the agent disconnects.
+        io::copy(&mut client, &mut io::sink())
+    });
+    let status = fixture.probe.run(writer("fetches", "true").disk(4.0).uri(uri)).await;
+    assert_limited(&status, "limit is 4 MB");
     Ok(())
 }

@@ -37,7 +37,7 @@ pub(super) struct State {
     /// The writable layers of the container's images.
     pub(super) layers: Option<Tree>,
     pub(super) volumes: Vec<Arc<Volume>>,
-    /// Set when the container's files are ready to be measured.
+    /// `None` while the agent prepares the sandbox, for example by fetching files.
     pub(super) cgroup: Option<ContainerCgroup>,
     /// True from a restart of the agent until the first measurement.
     pub(super) needs_repair: bool,
@@ -79,6 +79,10 @@ impl State {
 
     pub(super) fn trees(&self) -> impl Iterator<Item = &Tree> {
         self.sandbox.iter().map(|(tree, _)| tree).chain(&self.layers)
+    }
+
+    fn cpu_time_ns(&self) -> Option<u64> {
+        self.cgroup.as_ref()?.cpu_time_ns()
     }
 
     /// Gives each project the whole limit. If there are two projects, measurements limit their sum.
@@ -181,14 +185,12 @@ impl Account {
         }
     }
 
-    /// Returns whether the container has run since its last measurement began. Blocks to read one cgroup file.
+    /// Returns whether the container is being prepared, or has run since its last measurement began. Blocks to read one
+    /// cgroup file.
     pub(super) fn may_have_changed(&self) -> bool {
         let state = lock(&self.state);
         let measured_at = state.latest.and_then(|latest| latest.cpu_ns);
-        state
-            .cgroup
-            .as_ref()
-            .is_some_and(|cgroup| measured_at.is_none() || cgroup.cpu_time_ns() != measured_at)
+        measured_at.is_none() || state.cpu_time_ns() != measured_at
     }
 
     /// Applies the changed resources of an executor.
@@ -245,17 +247,14 @@ impl Measurable for Account {
 
     fn measure(&self, pace: &Pace) {
         let state = self.snapshot();
-        let (Some((sandbox, Marker { logs, .. })), Some(cgroup)) = (&state.sandbox, &state.cgroup)
-        else {
-            return;
-        };
+        let Some((sandbox, Marker { logs, .. })) = &state.sandbox else { return };
         if state.needs_repair && sandbox.project.is_some() {
             logs.repair(&sandbox.path);
         }
-        let (cpu_ns, mut visit) = (cgroup.cpu_time_ns(), pace.throttle());
+        let (cpu_ns, mut visit) = (state.cpu_time_ns(), pace.throttle());
+        let pids = state.cgroup.as_ref().and_then(|cgroup| cgroup.pids().ok()).unwrap_or_default();
         // Deleted files come first, so that a file that is deleted meanwhile does not count twice.
-        let deleted =
-            state.measure_deleted(sandbox, logs, &cgroup.pids().unwrap_or_default(), &mut visit);
+        let deleted = state.measure_deleted(sandbox, logs, &pids, &mut visit);
         for (volume, usage) in state.volumes.iter().zip(deleted.volumes) {
             volume.report_activity(&self.id, usage);
         }

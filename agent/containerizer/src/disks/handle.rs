@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use mezzo_agent_container::ContainerSpec;
+use mezzo_agent_container::{ContainerSpec, Limitation};
 use mezzo_agent_disk::{FileSystem, Project};
 use mezzo_telemetry::Counter;
 use mezzo_types::{ContainerId, ContainerRequest, Resources, VolumeSource};
@@ -179,6 +179,11 @@ impl Disks {
         lock(&account.state).sandbox = Some((tree, marker));
         account.snapshot().apply_limit();
         Ok(())
+    }
+
+    /// Waits until a container must end because of its usage. Returns `None` if the container is unknown.
+    pub(crate) async fn wait_for_breach(&self, id: &ContainerId) -> Option<Limitation> {
+        self.account(id)?.breach.watch().await.ok()
     }
 
     /// Measures a container whose command has exited, unless quotas have enforced its limit. Otherwise a short task
