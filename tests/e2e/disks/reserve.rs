@@ -1,8 +1,10 @@
 //! Tasks without `disk` cannot take the space that the agent needs.
 
+use std::process::Command;
+
 use anyhow::Result;
 use mezzo_sdk::{Image, Volume};
-use mezzo_tests::{Disk, Registry};
+use mezzo_tests::{Daemon, Disk, Registry};
 
 use super::fixture::{Fixture, WAIT, assert_limited, writer};
 
@@ -74,5 +76,32 @@ async fn ends_only_the_task_that_exceeds_its_allocation_most() -> Result<()> {
         fixture.go(id)?;
         fixture.assert_finishes(id).await;
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn ends_only_growing_tasks_if_something_else_fills_the_disk() -> Result<()> {
+    let mut fixture = small_disk(128, &["--disk-reserve=70MB"]).await?;
+    for id in ["idle", "grows"] {
+        fixture.launch(writer(id, &format!("put 2 file; {WAIT}; put 2 file; sleep 600"))).await;
+        fixture.until_gauge("task_disk_bytes", id, 2).await;
+    }
+    fill_until_agent_gives_up(&mut fixture, "foreign").await?;
+    fixture.go("grows")?;
+    assert_limited(&fixture.probe.until_ended("grows").await, EVICTED);
+    assert_eq!(fixture.probe.terminal_status("idle"), None);
+    Ok(())
+}
+
+/// Creates a file of 50 MiB in the work directory, and checks that the agent ends no task for it.
+async fn fill_until_agent_gives_up(fixture: &mut Fixture, file: &str) -> Result<()> {
+    let path = fixture.cluster.agent_work_dir().join(file);
+    assert!(Command::new("fallocate").arg("-l50M").arg(path).status()?.success());
+    let logged = |text| fixture.cluster.count_log_lines(Daemon::Agent, text);
+    fixture
+        .probe
+        .until_seen("the agent to notice", || logged("less than --disk-reserve") > 0)
+        .await;
+    assert_eq!(logged("ending a container"), 0);
     Ok(())
 }

@@ -1,5 +1,6 @@
 //! Keeps the agent's reserve free: removes caches and old sandboxes, and then ends containers one at a time.
 
+use std::collections::HashMap;
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
@@ -8,6 +9,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use mezzo_agent_disk::{FileSystem, Shortage, Space, Usage};
 use mezzo_agent_images::Images;
+use mezzo_types::ContainerId;
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -68,15 +70,47 @@ impl Candidate {
     }
 }
 
+/// Returns the candidate with the largest excess. If the reserve would be short even without any excess, something else
+/// has filled the disk, and only the growth since the onset of the shortage counts.
+fn choose_victim<'a>(
+    shortage: &Shortage,
+    candidates: &'a [Candidate],
+    excess_at_onset: &HashMap<ContainerId, Usage>,
+) -> Option<&'a Candidate> {
+    let has_other_cause = shortage.missing.exceeds(candidates.iter().map(Candidate::excess).sum());
+    shortage.victim(candidates, |candidate| match excess_at_onset.get(&candidate.account.id) {
+        Some(at_onset) if has_other_cause => candidate.excess().beyond(*at_onset),
+        _ => candidate.excess(),
+    })
+}
+
 impl Guard<'_> {
     async fn run(mut self) {
+        if self.shortage().is_some() {
+            // Otherwise all files of the recovered containers would count as written during the shortage.
+            self.measure_everything().await;
+        }
         loop {
             self.disks.wait_for_container().await;
             sleep(self.time_to_reserve()).await;
-            if self.shortage().is_some() {
-                self.free_unused_space().await;
-                self.evict().await;
-            }
+            self.relieve_shortage().await;
+        }
+    }
+
+    /// Returns when the reserve is free.
+    async fn relieve_shortage(&mut self) {
+        let Some(shortage) = self.shortage() else { return };
+        let entry = |candidate: &Candidate| (candidate.account.id.clone(), candidate.excess());
+        let excess_at_onset = HashMap::from_iter(self.candidates(&shortage).iter().map(entry));
+        while let Some(shortage) = self.shortage() {
+            self.sandboxes.free_reserve(self.disks.options.reserve);
+            self.start_pruning();
+            self.measure_everything().await;
+            let earlier = self.candidates(&shortage);
+            self.wait_for_removals().await;
+            self.evict(earlier, &excess_at_onset).await;
+            self.disks.wait_for_container().await;
+            sleep(CHECK_INTERVAL_MIN).await;
         }
     }
 
@@ -95,10 +129,8 @@ impl Guard<'_> {
         Duration::from_secs_f64(seconds).min(options.interval).max(CHECK_INTERVAL_MIN)
     }
 
-    /// Removes unused images, cached files and old sandboxes, and waits for as long as that reduces the shortage.
-    async fn free_unused_space(&mut self) {
-        self.sandboxes.free_reserve(self.disks.options.reserve);
-        self.start_pruning();
+    /// Waits for as long as the removal of unused images, cached files and old sandboxes reduces the shortage.
+    async fn wait_for_removals(&self) {
         while let Some(before) = self.shortage() {
             let is_done = || !self.is_pruning() && self.sandboxes.removals().pending == 0;
             self.wait_for_space(STEP_TIMEOUT, |_| is_done()).await;
@@ -136,23 +168,28 @@ impl Guard<'_> {
     }
 
     /// Ends the container that exceeds its allocation most, and waits for the effect.
-    async fn evict(&self) {
+    ///
+    /// The `earlier` candidates that have ended still compete, because their files may not have been removed yet. The task
+    /// that fills a disk often exits by itself.
+    async fn evict(&self, earlier: Vec<Candidate>, excess_at_onset: &HashMap<ContainerId, Usage>) {
         let Some(before) = self.shortage() else { return };
-        let accounts = self.measure_everything().await;
+        self.measure_everything().await;
         let Some(shortage) = self.shortage() else { return };
-        let candidates = Vec::from_iter(
-            accounts.into_iter().filter_map(|account| self.candidate(account, &shortage)),
-        );
+        let mut candidates = self.candidates(&shortage);
+        candidates.extend(earlier.into_iter().filter(|candidate| self.has_ended(candidate)));
         let (path, free) = (&self.file_system.path, shortage.space.free);
-        let Some(victim) = shortage.victim(&candidates, Candidate::excess) else {
+        let Some(victim) = choose_victim(&shortage, &candidates, excess_at_onset) else {
             tracing::warn!(
                 ?path,
                 ?free,
-                "less than --disk-reserve is free, but no task exceeds its allocation; see `mezzo volumes`"
+                "less than --disk-reserve is free, but no running task is the cause; see `mezzo volumes`"
             );
             let worse = before.missing + before.space.negligible();
             return self.wait_for_space(RETRY_INTERVAL, |now| now.missing.exceeds(worse)).await;
         };
+        if self.has_ended(victim) {
+            return self.wait_for_space(STEP_TIMEOUT, |_| false).await;
+        }
         let (id, excess) = (&victim.account.id, victim.excess());
         tracing::warn!(?path, ?free, container = %id, ?excess, "less than --disk-reserve is free; ending a container");
         self.disks.evictions().inc();
@@ -163,19 +200,17 @@ impl Guard<'_> {
         );
         victim.account.breach.raise(message, excess);
         let frees_space = victim.in_sandbox.exceeds(shortage.space.negligible());
-        self.wait_for_space(VICTIM_TIMEOUT, |_| !frees_space && self.disks.account(id).is_none())
-            .await;
+        self.wait_for_space(VICTIM_TIMEOUT, |_| !frees_space && self.has_ended(victim)).await;
     }
 
     /// Measures also idle containers, into which other processes may have written.
-    async fn measure_everything(&self) -> Vec<Arc<Account>> {
+    async fn measure_everything(&self) {
         let (accounts, mut volumes) = (self.disks.accounts(), self.disks.volumes.all());
         volumes.retain(|volume| volume.usage().in_use);
         self.disks.pace.set_urgent(true);
         self.measure(&accounts).await;
         self.measure(&volumes).await;
         self.disks.pace.set_urgent(false);
-        accounts
     }
 
     /// Measures all subjects. A subject that takes too long keeps its previous usage.
@@ -187,6 +222,15 @@ impl Guard<'_> {
             }
         };
         let _ = timeout(STEP_TIMEOUT, finished).await;
+    }
+
+    fn has_ended(&self, candidate: &Candidate) -> bool {
+        self.disks.account(&candidate.account.id).is_none()
+    }
+
+    fn candidates(&self, shortage: &Shortage) -> Vec<Candidate> {
+        let accounts = self.disks.accounts().into_iter();
+        accounts.filter_map(|account| self.candidate(account, shortage)).collect()
     }
 
     fn candidate(&self, account: Arc<Account>, shortage: &Shortage) -> Option<Candidate> {
