@@ -93,6 +93,15 @@ async fn ends_only_growing_tasks_if_something_else_fills_the_disk() -> Result<()
     Ok(())
 }
 
+#[tokio::test]
+async fn restarted_agent_spares_the_reader_of_a_growing_volume() -> Result<()> {
+    let mut fixture = small_disk(128, &["--disk-reserve=70MB"]).await?;
+    fixture.launch(writer("reads", WAIT).volume(Volume::named("notes", "notes").read_only())).await;
+    fixture.restart_agent()?;
+    fixture.until_gauge("volume_used_bytes", "notes", 0).await;
+    fill_until_agent_gives_up(&mut fixture, "volumes/named/db/notes/file").await
+}
+
 /// Creates a file of 50 MiB in the work directory, and checks that the agent ends no task for it.
 async fn fill_until_agent_gives_up(fixture: &mut Fixture, file: &str) -> Result<()> {
     let path = fixture.cluster.agent_work_dir().join(file);

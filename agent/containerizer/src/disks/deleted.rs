@@ -8,26 +8,36 @@ use mezzo_agent_disk::DeletedFile;
 
 use crate::host::mount_table::mounts;
 
-/// For each mount id of a container, the mounted directory's path within its file system.
+/// For each mount id of a container, the mounted directory's path within its file system, and whether the mount is
+/// read-only.
 #[derive(Debug, Default)]
-pub(super) struct MountRoots(HashMap<u64, PathBuf>);
+pub(super) struct MountRoots(HashMap<u64, (PathBuf, bool)>);
 
 impl MountRoots {
     /// Reads the mounts of the first process that still exists.
     pub(super) fn of(pids: &[i32]) -> Self {
         let table = pids.iter().find_map(|pid| fs::read(format!("/proc/{pid}/mountinfo")).ok());
-        MountRoots(mounts(&table.unwrap_or_default()).map(|mount| (mount.id, mount.root)).collect())
+        MountRoots(
+            mounts(&table.unwrap_or_default())
+                .map(|mount| (mount.id, (mount.root, mount.is_read_only)))
+                .collect(),
+        )
     }
 
     /// Returns whether the container has mounted a sandbox or volume.
     pub(super) fn include(&self, directory: &Path) -> bool {
-        self.0.values().any(|root| leads_through(root, directory))
+        self.0.values().any(|(root, _)| leads_through(root, directory))
+    }
+
+    /// Returns whether the container has a writable mount of a sandbox or volume.
+    pub(super) fn can_write(&self, directory: &Path) -> bool {
+        self.0.values().any(|(root, is_read_only)| !is_read_only && leads_through(root, directory))
     }
 
     /// Returns whether `file` was in a sandbox or volume.
     pub(super) fn was_in(&self, file: &DeletedFile, directory: &Path) -> bool {
         file.path.starts_with(directory)
-            || self.0.get(&file.mount_id).is_some_and(|root| leads_through(root, directory))
+            || self.0.get(&file.mount_id).is_some_and(|(root, _)| leads_through(root, directory))
     }
 
     /// Returns whether the file's mount is not listed. A process can hide its mounts with chroot(2).

@@ -130,7 +130,7 @@ impl Disks {
 fn add_mounted_volumes(account: &Account, container: &Container, named_volumes: &[Arc<Volume>]) {
     let roots = LazyCell::new(|| MountRoots::of(&container.cgroup.pids().unwrap_or_default()));
     for volume in named_volumes.iter().filter(|volume| roots.include(&volume.path)) {
-        volume.add_user(&account.id, Some(account.breach.clone()));
+        volume.add_user(&account.id, roots.can_write(&volume.path).then(|| account.breach.clone()));
         account.add_volume(Arc::clone(volume));
     }
 }

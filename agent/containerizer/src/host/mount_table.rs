@@ -13,6 +13,7 @@ pub(crate) struct Mount<'a> {
     /// Path of the mounted directory within its file system.
     pub(crate) root: PathBuf,
     pub(crate) mount_point: PathBuf,
+    pub(crate) is_read_only: bool,
     /// Type of the file system, such as `proc`.
     pub(crate) kind: &'a str,
     /// Options of the file system, separated by commas.
@@ -29,10 +30,11 @@ fn parse_line(line: &[u8]) -> Option<Mount<'_>> {
     let mut fields = line.split(|&byte| byte == b' ');
     let id = str::from_utf8(fields.next()?).ok()?.parse().ok()?;
     let (root, mount_point) = (unescape(fields.nth(2)?), unescape(fields.next()?));
+    let is_read_only = fields.next()?.starts_with(b"ro");
     fields.find(|field| *field == b"-")?;
     let kind = str::from_utf8(fields.next()?).ok()?;
     let super_options = str::from_utf8(fields.nth(1)?).unwrap_or_default();
-    Some(Mount { id, root, mount_point, kind, super_options })
+    Some(Mount { id, root, mount_point, is_read_only, kind, super_options })
 }
 
 /// Decodes a path in which the kernel has escaped space, tab, newline and backslash as three octal digits.
@@ -61,6 +63,7 @@ mod tests {
             id: 31,
             root: "/".into(),
             mount_point,
+            is_read_only: false,
             kind: "proc",
             super_options: "rw,hidepid=2",
         };
