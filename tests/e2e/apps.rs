@@ -3,6 +3,7 @@
 mod access;
 mod cli;
 mod clients;
+mod dashboard;
 mod dev;
 mod failover;
 mod instances;
@@ -112,7 +113,7 @@ fn web_server(id: &str, instances: u32, text: &str) -> Value {
 }
 
 /// Returns `app` with further fields.
-fn with(mut app: Value, fields: Value) -> Value {
+pub(crate) fn with(mut app: Value, fields: Value) -> Value {
     for (key, value) in fields.as_object().expect("the fields should be an object") {
         app[key] = value.clone();
     }
@@ -131,7 +132,7 @@ fn text(string: &Value) -> &str {
 
 /// Calls `poll` until it returns a value.
 #[track_caller]
-fn wait<T>(description: &str, mut poll: impl FnMut() -> Option<T>) -> T {
+pub(crate) fn wait<T>(description: &str, mut poll: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + scaled_timeout(60);
     loop {
         if let Some(value) = poll() {

@@ -31,6 +31,7 @@ const FILES: &[(&str, &str)] = &[
     ("packaging/mezzo-agent.default", "etc/default/mezzo-agent"),
     ("packaging/mezzo-marathon.default", "etc/default/mezzo-marathon"),
     ("packaging/mezzo-master.default", "etc/default/mezzo-master"),
+    ("packaging/grafana-dashboard.json", "usr/share/mezzo/grafana-dashboard.json"),
     ("packaging/debian/copyright", "usr/share/doc/mezzo/copyright"),
     ("docs/operations/install.md", "usr/share/doc/mezzo/install.md"),
 ];

@@ -14,15 +14,15 @@ fn file(name: &str) -> PathBuf {
 }
 
 /// A server from `install_tools.sh`. Dropping it kills the process.
-struct Tool {
+pub(super) struct Tool {
     child: Child,
-    address: String,
+    pub(super) address: String,
     _reservation: tokio::net::TcpSocket,
 }
 
 impl Tool {
     /// `listen_flag` gets a free address as its value.
-    fn start(name: &str, directory: &Path, listen_flag: &str, flags: &[&str]) -> Tool {
+    pub(super) fn start(name: &str, directory: &Path, listen_flag: &str, flags: &[&str]) -> Tool {
         let tools = installed("marathon-tools", &file("install_tools.sh"))
             .expect("the tools should be installed");
         let reservation = reserve_port().expect("a port should be free");
