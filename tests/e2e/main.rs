@@ -13,6 +13,7 @@ mod images;
 mod networks;
 mod package;
 mod recovery;
+mod relay;
 mod security;
 mod tasks;
 mod web;

@@ -104,6 +104,14 @@ pub struct Reply {
 }
 
 impl Reply {
+    /// Parses a status line, headers and a body that is not chunked.
+    pub fn parse(response: &str) -> Result<Reply> {
+        let (head, body) =
+            response.split_once("\r\n\r\n").context("the HTTP response is incomplete")?;
+        let status = head.split(' ').nth(1).context("the HTTP response has no status")?.parse()?;
+        Ok(Reply { status, head: head.to_owned(), body: body.to_owned() })
+    }
+
     /// Returns the body as JSON, or `Value::Null` if it is not JSON.
     pub fn json(&self) -> Value {
         serde_json::from_str(&self.body).unwrap_or_default()
@@ -125,10 +133,7 @@ pub fn http_request(
 ) -> Result<Reply> {
     let mut response = String::new();
     send(address, host, method, path, body)?.read_to_string(&mut response)?;
-    let (head, body) =
-        response.split_once("\r\n\r\n").context("the HTTP response is incomplete")?;
-    let status = head.split(' ').nth(1).context("the HTTP response has no status")?.parse()?;
-    Ok(Reply { status, head: head.to_owned(), body: body.to_owned() })
+    Reply::parse(&response)
 }
 
 /// Uses HTTP/1.0, so that the response is not chunked.

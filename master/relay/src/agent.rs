@@ -1,5 +1,6 @@
 //! Requests and streams to an agent. The relay does not decode gRPC messages, so it carries every method of the agent's
-//! public services, with streams in both directions.
+//! public services, with streams in both directions. The HTTP server accepts a stream of requests only for methods
+//! that are named `Connect`.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -129,3 +130,6 @@ fn with_status(body: Body) -> Body {
     });
     Body::new(StreamBody::new(frames))
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,152 @@
+//! The app scheduler through the master.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
+
+use mezzo_tests::{Cluster, FAR, Marathon, Masters, Options, Wire, http_request};
+use serde_json::{Value, json};
+
+use super::{ACLS, BOB, OPS, Secured};
+use crate::api::http::{JSON, request_to};
+use crate::apps::wait;
+use crate::images::succeeded;
+use crate::security::access::Keys;
+
+const APPS: &str = "/ui/api/scheduler/v2/apps";
+
+fn start_scheduler(cluster: &Secured, certificate: &str, flags: &[&str]) -> Marathon {
+    let [ca, certificate, key] = cluster.certificates.flags_for(certificate);
+    let flags = [&[&*ca, &certificate, &key], flags].concat();
+    Marathon::start(&cluster.masters.addresses(), &flags).expect("the scheduler should start")
+}
+
+#[test]
+fn scheduler_needs_its_certificate_and_applies_the_permissions_of_the_caller() {
+    let cluster = Secured::start(1, &[]);
+    let (ops, bob) = (cluster.tab(0).log_in(&OPS), cluster.tab(0).log_in(&BOB));
+    assert!(ops.curl(APPS, &[]).body.contains("no app scheduler is registered"));
+    let _impostor = start_scheduler(&cluster, "agent", &[]);
+    wait("the refusal of the impostor", || {
+        ops.curl(APPS, &[]).body.contains("invalid peer certificate").then_some(())
+    });
+
+    succeeded(&cluster.mezzo(&[
+        "certs",
+        "--dir",
+        &cluster.certificates.path(""),
+        "marathon",
+        "--host=127.0.0.1",
+    ]));
+    let _scheduler = start_scheduler(&cluster, "marathon", &[ACLS]);
+    wait("the scheduler", || (ops.curl(APPS, &[]).status == 200).then_some(()));
+    assert_eq!(cluster.tab(0).curl(APPS, &[]).status, 401);
+    assert_eq!(ops.curl("/ui/api/scheduler/metrics", &[]).status, 404);
+
+    let (mut watch, mut events) = (bob.socket(), ops.socket());
+    assert_eq!(
+        watch.call("schedulerWatch", &json!({ "path": "/v2/apps" }))["data"]["body"]["apps"],
+        json!([])
+    );
+    assert_eq!(
+        events.call("schedulerEvents", &json!({}))["data"]["eventType"],
+        "event_stream_attached"
+    );
+    let create = json!({ "method": "POST", "path": "/v2/apps", "body": { "id": "/web", "cmd": "true", "instances": 0 } });
+    assert_eq!(bob.socket().call("scheduler", &create)["data"]["status"], 403);
+    assert_eq!(ops.socket().call("scheduler", &create)["data"]["status"], 201);
+    assert!(watch.any(|message| message["data"]["body"]["apps"][0]["id"] == "/web"));
+    assert!(events.any(|message| message["data"]["eventType"] == "deployment_success"));
+}
+
+#[test]
+fn relay_bypasses_neither_the_credentials_of_the_scheduler_nor_the_acls_of_the_master() {
+    let cluster = Secured::start(1, &[]);
+    succeeded(&cluster.mezzo(&[
+        "certs",
+        "--dir",
+        &cluster.certificates.path(""),
+        "marathon",
+        "--host=127.0.0.1",
+    ]));
+    cluster.keys.write("users", r#"{"credentials": [{"principal": "bob", "secret": "other"}]}"#);
+    let _scheduler =
+        start_scheduler(&cluster, "marathon", &[&cluster.keys.flag("http-credentials", "users")]);
+    for (user, advice) in [(OPS, "--http-credentials"), (BOB, "--acls")] {
+        let reply = wait("the scheduler", || {
+            Some(cluster.tab(0).curl(APPS, &user)).filter(|reply| reply.status != 503)
+        });
+        assert!(reply.status == 403 && reply.body.contains(advice), "{reply:?}");
+    }
+}
+
+/// Registers a framework that claims to be the app scheduler at the address of `victim`.
+fn pose_as_scheduler(master: &str, headers: &[(&str, &str)], victim: &TcpListener) {
+    let post =
+        |path, body: Value| request_to(master, "POST", path, headers, body.to_string().as_bytes());
+    // The value is `{"address":"","token":""}`.
+    let change = json!({ "key": "leader", "value": "eyJhZGRyZXNzIjoiIiwidG9rZW4iOiIifQ==" });
+    let write = json!({ "namespace": "marathon", "write": { "changes": [change] } });
+    wait("the store", || (post("/api/v1/state", write.clone()).code == 200).then_some(()));
+    let url =
+        format!("http://{}/chosen/path?", victim.local_addr().expect("the port should be bound"));
+    let info =
+        json!({ "user": "nobody", "name": "marathon", "webui_url": url, "failover_timeout": 1000 });
+    post(
+        "/api/v1/scheduler",
+        json!({ "type": "SUBSCRIBE", "subscribe": { "framework_info": info } }),
+    )
+    .record();
+}
+
+/// Answers each request of one connection with 200, and returns the request lines.
+fn serve_once(victim: &TcpListener) -> Vec<String> {
+    let (stream, _) = victim.accept().expect("the master should connect");
+    let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+    let answer = |_: &String| {
+        (&stream)
+            .write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
+            .expect("the write should succeed");
+    };
+    lines.filter(|line| line.ends_with("HTTP/1.1")).inspect(answer).collect()
+}
+
+#[test]
+fn framework_cannot_point_the_relay_at_another_service() {
+    let masters = Masters::bootstrap(1).expect("the master should start");
+    let (master, victim) =
+        (masters.address(0), TcpListener::bind("127.0.0.1:0").expect("a port should be free"));
+    pose_as_scheduler(master, &[JSON], &victim);
+    let requests = std::thread::spawn(move || serve_once(&victim));
+    let reply =
+        http_request(master, master, "DELETE", APPS, "").expect("the master should respond");
+    assert!(reply.body.contains("is not the leading app scheduler"), "{reply:?}");
+    assert_eq!(requests.join().expect("the server should not panic"), ["HEAD /ping HTTP/1.1"]);
+}
+
+#[test]
+fn remote_framework_of_another_principal_gets_no_request_without_tls() {
+    let (wire, keys) = (Wire::new().expect("the hosts should be created"), Keys::new());
+    let impostor = wire.far.run(|| TcpListener::bind((FAR, 0))).expect("a port should be free");
+    wire.near.run(|| {
+        let master_flags = vec![keys.flag("credentials", "known")];
+        let mut cluster = Cluster::prepare(Options { master_flags, ..Options::default() })
+            .expect("the cluster should be set up");
+        cluster.start_master().expect("the master should start");
+        // Basic authentication for `agent:a1` and for `bob:hunter2`.
+        pose_as_scheduler(
+            cluster.address(),
+            &[JSON, ("Authorization", "Basic YWdlbnQ6YTE=")],
+            &impostor,
+        );
+        let reply = request_to(
+            cluster.address(),
+            "GET",
+            APPS,
+            &[("Authorization", "Basic Ym9iOmh1bnRlcjI=")],
+            b"",
+        )
+        .body();
+        assert!(reply.contains("cannot verify"), "{reply}");
+    });
+    assert!(serve_once(&impostor).is_empty());
+}
