@@ -8,3 +8,4 @@ mod mesos_clients;
 mod operators;
 mod pagination;
 mod reads;
+mod web_socket;

@@ -9,6 +9,7 @@ mod orphans;
 mod pagination;
 mod sizes;
 mod visibility;
+mod web;
 
 use std::sync::Arc;
 

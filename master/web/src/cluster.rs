@@ -69,6 +69,11 @@ pub trait Framework {
     /// Returns the current, unreachable and completed tasks.
     fn task_pages(&self) -> Iter<'_, &dyn TaskPage>;
 
+    /// Returns whether the framework plans to leave its tasks alone for a year or more, like `mezzo run --detach`.
+    fn is_detached(&self) -> bool {
+        self.info().failover_timeout() >= 365.0 * 24.0 * 3600.0
+    }
+
     fn id(&self) -> &str {
         self.info().id.as_ref().map_or("", |id| &id.value)
     }
@@ -106,7 +111,7 @@ pub struct Offer<'a> {
 }
 
 /// A role. Its amounts include the subroles, but its frameworks do not.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Role {
     pub name: String,
     pub weight: f64,

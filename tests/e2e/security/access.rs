@@ -14,7 +14,7 @@ use crate::api::http::{JSON, SCHEDULER, request_to};
 const EXECUTOR_SUBSCRIBE: &str = r#"{"type":"SUBSCRIBE","framework_id":{"value":"f"},"executor_id":{"value":"e"},"subscribe":{}}"#;
 /// Basic authentication (RFC 7617) for `ops:open sesame` and `bob:hunter2`.
 pub(crate) const OPS: (&str, &str) = ("Authorization", "Basic b3BzOm9wZW4gc2VzYW1l");
-const BOB: (&str, &str) = ("Authorization", "Basic Ym9iOmh1bnRlcjI=");
+pub(crate) const BOB: (&str, &str) = ("Authorization", "Basic Ym9iOmh1bnRlcjI=");
 const WRONG_PASSWORD: (&str, &str) = ("Authorization", "Basic b3BzOmh1bnRlcjI=");
 
 /// `{"sub": "ops", "exp": 4102444800}`, signed by HS256 with `secret`.

@@ -8,7 +8,7 @@ use super::*;
 use crate::access::callers::caller_with_acls;
 
 /// `ann` may see frameworks and tasks that run as `ann`, and the role `role-ann`.
-const ACLS: &str = r#"{
+pub(super) const ACLS: &str = r#"{
     "view_frameworks": [{"principals": {"values": ["ann"]}, "users": {"values": ["ann"]}},
                         {"principals": {"values": ["ann"]}, "users": {"type": "NONE"}}],
     "view_tasks": [{"principals": {"values": ["ann"]}, "users": {"values": ["ann"]}},
@@ -18,7 +18,7 @@ const ACLS: &str = r#"{
 }"#;
 
 /// Builds two frameworks named after their users, and an agent with a reservation for each.
-fn view() -> View {
+pub(super) fn view() -> View {
     let view = View::default();
     fill(&view);
     view

@@ -1,0 +1,188 @@
+//! Tests of the web interface's queries on a real view.
+
+mod feeds;
+mod windows;
+
+use mezzo_access::Caller;
+use mezzo_master_web::{Masters, Query, Source};
+use serde_json::{Value, json};
+
+use super::*;
+use crate::access::callers::{caller_with_acls, unrestricted};
+
+fn source(view: &View) -> Arc<Source> {
+    Source::new(None, view.clone(), Masters::default)
+}
+
+fn query(method: &str, params: &Value) -> Query {
+    Query::parse(method, params).expect("valid").expect("a query")
+}
+
+fn ask_as(caller: &Caller, source: &Source, method: &str, params: &Value) -> Value {
+    serde_json::from_str(&source.read(caller, &query(method, params))).expect("JSON")
+}
+
+fn ask(source: &Source, method: &str, params: &Value) -> Value {
+    ask_as(&unrestricted(), source, method, params)
+}
+
+fn window(table: &str) -> Value {
+    json!({"table": table, "first": 0, "count": 10})
+}
+
+fn column(rows: &Value, name: &str) -> Value {
+    rows.as_array().expect("rows").iter().map(|row| row[name].clone()).collect()
+}
+
+/// Returns task `t<number>` of framework `f`.
+fn timed_task(number: u32, state: TaskState, time: u32) -> ViewChange {
+    let mut task = task("f", &format!("t{number}"), &format!("a{}", number % 2), state);
+    task.statuses[0].timestamp = Some(time.into());
+    task.statuses.retain(|_| state != TaskState::TaskStaging);
+    ViewChange::Task(task)
+}
+
+/// Returns a view with `count` running tasks, each of which started at the time of its number.
+fn view_with_tasks(count: u32) -> View {
+    let view = View::default();
+    view.apply(framework("f"));
+    (0..count).for_each(|number| view.apply(timed_task(number, TaskState::TaskRunning, number)));
+    view
+}
+
+fn agent_with_volume(id: &str, role: &str) -> ViewChange {
+    let volume = json!([{
+        "name": "disk", "type": "SCALAR", "scalar": {"value": 64}, "role": role,
+        "disk": {"persistence": {"id": "data"}, "volume": {"container_path": "data", "mode": "RW"}},
+    }]);
+    let mut agent = agent(id, AgentState::Active);
+    if let ViewChange::Agent { total, .. } = &mut agent {
+        *total = Resources::parse_json(&volume.to_string(), "*").expect("a volume").to_proto();
+    }
+    agent
+}
+
+#[test]
+fn results_and_counts_omit_hidden_objects() {
+    let view = visibility::view();
+    view.apply(agent_with_volume("b", "role-bob"));
+    view.apply(ViewChange::Offer(new_offer(offer("o", "bob", "a"))));
+    for state in [TaskState::TaskRunning, TaskState::TaskFailed] {
+        let hidden = v1::Task { user: Some("bob".into()), ..task("ann", "run-by-bob", "a", state) };
+        view.apply(ViewChange::Task(hidden));
+    }
+    let (source, ann) = (source(&view), caller_with_acls("ann", visibility::ACLS));
+    let tables = ["tasks", "frameworks", "roles", "volumes", "offers"];
+    let others = [
+        ("overview", json!({})),
+        ("map", json!({})),
+        ("search", json!({"text": "o"})),
+        ("agent", json!({"agentId": "a"})),
+        ("framework", json!({"frameworkId": "bob"})),
+        ("task", json!({"frameworkId": "bob", "taskId": "task-bob"})),
+        ("task", json!({"frameworkId": "ann", "taskId": "run-by-bob"})),
+    ];
+    for (method, params) in tables.map(|table| ("window", window(table))).iter().chain(&others) {
+        assert!(ask(&source, method, params).to_string().contains("bob"), "{method} {params}");
+        let seen = ask_as(&ann, &source, method, params).to_string();
+        assert!(!seen.contains("bob") && !seen.contains("task-root"), "{seen}");
+    }
+    for (method, params, field, of_all, of_ann) in [
+        ("window", window("tasks"), "/total", 4.0, 1.0),
+        ("window", window("agents"), "/rows/0/tasks", 3.0, 1.0),
+        ("window", window("agents"), "/rows/0/total/cpus", 7.0, 5.0),
+        ("framework", json!({"frameworkId": "ann"}), "/tasks", 2.0, 1.0),
+        ("overview", json!({}), "/tasks", 3.0, 1.0),
+        ("overview", json!({}), "/frameworks", 2.0, 1.0),
+        ("overview", json!({}), "/total/cpus", 7.0, 5.0),
+        ("map", json!({}), "/0/taskCount", 3.0, 1.0),
+    ] {
+        let number = |caller| {
+            ask_as(caller, &source, method, &params).pointer(field).and_then(Value::as_f64)
+        };
+        assert_eq!(
+            [number(&unrestricted()), number(&ann)],
+            [Some(of_all), Some(of_ann)],
+            "{method} {field}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn history_is_hidden_from_restricted_user() {
+    let source = source(&visibility::view());
+    futures::FutureExt::now_or_never(Arc::clone(&source).record_history());
+    assert_eq!(column(&ask(&source, "history", &json!({})), "tasks"), json!([3]));
+    let ann = caller_with_acls("ann", visibility::ACLS);
+    assert_eq!(ask_as(&ann, &source, "history", &json!({})), json!([]));
+}
+
+#[test]
+fn overview_reports_problems_and_events() {
+    let view = view_with_tasks(2);
+    view.apply(agent("a0", AgentState::Active));
+    view.apply(agent("a1", AgentState::Active));
+    let overview = || ask(&source(&view), "overview", &json!({}));
+    assert_eq!(overview()["summary"], "The cluster is healthy and runs 2 tasks on 2 agents.");
+    view.apply(timed_task(1, TaskState::TaskFailed, u32::MAX));
+    view.apply(agent("a1", AgentState::Unreachable));
+    assert_eq!(overview()["summary"], "The cluster runs 1 task on 1 agent and has 2 problems.");
+    assert_eq!(
+        column(&overview()["problems"], "message"),
+        json!(["1 agent is unreachable", "Task name of t1 failed"])
+    );
+    assert_eq!(overview()["events"][0]["target"], json!({"kind": "agent", "agentId": "a1"}));
+}
+
+#[test]
+fn volume_has_name_role_and_size() {
+    let view = View::default();
+    view.apply(agent_with_volume("a", "shop"));
+    let row = &ask(&source(&view), "window", &window("volumes"))["rows"][0];
+    assert_eq!(
+        json!([row["name"], row["role"], row["sizeMib"], row["state"]]),
+        json!(["data", "shop", 64.0, "unused"])
+    );
+}
+
+#[test]
+fn detached_and_ended_frameworks_cause_no_warning() {
+    let view = View::default();
+    for (id, timeout) in [("detached", 1e9), ("crashed", 60.0)] {
+        let mut change = framework(id);
+        if let ViewChange::Framework { info, connected, .. } = &mut change {
+            (info.failover_timeout, *connected) = (Some(timeout), false);
+        }
+        view.apply(change);
+    }
+    let overview = || ask(&source(&view), "overview", &json!({})).to_string();
+    assert!(overview().contains("1 framework is disconnected"), "{}", overview());
+    view.apply(ViewChange::FrameworkCompleted { id: "crashed".into(), unix_ns: SECOND });
+    assert!(!overview().contains("warning"), "{}", overview());
+}
+
+#[test]
+fn map_of_large_cluster_merges_agents() {
+    let view = view_with_tasks(2);
+    (0..1000).for_each(|number| view.apply(agent(&format!("a{number}"), AgentState::Active)));
+    let map = ask(&source(&view), "map", &json!({}));
+    assert_eq!(column(&map, "agents"), json!(vec![4; 250]));
+    assert_eq!((&map[0]["taskCount"], &map[0]["tasks"]), (&json!(2), &json!([])));
+}
+
+#[test]
+fn roles_form_tree_and_divide_shares_by_weight() {
+    let view = view_with_tasks(1);
+    view.apply(agent("a0", AgentState::Active));
+    ["f/x", "f-y"].into_iter().for_each(|id| view.apply(framework(id)));
+    view.apply(ViewChange::Weights([("role-f".to_owned(), 3.0)].into()));
+    let roles = &ask(&source(&view), "window", &window("roles"))["rows"];
+    assert_eq!(column(roles, "name"), json!(["role-f", "role-f/x", "role-f-y"]));
+    assert_eq!(column(roles, "next"), json!([false, false, true]));
+    for (id, share) in [("f", 0.5625), ("f/x", 0.1875), ("f-y", 0.25)] {
+        assert_eq!(
+            ask(&source(&view), "framework", &json!({"frameworkId": id}))["fairShare"],
+            share
+        );
+    }
+}
