@@ -16,6 +16,7 @@
 //! - `log`: commits of the replicated log.
 //! - `network`: launches with mapped ports, and their throughput.
 //! - `rivals`: the same workload on Mezzo, Mesos and Nomad.
+//! - `web`: the web interface of a large cluster.
 //! - `baseline`: baselines for `launch`.
 //! - `counters`, `tracepoints`: resource usage and system calls of processes.
 //! - `conditions`: scheduling class and system load.
@@ -39,6 +40,7 @@ mod result;
 mod rivals;
 mod simulators;
 mod tracepoints;
+mod web;
 
 use std::path::Path;
 use std::process::ExitCode;
@@ -52,7 +54,7 @@ use self::rivals::mesos;
 type Bench = fn(&Sizes, &mut dyn FnMut(Measurement)) -> Result<()>;
 
 /// All benchmarks. The argument `api` selects every name that starts with `api/`.
-const BENCHES: [(&str, Bench); 18] = [
+const BENCHES: [(&str, Bench); 19] = [
     ("allocator", allocator::run),
     ("api/state", api::state),
     ("api/watchers", api::watchers),
@@ -71,6 +73,7 @@ const BENCHES: [(&str, Bench); 18] = [
     ("log", log::run),
     ("network", network::run),
     ("rivals", rivals::run),
+    ("web", web::run),
 ];
 
 /// The flag that selects smaller sizes and fewer rounds.

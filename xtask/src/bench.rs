@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
-use crate::{cargo, host};
+use crate::{cargo, host, web};
 
 const RESULTS_FILE: &str = "docs/development/benchmarks.jsonl";
 const PAGE: &str = "docs/development/benchmarks.md";
@@ -52,6 +52,10 @@ pub struct Options {
 pub fn run(options: &Options) -> Result<()> {
     let Options { names, quick, release, against, json } = options;
     host::prepare_to_bench()?;
+    if against.is_none() && (names.is_empty() || names.iter().any(|name| name == "web")) {
+        host::prepare_to_test()?;
+        web::prepare()?;
+    }
     let profile = if *release { RELEASE_PROFILE } else { DEFAULT_PROFILE };
     let arguments = ["build", "--locked", "--profile", profile];
     let mut build =
@@ -65,9 +69,9 @@ pub fn run(options: &Options) -> Result<()> {
     cargo::run(build)?;
 
     let program = cargo::target()?.join(profile).join("mezzo-benches");
-    let mut benches = Command::new(&program);
+    let mut benches = cargo::in_workspace(&program);
     match against {
-        Some(other) => benches.arg("against").arg(other),
+        Some(other) => benches.arg("against").arg(std::path::absolute(other)?),
         None => benches.args(quick.then_some("--quick")).args(names),
     };
     benches.env("MEZZO_BENCH_PROFILE", profile).stdout(Stdio::piped());

@@ -24,7 +24,10 @@ use std::future::Future;
 
 use anyhow::{Context, Result};
 
+pub use self::fixture::Fixture;
 pub use self::http::Chunks;
+pub use self::load::{Load, TaskDuration};
+pub use self::pollers::run_batch;
 use crate::launch;
 use crate::result::Measurement;
 
