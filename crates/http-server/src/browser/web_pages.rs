@@ -110,7 +110,10 @@ impl PageRules {
                 !(is_browser(headers) && (changes_log_level(request) || is_disguised()))
             }
         };
-        let is_read = request.method() == Method::GET && !changes_log_level(request);
+        // A WebSocket starts with a GET, but then carries requests with side effects.
+        let is_read = request.method() == Method::GET
+            && !changes_log_level(request)
+            && !headers.contains_key(header::UPGRADE);
         // Allow a user to follow a link: the browser shows the response to the user, and the page with the link
         // cannot read it.
         let has_header =
@@ -330,6 +333,8 @@ mod tests {
         assert_eq!(decide(plain, true, false), Err(PageError::OtherSite));
         let post = "POST /quota?jsonp=f\nHost: localhost\nSec-Fetch-Site: cross-site";
         assert_eq!(decide(post, true, false), Err(PageError::OtherSite));
+        let socket = "GET /ui/api/socket?jsonp=f\nHost: localhost\nOrigin: http://evil.example\nUpgrade: websocket";
+        assert_eq!(decide(socket, true, false), Err(PageError::OtherSite));
     }
 
     #[test]
