@@ -94,7 +94,10 @@ impl Relay {
     ) -> Result<Connection, RelayError> {
         let url: Uri = framework.webui_url.parse().map_err(|_| RelayError::NoScheduler)?;
         let address = url.authority().ok_or(RelayError::NoScheduler)?.to_string();
-        let stored = self.stored_leader(framework).await?;
+        // The token lets its holder act as any principal, so it goes only to the address that is stored with it. The URL
+        // may be that of an impostor, or of a dead leader whose port a task has taken.
+        let stored =
+            self.stored_leader(framework).await?.filter(|(_, leader)| leader.address == address);
         let (owner, leader) = stored.ok_or_else(|| RelayError::NotScheduler(address.clone()))?;
         let mut headers = leader.vouch_for(Sender::Relayed { principal: caller.principal() })?;
         headers.insert(HOST, address.parse().map_err(http::Error::from)?);

@@ -3,8 +3,9 @@
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 
+use mezzo_proto::v1::state::{self, Change};
 use mezzo_tests::{Cluster, FAR, Marathon, Masters, Options, Wire, http_request};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::{ACLS, BOB, OPS, Secured};
 use crate::api::http::{JSON, request_to};
@@ -81,21 +82,24 @@ fn relay_bypasses_neither_the_credentials_of_the_scheduler_nor_the_acls_of_the_m
 
 /// Registers a framework that claims to be the app scheduler at the address of `victim`.
 fn pose_as_scheduler(master: &str, headers: &[(&str, &str)], victim: &TcpListener) {
-    let post =
-        |path, body: Value| request_to(master, "POST", path, headers, body.to_string().as_bytes());
-    // The value is `{"address":"","token":""}`.
-    let change = json!({ "key": "leader", "value": "eyJhZGRyZXNzIjoiIiwidG9rZW4iOiIifQ==" });
-    let write = json!({ "namespace": "marathon", "write": { "changes": [change] } });
-    wait("the store", || (post("/api/v1/state", write.clone()).code == 200).then_some(()));
-    let url =
-        format!("http://{}/chosen/path?", victim.local_addr().expect("the port should be bound"));
+    let address = victim.local_addr().expect("the port should be bound").to_string();
+    store_leader(master, headers, &address);
+    let url = format!("http://{address}/chosen/path?");
     let info =
         json!({ "user": "nobody", "name": "marathon", "webui_url": url, "failover_timeout": 1000 });
-    post(
-        "/api/v1/scheduler",
-        json!({ "type": "SUBSCRIBE", "subscribe": { "framework_info": info } }),
-    )
-    .record();
+    let call = json!({ "type": "SUBSCRIBE", "subscribe": { "framework_info": info } });
+    request_to(master, "POST", "/api/v1/scheduler", headers, call.to_string().as_bytes()).record();
+}
+
+fn store_leader(master: &str, headers: &[(&str, &str)], address: &str) {
+    let value = Some(json!({ "address": address, "token": "secret" }).to_string().into());
+    let changes = vec![Change { key: "leader".to_owned(), value, expected_version: None }];
+    let write = state::call::Call::Write(state::Write { changes, sequence: 0 });
+    let call = state::Call { namespace: "marathon".to_owned(), epoch: 0, call: Some(write) };
+    let body = mezzo_proto::json::to_vec(&call);
+    wait("the store", || {
+        (request_to(master, "POST", "/api/v1/state", headers, &body).code == 200).then_some(())
+    });
 }
 
 /// Answers each request of one connection with 200, and returns the request lines.
@@ -149,4 +153,17 @@ fn remote_framework_of_another_principal_gets_no_request_without_tls() {
         assert!(reply.contains("cannot verify"), "{reply}");
     });
     assert!(serve_once(&impostor).is_empty());
+}
+
+#[test]
+fn port_of_former_leader_does_not_get_the_new_token() {
+    let masters = Masters::bootstrap(1).expect("the master should start");
+    let (master, former) =
+        (masters.address(0), TcpListener::bind("127.0.0.1:0").expect("a port should be free"));
+    pose_as_scheduler(master, &[JSON], &former);
+    store_leader(master, &[JSON], "127.0.0.1:1");
+    let reply = http_request(master, master, "GET", APPS, "").expect("the master should respond");
+    assert_eq!(reply.status, 503);
+    former.set_nonblocking(true).expect("the mode should be set");
+    assert!(former.accept().is_err(), "the master connected to the former leader");
 }
