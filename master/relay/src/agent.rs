@@ -10,7 +10,7 @@ use axum::extract::Request;
 use axum::response::Response;
 use futures::{StreamExt, stream};
 use http::header::CONTENT_TYPE;
-use http::{HeaderMap, HeaderValue};
+use http::{HeaderMap, HeaderValue, Method};
 use http_body_util::{BodyStream, StreamBody};
 use hyper::body::Frame;
 use mezzo_access::{AuthChannel, Caller, Identity, ServerKind, mark_if_restricted};
@@ -75,6 +75,9 @@ impl Relay {
         id: &str,
         request: Request,
     ) -> Result<Response, RelayError> {
+        if !is_grpc_call(&request) {
+            return Err(RelayError::UnknownEndpoint);
+        }
         let slot = self.slots.take(caller.principal())?;
         let route = self.cluster.agent(id);
         let AgentRoute { address, key } =
@@ -95,6 +98,16 @@ impl Relay {
         let response = response.map_err(|error| unreachable(error.into()))?;
         Ok(response.map(|body| upstream::holding(Body::new(body), slot)))
     }
+}
+
+/// Accepts only `POST /SERVICE/METHOD`. An agent can announce the address of a web server, which would resolve `..`.
+fn is_grpc_call(request: &Request) -> bool {
+    let is_name =
+        |name: &str| !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_alphanumeric());
+    let target = request.uri().path_and_query().map_or("", |target| target.as_str());
+    let names = target.strip_prefix('/').and_then(|names| names.split_once('/'));
+    request.method() == Method::POST
+        && names.is_some_and(|(service, method)| service.split('.').all(is_name) && is_name(method))
 }
 
 async fn connect(identity: Identity, address: &str) -> Result<AuthChannel, Cause> {

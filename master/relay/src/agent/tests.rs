@@ -83,3 +83,18 @@ async fn hostile_agent_gets_no_credential_and_sets_no_header() {
         assert_eq!(received.contains("Bearer "), principal.is_some());
     }
 }
+
+#[tokio::test]
+async fn refuses_request_that_is_not_a_grpc_call() {
+    let relay = Relay::new(Arc::new(OneAgent(String::new())), &Identity::default(), None);
+    let caller = Caller::new(None, Arc::default());
+    for request in [
+        Request::post("/mezzo.v1.agent.Operator/../admin"),
+        Request::post("/mezzo.v1.agent.Operator/%2e%2e"),
+        Request::post("/mezzo.v1.agent.Operator/Invoke?a=b"),
+        Request::delete("/mezzo.v1.agent.Operator/Invoke"),
+    ] {
+        let result = relay.send_to_agent(&caller, "S1", request.body(Body::empty()).unwrap()).await;
+        assert!(matches!(result, Err(RelayError::UnknownEndpoint)), "{result:?}");
+    }
+}
