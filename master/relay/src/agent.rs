@@ -27,15 +27,17 @@ use crate::{AgentRoute, Relay, RelayError};
 const PING_INTERVAL: Duration = Duration::from_secs(15);
 
 /// The permissions that an agent checks for relayed requests.
-const ACTIONS: [Action; 10] = [
+const ACTIONS: [Action; 12] = [
     Action::AccessSandboxes,
     Action::DestroyVolumes,
+    Action::GetEndpoints,
     Action::PruneImages,
     Action::SetLogLevel,
     Action::ViewContainers,
     Action::ViewExecutors,
     Action::ViewFlags,
     Action::ViewFrameworks,
+    Action::ViewResourceProviders,
     Action::ViewRoles,
     Action::ViewTasks,
 ];

@@ -32,9 +32,16 @@ const CANDIDATES_MAX: usize = 4;
 /// Timeout for the head of a response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The permissions that the scheduler checks for apps.
-const ACTIONS: [Action; 4] =
-    [Action::ViewApps, Action::ManageApps, Action::RunTasks, Action::RegisterFrameworks];
+/// The permissions that the scheduler checks for relayed requests.
+const ACTIONS: [Action; 7] = [
+    Action::ViewApps,
+    Action::ManageApps,
+    Action::RunTasks,
+    Action::RegisterFrameworks,
+    Action::ReserveResources,
+    Action::CreateVolumes,
+    Action::ViewFlags,
+];
 
 /// A connection to a verified scheduler.
 struct Connection {
