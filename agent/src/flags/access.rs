@@ -138,8 +138,11 @@ impl AccessFlags {
         let agent_key = verifiers.agent_key.clone();
         let readonly = self.authenticate_http_readonly.unwrap_or(required_by_default);
         let readwrite = self.authenticate_http_readwrite.unwrap_or(required_by_default);
-        let realm_of = move |path: &str| realm(path, readonly, readwrite);
-        let authenticator = can_identify.then(|| Authenticator::new(verifiers, None, realm_of));
+        let realm_of =
+            move |path: &str| realm(path, can_identify && readonly, can_identify && readwrite);
+        // The ACLs need the principal of a relayed call, even if the agent has no credentials of its own.
+        let authenticator = (can_identify || self.acls.is_some())
+            .then(|| Authenticator::new(verifiers, None, realm_of));
         Ok(Access { authenticator, acceptor, tokens, agent_key })
     }
 

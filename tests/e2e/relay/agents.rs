@@ -10,6 +10,7 @@ use super::tab::SESSION;
 use super::{ACLS, BOB, OPS, Secured};
 use crate::apps::{wait, with};
 use crate::images::succeeded;
+use crate::security::access::Keys;
 
 #[test]
 fn cli_needs_only_the_address_of_the_master() {
@@ -138,4 +139,24 @@ fn stalled_download_holds_little_memory_and_fails_at_logout() {
 
     assert_eq!(ops.curl(SESSION, &["-XDELETE"]).status, 204);
     assert!(!output_of(stalled).expect("curl should exit").status.success());
+}
+
+#[test]
+fn agent_without_credentials_applies_its_acls_to_the_caller() {
+    let keys = Keys::new();
+    keys.write("bob", r#"{"principal": "bob", "secret": "hunter2"}"#);
+    let master_flags = vec![keys.flag("credentials", "known"), ACLS.to_owned()];
+    let agent_flags = vec![keys.flag("credential", "agent"), ACLS.to_owned()];
+    let mut cluster = Cluster::prepare(Options { master_flags, agent_flags, ..Options::default() })
+        .expect("the cluster should be set up");
+    cluster.start_master().expect("the master should start");
+    cluster.start_agent_alone().expect("the agent should start");
+    let mezzo = |user, arguments: &[&str]| {
+        cluster
+            .mezzo(&[&[&*keys.flag("credential", user)], arguments].concat())
+            .expect("mezzo should run")
+    };
+    assert_eq!(succeeded(&mezzo("ops", &["run", "--name=task", "--", "echo", "secret"])), "secret");
+    let refused = mezzo("bob", &["logs", "task"]);
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("access_sandboxes"), "{refused:?}");
 }
