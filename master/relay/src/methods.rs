@@ -5,8 +5,11 @@ mod agent;
 mod files;
 mod scheduler;
 
+use std::sync::Arc;
+
 use futures::stream::BoxStream;
 use futures::{FutureExt, Stream, StreamExt, TryFutureExt};
+use http::Extensions;
 use mezzo_access::Caller;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -21,6 +24,8 @@ type Reply = Result<Value, RelayError>;
 struct Client {
     relay: Relay,
     caller: Caller,
+    /// The extensions of the request that opened the socket.
+    connection: Arc<Extensions>,
 }
 
 #[derive(Deserialize)]
@@ -32,13 +37,15 @@ struct TaskRef {
 
 impl Relay {
     /// Returns the replies to a method, or `None` for an unknown method. The next reply is fetched only when it is polled.
+    /// Responses count against the memory of the connection whose request has the extensions `connection`.
     pub fn open(
         &self,
         caller: &Caller,
+        connection: Arc<Extensions>,
         method: &str,
         params: Value,
     ) -> Option<BoxStream<'static, Result<Value, RelayError>>> {
-        let client = Client { relay: self.clone(), caller: caller.clone() };
+        let client = Client { relay: self.clone(), caller: caller.clone(), connection };
         Some(match method {
             "readFile" => flatten(client.call(params, files::read)),
             "listFiles" => once(client.call(params, files::list)),

@@ -31,6 +31,7 @@ pub(super) fn socket(context: Context, request: Request) -> Response {
     };
     let feeds = Arc::clone(&context.feeds);
     let peer = request.extensions().get::<SocketAddresses>().copied();
+    let connection = Arc::new(request.extensions().clone());
     let methods = move |caller: &Caller, method: &str, params| {
         let (context, caller) = (context.clone(), caller.clone());
         Ok(match method {
@@ -40,7 +41,7 @@ pub(super) fn socket(context: Context, request: Request) -> Response {
             "handOver" => reply(calls::hand_over(context, caller, peer, parse(params)?)),
             "explain" => reply(calls::explain(context, caller, parse(params)?)),
             _ => {
-                let replies = context.relay.open(&caller, method, params);
+                let replies = context.relay.open(&caller, Arc::clone(&connection), method, params);
                 let replies = replies.ok_or_else(|| Failure::unknown_method(method))?;
                 replies.map_err(|error| Failure::new(error.status(), error)).boxed()
             }

@@ -1,10 +1,11 @@
 //! The envelopes of requests and replies.
 
 use std::fmt::Display;
+use std::sync::Arc;
 
-use futures::stream::{self, BoxStream, StreamExt};
-use http::StatusCode;
-use mezzo_http_server::for_same_connection;
+use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
+use http::{Extensions, StatusCode};
+use mezzo_http_server::{ResponseMemory, for_same_connection};
 use mezzo_proto::json::JsonMessage;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -86,11 +87,27 @@ pub fn to_json(message: &impl JsonMessage) -> Value {
     serde_json::from_slice(&mezzo_proto::json::to_vec(message)).unwrap_or_default()
 }
 
-/// Returns the result of `call` as the only reply. The call has its own task, so that a slow tab cannot suspend the
-/// call while it holds a lock or a permit.
+/// Returns the result of `call` as the only reply.
 pub fn reply(call: impl Future<Output = Result<Value, Failure>> + Send + 'static) -> Replies {
-    let task = AbortOnDropHandle::new(tokio::spawn(for_same_connection(call)));
-    stream::once(async { task.await.map_err(|_| Failure::internal())? }).boxed()
+    stream::once(call).boxed()
+}
+
+/// Converts replies to JSON texts. Each reply is produced in its own task, so that a slow tab cannot suspend work that
+/// holds a lock or a permit. A reply that waits for the tab counts against the memory of `connection`.
+pub(crate) fn encoded(replies: Replies, connection: Arc<Extensions>) -> Replies<String> {
+    let next = move |mut replies: Replies| {
+        let connection = Arc::clone(&connection);
+        let task = AbortOnDropHandle::new(tokio::spawn(for_same_connection(async move {
+            let text = replies.try_next().await?.map(|data| data.to_string());
+            let memory = ResponseMemory::count(&connection, text.as_ref().map_or(0, String::len));
+            Ok::<_, Failure>((text, replies, memory))
+        })));
+        async {
+            let (text, replies, _memory) = task.await.map_err(|_| Failure::internal())??;
+            Ok(text.map(|text| (text, replies)))
+        }
+    };
+    stream::try_unfold(replies, next).boxed()
 }
 
 /// Wraps JSON texts in the messages for request `id`. The last message is `end` or `error`.
@@ -110,4 +127,26 @@ pub(crate) fn envelopes(id: u64, replies: Replies<String>) -> BoxStream<'static,
 
 pub(crate) fn error(id: u64, failure: &Failure) -> String {
     json!({"type": "error", "id": id, "error": failure}).to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+    use tokio::sync::Mutex;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn stalled_tab_keeps_no_lock() {
+        static LOCK: Mutex<()> = Mutex::const_new(());
+        let held = LOCK.lock().await;
+        let mut replies = encoded(reply(LOCK.lock().map(|_| Ok(Value::Null))), Arc::default());
+        assert_eq!(replies.next().now_or_never(), None);
+        tokio::task::yield_now().await;
+        drop(held);
+        assert!(
+            tokio::time::timeout(std::time::Duration::from_secs(10), LOCK.lock()).await.is_ok()
+        );
+        assert_eq!(replies.next().await, Some(Ok("null".to_owned())));
+    }
 }

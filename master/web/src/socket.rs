@@ -109,6 +109,7 @@ impl Tab {
         let mut socket = WebSocketStream::from_raw_socket(stream, Role::Server, Some(config)).await;
         let (opened, mut messages) = (Instant::now(), TokenBucket::default());
         let mut last_sent = opened;
+        let (mut largest, mut _write_buffer) = (0, None);
         loop {
             // All arms are cancel-safe.
             let outgoing = tokio::select! {
@@ -126,7 +127,11 @@ impl Tab {
                 () = sleep_until(last_sent + HEARTBEAT_INTERVAL) => Some(message::HEARTBEAT.into()),
             };
             if let Some(text) = outgoing {
-                let _unsent = ResponseMemory::count(&self.connection, text.len());
+                // The socket's write buffer grows to the largest message, and never shrinks.
+                if text.len() > largest {
+                    largest = text.len();
+                    _write_buffer = ResponseMemory::count(&self.connection, largest);
+                }
                 socket.send(Message::text(text)).await?;
                 last_sent = Instant::now();
             }
@@ -161,7 +166,8 @@ impl Tab {
         Ok(match Query::parse(method, &params)? {
             Some(query) => self.feeds.subscribe(&caller, query, Arc::clone(&self.connection)),
             None => {
-                (self.methods)(&caller, method, params)?.map_ok(|data| data.to_string()).boxed()
+                let replies = (self.methods)(&caller, method, params)?;
+                message::encoded(replies, Arc::clone(&self.connection))
             }
         })
     }

@@ -3,16 +3,17 @@
 use std::io;
 use std::time::Duration;
 
-use axum::body::{Body, to_bytes};
+use axum::body::Body;
 use axum::response::Response;
 use futures::{Stream, StreamExt, TryStreamExt, future, stream};
 use http::Request;
 use http::header::CONTENT_TYPE;
-use mezzo_http_server::HeavyWork;
+use http_body_util::Limited;
+use mezzo_http_server::{HeavyWork, ResponseMemory};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::io::StreamReader;
 
 use super::{Client, Reply};
@@ -51,7 +52,7 @@ pub(super) async fn request(client: Client, Call { method, path, body }: Call) -
         .body(body)?;
     let response = client.relay.scheduler(&client.caller, request).await?;
     let mut reply = json!({ "status": response.status().as_u16() });
-    reply["body"] = read_json(response).await?;
+    reply["body"] = read_json(&client, response).await?;
     Ok(reply)
 }
 
@@ -86,7 +87,8 @@ async fn subscribe(
     let response = client.relay.scheduler(&client.caller, request).await?;
     let status = response.status();
     if !status.is_success() {
-        let message = read_json(response).await?["message"].as_str().unwrap_or_default().to_owned();
+        let message =
+            read_json(&client, response).await?["message"].as_str().unwrap_or_default().to_owned();
         return Err(RelayError::Scheduler { status, message });
     }
     let reader =
@@ -106,9 +108,16 @@ async fn subscribe(
 }
 
 /// Reads a body. An empty body becomes `null`, and plain text becomes a `message`.
-async fn read_json(response: Response) -> Reply {
-    let body = timeout(SILENCE_MAX, to_bytes(response.into_body(), BYTES_MAX)).await;
-    let body = body.map_err(RelayError::unreadable)?.map_err(RelayError::unreadable)?;
+async fn read_json(client: &Client, response: Response) -> Reply {
+    let mut chunks = Body::new(Limited::new(response.into_body(), BYTES_MAX)).into_data_stream();
+    let (mut body, mut _memory) = (Vec::new(), None);
+    let deadline = Instant::now() + SILENCE_MAX;
+    while let Some(chunk) =
+        timeout_at(deadline, chunks.next()).await.map_err(RelayError::unreadable)?
+    {
+        body.extend_from_slice(&chunk.map_err(RelayError::unreadable)?);
+        _memory = ResponseMemory::count(&client.connection, body.len());
+    }
     let parse = move || match serde_json::from_slice(&body) {
         Ok(value) => value,
         Err(_) if body.is_empty() => Value::Null,
