@@ -43,7 +43,7 @@ async function nextLogin() {
   unsubscribe();
 }
 
-/** Returns when the socket has closed or fallen silent. */
+/** Returns when the socket has closed or fallen silent, or when the login has changed. */
 async function runSocket() {
   const { promise: ended, resolve: end } = Promise.withResolvers<unknown>();
   const socket = new WebSocket(location.origin.replace(/^http/, "ws") + apiUrl("socket"));
@@ -58,7 +58,10 @@ async function runSocket() {
     watchdog = setTimeout(end, SILENCE_LIMIT_MS);
     connection.receive(JSON.parse(data));
   };
+  // A socket keeps the permissions of the login that opened it.
+  const unsubscribe = session.subscribe(() => end(undefined));
   await ended;
+  unsubscribe();
   clearTimeout(watchdog);
   socket.close();
   connection.disconnect();
