@@ -4,13 +4,15 @@ use mezzo_sdk::v1::master::ExplainResponse;
 use mezzo_sdk::v1::master::agents_verdict::Obstacle;
 use mezzo_sdk::v1::master::explain_request::Subject;
 
-use super::{ApiError, Call, Reply, response};
+use super::{ApiError, Call, Permissions, Reply, response};
 use crate::leader::Handle;
 
 pub(super) async fn explain(leader: &Handle, call: Call) -> Reply {
     let reading = leader.read(move |state| {
         let (core, now, app) = (&state.core, state.now(), call.visible_app(state)?);
-        let explanation = core.explain(now, &app.id).ok_or(ApiError::Internal)?;
+        let explanation = core
+            .explain(now, &app.id, |other| call.caller.may_view(other))
+            .ok_or(ApiError::Internal)?;
         let wants_offers =
             core.queue(now).any(|entry| entry.app.id == app.id && entry.delay.is_zero());
         let asks_master = wants_offers && explanation.agents.is_empty() && state.master.is_some();

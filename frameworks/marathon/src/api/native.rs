@@ -77,7 +77,7 @@ pub(super) fn show(state: &State, call: &Call) -> Reply {
 }
 
 fn status(state: &State, call: &Call, id: &PathId) -> Option<AppStatus> {
-    let status = state.core.status(state.now(), id)?;
+    let status = state.core.status(state.now(), id, |other| call.caller.may_view(other))?;
     let deployment = status.deployment.map(|deployment| redacted(call, deployment));
     Some(AppStatus { deployment, router_port: state.node.router_port(), ..status })
 }

@@ -91,8 +91,14 @@ impl Scheduler {
         })
     }
 
-    /// Returns the state of an app or job, without `router_port`. Its deployment lists no other apps.
-    pub fn status(&self, now: Now, id: &PathId) -> Option<api::AppStatus> {
+    /// Returns the state of an app or job, without `router_port`. Its deployment lists no other apps, and its
+    /// explanation names only apps that `may_view` accepts.
+    pub fn status(
+        &self,
+        now: Now,
+        id: &PathId,
+        may_view: impl Fn(&PathId) -> bool,
+    ) -> Option<api::AppStatus> {
         let (app, workload) = (self.catalog.app(id)?, self.workloads.get(id));
         let last_failure = self.last_failure(id).cloned();
         Some(api::AppStatus {
@@ -104,7 +110,7 @@ impl Scheduler {
                 .of(id)
                 .map(|running| self.status_of(running, vec![id.clone()])),
             ready: self.instances(id).filter(|instance| instance.is_ready()).count(),
-            waiting: self.obstacle(now, app),
+            waiting: self.obstacle(now, app, may_view),
             gave_up: workload.is_some_and(Workload::gave_up),
             last_failure: last_failure.map(|Failure { task_id, host, message, time, .. }| {
                 api::TaskFailure { task_id, host, message, time }
@@ -116,8 +122,14 @@ impl Scheduler {
     }
 
     /// Explains why an app has fewer instances than it should. Only the agents that have made offers are listed.
-    pub fn explain(&self, now: Now, id: &PathId) -> Option<api::Explanation> {
-        let obstacle = self.obstacle(now, self.catalog.app(id)?);
+    /// The summary names only apps that `may_view` accepts.
+    pub fn explain(
+        &self,
+        now: Now,
+        id: &PathId,
+        may_view: impl Fn(&PathId) -> bool,
+    ) -> Option<api::Explanation> {
+        let obstacle = self.obstacle(now, self.catalog.app(id)?, may_view);
         let summary = obstacle.or_else(|| Some(self.workloads.get(id)?.summary(now)))?;
         let rejections = self.queue.rejections(id).into_iter().flat_map(Rejections::iter);
         let agents = rejections.map(|(_, rejection)| api::AgentReason {
@@ -127,13 +139,14 @@ impl Scheduler {
         Some(api::Explanation { summary, agents: agents.collect() })
     }
 
-    fn obstacle(&self, now: Now, app: &App) -> Option<String> {
+    fn obstacle(&self, now: Now, app: &App, may_view: impl Fn(&PathId) -> bool) -> Option<String> {
         let (workload, rejections) = (self.workloads.get(&app.id), self.queue.rejections(&app.id));
         if let Some(deployment) = self.deployments.of(&app.id)
             && workload.is_none_or(|workload| workload.app().version != app.version)
         {
             let (step, steps) = (deployment.step() + 1, deployment.plan().steps.len());
             let other = deployment.pending().first()?;
+            let other = if may_view(other) { other.as_str() } else { "another app" };
             return Some(format!("the deployment waits for {other} in step {step} of {steps}"));
         }
         if rejections.is_some() && !self.cx.is_subscribed() {

@@ -148,7 +148,7 @@ impl World {
     }
 
     pub fn explain(&self, app: &str) -> String {
-        self.scheduler.explain(self.now(), &id(app)).unwrap().summary
+        self.scheduler.explain(self.now(), &id(app), |_| true).unwrap().summary
     }
 
     /// Returns a property of each of the app's live tasks in the cluster, by index.
