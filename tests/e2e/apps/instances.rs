@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::traffic::{HOST, routed_app};
 use super::{Fixture, WEB_SERVER, items, routed, sleeper, wait, web_server, with};
+use crate::api::http::{JSON, request_to};
 
 /// Returns the command of a web server that runs `script` for each request to `/cgi-bin/run`.
 pub(super) fn cgi_server(script: &str) -> String {
@@ -82,6 +83,28 @@ fn instance_gets_route_and_name_only_when_ready() {
     fixture.wait_until_deployed();
     assert_eq!(routed(fixture.marathon.router_address(), HOST).as_deref(), Some("one"));
     wait("the name", || resolver.resolves("web-shop.marathon.mesos").then_some(()));
+}
+
+#[test]
+fn removed_app_leaves_no_dns_record() {
+    let fixture = Fixture::start();
+    fixture.deploy(&sleeper("/web", 1));
+    let list = json!({ "framework_id": fixture.get("/v2/info")["frameworkId"] });
+    let call = json!({ "namespace": "marathon", "list_names": list }).to_string();
+    let has_record = || {
+        let reply = request_to(
+            fixture.cluster.address(),
+            "POST",
+            "/api/v1/state",
+            &[JSON],
+            call.as_bytes(),
+        );
+        assert_eq!(reply.code, 200);
+        reply.body().contains(r#""web""#)
+    };
+    wait("the record", || has_record().then_some(()));
+    fixture.expect(200, "DELETE", "/v2/apps/web", &Value::Null);
+    wait("the removal of the record", || (!has_record()).then_some(()));
 }
 
 #[test]
