@@ -84,6 +84,7 @@ fn only_instance_that_never_listens_rolls_back_without_retries() {
     let check = "--health-tcp PORT0 --health-start-period 0 --health-retries 1";
     let broken = fixture.try_cli(&format!("app update web {check} --wait -- exec sleep 1000"));
     assert_failed(&broken, "rolled back: /web: 1 new instance failed");
+    assert_failed(&broken, "last failure on 127.0.0.1: The health check failed");
 }
 
 #[test]

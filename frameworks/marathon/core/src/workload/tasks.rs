@@ -44,7 +44,10 @@ impl Workload {
         if status.reason() == Reason::AgentDraining {
             self.record.failures.reset_delay();
         } else {
-            self.task_ended(&instance, message_of(status), is_unhealthy, cx);
+            // After failed health checks, the last status names only the signal.
+            let cause = instance.task.health.last_failure_cause.clone().filter(|_| is_unhealthy);
+            let message = cause.unwrap_or_else(|| message_of(status));
+            self.task_ended(&instance, message, is_unhealthy, cx);
         }
         true
     }
