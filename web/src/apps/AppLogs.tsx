@@ -12,8 +12,8 @@ import { shortInstanceId } from "./paths";
 const TASKS_MAX = 20;
 
 const SCOPES = [
-  { value: "active", label: "Active tasks" },
-  { value: "all", label: "With ended" },
+  { value: "active", label: "Active" },
+  { value: "all", label: "All tasks" },
 ];
 
 export function AppLogs(props: AppProps) {

@@ -33,7 +33,7 @@ const COLUMNS: Record<Kind, Column<AppStatus>[]> = {
     STATE,
     {
       title: "Ready",
-      width: 140,
+      width: 130,
       from: "medium",
       cell: ({ ready, target }) => (
         <Meter label="Ready instances" value={ready} max={target}>
@@ -42,7 +42,12 @@ const COLUMNS: Record<Kind, Column<AppStatus>[]> = {
       ),
     },
     PROGRAM,
-    { title: "Address", from: "wide", cell: (status) => <FirstRoute status={status} /> },
+    {
+      title: "Address",
+      width: 210,
+      from: "wide",
+      cell: (status) => <FirstRoute status={status} />,
+    },
     {
       title: "CPUs",
       width: 60,

@@ -29,11 +29,13 @@ export function DeploymentProgress({
     >
       <div className="deployment stack">
         <Meter label="Progress of the deployment" value={ready} max={target} />
-        <p className="muted">
-          {ready} of {formatCount(target, "instance")} up to date and ready
-          {outdated > 0 && ` · ${outdated} to replace`} · started <Time at={deployment.version} />
-        </p>
-        {plan && <Steps {...plan} />}
+        <div className="row">
+          {plan && <Steps {...plan} />}
+          <p className="muted">
+            {ready} of {formatCount(target, "instance")} up to date and ready
+            {outdated > 0 && ` · ${outdated} to replace`} · started <Time at={deployment.version} />
+          </p>
+        </div>
         {deployment.state === "paused" && (
           <Notice tone="warning">Paused: {deployment.reason}</Notice>
         )}

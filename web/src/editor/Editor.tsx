@@ -88,7 +88,7 @@ export default function Editor({ kind, status }: { kind: Kind; status?: AppStatu
           onChange={draft.edit}
         />
         <div className="stack">
-          <Card title="JSON" actions={<span className="muted">Has all fields</span>} flush>
+          <Card title="JSON" flush>
             <JsonEditor text={draft.text} dryRun={dryRun} onChange={draft.edit} />
           </Card>
           <Card title="Plan" actions={<span className="muted">Dry run</span>}>
