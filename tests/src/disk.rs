@@ -12,6 +12,7 @@ use tempfile::TempDir;
 pub struct Disk {
     image: TempDir,
     mount_point: PathBuf,
+    is_frozen: bool,
 }
 
 impl Disk {
@@ -24,7 +25,7 @@ impl Disk {
     pub fn formatted(directory: &Path, mib: u64, mkfs: (&str, &[&str])) -> Result<Self> {
         fs::create_dir_all(directory).context("cannot create the mount point")?;
         let image = tempfile::Builder::new().prefix("mezzo-disk-").tempdir()?;
-        let disk = Self { image, mount_point: directory.to_owned() };
+        let disk = Self { image, mount_point: directory.to_owned(), is_frozen: false };
         File::create(disk.image())?.set_len(mib << 20)?;
         run(mkfs.0, &[mkfs.1, &["-q", &disk.image().display().to_string()]].concat())?;
         disk.remount()?;
@@ -35,7 +36,7 @@ impl Disk {
     pub fn with_quota(directory: &Path, mib: u64, quota_mib: u64) -> Result<Self> {
         fs::create_dir_all(directory).context("cannot create the mount point")?;
         let image = tempfile::Builder::new().prefix("mezzo-disk-").tempdir()?;
-        let disk = Self { image, mount_point: directory.to_owned() };
+        let disk = Self { image, mount_point: directory.to_owned(), is_frozen: false };
         File::create(disk.image())?.set_len(mib << 20)?;
         run("mkfs.btrfs", &["-q", "-f", &disk.image().display().to_string()])?;
         disk.remount()?;
@@ -50,7 +51,7 @@ impl Disk {
     pub fn with_project_quotas(directory: &Path, mib: u64, mkfs: (&str, &[&str])) -> Result<Self> {
         fs::create_dir_all(directory).context("cannot create the mount point")?;
         let image = tempfile::Builder::new().prefix("mezzo-disk-").tempdir()?;
-        let disk = Self { image, mount_point: directory.to_owned() };
+        let disk = Self { image, mount_point: directory.to_owned(), is_frozen: false };
         File::create(disk.image())?.set_len(mib << 20)?;
         let image = disk.image().display().to_string();
         run(mkfs.0, &[mkfs.1, &["-q", &image]].concat())?;
@@ -82,6 +83,12 @@ impl Disk {
     /// Aborts the file system, as the kernel does after a disk error.
     pub fn abort(&self) -> Result<()> {
         run("mount", &["-o", "remount,abort", &self.mount_point.display().to_string()])
+    }
+
+    /// Blocks all writers in the kernel, where they cannot be killed, until the disk is dropped.
+    pub fn freeze(&mut self) -> Result<()> {
+        self.is_frozen = true;
+        run("fsfreeze", &["--freeze", &self.mount_point.display().to_string()])
     }
 
     /// Fills all free space.
@@ -117,6 +124,9 @@ impl Disk {
 
 impl Drop for Disk {
     fn drop(&mut self) {
+        if self.is_frozen {
+            let _ = Command::new("fsfreeze").arg("--unfreeze").arg(&self.mount_point).output();
+        }
         // The disk may be unmounted already.
         let _ = Command::new("umount").arg("-l").arg(&self.mount_point).output();
     }

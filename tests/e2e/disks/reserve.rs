@@ -94,6 +94,27 @@ async fn ends_only_growing_tasks_if_something_else_fills_the_disk() -> Result<()
 }
 
 #[tokio::test]
+async fn victim_that_is_stuck_in_the_kernel_does_not_shield_other_tasks() -> Result<()> {
+    let mut fixture = small_disk(128, &["--disk-reserve=70MB"]).await?;
+    let directory = tempfile::tempdir()?;
+    let mut frozen = Disk::mount(directory.path(), 16)?;
+    frozen.freeze()?;
+    let script = format!(
+        ": >{}/file & until grep -q 'disk sleep' /proc/$!/status; do sleep 0.1; done; fallocate -l 50M file; wait",
+        frozen.path().display()
+    );
+    fixture.launch(writer("stuck", &script)).await;
+    let has_given_up = || fixture.cluster.count_log_lines(Daemon::Agent, "not ended in time") > 0;
+    fixture.probe.until_seen("the agent to give up on its victim", has_given_up).await;
+
+    assert_limited(&fixture.probe.run(writer("other", "put 2 file; sleep 600")).await, EVICTED);
+    assert_eq!(fixture.cluster.count_log_lines(Daemon::Agent, "ending a container"), 2);
+    drop(frozen);
+    assert_limited(&fixture.probe.until_ended("stuck").await, EVICTED);
+    Ok(())
+}
+
+#[tokio::test]
 async fn restarted_agent_spares_the_reader_of_a_growing_volume() -> Result<()> {
     let mut fixture = small_disk(128, &["--disk-reserve=70MB"]).await?;
     fixture.launch(writer("reads", WAIT).volume(Volume::named("notes", "notes").read_only())).await;

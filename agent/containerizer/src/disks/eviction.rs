@@ -1,6 +1,6 @@
 //! Keeps the agent's reserve free: removes caches and old sandboxes, and then ends containers one at a time.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
@@ -42,6 +42,7 @@ pub(crate) async fn keep_reserve(disks: Arc<Disks>, sandboxes: Sandboxes, images
         images: &images,
         file_system,
         pruning: None,
+        stuck: HashSet::new(),
     });
     let running = Vec::from_iter(guards.map(Guard::run));
     join_all(running).await;
@@ -54,6 +55,8 @@ struct Guard<'a> {
     images: &'a Images,
     file_system: &'a FileSystem,
     pruning: Option<JoinHandle<()>>,
+    /// Victims that did not end within [`VICTIM_TIMEOUT`]. Choosing them again would free nothing.
+    stuck: HashSet<ContainerId>,
 }
 
 /// A container with the amounts by which it exceeds its allocation.
@@ -171,11 +174,17 @@ impl Guard<'_> {
     ///
     /// The `earlier` candidates that have ended still compete, because their files may not have been removed yet. The task
     /// that fills a disk often exits by itself.
-    async fn evict(&self, earlier: Vec<Candidate>, excess_at_onset: &HashMap<ContainerId, Usage>) {
+    async fn evict(
+        &mut self,
+        earlier: Vec<Candidate>,
+        excess_at_onset: &HashMap<ContainerId, Usage>,
+    ) {
         let Some(before) = self.shortage() else { return };
         self.measure_everything().await;
         let Some(shortage) = self.shortage() else { return };
         let mut candidates = self.candidates(&shortage);
+        self.stuck.retain(|id| self.disks.account(id).is_some());
+        candidates.retain(|candidate| !self.stuck.contains(&candidate.account.id));
         candidates.extend(earlier.into_iter().filter(|candidate| self.has_ended(candidate)));
         let (path, free) = (&self.file_system.path, shortage.space.free);
         let Some(victim) = choose_victim(&shortage, &candidates, excess_at_onset) else {
@@ -201,6 +210,10 @@ impl Guard<'_> {
         victim.account.breach.raise(message, excess);
         let frees_space = victim.in_sandbox.exceeds(shortage.space.negligible());
         self.wait_for_space(VICTIM_TIMEOUT, |_| !frees_space && self.has_ended(victim)).await;
+        if !self.has_ended(victim) && self.shortage().is_some() {
+            tracing::warn!(container = %id, "the container has not ended in time to free --disk-reserve");
+            self.stuck.insert(id.clone());
+        }
     }
 
     /// Measures also idle containers, into which other processes may have written.
