@@ -27,13 +27,16 @@ const SCREENS = {
   agent: { path: "agents", links: ["node-a3"] },
   roles: { path: "roles" },
   volumes: { path: "volumes" },
-  storage: { path: "volumes", links: ["postgres"] },
+  storage: { path: "volumes", links: ["data"] },
   masters: { path: "masters" },
   maintenance: { path: "maintenance" },
   overview: { path: "" },
 };
 
-const browser = await chromium.launch({ executablePath: "/usr/bin/chromium" });
+const browser = await chromium.launch({
+  executablePath: "/usr/bin/chromium",
+  args: ["--disable-gpu"],
+});
 const page = await browser.newPage({ deviceScaleFactor: 1.5, reducedMotion: "reduce" });
 const main = page.getByRole("main");
 page.setDefaultTimeout(60_000);
@@ -41,7 +44,8 @@ page.setDefaultTimeout(60_000);
 for (const [screen, { path, links = [], text }] of Object.entries(SCREENS)) {
   await page.goto(`http://${master}/ui/${path}`);
   for (const name of links) await main.getByRole("link", { name }).first().press("Enter");
-  await main.getByRole("heading", { level: 1 }).click();
+  await main.getByRole("heading", { level: 1 }).waitFor();
+  await main.focus();
   await expect(main.getByRole("status", { name: "Loading" })).toHaveCount(0);
   if (text) await main.getByText(text).first().waitFor();
 

@@ -51,6 +51,11 @@ export function shellQuote(argument: string): string {
   return /^[\w@%+=:,./-]+$/.test(argument) ? argument : `'${argument.replaceAll("'", `'\\''`)}'`;
 }
 
+/** Status messages can end with many lines of statistics. */
+export function firstLine(text: string): string {
+  return text.replace(/\n.*/s, "");
+}
+
 export function errorMessage(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }

@@ -4,6 +4,7 @@ import "./Table.css";
 
 /** Height of every row in pixels. Browsers can scroll through about 490,000 rows of this height. */
 export const ROW_HEIGHT = 36;
+const MIN_FLEXIBLE_WIDTH = 100;
 
 export interface Column<Row> {
   title: string;
@@ -36,7 +37,7 @@ export function Table<Row>({ label, rows, rowKey, empty, ...layout }: TableProps
   if (rows.length === 0 && empty) return empty;
   return (
     <div className="table">
-      <table aria-label={label}>
+      <table aria-label={label} style={{ minWidth: minTableWidth(layout.columns) }}>
         <thead>
           <tr>
             {layout.columns.map((column) => (
@@ -52,6 +53,12 @@ export function Table<Row>({ label, rows, rowKey, empty, ...layout }: TableProps
       </table>
     </div>
   );
+}
+
+/** Returns the width below which a table scrolls sideways, because no more columns can be hidden. */
+export function minTableWidth<Row>(columns: Column<Row>[]): number {
+  const fixed = columns.reduce((sum, { from, width = 0 }) => (from ? sum : sum + width), 0);
+  return fixed + Math.max(fixed / 4, MIN_FLEXIBLE_WIDTH);
 }
 
 interface HeaderCellProps<Row> {

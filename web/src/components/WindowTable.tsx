@@ -14,7 +14,14 @@ import { formatCount } from "../format";
 import { useQueryParameter } from "../hooks/useQueryParameter";
 import { Loaded } from "./Loaded";
 import { Empty } from "./Placeholder";
-import { type Column, HeaderCell, ROW_HEIGHT, type RowLayout, TableRow } from "./Table";
+import {
+  type Column,
+  HeaderCell,
+  minTableWidth,
+  ROW_HEIGHT,
+  type RowLayout,
+  TableRow,
+} from "./Table";
 import "./WindowTable.css";
 
 const SORT_LIMIT = "Sorted by time. Filter to 20,000 rows or fewer for other orders.";
@@ -63,7 +70,11 @@ export function WindowTable<T extends Table>({
             setFirstVisible(Math.floor(event.currentTarget.scrollTop / ROW_HEIGHT))
           }
         >
-          <table aria-label={label} aria-rowcount={list.total + 1}>
+          <table
+            aria-label={label}
+            style={{ minWidth: minTableWidth(layout.columns) }}
+            aria-rowcount={list.total + 1}
+          >
             <thead>
               <tr aria-rowindex={1}>
                 {layout.columns.map((column) => (

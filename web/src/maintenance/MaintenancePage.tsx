@@ -16,27 +16,23 @@ const COLUMNS: Column<Machine>[] = [
   {
     title: "State",
     width: 130,
-    from: "medium",
     cell: ({ isDown }) =>
       isDown ? <Badge tone="warning">Down</Badge> : <Badge tone="busy">Scheduled</Badge>,
   },
   {
     title: "Start",
     width: 200,
-    from: "medium",
     cell: ({ start }) => <Time at={start.nanoseconds / NANOSECONDS_PER_SECOND} absolute />,
   },
   {
     title: "Duration",
     width: 110,
-    from: "wide",
     cell: ({ duration }) =>
       duration ? formatDuration(duration.nanoseconds / NANOSECONDS_PER_SECOND) : "Unlimited",
   },
   {
     title: "Frameworks",
     width: 180,
-    from: "wide",
     cell: ({ answers }) =>
       answers.length > 0 &&
       `${answers.filter((answer) => answer === "ACCEPT").length} of ${answers.length} agreed to leave`,

@@ -16,14 +16,13 @@ type Master = Masters["masters"][number];
 const COLUMNS: Column<Master>[] = [
   { title: "Address", cell: ({ address }) => <Copy text={address} /> },
   { title: "State", width: 104, cell: (master) => <MasterState master={master} /> },
-  { title: "Node", width: 180, from: "wide", cell: ({ nodeId }) => nodeId },
-  { title: "Votes", width: 70, from: "medium", cell: ({ votes }) => (votes ? "Yes" : "No") },
-  { title: "Version", width: 100, from: "wide", cell: ({ release }) => release },
+  { title: "Node", width: 180, cell: ({ nodeId }) => nodeId },
+  { title: "Votes", width: 70, cell: ({ votes }) => (votes ? "Yes" : "No") },
+  { title: "Version", width: 100, cell: ({ release }) => release },
   {
     title: "Entries behind",
     width: 110,
     align: "right",
-    from: "medium",
     cell: ({ behind }) => formatNumber(behind),
   },
   {

@@ -81,7 +81,7 @@ function TaskMap({ cells, resource }: MapProps) {
                   data-faded={highlighted !== undefined && highlighted !== task.name}
                   style={{
                     flexGrow: share(task.resources[resource], cell.total[resource]),
-                    background: colour(task.name),
+                    color: colour(task.name),
                   }}
                   onClick={() => navigate(taskPath(task))}
                   {...highlight(task.name)}

@@ -8,6 +8,7 @@ import { Loaded } from "../components/Loaded";
 import { Page } from "../components/Page";
 import { Empty } from "../components/Placeholder";
 import { Time } from "../components/Time";
+import { firstLine } from "../format";
 import { targetPath } from "../paths";
 import { AllocationCharts } from "./AllocationCharts";
 import { ClusterMap } from "./ClusterMap";
@@ -53,8 +54,8 @@ function Health({ overview: { summary, problems } }: { overview: Overview }) {
         <strong>{summary}</strong>
       </p>
       {problems.map(({ message, target }) => (
-        <Link key={message} href={targetPath(target)}>
-          {message}
+        <Link key={message} className="truncate" href={targetPath(target)}>
+          {firstLine(message)}
         </Link>
       ))}
     </section>

@@ -15,30 +15,32 @@ const COLUMNS: WindowColumn<RoleRow>[] = [
   {
     title: "Share",
     width: 124,
-    from: "wide",
     cell: ({ share }) => <Meter label="Share" value={share} max={1} />,
   },
   { ...usageColumn(CPUS), width: 110 },
   { ...usageColumn(MEMORY), width: 150 },
-  { title: "Guarantee", width: 170, from: "wide", cell: (role) => formatAmounts(role.guarantees) },
-  { title: "Weight", width: 64, align: "right", from: "medium", cell: (role) => role.weight },
+  { title: "Guarantee", width: 170, cell: (role) => formatAmounts(role.guarantees) },
+  { title: "Weight", width: 64, align: "right", cell: (role) => role.weight },
   {
     title: "Change",
     width: 170,
     align: "right",
     cell: (role) => (
       <>
-        {role.name !== "*" && <SetQuota role={role} />}
+        {canHaveQuota(role) && <SetQuota role={role} />}
         <SetWeight role={role} />
       </>
     ),
   },
 ];
 
+function canHaveQuota({ name }: RoleRow): boolean {
+  return name !== "*" && !name.includes("/");
+}
+
 function usageColumn({ name, label, format }: Resource): WindowColumn<RoleRow> {
   return {
     title: `${label} / limit`,
-    from: "medium",
     cell({ consumed, limits }) {
       const limit = limits[name];
       return (

@@ -7,7 +7,7 @@ import { Fact, Facts } from "../components/Facts";
 import { Notice } from "../components/Notice";
 import { Tags } from "../components/Tags";
 import { Time } from "../components/Time";
-import { formatConstant } from "../format";
+import { firstLine, formatConstant } from "../format";
 import { agentPath, frameworkPath, rolePath } from "../paths";
 import { formatAmounts } from "../resources";
 import { TaskState, taskTone } from "./TaskState";
@@ -26,7 +26,9 @@ export function TaskSummary({ task }: { task: TaskDetail }) {
   const isRunning = task.state === "TASK_RUNNING";
   return (
     <>
-      {!isRunning && task.message && <Notice tone={taskTone(task.state)}>{task.message}</Notice>}
+      {!isRunning && task.message && (
+        <Notice tone={taskTone(task.state)}>{firstLine(task.message)}</Notice>
+      )}
       <div className="split">
         <div className="stack">{isRunning ? <TaskUsage task={task} /> : history}</div>
         <div className="stack">

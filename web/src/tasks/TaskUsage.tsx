@@ -57,7 +57,7 @@ function LimitCharts({ task, points }: { task: TaskDetail; points: UsagePoint[] 
           { label: `of ${formatNumber(cpus)} ${kind("cpus")}`, value: (point) => point.cpus },
         ]}
         limit={cpus}
-        format={formatNumber}
+        format={(used) => used.toFixed(3)}
       />
       <Chart
         title="Memory"

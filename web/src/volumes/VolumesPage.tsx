@@ -17,15 +17,14 @@ const COLUMNS: WindowColumn<VolumeRow>[] = [
     width: 96,
     cell: ({ state }) => <VolumeState isInUse={state === "used"} />,
   },
-  { title: "Role", width: 130, from: "wide", cell: (volume) => volume.role },
-  { title: "Creator", width: 120, from: "wide", cell: (volume) => volume.principal },
-  { title: "Agent", width: 160, from: "medium", cell: (volume) => volume.hostname },
+  { title: "Role", width: 130, cell: (volume) => volume.role },
+  { title: "Creator", width: 120, cell: (volume) => volume.principal },
+  { title: "Agent", width: 160, cell: (volume) => volume.hostname },
   {
     title: "Size",
     sortBy: "disk",
     width: 90,
     align: "right",
-    from: "medium",
     cell: (volume) => formatMebibytes(volume.sizeMib),
   },
   {
