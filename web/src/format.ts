@@ -2,6 +2,7 @@
 
 const DECIMAL = new Intl.NumberFormat("en", { maximumFractionDigits: 2 });
 const ROUNDED = new Intl.NumberFormat("en", { maximumSignificantDigits: 3 });
+const UUID = /([0-9a-f]{8})(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}/;
 const BYTE_UNITS = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
 const TIME_UNITS = [
   ["d", 86_400],
@@ -49,6 +50,11 @@ export function formatConstant(name: string): string {
 /** Quotes an argument for a shell, so that a copied command with a hostile name executes nothing else. */
 export function shellQuote(argument: string): string {
   return /^[\w@%+=:,./-]+$/.test(argument) ? argument : `'${argument.replaceAll("'", `'\\''`)}'`;
+}
+
+/** Returns enough of a task's id to tell tasks with the same name apart. */
+export function shortTaskId(name: string, taskId: string): string {
+  return taskId === name ? "" : (UUID.exec(taskId)?.[1] ?? taskId);
 }
 
 /** Status messages can end with many lines of statistics. */

@@ -3,7 +3,7 @@ import type { TaskDetail } from "../api/protocol";
 import { Card } from "../components/Card";
 import { Notice } from "../components/Notice";
 import { Time } from "../components/Time";
-import { formatConstant } from "../format";
+import { firstLine, formatConstant } from "../format";
 import { agentPath, taskPath } from "../paths";
 import { QUESTION } from "./Answer";
 
@@ -22,7 +22,7 @@ export function TaskExplanation({ task }: { task: TaskDetail }) {
     <Card title={QUESTION} actions={age}>
       <div className="answer stack">
         <Notice tone={task.endedAt ? "bad" : "busy"}>
-          {status?.message || formatConstant(status?.reason ?? task.state)}
+          {firstLine(status?.message ?? "") || formatConstant(status?.reason ?? task.state)}
         </Notice>
         <p className="muted">
           <NextStep task={task} />

@@ -15,6 +15,7 @@ const COLUMNS: WindowColumn<RoleRow>[] = [
   {
     title: "Share",
     width: 124,
+    from: "wide",
     cell: ({ share }) => <Meter label="Share" value={share} max={1} />,
   },
   { ...usageColumn(CPUS), width: 110 },

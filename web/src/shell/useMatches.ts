@@ -4,7 +4,7 @@ import type { SearchResult } from "../api/protocol";
 import { useAppPage } from "../apps/api";
 import { type AppStatus, kindOf } from "../apps/model";
 import { appPath } from "../apps/paths";
-import { formatConstant } from "../format";
+import { formatConstant, shortTaskId } from "../format";
 import { targetPath } from "../paths";
 import { SCREENS } from "./navigation";
 
@@ -42,5 +42,9 @@ function appMatch({ app }: AppStatus): Match {
 
 function toMatch({ name, state, target }: SearchResult): Match {
   const detail = [state, target.kind].filter(Boolean).map(formatConstant).join(" · ");
-  return { label: name, detail, href: targetPath(target) };
+  return {
+    label: target.kind === "task" ? `${name} ${shortTaskId(name, target.taskId)}` : name,
+    detail,
+    href: targetPath(target),
+  };
 }

@@ -12,7 +12,7 @@ const TONES: Partial<Record<string, Tone>> = {
   TASK_UNKNOWN: "warning",
 };
 
-export function taskTone(state: string): Tone {
+function taskTone(state: string): Tone {
   return TONES[state] ?? "bad";
 }
 

@@ -4,13 +4,13 @@ import { appOfTask, appPath } from "../apps/paths";
 import { Card } from "../components/Card";
 import { Copy } from "../components/Copy";
 import { Fact, Facts } from "../components/Facts";
-import { Notice } from "../components/Notice";
 import { Tags } from "../components/Tags";
 import { Time } from "../components/Time";
-import { firstLine, formatConstant } from "../format";
+import { TaskExplanation } from "../explain/TaskExplanation";
+import { formatConstant } from "../format";
 import { agentPath, frameworkPath, rolePath } from "../paths";
 import { formatAmounts } from "../resources";
-import { TaskState, taskTone } from "./TaskState";
+import { TaskState } from "./TaskState";
 import { TaskUsage } from "./TaskUsage";
 import "./TaskSummary.css";
 
@@ -25,18 +25,16 @@ export function TaskSummary({ task }: { task: TaskDetail }) {
   );
   const isRunning = task.state === "TASK_RUNNING";
   return (
-    <>
-      {!isRunning && task.message && (
-        <Notice tone={taskTone(task.state)}>{firstLine(task.message)}</Notice>
-      )}
-      <div className="split">
-        <div className="stack">{isRunning ? <TaskUsage task={task} /> : history}</div>
-        <div className="stack">
-          <Details task={task} />
-          {isRunning && history}
-        </div>
+    <div className="split">
+      <div className="stack">
+        <TaskExplanation task={task} />
+        {isRunning ? <TaskUsage task={task} /> : history}
       </div>
-    </>
+      <div className="stack">
+        <Details task={task} />
+        {isRunning && history}
+      </div>
+    </div>
   );
 }
 

@@ -6,6 +6,7 @@ import { ListFilter } from "../components/ListFilter";
 import { Empty } from "../components/Placeholder";
 import { Time } from "../components/Time";
 import { type WindowColumn, WindowTable } from "../components/WindowTable";
+import { shortTaskId } from "../format";
 import { frameworkPath, taskPath } from "../paths";
 import { resourceColumns } from "../resources";
 import { TaskState } from "./TaskState";
@@ -36,13 +37,10 @@ const COLUMNS: WindowColumn<TaskRow>[] = [
   },
 ];
 
-const UUID = /([0-9a-f]{8})(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}/;
-
-/** Shows the name, and enough of the id to tell tasks with the same name apart. */
 function TaskName({ task: { name, taskId } }: { task: TaskRow }) {
   return (
     <>
-      {name} {taskId !== name && <code className="muted">{UUID.exec(taskId)?.[1] ?? taskId}</code>}
+      {name} <code className="muted">{shortTaskId(name, taskId)}</code>
     </>
   );
 }
