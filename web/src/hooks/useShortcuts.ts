@@ -1,4 +1,4 @@
-import { useEffect, useEffectEvent, useRef } from "react";
+import { useEffectEvent, useLayoutEffect, useRef } from "react";
 import { shortcutsPreference } from "../preferences";
 
 /** First key of all two-key shortcuts. */
@@ -18,7 +18,8 @@ export function useShortcuts(shortcuts: Record<string, () => void>): void {
     }
   });
 
-  useEffect(() => {
+  // An ordinary effect would miss a key that is pressed as soon as the screen appears.
+  useLayoutEffect(() => {
     document.addEventListener("keydown", onKeyDown);
     return () => document.removeEventListener("keydown", onKeyDown);
   }, []);
