@@ -80,7 +80,8 @@ async fn agent_without_free_inodes_rejects_launches_until_freed() {
     let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
     let _disk =
         Disk::mount(&cluster.agent_work_dir(), SMALL_DISK_MIB).expect("the test disk should mount");
-    cluster.set_agent_flags(&["--disk-watch-interval", "100ms"]);
+    // With a reserve, the agent would end the task before the inodes run out.
+    cluster.set_agent_flags(&["--disk-watch-interval", "100ms", "--disk-reserve=0"]);
     cluster.start_master().expect("the master should start");
     cluster.start_agent().expect("the agent should start");
     let (mut probe, agent) = (Probe::connect(&cluster).await, cluster.agent_address());
