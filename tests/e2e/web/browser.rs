@@ -63,6 +63,11 @@ fn user_manages_apps_groups_and_jobs() -> Result<()> {
 }
 
 #[test]
+fn operator_inspects_and_changes_the_cluster() -> Result<()> {
+    run_on_open_cluster("cluster")
+}
+
+#[test]
 fn page_shows_long_and_hostile_output_as_text() -> Result<()> {
     run_on_open_cluster("output")
 }

@@ -64,10 +64,10 @@ export class User {
   }
 
   /** Presses a button, fills in its dialog, and confirms. */
-  async perform(action: string, values: Record<string, string> = {}) {
+  async perform(action: string, values: Record<string, string> = {}, submit = action) {
     await this.activate(this.button(action));
     await this.fill(values);
-    await this.activate(this.button(action, this.dialog));
+    await this.activate(this.button(submit, this.dialog));
     await expect(this.dialog).toBeHidden();
   }
 
