@@ -1,5 +1,6 @@
 /** Messages of the app scheduler, as far as the page reads them. See `frameworks/marathon/model`. */
 
+import { shellQuote } from "../format";
 import type { FieldChange } from "./json";
 
 /** RFC 3339 in UTC with a fixed length, so timestamps can be compared as text. */
@@ -113,7 +114,7 @@ export function kindOf(app: App): Kind {
 }
 
 export function commandOf(app: App): string | undefined {
-  return app.cmd ?? app.args?.join(" ");
+  return app.cmd ?? app.args?.map(shellQuote).join(" ");
 }
 
 /** Returns the fields that a user chooses. */

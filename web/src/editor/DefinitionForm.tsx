@@ -20,6 +20,7 @@ export function DefinitionForm({ kind, isNew, text, problems, onChange }: Defini
   if (isReadable && text !== readable) setReadable(text);
   const { definition } = parse(readable);
 
+  const isShown = (input: Input) => !input.isHidden?.(definition);
   const problemOf = ({ binding }: Input) =>
     problems.find(({ path }) => binding.path.every((key, index) => key === path[index]));
   return (
@@ -27,7 +28,7 @@ export function DefinitionForm({ kind, isNew, text, problems, onChange }: Defini
       {Object.entries(SECTIONS[kind]).map(([title, inputs]) => (
         <fieldset key={title} disabled={!isReadable}>
           <legend>{title}</legend>
-          {inputs.map((input) => (
+          {inputs.filter(isShown).map((input) => (
             <FormInput
               key={input.label}
               input={input}

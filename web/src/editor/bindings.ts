@@ -1,6 +1,7 @@
 /** Translates between the inputs of the form and a definition. Other fields stay as they are. */
 
 import { asArray, asObject, type Path, valueAt, withValue } from "../apps/json";
+import { shellQuote } from "../format";
 
 export interface Binding {
   /** The field whose errors appear at the input. */
@@ -80,6 +81,29 @@ export const containerPort = adjusting(
     return withValidType({ ...asObject(definition), networks, portDefinitions: undefined });
   },
 );
+
+const QUOTED = /'([^']*)'|"((?:\\.|[^"\\])*)"|\\(.)/gs;
+const WORD = new RegExp(`(?:${QUOTED.source}|\\S)+`, "gs");
+
+function unquote(word: string): string {
+  return word.replace(
+    QUOTED,
+    (_, single?: string, double?: string, escaped = "") =>
+      single ?? double?.replace(/\\(["\\$`])/g, "$1") ?? escaped,
+  );
+}
+
+/** Words with a shell's quotes. They stay `args`, because `cmd` bypasses an image's entrypoint. */
+export const args: Binding = {
+  path: ["args"],
+  read: (definition) =>
+    asArray(valueAt(definition, ["args"]))
+      .map(show)
+      .map(shellQuote)
+      .join(" "),
+  write: (definition, input) =>
+    withValue(definition, ["args"], (input.match(WORD) ?? []).map(unquote)),
+};
 
 const ROUTES = ["mezzo", "routes"];
 const routesOf = (definition: unknown) => asArray(valueAt(definition, ROUTES));

@@ -39,6 +39,12 @@ test("the environment keeps values that the form cannot show", () => {
   expect(bind.environment.write(app, "B=x=y\n")).toEqual({ env: { ...hidden, B: "x=y" } });
 });
 
+test("an edited command keeps its other arguments", () => {
+  const args = ["sh", "-c", `echo "it's"\n\\ $HOME`, ""];
+  const input = String.raw`${bind.args.read({ args })} --to="a \"b\"" c\ d`;
+  expect(bind.args.write({ args }, input)).toEqual({ args: [...args, '--to=a "b"', "c d"] });
+});
+
 test("a renamed route keeps its port", () => {
   expect(bind.routes.write({ mezzo: { routes: [{ host: "a", portIndex: 1 }] } }, "b, c")).toEqual({
     mezzo: { routes: [{ host: "b", portIndex: 1 }, { host: "c" }] },

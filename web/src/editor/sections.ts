@@ -1,5 +1,6 @@
 /** The inputs of the form: the most common fields of a definition. */
 
+import { valueAt } from "../apps/json";
 import type { Kind } from "../apps/model";
 import * as bind from "./bindings";
 
@@ -8,6 +9,12 @@ export interface Input {
   binding: bind.Binding;
   hint?: string;
   isMultiline?: boolean;
+  isHidden?: (definition: unknown) => boolean;
+}
+
+/** `mezzo app create` sets `args`, which excludes `cmd`. */
+function usesArgs(definition: unknown): boolean {
+  return Array.isArray(valueAt(definition, ["args"])) && !valueAt(definition, ["cmd"]);
 }
 
 export const NAME: Input = {
@@ -24,6 +31,14 @@ const PROGRAM: Input[] = [
     binding: bind.text("cmd"),
     hint: "Runs in a shell. Optional with an image",
     isMultiline: true,
+    isHidden: usesArgs,
+  },
+  {
+    label: "Command",
+    binding: bind.args,
+    hint: "Runs without a shell. Quote arguments that contain spaces",
+    isMultiline: true,
+    isHidden: (definition) => !usesArgs(definition),
   },
   {
     label: "Environment",
