@@ -75,7 +75,7 @@ function Drain({ agent: { agentId, hostname, tasks } }: Props) {
         Draining kills {formatCount(tasks, "task")}. The agent gets no new tasks until you
         reactivate it.
       </p>
-      <label>
+      <label className="row">
         <input type="checkbox" checked={isGraceful} onChange={() => setGraceful(!isGraceful)} />{" "}
         Give frameworks up to {MOVE_TIMEOUT_MINUTES} minutes to start replacements first
       </label>

@@ -60,9 +60,8 @@ export function SetQuota({ role }: { role?: RoleRow }) {
           <AmountField kind="limit" resource={name} amounts={role?.limits} />
         </div>
       ))}
-      <label>
-        <input type="checkbox" name="force" /> Save even if the role exceeds the limit or the
-        cluster is too small
+      <label className="row">
+        <input type="checkbox" name="force" /> Ignore current use and cluster size (force)
       </label>
     </ActionButton>
   );

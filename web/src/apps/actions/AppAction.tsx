@@ -40,7 +40,7 @@ export function ForceField() {
   return (
     <label className="row">
       <input type="checkbox" name="force" />
-      Interrupt running deployments
+      Interrupt running deployments (force)
     </label>
   );
 }
