@@ -15,6 +15,7 @@ export interface App {
   instances: number;
   cpus: number;
   mem: number;
+  disk: number;
   role: string;
   user?: string;
   cmd?: string;

@@ -3,6 +3,7 @@ import { useSchedulerOnce } from "../apps/api";
 import type { AppStatus } from "../apps/model";
 import { Notice } from "../components/Notice";
 import { Answer, type Reason, Reasons } from "./Answer";
+import { QuotaNotice } from "./QuotaNotice";
 
 /** A healthy cluster launches a missing instance within this time. */
 const PATIENCE_MS = 2_000;
@@ -31,7 +32,7 @@ export function AppExplanation({ status }: { status: AppStatus }) {
   const needed = deployment && launched < instances.length ? 1 : target;
   // Without any offer, the scheduler has no obstacle to report in `waiting`.
   const isStuck = useLasting(launched < needed && !isProgressing);
-  return (waiting || isStuck) && <AppAnswer id={app.id} waiting={waiting} />;
+  return (waiting || isStuck) && <AppAnswer app={app} waiting={waiting} />;
 }
 
 function useLasting(condition: boolean): boolean {
@@ -43,8 +44,8 @@ function useLasting(condition: boolean): boolean {
   return hasLasted;
 }
 
-function AppAnswer({ id, waiting }: { id: string; waiting: string | null }) {
-  const remote = useSchedulerOnce<Explanation>(`/mezzo/v1/explain${id}`);
+function AppAnswer({ app, waiting }: Pick<AppStatus, "app" | "waiting">) {
+  const remote = useSchedulerOnce<Explanation>(`/mezzo/v1/explain${app.id}`);
   const [answered, setAnswered] = useState(waiting);
   if (waiting !== answered) {
     setAnswered(waiting);
@@ -54,6 +55,7 @@ function AppAnswer({ id, waiting }: { id: string; waiting: string | null }) {
     <Answer remote={remote}>
       {({ summary, agents }) => (
         <>
+          <QuotaNotice app={app} />
           <Notice tone="warning">{summary}</Notice>
           <Reasons reasons={reasonsOf(agents)} />
         </>
