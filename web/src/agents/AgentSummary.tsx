@@ -112,7 +112,7 @@ function Details({ agent }: { agent: AgentDetail }) {
         <Fact label="Attributes">
           <Tags values={agent.attributes} />
         </Fact>
-        <Fact label="Version">{agent.version}</Fact>
+        <Fact label="API version">{agent.version}</Fact>
         <Fact label="Registered">
           <Time at={agent.registeredAt} />
         </Fact>

@@ -7,6 +7,7 @@ import { applyUpdate, type ListWindow } from "./window";
 /** Follows a part of a list. After a change of `query`, the old rows stay until the new rows arrive. */
 export function useWindow<T extends Table>(query: WindowQuery<T>): Remote<ListWindow<Rows[T]>> {
   const [remote, setRemote] = useState<Remote<ListWindow<Rows[T]>>>({});
+  const queryKey = JSON.stringify(query);
 
   useEffect(() => {
     let rows: Rows[T][] = [];
@@ -14,11 +15,11 @@ export function useWindow<T extends Table>(query: WindowQuery<T>): Remote<ListWi
       onData(update) {
         const { total, sortable } = update;
         rows = applyUpdate(rows, update as WindowUpdate<Rows[T]>);
-        setRemote({ data: { first: query.first, rows, total, sortable } });
+        setRemote({ data: { queryKey, first: query.first, rows, total, sortable } });
       },
       onError: (error) => setRemote({ error }),
     });
-  }, [JSON.stringify(query)]);
+  }, [queryKey]);
 
   return remote;
 }

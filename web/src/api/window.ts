@@ -12,6 +12,8 @@ interface Keyed {
 }
 
 export interface ListWindow<Row> {
+  /** Identifies the filter, order and range that these rows answer. */
+  queryKey: string;
   /** Position of the first row in the whole list. */
   first: number;
   rows: Row[];

@@ -142,8 +142,8 @@ function WindowBody<Row extends { key: string }>({
   ...layout
 }: RowLayout<Row> & { list: ListWindow<Row> }) {
   const [held, setHeld] = useState<ListWindow<Row>>();
-  // The user has scrolled to another window.
-  if (held && held.first !== list.first) setHeld(list);
+  // The user has scrolled, filtered or sorted.
+  if (held && held.queryKey !== list.queryKey) setHeld(list);
   const rows = held ? holdOrder(held.rows, list.rows) : list.rows;
   const hold = () => setHeld(held ?? list);
 
