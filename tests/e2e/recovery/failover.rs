@@ -51,10 +51,11 @@ async fn clients_find_new_leader_from_master_list() {
     cluster.set_master(&addresses);
     cluster.start_agent_alone().expect("the agent should start");
     wait_for_agent(&mut masters);
+    // Later, the probe could hold the only offer while this command blocks the test.
+    assert_output_contains(&cluster, &["run", "--name=ended", "--", "echo", "kept"], "kept");
     let mut probe = Probe::connect(&cluster).await;
     probe.launch(task("sleeper").shell("sleep 1000"));
     probe.until_running("sleeper").await;
-    assert_output_contains(&cluster, &["run", "--name=ended", "--", "echo", "kept"], "kept");
     let operator = Master::connect(&addresses).await.expect("connect should succeed");
     for round in 0..3 {
         // Make a call, so that the client is connected to the current leader when that leader is killed.
