@@ -2,11 +2,15 @@
 
 use std::net::IpAddr;
 
-use hickory_proto::op::{Message, MessageType, OpCode, ResponseCode};
+use hickory_proto::op::{Header, HeaderCounts, Message, MessageType, OpCode, ResponseCode};
 use hickory_proto::rr::{DNSClass, Name, RecordType};
+use hickory_proto::serialize::binary::BinDecodable;
 use mezzo_types::dns_label;
 
 use crate::cache::Key;
+
+/// Maximum number of entries in a section of a query. Resolvers send one question and at most two additional records.
+const SECTION_ENTRIES_MAX: u16 = 16;
 
 /// The top-level domain of the cluster.
 pub(crate) const DOMAIN: &str = "mesos";
@@ -41,6 +45,12 @@ pub(crate) struct Selection {
 impl Query {
     /// Parses a packet. Returns `None` if it is malformed or a response; answering those could start a loop.
     pub fn parse(packet: &[u8]) -> Option<Self> {
+        // The parser allocates memory for as many entries as the header announces, however short the packet is.
+        let HeaderCounts { queries, answers, authorities, additionals } =
+            Header::from_bytes(packet).ok()?.counts;
+        if queries.max(answers).max(authorities).max(additionals) > SECTION_ENTRIES_MAX {
+            return None;
+        }
         let message = Message::from_vec(packet).ok()?;
         let subject = match &message.queries[..] {
             _ if message.metadata.message_type != MessageType::Query => return None,
