@@ -56,7 +56,6 @@ impl Relay {
             "removeVolume" => once(client.call(params, agent::remove_volume)),
             "scheduler" => once(client.call(params, scheduler::request)),
             "schedulerWatch" => flatten(client.call(params, scheduler::watch)),
-            "schedulerEvents" => flatten(scheduler::events(client)),
             _ => return None,
         })
     }

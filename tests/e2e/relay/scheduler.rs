@@ -43,20 +43,15 @@ fn scheduler_needs_its_certificate_and_applies_the_permissions_of_the_caller() {
     assert_eq!(cluster.tab(0).curl(APPS, &[]).status, 401);
     assert_eq!(ops.curl("/ui/api/scheduler/metrics", &[]).status, 404);
 
-    let (mut watch, mut events) = (bob.socket(), ops.socket());
+    let mut watch = bob.socket();
     assert_eq!(
         watch.call("schedulerWatch", &json!({ "path": "/v2/apps" }))["data"]["body"]["apps"],
         json!([])
-    );
-    assert_eq!(
-        events.call("schedulerEvents", &json!({}))["data"]["eventType"],
-        "event_stream_attached"
     );
     let create = json!({ "method": "POST", "path": "/v2/apps", "body": { "id": "/web", "cmd": "true", "instances": 0 } });
     assert_eq!(bob.socket().call("scheduler", &create)["data"]["status"], 403);
     assert_eq!(ops.socket().call("scheduler", &create)["data"]["status"], 201);
     assert!(watch.any(|message| message["data"]["body"]["apps"][0]["id"] == "/web"));
-    assert!(events.any(|message| message["data"]["eventType"] == "deployment_success"));
 }
 
 #[test]

@@ -53,8 +53,6 @@ export interface Watches {
 export interface Streams {
   window: Method<WindowQuery, WindowUpdate<Rows[Table]>>;
   readFile: Method<ReadFile, FileChunk>;
-  /** The events of the app scheduler's `/v2/events`. */
-  schedulerEvents: Method<NoParams, { eventType: string; [field: string]: unknown }>;
 }
 
 /** Methods with exactly one `data` message. */

@@ -1,4 +1,4 @@
-//! Requests, watches and events of the app scheduler.
+//! Requests and watches of the app scheduler.
 
 use std::io;
 use std::time::Duration;
@@ -61,7 +61,7 @@ pub(super) async fn watch(
     Watch { path }: Watch,
 ) -> Result<impl Stream<Item = Reply>, RelayError> {
     // Subscribe before the first request, so that no change is missed.
-    let changes = subscribe(client.clone(), "/mezzo/v1/changes").await?.map_ok(drop);
+    let changes = subscribe(client.clone()).await?;
     let merged = changes.ready_chunks(CHANGES_MAX).then(|changes| async {
         sleep(WATCH_PAUSE).await;
         Result::<(), _>::from_iter(changes)
@@ -72,18 +72,11 @@ pub(super) async fn watch(
     Ok(stream::once(future::ok(())).chain(merged).and_then(get))
 }
 
-pub(super) async fn events(client: Client) -> Result<impl Stream<Item = Reply>, RelayError> {
-    let events = subscribe(client, "/v2/events").await?;
-    Ok(events.map(|data| serde_json::from_str(&data?).map_err(RelayError::unreadable)))
-}
-
-/// Returns the data of the server-sent events at `path`. The stream always ends with an error, so that the page
-/// subscribes again.
+/// Returns one item per change in the scheduler. The stream always ends with an error, so that the page subscribes again.
 async fn subscribe(
     client: Client,
-    path: &'static str,
-) -> Result<impl Stream<Item = Result<String, RelayError>>, RelayError> {
-    let request = Request::get(path).body(Body::empty())?;
+) -> Result<impl Stream<Item = Result<(), RelayError>>, RelayError> {
+    let request = Request::get("/mezzo/v1/changes").body(Body::empty())?;
     let response = client.relay.scheduler(&client.caller, request).await?;
     let status = response.status();
     if !status.is_success() {
@@ -99,8 +92,8 @@ async fn subscribe(
             timeout(SILENCE_MAX, (&mut reader).take(BYTES_MAX as u64).read_line(&mut line))
                 .await??;
             let line = line.strip_suffix('\n').ok_or(io::ErrorKind::UnexpectedEof)?;
-            if let Some(data) = line.strip_prefix("data:") {
-                return Ok(Some((data.to_owned(), reader)));
+            if line.starts_with("data:") {
+                return Ok(Some(((), reader)));
             }
         }
     });
