@@ -128,6 +128,11 @@ const TO_TEST: &[Package] = &[
         is_present: || on_path("mkfs.ext4"),
     },
     Package {
+        package: "xfsprogs",
+        reason: "creates XFS file systems for the tests of disk limits",
+        is_present: || on_path("mkfs.xfs"),
+    },
+    Package {
         package: "util-linux-extra",
         reason: "shows which files are in the page cache",
         is_present: || on_path("fincore"),
