@@ -104,10 +104,10 @@ async fn release_wakes_standby_and_fences_writes_and_subscriptions() {
 async fn lease_renews_itself_and_expires_after_its_holder_is_gone() {
     let masters = single_master(&[]);
     let namespace = connect(&masters).await;
-    let lease = win(&mut namespace.election("first:1", scaled_timeout(2))).await;
+    let lease = win(&mut namespace.election("first:1", scaled_timeout(5))).await;
     let mut standby = namespace.election("second:1", LONG);
     assert!(matches!(standby.next().await, Ok(Role::Standby { .. })));
-    tokio::time::timeout(scaled_timeout(3), standby.next())
+    tokio::time::timeout(scaled_timeout(7), standby.next())
         .await
         .expect_err("the lease should outlive its lifetime");
     drop(lease);

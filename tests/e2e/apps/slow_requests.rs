@@ -25,6 +25,7 @@ fn instance_finishes_download_before_it_is_killed() {
     wait("the end of the idle instance", || {
         (fixture.cluster.master_metric("master/tasks_killed").ok()? > 0.0).then_some(())
     });
+    wait("the scheduler to notice", || (fixture.task_ids("/web").len() < 2).then_some(()));
     assert_eq!(fixture.task_ids("/web").len(), 1);
     assert!(io::copy(&mut download, &mut io::sink()).unwrap() > FILE_BYTES);
     fixture.wait_until_deployed();

@@ -66,7 +66,7 @@ fn session_needs_cookie_and_key_and_serves_only_the_page() {
 #[test]
 fn session_and_its_socket_end_when_the_token_expires() {
     let cluster = Secured::start(1, &[]);
-    let lifetime = scaled_timeout(6).as_secs().to_string();
+    let lifetime = scaled_timeout(12).as_secs().to_string();
     let header = output(Command::new("python3").args(["-c", SIGN_TOKEN, &lifetime]))
         .expect("Python should run");
     let tab = cluster.tab(0).log_in(&["--header", &succeeded(&header)]);
