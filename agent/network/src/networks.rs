@@ -56,7 +56,7 @@ struct Resources {
 impl Networks {
     /// Resumes the networks of the `live` containers, and removes those of all other containers. CNI plugins run in
     /// the background. `store` must have the column family [`FAMILY`](crate::FAMILY). Namespaces are mounted in
-    /// `namespace_dir`, which must contain nothing else.
+    /// `namespace_dir`, which must contain nothing else. Files named `<namespace_dir>.*` hold the filter for IP forwarding.
     ///
     /// # Errors
     /// The store is unreadable. All other failures are logged.
@@ -68,7 +68,7 @@ impl Networks {
         live: &HashSet<String>,
     ) -> Result<Self, NetworkError> {
         let shared = Arc::new(Shared {
-            bridge: Bridge::new(&config, store.dir(), services.clone()),
+            bridge: Bridge::new(&config, store.dir(), &namespace_dir, services.clone()),
             cni: Cni::new(config, namespace_dir.clone()),
             records: Records(store),
             namespace_dir,

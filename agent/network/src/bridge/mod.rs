@@ -28,6 +28,7 @@ use std::time::Duration;
 use tokio_util::task::AbortOnDropHandle;
 
 use self::conntrack::Conntrack;
+use self::forwarding::TransitFilter;
 use self::gateway::{Gateway, Owner};
 pub(crate) use self::pool::Lease;
 use self::pool::Pool;
@@ -56,6 +57,7 @@ pub(crate) struct Bridge {
     state: Mutex<State>,
     conntrack: Conntrack,
     probe: Probe,
+    transit: TransitFilter,
 }
 
 #[derive(Default)]
@@ -75,8 +77,14 @@ struct Host {
 }
 
 impl Bridge {
-    /// Changes nothing on the host yet. `store_dir` distinguishes the agents of a machine.
-    pub(crate) fn new(config: &Config, store_dir: &Path, services: Arc<dyn Services>) -> Arc<Self> {
+    /// Changes nothing on the host yet. `store_dir` distinguishes the agents of a machine. Files are kept beside
+    /// `namespace_dir`.
+    pub(crate) fn new(
+        config: &Config,
+        store_dir: &Path,
+        namespace_dir: &Path,
+        services: Arc<dyn Services>,
+    ) -> Arc<Self> {
         Arc::new(Self {
             config: config.clone(),
             owner: Owner::new(store_dir),
@@ -84,6 +92,7 @@ impl Bridge {
             state: Mutex::default(),
             conntrack: Conntrack::default(),
             probe: Probe::default(),
+            transit: TransitFilter { stem: namespace_dir.to_owned() },
         })
     }
 
@@ -98,6 +107,7 @@ impl Bridge {
         if !state.pool.is_empty() {
             state.host = log_failure(self.set_up(&state.pool));
         } else {
+            log_failure(self.restore_transit_filter());
             log_failure(self.tear_down());
         }
         for lease in ended {
@@ -207,8 +217,11 @@ impl Bridge {
             .map_err(failed_to("listen for DNS queries of the bridge network"))?;
         let watch = rules_watch::spawn(Arc::downgrade(self))
             .map_err(failed_to("subscribe to changes of nftables"))?;
-        let filter = forwarding::filter(links, subnets)
-            .map_err(failed_to("read the settings for IP forwarding"))?;
+        let filter = self
+            .transit
+            .save(links, subnets)
+            .and_then(|()| self.transit.script())
+            .map_err(failed_to("save the filter for IP forwarding"))?;
         let rules = Rules::install(gateway, subnets, dns_port, pool, &filter)?;
         forwarding::enable(subnets).map_err(failed_to("enable IP forwarding"))?;
         tracing::info!(link = gateway.name(), subnet = %subnets.v4, "the bridge network is ready");
@@ -236,6 +249,12 @@ impl Bridge {
             pool.leases().try_for_each(|lease| self.conntrack.forget_udp_flows(lease))?;
         }
         Ok(())
+    }
+
+    fn restore_transit_filter(&self) -> Result<(), NetworkError> {
+        let script =
+            self.transit.script().map_err(failed_to("read the filter for IP forwarding"))?;
+        if script.is_empty() { Ok(()) } else { rules::apply(&script) }
     }
 
     /// Deletes all links and rules. The gateway goes last, so that an agent that crashes here finds the rest again.

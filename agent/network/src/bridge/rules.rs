@@ -112,14 +112,7 @@ impl Rules {
                 );
             }
         }
-        let output = run_nft(&script).map_err(failed_to(
-            "run nft, which the bridge network needs; install the package nftables",
-        ))?;
-        if !output.status.success() {
-            return Err(NetworkError::Rules {
-                stderr: String::from_utf8_lossy(&output.stderr).trim().to_owned(),
-            });
-        }
+        apply(&script)?;
         self.handle = self.current_handle()?;
         Ok(())
     }
@@ -137,6 +130,19 @@ impl Rules {
             _ => None,
         }))
     }
+}
+
+/// Runs an nftables script as one transaction.
+pub(super) fn apply(script: &str) -> Result<(), NetworkError> {
+    let output = run_nft(script).map_err(failed_to(
+        "run nft, which the bridge network needs; install the package nftables",
+    ))?;
+    if !output.status.success() {
+        return Err(NetworkError::Rules {
+            stderr: String::from_utf8_lossy(&output.stderr).trim().to_owned(),
+        });
+    }
+    Ok(())
 }
 
 /// Deletes the table if it exists.

@@ -42,6 +42,28 @@ fn restart_keeps_live_containers_and_removes_the_rest() {
 }
 
 #[test]
+fn restart_restores_transit_filter_of_same_boot() {
+    let machine = Machine::new();
+    let (host, _remote) = (&machine.host, machine.remote());
+    let _container = machine.agent(dual_stack()).attach("a", bridge(&[]));
+    let filter =
+        || host.sh("nft -s list table ip mezzo_transit; nft -s list table ip6 mezzo_transit");
+    let restart = |live: &[&str]| {
+        host.sh("nft flush ruleset");
+        drop(machine.start("agent", dual_stack(), live));
+    };
+    let original = filter();
+    restart(&["a"]);
+    assert_eq!(filter(), original);
+    restart(&[]);
+    assert_eq!(filter(), original);
+
+    host.sh(&format!("sed -i '1c # Boot earlier' {}.*.nft", machine.path("agent-pins").display()));
+    restart(&[]);
+    assert_eq!(host.sh("nft list tables"), "");
+}
+
+#[test]
 fn detach_cleans_up_after_cancelled_attach_and_open_namespace() {
     let machine = Machine::new();
     let agent = machine.agent(dual_stack());
