@@ -178,4 +178,14 @@ fn stuck_deployment_locks_app_and_is_explained() {
             .contains("quota limit")
             .then_some(())
     });
+
+    // This quota allows offers, but they are too small.
+    fixture.mezzo(&["quota", "set", "tight", "--limit", "cpus:1"]);
+    let app = with(sleeper("/tight/web", 1), json!({ "role": "tight", "cpus": 2 }));
+    fixture.expect(201, "POST", "/v2/apps", &app);
+    wait("the quota behind the small offers", || {
+        text(&fixture.get("/mezzo/v1/explain/tight/web")["summary"])
+            .contains("quota limit for cpus of the role 'tight'")
+            .then_some(())
+    });
 }

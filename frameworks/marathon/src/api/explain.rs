@@ -1,11 +1,15 @@
 //! `/mezzo/v1/explain`. The core explains the offers that it declined; only the master knows why it makes no offer.
 
+use mezzo_marathon_model::api::Explanation;
 use mezzo_sdk::v1::master::ExplainResponse;
 use mezzo_sdk::v1::master::agents_verdict::Obstacle;
 use mezzo_sdk::v1::master::explain_request::Subject;
 
 use super::{ApiError, Call, Permissions, Reply, response};
 use crate::leader::Handle;
+
+/// Half of the precision of resources.
+const ROUNDING_ERROR: f64 = 0.0005;
 
 pub(super) async fn explain(leader: &Handle, call: Call) -> Reply {
     let reading = leader.read(move |state| {
@@ -15,18 +19,46 @@ pub(super) async fn explain(leader: &Handle, call: Call) -> Reply {
             .ok_or(ApiError::Internal)?;
         let wants_offers =
             core.queue(now).any(|entry| entry.app.id == app.id && entry.delay.is_zero());
-        let asks_master = wants_offers && explanation.agents.is_empty() && state.master.is_some();
+        let mut needs = vec![
+            ("cpus", app.cpus),
+            ("mem", app.mem),
+            ("disk", app.disk),
+            ("gpus", f64::from(app.gpus)),
+        ];
+        needs.retain(|(name, _)| offers_lacked(&explanation, name));
+        let is_incomplete = explanation.agents.is_empty() || !needs.is_empty();
+        let asks_master = wants_offers && is_incomplete && state.master.is_some();
         let framework = core.framework_id().filter(|_| asks_master).map(ToString::to_string);
-        Ok::<_, ApiError>((explanation, framework, app.role.clone()))
+        Ok::<_, ApiError>((explanation, framework, app.role.clone(), needs))
     });
-    let (mut explanation, framework, role) = reading.await??;
+    let (mut explanation, framework, role, needs) = reading.await??;
     // The masters' ACLs may deny the question; the core's explanation is then all there is.
     if let Some(framework) = framework
         && let Ok(answer) = leader.master.explain(Subject::FrameworkId(framework)).await
     {
-        explanation.summary = format!("{}: {}", explanation.summary, obstacles(&answer, &role));
+        if explanation.agents.is_empty() {
+            explanation.summary = format!("{}: {}", explanation.summary, obstacles(&answer, &role));
+        } else if let Some(quota) = blocking_quota(&answer, &role, &needs) {
+            explanation.summary = format!("{}; {quota}", explanation.summary);
+        }
     }
     Ok(response::json(&explanation))
+}
+
+fn offers_lacked(explanation: &Explanation, resource: &str) -> bool {
+    let cause = format!("not enough {resource}");
+    explanation.agents.iter().any(|agent| agent.reason.contains(&cause))
+}
+
+/// Names the limit that keeps offers smaller than `needs`. Omits the amounts, which the caller may not be allowed to view.
+fn blocking_quota(answer: &ExplainResponse, role: &str, needs: &[(&str, f64)]) -> Option<String> {
+    let role = role.split('/').next()?;
+    let quota = answer.quotas.iter().find(|quota| quota.role == role)?;
+    let (name, _) = needs.iter().copied().find(|&(name, needed)| {
+        let consumed = quota.consumed.get(name).copied().unwrap_or_default();
+        quota.limits.get(name).is_some_and(|&limit| consumed + needed > limit + ROUNDING_ERROR)
+    })?;
+    Some(format!("a new instance would exceed the quota limit for {name} of the role '{role}'"))
 }
 
 fn obstacles(answer: &ExplainResponse, role: &str) -> String {
