@@ -11,7 +11,7 @@ use nix::unistd::Pid;
 
 use super::instances::resident_app;
 use super::{routed, wait};
-use crate::images::succeeded;
+use crate::images::{assert_failed, succeeded};
 
 const ROUTER: &str = "127.0.0.1:8088";
 
@@ -87,6 +87,8 @@ fn apps_return_with_their_volumes_after_interrupt_and_crash() {
         wait(host, || routed(ROUTER, host).filter(|body| body == text));
     }
     assert!(run("app ls").contains("web"));
+    let rival = output(&mut mezzo(&["run", "--publish=8081:80", "--", "true"]));
+    assert_failed(&rival.expect("mezzo should run"), "host port 8081/tcp is already in use");
 
     // The scheduler returns to port 8080, and the running task is recovered.
     dev.crash();
