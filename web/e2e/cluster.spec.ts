@@ -38,7 +38,9 @@ test("an operator inspects and changes the cluster", async ({ page, user }) => {
       await user.perform(action);
       await expect(user.header).toContainText(state);
     }
-    await user.follow("Storage");
+    await user.openScreen("Volumes");
+    await user.follow("Named volumes by agent");
+    await user.openRow("Agents");
     await user.perform("Destroy", { "Type “cache” to confirm": "cache" });
     await expect(user.main).toContainText("No volumes");
   });

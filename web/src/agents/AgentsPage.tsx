@@ -6,6 +6,7 @@ import { Page } from "../components/Page";
 import { Empty } from "../components/Placeholder";
 import { Tags } from "../components/Tags";
 import { type WindowColumn, WindowTable } from "../components/WindowTable";
+import { useQueryParameter } from "../hooks/useQueryParameter";
 import { agentPath } from "../paths";
 import { CPUS, MEMORY, type Resource } from "../resources";
 import { AgentState } from "./AgentState";
@@ -44,8 +45,14 @@ function allocationColumn({ name, label, format }: Resource): WindowColumn<Agent
 }
 
 export function AgentsPage() {
+  const opensStorage = useQueryParameter("tab")[0] === "storage";
   return (
-    <Page title="Agents" command="mezzo agents" fill>
+    <Page
+      title="Agents"
+      command="mezzo agents"
+      status={opensStorage && <span className="muted">Open an agent to see its volumes</span>}
+      fill
+    >
       <ListFilter
         label="Filter by name, zone or attribute:value"
         states={["all", "active", "draining", "unreachable"]}
@@ -56,7 +63,7 @@ export function AgentsPage() {
             table="agents"
             filter={filter}
             columns={COLUMNS}
-            href={(agent) => agentPath(agent.agentId)}
+            href={(agent) => agentPath(agent.agentId) + (opensStorage ? "/storage" : "")}
             empty={
               <Empty
                 icon={Server}

@@ -275,6 +275,8 @@ export interface VolumeRow {
   hostname: string;
   sizeMib: number;
   shared: boolean;
+  /** For an unused volume, the end of its last task, if the master remembers that task. */
+  lastUsedAt: number | null;
   /** The volume for DESTROY_VOLUMES. */
   resource: unknown;
 }

@@ -1,8 +1,10 @@
 import { HardDrive } from "lucide-react";
 import type { VolumeRow } from "../api/protocol";
+import { LinkButton } from "../components/Button";
 import { ListFilter } from "../components/ListFilter";
 import { Page } from "../components/Page";
 import { Empty } from "../components/Placeholder";
+import { Time } from "../components/Time";
 import { type WindowColumn, WindowTable } from "../components/WindowTable";
 import { formatMebibytes } from "../format";
 import { agentPath } from "../paths";
@@ -18,7 +20,7 @@ const COLUMNS: WindowColumn<VolumeRow>[] = [
     cell: ({ state }) => <VolumeState isInUse={state === "used"} />,
   },
   { title: "Role", width: 130, cell: (volume) => volume.role },
-  { title: "Creator", width: 120, cell: (volume) => volume.principal },
+  { title: "Creator", width: 120, from: "wide", cell: (volume) => volume.principal },
   { title: "Agent", width: 160, cell: (volume) => volume.hostname },
   {
     title: "Size",
@@ -27,6 +29,7 @@ const COLUMNS: WindowColumn<VolumeRow>[] = [
     align: "right",
     cell: (volume) => formatMebibytes(volume.sizeMib),
   },
+  { title: "Last use", width: 120, cell: lastUse },
   {
     title: "Action",
     width: 120,
@@ -35,9 +38,19 @@ const COLUMNS: WindowColumn<VolumeRow>[] = [
   },
 ];
 
+function lastUse({ state, lastUsedAt }: VolumeRow) {
+  if (state === "used") return "Now";
+  return lastUsedAt ? <Time at={lastUsedAt} /> : <span className="muted">Unknown</span>;
+}
+
 export function VolumesPage() {
   return (
-    <Page title="Volumes" command="mezzo volumes --kind persistent" fill>
+    <Page
+      title="Volumes"
+      command="mezzo volumes --kind persistent"
+      actions={<LinkButton href="/agents?tab=storage">Named volumes by agent</LinkButton>}
+      fill
+    >
       <ListFilter label="Filter by name" states={["all", "used", "unused"]}>
         {(filter) => (
           <WindowTable

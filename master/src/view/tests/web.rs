@@ -50,14 +50,18 @@ fn view_with_tasks(count: u32) -> View {
     view
 }
 
-fn agent_with_volume(id: &str, role: &str) -> ViewChange {
+fn data_volume(role: &str) -> Resources {
     let volume = json!([{
         "name": "disk", "type": "SCALAR", "scalar": {"value": 64}, "role": role,
         "disk": {"persistence": {"id": "data"}, "volume": {"container_path": "data", "mode": "RW"}},
     }]);
+    Resources::parse_json(&volume.to_string(), "*").expect("a volume")
+}
+
+fn agent_with_volume(id: &str, role: &str) -> ViewChange {
     let mut agent = agent(id, AgentState::Active);
     if let ViewChange::Agent { total, .. } = &mut agent {
-        *total = Resources::parse_json(&volume.to_string(), "*").expect("a volume").to_proto();
+        *total = data_volume(role).to_proto();
     }
     agent
 }
@@ -143,6 +147,24 @@ fn volume_has_name_role_and_size() {
         json!([row["name"], row["role"], row["sizeMib"], row["state"]]),
         json!(["data", "shop", 64.0, "unused"])
     );
+}
+
+#[test]
+fn volume_was_last_used_when_its_last_task_ended() {
+    let view = View::default();
+    view.apply(framework("f"));
+    view.apply(agent_with_volume("a", "shop"));
+    view.apply(agent_with_volume("b", "shop"));
+    for (id, role, end) in
+        [("last", "shop", 20.0), ("first", "shop", 10.0), ("other", "bank", 30.0)]
+    {
+        let mut task = task("f", id, "a", TaskState::TaskFinished);
+        task.resources = data_volume(role).to_proto();
+        task.statuses[0].timestamp = Some(end);
+        view.apply(ViewChange::Task(task));
+    }
+    let rows = &ask(&source(&view), "window", &window("volumes"))["rows"];
+    assert_eq!(column(rows, "lastUsedAt"), json!([20.0, null]));
 }
 
 #[test]

@@ -1,12 +1,15 @@
 //! The table of persistent volumes. Only its agent knows a named volume.
 
+use std::collections::{HashMap, HashSet};
+
 use mezzo_types::{Resource, Resources};
 use serde_json::{Value, json};
 
 use super::Reader;
 use super::selection::{Selection, SortKey};
+use super::task_list::TaskList;
 use crate::cluster::Agent;
-use crate::query::{Column, Filter, Window};
+use crate::query::{Column, Exact, Filter, Window};
 
 struct Volume<'a> {
     agent: &'a dyn Agent,
@@ -19,12 +22,43 @@ pub(super) fn select(reader: &Reader<'_>, window: &Window) -> Selection {
     agents.retain(|agent| window.filter.agent_id.accepts(agent.id()));
     let volumes =
         Vec::from_iter(agents.iter().flat_map(|agent| volumes_on(reader, agent.as_ref())));
-    Selection::new(
+    let mut selection = Selection::new(
         window,
         volumes.iter().filter(|volume| volume.matches(&window.filter)),
         |volume, column| (volume.sort_key(column), (volume.agent.id(), volume.role_and_name())),
         Volume::row,
-    )
+    );
+    let times = last_uses(reader, &selection.rows);
+    for row in &mut selection.rows {
+        let time = row["key"].as_str().and_then(|key| times.get(key)).copied();
+        row["lastUsedAt"] = time.into();
+    }
+    selection
+}
+
+/// Returns the end of each volume's last remembered task, by row key. Decodes only the tasks of the agents that have an
+/// unused volume in `rows`.
+fn last_uses(reader: &Reader<'_>, rows: &[Value]) -> HashMap<String, f64> {
+    let unused = rows.iter().filter(|row| row["state"] == "unused");
+    let agents: HashSet<&str> = unused.filter_map(|row| row["agentId"].as_str()).collect();
+    let mut times = HashMap::<String, f64>::new();
+    if agents.is_empty() {
+        return times;
+    }
+    let ended = Filter { state: Exact("ended".to_owned()), ..Filter::default() };
+    let tasks = TaskList::new(reader, &ended);
+    for (_, task) in tasks.iter().filter(|(_, task)| agents.contains(task.agent_id())) {
+        let Some(end) = task.last_status().and_then(|status| status.timestamp) else { continue };
+        for (name, role) in task.resources().iter().filter_map(Resource::volume_key) {
+            let latest = times.entry(row_key(task.agent_id(), role, name)).or_insert(end);
+            *latest = end.max(*latest);
+        }
+    }
+    times
+}
+
+fn row_key(agent_id: &str, role: &str, name: &str) -> String {
+    format!("{agent_id}/{role}/{name}")
 }
 
 fn volumes_on<'a>(reader: &Reader<'_>, agent: &'a dyn Agent) -> Vec<Volume<'a>> {
@@ -67,7 +101,7 @@ impl Volume<'_> {
         let disk = self.resource.disk.as_ref();
         let creator = disk.and_then(|disk| disk.persistence.as_ref()?.principal.as_deref());
         json!({
-            "key": format!("{}/{role}/{name}", self.agent.id()),
+            "key": row_key(self.agent.id(), role, name),
             "name": name,
             "state": self.state,
             "role": role,
