@@ -59,6 +59,13 @@ test("an app is scaled, promoted, rolled back after failures, and suspended with
 
   await user.follow("shop");
   await expect(user.rows("Apps", "web")).toContainText("Running");
+  await user.perform("Restart");
+  await expect(user.rows("Apps", "web")).toContainText("Canary");
+  await user.openRow("Apps", "web");
+  await user.perform("Promote");
+  await expect(user.header).toContainText("Running");
+  await user.follow("shop");
+  await expect(user.rows("Apps", "web")).toContainText("Running");
   await user.perform("Suspend");
   await expect(user.rows("Apps", "web")).toContainText("Suspended");
 });

@@ -67,13 +67,28 @@ interface PageQuery {
   first?: number;
 }
 
-export function useAppPage({
-  group = "",
-  first = 0,
-  ...filter
-}: PageQuery): Remote<{ total: number; apps: AppStatus[] }> {
+interface AppPage {
+  total: number;
+  apps: AppStatus[];
+}
+
+function pagePath({ group = "", first = 0, ...filter }: PageQuery): string {
   const query = new URLSearchParams({ ...filter, first: String(first) });
-  return useScheduler(`/mezzo/v1/page/${encodeURIComponent(group)}?${query}`);
+  return `/mezzo/v1/page/${encodeURIComponent(group)}?${query}`;
+}
+
+export function useAppPage(query: PageQuery): Remote<AppPage> {
+  return useScheduler(pagePath(query));
+}
+
+/** Returns the apps of a group and its subgroups, without jobs. */
+export async function listApps(group: string): Promise<AppStatus[]> {
+  const apps: AppStatus[] = [];
+  for (let first = 0; ; first += PAGE_SIZE) {
+    const page = await request<AppPage>("GET", pagePath({ group, kind: "app", text: "", first }));
+    apps.push(...page.apps);
+    if (first + PAGE_SIZE >= page.total) return apps;
+  }
 }
 
 /** An app, with the id of the framework that runs its tasks. */

@@ -1,9 +1,9 @@
-import { Pause, Scaling, Trash2 } from "lucide-react";
+import { Pause, RotateCw, Scaling, Trash2 } from "lucide-react";
 import { useLocation } from "wouter";
 import { usePermission } from "../../api/hooks";
 import { ActionButton } from "../../components/ActionButton";
 import { Field } from "../../components/Field";
-import { request } from "../api";
+import { listApps, Refusal, request } from "../api";
 import type { Kind } from "../model";
 import { lastSegment } from "../paths";
 import { ForceField } from "./AppAction";
@@ -37,6 +37,18 @@ export function GroupActions({ group, kind }: { group: string; kind: Kind }) {
             <ForceField />
           </ActionButton>
           <ActionButton
+            label="Restart"
+            title={`Restart all apps in ${group}`}
+            icon={RotateCw}
+            denied={denied}
+            run={(form) => restart(group, form.has("force"))}
+          >
+            <p>
+              Replaces all instances. The apps restart together, regardless of their dependencies.
+            </p>
+            <ForceField />
+          </ActionButton>
+          <ActionButton
             label="Suspend"
             title={`Suspend all apps in ${group}`}
             icon={Pause}
@@ -62,4 +74,22 @@ export function GroupActions({ group, kind }: { group: string; kind: Kind }) {
       </ActionButton>
     </>
   );
+}
+
+/** The scheduler restarts only single apps, so each app gets its own deployment. */
+async function restart(group: string, force: boolean) {
+  const apps = (await listApps(group)).filter(({ app }) => app.instances > 0);
+  const refusals: string[] = [];
+  for (const { app } of apps) {
+    try {
+      await request("POST", `/v2/apps${app.id}/restart?force=${force}`);
+    } catch (error) {
+      if (!(error instanceof Refusal)) throw error;
+      refusals.push(`${app.id}: ${error.message}`);
+    }
+  }
+  if (refusals.length > 0) {
+    const count = apps.length - refusals.length;
+    throw new Error(`Restarted ${count} of ${apps.length} apps. ${refusals.join(" ")}`);
+  }
 }
