@@ -10,9 +10,15 @@ test("a user sees and does only what the ACLs allow", async ({ page, user, reque
   ];
   await deploy(request, apps, "ops");
   await page.goto(loginLink("ops"));
+  const stored = () => page.evaluate(() => JSON.stringify(localStorage));
+  await user.openScreen("Apps");
+  await user.follow("New app");
+  await user.fill({ Environment: "PASSWORD=swordfish" });
+  await expect.poll(stored).toContain("swordfish");
   await user.openScreen("Tasks");
   await expect(user.rows("Tasks", "Running")).toHaveCount(3);
   await page.getByRole("button", { name: "Log out" }).click();
+  await expect.poll(stored).not.toContain("swordfish");
 
   await user.logIn("ann", "guess");
   await expect(user.main).toContainText("The principal or the secret is wrong");

@@ -5,6 +5,8 @@
 
 import { Store } from "../store";
 
+/** Start of the names of the editor's items in `localStorage`. */
+export const DRAFT_PREFIX = "mezzo.draft:";
 const KEY_ITEM = "mezzo.sessionKey";
 const TIMEOUT_MS = 10_000;
 
@@ -52,6 +54,10 @@ export async function logInWithTicket(ticket: string): Promise<void> {
 
 export async function logOut(): Promise<void> {
   const url = apiUrl("session");
+  // Drafts can contain secrets. They survive an expired login, so that no edits are lost.
+  for (const item of Object.keys(localStorage)) {
+    if (item.startsWith(DRAFT_PREFIX)) localStorage.removeItem(item);
+  }
   endSession();
   await request(url, { method: "DELETE" });
 }

@@ -1,5 +1,5 @@
 import { useState } from "react";
-import { session } from "../api/session";
+import { DRAFT_PREFIX, session } from "../api/session";
 import { asObject } from "../apps/json";
 import { parse } from "./document";
 
@@ -9,7 +9,7 @@ interface Draft {
   base: string;
 }
 
-/** Keeps the edits of `original` in the browser, until they are deployed or discarded. */
+/** Keeps the edits of `original` in the browser, until the user deploys, discards or logs out. */
 export function useDraft(name: string, original: string) {
   const [key] = useState(() => storageKey(name));
   const [draft, setDraft] = useState(() => load(key));
@@ -33,7 +33,7 @@ export function useDraft(name: string, original: string) {
 /** Users who share a browser have separate drafts. */
 function storageKey(name: string): string {
   const login = session.get();
-  return `mezzo.draft:${name}:${login.state === "active" ? (login.principal ?? "") : ""}`;
+  return `${DRAFT_PREFIX}${name}:${login.state === "active" ? (login.principal ?? "") : ""}`;
 }
 
 function load(key: string): Draft | undefined {
