@@ -47,6 +47,8 @@ const SELECTIONS: &[TestSelection] = &[
             "visibility::",
         ],
     },
+    // Tests of the nftables rules and bandwidth limits, which must work on an older kernel too.
+    TestSelection { binary_id: "mezzo-agent-network::kernel", names: &["bridge::", "attacks::"] },
     // End-to-end tests, except those with many tasks, which take minutes under emulation.
     TestSelection {
         binary_id: "mezzo-tests::e2e",
