@@ -8,11 +8,11 @@ mod recovery;
 mod trust;
 
 use std::process::{Command, Output};
-use std::time::{Duration, Instant};
 
-use mezzo_tests::{Cluster, Options, http_get, output, scaled_timeout};
+use mezzo_tests::{Cluster, Options, http_get, output};
 use serde_json::Value;
 
+use crate::apps::wait;
 use crate::images::{assert_failed, succeeded};
 
 /// The agent flag that gives the bridge the address [`GATEWAY`].
@@ -78,18 +78,6 @@ impl Fixture {
         wait("the links to be removed", || {
             on_host("ip link show type veth").is_empty().then_some(())
         });
-    }
-}
-
-#[track_caller]
-fn wait<T>(description: &str, poll: impl Fn() -> Option<T>) -> T {
-    let deadline = Instant::now() + scaled_timeout(60);
-    loop {
-        if let Some(value) = poll() {
-            return value;
-        }
-        assert!(Instant::now() < deadline, "timed out waiting for {description}");
-        std::thread::sleep(Duration::from_millis(50));
     }
 }
 
