@@ -1,6 +1,7 @@
 //! Single-process tests of the store. Tests of locks, `kill -9`, and full or read-only file systems are in
 //! `tests/processes.rs`.
 
+use std::cell::Cell;
 use std::fs;
 use std::path::Path;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -220,18 +221,24 @@ fn unsynced_writes_are_flushed_once_and_soon() {
 
 #[test]
 fn a_callback_may_hold_the_last_handle() {
+    thread_local! {
+        static OPEN_UNTIL_THREAD_EXITS: Cell<Option<mpsc::Sender<bool>>> = const { Cell::new(None) };
+    }
     let dir = TempDir::new().expect("a directory");
     let store = open(dir.path());
-    let (done, finished) = mpsc::channel();
-    let last = store.clone();
+    let (hand_over, last_handle) = mpsc::channel();
+    let (done, outcomes) = mpsc::channel();
     store
         .write_synced_then(Batch::new().put(NAMES, "a", "1"), move |outcome| {
-            drop(last);
-            done.send(outcome).expect("the test should be waiting");
+            drop(last_handle.recv());
+            done.send(outcome.is_ok()).expect("the test should be waiting");
+            OPEN_UNTIL_THREAD_EXITS.set(Some(done));
         })
         .expect("writes");
-    drop(store);
-    assert_eq!(finished.recv().expect("the callback ran"), Ok(()));
+    hand_over.send(store).expect("the callback should be waiting");
+    // Wait for the sync thread, which now closes the database. RocksDB aborts if the process exits meanwhile.
+    assert_eq!(Vec::from_iter(outcomes), [true]);
+    open(dir.path());
 }
 
 #[test]
