@@ -1,0 +1,1 @@
+//! Native library for Mesos' Java drivers.
