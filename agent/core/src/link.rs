@@ -155,7 +155,7 @@ impl Core {
             }
             // Ignore an unknown message type. A newer master sends such a message only if older agents may safely
             // ignore it.
-            None => {}
+            Some(Message::Preempt(_)) | None => {}
         }
     }
 

@@ -49,7 +49,7 @@ pub(crate) async fn quota(global: &Global, command: QuotaCommand) -> Result<(), 
         QuotaCommand::List => return list(global).await,
         QuotaCommand::Set(SetArguments { role, guarantee, limit, force }) => {
             let (guarantees, limits) = (guarantee.scalars(), limit.scalars());
-            (QuotaConfig { role, guarantees, limits }, force)
+            (QuotaConfig { role, guarantees, limits, preemptible: None }, force)
         }
         // An empty configuration removes the quota.
         QuotaCommand::Remove { role } => (QuotaConfig { role, ..QuotaConfig::default() }, false),

@@ -14,6 +14,8 @@ pub enum Bug {
     AllocatorKeepsFilters,
     /// Allocator: offers reserved resources to every role.
     AllocatorIgnoresReservations,
+    /// Allocator: preempts tasks of roles that are not preemptible.
+    AllocatorPreemptsAnyRole,
     /// Master: sends a task to its agent before the replicated log has committed the record that the task is on that
     /// agent.
     MasterLaunchesEarly,
@@ -43,6 +45,10 @@ pub enum Bug {
     AgentRemovesEarly,
     /// Agent: does not notice that the host rebooted, and recovers as if only the agent process had restarted.
     AgentIgnoresReboots,
+    /// Agent: evicts the newest container, even if the container is not revocable.
+    AgentEvictsRegularTasks,
+    /// Agent: starts a container before the evicted containers have ended.
+    AgentLaunchesBeforeEviction,
     /// Updates: sends the newest update of a stream first.
     UpdatesOutOfOrder,
     /// Updates: does not resend in-flight updates after a reconnection.

@@ -70,7 +70,7 @@ impl Master {
             (Some(FromAgent::OperationUpdate(update)), Some(agent)) => {
                 self.operation_update(now, &agent, *update);
             }
-            (Some(FromAgent::Pong(_)), Some(_)) => {}
+            (Some(FromAgent::Pong(_) | FromAgent::RevocableTotal(_)), Some(_)) => {}
             (Some(FromAgent::Unregister(_)), Some(agent)) => self.unregister(now, &agent),
             // An unknown message type, sent by an agent of a newer release. Ignoring it is safe, because new message
             // types must not require a reply.
@@ -95,6 +95,7 @@ impl Master {
                 Some(
                     FromAgent::StatusUpdate(_)
                     | FromAgent::Pong(_)
+                    | FromAgent::RevocableTotal(_)
                     | FromAgent::Unregister(_)
                     | FromAgent::OperationUpdate(_)
                     | FromAgent::ExecutorMessage(_)

@@ -234,8 +234,11 @@ impl Statistics {
             FromAgent::OperationUpdate(_) => &mut counts.operation_update,
             FromAgent::ExecutorMessage(_) => &mut counts.executor_message,
             FromAgent::ExecutorExited(_) => &mut counts.executor_exited,
-            // These messages have no Mesos metric: Mesos does not count pongs, and lacks the other two messages.
-            FromAgent::Pong(_) | FromAgent::TaskList(_) | FromAgent::FrameworkEnded(_) => return,
+            // These messages have no Mesos metric: Mesos does not count pongs, and lacks the other messages.
+            FromAgent::Pong(_)
+            | FromAgent::RevocableTotal(_)
+            | FromAgent::TaskList(_)
+            | FromAgent::FrameworkEnded(_) => return,
         };
         *count += 1;
     }

@@ -75,6 +75,7 @@ fn response(now: Now, explanation: Explanation) -> ExplainResponse {
         guarantees: amounts(usage.quota.guarantees.iter()),
         limits: amounts(usage.quota.limits.iter().map(|(name, limit)| (name, *limit))),
         consumed: amounts(usage.consumed.iter()),
+        preemptible: false,
     });
     ExplainResponse {
         claims: claims.into_iter().map(|claim| claim_to_wire(now, claim)).collect(),
@@ -82,6 +83,7 @@ fn response(now: Now, explanation: Explanation) -> ExplainResponse {
         free: if free.is_empty() { String::new() } else { free.to_string() },
         inactive_agents,
         left_out: omitted,
+        ..ExplainResponse::default()
     }
 }
 
@@ -104,6 +106,7 @@ fn claim_to_wire(now: Now, claim: Claim) -> wire::Claim {
         dominant_resource,
         dominant_share,
         held: amounts(claim.held.iter()),
+        preemption: String::new(),
         agents: claim.agents.into_iter().map(|group| agent_group_to_wire(now, group)).collect(),
     }
 }

@@ -56,6 +56,7 @@ pub(crate) fn to_master(message: &ToMaster) -> String {
             format!("StatusUpdate {} {update_status} latest={latest}", update.framework_id)
         }
         ToMaster::Pong(_) => "Pong".to_owned(),
+        ToMaster::RevocableTotal(pool) => format!("{pool:?}"),
         ToMaster::Unregister(_) => "Unregister".to_owned(),
         ToMaster::OperationUpdate(update) => {
             let state = update.status.as_ref().map(|status| status.state().as_str_name());
@@ -93,6 +94,7 @@ pub(crate) fn to_agent(message: &ToAgent) -> String {
             format!("ShutdownFramework {}", shutdown.framework_id)
         }
         ToAgent::Ping(_) => "Ping".to_owned(),
+        ToAgent::Preempt(preempt) => format!("Preempt {:?}", preempt.container),
         ToAgent::ListTasks(_) => "ListTasks".to_owned(),
         ToAgent::RunTaskGroup(run) => {
             let position = run.position.unwrap_or_default();

@@ -476,6 +476,9 @@ fn sent_line(message: &AgentToMaster) -> String {
             format!("tasks {}", format_states(&list.tasks))
         }
         Some(agent_to_master::Message::Pong(_)) => "pong".to_owned(),
+        Some(agent_to_master::Message::RevocableTotal(pool)) => {
+            format!("lend {} cpus {} MB", pool.cpus_thousandths as f64 / 1e3, pool.mem_mb)
+        }
         Some(agent_to_master::Message::Unregister(_)) => "unregister".to_owned(),
         Some(agent_to_master::Message::OperationUpdate(update)) => {
             let state = update.status.as_ref().map(|status| status.state().as_str_name());

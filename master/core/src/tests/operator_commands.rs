@@ -53,7 +53,12 @@ fn quota(role: &str, guarantee: f64, limit: f64) -> QuotaConfig {
         let amounts = (value >= 0.0).then(|| ("cpus".to_owned(), v1::value::Scalar { value }));
         amounts.into_iter().collect()
     };
-    QuotaConfig { role: role.to_owned(), guarantees: cpus(guarantee), limits: cpus(limit) }
+    QuotaConfig {
+        role: role.to_owned(),
+        guarantees: cpus(guarantee),
+        limits: cpus(limit),
+        preemptible: None,
+    }
 }
 
 /// Placeholder amount that stands for no guarantee or no limit.

@@ -120,6 +120,7 @@ mod tests {
             role: role.to_owned(),
             guarantees: amounts(guarantees).into_iter().collect(),
             limits: amounts(limits).into_iter().collect(),
+            preemptible: None,
         };
         match quota_config(&quota) {
             Ok(()) => assert_eq!(expected, ""),

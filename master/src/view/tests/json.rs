@@ -477,6 +477,7 @@ fn roles_match_mesos() {
             role: "role-f".to_owned(),
             guarantees: BTreeMap::from([("cpus".to_owned(), scalar(1.0))]),
             limits: BTreeMap::from([("mem".to_owned(), scalar(64.0))]),
+            preemptible: None,
         },
     )])));
     assert_eq!(
