@@ -16,7 +16,7 @@ use mezzo_proto::v1::agent::response::{
 use mezzo_proto::{memory_of, v1};
 use mezzo_types::{
     ContainerId, EARLIER_STATUSES_BYTES_MAX, ExecutorId, FrameworkId, Resources, STATUSES_MAX,
-    TaskId, Uuid16, status_bytes, user_of,
+    TaskId, Uuid16, is_in_pod, status_bytes, user_of,
 };
 use tokio::sync::watch;
 
@@ -490,6 +490,7 @@ impl Entry {
             kill_policy: info.kill_policy,
             user: user_of(info).map(str::to_owned),
             limits: info.limits.clone(),
+            in_pod: is_in_pod(info).then_some(true),
         }
     }
 

@@ -20,6 +20,7 @@ mod item_set;
 mod message;
 mod now;
 mod operation;
+mod pod;
 mod position;
 mod principal;
 mod quantities;
@@ -64,6 +65,7 @@ pub use now::Now;
 pub use operation::{
     Conversion, ConversionError, OperationFault, ResourceOperation, validate_container_path,
 };
+pub use pod::{is_in_pod, is_pod};
 pub use position::Position;
 pub use principal::Principal;
 pub use quantities::Quantities;

@@ -6,7 +6,8 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::task_status::Reason;
 use mezzo_proto::v1::{TaskState, TaskStatus};
 use mezzo_types::{
-    AgentId, ExecutorId, FrameworkId, HasSecrets, Now, Resources, TaskId, Uuid16, user_of,
+    AgentId, ExecutorId, FrameworkId, HasSecrets, Now, Resources, TaskId, Uuid16, is_in_pod,
+    user_of,
 };
 
 use crate::effect::TaskDelta;
@@ -203,6 +204,7 @@ impl Task {
             kill_policy: info.and_then(|i| i.kill_policy),
             user: info.and_then(user_of).map(str::to_owned),
             limits: info.map(|i| i.limits.clone()).unwrap_or_default(),
+            in_pod: info.is_some_and(is_in_pod).then_some(true),
         }
     }
 
