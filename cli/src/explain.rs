@@ -180,6 +180,7 @@ fn reason(verdict: &AgentsVerdict) -> String {
         }
         Obstacle::Constraints => "excluded by the framework's offer constraints",
         Obstacle::Kept => "held back for another framework that waits for a large offer",
+        Obstacle::Policy => "excluded by the allocation policy",
     };
     text.to_owned()
 }

@@ -66,5 +66,6 @@ pub fn status_bytes(status: &TaskStatus) -> usize {
     length(status)
         + networks.sum::<usize>()
         + labels(&status.labels)
+        + labels(&status.plugin_labels)
         + status.limitation.as_ref().map_or(0, memory_of)
 }

@@ -83,6 +83,7 @@ fn response(now: Now, explanation: Explanation) -> ExplainResponse {
         free: if free.is_empty() { String::new() } else { free.to_string() },
         inactive_agents,
         left_out: omitted,
+        policy: None,
         ..ExplainResponse::default()
     }
 }
@@ -106,6 +107,7 @@ fn claim_to_wire(now: Now, claim: Claim) -> wire::Claim {
         dominant_resource,
         dominant_share,
         held: amounts(claim.held.iter()),
+        policy: None,
         preemption: String::new(),
         agents: claim.agents.into_iter().map(|group| agent_group_to_wire(now, group)).collect(),
     }
