@@ -131,6 +131,7 @@ impl Executor {
             executor_info: Some(summary.unwrap_or_else(|| self.info().clone())),
             container_id: self.container.to_string(),
             phase: phase as i32,
+            upid: String::new(),
             role: self.role.clone(),
         }
     }
