@@ -34,6 +34,7 @@ pub use browser::page_flags::PageFlags;
 pub use browser::web_pages::{PageError, PageRules};
 pub use connections::busy_connections::Priority;
 pub use connections::connection_limiter::ConnectionLimiter;
+pub use connections::connection_permit::KeepOpen;
 pub use connections::open_files::{
     Share, connection_limit_for, open_files_at_start, raise_open_files,
 };
@@ -47,4 +48,4 @@ pub use memory::budget::{Budget, BudgetExhausted, Charge};
 pub use memory::leases::Leases;
 pub use memory::unread_responses::{MemoryGuard, QueuedErrors, ResponseMemory};
 pub use query::{percent_decoded, query_value, query_values};
-pub use serve::serve;
+pub use serve::{serve, set_tcp_options};

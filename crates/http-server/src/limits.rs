@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use http::{HeaderMap, Method};
+
 /// Maximum total header size on HTTP/2. Mesos clients send a few hundred bytes; a token adds a few thousand.
 pub(crate) const HTTP2_HEAD_BYTES: usize = 64 * 1024;
 /// Maximum size of the request line and headers on HTTP/1.1. This is also hyper's write buffer size: with 64
@@ -69,6 +71,9 @@ pub struct Limits {
     pub peer: Duration,
     /// Maximum total bytes of unread responses.
     pub unread: usize,
+    /// Recognises one-way requests, whose sender may disconnect without reading the response. The server still handles
+    /// all such requests that it has received, so their handlers must end by themselves.
+    pub is_one_way: fn(&Method, &HeaderMap) -> bool,
 }
 
 impl Limits {
@@ -81,6 +86,7 @@ impl Limits {
             body: Duration::from_secs(30),
             peer: PEER_TIMEOUT,
             unread: UNREAD_BYTES,
+            is_one_way: |_, _| false,
         }
     }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::Body;
 use bytes::Bytes;
-use http::{Request, Response};
+use http::{Request, Response, Version};
 use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
@@ -240,7 +240,10 @@ fn is_peer_error(error: &io::Error) -> bool {
 
 /// Sets `TCP_NODELAY`, because events are small and latency-sensitive, and makes the kernel drop unresponsive
 /// peers.
-fn set_tcp_options(stream: &TcpStream, peer_timeout: Duration) -> io::Result<()> {
+///
+/// # Errors
+/// The kernel refuses an option.
+pub fn set_tcp_options(stream: &TcpStream, peer_timeout: Duration) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let socket = SockRef::from(stream);
     socket.set_tcp_user_timeout(Some(peer_timeout))?;
@@ -305,6 +308,9 @@ struct RequestGuard {
 
 impl ConnectionService {
     fn request_guard(&self, request: &Request<Incoming>) -> RequestGuard {
+        let is_one_way = request.version() <= Version::HTTP_11
+            && (self.limits.is_one_way)(request.method(), request.headers());
+        self.permit.set_one_way(is_one_way);
         let is_standard_service = request.uri().path().starts_with("/grpc.");
         let bytes = STREAM_BYTES + if is_standard_service { TONIC_BUFFER_BYTES } else { 0 };
         RequestGuard {
@@ -337,6 +343,9 @@ impl ConnectionService {
         }
         if let Some(addresses) = self.addresses {
             request.extensions_mut().insert(addresses);
+        }
+        if self.permit.is_one_way() {
+            request.extensions_mut().insert(Arc::downgrade(&self.permit));
         }
         if request.headers().contains_key(http::header::UPGRADE) {
             request.extensions_mut().insert(self.upgrade);

@@ -188,10 +188,13 @@ impl AsyncRead for Connection {
     ) -> Poll<io::Result<()>> {
         let this = &mut *self;
         this.update_read_deadline();
-        if this.read_deadline.poll(context).is_ready() {
-            return Poll::Ready(Err(
-                this.time_out(context, "the peer did not send a request in time")
-            ));
+        while this.read_deadline.poll(context).is_ready() {
+            if this.read_state.head_bytes > 0 || !this.permit.is_kept_open() {
+                return Poll::Ready(Err(
+                    this.time_out(context, "the peer did not send a request in time")
+                ));
+            }
+            this.read_deadline.start(Instant::now() + this.limits.idle);
         }
         ready!(this.permit.poll_may_read(context));
         let before = buffer.filled().len();
@@ -204,6 +207,9 @@ impl AsyncRead for Connection {
             if result.is_pending() {
                 this.pacer.pause();
                 this.count_incomplete(buffer.remaining());
+            } else {
+                // hyper cancels the handler as soon as it learns that the peer has disconnected.
+                ready!(this.permit.poll_one_way_handled(context));
             }
             return result;
         }
@@ -239,6 +245,12 @@ impl AsyncRead for Connection {
 }
 
 impl Connection {
+    /// Discards the `length` bytes of a response to a one-way request if the peer has disconnected. After a write
+    /// error, hyper would drop the requests that it has not handled yet.
+    fn ignore_disconnect(&self, result: io::Result<usize>, length: usize) -> io::Result<usize> {
+        result.or_else(|error| if self.permit.is_one_way() { Ok(length) } else { Err(error) })
+    }
+
     fn count_sent(&mut self, result: &Poll<io::Result<usize>>) {
         if let Poll::Ready(Ok(bytes)) = result {
             self.control_frames.record_sent(*bytes);
@@ -277,6 +289,7 @@ impl AsyncWrite for Connection {
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let result = Pin::new(&mut self.stream).poll_write(context, bytes);
+        let result = result.map(|result| self.ignore_disconnect(result, bytes.len()));
         self.count_sent(&result);
         self.apply_write_timeout(context, result)
     }
@@ -287,6 +300,8 @@ impl AsyncWrite for Connection {
         parts: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let result = Pin::new(&mut self.stream).poll_write_vectored(context, parts);
+        let length = parts.iter().map(|part| part.len()).sum();
+        let result = result.map(|result| self.ignore_disconnect(result, length));
         self.count_sent(&result);
         self.apply_write_timeout(context, result)
     }

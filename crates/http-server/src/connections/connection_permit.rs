@@ -1,6 +1,6 @@
 //! Tracks the requests of an admitted connection.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::task::{Context, Poll, Waker};
 
 use mezzo_access::ConnectionPrincipal;
@@ -36,8 +36,12 @@ struct Activity {
     /// Number of requests received so far.
     requests: u64,
     /// Wakes the connection's task when a request ends. Set while the task has stopped reading, because an
-    /// unauthenticated peer has too many open requests.
+    /// unauthenticated peer has too many open requests, or because the peer disconnected during a one-way request.
     reader: Option<Waker>,
+    /// True if the latest request is [one-way](crate::Limits::is_one_way).
+    is_one_way: bool,
+    /// Number of [`KeepOpen`] guards.
+    holders: usize,
 }
 
 impl ConnectionPermit {
@@ -53,6 +57,8 @@ impl ConnectionPermit {
             eviction_key: Some(eviction_key),
             requests: 0,
             reader: None,
+            is_one_way: false,
+            holders: 0,
         });
         let close = Arc::new(Notify::new());
         let share_key = limiter
@@ -96,13 +102,35 @@ impl ConnectionPermit {
         Poll::Ready(())
     }
 
+    pub(crate) fn set_one_way(&self, is_one_way: bool) {
+        self.activity().is_one_way = is_one_way;
+    }
+
+    pub(crate) fn is_one_way(&self) -> bool {
+        self.activity().is_one_way
+    }
+
+    /// Returns `Pending` while a one-way request is in progress.
+    pub(crate) fn poll_one_way_handled(&self, context: &mut Context<'_>) -> Poll<()> {
+        let mut activity = self.activity();
+        if activity.is_one_way && activity.open_requests > 0 {
+            activity.reader = Some(context.waker().clone());
+            return Poll::Pending;
+        }
+        Poll::Ready(())
+    }
+
+    pub(crate) fn is_kept_open(&self) -> bool {
+        self.activity().holders > 0
+    }
+
     pub(crate) fn is_busy(&self) -> bool {
         self.activity().open_requests > 0
     }
 
     /// Returns whether this connection may be closed to make room for a new connection: it is idle or unauthenticated.
     pub(crate) fn is_evictable(&self) -> bool {
-        self.is_unauthenticated() || !self.is_busy()
+        self.is_unauthenticated() || !(self.is_busy() || self.is_kept_open())
     }
 
     /// Returns whether authentication is required and no caller has authenticated on this connection.
@@ -131,9 +159,12 @@ impl ConnectionPermit {
         }
     }
 
-    /// Marks this connection as idle by moving it to the end of the idle connections in the eviction queue. The server
+    /// Moves this connection to the end of the idle connections in the eviction queue, if it is idle. The server
     /// closes idle connections when it reaches its connection limit.
-    fn mark_idle(&self, activity: &mut Activity) {
+    fn mark_if_idle(&self, activity: &mut Activity) {
+        if activity.open_requests > 0 || activity.holders > 0 || self.is_unauthenticated() {
+            return;
+        }
         self.leave_eviction_queue(activity);
         let eviction_key = self
             .limiter
@@ -169,8 +200,31 @@ impl Drop for BusyGuard {
         if let Some(reader) = activity.reader.take() {
             reader.wake();
         }
-        if activity.open_requests == 0 && !self.permit.is_unauthenticated() {
-            self.permit.mark_idle(&mut activity);
+        self.permit.mark_if_idle(&mut activity);
+    }
+}
+
+/// Exempts a connection from the idle timeout and from the eviction of idle connections, until this guard is dropped.
+#[derive(Debug)]
+pub struct KeepOpen(Weak<ConnectionPermit>);
+
+impl KeepOpen {
+    /// Keeps the connection of a [one-way](crate::Limits::is_one_way) request open. Has no effect for other requests.
+    pub fn new(extensions: &http::Extensions) -> Self {
+        let permit = extensions.get::<Weak<ConnectionPermit>>().cloned().unwrap_or_default();
+        if let Some(permit) = permit.upgrade() {
+            permit.activity().holders += 1;
+        }
+        Self(permit)
+    }
+}
+
+impl Drop for KeepOpen {
+    fn drop(&mut self) {
+        if let Some(permit) = self.0.upgrade() {
+            let mut activity = permit.activity();
+            activity.holders -= 1;
+            permit.mark_if_idle(&mut activity);
         }
     }
 }
