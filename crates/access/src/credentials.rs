@@ -63,6 +63,8 @@ impl fmt::Debug for Credentials {
 struct StoredSecret {
     /// The Argon2 hash, if the file contains the secret in hashed form.
     hash: Option<String>,
+    /// The secret itself, if the file contains it in plain form.
+    plain: Option<String>,
     /// Digest of the secret that is cheap to compute, so that logins can skip the slow Argon2 hash. Set at load time if
     /// the credentials file has the plain secret, and otherwise after the first successful login.
     digest: OnceLock<[u8; 32]>,
@@ -110,11 +112,18 @@ impl Credentials {
 
     /// Returns bytes that change whenever the principal's entry in the file changes. Keep them secret.
     pub fn fingerprint(&self, principal: &str) -> Option<&[u8]> {
-        let StoredSecret { hash, digest } = self.shared.secrets.get(principal)?;
+        let StoredSecret { hash, digest, .. } = self.shared.secrets.get(principal)?;
         hash.as_deref().map(str::as_bytes).or(digest.get().map(|digest| &digest[..]))
     }
 
-    pub(crate) fn contains(&self, principal: &Principal) -> bool {
+    /// Returns a principal's secret, for challenge-response authentication. Returns `None` if the secret is hashed or
+    /// the principal is unknown.
+    pub fn plain_secret(&self, principal: &str) -> Option<&str> {
+        self.shared.secrets.get(principal)?.plain.as_deref()
+    }
+
+    /// Returns whether the file lists the principal.
+    pub fn contains(&self, principal: &Principal) -> bool {
         self.shared.secrets.contains_key(&*principal.0)
     }
 
@@ -192,10 +201,14 @@ impl StoredSecret {
     /// Returns `None` if the secret is a malformed Argon2 hash.
     fn parse(secret: String) -> Option<Self> {
         if !secret.starts_with("$argon2") {
-            return Some(Self { hash: None, digest: OnceLock::from(digest(&secret)) });
+            return Some(Self {
+                hash: None,
+                digest: OnceLock::from(digest(&secret)),
+                plain: Some(secret),
+            });
         }
         PasswordHash::new(&secret).ok()?;
-        Some(Self { hash: Some(secret), digest: OnceLock::new() })
+        Some(Self { hash: Some(secret), plain: None, digest: OnceLock::new() })
     }
 
     fn matches_digest(&self, secret: &str) -> bool {
