@@ -27,7 +27,8 @@ pub enum ContainerEvent {
     /// The container's network namespace is ready. `networks` has its addresses and port mappings.
     Attached { container: ContainerId, networks: Vec<NetworkInfo> },
     /// The container's command has started. `pid` is the container's first process (its init). Pids are reused, but the
-    /// pair of `pid` and `start_time_ticks` (field 22 of `/proc/PID/stat`) is unique until the next reboot.
+    /// pair of `pid` and `start_time_ticks` (field 22 of `/proc/PID/stat`) is unique until the next reboot. Both are 0
+    /// for a pod, which is now ready for its tasks.
     Started { container: ContainerId, pid: i32, start_time_ticks: u64 },
     /// The launch failed before the command was executed. `message` explains the failure to the framework.
     LaunchFailed { container: ContainerId, stage: LaunchStage, message: String },

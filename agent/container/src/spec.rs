@@ -39,7 +39,8 @@ pub struct ContainerSpec {
 pub enum Workload {
     /// A command task.
     Task(Arc<v1::TaskInfo>),
-    /// An executor, which runs tasks in its container.
+    /// An executor, which runs tasks in its container. An executor of type DEFAULT is a pod: a network and a sandbox
+    /// without a process. Each task of a pod has its own container, whose id is nested in the pod's id.
     Executor(Arc<v1::ExecutorInfo>),
 }
 
@@ -69,6 +70,11 @@ impl ContainerSpec {
             Workload::Task(_) => None,
             Workload::Executor(executor) => Some(executor),
         }
+    }
+
+    /// Returns whether the container is a pod, which has no process.
+    pub fn is_pod(&self) -> bool {
+        self.executor().is_some_and(|info| info.r#type() == v1::executor_info::Type::Default)
     }
 
     pub fn command(&self) -> Option<&v1::CommandInfo> {

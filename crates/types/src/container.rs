@@ -12,6 +12,7 @@ mod docker_mounts;
 mod docker_values;
 mod io_limits;
 mod logs;
+mod nesting;
 mod network;
 mod port_mapping;
 mod rlimits;
@@ -54,6 +55,10 @@ pub struct ContainerRequest {
     pub read_only_root: bool,
     /// The command's standard streams are a terminal.
     pub terminal: bool,
+    /// Initial size of the terminal.
+    pub window_size: Option<v1::tty_info::WindowSize>,
+    /// Clients can write to the command's standard input. Always true with a terminal.
+    pub open_stdin: bool,
     pub hostname: Option<String>,
     pub network: NetworkMode,
     pub bandwidth: v1::BandwidthLimits,
@@ -145,11 +150,8 @@ impl ContainerRequest {
     pub fn parse(info: Option<&v1::ContainerInfo>) -> Result<Self, ContainerError> {
         let mut request = ContainerRequest::default();
         let Some(info) = info else { return Ok(request) };
-        if info.tty_info.is_some() {
-            let rule = "attaching to a task's terminal is not supported yet; remove this field, or use \
-                 the Docker parameter tty";
-            return Err(ContainerError::new("container.tty_info", rule));
-        }
+        request.terminal = info.tty_info.is_some();
+        request.window_size = info.tty_info.as_ref().and_then(|tty| tty.window_size);
         request.hostname = info.hostname.clone().filter(|name| !name.is_empty());
         for volume in &info.volumes {
             request.add_volume(VolumeRequest::parse(volume)?)?;
@@ -176,6 +178,7 @@ impl ContainerRequest {
             }
             (false, _) => request.image = image.map(ImageRequest::parse).transpose()?,
         }
+        request.open_stdin |= info.open_stdin() || request.terminal;
         request.network = NetworkMode::parse(info, request.is_docker)?;
         request.bandwidth = info.bandwidth.unwrap_or_default();
         request.check_volume_paths()?;

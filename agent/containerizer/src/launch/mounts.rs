@@ -81,6 +81,7 @@ impl Sources<'_> {
                         self.sandbox_path(path)
                     })
                 }
+                VolumeSource::ParentSandboxPath(_) => Err("the container has no parent".into()),
                 VolumeSource::Named { name, copy } => {
                     self.named_volume(name, target, *copy, read_only)
                 }

@@ -78,6 +78,7 @@ impl ContainerRequest {
                 overrides.stop_signal = Some(parse_stop_signal("the stop signal", value)?)
             }
             ("tty", _) => self.terminal = boolean()?,
+            ("interactive", _) => self.open_stdin = boolean()?,
             // `NetworkMode` reads this parameter.
             ("net" | "network", _) => {}
             ("dns" | "dns-search" | "dns-option" | "dns-opt" | "add-host", _) => {

@@ -33,6 +33,8 @@ pub enum VolumeSource {
     HostPath(String),
     /// A relative path in the sandbox. It may refer to a persistent volume. A missing directory is created.
     SandboxPath(String),
+    /// Like `SandboxPath`, but in the sandbox of the pod or parent container.
+    ParentSandboxPath(String),
     /// A directory that the agent keeps under this name for the task's role, like a volume of Docker's `local` driver.
     /// With `copy`, an empty volume first receives the image's files at the target.
     Named { name: String, copy: bool },
@@ -146,14 +148,10 @@ impl VolumeSource {
             Type::SandboxPath => {
                 let sandbox =
                     source.sandbox_path.as_ref().ok_or_else(|| missing("sandbox_path"))?;
-                if sandbox.r#type() == sandbox_path::Type::Parent {
-                    return Err(invalid(
-                        "source.sandbox_path.type is PARENT, but the container has no parent \
-                         container; use SELF",
-                    ));
-                }
+                let is_in_parent = sandbox.r#type() == sandbox_path::Type::Parent;
                 match Self::path(&sandbox.path)? {
                     Self::HostPath(_) => Err(invalid("source.sandbox_path.path must be relative")),
+                    Self::SandboxPath(path) if is_in_parent => Ok(Self::ParentSandboxPath(path)),
                     path => Ok(path),
                 }
             }
