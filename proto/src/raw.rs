@@ -17,6 +17,9 @@ mod tests;
 // Field numbers on the way from `scheduler::Call` to the TaskInfos in it.
 const CALL_ACCEPT: u32 = 4;
 const ACCEPT_OPERATIONS: u32 = 2;
+const CALL_COMMIT: u32 = 10_001;
+const COMMIT_AGENTS: u32 = 3;
+const COMMIT_AGENT_OPERATIONS: u32 = 2;
 const OPERATION_LAUNCH: u32 = 2;
 const LAUNCH_TASK_INFOS: u32 = 1;
 const OPERATION_LAUNCH_GROUP: u32 = 7;
@@ -27,21 +30,29 @@ const CONNECT_REQUEST_SEQ: u32 = 1;
 const CONNECT_REQUEST_CALL: u32 = 2;
 
 /// Returns the encoded TaskInfos of an encoded `scheduler::Call`, without copying. Their order
-/// matches the decoded call: by operation, and within an operation `launch` before `launch_group`.
+/// matches the decoded call: `accept` before `commit`, then by operation, and
+/// within an operation `launch` before `launch_group`.
 ///
 /// # Errors
 /// The bytes are not valid protobuf.
 pub fn task_infos(call: &Bytes) -> Result<Vec<Bytes>, DecodeError> {
-    let mut found = Vec::new();
+    let mut operations = Vec::new();
     for accept in occurrences(call, CALL_ACCEPT)? {
-        for operation in occurrences(accept, ACCEPT_OPERATIONS)? {
-            for launch in occurrences(operation, OPERATION_LAUNCH)? {
-                found.extend(occurrences(launch, LAUNCH_TASK_INFOS)?);
-            }
-            for launch_group in occurrences(operation, OPERATION_LAUNCH_GROUP)? {
-                for group in occurrences(launch_group, LAUNCH_GROUP_TASK_GROUP)? {
-                    found.extend(occurrences(group, TASK_GROUP_TASKS)?);
-                }
+        operations.extend(occurrences(accept, ACCEPT_OPERATIONS)?);
+    }
+    for commit in occurrences(call, CALL_COMMIT)? {
+        for agent in occurrences(commit, COMMIT_AGENTS)? {
+            operations.extend(occurrences(agent, COMMIT_AGENT_OPERATIONS)?);
+        }
+    }
+    let mut found = Vec::new();
+    for operation in operations {
+        for launch in occurrences(operation, OPERATION_LAUNCH)? {
+            found.extend(occurrences(launch, LAUNCH_TASK_INFOS)?);
+        }
+        for launch_group in occurrences(operation, OPERATION_LAUNCH_GROUP)? {
+            for group in occurrences(launch_group, LAUNCH_GROUP_TASK_GROUP)? {
+                found.extend(occurrences(group, TASK_GROUP_TASKS)?);
             }
         }
     }

@@ -35,6 +35,10 @@ pub enum Bug {
     MasterLeavesOrphans,
     /// Master: confirms a subscription before the log has committed it.
     MasterSubscribesEarly,
+    /// Master: writes the placements of a COMMIT as one command per agent.
+    MasterSplitsCommits,
+    /// Master: frees the resources of a shrinking task before the agent has answered.
+    MasterShrinksEarly,
     /// Agent: does not recover pending updates after a restart.
     AgentForgetsUpdates,
     /// Agent: treats running containers as orphans after a restart.

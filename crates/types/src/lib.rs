@@ -34,6 +34,7 @@ mod secrets;
 mod shortened;
 mod syntax;
 mod task_digest;
+mod task_size;
 mod task_state;
 mod task_status;
 mod unattended;
@@ -84,6 +85,7 @@ pub use scalar::{Scalar, ScalarError};
 pub use secrets::HasSecrets;
 pub use syntax::SyntaxError;
 pub use task_digest::TaskDigest;
+pub use task_size::{apply_size, is_resizable};
 pub use task_state::is_terminal;
 pub use task_status::{
     EARLIER_STATUSES_BYTES_MAX, STATUSES_MAX, essential_status, push_status, status_bytes,

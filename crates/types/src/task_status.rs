@@ -68,4 +68,5 @@ pub fn status_bytes(status: &TaskStatus) -> usize {
         + labels(&status.labels)
         + labels(&status.plugin_labels)
         + status.limitation.as_ref().map_or(0, memory_of)
+        + status.size.as_deref().map_or(0, memory_of)
 }

@@ -69,11 +69,7 @@ impl Registry {
             }
             Kind::PlaceTasks(place) => {
                 for placement in &place.placements {
-                    let key = (
-                        FrameworkId::from(placement.framework_id.as_str()),
-                        TaskId::from(placement.task_id.as_str()),
-                    );
-                    self.placements.insert(key, placement.clone());
+                    self.place(placement);
                 }
             }
             Kind::ForgetTasks(forget) => {
@@ -86,12 +82,20 @@ impl Registry {
             }
             Kind::PutOperations(put) => {
                 for operation in &put.operations {
-                    self.operations.insert(operation.operation_uuid.clone(), operation.clone());
+                    self.put_operation(operation);
                 }
             }
             Kind::ForgetOperations(forget) => {
                 for uuid in &forget.operation_uuids {
                     self.operations.remove(uuid);
+                }
+            }
+            Kind::EndResize(end) => {
+                if let Some(operation) = &end.operation {
+                    self.put_operation(operation);
+                }
+                if let Some(placement) = &end.placement {
+                    self.place(placement);
                 }
             }
             Kind::PutWeights(put) => {
@@ -137,6 +141,16 @@ impl Registry {
                 }
             }
         }
+    }
+
+    fn place(&mut self, placement: &Placement) {
+        let framework = FrameworkId::from(placement.framework_id.as_str());
+        let task = TaskId::from(placement.task_id.as_str());
+        self.placements.insert((framework, task), placement.clone());
+    }
+
+    fn put_operation(&mut self, operation: &OperationPlacement) {
+        self.operations.insert(operation.operation_uuid.clone(), operation.clone());
     }
 
     /// Removes the tasks of a framework, without scanning the tasks of other frameworks.

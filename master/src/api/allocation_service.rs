@@ -104,6 +104,7 @@ fn claim_to_wire(now: Now, claim: Claim) -> wire::Claim {
         standing: standing.into(),
         before,
         weight: claim.weight,
+        commits: None,
         dominant_resource,
         dominant_share,
         held: amounts(claim.held.iter()),

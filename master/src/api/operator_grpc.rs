@@ -6,8 +6,8 @@ use mezzo_proto::json;
 use mezzo_proto::v1::master::operator_server::Operator;
 use mezzo_proto::v1::master::{
     Call, Event, IssueAgentTokenRequest, IssueAgentTokenResponse, KillTaskRequest,
-    KillTaskResponse, ListPageRequest, ListPageResponse, Response as OperatorResponse,
-    SubscribeRequest,
+    KillTaskResponse, ListPageRequest, ListPageResponse, ResizeTaskRequest, ResizeTaskResponse,
+    Response as OperatorResponse, SubscribeRequest,
 };
 use mezzo_types::{FrameworkId, TaskId};
 use tonic::{Request, Response, Status};
@@ -98,6 +98,13 @@ impl Operator for Api {
             Ok(_) => Ok(Response::new(KillTaskResponse::default())),
             Err(refusal) => Err(status(refusal.http_code(), refusal.to_string())),
         }
+    }
+
+    async fn resize_task(
+        &self,
+        _: Request<ResizeTaskRequest>,
+    ) -> Result<Response<ResizeTaskResponse>, Status> {
+        Err(Status::unimplemented("this master cannot resize tasks"))
     }
 
     /// Issues a token with which the caller can call an agent. No permission is needed, because the token only

@@ -183,6 +183,7 @@ fn split(command: Command) -> Option<Vec<Command>> {
         | Kind::PutMaintenance(_)
         | Kind::PutMasters(_)
         | Kind::RemoveMaster(_)
+        | Kind::EndResize(_)
         | Kind::PutState(_)
         | Kind::PutFormat(_) => return None,
     };

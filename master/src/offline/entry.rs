@@ -123,6 +123,9 @@ fn describe(kind: &Kind) -> String {
             put.masters.iter().map(|master| format!("{} at {}", master.node_id, master.address)),
         ),
         Kind::RemoveMaster(remove) => format_ids("remove master", [remove.node_id]),
+        Kind::EndResize(end) => {
+            format_ids("end resize", end.operation.iter().map(|o| hex(&o.operation_uuid)))
+        }
         Kind::PutState(put) => format!("put {} records of framework state", put.records.len()),
         Kind::PutFormat(put) => format!("put format {}", put.format),
     }

@@ -7,7 +7,9 @@ use std::path::{Path, PathBuf};
 
 use mezzo_master_core::{FIRST_FORMAT, NEWEST_FORMAT, Registry, is_default_weight, is_no_quota};
 use mezzo_proto::storage::v1::command::Command as Kind;
-use mezzo_proto::storage::v1::{CommandBatch, Counters, framework_record};
+use mezzo_proto::storage::v1::{
+    CommandBatch, Counters, OperationPlacement, Placement, framework_record,
+};
 use mezzo_store::{Batch, Layout, OpenError, ReadError, Store, WriteError};
 use prost::Message;
 
@@ -220,6 +222,15 @@ pub(crate) fn cluster_id(store: &Store) -> String {
     Counters::decode(counters.as_slice()).map(|counters| counters.cluster_id).unwrap_or_default()
 }
 
+fn add_placement(batch: &mut Batch, placement: &Placement) {
+    let key = placement_key(&placement.framework_id, &placement.task_id);
+    batch.add_put(PLACEMENTS, key, placement.encode_to_vec());
+}
+
+fn add_operation(batch: &mut Batch, operation: &OperationPlacement) {
+    batch.add_put(OPERATIONS, operation.operation_uuid.clone(), operation.encode_to_vec());
+}
+
 fn add_command(batch: &mut Batch, kind: &Kind) {
     match kind {
         Kind::PutAgent(put) => {
@@ -243,10 +254,7 @@ fn add_command(batch: &mut Batch, kind: &Kind) {
             batch.add_delete(FRAMEWORKS, remove.framework_id.as_str());
         }
         Kind::PlaceTasks(place) => {
-            for placement in &place.placements {
-                let key = placement_key(&placement.framework_id, &placement.task_id);
-                batch.add_put(PLACEMENTS, key, placement.encode_to_vec());
-            }
+            place.placements.iter().for_each(|placement| add_placement(batch, placement));
         }
         Kind::ForgetTasks(forget) => {
             for task in &forget.tasks {
@@ -254,10 +262,11 @@ fn add_command(batch: &mut Batch, kind: &Kind) {
             }
         }
         Kind::PutOperations(put) => {
-            for operation in &put.operations {
-                let key = operation.operation_uuid.clone();
-                batch.add_put(OPERATIONS, key, operation.encode_to_vec());
-            }
+            put.operations.iter().for_each(|operation| add_operation(batch, operation));
+        }
+        Kind::EndResize(end) => {
+            end.operation.iter().for_each(|operation| add_operation(batch, operation));
+            end.placement.iter().for_each(|placement| add_placement(batch, placement));
         }
         Kind::ForgetOperations(forget) => {
             for uuid in &forget.operation_uuids {
@@ -320,8 +329,8 @@ pub(crate) fn placement_key(framework: &str, task: &str) -> Vec<u8> {
 mod tests {
     use mezzo_proto::storage::v1::{
         AgentRecord, Command, Counters, ForgetOperations, ForgetTasks, FrameworkRecord,
-        MasterRecord, OperationPlacement, PlaceTasks, Placement, PutAgent, PutCounters, PutFormat,
-        PutFramework, PutMaintenance, PutMasters, PutOperations, PutQuotas, PutWeights, TaskKey,
+        MasterRecord, PlaceTasks, PutAgent, PutCounters, PutFormat, PutFramework, PutMaintenance,
+        PutMasters, PutOperations, PutQuotas, PutWeights, TaskKey,
     };
     use mezzo_proto::v1::quota::QuotaConfig;
     use mezzo_proto::v1::{self, WeightInfo};

@@ -105,7 +105,7 @@ impl DecodedEvent {
                 executor_id: failure.executor_id,
                 status: failure.status,
             }),
-            Some(Type::Unknown) | None => None,
+            Some(Type::Unknown | Type::Availability | Type::CommitResult) | None => None,
         };
         received.map_or(DecodedEvent::Unrecognized, DecodedEvent::Event)
     }

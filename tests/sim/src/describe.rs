@@ -226,6 +226,7 @@ pub(crate) fn command(command: &Command) -> String {
         Some(Kind::PutMaintenance(put)) => format!("PutMaintenance {}", put.machines.len()),
         Some(Kind::PutMasters(put)) => format!("PutMasters {}", put.masters.len()),
         Some(Kind::RemoveMaster(remove)) => format!("RemoveMaster {}", remove.node_id),
+        Some(Kind::EndResize(_)) => "EndResize".to_owned(),
         Some(Kind::PutState(put)) => format!("PutState {}", put.records.len()),
         Some(Kind::PutFormat(put)) => format!("PutFormat {}", put.format),
         None => "nothing".to_owned(),

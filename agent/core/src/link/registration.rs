@@ -64,6 +64,7 @@ impl Core {
             task_digest: digest.map(|digest| digest.as_bytes().to_vec().into()).unwrap_or_default(),
             reports_ended_frameworks: true,
             lists_completed_tasks: true,
+            resizes_tasks: true,
             ..self.identity.registration()
         };
         self.output.send(id, agent_to_master::Message::Register(Box::new(register)));

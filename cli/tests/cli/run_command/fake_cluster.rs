@@ -294,6 +294,13 @@ impl master::operator_server::Operator for FakeOperator {
         Err(Status::not_found("no task here"))
     }
 
+    async fn resize_task(
+        &self,
+        _: Request<master::ResizeTaskRequest>,
+    ) -> Result<Response<master::ResizeTaskResponse>, Status> {
+        Err(Status::not_found("no task here"))
+    }
+
     async fn issue_agent_token(
         &self,
         _: Request<master::IssueAgentTokenRequest>,

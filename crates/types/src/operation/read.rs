@@ -42,7 +42,7 @@ pub(super) fn read(operation: &v1::offer::Operation) -> Result<ResourceOperation
         Type::CreateDisk | Type::DestroyDisk => {
             Err(Fault::NeedsProvider { kind: kind.as_str_name() })
         }
-        Type::Launch | Type::LaunchGroup | Type::Unknown => {
+        Type::Launch | Type::LaunchGroup | Type::Resize | Type::Unknown => {
             Err(Fault::NotResourceOperation(kind.as_str_name()))
         }
     }

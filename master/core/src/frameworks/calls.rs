@@ -156,7 +156,7 @@ impl Master {
                         .to_owned(),
                 ));
             }
-            Some(Type::Unknown) | None => {
+            Some(Type::Unknown | Type::Commit | Type::Resize) | None => {
                 return Err(Refusal::NotImplemented(format!(
                     "call type {} is unknown",
                     call.r#type.unwrap_or_default()

@@ -60,6 +60,7 @@ impl Operation {
             info: Some(self.info.clone()),
             launch_term: self.order.term,
             launch_sequence: self.order.sequence,
+            outcome: None,
         }
     }
 

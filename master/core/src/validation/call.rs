@@ -34,6 +34,8 @@ pub fn scheduler_call(call: &Call) -> Result<(), String> {
         Type::Message => Some(("message", call.message.is_some())),
         Type::Request => Some(("request", call.request.is_some())),
         Type::UpdateFramework => Some(("update_framework", call.update_framework.is_some())),
+        Type::Commit => Some(("commit", call.commit.is_some())),
+        Type::Resize => Some(("resize", call.resize.is_some())),
         // These call types need no body.
         Type::Teardown | Type::Revive | Type::Suppress | Type::Unknown => None,
     };

@@ -162,6 +162,7 @@ impl Master {
                     | OperationType::ShrinkVolume
                     | OperationType::CreateDisk
                     | OperationType::DestroyDisk
+                    | OperationType::Resize
                     | OperationType::Unknown,
                 )
                 | None => self.operate(now, transaction, operation),

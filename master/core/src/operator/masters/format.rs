@@ -11,6 +11,7 @@
 //! | 1 | everything that is not named below |
 //! | 2 | the format itself ([`PutFormat`]), [`Feature::MasterVersions`], [`Feature::Digests`] |
 //! | 3 | [`Feature::FrameworkState`], [`Feature::GracefulDrains`] |
+//! | 4 | [`Feature::Resize`] |
 //!
 //! To add a command or field: extend this table, raise [`NEWEST_FORMAT`] (once per release), add a
 //! [`Feature`], and check [`Master::supports`] before writing it. This includes new fields of existing
@@ -26,7 +27,7 @@ use crate::operator::Outcome;
 use crate::registry::Registry;
 
 /// The newest format that this release understands.
-pub const NEWEST_FORMAT: u32 = 3;
+pub const NEWEST_FORMAT: u32 = 4;
 
 /// The format assumed for clusters and masters that do not report a format.
 pub const FIRST_FORMAT: u32 = 1;
@@ -44,6 +45,8 @@ pub(super) enum Feature {
     FrameworkState,
     /// A drain can have a `move_timeout`. An older leader would kill the tasks at once.
     GracefulDrains,
+    /// The registry stores resizes of tasks.
+    Resize,
 }
 
 impl Feature {
@@ -51,6 +54,7 @@ impl Feature {
         match self {
             Self::MasterVersions | Self::Digests => 2,
             Self::FrameworkState | Self::GracefulDrains => 3,
+            Self::Resize => 4,
         }
     }
 }
@@ -111,6 +115,11 @@ impl Master {
     /// Returns whether a drain may wait for frameworks.
     pub(crate) fn supports_graceful_drains(&self) -> bool {
         self.supports(Feature::GracefulDrains)
+    }
+
+    /// Returns whether tasks may be resized.
+    pub(crate) fn supports_resize(&self) -> bool {
+        self.supports(Feature::Resize)
     }
 
     /// Returns the log position that must be committed before agents may use the features of the current format.
