@@ -31,6 +31,7 @@ const PURE: &[&str] = &[
     "mezzo-agent-container",
     "mezzo-agent-core",
     "mezzo-marathon-model",
+    "mezzo-services-core",
 ];
 
 /// Crates for I/O, clocks, randomness and threads. A name also matches as a prefix: `tokio` bans `tokio-util`.

@@ -80,6 +80,11 @@ actions! {
     PruneImages "prune_images" "images",
     ViewApps "view_apps" "apps",
     ManageApps "manage_apps" "apps",
+    ViewServices "view_services" "services",
+    ViewServiceSecrets "view_service_secrets" "services",
+    ManageServices "manage_services" "services",
+    ForceServices "force_services" "services",
+    UploadServicePackages "upload_service_packages" "services",
     StoreState "store_state" "namespaces",
     ManageMasters "manage_masters" "masters",
 }

@@ -1,0 +1,1 @@
+//! The service scheduler's sans-IO engine: packages, nodes and plans.
