@@ -159,7 +159,12 @@ impl Containerizer {
             Err(error) => return fail(LaunchStage::Sandbox, chain(&error)),
         };
         match ContainerTask::new(&self.shared, id.clone(), paths.sandbox) {
-            Some(task) => self.spawn(task.launch(spec)),
+            Some(task) => {
+                if spec.is_pod() {
+                    self.shared.pods.add(id.clone());
+                }
+                self.spawn(task.launch(spec));
+            }
             None => fail(
                 LaunchStage::Task,
                 format!(
@@ -232,7 +237,7 @@ impl Containerizer {
                 return; // No container can have this invalid id.
             }
             mezzo_fault_points::hit!("agent.forget.exit_file");
-            for path in [shared.context_path(&id), shared.exit_path(&id)] {
+            for path in [shared.context_path(&id), shared.exit_path(&id), shared.pods.path(&id)] {
                 if let Err(e) = fs::remove_file(&path)
                     && e.kind() != io::ErrorKind::NotFound
                 {

@@ -5,9 +5,9 @@
 //! 2. [`prepare`](prepare::prepare) validates the task, lets the isolators plan, creates the sandbox and fetches URIs.
 //! 3. [`isolate`](start::isolate) creates the cgroup and lets the isolators act. [`ProvisionJob`] runs at the same time
 //!    as steps 2 and 3.
-//! 4. [`start`](start::start) sends the request to the launcher.
+//! 4. [`start`](start::start) sends the request to the launcher. A pod skips this step.
 //!
-//! Each step declares the services that it needs. Only this file takes them from [`Shared`].
+//! Each step declares the services that it needs. Only this file and `parent` take them from [`Shared`].
 
 mod command;
 mod environment;
@@ -17,6 +17,7 @@ mod logs;
 mod mounts;
 mod network;
 mod network_files;
+mod parent;
 mod prepare;
 mod provision;
 mod pull;
@@ -67,7 +68,7 @@ pub(crate) async fn launch(
     cancellation: CancellationToken,
 ) -> Result<SentRequest, LaunchError> {
     let spec = Arc::new(spec);
-    let request = ContainerRequest::parse(spec.container()).map_err(invalid_task)?;
+    let mut request = ContainerRequest::parse(spec.container()).map_err(invalid_task)?;
     settings::check_privileged(&request, shared.config.allow_privileged).map_err(invalid_task)?;
     let services = pull::Services {
         images: shared.provisioner.images(),
@@ -77,14 +78,14 @@ pub(crate) async fn launch(
     };
     let images =
         unless_cancelled(&cancellation, pull::pull_images(&services, &spec, &request)).await??;
-    let attach = Box::pin(shared.networks.attach(&shared.config, &spec, &request));
-    let network = unless_cancelled(&cancellation, attach).await??;
+    let join = Box::pin(parent::join(&shared, &spec, &mut request));
+    let (parent, network) = unless_cancelled(&cancellation, join).await??;
     if let Some(networks) = network.as_ref().map(|own| network_infos(&own.attachment)) {
         shared
             .emit(ContainerEvent::Attached { container: spec.container_id.clone(), networks })
             .await;
     }
-    let launch = Arc::new(ValidatedLaunch { request, images, network });
+    let launch = Arc::new(ValidatedLaunch { request, images, network, parent });
     admit_to_disks(&shared, &spec, &launch).await?;
 
     // Wait for the container's GPUs, which a container that is being destroyed may still hold.
@@ -128,6 +129,9 @@ pub(crate) async fn launch(
                 .await?
         };
         let (isolated, user_namespace) = (isolated.await, provisioning.finish().await);
+        if spec.is_pod() {
+            return start::open_pod(&shared.pods, isolated?);
+        }
         unless_cancelled(
             &cancellation,
             start::start(&services, isolated?, user_namespace?, &cancellation),

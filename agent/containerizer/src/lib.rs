@@ -20,6 +20,7 @@
 //! | [`disks`] | Limits on the space that those files take |
 //! | `provisioner` | Protects the images in use from garbage collection, and creates writable layers |
 //! | `networks` | Network namespaces, addresses and port mappings |
+//! | `pods` | Containers without a process, whose tasks have their own containers |
 //! | `checks` | Health checks |
 //! | [`host`] | Clock, memory and directories of the host |
 
@@ -44,6 +45,7 @@ mod lifecycle;
 mod mailbox;
 mod networks;
 mod paths;
+mod pods;
 mod process;
 mod provisioner;
 mod recover;

@@ -41,6 +41,8 @@ pub(crate) enum State {
     /// The launch request was sent to the launcher, which has not reported yet whether the command started.
     Requested,
     Running(Process),
+    /// The container is a pod, which has no command, and is ready for its tasks.
+    Pod,
     Ended,
 }
 
@@ -169,7 +171,8 @@ impl ContainerTask {
         self.state = state;
         let process = if let State::Running(process) = state { Some(process) } else { None };
         self.shared.containers.set_process(&self.id, process);
-        self.breach = match process.and_then(|_| self.container()) {
+        let is_live = process.is_some() || state == State::Pod;
+        self.breach = match self.container().filter(|_| is_live) {
             Some(container) => self.shared.isolators.watch(&container),
             None => Box::pin(future::pending()),
         };

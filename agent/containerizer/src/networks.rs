@@ -1,11 +1,12 @@
 //! Gives containers their own network namespaces, with `mezzo-agent-network`.
 
 use std::collections::HashSet;
-use std::fmt;
+use std::fs::File;
 use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroU64;
 use std::os::fd::OwnedFd;
 use std::sync::{Arc, OnceLock};
+use std::{fmt, io};
 
 use mezzo_access::ExecutorTokens;
 use mezzo_agent_container::{ContainerSpec, LaunchStage};
@@ -20,8 +21,8 @@ use mezzo_types::{
     ContainerId, ContainerRequest, NO_NETWORK, NetworkMode, NetworkRequest, PortProtocol,
 };
 
-use crate::ContainerizerConfig;
 use crate::launch::LaunchError;
+use crate::{Container, ContainerizerConfig};
 
 /// Subdirectory of the runtime directory for the network namespaces.
 const NAMESPACES: &str = "netns";
@@ -70,6 +71,31 @@ pub(crate) struct OwnNetwork {
     pub(crate) namespace: Arc<OwnedFd>,
 }
 
+impl OwnNetwork {
+    fn new(settings: &NetworkSettings, mut attachment: Attachment, namespace: OwnedFd) -> Self {
+        if !settings.serves_dns {
+            // Keep only the servers that a CNI plugin has named.
+            let is_bridged =
+                attachment.interfaces.iter().any(|interface| interface.network == BRIDGE);
+            attachment.dns.nameservers.retain(|server| !is_bridged && !server.is_loopback());
+        }
+        OwnNetwork { attachment, namespace: Arc::new(namespace) }
+    }
+
+    /// Returns the request that a container with the same networks would make, without port mappings.
+    pub(crate) fn mode(&self) -> NetworkMode {
+        let request = |interface: &Interface| NetworkRequest {
+            name: interface.network.clone(),
+            port_mappings: Vec::new(),
+            labels: Vec::new(),
+        };
+        match self.attachment.interfaces.as_slice() {
+            [] => NetworkMode::None,
+            interfaces => NetworkMode::Attached(interfaces.iter().map(request).collect()),
+        }
+    }
+}
+
 /// The network namespaces of all containers. Empty until [`recover`](Self::recover) has run.
 #[derive(Debug, Default)]
 pub(crate) struct ContainerNetworks(OnceLock<Networks>);
@@ -100,10 +126,13 @@ impl ContainerNetworks {
             return Ok(None);
         }
         let stage = LaunchStage::Network;
-        request
-            .network
-            .check_host_ports(&spec.resources.ports())
-            .map_err(LaunchError::at_stage(stage))?;
+        // A pod may map the ports of its tasks, which only the master can verify.
+        if !spec.is_pod() {
+            request
+                .network
+                .check_host_ports(&spec.resources.ports())
+                .map_err(LaunchError::at_stage(stage))?;
+        }
         let Some((networks, settings)) = self.0.get().zip(config.networks.as_ref()) else {
             return Err(LaunchError {
                 stage,
@@ -117,22 +146,38 @@ impl ContainerNetworks {
                 inbound_bytes_per_second: bytes(request.bandwidth.ingress_bits_per_second),
                 outbound_bytes_per_second: bytes(request.bandwidth.egress_bits_per_second),
             },
-            api_port: spec.executor().map(|_| settings.api_port),
+            api_port: spec.executor().filter(|_| !spec.is_pod()).map(|_| settings.api_port),
+            pin: spec.is_pod(),
         };
         let attached = networks.attach(spec.container_id.as_str(), request).await;
-        let (mut attachment, namespace) = attached.map_err(LaunchError::at_stage(stage))?;
-        if !settings.serves_dns {
-            // Keep only the servers that a CNI plugin has named.
-            let is_bridged =
-                attachment.interfaces.iter().any(|interface| interface.network == BRIDGE);
-            attachment.dns.nameservers.retain(|server| !is_bridged && !server.is_loopback());
-        }
-        Ok(Some(OwnNetwork { attachment, namespace: Arc::new(namespace) }))
+        let (attachment, namespace) = attached.map_err(LaunchError::at_stage(stage))?;
+        Ok(Some(OwnNetwork::new(settings, attachment, namespace)))
+    }
+
+    /// Opens the namespace of `parent` for a nested container. Returns `None` for the host's network.
+    pub(crate) fn join(
+        &self,
+        config: &ContainerizerConfig,
+        parent: &Container,
+    ) -> io::Result<Option<OwnNetwork>> {
+        let Some((attachment, settings)) =
+            self.attachment(&parent.id).zip(config.networks.as_ref())
+        else {
+            return Ok(None);
+        };
+        let namespace = match parent.process {
+            Some(process) => process.open_namespace("net")?,
+            None => {
+                File::open(config.runtime_dir.join(NAMESPACES).join(parent.id.as_str()))?.into()
+            }
+        };
+        Ok(Some(OwnNetwork::new(settings, Attachment { api: None, ..attachment }, namespace)))
     }
 
     /// Returns the addresses of a container, or `None` if it is on the host's network.
     pub(crate) fn attachment(&self, id: &ContainerId) -> Option<Attachment> {
-        self.0.get()?.attachment(id.as_str())
+        // A nested container uses the network of its outermost ancestor.
+        self.0.get()?.attachment(id.as_str().split('.').next()?)
     }
 
     /// Releases the addresses and host ports of a container, if it has any.

@@ -49,6 +49,18 @@ impl Process {
         Ok((!pidfd.wait(Some(Duration::ZERO))?).then_some(pidfd))
     }
 
+    /// Opens a namespace of the process, such as `net`.
+    pub(crate) fn open_namespace(self, name: &str) -> io::Result<OwnedFd> {
+        self.open_proc_file(&format!("ns/{name}"), File::options().read(true)).map(OwnedFd::from)
+    }
+
+    /// Opens a file in the directory `/proc/PID`. Fails if the process has ended.
+    pub(crate) fn open_proc_file(self, path: &str, options: &fs::OpenOptions) -> io::Result<File> {
+        let file = options.open(format!("/proc/{}/{path}", self.pid));
+        // Check afterwards, because the pid may have been reused.
+        self.open()?.ok_or_else(|| io::Error::other("the container has ended")).and(file)
+    }
+
     /// Finds the init of a container whose launcher died during the launch. Returns `None` if the init does not exist,
     /// or not yet.
     pub(crate) fn find_init(cgroup: &ContainerCgroup) -> Option<Self> {

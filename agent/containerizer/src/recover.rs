@@ -39,6 +39,7 @@ impl RecoveredContainer {
         match self.observed {
             ObservedState::NotStarted | ObservedState::Failed { .. } => State::NotStarted,
             ObservedState::Launching => State::Requested,
+            ObservedState::Running { pid: 0, .. } => State::Pod,
             ObservedState::Running { pid, start_time_ticks, .. } => {
                 State::Running(Process { pid, start_time_ticks })
             }
@@ -130,7 +131,12 @@ fn find_all(
             .map_err(|source| StartError::Inspect { container: id.to_owned(), source })
     });
     let recovered = recovered.collect::<Result<_, _>>()?;
-    for dir in [shared.exit_dir(), shared.context_dir(), shared.old_context_dir()] {
+    for dir in [
+        shared.exit_dir(),
+        shared.context_dir(),
+        shared.old_context_dir(),
+        shared.pods.directory.clone(),
+    ] {
         remove_stale_files(&dir, &ids);
     }
     Ok(recovered)
@@ -157,8 +163,13 @@ fn find(
     listed: Option<&launcher::Container>,
 ) -> Result<RecoveredContainer, BoxError> {
     let cgroup = shared.cgroups.find(id.as_str())?;
+    let is_pod = listed.is_none() && shared.pods.recover(&id);
     let observed = match listed {
         Some(entry) => observed_by_launcher(entry),
+        None if is_pod && cgroup.is_some() => {
+            ObservedState::Running { pid: 0, start_time_ticks: 0, limitation: None }
+        }
+        None if is_pod => ObservedState::Ended { exit: CommandExit::Unknown, limitation: None },
         None => observe_without_launcher(shared, &id, record, cgroup.as_ref())?,
     };
     if let Some(record) = record {
@@ -167,17 +178,25 @@ fn find(
     let sandbox = record.map(|record| PathBuf::from(&record.sandbox));
     if let Some(cgroup) = cgroup {
         let process = match observed {
-            ObservedState::Running { pid, start_time_ticks, .. } => {
+            ObservedState::Running { pid, start_time_ticks, .. } if !is_pod => {
                 Some(Process { pid, start_time_ticks })
             }
             _ => None,
         };
         let layer = shared.provisioner.writable_layer(&id);
         let privileged = layer.as_ref().is_some_and(|layer| layer.is_privileged);
+        // Containers are found in the order of their ids, so a pod precedes its tasks.
+        let parent = id.parent().and_then(|parent| shared.containers.get(&parent));
+        let pod_ports = parent.map(|parent| parent.demand.resources.ports()).unwrap_or_default();
         shared.containers.insert(Container {
             id: id.clone(),
             principal: record.map(|record| record.principal.clone()).unwrap_or_default(),
-            demand: ContainerDemand { privileged, ..record.map(demand).unwrap_or_default() },
+            demand: ContainerDemand {
+                privileged,
+                is_pod,
+                pod_ports,
+                ..record.map(demand).unwrap_or_default()
+            },
             cgroup,
             sandbox: sandbox.clone(),
             rootfs: layer.map_or_else(|| HOST_ROOTFS.into(), |layer| layer.path),

@@ -5,6 +5,9 @@
 //! and `runs/latest` is a symbolic link to the newest run. The sandbox and its contents belong to the task's user, and
 //! the directories above it to the agent. Symbolic links that a task creates never lead the agent out of the sandbox.
 //!
+//! The sandbox of a nested container is `runs/<parent>.<child>`. Mesos puts it inside the parent's sandbox, where the
+//! parent could replace it.
+//!
 //! - `log`, `rotation`: output is rotated by size while the task writes it.
 //! - `collector`, `removal`: sandboxes of ended runs are removed by age and free disk space.
 //! - `beneath`, `changes`: safely reading and following files that a hostile task controls.
@@ -193,7 +196,9 @@ impl Sandbox {
         set_owner(&directory, &path, owner)?;
         let stdout = create_output_file(&directory, &path, "stdout", owner)?;
         let stderr = create_output_file(&directory, &path, "stderr", owner)?;
-        update_latest_link(runs, ids.container.as_str())?;
+        if ids.container.parent().is_none() {
+            update_latest_link(runs, ids.container.as_str())?;
+        }
         Ok(Sandbox { path, directory, stdout, stderr })
     }
 

@@ -27,6 +27,7 @@ use crate::launch_limits::LaunchLimits;
 use crate::launcher_link::LauncherLink;
 use crate::mailbox::Mailboxes;
 use crate::networks::ContainerNetworks;
+use crate::pods::Pods;
 use crate::provisioner::Provisioner;
 use crate::sandbox::{SANDBOXES, Sandboxes};
 use crate::visibility::{create_top_directory, unfetchable_paths};
@@ -58,6 +59,7 @@ const REMOVALS_AT_ONCE: usize = 4;
 pub(crate) struct Shared {
     pub(crate) config: ContainerizerConfig,
     pub(crate) containers: Containers,
+    pub(crate) pods: Pods,
     pub(crate) cgroups: Arc<Cgroups>,
     pub(crate) accounts: Accounts,
     /// The containers that recovery found, kept until the end of the agent's startup. eBPF accounting is then
@@ -144,6 +146,7 @@ impl Shared {
         let accounts = Accounts::new(config.accounts.clone(), &cgroups);
         Ok(Shared {
             containers: Containers::default(),
+            pods: Pods::new(&config.runtime_dir),
             recovered_accounts: Mutex::default(),
             device_access: DeviceAccess::new(accounts.clone(), Arc::clone(&cgroups)),
             accounts,

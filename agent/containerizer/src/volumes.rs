@@ -16,6 +16,7 @@
 //!
 //! - `disks`: the check that other users cannot redirect these paths;
 //! - `link`: a task's volumes in its sandbox;
+//! - `parent`: the directories that the tasks of a pod share;
 //! - `named`, `host_paths`: volumes that are not resources;
 //! - `visible`: the volumes that a container sees; `live_mount`: mounts a volume into a running container.
 
@@ -24,6 +25,7 @@ mod host_paths;
 mod link;
 mod live_mount;
 mod named;
+mod parent;
 mod remover;
 mod visible;
 
@@ -43,9 +45,10 @@ use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 pub use self::disks::{DiskError, check_disks};
 pub use self::host_paths::AllowedHostPaths;
 pub(crate) use self::host_paths::{HostPath, HostPathError};
-pub(crate) use self::link::{PersistentVolume, claim, link, put_link};
+pub(crate) use self::link::{PersistentVolume, claim, link, list, put_link};
 pub(crate) use self::live_mount::mount_into_container;
 pub(crate) use self::named::{fill_named, list_named, named_path, open_named};
+pub(crate) use self::parent::{share_directory, share_volume};
 use self::remover::Remover;
 pub(crate) use self::visible::Visibility;
 pub use self::visible::VolumeRoot;

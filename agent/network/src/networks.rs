@@ -145,7 +145,7 @@ impl Shared {
         resources.host_ports = host_ports::reserve_all(&request).await?;
         let record = &mut resources.record;
         let uses_cni = request.networks.iter().any(|network| network.name != BRIDGE);
-        let needs_pin = uses_cni || request.api_port.is_some();
+        let needs_pin = request.pin || uses_cni || request.api_port.is_some();
         let namespace = create_namespace(needs_pin.then(|| self.namespace_dir.join(id))).await?;
         let (mut attachment, namespace) = if uses_cni {
             record.cni = self.cni.plan(&request).await?;

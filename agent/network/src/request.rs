@@ -27,6 +27,8 @@ pub struct Request {
     pub bandwidth: Bandwidth,
     /// Port on which [`Services::serve_api`](crate::Services::serve_api) listens inside the namespace, if any.
     pub api_port: Option<u16>,
+    /// Keeps the namespace alive without a process, as a file that has the container's id as its name.
+    pub pin: bool,
 }
 
 impl Request {

@@ -37,7 +37,7 @@ pub(super) struct State {
     /// The writable layers of the container's images.
     pub(super) layers: Option<Tree>,
     pub(super) volumes: Vec<Arc<Volume>>,
-    /// `None` while the agent prepares the sandbox, for example by fetching files.
+    /// `None` for a pod, and while the agent prepares the sandbox, for example by fetching files.
     pub(super) cgroup: Option<ContainerCgroup>,
     /// True from a restart of the agent until the first measurement.
     pub(super) needs_repair: bool,

@@ -18,6 +18,7 @@ use super::tree::Tree;
 use super::volume::Volume;
 use super::{Disks, lock};
 use crate::Container;
+use crate::cgroups::ContainerCgroup;
 use crate::isolators::{BoxError, Breach, IsolationPlan, Isolator};
 
 #[async_trait]
@@ -51,7 +52,7 @@ impl Isolator for Disks {
         let Some(account) = self.account(&container.id) else { return Ok(()) };
         self.set_persistent_volumes(&account, container);
         account.snapshot().volumes.iter().for_each(|volume| volume.begin_use(&container.id));
-        lock(&account.state).cgroup = Some(container.cgroup.clone());
+        lock(&account.state).cgroup = writers(container);
         Ok(account.reallocate(&container.demand.resources)?)
     }
 
@@ -119,11 +120,16 @@ impl Disks {
             is_exempt: stored.is_none(),
             sandbox: Some((tree(sandbox), marker)),
             layers: layers.exists().then(|| tree(&layers)),
-            cgroup: Some(container.cgroup.clone()),
+            cgroup: writers(container),
             needs_repair: true,
             ..State::default()
         }
     }
+}
+
+/// Returns the cgroup of the processes that write the container's files. The files of a pod have no such single cgroup.
+fn writers(container: &Container) -> Option<ContainerCgroup> {
+    (!container.demand.is_pod).then(|| container.cgroup.clone())
 }
 
 /// Finds the named volumes of a recovered container among its mounts, because its record does not list them.

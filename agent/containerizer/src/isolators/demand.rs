@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use mezzo_proto::v1;
-use mezzo_types::{IoLimits, Resources, Scalar};
+use mezzo_types::{IoLimits, Ranges, Resources, Scalar};
 
 use super::SystemCalls;
 
@@ -32,6 +32,10 @@ pub struct ContainerDemand {
     pub privileged: bool,
     /// The container has its own network namespace.
     pub own_network: bool,
+    /// The container is a pod, so its cgroup stays empty.
+    pub is_pod: bool,
+    /// Ports of the container's pod, which all tasks of the pod may bind.
+    pub pod_ports: Ranges,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

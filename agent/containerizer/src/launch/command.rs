@@ -7,7 +7,7 @@ use mezzo_proto::v1;
 use mezzo_types::ContainerRequest;
 
 /// A program and its arguments.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct CommandLine {
     pub(crate) program: OsString,
     /// The arguments, including `argv[0]`.

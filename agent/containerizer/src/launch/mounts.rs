@@ -13,7 +13,6 @@ use mezzo_agent_sys::FileAccess;
 use mezzo_types::{ContainerRequest, TmpfsRequest, VolumeRequest, VolumeSource};
 use tokio_util::sync::CancellationToken;
 
-use crate::ContainerizerConfig;
 use crate::host::device_node::{device_at, is_in_device_directory};
 use crate::host::proc_mounts::ProcMounts;
 use crate::host::real_path::real_path;
@@ -22,6 +21,7 @@ use crate::provisioner::Provisioner;
 use crate::sandbox::FileOwner;
 use crate::visibility::private_paths;
 use crate::volumes::{self, HostPath, HostPathError, PersistentVolume};
+use crate::{Container, ContainerizerConfig};
 
 /// Host id of the user `nobody` of a container.
 const OVERFLOW_ID: u32 = HOST_ID_OF_ROOT + 65_534;
@@ -41,6 +41,7 @@ pub(super) struct Sources<'a> {
     pub(super) provisioner: &'a Provisioner,
     pub(super) proc_mounts: &'a ProcMounts,
     pub(super) spec: &'a ContainerSpec,
+    pub(super) parent: Option<&'a Container>,
     pub(super) request: &'a ContainerRequest,
     pub(super) cancellation: &'a CancellationToken,
     /// The image of the root file system.
@@ -81,7 +82,13 @@ impl Sources<'_> {
                         self.sandbox_path(path)
                     })
                 }
-                VolumeSource::ParentSandboxPath(_) => Err("the container has no parent".into()),
+                VolumeSource::ParentSandboxPath(path) => {
+                    mounts.push(
+                        self.in_parent(path, target, read_only)
+                            .map_err(|source| MountError { target: target.clone(), source })?,
+                    );
+                    continue;
+                }
                 VolumeSource::Named { name, copy } => {
                     self.named_volume(name, target, *copy, read_only)
                 }
@@ -126,6 +133,28 @@ impl Sources<'_> {
             return Err(HostPathError::ShowsProcesses(path.into()).into());
         }
         Ok(host_path)
+    }
+
+    /// Mounts a path of the parent's sandbox, which may be in one of the parent's persistent volumes.
+    fn in_parent(&self, path: &str, target: &str, read_only: bool) -> Result<Mount, BoxError> {
+        let parent = self.parent.ok_or("the container has no parent")?;
+        let mount = |source, read_only| {
+            Mount::new(target, MountSource::Path(path_bytes(source)), read_only)
+        };
+        let volumes = volumes::list(&self.config.work_dir, &parent.demand.resources)?;
+        let Some((volume, rest)) = volume_at(&volumes, path) else {
+            let sandbox =
+                parent.sandbox.as_ref().ok_or("the parent has no sandbox")?.canonicalize()?;
+            volumes::share_directory(&sandbox, Path::new(path), self.owner)?;
+            return Ok(mount(sandbox.join(path), read_only));
+        };
+        let read_only = read_only || volume.read_only;
+        if !read_only {
+            volumes::share_volume(volume, self.owner)?;
+        }
+        let source_inode = volume.look_up(rest, self.user(), self.request.has_user_namespace())?;
+        let source = volume.path.canonicalize()?.join(rest).components().collect();
+        Ok(Mount { source_inode, ..mount(source, read_only) })
     }
 
     fn user(&self) -> FileAccess<'_> {

@@ -12,6 +12,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::environment::{add_library_directory, environment, image_variables};
 use super::mounts::Sources;
+use super::parent::Parent;
 use super::settings::{self, Policy};
 use super::{CommandLine, LaunchError, User, logs, network, rootfs, secret_files};
 use crate::disks::Disks;
@@ -42,6 +43,7 @@ pub(super) struct ValidatedLaunch {
     pub(super) images: Vec<Image>,
     /// `None` on the host's network.
     pub(super) network: Option<OwnNetwork>,
+    pub(super) parent: Option<Parent>,
 }
 
 impl ValidatedLaunch {
@@ -70,6 +72,7 @@ pub(super) fn prepare(
 ) -> Result<PreparedLaunch, LaunchError> {
     let (config, request, (image, _)) = (services.config, &launch.request, launch.split_images());
     let (command, user) = match image {
+        _ if spec.is_pod() => (Ok(CommandLine::default()), Ok(User::of_pod())),
         Some(image) => (
             CommandLine::in_image(spec.command(), request, image.config()),
             User::in_image(spec, request, image),
@@ -80,7 +83,7 @@ pub(super) fn prepare(
         ),
     };
     let (command, user) = (command.map_err(invalid_task)?, user.map_err(invalid_task)?);
-    let demand = demand(&config.isolation_options.gpus, spec, request, &user)?;
+    let demand = demand(&config.isolation_options.gpus, spec, launch, &user)?;
     let mut plan = services.isolators.prepare(&demand).map_err(invalid_task)?;
     let process = &mut plan.process;
     let policy = Policy { allow_privileged: config.allow_privileged, is_root: user.is_root() };
@@ -108,7 +111,9 @@ pub(super) fn prepare(
     }
     // Set up the volumes before fetching files. A fetched archive could otherwise put a symbolic link at a volume's
     // path that leads out of the sandbox.
-    add_file_systems(services, spec, launch, &sandbox, owner, &mut plan, cancellation)?;
+    if !spec.is_pod() {
+        add_file_systems(services, spec, launch, &sandbox, owner, &mut plan, cancellation)?;
+    }
     let visible_path = if image.is_some() { Path::new(SANDBOX_IN_IMAGE) } else { &sandbox.path };
     plan.process.secrets = secret_files::set_up(
         spec,
@@ -150,7 +155,7 @@ pub(super) fn prepare(
 fn demand(
     gpus: &Gpus,
     spec: &ContainerSpec,
-    request: &ContainerRequest,
+    ValidatedLaunch { request, parent, .. }: &ValidatedLaunch,
     user: &User,
 ) -> Result<ContainerDemand, LaunchError> {
     // Only a command task can have limits above its requested resources (`TaskInfo.limits`). For an executor's
@@ -172,6 +177,11 @@ fn demand(
         privileged: request.privileged,
         io: request.io_limits,
         own_network: request.network != NetworkMode::Host,
+        is_pod: spec.is_pod(),
+        pod_ports: parent
+            .as_ref()
+            .map(|parent| parent.container.demand.resources.ports())
+            .unwrap_or_default(),
         ..demand
     })
 }
@@ -235,6 +245,7 @@ fn add_file_systems(
     let (persistent_volumes, devices, groups) =
         (&persistent_volumes, &plan.grant.devices, &plan.process.groups);
     let sources = Sources {
+        parent: launch.parent.as_ref().map(|parent| &*parent.container),
         config,
         provisioner,
         proc_mounts,

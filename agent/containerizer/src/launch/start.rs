@@ -26,6 +26,7 @@ use crate::device_guard::DeviceAccess;
 use crate::isolators::{IsolationPlan, Isolators};
 use crate::launcher_link::LauncherLink;
 use crate::mailbox::Message;
+use crate::pods::{Pod, Pods};
 use crate::sandbox::Sandbox;
 use crate::{Container, Process, visibility};
 
@@ -103,6 +104,13 @@ pub(super) async fn start(
         attach(services.isolators, &container, pid_receiver, socket).await?;
     }
     Ok(SentRequest { launcher: Arc::downgrade(&client), command })
+}
+
+/// Completes the launch of a pod, which has no command.
+pub(super) fn open_pod(pods: &Pods, pod: IsolatedContainer) -> Result<SentRequest, LaunchError> {
+    let hostname = pod.plan.process.hostname;
+    pods.set_ready(&pod.container.id, Pod { hostname }).map_err(isolation_error)?;
+    Ok(SentRequest::default())
 }
 
 /// Applies all limits that can be set before the container has a process. Creates the container's cgroup first if

@@ -87,6 +87,13 @@ impl User {
         Ok(user)
     }
 
+    /// Returns the owner of a pod's files: root of the containers, which has no privileges on the host. The master
+    /// authorizes only the users of the pod's tasks.
+    pub(super) fn of_pod() -> Self {
+        let id = HOST_ID_OF_ROOT;
+        User { name: "root".to_owned(), uid: id, gid: id, groups: vec![id], home: "/".to_owned() }
+    }
+
     /// Returns whether this is root of the host or root of a user namespace.
     pub(super) fn is_root(&self) -> bool {
         matches!(self.uid, 0 | HOST_ID_OF_ROOT)

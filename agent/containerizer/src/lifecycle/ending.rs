@@ -69,6 +69,7 @@ impl ContainerTask {
     pub(super) async fn destroy(mut self) {
         // The exit that this kill causes must not be reported as a breach of a limit.
         self.limitation_reported = true;
+        self.shared.pods.remove(&self.id);
         self.checks.shutdown().await;
         self.kill().await;
         destroy::destroy(&self.shared, &self.id).await;

@@ -19,7 +19,15 @@ impl ContainerTask {
     /// Launches the container and supervises it until it is destroyed.
     pub(crate) async fn launch(mut self, spec: ContainerSpec) {
         let cancellation = CancellationToken::new();
+        let is_pod = spec.is_pod();
         match self.run_pipeline(spec, &cancellation).await {
+            Ok(_) if is_pod => {
+                self.set_state(State::Pod);
+                let container = self.id.clone();
+                self.shared
+                    .emit(ContainerEvent::Started { container, pid: 0, start_time_ticks: 0 })
+                    .await;
+            }
             Ok(launcher_events) => {
                 self.set_state(State::Requested);
                 for event in launcher_events {
@@ -103,6 +111,8 @@ impl ContainerTask {
         self.shared
             .emit(ContainerEvent::LaunchFailed { container: self.id.clone(), stage, message })
             .await;
+        // The tasks of a pod fail only now, so that the cause is reported first.
+        self.shared.pods.remove(&self.id);
     }
 
     /// Finds out whether the command started, after the launcher or its zygote (the template process that containers

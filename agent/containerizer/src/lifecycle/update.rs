@@ -44,7 +44,8 @@ impl Update {
         let demand = ContainerDemand::new(self.resources, &BTreeMap::new())?
             .with_gpus(shared.gpus().gpus_of(&id))?;
         let ContainerDemand { privileged, own_network, .. } = container.demand;
-        let demand = ContainerDemand { privileged, own_network, ..demand };
+        let pod_ports = container.demand.pod_ports.clone();
+        let demand = ContainerDemand { privileged, own_network, pod_ports, ..demand };
         let grant = shared.isolators.prepare(&demand)?.grant;
         let container = Container { demand, ..Arc::unwrap_or_clone(container) };
         shared.isolators.update(&container).await?;

@@ -51,6 +51,8 @@ pub(crate) struct PersistentVolume {
     /// Path on the host.
     pub(crate) path: PathBuf,
     pub(crate) read_only: bool,
+    /// True if several tasks can hold the resource at once.
+    pub(crate) shared: bool,
 }
 
 impl PersistentVolume {
@@ -89,7 +91,20 @@ pub(crate) fn claim(
     resources: &Resources,
     owner: FileOwner,
 ) -> Result<Vec<PersistentVolume>, LinkError> {
-    let mut claimed = Vec::new();
+    let volumes = list(work_dir, resources)?;
+    for PersistentVolume { path, shared, .. } in &volumes {
+        set_owner(path, *shared, owner)
+            .map_err(|source| LinkError::Volume { path: path.clone(), source })?;
+    }
+    Ok(volumes)
+}
+
+/// Returns the persistent volumes in `resources`.
+pub(crate) fn list(
+    work_dir: &Path,
+    resources: &Resources,
+) -> Result<Vec<PersistentVolume>, LinkError> {
+    let mut volumes = Vec::new();
     for volume in resources.persistent_volumes().iter() {
         let Some(mount) = volume.disk.as_ref().and_then(|disk| disk.volume.as_ref()) else {
             continue;
@@ -99,12 +114,10 @@ pub(crate) fn claim(
             return Err(LinkError::Path { path: container_path, rule });
         }
         let path = locate(work_dir, volume)?.path;
-        set_owner(&path, volume.shared, owner)
-            .map_err(|source| LinkError::Volume { path: path.clone(), source })?;
         let read_only = mount.mode == v1::volume::Mode::Ro as i32;
-        claimed.push(PersistentVolume { container_path, path, read_only });
+        volumes.push(PersistentVolume { container_path, path, read_only, shared: volume.shared });
     }
-    Ok(claimed)
+    Ok(volumes)
 }
 
 /// Links each volume at its container path in the sandbox. Blocks briefly.
