@@ -142,13 +142,8 @@ impl Calls {
 
     /// Queues a call without waiting for the response. Drops the call if the subscription has ended. Cancel-safe: if
     /// the future is dropped before it completes, the call has not been queued.
-    pub async fn queue(&self, mut call: Call) {
-        let name = name_of(&call);
-        call.framework_id = Some(self.framework_id.clone());
-        if let Ok(permit) = self.commands.reserve().await {
-            let (reply, _) = oneshot::channel();
-            permit.send(Command { name, call, reply });
-        }
+    pub async fn queue(&self, call: Call) {
+        drop(self.pipeline(call).await);
     }
 
     /// Acknowledges an operation status update.
@@ -293,17 +288,25 @@ impl Calls {
     }
 
     /// Sends any call, with the framework's id filled in.
-    pub async fn call(&self, mut call: Call) -> Result<(), CallError> {
+    pub async fn call(&self, call: Call) -> Result<(), CallError> {
+        self.pipeline(call).await.await
+    }
+
+    /// Like [`queue`](Self::queue), but returns a future for the response. Use it to send calls in order without
+    /// waiting for each response.
+    pub async fn pipeline(
+        &self,
+        mut call: Call,
+    ) -> impl Future<Output = Result<(), CallError>> + use<> {
         let name = name_of(&call);
         call.framework_id = Some(self.framework_id.clone());
-        let (reply, reply_receiver) = oneshot::channel();
-        let command = Command { name, call, reply };
-        if self.commands.send(command).await.is_err() {
-            return Err(CallError::Ended { call: name });
-        }
-        // The reply channel is dropped if the connection breaks before the response.
-        let disconnected = CallError::Disconnected { server: ServerKind::Master, call: name };
-        reply_receiver.await.unwrap_or(Err(disconnected))
+        let (reply, response) = oneshot::channel();
+        let unanswered = match self.commands.send(Command { name, call, reply }).await {
+            // The reply channel is dropped if the connection breaks before the response.
+            Ok(()) => CallError::Disconnected { server: ServerKind::Master, call: name },
+            Err(_) => CallError::Ended { call: name },
+        };
+        async { response.await.unwrap_or(Err(unanswered)) }
     }
 }
 
