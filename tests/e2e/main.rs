@@ -10,6 +10,7 @@ mod conformance;
 mod disks;
 mod framework;
 mod images;
+mod languages;
 mod networks;
 mod package;
 mod recovery;

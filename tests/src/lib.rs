@@ -2,6 +2,7 @@
 
 mod cluster;
 mod disk;
+mod java;
 mod leftovers;
 mod marathon;
 mod masters;
@@ -18,6 +19,7 @@ pub mod zookeeper;
 
 pub use cluster::{Cluster, Options, binary, http_get};
 pub use disk::Disk;
+pub use java::java_on_mesos_jar;
 pub use marathon::{Marathon, Reply, http_request};
 pub use masters::{Masters, reserve_port};
 pub use network::Network;

@@ -153,6 +153,11 @@ const TO_TEST: &[Package] = &[
         is_present: || on_path("htpasswd"),
     },
     Package {
+        package: "default-jdk-headless",
+        reason: "compiles Java frameworks",
+        is_present: || on_path("javac"),
+    },
+    Package {
         package: "zookeeper",
         reason: "tests master discovery",
         is_present: || Path::new("/usr/share/java/zookeeper.jar").exists() && on_path("java"),
@@ -207,7 +212,33 @@ const PODMAN: &[Package] = &[
     Package { package: "runc", reason: "runs Podman's containers", is_present: || on_path("runc") },
 ];
 
+/// Go is missing here, because Debian's version is too old for gRPC.
+const SAMPLES: &[Package] = &[
+    Package { package: "maven", reason: "builds Java and Scala", is_present: || on_path("mvn") },
+    Package { package: "cmake", reason: "builds the C++ sample", is_present: || on_path("cmake") },
+    Package {
+        package: "protobuf-compiler-grpc",
+        reason: "generates the C++ client",
+        is_present: || on_path("grpc_cpp_plugin"),
+    },
+    Package {
+        package: "libgrpc++-dev",
+        reason: "provides gRPC for C++",
+        is_present: || succeeds("pkg-config", &["grpc++"]),
+    },
+    Package {
+        package: "libprotobuf-dev",
+        reason: "provides protobuf for C++",
+        is_present: || succeeds("pkg-config", &["protobuf"]),
+    },
+];
+
 const TO_BENCH: &[Package] = &[
+    Package {
+        package: "default-jdk-headless",
+        reason: "compiles Java frameworks",
+        is_present: || on_path("javac"),
+    },
     Package {
         package: "nftables",
         reason: "sets up the bridge network",
@@ -354,6 +385,14 @@ pub fn prepare_to_bench() -> Result<()> {
 /// As [`prepare_to_build`].
 pub fn prepare_podman() -> Result<()> {
     prepare(PODMAN)
+}
+
+/// Installs the tools that build the sample frameworks.
+///
+/// # Errors
+/// As [`prepare_to_build`].
+pub fn prepare_samples() -> Result<()> {
+    prepare(SAMPLES)
 }
 
 /// Installs the packages needed to build Mezzo and run the demo.
