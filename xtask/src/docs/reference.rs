@@ -13,7 +13,7 @@ const APIS: [(&str, &[&str]); 4] = [
     ("Scheduler API", &["scheduler_service", "scheduler"]),
     ("Executor API", &["executor_service", "executor"]),
     ("Master operator API", &["master_service", "master", "masters_service", "allocation_service"]),
-    ("Agent operator API", &["agent_service", "agent"]),
+    ("Agent operator API", &["agent_service", "agent_session", "agent"]),
 ];
 
 /// Returns the `--help` of the subcommand `path` and of all subcommands below it.
