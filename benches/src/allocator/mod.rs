@@ -357,7 +357,7 @@ fn quotas(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
                 fixture.allocator.set_quota(
                     fixture.now(),
                     &format!("role{role}"),
-                    Quota { guarantees, limits },
+                    Quota { guarantees, limits, preemptible: false },
                 );
             }
             fixture.add_agents(*roles, |_| machine.clone());

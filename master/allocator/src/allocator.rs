@@ -76,14 +76,14 @@ pub trait Allocator: Send {
     /// exist yet. A weight that is not positive is ignored.
     fn set_weight(&mut self, now: Now, role: &str, weight: f64);
 
-    /// Replaces the quota of a top-level role. Roles have no quota by default.
+    /// Replaces the quota of a role. Roles have no quota by default.
     ///
     /// A role consumes the reservations of its subtree, used or not, plus the unreserved resources allocated to the
-    /// subtree. Offers of unreserved resources stay within the role's limit and leave enough free resources to meet
+    /// subtree. Offers of unreserved resources stay within the limits of the role and its ancestors, and leave enough free resources to meet
     /// every guarantee. Existing allocations are not revoked.
     fn set_quota(&mut self, now: Now, role: &str, quota: Quota);
 
-    /// Returns the consumption of a top-level role, including its offers. Empty if the role has no quota.
+    /// Returns the consumption of a role, including its offers. Empty if the role has no quota.
     fn quota_consumption(&self, role: &str) -> Quantities;
 
     /// Returns the resources that are available for quota guarantees: all resources on active agents that are not
@@ -214,6 +214,8 @@ pub struct Quota {
     pub guarantees: Quantities,
     /// Maximum amounts that the role may consume; no offer exceeds them. Zero is a valid limit.
     pub limits: BTreeMap<ResourceName, Scalar>,
+    /// True if tasks of the role and its sub-roles may be preempted.
+    pub preemptible: bool,
 }
 
 /// An agent's properties other than its resources.

@@ -25,7 +25,7 @@ pub struct Explanation {
     pub claims: Vec<Claim>,
     /// Number of entries that were omitted from `claims` to limit the work in a large cluster.
     pub omitted: u64,
-    /// Quotas of the top-level roles that appear in `claims`.
+    /// Quotas of the roles that appear in `claims`, and of their ancestors.
     pub quotas: BTreeMap<Arc<str>, QuotaUsage>,
     /// Free resources of the agent; empty if the subject is not an agent.
     pub free: Resources,

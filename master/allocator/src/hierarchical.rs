@@ -328,7 +328,7 @@ impl HierarchicalAllocator {
         let is_first = agent.claim(client, resources);
         self.tree.charge(client, &added, is_first);
         if let Some(client_info) = self.tree.client_of(client) {
-            self.quotas.charge(client_info.top, &open_amounts(resources));
+            self.quotas.charge(client_info.quota_role, &open_amounts(resources));
         }
     }
 
@@ -383,7 +383,7 @@ impl HierarchicalAllocator {
     ) {
         self.tree.discharge(client, share_amounts, is_last);
         let Some(client_info) = self.tree.client_of(client) else { return };
-        self.quotas.discharge(client_info.top, &open_amounts(resources));
+        self.quotas.discharge(client_info.quota_role, &open_amounts(resources));
         if is_last && client_info.preferences.is_none() && client_info.agent_count == 0 {
             let (framework, role) = (client_info.framework.clone(), client_info.role.clone());
             self.sync_client(&framework, &role);

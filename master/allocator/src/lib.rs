@@ -17,7 +17,7 @@
 //!   - `hierarchical::agents`: total, allocated and free resources of each agent.
 //!   - `hierarchical::offer_filters`: decline filters.
 //!   - `hierarchical::filter_budget`: the memory limit for the decline filters of a principal.
-//!   - `hierarchical::quotas`: limits and guarantees of top-level roles.
+//!   - `hierarchical::quotas`: limits and guarantees of roles.
 //!   - `hierarchical::hold_back`: agents held back for frameworks that need large offers.
 //!   - `hierarchical::check`: invariant checks.
 //!

@@ -170,7 +170,7 @@ pub fn is_default_weight(weight: &WeightInfo) -> bool {
 
 /// Returns whether the quota has neither guarantees nor limits, in which case it is not stored.
 pub fn is_no_quota(quota: &QuotaConfig) -> bool {
-    quota.guarantees.is_empty() && quota.limits.is_empty()
+    quota.guarantees.is_empty() && quota.limits.is_empty() && !quota.preemptible()
 }
 
 #[cfg(test)]

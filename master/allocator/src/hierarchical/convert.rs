@@ -30,11 +30,10 @@ impl HierarchicalAllocator {
                 Resources::new().convert(&unallocated)?;
             }
         }
-        if let Some(top) = self.tree.top(&role) {
-            for step in &unallocated {
-                self.quotas.discharge(top, &open_amounts(&step.consumed));
-                self.quotas.charge(top, &open_amounts(&step.converted));
-            }
+        let quota_role = self.tree.quota_role(&role);
+        for step in &unallocated {
+            self.quotas.discharge(quota_role, &open_amounts(&step.consumed));
+            self.quotas.charge(quota_role, &open_amounts(&step.converted));
         }
         self.recount_reserved(&unallocated);
         self.requeue_agent(now, number);

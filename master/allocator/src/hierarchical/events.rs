@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use mezzo_types::deliberate_bug::{Bug, is_on};
 use mezzo_types::{
-    AgentId, Conversion, ConversionError, FrameworkId, Now, Quantities, Resources, top_level_role,
+    AgentId, Conversion, ConversionError, FrameworkId, Now, Quantities, Resources,
+    is_same_or_subrole,
 };
 
 use super::HierarchicalAllocator;
@@ -160,30 +161,26 @@ impl Allocator for HierarchicalAllocator {
     }
 
     fn set_quota(&mut self, now: Now, role: &str, quota: Quota) {
-        if quota == Quota::default() {
-            if let Some(node) = self.tree.top(role).filter(|node| self.quotas.get(*node).is_some())
-            {
-                self.quotas.remove(node);
-                self.apply_quota_changes();
-                self.tree.unpin(node);
-            }
-        } else {
-            let node = self.tree.pin(role);
-            let consumed = || {
+        let node = self.tree.find_role(role).filter(|node| self.quotas.get(*node).is_some());
+        if quota != Quota::default() {
+            let consumed = node.and_then(|node| self.quotas.consumed(node)).cloned();
+            let consumed = consumed.unwrap_or_else(|| {
                 let mut consumed = self.consumed(role);
                 consumed.add(&self.quotas.awaited(role));
                 consumed
-            };
-            let consumed =
-                if self.quotas.get(node).is_none() { consumed() } else { Amounts::default() };
-            self.quotas.set(node, quota, consumed);
+            });
+            self.quotas.set(role, quota, consumed, &mut self.tree);
+        } else if let Some(node) = node {
+            let unused = self.quotas.remove(node);
+            self.apply_quota_changes();
+            unused.into_iter().for_each(|node| self.tree.unpin(node));
         }
         self.work_queue.add_all();
         self.schedule(now);
     }
 
     fn quota_consumption(&self, role: &str) -> Quantities {
-        let consumed = self.tree.top(role).and_then(|node| self.quotas.consumed(node));
+        let consumed = self.tree.find_role(role).and_then(|node| self.quotas.consumed(node));
         consumed.map(Quantities::from).unwrap_or_default()
     }
 
@@ -294,7 +291,7 @@ impl Allocator for HierarchicalAllocator {
 }
 
 impl HierarchicalAllocator {
-    /// Computes from scratch the consumption of a top-level role on the registered agents.
+    /// Computes from scratch the consumption of a role on the registered agents.
     pub(super) fn consumed(&self, role: &str) -> Amounts {
         let mut consumed = Amounts::default();
         for (_, agent) in self.agents.iter() {
@@ -303,7 +300,7 @@ impl HierarchicalAllocator {
                 if self
                     .tree
                     .client_of(*client)
-                    .is_some_and(|client_info| top_level_role(&client_info.role) == role)
+                    .is_some_and(|client_info| is_same_or_subrole(&client_info.role, role))
                 {
                     consumed.add(&open_amounts(held));
                 }

@@ -43,11 +43,10 @@ impl HierarchicalAllocator {
         let mut explanation = Explanation { omitted, ..Explanation::default() };
         for client in clients.into_iter().take(max_clients) {
             let Some(client_info) = self.tree.client_of(client) else { continue };
-            if let Some(quota) = self.quotas.get(client_info.top) {
-                let consumed =
-                    self.quotas.consumed(client_info.top).map(Quantities::from).unwrap_or_default();
-                let usage = QuotaUsage { quota: quota.clone(), consumed };
-                explanation.quotas.insert(self.tree.path(client_info.top).into(), usage);
+            for (role, quota, consumed) in self.quotas.applying_to(client_info.quota_role) {
+                let usage =
+                    || QuotaUsage { quota: quota.clone(), consumed: Quantities::from(consumed) };
+                explanation.quotas.entry(self.tree.path(role).into()).or_insert_with(usage);
             }
             let before = positions.get(&client).copied().unwrap_or_default();
             explanation.claims.push(self.explain_claim(client, client_info, before, &agents));

@@ -120,13 +120,13 @@ impl HierarchicalAllocator {
             }
             let Some(preferences) = &client.preferences else { return ControlFlow::Continue(()) };
             *checks += preferences.extra_work();
-            let eligible = free_scans.get(client, preferences.capabilities, &self.quotas, || {
+            let eligible = free_scans.get(client, preferences.capabilities, || {
                 *checks += scan_checks;
                 self.eligible(agent, client, preferences)
             });
             withheld |= eligible.by_headroom;
-            if eligible.by_limit && limited_roles.last() != Some(&client.top) {
-                limited_roles.push(client.top);
+            if eligible.by_limit && limited_roles.last() != Some(&client.quota_role) {
+                limited_roles.push(client.quota_role);
             }
             match self.obstacle(number, agent, id, preferences, eligible, &mut filter_cache) {
                 None => {
@@ -185,17 +185,17 @@ impl HierarchicalAllocator {
         if !preferences.has_own_minimum || !preferences.allows(agent) {
             return false;
         }
-        let usable_total = scans.get(client, preferences.capabilities, &self.quotas, || {
+        let usable_total = scans.get(client, preferences.capabilities, || {
             Amounts::of(agent.total(), |resource| preferences.can_use(&client.role, resource))
         });
         let mut minimum = preferences.minimum.iter();
         minimum.any(|alternative| {
-            usable_total.covers(alternative) && self.quotas.has_room(client.top, alternative)
+            usable_total.covers(alternative) && self.quotas.has_room(client.quota_role, alternative)
         })
     }
 
     /// Returns whether the search for a framework to offer the agent to can stop at `client` (a framework in a role).
-    /// It can stop if the role of `client` has reached its quota limit, because such roles sort last. But the search
+    /// It can stop if the top-level role of `client` has reached its quota limit, because such roles sort last. But the search
     /// must continue in two cases, in which such a role might still get an offer: the agent has free reserved,
     /// revocable or shared resources, or some framework sets its own minimum offer size.
     fn can_stop_search(&self, agent: &Agent, client: &Client) -> bool {
@@ -219,8 +219,8 @@ impl HierarchicalAllocator {
         if !agent.free().is_plain && !is_on(Bug::AllocatorIgnoresReservations) {
             part = Some(free.filter(|resource| preferences.can_use(&client.role, resource)));
         }
-        if self.quotas.may_restrict(client.top) {
-            let allowance = self.quotas.allowance(client.top, part.as_ref().unwrap_or(free));
+        if self.quotas.may_restrict(client.quota_role) {
+            let allowance = self.quotas.allowance(client.quota_role, part.as_ref().unwrap_or(free));
             eligible.by_limit = allowance.by_limit;
             eligible.by_headroom = allowance.by_headroom;
             part = Some(allowance.resources);
@@ -271,14 +271,14 @@ impl HierarchicalAllocator {
         let Pick { client, part } = pick;
         let agent = self.agents.get_mut(number)?;
         let client_info = self.tree.client_of(client)?;
-        let (framework, role, top) =
-            (client_info.framework.clone(), client_info.role.clone(), client_info.top);
+        let (framework, role, quota_role) =
+            (client_info.framework.clone(), client_info.role.clone(), client_info.quota_role);
         let resources;
         if part.is_none() && agent.free().is_plain {
             resources = self.offer_cache.allocated(&role, &agent.free().resources);
             let (amounts, is_first) = agent.take_all(client);
             self.tree.charge_offer(client, &amounts, is_first);
-            self.quotas.charge(top, &amounts);
+            self.quotas.charge(quota_role, &amounts);
         } else {
             let part = part.unwrap_or_else(|| agent.free().resources.clone());
             resources = self.offer_cache.allocated(&role, &part);
@@ -286,7 +286,7 @@ impl HierarchicalAllocator {
             let is_first = agent.take(client, &part);
             agent.mark_shared_offered(&part);
             self.tree.charge_offer(client, &added, is_first);
-            self.quotas.charge(top, &open_amounts(&part));
+            self.quotas.charge(quota_role, &open_amounts(&part));
         }
         let allocation = Allocation { framework, role, agent: agent.id.clone(), resources };
         trace::offered(&allocation);

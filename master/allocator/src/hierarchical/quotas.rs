@@ -1,25 +1,32 @@
-//! Quota limits and guarantees of top-level roles.
+//! Quota limits and guarantees of roles.
 //!
 //! A role consumes the reservations of its subtree, used or not, plus the unreserved resources allocated to the
 //! subtree. Revocable resources do not count (Mesos: `consumedQuota`). Two rules restrict the *open* (neither reserved
 //! nor revocable) resources in an offer:
 //!
-//! - **Limit**: the offer must fit into the remainder of the role's limit.
+//! - **Limit**: the offer must fit into the remainder of the limit of the role and of each ancestor, and leave room
+//!   there for the unmet guarantees of other sub-roles.
 //! - **Headroom**: the free resources of all active agents must still cover every unmet guarantee. A role may always
 //!   receive the unmet part of its own guarantee.
+//!
+//! A role's unmet guarantee is its own shortfall, or the sum of its sub-roles' unmet guarantees if that is larger.
 //!
 //! When a role's consumption drops below its limit again, all free resources are considered for the role. The allocator
 //! also remembers the agents whose resources it withheld for guarantees. When more resources become free, it tries to
 //! offer these agents again, a few at a time.
 
+mod role;
+mod withheld;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use mezzo_types::{
-    AgentId, DiskKind, IdMap, Resource, ResourceName, Resources, Scalar, Value, top_level_role,
+    AgentId, DiskKind, IdMap, Resource, ResourceName, Resources, Scalar, Value, is_same_or_subrole,
 };
-use smallvec::SmallVec;
 
+use self::role::RoleQuota;
+use self::withheld::WithheldAgents;
 use super::agents::{AgentIndex, is_open};
 use super::amounts::Amounts;
 use super::check::require;
@@ -34,12 +41,12 @@ const RECHECKS_PER_PASS: usize = 64;
 /// The quota consumption of all roles, and the free resources that must cover their guarantees.
 #[derive(Default)]
 pub(super) struct Quotas {
-    /// Quota state, keyed by the role's tree node.
+    /// The roles with quotas and their ancestors, keyed by tree node. Exactly these nodes are pinned in the role tree.
     by_role: IdMap<NodeId, RoleQuota>,
     awaited: BTreeMap<AgentId, AwaitedAgent>,
     /// Sum of the free unreserved, non-revocable resources on all active agents.
     free: Amounts,
-    /// Sum of all unmet guarantees.
+    /// Sum of the unmet guarantees of the top-level roles.
     unmet: Amounts,
     /// Minimum offer size. A role has the priority `QuotaPriority::Full` if less than this is left of its quota limit.
     minimum: Arc<[Amounts]>,
@@ -63,112 +70,10 @@ pub(super) enum QuotaPriority {
     Full,
 }
 
-/// A role with a quota.
-#[derive(Default)]
-struct RoleQuota {
-    quota: Quota,
-    guarantees: Amounts,
-    consumed: Amounts,
-    /// Unmet part of the guarantees.
-    unmet: Amounts,
-    quota_priority: QuotaPriority,
-    /// True if the role's quota limit has made an offer smaller since the role's consumption last decreased.
-    was_limited: bool,
-}
-
-impl RoleQuota {
-    fn new(quota: Quota, consumed: Amounts) -> Self {
-        let guarantees = Amounts::from(&quota.guarantees);
-        RoleQuota { quota, guarantees, consumed, ..RoleQuota::default() }
-    }
-
-    fn recount(&mut self, minimum: &[Amounts]) {
-        let mut unmet = Amounts::default();
-        for (name, guaranteed) in self.guarantees.iter() {
-            unmet.change(&name, guaranteed.saturating_sub(self.consumed.get(&name)).max(0));
-        }
-        self.unmet = unmet;
-        let has_room = minimum.iter().any(|alternative| self.has_room(alternative));
-        self.quota_priority = if !minimum.is_empty() && !has_room {
-            QuotaPriority::Full
-        } else if !self.unmet.is_zero() {
-            QuotaPriority::GuaranteeUnmet
-        } else {
-            QuotaPriority::Normal
-        };
-    }
-
-    /// Returns whether the role can be allocated the amounts `extra` without exceeding its quota limit.
-    fn has_room(&self, extra: &Amounts) -> bool {
-        extra.iter().all(|(name, needed)| self.remaining(&name).is_none_or(|left| left >= needed))
-    }
-
-    /// Returns how much more of the resource the role may consume, or `None` if the resource has no limit.
-    fn remaining(&self, name: &ResourceName) -> Option<i64> {
-        let limit = self.quota.limits.get(name)?.thousandths();
-        Some(limit.saturating_sub(self.consumed.get(name)).max(0))
-    }
-}
-
 /// An agent that is known from before a failover and has not reregistered yet.
 struct AwaitedAgent {
     total: Resources,
     used: BTreeMap<String, Resources>,
-}
-
-/// Agents whose resources were not offered, in order to keep enough free for quota guarantees.
-#[derive(Default)]
-struct WithheldAgents {
-    /// Agents whose resources must still be withheld for quota guarantees, because nothing relevant has changed since
-    /// an allocation pass last checked them.
-    checked: BTreeSet<AgentIndex>,
-    /// Agents whose withheld resources may have become offerable, so that an allocation pass must check them again.
-    /// They are taken round-robin, starting at `next`.
-    to_recheck: BTreeSet<AgentIndex>,
-    next: AgentIndex,
-    /// Number of agents that may still be moved from `to_recheck` back into the work queue. For each of these
-    /// agents, the next allocation pass checks whether its free resources are still needed for quota guarantees.
-    /// The limit keeps that pass short, and is reset after each pass.
-    rechecks_left: usize,
-    /// Names of the resources, such as `cpus`, that were kept out of offers to cover quota guarantees.
-    names: SmallVec<[ResourceName; 2]>,
-    /// True if the unmet part of a role's quota guarantee grew. That role may now receive resources that were
-    /// kept out of offers, so the agents in `to_recheck` must be checked again even if nothing more is free.
-    unmet_grew: bool,
-}
-
-impl WithheldAgents {
-    fn mark_all_for_recheck(&mut self) {
-        match self.to_recheck.is_empty() {
-            true => self.to_recheck = std::mem::take(&mut self.checked),
-            false => self.to_recheck.extend(std::mem::take(&mut self.checked)),
-        }
-    }
-
-    fn add(&mut self, agent: AgentIndex) {
-        self.to_recheck.remove(&agent);
-        self.checked.insert(agent);
-    }
-
-    /// Removes and returns at most `self.rechecks_left` agents for the next allocation pass to check again. Their
-    /// resources were kept free for quota guarantees. Returns an empty list if no agent needs another check.
-    fn take_batch(&mut self) -> Vec<AgentIndex> {
-        let round_robin =
-            self.to_recheck.range(self.next..).chain(self.to_recheck.range(..self.next));
-        let batch = Vec::from_iter(round_robin.take(self.rechecks_left).copied());
-        for agent in &batch {
-            self.to_recheck.remove(agent);
-        }
-        self.rechecks_left -= batch.len();
-        self.next = batch.last().map_or(self.next, |last| last.successor());
-        self.unmet_grew &= !self.to_recheck.is_empty();
-        batch
-    }
-
-    fn forget(&mut self, agent: AgentIndex) {
-        self.checked.remove(&agent);
-        self.to_recheck.remove(&agent);
-    }
 }
 
 /// The part of an agent's free resources that quotas allow to be offered to a role. The flags tell whether the role's
@@ -178,6 +83,15 @@ pub(super) struct QuotaAllowance {
     pub(super) resources: Resources,
     pub(super) by_limit: bool,
     pub(super) by_headroom: bool,
+}
+
+/// The effect of the quotas of a role and its ancestors on one resource, in thousandths.
+#[derive(Default)]
+struct Room {
+    /// Amount that the role may still consume; `None` if there is no limit.
+    below_limits: Option<i64>,
+    /// Amount that would count towards unmet guarantees.
+    owed: i64,
 }
 
 impl Quotas {
@@ -199,7 +113,7 @@ impl Quotas {
     }
 
     pub(super) fn get(&self, role: NodeId) -> Option<&Quota> {
-        self.by_role.get(&role).map(|role_quota| &role_quota.quota)
+        self.by_role.get(&role)?.quota.as_ref()
     }
 
     pub(super) fn consumed(&self, role: NodeId) -> Option<&Amounts> {
@@ -210,71 +124,140 @@ impl Quotas {
         &self.free
     }
 
-    /// Sets or replaces the quota of a role. `consumed` is the role's current consumption. It is ignored if the role
-    /// already had a quota, because the consumption is then tracked already.
-    pub(super) fn set(&mut self, role: NodeId, quota: Quota, consumed: Amounts) {
-        let consumed = self.take_quota(role).map_or(consumed, |before| before.consumed);
-        self.by_role.insert(role, RoleQuota::new(quota, consumed));
+    /// Iterates over the quotas that apply to the role, nearest first, each with its role and its consumption.
+    pub(super) fn applying_to(
+        &self,
+        role: NodeId,
+    ) -> impl Iterator<Item = (NodeId, &Quota, &Amounts)> {
+        self.chain(role)
+            .filter_map(|(role, entry)| Some((role, entry.quota.as_ref()?, &entry.consumed)))
+    }
+
+    /// Iterates over the entries of the role and its ancestors, nearest first.
+    fn chain(&self, role: NodeId) -> impl Iterator<Item = (NodeId, &RoleQuota)> {
+        let entry = |role| Some((role, self.by_role.get(&role)?));
+        std::iter::successors(entry(role), move |(_, role_quota)| entry(role_quota.parent?))
+    }
+
+    /// Returns a copy of the accounting for `roles`, on which allocations in these roles can be tried out.
+    pub(super) fn excerpt(&self, roles: impl IntoIterator<Item = NodeId>) -> Quotas {
+        let mut by_role = IdMap::default();
+        for (role, role_quota) in roles.into_iter().flat_map(|role| self.chain(role)) {
+            by_role.entry(role).or_insert_with(|| role_quota.clone());
+        }
+        Quotas { by_role, free: self.free.clone(), unmet: self.unmet.clone(), ..Quotas::default() }
+    }
+
+    /// Sets or replaces the quota of a role. `consumed` is the role's current consumption.
+    pub(super) fn set(&mut self, role: &str, quota: Quota, consumed: Amounts, tree: &mut RoleTree) {
+        let node = self.track(role, tree);
+        self.replace(node, Some(quota), consumed);
+    }
+
+    /// Adds entries for the role and its ancestors, unless they exist.
+    fn track(&mut self, role: &str, tree: &mut RoleTree) -> NodeId {
+        let node = tree.pin(role);
+        if !self.by_role.contains_key(&node) {
+            let parent = role.rsplit_once('/').map(|(parent, _)| self.track(parent, tree));
+            if let Some(parent) = parent.and_then(|parent| self.by_role.get_mut(&parent)) {
+                parent.children += 1;
+            }
+            self.by_role.insert(node, RoleQuota { parent, ..RoleQuota::default() });
+        }
+        node
+    }
+
+    /// Removes the role's quota. Returns the roles that the caller must unpin, sub-roles first.
+    pub(super) fn remove(&mut self, role: NodeId) -> Vec<NodeId> {
+        self.replace(role, None, Amounts::default());
+        self.withheld.mark_all_for_recheck();
+        let (mut unused, mut next) = (Vec::new(), Some(role));
+        while let Some(role) = next
+            && let Some(RoleQuota { quota: None, children: 0, parent, .. }) =
+                self.by_role.get(&role)
+        {
+            next = *parent;
+            self.by_role.swap_remove(&role);
+            unused.push(role);
+            if let Some(parent) = next.and_then(|parent| self.by_role.get_mut(&parent)) {
+                parent.children -= 1;
+            }
+        }
+        unused
+    }
+
+    fn replace(&mut self, role: NodeId, quota: Option<Quota>, consumed: Amounts) {
+        let Some(role_quota) = self.by_role.get_mut(&role) else { return };
+        role_quota.guarantees =
+            quota.as_ref().map(|quota| Amounts::from(&quota.guarantees)).unwrap_or_default();
+        role_quota.quota = quota;
+        role_quota.consumed = consumed;
         self.change(role, |_| {});
     }
 
-    /// Removes the role's quota.
-    pub(super) fn remove(&mut self, role: NodeId) {
-        if self.take_quota(role).is_some() {
-            self.withheld.mark_all_for_recheck();
+    /// Updates the consumption of a role and its ancestors. Roles without a quota are not tracked.
+    fn change(&mut self, role: NodeId, change: impl Fn(&mut Amounts)) {
+        if self.by_role.is_empty() {
+            return;
         }
-    }
-
-    fn take_quota(&mut self, role: NodeId) -> Option<RoleQuota> {
-        let removed = self.by_role.swap_remove(&role)?;
-        self.unmet.subtract(&removed.unmet);
-        self.priority_changes.push(role);
-        Some(removed)
-    }
-
-    /// Updates a role's consumption. Roles without a quota are not tracked.
-    fn change(&mut self, role: NodeId, change: impl FnOnce(&mut RoleQuota)) {
-        let Some(role_quota) = self.by_role.get_mut(&role) else { return };
-        change(role_quota);
-        let (unmet, quota_priority) =
-            (std::mem::take(&mut role_quota.unmet), role_quota.quota_priority);
-        role_quota.recount(&self.minimum);
-        self.withheld.unmet_grew |= !unmet.covers(&role_quota.unmet);
-        self.unmet.subtract(&unmet);
-        self.unmet.add(&role_quota.unmet);
-        if quota_priority != role_quota.quota_priority {
-            self.priority_changes.push(role);
+        // The amount by which the unmet guarantee of the previous level grew; may be negative.
+        let mut growth = Amounts::default();
+        let mut next = Some(role);
+        while let Some(role) = next
+            && let Some(role_quota) = self.by_role.get_mut(&role)
+        {
+            if role_quota.quota.is_some() {
+                change(&mut role_quota.consumed);
+            }
+            role_quota.unmet_below.add(&growth);
+            let (unmet, quota_priority) =
+                (std::mem::take(&mut role_quota.unmet), role_quota.quota_priority);
+            role_quota.recount(&self.minimum);
+            self.withheld.unmet_grew |= !unmet.covers(&role_quota.unmet);
+            if quota_priority != role_quota.quota_priority {
+                self.priority_changes.push(role);
+            }
+            growth.clone_from(&role_quota.unmet);
+            growth.subtract(&unmet);
+            next = role_quota.parent;
         }
+        self.unmet.add(&growth);
     }
 
     /// Adds newly allocated resources to the role's consumption. `open` is their unreserved, non-revocable part.
     pub(super) fn charge(&mut self, role: NodeId, open: &Amounts) {
-        self.change(role, |role_quota| role_quota.consumed.add(open));
+        self.change(role, |consumed| consumed.add(open));
     }
 
     /// Subtracts released resources from the role's consumption. `open` is their unreserved, non-revocable part.
     pub(super) fn discharge(&mut self, role: NodeId, open: &Amounts) {
         if self.by_role.contains_key(&role) {
-            self.relieve(role, |consumed| consumed.subtract(open));
+            self.relieve(role, open);
             self.withheld.mark_all_for_recheck();
         }
     }
 
-    /// Lowers the role's consumption. If the limit had restricted the role's offers, adds the role to `relieved`, so
-    /// that it gets offers again.
-    fn relieve(&mut self, role: NodeId, change: impl FnOnce(&mut Amounts)) {
-        let was_full = self.quota_priority(role) == QuotaPriority::Full;
-        self.change(role, |role_quota| change(&mut role_quota.consumed));
-        let Some(role_quota) = self.by_role.get_mut(&role) else { return };
-        if was_full || std::mem::take(&mut role_quota.was_limited) {
-            self.relieved.insert(role);
+    /// Lowers the consumption of the role and its ancestors. Adds the roles whose limits had restricted offers to
+    /// `relieved`, so that they get offers again.
+    fn relieve(&mut self, role: NodeId, released: &Amounts) {
+        let mut next = Some(role);
+        while let Some(role) = next
+            && let Some(role_quota) = self.by_role.get_mut(&role)
+        {
+            if role_quota.quota_priority == QuotaPriority::Full
+                || std::mem::take(&mut role_quota.was_limited)
+            {
+                self.relieved.insert(role);
+            }
+            next = role_quota.parent;
         }
+        self.change(role, |consumed| consumed.subtract(released));
     }
 
     /// Adds the reservations in `total` to the consumption of their roles.
     pub(super) fn reserve(&mut self, total: &Resources, tree: &RoleTree) {
         for (role, amounts) in self.reserved(total, tree) {
-            self.change(role, |role_quota| role_quota.consumed.add(&amounts));
+            self.charge(role, &amounts);
         }
         // A reservation fulfils part of its role's quota guarantee, so fewer free resources may be needed to cover the
         // guarantees. Check again the agents whose resources were kept out of offers for that purpose.
@@ -284,18 +267,18 @@ impl Quotas {
     /// Stops counting the reserved resources in `total` towards the quotas of their roles.
     pub(super) fn unreserve(&mut self, total: &Resources, tree: &RoleTree) {
         for (role, amounts) in self.reserved(total, tree) {
-            self.relieve(role, |consumed| consumed.subtract(&amounts));
+            self.relieve(role, &amounts);
         }
         self.withheld.mark_all_for_recheck();
     }
 
-    /// Returns the top-level role and the amount of each reserved scalar resource in `total`.
+    /// Returns the role to charge and the amount of each reserved scalar resource in `total`.
     fn reserved(&self, total: &Resources, tree: &RoleTree) -> Vec<(NodeId, Amounts)> {
         if self.by_role.is_empty() {
             return Vec::new();
         }
         let amount = |resource: &Resource| {
-            let role = tree.top(reserved_for(resource)?)?;
+            let role = tree.quota_role(reserved_for(resource)?);
             let Value::Scalar(amount) = resource.value else { return None };
             let mut amounts = Amounts::default();
             amounts.change(&resource.name, amount.thousandths());
@@ -323,9 +306,7 @@ impl Quotas {
         let Some(awaited) = self.awaited.get_mut(agent) else { return };
         let resources = resources.unallocated();
         *awaited.used.entry(role.to_owned()).or_default() += &resources;
-        if let Some(role) = tree.top(role) {
-            self.charge(role, &open_amounts(&resources));
-        }
+        self.charge(tree.quota_role(role), &open_amounts(&resources));
     }
 
     /// Subtracts from the resources that the role uses on an agent that has not reregistered since the failover.
@@ -341,9 +322,7 @@ impl Quotas {
         let resources = resources.unallocated();
         let Some(left) = used.checked_sub(&resources) else { return };
         *used = left;
-        if let Some(role) = tree.top(role) {
-            self.discharge(role, &open_amounts(&resources));
-        }
+        self.discharge(tree.quota_role(role), &open_amounts(&resources));
     }
 
     /// Undoes `await_agent` when the agent reregisters or is removed: its reservations and allocations from
@@ -352,9 +331,7 @@ impl Quotas {
         let Some(AwaitedAgent { total, used }) = self.awaited.remove(agent) else { return };
         self.unreserve(&total, tree);
         for (role, resources) in &used {
-            if let Some(role) = tree.top(role) {
-                self.discharge(role, &open_amounts(resources));
-            }
+            self.discharge(tree.quota_role(role), &open_amounts(resources));
         }
     }
 
@@ -363,7 +340,7 @@ impl Quotas {
         let mut consumed = Amounts::default();
         for AwaitedAgent { total, used } in self.awaited.values() {
             consumed.add(&reserved_below(role, total));
-            for (_, used) in used.iter().filter(|(holder, _)| top_level_role(holder) == role) {
+            for (_, used) in used.iter().filter(|(holder, _)| is_same_or_subrole(holder, role)) {
                 consumed.add(&open_amounts(used));
             }
         }
@@ -399,7 +376,6 @@ impl Quotas {
     /// Reduces `resources` to the part that fits the role's limit and leaves enough free for the guarantees of other
     /// roles.
     pub(super) fn allowance(&self, role: NodeId, resources: &Resources) -> QuotaAllowance {
-        let role_quota = self.by_role.get(&role);
         let mut taken = Amounts::default();
         // Copy the reserved resources in one step. Inserting them one by one would compare their labels many times.
         let exempt = resources.filter(|resource| !is_open(resource));
@@ -412,10 +388,9 @@ impl Quotas {
             let name = &resource.name;
             let already_taken = taken.get(name);
             let amount = amount.thousandths();
-            let by_limit = role_quota
-                .and_then(|role_quota| role_quota.remaining(name))
-                .map(|left| left - already_taken);
-            let by_headroom = self.spare(role_quota, name).map(|spare| spare - already_taken);
+            let Room { below_limits, owed } = self.room(role, name);
+            let by_limit = below_limits.map(|left| left - already_taken);
+            let by_headroom = self.spare(owed, name).map(|spare| spare - already_taken);
             let allowed = by_limit.unwrap_or(amount).min(by_headroom.unwrap_or(amount)).min(amount);
             allowance.by_limit |= by_limit.is_some_and(|left| left < amount);
             allowance.by_headroom |= by_headroom.is_some_and(|spare| spare < amount);
@@ -430,16 +405,28 @@ impl Quotas {
         allowance
     }
 
+    fn room(&self, role: NodeId, name: &ResourceName) -> Room {
+        let mut room = Room::default();
+        for (_, role_quota) in self.chain(role) {
+            if let Some(left) = role_quota.remaining(name) {
+                let spare = left.saturating_sub(role_quota.unmet_below.get(name)).max(0);
+                let left = left.min(spare.saturating_add(room.owed));
+                room.below_limits = Some(room.below_limits.map_or(left, |below| below.min(left)));
+            }
+            room.owed = room.owed.saturating_add(role_quota.unassigned(name));
+        }
+        room
+    }
+
     /// Returns how much of a resource a role may get without endangering the guarantees of other roles. That is
     /// the free amount beyond all unmet guarantees, plus the unmet part of the role's own guarantee
-    /// (`own_quota`). Returns `None` if no guarantee for the resource is unmet.
-    fn spare(&self, own_quota: Option<&RoleQuota>, name: &ResourceName) -> Option<i64> {
+    /// (`owed`). Returns `None` if no guarantee for the resource is unmet.
+    fn spare(&self, owed: i64, name: &ResourceName) -> Option<i64> {
         let total_unmet = self.unmet.get(name);
         if total_unmet == 0 {
             return None;
         }
-        let own_unmet = own_quota.map_or(0, |role_quota| role_quota.unmet.get(name));
-        Some(self.free.get(name).saturating_sub(total_unmet).max(0).saturating_add(own_unmet))
+        Some(self.free.get(name).saturating_sub(total_unmet).max(0).saturating_add(owed))
     }
 
     /// Records that resources of the agent were withheld for quota guarantees. `open` is the agent's free unreserved,
@@ -447,23 +434,28 @@ impl Quotas {
     pub(super) fn withhold(&mut self, agent: AgentIndex, open: &Amounts) {
         self.withheld.add(agent);
         for (name, free) in open.iter() {
-            let is_held = self.spare(None, &name).is_some_and(|spare| spare < free);
+            let is_held = self.spare(0, &name).is_some_and(|spare| spare < free);
             if is_held && !self.withheld.names.contains(&name) {
                 self.withheld.names.push(name);
             }
         }
     }
 
-    /// Records that the role's limit reduced an offer.
+    /// Records that the limit of the role or of an ancestor reduced an offer.
     pub(super) fn mark_limited(&mut self, role: NodeId) {
-        if let Some(role_quota) = self.by_role.get_mut(&role) {
-            role_quota.was_limited = true;
+        let mut next = Some(role);
+        while let Some(role_quota) = next.and_then(|role| self.by_role.get_mut(&role)) {
+            role_quota.was_limited =
+                role_quota.quota.as_ref().is_some_and(|quota| !quota.limits.is_empty());
+            next = role_quota.parent;
         }
     }
 
     /// Returns whether the role can be allocated the amounts `extra` without exceeding its quota limit.
     pub(super) fn has_room(&self, role: NodeId, extra: &Amounts) -> bool {
-        self.by_role.get(&role).is_none_or(|role_quota| role_quota.has_room(extra))
+        extra.iter().all(|(name, needed)| {
+            self.room(role, &name).below_limits.is_none_or(|left| left >= needed)
+        })
     }
 
     /// Stops tracking that the agent's resources are kept free for quota guarantees. Call this when the agent is
@@ -477,7 +469,7 @@ impl Quotas {
     /// guarantee grew, because that role may take the withheld resources.
     pub(super) fn take_agents_to_recheck(&mut self) -> Vec<AgentIndex> {
         let mut names = self.withheld.names.iter();
-        let has_spare = names.any(|name| self.spare(None, name).is_none_or(|spare| spare > 0));
+        let has_spare = names.any(|name| self.spare(0, name).is_none_or(|spare| spare > 0));
         if has_spare || self.withheld.unmet_grew { self.withheld.take_batch() } else { Vec::new() }
     }
 
@@ -496,8 +488,12 @@ impl Quotas {
         consumed: impl Fn(&str) -> Amounts,
         free: &Amounts,
     ) -> Result<(), Violation> {
-        let mut total_unmet = Amounts::default();
+        let mut unmet_below = BTreeMap::<Option<NodeId>, Amounts>::new();
         for (node, role_quota) in &self.by_role {
+            unmet_below.entry(role_quota.parent).or_default().add(&role_quota.unmet);
+            if role_quota.quota.is_none() {
+                continue;
+            }
             let role = tree.path(*node);
             let mut recomputed = consumed(role);
             recomputed.add(&self.awaited(role));
@@ -507,14 +503,17 @@ impl Quotas {
                     role_quota.consumed
                 )
             })?;
-            total_unmet.add(&role_quota.unmet);
         }
-        require(self.unmet == total_unmet, "owed-is-the-sum", || {
-            format!(
-                "the unmet quota guarantees sum to {total_unmet:?}, but the running total is {:?}",
-                self.unmet
-            )
-        })?;
+        let recorded =
+            self.by_role.iter().map(|(node, role_quota)| (Some(*node), &role_quota.unmet_below));
+        for (parent, recorded) in recorded.chain([(None, &self.unmet)]) {
+            let sum = unmet_below.remove(&parent).unwrap_or_default();
+            require(sum == *recorded, "owed-is-the-sum", || {
+                format!(
+                    "the unmet quota guarantees sum to {sum:?}, but the running total is {recorded:?}"
+                )
+            })?;
+        }
         require(self.free == *free, "headroom-is-the-sum", || {
             format!("the free resources sum to {free:?}, but the running total is {:?}", self.free)
         })
@@ -525,10 +524,10 @@ pub(super) fn open_amounts(resources: &Resources) -> Amounts {
     Amounts::of(resources, is_open)
 }
 
-/// Returns the amounts reserved for a top-level role and its descendants.
+/// Returns the amounts reserved for a role and its descendants.
 pub(super) fn reserved_below(role: &str, total: &Resources) -> Amounts {
     Amounts::of(total, |resource| {
-        reserved_for(resource).is_some_and(|other| top_level_role(other) == role)
+        reserved_for(resource).is_some_and(|other| is_same_or_subrole(other, role))
     })
 }
 

@@ -63,8 +63,10 @@ const GAP: u64 = 1 << 8;
 pub(super) struct Client {
     pub(super) framework: FrameworkId,
     pub(super) role: Arc<str>,
-    /// The node of the top-level role, such as `eng` if `role` is `eng/web`. Only top-level roles can have quotas.
+    /// The node of the top-level role, such as `eng` if `role` is `eng/web`.
     pub(super) top: NodeId,
+    /// The role that allocations are charged to, see [`RoleTree::quota_role`].
+    pub(super) quota_role: NodeId,
     /// Offer preferences; `None` while the client (a framework in a role) wants no offers.
     pub(super) preferences: Option<Preferences>,
     /// Number of agents on which the client (a framework in a role) holds resources.
@@ -98,9 +100,9 @@ struct Node {
     /// Virtual time of the latest offer to a child of this node. When an idle child wants offers again, its `turn` is
     /// moved past this time.
     last_turn: f64,
-    /// The quota's effect on the allocation order; used for top-level roles only.
+    /// The quota's effect on the allocation order.
     quota_priority: QuotaPriority,
-    /// True if the node must stay in the tree even when it has no children. Set for top-level roles that have a quota.
+    /// True if the node must stay in the tree even when it has no children. Set for roles with quotas and their ancestors.
     is_pinned: bool,
     /// All children by name, including those that want no offers.
     children: BTreeMap<Arc<str>, NodeId>,
@@ -174,7 +176,8 @@ impl RoleTree {
         let client = Client {
             framework: framework.clone(),
             role: role_path.clone(),
-            top: self.top(role).unwrap_or(role_node),
+            top: self.child(ROOT, top_level_role(role)).unwrap_or(role_node),
+            quota_role: self.quota_role(role),
             preferences: None,
             agent_count: 0,
         };
@@ -188,22 +191,43 @@ impl RoleTree {
         self.clients.get(framework)?.get(role).copied()
     }
 
-    /// Returns the node of the top-level role of `role`, such as `eng` for both `eng` and `eng/web`.
-    pub(super) fn top(&self, role: &str) -> Option<NodeId> {
-        self.child(ROOT, top_level_role(role))
+    /// Returns the nearest pinned role at or above `role`, where the quota accounting for `role` starts. Returns the
+    /// root if there is no such role.
+    pub(super) fn quota_role(&self, role: &str) -> NodeId {
+        let nodes = role.split('/').scan(ROOT, |node, name| {
+            *node = self.child(*node, name)?;
+            Some(*node)
+        });
+        nodes.filter(|node| self.nodes[node.index()].is_pinned).last().unwrap_or(ROOT)
     }
 
-    /// Returns the node of a top-level role, and keeps the node in the tree, even if it is empty, until `unpin` is
-    /// called.
+    /// Returns the node of a role, and keeps the node in the tree, even if it is empty, until `unpin` is called.
     pub(super) fn pin(&mut self, role: &str) -> NodeId {
         let node = self.get_or_insert_role(role);
-        self.nodes[node.index()].is_pinned = true;
+        if !std::mem::replace(&mut self.nodes[node.index()].is_pinned, true) {
+            self.update_quota_roles(node);
+        }
         node
     }
 
     pub(super) fn unpin(&mut self, role: NodeId) {
         self.nodes[role.index()].is_pinned = false;
+        self.update_quota_roles(role);
         self.prune(role);
+    }
+
+    /// Updates the clients below a role that was pinned or unpinned.
+    fn update_quota_roles(&mut self, role: NodeId) {
+        let quota_role = self.quota_role(self.path(role));
+        let mut pending = Vec::from_iter(self.nodes[role.index()].children.values().copied());
+        while let Some(id) = pending.pop() {
+            let node = &mut self.nodes[id.index()];
+            match &mut node.kind {
+                Kind::Client(client) => client.quota_role = quota_role,
+                _ if node.is_pinned => {}
+                _ => pending.extend(node.children.values()),
+            }
+        }
     }
 
     /// Returns the client (a framework in a role) of a leaf node.
@@ -317,7 +341,7 @@ impl RoleTree {
         self.nodes[parent.index()].children.get(name).copied()
     }
 
-    fn find_role(&self, path: &str) -> Option<NodeId> {
+    pub(super) fn find_role(&self, path: &str) -> Option<NodeId> {
         path.split('/').try_fold(ROOT, |parent, name| self.child(parent, name))
     }
 

@@ -10,7 +10,6 @@ use std::sync::Arc;
 use mezzo_types::{Resource, Resources, role_and_ancestors};
 
 use super::memory::resource_bytes;
-use super::quotas::Quotas;
 use super::roles::{Client, NodeId};
 use crate::Capabilities;
 
@@ -42,8 +41,8 @@ struct Class<'a> {
     /// The nearest role that has a reservation on the agent, searching from the framework's role up through its
     /// parents.
     owner: Option<&'a str>,
-    /// The top-level role above the framework's role (`eng` for `eng/web`), if that top-level role has a quota.
-    quota: Option<NodeId>,
+    /// The role that allocations are charged to.
+    quota_role: NodeId,
     /// The framework capabilities that affect which resources it can use: revocable resources, shared resources and
     /// reservation refinement.
     capabilities: [bool; 3],
@@ -77,7 +76,6 @@ impl<'a, T> ScanCache<'a, T> {
         &mut self,
         client: &'a Client,
         capabilities: Capabilities,
-        quotas: &Quotas,
         scan: impl FnOnce() -> T,
     ) -> &T {
         let is_cached =
@@ -96,7 +94,7 @@ impl<'a, T> ScanCache<'a, T> {
         let Capabilities { revocable, shared, reservation_refinement, .. } = capabilities;
         let class = Class {
             owner: role_and_ancestors(&client.role).find(|role| owners.contains(role)),
-            quota: quotas.get(client.top).map(|_| client.top),
+            quota_role: client.quota_role,
             capabilities: [revocable, shared, reservation_refinement],
         };
         if self.by_class.len() >= CLASSES_MAX {

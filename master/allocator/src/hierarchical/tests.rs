@@ -5,6 +5,7 @@ mod examples;
 mod explain;
 mod fairness;
 mod hold_back;
+mod nested_quotas;
 mod properties;
 mod quotas;
 mod reference;

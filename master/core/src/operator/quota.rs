@@ -1,5 +1,6 @@
 //! Quota limits and guarantees of roles.
 
+mod hierarchy;
 mod reservations;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,9 +11,11 @@ use mezzo_proto::storage::v1::command::Command as CommandKind;
 use mezzo_proto::v1::quota::{QuotaConfig, QuotaRequest};
 use mezzo_types::{
     AgentId, Now, OfferId, Quantities, ResourceName, Scalar, is_same_or_subrole, is_strict_subrole,
+    top_level_role,
 };
 use prost::Message;
 
+use self::hierarchy::NestedSums;
 use crate::effect::{Refusal, ViewChange};
 use crate::master::Master;
 use crate::operator::Outcome;
@@ -87,8 +90,10 @@ impl Master {
         mut quotas: Vec<QuotaConfig>,
         force: bool,
     ) -> Outcome {
-        for quota in &quotas {
+        for quota in &mut quotas {
             validation::quota_config(quota).map_err(Refusal::BadRequest)?;
+            // Older registry formats lack the field, so never store its default value.
+            quota.preemptible.take_if(|preemptible| !*preemptible);
         }
         // If the call lists a role several times, keep only its last quota. Applying the earlier quotas would be wasted
         // work, and each costs a scan of all tasks and offers.
@@ -98,6 +103,7 @@ impl Master {
         quotas.reverse();
         self.check_quota_work(quotas.len()).map_err(Refusal::TooLarge)?;
         self.quotas.check_size_limits(&quotas).map_err(Refusal::BadRequest)?;
+        self.check_quota_hierarchy(&quotas)?;
         if !force {
             for quota in &quotas {
                 self.check_consumption(quota)?;
@@ -121,6 +127,7 @@ impl Master {
             )));
         }
         self.quotas.check_size_limits(std::slice::from_ref(&quota)).map_err(Refusal::BadRequest)?;
+        self.check_quota_hierarchy(std::slice::from_ref(&quota))?;
         if !request.force.unwrap_or(false) {
             // As in Mesos, insufficient capacity is HTTP 409 for SET_QUOTA, but 400 for UPDATE_QUOTA.
             self.check_capacity(std::slice::from_ref(&quota)).map_err(|error| {
@@ -142,6 +149,22 @@ impl Master {
         }
         let empty = QuotaConfig { role: role.to_owned(), ..QuotaConfig::default() };
         Ok(self.put_quotas(now, vec![empty]))
+    }
+
+    /// Checks the `changed` quotas against those of their ancestors and sub-roles. `force` does not skip this check.
+    fn check_quota_hierarchy(&self, changed: &[QuotaConfig]) -> Result<(), Refusal> {
+        if let Some(quota) =
+            changed.iter().find(|quota| quota.role.contains('/') || quota.preemptible())
+            && !self.supports_nested_quotas()
+        {
+            return Err(Refusal::Conflict(format!(
+                "could not set the quota of role '{}': not all masters support nested or \
+                 preemptible quotas; finish the upgrade first",
+                quota.role
+            )));
+        }
+        hierarchy::check(&self.quotas.after_update(changed))
+            .map_err(|error| Refusal::BadRequest(error.to_string()))
     }
 
     /// Checks that changing the quotas of `roles` roles in one call would not block the master for too long: each role
@@ -211,10 +234,7 @@ impl Master {
 
     /// Checks that the sum of all guarantees, with the `changed` quotas applied, fits into the cluster's capacity.
     fn check_capacity(&self, changed: &[QuotaConfig]) -> Result<(), String> {
-        let mut guaranteed = Quantities::new();
-        for quota in self.quotas.after_update(changed) {
-            guaranteed.add_all(&allocator_quota(quota).guarantees);
-        }
+        let guaranteed = NestedSums::of_guarantees(&self.quotas.after_update(changed)).total();
         let mut capacity = Quantities::new();
         // Disconnected agents count towards the cluster's capacity; unreachable agents do not.
         for agent in self.agents.iter().filter(|a| !a.is_unreachable()) {
@@ -265,7 +285,7 @@ impl Master {
     /// resources are needed for its new guarantee. As in Mesos, this may rescind more offers than necessary. That is
     /// harmless, because the resources are offered again immediately.
     fn rescind_for_quota(&mut self, now: Now, quota: &QuotaConfig) {
-        let Quota { guarantees, limits } = allocator_quota(quota);
+        let Quota { guarantees, limits, .. } = allocator_quota(quota);
         let within = |role: &str| role == quota.role || is_strict_subrole(role, &quota.role);
         let mut offered_to_role = Quantities::new();
         let mut role_offers: Vec<OfferId> = Vec::new();
@@ -286,6 +306,11 @@ impl Master {
                 self.rescind_offer(now, &offer);
             }
         }
+        // Offers to related roles go first, because they also take up the room below the ancestors' limits.
+        let is_related = |offer: &crate::offers::Offer| {
+            top_level_role(&offer.role) == top_level_role(&quota.role)
+        };
+        others.sort_by_cached_key(|(id, _)| !self.offers.get(id).is_some_and(is_related));
         for (offer, unreserved) in others {
             if allocated.contains(&guarantees) {
                 break;
@@ -324,5 +349,6 @@ fn allocator_quota(quota: &QuotaConfig) -> Quota {
     Quota {
         guarantees: quota.guarantees.iter().map(amount).collect(),
         limits: quota.limits.iter().map(amount).collect(),
+        preemptible: quota.preemptible(),
     }
 }

@@ -146,7 +146,7 @@ fn has_valid_id(info: &v1::TaskInfo) -> bool {
     validation::id::check("id", &info.task_id.value).is_ok()
 }
 
-/// Returns the top level of the resources' allocation role, which is the level that quotas apply to. Returns `*` if no
+/// Returns the top level of the resources' allocation role, which bounds the number of holders. Returns `*` if no
 /// resource has a role, as with frameworks that have a single role.
 fn quota_role(resources: &[v1::Resource]) -> String {
     let role = reported_role(resources, &BTreeSet::new());

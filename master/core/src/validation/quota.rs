@@ -79,14 +79,7 @@ fn check_count(field: &str, count: usize) -> Result<(), String> {
 
 fn check_role(field: &str, role: &str) -> Result<(), String> {
     mezzo_types::validate_role(role)
-        .map_err(|error| format!("{field}: role '{role}' is invalid: {error}"))?;
-    if role.contains('/') {
-        return Err(format!(
-            "{field}: role '{role}' is nested: quotas are set on top-level roles, and cover all roles \
-             below them"
-        ));
-    }
-    Ok(())
+        .map_err(|error| format!("{field}: role '{role}' is invalid: {error}"))
 }
 
 fn check_amount(field: &str, name: &str, value: f64) -> Result<(), String> {
@@ -131,11 +124,11 @@ mod tests {
     }
 
     #[test]
-    fn quotas_require_top_level_role_and_valid_amounts() {
+    fn quotas_require_valid_role_and_amounts() {
         check("eng", &[("cpus", 1.0)], &[("cpus", 1.0), ("mem", 0.0)], "");
         check("eng", &[("cpus", 1.0)], &[], "");
         check("*", &[], &[("cpus", 1.0)], "");
-        check("eng/web", &[], &[], "is nested");
+        check("eng/web", &[], &[], "");
         check("..", &[], &[], "is invalid");
         check("eng", &[], &[("cpus", -1.0)], "non-negative");
         check("eng", &[("cpus", f64::NAN)], &[], "non-negative");

@@ -8,11 +8,12 @@ use crate::Quota;
 
 const ROLES: [&str; 4] = ["a", "a/x", "b", "c"];
 
-fn quota(guarantee: Option<u32>, limit: Option<u32>) -> Quota {
+pub(super) fn quota(guarantee: Option<u32>, limit: Option<u32>) -> Quota {
     let cpus = |units: u32| (ResourceName::CPUS, Scalar::from_units(units));
     Quota {
         guarantees: guarantee.map(cpus).into_iter().collect(),
         limits: limit.map(cpus).into_iter().collect(),
+        preemptible: false,
     }
 }
 

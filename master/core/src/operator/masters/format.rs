@@ -11,7 +11,7 @@
 //! | 1 | everything that is not named below |
 //! | 2 | the format itself ([`PutFormat`]), [`Feature::MasterVersions`], [`Feature::Digests`] |
 //! | 3 | [`Feature::FrameworkState`], [`Feature::GracefulDrains`] |
-//! | 4 | [`Feature::Resize`] |
+//! | 4 | [`Feature::Resize`], [`Feature::NestedQuotas`] |
 //!
 //! To add a command or field: extend this table, raise [`NEWEST_FORMAT`] (once per release), add a
 //! [`Feature`], and check [`Master::supports`] before writing it. This includes new fields of existing
@@ -47,6 +47,8 @@ pub(super) enum Feature {
     GracefulDrains,
     /// The registry stores resizes of tasks.
     Resize,
+    /// Sub-roles can have quotas, and a quota can be `preemptible`.
+    NestedQuotas,
 }
 
 impl Feature {
@@ -54,7 +56,7 @@ impl Feature {
         match self {
             Self::MasterVersions | Self::Digests => 2,
             Self::FrameworkState | Self::GracefulDrains => 3,
-            Self::Resize => 4,
+            Self::Resize | Self::NestedQuotas => 4,
         }
     }
 }
@@ -120,6 +122,11 @@ impl Master {
     /// Returns whether tasks may be resized.
     pub(crate) fn supports_resize(&self) -> bool {
         self.supports(Feature::Resize)
+    }
+
+    /// Returns whether quotas may be nested or preemptible.
+    pub(crate) fn supports_nested_quotas(&self) -> bool {
+        self.supports(Feature::NestedQuotas)
     }
 
     /// Returns the log position that must be committed before agents may use the features of the current format.

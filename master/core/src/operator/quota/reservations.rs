@@ -8,13 +8,16 @@ use std::collections::BTreeMap;
 
 use mezzo_authorization::Action;
 use mezzo_master_allocator::Quota;
-use mezzo_types::{Now, OfferId, Quantities, ResourceOperation, Resources, top_level_role};
+use mezzo_types::{
+    Now, OfferId, Quantities, ResourceOperation, Resources, is_same_or_subrole, role_and_ancestors,
+};
 
 use super::allocator_quota;
+use super::hierarchy::NestedSums;
 use crate::effect::Refusal;
 use crate::master::Master;
 
-/// A planned change of the quota consumption, by top-level role.
+/// A planned change of the quota consumption, by role. The amounts of a role include those of its sub-roles.
 #[derive(Default)]
 struct ConsumptionChange<'a> {
     added: BTreeMap<&'a str, Quantities>,
@@ -28,6 +31,11 @@ impl<'a> ConsumptionChange<'a> {
         let (added, released) =
             (reserved_beyond(resources, source), reserved_beyond(source, resources));
         Some(Self { added, released })
+    }
+
+    /// Returns the change without the new reservations.
+    fn releases_only(&self) -> Self {
+        Self { added: BTreeMap::new(), released: self.released.clone() }
     }
 }
 
@@ -64,12 +72,16 @@ impl Master {
     ) {
         let Some(change) = ConsumptionChange::from_reservation(operation) else { return };
         for role in change.added.keys() {
-            let Some(quota) = self.enforced_quota(principal, role) else { continue };
+            let Some(mut quota) = self.enforced_quota(principal, role) else { continue };
+            let unmet = self.unmet_guarantees(principal, &ConsumptionChange::default());
+            for (name, limit) in &mut quota.limits {
+                *limit = limit.saturating_sub(unmet.below(role, name));
+            }
             let consumed = self.allocator.quota_consumption(role);
             if quota.limits.iter().all(|(name, limit)| consumed.get(name) <= *limit) {
                 continue;
             }
-            let within = |other: &str| top_level_role(other) == *role && rescindable(other);
+            let within = |other: &str| is_same_or_subrole(other, role) && rescindable(other);
             for (offer, offered) in self.offers_to(&within) {
                 let consumed = self.allocator.quota_consumption(role);
                 let mut exceeded =
@@ -116,8 +128,8 @@ impl Master {
         }
         // The free resources must cover the reservation as well as the unmet guarantees. Otherwise the reservation
         // could take resources from an offer that currently fulfils a role's guarantee.
-        let mut needed = self.unmet_guarantees(principal, &change);
-        for added in change.added.values() {
+        let mut needed = self.unmet_guarantees(principal, &change).total();
+        for (_, added) in top_level(&change.added) {
             needed.add_all(added);
         }
         self.allocator.quota_headroom().contains(&needed)
@@ -134,8 +146,11 @@ impl Master {
             return Ok(());
         };
         for (_, offer) in self.offers.iter().filter(|(_, offer)| ignored(&offer.role)) {
-            let released = change.released.entry(top_level_role(&offer.role)).or_default();
-            released.add_all(&unreserved_amounts(&offer.resources));
+            add_to_ancestors(
+                &mut change.released,
+                &offer.role,
+                &unreserved_amounts(&offer.resources),
+            );
         }
         self.check_limits(principal, &change)?;
         self.check_guarantees(principal, &change)
@@ -146,6 +161,8 @@ impl Master {
         principal: Option<&str>,
         change: &ConsumptionChange<'_>,
     ) -> Result<(), String> {
+        let unmet_before = self.unmet_guarantees(principal, &change.releases_only());
+        let unmet = self.unmet_guarantees(principal, change);
         for (role, added) in &change.added {
             let Some(quota) = self.enforced_quota(principal, role) else { continue };
             let consumed = self.consumption_after(role, change);
@@ -156,6 +173,19 @@ impl Master {
                         "the reservation would raise the consumption of role '{role}' to \
                          {name}:{consumed}, above its quota limit {name}:{limit}: reserve less, or \
                          ask an operator with the permission update_quotas to raise the limit"
+                    ));
+                }
+                let owed = unmet.below(role, name);
+                let is_guaranteed =
+                    owed.saturating_add(added.get(name)) <= unmet_before.below(role, name);
+                if consumed.saturating_add(owed) > *limit
+                    && !is_guaranteed
+                    && !added.get(name).is_zero()
+                {
+                    return Err(format!(
+                        "the reservation would leave too little of the quota limit {name}:{limit} of \
+                         role '{role}' for the guarantees of its sub-roles, which lack {name}:{owed}: \
+                         reserve less"
                     ));
                 }
             }
@@ -171,14 +201,13 @@ impl Master {
         change: &ConsumptionChange<'_>,
     ) -> Result<(), String> {
         let missing = self.missing_headroom(principal, change);
-        for (role, added) in &change.added {
-            let guarantees =
-                self.quotas.by_role.get(*role).map(|quota| allocator_quota(quota).guarantees);
-            let consumed = self.consumption_after(role, change);
+        let releases = change.releases_only();
+        for (role, added) in top_level(&change.added) {
+            let within = |other: &str| is_same_or_subrole(other, role);
+            let mut fulfilled = self.shortfalls(&within, &releases).total();
+            fulfilled.subtract_all(&self.shortfalls(&within, change).total());
             for (name, amount) in added.iter() {
-                let is_guaranteed = guarantees
-                    .as_ref()
-                    .is_some_and(|guarantees| consumed.get(name) <= guarantees.get(name));
+                let is_guaranteed = amount <= fulfilled.get(name);
                 if !is_guaranteed && !missing.get(name).is_zero() {
                     return Err(format!(
                         "reserving {name}:{amount} for role '{role}' would leave too little free \
@@ -197,36 +226,48 @@ impl Master {
         principal: Option<&str>,
         change: &ConsumptionChange<'_>,
     ) -> Quantities {
-        let mut missing = self.unmet_guarantees(principal, change);
+        let mut missing = self.unmet_guarantees(principal, change).total();
         let mut free = self.allocator.quota_headroom();
-        for released in change.released.values() {
+        for (_, released) in top_level(&change.released) {
             free.add_all(released);
         }
-        for added in change.added.values() {
+        for (_, added) in top_level(&change.added) {
             free.subtract_all(added);
         }
         missing.subtract_all(&free);
         missing
     }
 
-    /// Returns the sum of the guarantees that would be unmet after the change. Quotas that `principal` may update do
+    /// Returns the sums of the guarantees that would be unmet after the change. Quotas that `principal` may update do
     /// not count.
     fn unmet_guarantees(
         &self,
         principal: Option<&str>,
         change: &ConsumptionChange<'_>,
-    ) -> Quantities {
-        let mut total = Quantities::new();
-        for role in self.quotas.by_role.keys() {
-            let Some(quota) = self.enforced_quota(principal, role) else { continue };
-            let mut unmet = quota.guarantees;
-            unmet.subtract_all(&self.consumption_after(role, change));
-            total.add_all(&unmet);
-        }
-        total
+    ) -> NestedSums<'_> {
+        self.shortfalls(
+            &|role| !self.acls.allow(principal, Action::UpdateQuotas, Some(role)),
+            change,
+        )
     }
 
-    /// Returns the consumption of a top-level role with a quota after the change.
+    /// Returns the sums of the amounts that the `selected` roles would lack of their guarantees after the change.
+    fn shortfalls(
+        &self,
+        selected: &dyn Fn(&str) -> bool,
+        change: &ConsumptionChange<'_>,
+    ) -> NestedSums<'_> {
+        let quotas = self.quotas.by_role.values();
+        let quotas = quotas.filter(|quota| !quota.guarantees.is_empty() && selected(&quota.role));
+        let shortfalls = quotas.map(|quota| {
+            let mut unmet = allocator_quota(quota).guarantees;
+            unmet.subtract_all(&self.consumption_after(&quota.role, change));
+            (quota.role.as_str(), unmet)
+        });
+        NestedSums::new(shortfalls.collect())
+    }
+
+    /// Returns the consumption of a role with a quota after the change.
     fn consumption_after(&self, role: &str, change: &ConsumptionChange<'_>) -> Quantities {
         let mut consumed = self.allocator.quota_consumption(role);
         if let Some(released) = change.released.get(role) {
@@ -260,7 +301,7 @@ fn unreserved_amounts(resources: &Resources) -> Quantities {
     resources.unreserved().non_revocable().quantities()
 }
 
-/// Returns how much more is reserved in `resources` than in `baseline`, by top-level role.
+/// Returns how much more is reserved in `resources` than in `baseline`, by role.
 fn reserved_beyond<'a>(
     resources: &'a Resources,
     baseline: &Resources,
@@ -275,13 +316,28 @@ fn reserved_beyond<'a>(
     by_role
 }
 
-/// Returns the reserved amounts that count towards quotas, by top-level role.
+/// Returns the reserved amounts that count towards quotas, by role.
 fn reserved_by_role(resources: &Resources) -> BTreeMap<&str, Quantities> {
     let mut by_role = BTreeMap::<&str, Quantities>::new();
     for resource in resources.iter().filter(|resource| !resource.revocable) {
         let Some(role) = resource.reservation_role() else { continue };
         let amounts = Resources::from(resource.clone()).quantities();
-        by_role.entry(top_level_role(role)).or_default().add_all(&amounts);
+        add_to_ancestors(&mut by_role, role, &amounts);
     }
     by_role
+}
+
+fn add_to_ancestors<'a>(
+    by_role: &mut BTreeMap<&'a str, Quantities>,
+    role: &'a str,
+    amounts: &Quantities,
+) {
+    role_and_ancestors(role).for_each(|role| by_role.entry(role).or_default().add_all(amounts));
+}
+
+/// Iterates over the top-level roles, whose amounts do not overlap.
+fn top_level<'a>(
+    by_role: &'a BTreeMap<&'a str, Quantities>,
+) -> impl Iterator<Item = (&'a str, &'a Quantities)> {
+    by_role.iter().map(|(role, amounts)| (*role, amounts)).filter(|(role, _)| !role.contains('/'))
 }
