@@ -9,7 +9,7 @@ use mezzo_types::{
     ResourceName, Resources, Scalar,
 };
 
-use crate::{Constraints, Explanation, Subject};
+use crate::{Constraints, Explanation, Occupancy, Preemption, Subject};
 
 /// Maximum duration of a decline filter; longer durations are clamped.
 pub const FILTER_DURATION_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
@@ -62,6 +62,10 @@ pub trait Allocator: Send {
     /// Replaces the agent's total resources. Allocations stay even if they exceed the new total; an overcommitted
     /// resource is not offered until the excess is recovered.
     fn update_agent(&mut self, now: Now, agent: &AgentId, total: Resources);
+
+    /// Replaces the agent's pool of revocable resources. Borrowed resources count towards their holder's share, but the
+    /// pool is not part of the cluster's total. Allocations stay even if they exceed the pool.
+    fn set_revocable(&mut self, now: Now, agent: &AgentId, pool: Resources);
 
     /// Removes an agent with its allocations and filters.
     fn remove_agent(&mut self, agent: &AgentId);
@@ -161,6 +165,14 @@ pub trait Allocator: Send {
     /// Returns when to call `allocate` next, in monotonic nanoseconds. A time in the past means immediately; `None`
     /// means not before the next event.
     fn poll_timeout(&self) -> Option<u64>;
+
+    /// Chooses victims for a framework that has waited for [`AllocatorConfig::preempt_after`], and holds their agent
+    /// back for that framework. Call this after `allocate`, and not again before the victims' resources are recovered:
+    /// the quota rules assume that no earlier victim is still running.
+    fn preempt(&mut self, now: Now, occupancy: &dyn Occupancy) -> Option<Preemption>;
+
+    /// Returns when to call `preempt` next, like `poll_timeout`.
+    fn poll_preemption(&self) -> Option<u64>;
 
     /// Explains how the rules of `allocate` apply to `subject`. Returns `None` if the subject is unknown. Slow, because
     /// it visits every agent.
@@ -270,6 +282,8 @@ pub struct AllocatorConfig {
     /// one agent is withheld from all other frameworks until the agent has enough free resources for such an offer.
     /// With `None`, no agent is withheld.
     pub hold_back_after: Option<Duration>,
+    /// Time that such a framework waits before it may preempt tasks; must be positive. `None` disables preemption.
+    pub preempt_after: Option<Duration>,
     /// Offer agents with GPUs only to frameworks with the `GPU_RESOURCES` capability.
     pub filter_gpu_resources: bool,
     /// Scalar resources that do not count towards a share.
@@ -288,6 +302,7 @@ impl Default for AllocatorConfig {
             min_filter_duration: Duration::from_millis(100),
             min_allocatable: vec![min_cpus, min_mem],
             hold_back_after: Some(Duration::from_secs(30)),
+            preempt_after: None,
             filter_gpu_resources: true,
             excluded_from_shares: BTreeSet::new(),
         }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use mezzo_types::{AgentId, FrameworkId, Quantities, ResourceName, Resources};
 
-use crate::Quota;
+use crate::{PreemptionState, Quota};
 
 /// The framework, role or agent to explain.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,6 +29,10 @@ pub struct Explanation {
     pub quotas: BTreeMap<Arc<str>, QuotaUsage>,
     /// Free resources of the agent; empty if the subject is not an agent.
     pub free: Resources,
+    /// The agent's pool of revocable resources.
+    pub revocable: Quantities,
+    /// The revocable resources in the agent's offers, tasks and executors.
+    pub borrowed: Quantities,
     /// Number of agents that are not offered because they are deactivated, draining or disconnected.
     pub inactive_agents: u64,
 }
@@ -47,6 +51,8 @@ pub struct Claim {
     pub held: Quantities,
     /// Active agents with free resources, grouped by the reason why they are not offered to the framework.
     pub agents: Vec<AgentGroup>,
+    /// `None` if preemption is off, or the framework wants no offers.
+    pub preemption: Option<PreemptionState>,
 }
 
 /// The offer state of a framework in a role.

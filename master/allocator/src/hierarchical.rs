@@ -12,6 +12,7 @@ mod agents;
 mod amounts;
 mod check;
 mod convert;
+mod demands;
 mod events;
 mod explain;
 mod filter_budget;
@@ -21,6 +22,7 @@ mod memory;
 mod offer_cache;
 mod offer_filters;
 mod pass;
+mod preemption;
 mod preferences;
 mod quotas;
 mod roles;
@@ -28,6 +30,7 @@ mod scan_cache;
 #[cfg(test)]
 mod tests;
 mod trace;
+mod victims;
 mod work_queue;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,6 +40,7 @@ use mezzo_types::{AgentId, FrameworkId, IdMap, Now, Resources};
 
 use self::agents::{AgentIndex, Agents};
 use self::amounts::Amounts;
+use self::demands::Demands;
 use self::filter_budget::{FilterBudgets, Usage};
 use self::hold_back::HoldBack;
 use self::offer_cache::OfferCache;
@@ -65,6 +69,7 @@ pub struct HierarchicalAllocator {
     work_queue: WorkQueue,
     offer_cache: OfferCache,
     hold_back: HoldBack,
+    demands: Demands,
     /// Monotonic time of the next allocation pass; `Some` if and only if the work queue is not empty.
     due: Option<u64>,
     last_pass: Option<u64>,
@@ -101,6 +106,7 @@ impl HierarchicalAllocator {
         HierarchicalAllocator {
             tree: RoleTree::new(excluded, config.roles, config.frameworks),
             hold_back: HoldBack::new(config.hold_back_after),
+            demands: Demands::new(config.preempt_after),
             config,
             offer_filters: OfferFilters::default(),
             filter_budgets: FilterBudgets::default(),
@@ -132,12 +138,13 @@ impl HierarchicalAllocator {
     /// Schedules offers of free resources to the given clients (frameworks in roles), if they want offers.
     fn schedule_clients(&mut self, now: Now, clients: Vec<NodeId>) {
         for client in clients {
-            if self
-                .tree
-                .client_of(client)
-                .is_some_and(|client_info| client_info.preferences.is_some())
+            if let Some(preferences) =
+                self.tree.client_of(client).and_then(|client_info| client_info.preferences.as_ref())
             {
                 self.work_queue.start_round(client);
+                if preferences.states_demand() {
+                    self.demands.start(now, client, &preferences.minimum);
+                }
             }
         }
         self.schedule(now);
@@ -238,10 +245,14 @@ impl HierarchicalAllocator {
         {
             self.end_hold_back(client);
         }
+        if !preferences.as_ref().is_some_and(Preferences::states_demand) {
+            self.end_demand(client);
+        }
         self.tree.set_preferences(client, preferences);
         if !subscribed && self.tree.client_of(client).is_some_and(|client| client.agent_count == 0)
         {
             self.offer_filters.forget_client(client);
+            self.demands.remove(client);
             self.tree.prune(client);
         }
     }
@@ -366,6 +377,7 @@ impl HierarchicalAllocator {
                 &state.filter_usage,
             );
         }
+        self.demands.released(client, number, &removed, refused_until);
         self.record_release(client, resources, &removed, is_last);
         self.reindex(number);
         Some(())

@@ -19,6 +19,7 @@
 //!   - `hierarchical::filter_budget`: the memory limit for the decline filters of a principal.
 //!   - `hierarchical::quotas`: limits and guarantees of roles.
 //!   - `hierarchical::hold_back`: agents held back for frameworks that need large offers.
+//!   - `hierarchical::demands`, `preemption` and `victims`: when a framework preempts, on which agent, and which tasks.
 //!   - `hierarchical::check`: invariant checks.
 //!
 //! # Guarantees
@@ -32,6 +33,7 @@ mod allocator;
 mod constraints;
 mod explain;
 mod hierarchical;
+mod preemption;
 
 pub use allocator::{
     AgentOptions, Allocation, Allocator, AllocatorConfig, Capabilities, FILTER_DURATION_MAX,
@@ -40,3 +42,4 @@ pub use allocator::{
 pub use constraints::{ConstraintError, Constraints, ExpressionMemory};
 pub use explain::{AgentGroup, Claim, ClaimStanding, Explanation, Obstacle, QuotaUsage, Subject};
 pub use hierarchical::HierarchicalAllocator;
+pub use preemption::{Entitlement, Occupancy, Occupant, OccupantId, Preemption, PreemptionState};

@@ -12,6 +12,7 @@
 //! | `unreachable` | agents that are marked unreachable |
 //! | `departure` | agents that are removed |
 //! | `drain` | agents that operators take out of service |
+//! | `pool` | the revocable resources that agents lend |
 //! | `pruning` | unreachable and gone agents that the registry forgets |
 
 mod admission;
@@ -19,6 +20,7 @@ mod departure;
 mod description;
 mod drain;
 mod missed_messages;
+mod pool;
 mod pruning;
 mod reconciliation;
 mod registration;
@@ -29,7 +31,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use mezzo_proto::internal::v1::agent_to_master::Message as FromAgent;
-use mezzo_proto::internal::v1::{AgentToMaster, Ping, Refused, master_to_agent};
+use mezzo_proto::internal::v1::{AgentToMaster, Ping, Refused, RevocableTotal, master_to_agent};
 use mezzo_proto::storage::v1::command::Command as CommandKind;
 use mezzo_proto::storage::v1::{AgentRecord, PutAgent, agent_record};
 use mezzo_proto::v1::scheduler::{Event, event};
@@ -70,7 +72,10 @@ impl Master {
             (Some(FromAgent::OperationUpdate(update)), Some(agent)) => {
                 self.operation_update(now, &agent, *update);
             }
-            (Some(FromAgent::Pong(_) | FromAgent::RevocableTotal(_)), Some(_)) => {}
+            (Some(FromAgent::Pong(_)), Some(_)) => {}
+            (Some(FromAgent::RevocableTotal(pool)), Some(agent)) => {
+                self.update_pool(now, &agent, pool)
+            }
             (Some(FromAgent::Unregister(_)), Some(agent)) => self.unregister(now, &agent),
             // An unknown message type, sent by an agent of a newer release. Ignoring it is safe, because new message
             // types must not require a reply.
@@ -112,6 +117,16 @@ impl Master {
                 false,
             ),
         }
+    }
+
+    fn update_pool(&mut self, now: Now, id: &AgentId, pool: RevocableTotal) {
+        let Some(agent) = self.agents.get_mut(id) else { return };
+        agent.set_pool(pool);
+        self.allocator.set_revocable(now, id, agent.pool.clone());
+        for offer in agent.offers_beyond_pool(&self.offers, &self.frameworks) {
+            self.rescind_offer(now, &offer);
+        }
+        self.view_agent(id);
     }
 
     /// Records that the agent is alive. Any message from the agent counts as a sign of life, not only a pong.

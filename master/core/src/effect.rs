@@ -184,7 +184,7 @@ pub enum ViewChange {
         /// Time at which the agent entered `state`.
         since_unix_ns: i64,
         registered_unix_ns: i64,
-        /// Total resources, including dynamic reservations and volumes.
+        /// Total resources, including dynamic reservations, volumes and the pool of revocable resources.
         total: Vec<v1::Resource>,
         /// True if an operator stopped offers of the agent.
         deactivated: bool,

@@ -71,6 +71,8 @@ impl Master {
             for resources in agent.ending_resources() {
                 used += &resources.non_shared().unallocated();
             }
+            // A pool may shrink below the borrowed amount. The allocator checks that offers fit when it makes them.
+            let used = used.non_revocable();
             let enough = if agent.has_failed_operation() {
                 agent.total().quantities().contains(&used.quantities())
             } else {

@@ -49,6 +49,7 @@ mod offers;
 mod operations;
 mod operator;
 mod output;
+mod preemption;
 mod registry;
 mod size;
 mod standby;

@@ -20,6 +20,7 @@ use crate::offers::{InverseOffers, Offers};
 use crate::operations::Operations;
 use crate::operator::{Maintenance, Masters, Quotas, Weights};
 use crate::output::Output;
+use crate::preemption::{Cluster, Preemptions};
 use crate::statistics::Statistics;
 use crate::timers::{Timer, Timers};
 
@@ -45,6 +46,7 @@ pub struct Master {
     pub(crate) operations: Operations,
     pub(crate) weights: Weights,
     pub(crate) quotas: Quotas,
+    preemptions: Preemptions,
     pub(crate) maintenance: Maintenance,
     pub(crate) masters: Masters,
     pub(crate) inverse_offers: InverseOffers,
@@ -76,6 +78,7 @@ impl Master {
             operations: Operations::default(),
             weights: Weights::default(),
             quotas: Quotas::default(),
+            preemptions: Preemptions::default(),
             maintenance: Maintenance::default(),
             masters: Masters::default(),
             inverse_offers: InverseOffers::default(),
@@ -155,20 +158,22 @@ impl Master {
     }
 
     /// Runs the work that is deferred until an input is fully handled: completing drains, requesting task lists from
-    /// agents, allocation, and inverse offers.
+    /// agents, allocation, preemption, and inverse offers.
     fn run_deferred_work(&mut self, now: Now) {
         self.complete_drains(now);
         self.request_task_lists();
         self.allocate_if_due(now);
+        self.preempt_if_due(now);
         self.send_inverse_offers(now);
     }
 
     /// Returns the monotonic time at which [`Master::handle_timeout`] has to be called.
     pub fn poll_timeout(&self) -> Option<u64> {
-        match (self.timers.next_due(), self.allocator.poll_timeout()) {
-            (Some(a), Some(b)) => Some(a.min(b)),
-            (a, b) => a.or(b),
-        }
+        let preemption = self.preemptions.poll_timeout(&*self.allocator, &self.agents);
+        [self.timers.next_due(), self.allocator.poll_timeout(), preemption]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Takes the next effect.
@@ -188,6 +193,7 @@ impl Master {
             agents_disconnected: count(agents.disconnected),
             agents_unreachable: count(agents.unreachable),
             outstanding_offers: count(self.offers.len()),
+            containers_preempted: self.preemptions.victim_count(),
             ..self.statistics.clone()
         }
     }
@@ -196,6 +202,15 @@ impl Master {
         if self.allocator.poll_timeout().is_some_and(|due| due <= now.mono_ns) {
             let allocations = self.allocator.allocate(now);
             self.make_offers(now, allocations);
+        }
+    }
+
+    fn preempt_if_due(&mut self, now: Now) {
+        let cluster =
+            Cluster { agents: &self.agents, frameworks: &self.frameworks, offers: &self.offers };
+        for offer in self.preemptions.advance(now, &mut *self.allocator, &cluster, &mut self.output)
+        {
+            self.rescind_offer(now, &offer);
         }
     }
 

@@ -44,7 +44,10 @@ impl Master {
                 }
             })
         };
-        let explanation = self.allocator.explain(subject).ok_or_else(unknown);
+        let mut explanation = self.allocator.explain(subject).ok_or_else(unknown);
+        if let Ok(explanation) = &mut explanation {
+            crate::preemption::explain_pause(explanation, &self.agents);
+        }
         self.output
             .reply(request, explanation.map(|found| Answer::Explanation(now, Box::new(found))));
     }

@@ -102,6 +102,8 @@ pub struct Statistics {
     pub offers_accepted: u64,
     pub offers_declined: u64,
     pub offers_rescinded: u64,
+    /// Command tasks and executors that this master asked agents to evict.
+    pub containers_preempted: u64,
     pub agents_registered: u64,
     pub agents_reregistered: u64,
     /// Agents queued to be marked unreachable. The next two fields count cancellations and completions.

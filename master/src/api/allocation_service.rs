@@ -69,13 +69,14 @@ impl Allocation for Api {
 }
 
 fn response(now: Now, explanation: Explanation) -> ExplainResponse {
-    let Explanation { claims, omitted, quotas, free, inactive_agents } = explanation;
+    let Explanation { claims, omitted, quotas, free, revocable, borrowed, inactive_agents } =
+        explanation;
     let quotas = quotas.into_iter().map(|(role, usage)| wire::ConsumedQuota {
         role: role.to_string(),
         guarantees: amounts(usage.quota.guarantees.iter()),
         limits: amounts(usage.quota.limits.iter().map(|(name, limit)| (name, *limit))),
         consumed: amounts(usage.consumed.iter()),
-        preemptible: false,
+        preemptible: usage.quota.preemptible,
     });
     ExplainResponse {
         claims: claims.into_iter().map(|claim| claim_to_wire(now, claim)).collect(),
@@ -83,6 +84,8 @@ fn response(now: Now, explanation: Explanation) -> ExplainResponse {
         free: if free.is_empty() { String::new() } else { free.to_string() },
         inactive_agents,
         left_out: omitted,
+        revocable: amounts(revocable.iter()),
+        borrowed: amounts(borrowed.iter()),
         policy: None,
         ..ExplainResponse::default()
     }
@@ -109,7 +112,7 @@ fn claim_to_wire(now: Now, claim: Claim) -> wire::Claim {
         dominant_share,
         held: amounts(claim.held.iter()),
         policy: None,
-        preemption: String::new(),
+        preemption: claim.preemption.map(|state| state.to_string()).unwrap_or_default(),
         agents: claim.agents.into_iter().map(|group| agent_group_to_wire(now, group)).collect(),
     }
 }

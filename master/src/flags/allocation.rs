@@ -69,6 +69,11 @@ pub struct AllocationFlags {
     /// offering one agent until enough resources are free there. 0secs disables this.
     #[arg(long, alias = "hold_back", default_value = "30secs", value_parser = crate::flags::duration)]
     pub hold_back: Duration,
+
+    /// Time that a framework waits for an offer of its minimum size before it may preempt tasks of preemptible roles.
+    /// Its role must be below its guarantee or have priority. 0secs disables preemption.
+    #[arg(long, default_value = "0secs", value_parser = crate::flags::duration)]
+    pub preempt_after: Duration,
 }
 
 /// The value of `--min-allocatable-resources`: a list of resource amounts. An offer must contain at least one of these
@@ -88,6 +93,7 @@ impl AllocationFlags {
                 self.fair_sharing_excluded_resource_names.clone(),
             ),
             hold_back_after: Some(self.hold_back).filter(|time| !time.is_zero()),
+            preempt_after: Some(self.preempt_after).filter(|time| !time.is_zero()),
             ..AllocatorConfig::default()
         }
     }
@@ -108,6 +114,7 @@ impl AllocationFlags {
             ("filter_gpu_resources", self.filter_gpu_resources.to_string()),
             ("allocation_interval", format_duration(self.allocation_interval)),
             ("hold_back", format_duration(self.hold_back)),
+            ("preempt_after", format_duration(self.preempt_after)),
         ];
         let flag =
             |(name, value): (&str, String)| v1::Flag { name: name.to_owned(), value: Some(value) };

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use mezzo_master_allocator::{
     AgentOptions, Allocation, Allocator, Explanation, FrameworkOptions, HierarchicalAllocator,
-    Quota, Subject, Violation,
+    Occupancy, Preemption, Quota, Subject, Violation,
 };
 use mezzo_telemetry::{Counter, Metrics, Timer};
 use mezzo_types::{AgentId, Conversion, ConversionError, FrameworkId, Now, Quantities, Resources};
@@ -83,6 +83,18 @@ impl Allocator for TimedAllocator {
 
     fn update_agent(&mut self, now: Now, agent: &AgentId, total: Resources) {
         self.inner.update_agent(now, agent, total);
+    }
+
+    fn set_revocable(&mut self, now: Now, agent: &AgentId, pool: Resources) {
+        self.inner.set_revocable(now, agent, pool);
+    }
+
+    fn preempt(&mut self, now: Now, occupancy: &dyn Occupancy) -> Option<Preemption> {
+        self.inner.preempt(now, occupancy)
+    }
+
+    fn poll_preemption(&self) -> Option<u64> {
+        self.inner.poll_preemption()
     }
 
     fn remove_agent(&mut self, agent: &AgentId) {

@@ -120,11 +120,7 @@ fn dominant_share(held: &Quantities, totals: &Totals, excluded_from_shares: &[St
         |name: &ResourceName| !excluded_from_shares.iter().any(|other| other == name.as_str());
     let shares =
         held.iter().filter(|(resource, _)| is_included(resource)).map(|(resource, held)| {
-            let total = totals
-                .total
-                .non_revocable
-                .get(resource)
-                .saturating_add(totals.total.revocable.get(resource));
+            let total = totals.total.non_revocable.get(resource);
             if total.is_zero() { 0.0 } else { held.to_f64() / total.to_f64() }
         });
     shares.fold(0.0, f64::max)

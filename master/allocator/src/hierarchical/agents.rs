@@ -86,6 +86,16 @@ impl Agents {
         self.slab.try_remove(agent.index())
     }
 
+    /// Iterates over the agents whose index is at least `first`.
+    pub(super) fn iter_from(
+        &self,
+        first: AgentIndex,
+    ) -> impl Iterator<Item = (AgentIndex, &Agent)> {
+        (first.0..self.slab.capacity() as u32)
+            .map(AgentIndex)
+            .filter_map(|index| Some((index, self.get(index)?)))
+    }
+
     pub(super) fn iter(&self) -> impl Iterator<Item = (AgentIndex, &Agent)> + Clone {
         self.slab.iter().map(|(index, agent)| (AgentIndex(index as u32), agent))
     }
@@ -103,6 +113,10 @@ pub(super) struct Agent {
     /// The agent's total resources. The type is `FreeResources`, so that the field `free` can simply be cloned
     /// from this field while nothing is allocated.
     total: Arc<FreeResources>,
+    /// The total plus the pool of revocable resources, if the agent lends. The pool changes often, so it is not part of
+    /// the cluster's total, whose changes re-sort all roles.
+    with_pool: Option<Box<FreeResources>>,
+    pool: Resources,
     /// The resources that each client (a framework in a role) holds, in insertion order. The list is usually short.
     held: Vec<(NodeId, Resources)>,
     /// The sum of the resources in `held`. It is updated incrementally, because `held` can have thousands of entries.
@@ -149,6 +163,8 @@ impl Agent {
             counted_free: Amounts::default(),
             free: FreeResources::clone(&total),
             total,
+            with_pool: None,
+            pool: Resources::default(),
             held: Vec::new(),
             allocated: Resources::default(),
             has_overlaps: false,
@@ -187,16 +203,28 @@ impl Agent {
 
     pub(super) fn set_total(&mut self, total: Arc<FreeResources>) {
         self.total = total;
+        self.set_pool(self.pool.clone());
+    }
+
+    pub(super) fn pool(&self) -> &Resources {
+        &self.pool
+    }
+
+    pub(super) fn set_pool(&mut self, pool: Resources) {
+        self.with_pool =
+            (!pool.is_empty()).then(|| Box::new(FreeResources::new(self.total() + &pool)));
+        self.pool = pool;
         self.recompute();
     }
 
     /// Recomputes the agent's free resources from its total, its allocations and its offered shared volumes.
     pub(super) fn recompute(&mut self) {
+        let total = self.with_pool.as_deref().unwrap_or(&*self.total);
         if self.held.is_empty() && self.offered_shared.is_empty() {
-            self.free.clone_from(&self.total);
+            self.free.clone_from(total);
             return;
         }
-        let free = remainder(self.total(), &self.allocated, &self.offered_shared);
+        let free = remainder(&total.resources, &self.allocated, &self.offered_shared);
         if free != self.free.resources {
             self.free = FreeResources::new(free);
         }
@@ -213,7 +241,7 @@ impl Agent {
         }
     }
 
-    /// Allocates all free resources to the client (a framework in a role); none of them may be reserved, revocable or
+    /// Allocates all free resources to the client (a framework in a role); none of them may be
     /// shared. Returns their amounts and whether this is the client's first allocation on the agent.
     pub(super) fn take_all(&mut self, client: NodeId) -> (Amounts, bool) {
         let FreeResources { resources, amounts, .. } = std::mem::take(&mut self.free);
@@ -362,6 +390,7 @@ fn unused(total: &Resources, used: &Resources) -> Resources {
     if let Some(rest) = total.checked_sub(used) {
         return rest;
     }
-    let overcommitted = used.without(total).names();
+    // A pool may shrink below the borrowed amount, which must not block the regular resources.
+    let overcommitted = used.without(total).non_revocable().names();
     total.without(used).filter(|resource| !overcommitted.contains(&resource.name))
 }

@@ -65,8 +65,10 @@ impl HierarchicalAllocator {
 /// Checks `no-double-offer`: free plus allocated resources never exceed the total.
 fn check_agent(agent: &Agent) -> Result<(), Violation> {
     let used = agent.used();
-    let (total, free) = (agent.total().non_shared(), agent.free().resources.non_shared());
-    let used_non_shared = used.non_shared();
+    let (total, free) =
+        (agent.total().non_shared() + agent.pool().clone(), agent.free().resources.non_shared());
+    // Revocable resources may be borrowed beyond a pool that has shrunk.
+    let used_non_shared = used.non_shared().without(&used.revocable().without(&total));
     // Normally, free plus allocated resources equal the total. If the agent's total has shrunk, the allocations can
     // exceed it. Then check only that the free resources are part of the total.
     let is_consistent = if total.contains(&used_non_shared) {

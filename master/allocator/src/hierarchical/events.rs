@@ -13,8 +13,8 @@ use super::HierarchicalAllocator;
 use super::amounts::{Amounts, Weight};
 use super::quotas::{open_amounts, reserved_below};
 use crate::{
-    AgentOptions, Allocation, Allocator, Explanation, FILTER_DURATION_MAX, FrameworkOptions, Quota,
-    Subject, Violation,
+    AgentOptions, Allocation, Allocator, Explanation, FILTER_DURATION_MAX, FrameworkOptions,
+    Occupancy, Preemption, Quota, Subject, Violation,
 };
 
 impl Allocator for HierarchicalAllocator {
@@ -114,6 +114,15 @@ impl Allocator for HierarchicalAllocator {
         self.reindex(number);
         self.enqueue_agent(now, number);
         self.recheck_quotas(now);
+    }
+
+    fn set_revocable(&mut self, now: Now, agent: &AgentId, pool: Resources) {
+        let Some(number) = self.agent_numbers.get(agent).copied() else { return };
+        if let Some(agent_state) = self.agents.get_mut(number) {
+            agent_state.set_pool(pool);
+        }
+        self.reindex(number);
+        self.enqueue_agent(now, number);
     }
 
     fn remove_agent(&mut self, agent: &AgentId) {
@@ -269,15 +278,34 @@ impl Allocator for HierarchicalAllocator {
     }
 
     fn offer_ended(&mut self, now: Now, agent: &AgentId, resources: &Resources) {
+        if self.demands.awaits_answers()
+            && let Some(number) = self.agent_numbers.get(agent)
+        {
+            self.demands.offer_ended(now, *number, resources);
+        }
         self.unmark_shared_offered(now, agent, resources);
     }
 
     fn allocate(&mut self, now: Now) -> Vec<Allocation> {
+        self.demands.settle_answers(now);
         self.pass(now)
     }
 
+    fn preempt(&mut self, now: Now, occupancy: &dyn Occupancy) -> Option<Preemption> {
+        self.next_preemption(now, occupancy)
+    }
+
+    fn poll_preemption(&self) -> Option<u64> {
+        self.next_preemption_due()
+    }
+
     fn poll_timeout(&self) -> Option<u64> {
-        let deadlines = [self.due, self.offer_filters.next_expiry(), self.hold_back.next_expiry()];
+        let deadlines = [
+            self.due,
+            self.demands.answered_at(),
+            self.offer_filters.next_expiry(),
+            self.hold_back.next_expiry(),
+        ];
         deadlines.into_iter().flatten().min()
     }
 

@@ -55,6 +55,10 @@ impl HierarchicalAllocator {
             Some(_) => agents.iter().map(|(_, agent)| agent.free().resources.clone()).sum(),
             None => Resources::new(),
         };
+        if let Some(agent) = agent.and_then(|number| self.agents.get(number)) {
+            explanation.revocable = agent.pool().quantities();
+            explanation.borrowed = agent.used().revocable().quantities();
+        }
         explanation.inactive_agents =
             agents.iter().filter(|(_, agent)| !agent.active).count() as u64;
         Some(explanation)
@@ -97,6 +101,7 @@ impl HierarchicalAllocator {
             weight: self.tree.weight(&client.role).to_f64(),
             dominant: self.tree.cluster.dominant(held),
             held: held.into(),
+            preemption: self.preemption_state(id),
             agents: self.agent_groups(id, client, agents),
         }
     }

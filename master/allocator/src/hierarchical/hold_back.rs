@@ -34,6 +34,8 @@ pub(super) struct HoldBack {
     held_back: BTreeMap<AgentIndex, (NodeId, u64)>,
     /// Recently held-back agents, with the end of their cooldown.
     cooldowns: BTreeMap<AgentIndex, u64>,
+    /// The agent on which tasks were preempted, and the client that gets their resources. Overrides `held_back`.
+    preempted: Option<(AgentIndex, NodeId)>,
 }
 
 impl HoldBack {
@@ -69,7 +71,23 @@ impl HoldBack {
 
     /// Returns the client (a framework in a role) for which the agent is held back.
     pub(super) fn held_for(&self, agent: AgentIndex) -> Option<NodeId> {
-        self.held_back.get(&agent).map(|(client, _)| *client)
+        match self.preempted {
+            Some((preempted, client)) if preempted == agent => Some(client),
+            _ => self.held_back.get(&agent).map(|(client, _)| *client),
+        }
+    }
+
+    /// Holds the agent back for a client that preempts tasks there, without a deadline or a cooldown.
+    pub(super) fn begin_preemption(&mut self, agent: AgentIndex, client: NodeId) {
+        self.preempted = Some((agent, client));
+    }
+
+    pub(super) fn end_preemption(&mut self, agent: AgentIndex) {
+        self.preempted.take_if(|(preempted, _)| *preempted == agent);
+    }
+
+    pub(super) fn preempted(&self) -> Option<(AgentIndex, NodeId)> {
+        self.preempted
     }
 
     /// Ends the client's wait for a large offer. Returns the agent that was held back for the client (a framework in a
@@ -85,6 +103,7 @@ impl HoldBack {
     pub(super) fn forget_agent(&mut self, agent: AgentIndex) {
         self.held_back.remove(&agent);
         self.cooldowns.remove(&agent);
+        self.end_preemption(agent);
     }
 
     /// Releases and returns the agents whose hold-back deadline has passed.

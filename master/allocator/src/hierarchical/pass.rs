@@ -63,7 +63,12 @@ impl HierarchicalAllocator {
             };
             while let Some(pick) = self.pick(now, number, &mut subtrees, &mut checks) {
                 self.end_hold_back(pick.client);
-                offers.extend(self.grant(number, pick));
+                let client = pick.client;
+                if let Some(offer) = self.grant(number, pick) {
+                    self.demands.offered(now, client, number, &offer.resources);
+                    self.hold_back.end_preemption(number);
+                    offers.push(offer);
+                }
                 // The offer reduced the agent's free resources. Recompute whether enough is left for another offer.
                 self.reindex(number);
                 if self.quotas.has_priority_changes() {
@@ -274,11 +279,14 @@ impl HierarchicalAllocator {
         let (framework, role, quota_role) =
             (client_info.framework.clone(), client_info.role.clone(), client_info.quota_role);
         let resources;
-        if part.is_none() && agent.free().is_plain {
+        let free = agent.free();
+        if part.is_none()
+            && (free.is_plain || !free.resources.iter().any(|resource| resource.shared))
+        {
             resources = self.offer_cache.allocated(&role, &agent.free().resources);
+            self.quotas.charge(quota_role, &agent.free().open);
             let (amounts, is_first) = agent.take_all(client);
             self.tree.charge_offer(client, &amounts, is_first);
-            self.quotas.charge(quota_role, &amounts);
         } else {
             let part = part.unwrap_or_else(|| agent.free().resources.clone());
             resources = self.offer_cache.allocated(&role, &part);
@@ -297,7 +305,7 @@ impl HierarchicalAllocator {
 /// The part of an agent's free resources that may be offered to one framework, given its role, capabilities and quota.
 pub(super) struct EligibleResources {
     /// The resources that may be offered, and their scalar amounts. `None` means all free resources of the agent.
-    part: Option<(Resources, Amounts)>,
+    pub(super) part: Option<(Resources, Amounts)>,
     /// True if a quota limit reduced the resources.
     pub(super) by_limit: bool,
     /// True if resources were withheld for the guarantees of other roles.

@@ -15,6 +15,7 @@
 //! also remembers the agents whose resources it withheld for guarantees. When more resources become free, it tries to
 //! offer these agents again, a few at a time.
 
+mod rivals;
 mod role;
 mod withheld;
 

@@ -77,6 +77,10 @@ impl WorkQueue {
         self.candidates.contains(agent)
     }
 
+    pub(super) fn is_changed(&self, agent: AgentIndex) -> bool {
+        self.changed.contains(agent)
+    }
+
     /// Queues a changed agent for all clients (frameworks in roles).
     pub(super) fn add(&mut self, agent: AgentIndex) {
         if self.is_candidate(agent) {

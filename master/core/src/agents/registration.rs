@@ -242,6 +242,7 @@ impl Master {
         agent.version = register.version.clone();
         agent.boot_id = register.boot_id.clone();
         agent.ip = register.ip.clone();
+        agent.supports_preemption = register.supports_preemption;
         agent.reports_ended_frameworks = register.reports_ended_frameworks;
         agent.owes_completed_tasks &= register.lists_completed_tasks;
         agent.registered_unix_ns = now.unix_ns;

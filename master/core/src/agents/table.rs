@@ -303,7 +303,7 @@ impl Agents {
             state,
             since_unix_ns,
             registered_unix_ns: agent.registered_unix_ns,
-            total: agent.total.to_proto(),
+            total: (&agent.total + &agent.pool).to_proto(),
             deactivated: agent.deactivated,
             drain: agent.drain,
         })

@@ -35,6 +35,15 @@ pub(crate) fn reported_resources(
         return Resources::new();
     }
     let exists = |resource: &Resource| match resource.value {
+        // The total does not include the agent's pool.
+        Value::Scalar(_)
+            if resource.revocable && ["cpus", "mem"].contains(&resource.name.as_str()) =>
+        {
+            resource.is_alike(&Resource {
+                revocable: true,
+                ..Resource::new(&resource.name, resource.value.clone())
+            })
+        }
         // Keep the resource if the agent has any amount of it. The agent may have restarted with a smaller amount than
         // its tasks use.
         Value::Scalar(_) => {

@@ -93,6 +93,11 @@ impl Agent {
         self.reports_ended_frameworks
     }
 
+    /// Returns whether the agent evicts containers on request. Agents of earlier releases do not.
+    pub(crate) fn supports_preemption(&self) -> bool {
+        self.supports_preemption
+    }
+
     /// Returns whether an operator deactivated the agent.
     pub(crate) fn is_deactivated(&self) -> bool {
         self.deactivated

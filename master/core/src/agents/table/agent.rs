@@ -31,6 +31,9 @@ pub(crate) struct Agent {
     pub(in crate::agents) total: Resources,
     /// Total resources, counting only the operations that the agent has confirmed.
     pub(in crate::agents) confirmed_total: Resources,
+    /// Revocable resources that the agent lends, including the borrowed part.
+    pub(in crate::agents) pool: Resources,
+    pub(in crate::agents) supports_preemption: bool,
     /// True if an operation, such as RESERVE, failed on the agent. The master may already have launched tasks that use
     /// the operation's result. Such tasks hold resources that do not exist, and the agent rejects them.
     pub(in crate::agents) has_failed_operation: bool,
@@ -103,6 +106,8 @@ impl Agent {
             boot_id: String::new(),
             confirmed_total: total.clone(),
             total,
+            pool: Resources::default(),
+            supports_preemption: false,
             has_failed_operation: false,
             operations: OperationsOfAgent::default(),
             link: None,
@@ -223,6 +228,7 @@ impl Agent {
         self.version = String::new();
         self.total = Resources::default();
         self.confirmed_total = Resources::default();
+        self.pool = Resources::default();
         self.bytes = size::of_agent(&self.info, &[]);
     }
 
