@@ -1,0 +1,92 @@
+# Runs a command of a package: `bash runner.sh ROLE COMMAND`. See docs/services/package-format.md.
+set -euo pipefail
+cd "$MESOS_SANDBOX"
+export DATA=$PWD/data CONF=$PWD/conf PACKAGE=$PWD/package USES=$PWD/uses SOFTWARE=$PWD/pod/software
+# The agent sends this file to the scheduler when the task ends.
+_report=$PWD/.termination-log
+
+fail() {
+  echo "$*" >&2
+  [[ $_role == check ]] || echo "$*" >"$_report"
+  exit 1
+}
+
+again() {
+  (fail "$@") || exit 75
+}
+
+# The request passes through a pipe, because arguments would reveal passwords.
+tcp_request() {
+  printf %s "$3" | timeout 5 bash -c 'exec 3<>"/dev/tcp/$0/$1" && cat >&3 && exec cat <&3' "$1" "$2"
+}
+
+http_request() {
+  local LC_ALL=C body=${5:-} head response
+  printf -v head '%s\r\n' "$1 $4 HTTP/1.0" "Host: $2:$3" 'Content-Type: application/json' \
+    "Content-Length: ${#body}" "${@:6}" ''
+  response=$(tcp_request "$2" "$3" "$head$body") || return
+  printf '%s\n' "${response#*$'\r\n\r\n'}"
+  [[ $response == HTTP/1.?\ 2* ]]
+}
+
+java_server() {
+  # shellcheck disable=SC2086 # The options are separate words.
+  exec java -cp "$CONF:$SOFTWARE/*${CLASSPATH:+:$CLASSPATH}" -XX:-UsePerfData -XX:+ExitOnOutOfMemoryError \
+    -Dsun.net.inetaddr.ttl=2 -Dsun.net.inetaddr.negative.ttl=0 ${JAVA_OPTIONS:-} "$@"
+}
+
+java_tool() {
+  (JAVA_OPTIONS='-Xmx96m -XX:+UseSerialGC -XX:TieredStopAtLevel=1' java_server "$@")
+}
+
+# The agent unpacks archives into the sandbox itself.
+_collect_software() {
+  local directory
+  mkdir -p software
+  for directory in */; do
+    [[ $directory =~ ^(conf|data|package|pod|software|uses)/$ ]] || mv "$directory" software
+  done
+}
+
+# Sets $SOFTWARE up. A server shares its downloads with the other tasks of its pod.
+_install_software() {
+  case $_role in
+    server) _collect_software && mv software pod/incomplete && mv pod/incomplete "$SOFTWARE" ;;
+    standalone-hook)
+      _collect_software
+      SOFTWARE=$PWD/software
+      trap 'rm -rf "$SOFTWARE"' EXIT
+      ;;
+    *) until [[ -d $SOFTWARE ]]; do sleep 0.1; done ;;
+  esac
+}
+
+_run() {
+  local _file
+  for _file in "$USES"/.package/*.sh "$PACKAGE"/*.sh; do
+    [[ ! -e $_file ]] || source "$_file"
+  done
+  eval "$_command"
+}
+
+# Copies its input to its output, and keeps the last line in the file $1.
+_keep_last_line() {
+  { tee /dev/fd/4 | tail -n 1 >"$1"; } 4>&1
+}
+
+_run_hook() {
+  set +e
+  { (set -e && _run) 2>&1 >&3 3>&- | _keep_last_line .last-error >&2; } 3>&1 | _keep_last_line .last-output
+  local status=$?
+  # The report is never empty, so the scheduler can tell when it was lost.
+  if ((status == 0)); then
+    echo "$(<.last-output)" >"$_report"
+  elif [[ ! -e $_report ]]; then
+    cat .last-output .last-error | tail -n 1 >"$_report"
+  fi
+  exit "$status"
+}
+
+_role=$1 _command=$2
+_install_software
+if [[ $_role == *hook ]]; then _run_hook; else _run; fi
