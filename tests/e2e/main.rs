@@ -16,6 +16,7 @@ mod package;
 mod recovery;
 mod relay;
 mod security;
+mod services;
 mod tasks;
 mod web;
 mod zookeeper;

@@ -40,12 +40,30 @@ enum Suite {
     Vm,
     /// Check that the simulation finds known bugs
     DeliberateBugs,
+    /// Run Spark on two agents, with faults
+    Spark,
+    /// Build and run the sample frameworks in Java, Scala, C++ and Go
+    Samples,
     /// Rebuild the eBPF object and compare it with the committed object
     Ebpf,
     /// Compare the results of images with those of umoci and Podman
     Comparisons,
     /// Use the web interface by keyboard and at 360 px, and check its screens with axe
     Accessibility,
+    /// Operate ZooKeeper as a service, with faults
+    Zookeeper,
+    /// Operate Kafka as a service, with faults
+    Kafka,
+    /// Operate Cassandra as a service, with faults
+    Cassandra,
+    /// Operate HDFS as a service, with faults
+    Hdfs,
+    /// Operate MySQL as a service, with faults
+    Mysql,
+    /// Operate Elasticsearch as a service, with faults
+    Elasticsearch,
+    /// Operate YARN as a service, with faults
+    Yarn,
 }
 
 impl Suite {
@@ -59,10 +77,22 @@ impl Suite {
                 outages::run(&outages::Options { count, ..Default::default() })
             }),
             Suite::Package => steps.run("package", || nextest::run(["--profile=package"])),
+            Suite::Zookeeper => service_suite(steps, "zookeeper"),
+            Suite::Kafka => service_suite(steps, "kafka"),
+            Suite::Cassandra => service_suite(steps, "cassandra"),
+            Suite::Hdfs => service_suite(steps, "hdfs"),
+            Suite::Mysql => service_suite(steps, "mysql"),
+            Suite::Elasticsearch => service_suite(steps, "elasticsearch"),
+            Suite::Yarn => service_suite(steps, "yarn"),
             Suite::Vm => steps.run("vm", vm::suite),
             Suite::DeliberateBugs => {
                 steps.run("deliberate-bugs", || nextest::run(["--profile=deliberate-bugs"]))
             }
+            Suite::Spark => steps.run("spark", || nextest::run(["--profile=spark"])),
+            Suite::Samples => steps.run("samples", || {
+                host::prepare_samples()?;
+                nextest::run(["--profile=samples"])
+            }),
             Suite::Ebpf => steps.run("ebpf", ebpf::check),
             Suite::Comparisons => steps.run("comparisons", || {
                 host::prepare_podman()?;
@@ -73,6 +103,10 @@ impl Suite {
             }
         };
     }
+}
+
+fn service_suite(steps: &mut Steps, package: &'static str) -> bool {
+    steps.run(package, || nextest::run(["--profile=services", &format!("services::{package}::")]))
 }
 
 /// Runs the steps that `options` select. Continues after a failure, so that a single run reports all failures.

@@ -1,0 +1,27 @@
+//! Stateful services. The tests in a module `suite` belong to the named suite of their system.
+
+mod faults;
+mod ledger;
+mod zookeeper;
+
+use serde_json::Value;
+
+/// Returns the nodes of a type from the status of a service.
+fn nodes(status: &Value, kind: &str) -> Vec<Value> {
+    all_nodes(status).iter().filter(|node| node["type"] == kind).cloned().collect()
+}
+
+fn all_nodes(status: &Value) -> &[Value] {
+    status["nodes"].as_array().expect("a status should have nodes")
+}
+
+/// Returns the leader of a type, or else its first node.
+fn leader(status: &Value, kind: &str) -> Value {
+    let leader = nodes(status, kind).into_iter().min_by_key(|node| node["leader"] != true);
+    leader.expect("the type should have nodes")
+}
+
+/// Returns whether one of the reasons why a service waits contains `text`.
+fn waits_because(status: &Value, text: &str) -> bool {
+    status["reasons"].to_string().contains(text)
+}

@@ -1,0 +1,244 @@
+//! A cluster for stateful services: [`ServiceCluster`].
+
+use std::fs::File;
+use std::path::Path;
+use std::process::{Child, Command, Output, Stdio};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail, ensure};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use serde_json::Value;
+
+use crate::{Cluster, Mirror, Network, Options, binary, first_line, output, scaled_timeout};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Settings of a [`ServiceCluster`].
+#[derive(Clone, Debug, Default)]
+pub struct ServiceOptions {
+    /// Number of agents. Agent N has the host name `agentN`, and is in one of three racks.
+    pub agents: usize,
+    /// Gives each agent its own network namespace and address. Otherwise all agents share loopback.
+    pub separate_hosts: bool,
+    /// Built-in packages whose Maven artifacts the mirror serves.
+    pub packages: Vec<&'static str>,
+    pub agent_flags: Vec<String>,
+    pub scheduler_flags: Vec<String>,
+}
+
+/// A master, agents, the service scheduler and a mirror. Dropping the cluster kills all their processes.
+pub struct ServiceCluster {
+    options: ServiceOptions,
+    scheduler: Option<Child>,
+    agents: Vec<Option<Cluster>>,
+    pub master: Cluster,
+    pub mirror: Mirror,
+    /// Host 0 has the master, the scheduler, the mirror and the clients.
+    network: Option<Network>,
+}
+
+impl ServiceCluster {
+    /// Starts all daemons, and waits until the agents have registered.
+    pub fn start(options: ServiceOptions) -> Result<Self> {
+        let network =
+            options.separate_hosts.then(|| Network::new(options.agents + 1)).transpose()?;
+        let ip = |host| network.as_ref().map_or([127, 0, 0, 1].into(), |_| Network::address(host));
+        let listen = |host| vec![format!("--ip={}", ip(host)), "--insecure".to_owned()];
+        let files = Mirror::download(&options.packages)?;
+        let mirror = on_host(&network, 0, || Mirror::serve(&files, ip(0)))?;
+        let master_options =
+            Options { master_flags: listen(0), root_submissions: false, ..Options::default() };
+        let mut master = Cluster::prepare(master_options)?;
+        on_host(&network, 0, || master.start_master())?;
+
+        let mut agents = Vec::new();
+        for number in 0..options.agents {
+            let names = vec![
+                format!("--hostname=agent{number}"),
+                format!("--attributes=rack:rack{}", number % 3),
+            ];
+            let agent_flags = [listen(number + 1), names, options.agent_flags.clone()].concat();
+            let resources = "cpus:8;mem:16384;disk:65536;ports:[1024-32000]".to_owned();
+            let mut agent =
+                Cluster::prepare(Options { resources, agent_flags, ..Options::default() })?;
+            agent.set_master(master.address());
+            on_host(&network, number + 1, || agent.start_agent_alone())?;
+            agents.push(Some(agent));
+        }
+        let mut cluster = Self { options, scheduler: None, agents, master, mirror, network };
+        cluster.start_scheduler()?;
+        let expected = Some(cluster.agents.len() as f64);
+        on_host(&cluster.network, 0, || {
+            cluster.master.wait("the agents", |master| {
+                (master.master_metric("master/slaves_active").ok() == expected).then_some(())
+            })
+        })?;
+        Ok(cluster)
+    }
+
+    /// Runs `action` in the network namespace of the clients, which does not resolve the names of nodes.
+    pub fn as_client<T: Send>(&self, action: impl FnOnce() -> T + Send) -> T {
+        on_host(&self.network, 0, action)
+    }
+
+    /// Starts the scheduler, and returns its `host:port`.
+    pub fn start_scheduler(&mut self) -> Result<String> {
+        let log = File::options()
+            .create(true)
+            .append(true)
+            .open(self.master.directory().join("scheduler.log"))?;
+        let mut command = Command::new(binary("mezzo")?);
+        command.args(["service-scheduler", "--port=0", "--master", self.master.address()]);
+        command.args(&self.options.scheduler_flags).stdout(Stdio::piped()).stderr(log);
+        let child = self.as_client(|| command.spawn())?;
+        let line = first_line(self.scheduler.insert(child))?;
+        let address = line.trim().strip_prefix("ready ").map(str::to_owned);
+        address.with_context(|| format!("the scheduler did not start: {}", self.logs()))
+    }
+
+    /// Kills the scheduler with SIGKILL.
+    pub fn kill_scheduler(&mut self) {
+        if let Some(mut child) = self.scheduler.take() {
+            // The process may have exited already.
+            let _ = child.kill().and_then(|()| child.wait());
+        }
+    }
+
+    /// Runs `mezzo` with the words of `line`.
+    pub fn try_mezzo(&self, line: &str) -> Result<Output> {
+        self.as_client(|| self.master.mezzo(&Vec::from_iter(line.split_whitespace())))
+    }
+
+    /// Runs `mezzo` with the words of `line`, and returns its stdout if it succeeds.
+    pub fn mezzo(&self, line: &str) -> Result<String> {
+        let output = self.try_mezzo(line)?;
+        ensure!(
+            output.status.success(),
+            "mezzo {line}: {}",
+            String::from_utf8_lossy(&output.stderr)
+        );
+        Ok(String::from_utf8(output.stdout)?)
+    }
+
+    /// Deploys a service with the profile `dev`, the host's programs, and the nodes of a type on different agents.
+    /// `package` is a directory, absolute or in `frameworks/services/packages`. Returns the status.
+    pub fn create(&self, package: &str, name: &str, flags: &str) -> Result<Value> {
+        let placement = if self.agents.len() > 1 { "--set placement=@agent:UNIQUE" } else { "" };
+        self.mezzo(&format!(
+            "service create {} --name {name} --profile dev --insecure --set runtime=host --set mirror={} {placement} {flags}",
+            Mirror::packages().join(package).display(),
+            self.mirror.url()
+        ))?;
+        self.wait_until_ready(name)
+    }
+
+    /// Returns the status of a service, as the API reports it.
+    pub fn status(&self, name: &str) -> Result<Value> {
+        Ok(serde_json::from_str(&self.mezzo(&format!("service status {name} --output json"))?)?)
+    }
+
+    /// Returns `{"endpoints": {NAME: VALUE}, "files": {NAME: TEXT}}`, with passwords.
+    pub fn endpoints(&self, name: &str) -> Result<Value> {
+        Ok(serde_json::from_str(
+            &self.mezzo(&format!("service endpoints {name} --secrets --output json"))?,
+        )?)
+    }
+
+    /// Waits up to ten minutes for a status that satisfies `condition`. Fails at once if a plan fails.
+    pub fn wait_for(&self, name: &str, condition: impl Fn(&Value) -> bool) -> Result<Value> {
+        let (start, mut reported) = (Instant::now(), Value::Null);
+        loop {
+            let status = self.status(name)?;
+            if condition(&status) {
+                return Ok(status);
+            }
+            if status["reasons"] != reported {
+                reported = status["reasons"].clone();
+                eprintln!("{name} after {} s: {reported}", start.elapsed().as_secs());
+            }
+            if status["state"] == "failed" || start.elapsed() > scaled_timeout(600) {
+                bail!("{name} did not reach the expected state: {status}\n{}", self.logs());
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
+    }
+
+    /// Waits until all plans have ended, and all nodes are ready or stopped on purpose.
+    pub fn wait_until_ready(&self, name: &str) -> Result<Value> {
+        self.wait_for(name, |status| status["state"] == "ready")
+    }
+
+    /// Sends a signal to all processes of a node, which is an element of the status' `nodes`.
+    pub fn signal(&self, node: &Value, signal: Signal) -> Result<()> {
+        let marker = format!("NODE_ID={}", node["id"].as_str().context("the node has no volume")?);
+        let pids = Vec::from_iter(std::fs::read_dir("/proc")?.flatten().filter_map(|entry| {
+            let environment = std::fs::read(entry.path().join("environ")).ok()?;
+            environment.split(|byte| *byte == 0).find(|variable| *variable == marker.as_bytes())?;
+            entry.file_name().to_str()?.parse().ok().map(Pid::from_raw)
+        }));
+        ensure!(
+            pids.into_iter().filter(|pid| kill(*pid, signal).is_ok()).count() > 0,
+            "{node} has no process"
+        );
+        Ok(())
+    }
+
+    /// Cuts a node's agent off from all other hosts, or connects it again. On loopback, freezes or thaws the node.
+    pub fn isolate(&self, node: &Value, is_isolated: bool) -> Result<()> {
+        let Some(network) = &self.network else {
+            return self.signal(node, if is_isolated { Signal::SIGSTOP } else { Signal::SIGCONT });
+        };
+        let host = agent_of(node)? + 1;
+        let others = (0..=self.agents.len()).filter(|other| is_isolated && *other != host);
+        network.cut(&Vec::from_iter(others.flat_map(|other| [(host, other), (other, host)])))
+    }
+
+    /// Destroys a node's agent with its tasks and its disk, and marks the agent as gone.
+    pub fn destroy_agent(&mut self, node: &Value) -> Result<()> {
+        let number = agent_of(node)?;
+        on_host(&self.network, number + 1, || self.agents[number] = None);
+        self.mezzo(&format!("mark-agent-gone agent{number}")).map(drop)
+    }
+
+    /// Returns the directories of the agents that still exist.
+    pub fn agent_directories(&self) -> impl Iterator<Item = &Path> {
+        self.agents.iter().flatten().map(Cluster::directory)
+    }
+
+    /// Returns the ends of the most recently written logs of daemons and tasks.
+    pub fn logs(&self) -> String {
+        let script = "find \"$@\" -name volumes -prune -o -type f -size +0 \\( -name 'std???' -o -name '[a-z]*.log' \\) \
+                      -printf '%T@ %p\\n' | sort -n | tail -n 12 | cut -d' ' -f2- | xargs -rd'\\n' tail -n 15 | cut -c-300";
+        let mut command = Command::new("sh");
+        command
+            .args(["-c", script, "sh"])
+            .arg(self.master.directory())
+            .args(self.agent_directories());
+        output(&mut command)
+            .map(|output| String::from_utf8_lossy(&output.stdout).into_owned())
+            .unwrap_or_default()
+    }
+}
+
+impl Drop for ServiceCluster {
+    fn drop(&mut self) {
+        self.kill_scheduler();
+    }
+}
+
+fn on_host<T: Send>(
+    network: &Option<Network>,
+    host: usize,
+    action: impl FnOnce() -> T + Send,
+) -> T {
+    match network {
+        Some(network) => network.host(host).run(action),
+        None => action(),
+    }
+}
+
+fn agent_of(node: &Value) -> Result<usize> {
+    let number = node["agent"].as_str().and_then(|name| name.strip_prefix("agent"));
+    Ok(number.with_context(|| format!("{node} has no agent"))?.parse()?)
+}
