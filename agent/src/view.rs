@@ -16,7 +16,7 @@ use mezzo_proto::v1::agent::response::{
 use mezzo_proto::{memory_of, v1};
 use mezzo_types::{
     ContainerId, EARLIER_STATUSES_BYTES_MAX, ExecutorId, FrameworkId, Resources, STATUSES_MAX,
-    TaskId, Uuid16, is_in_pod, status_bytes, user_of,
+    TaskId, Uuid16, is_in_pod, is_pod, status_bytes, user_of,
 };
 use tokio::sync::watch;
 
@@ -262,7 +262,12 @@ impl View {
             framework: owner.clone(),
             task: task.clone(),
             executor: first.executor_id(),
-            container: first.task.container.clone(),
+            // A queued task of a pod has no sandbox yet, and its files will not be in the pod's.
+            container: first
+                .task
+                .container
+                .clone()
+                .filter(|_| first.task.has_own_container() || !is_in_pod(&first.task.info)),
             stage: first.stage.subscribe(),
         }))
     }
@@ -313,12 +318,13 @@ impl View {
     pub(crate) fn meter_targets(&self, only: Option<&(FrameworkId, TaskId)>) -> Vec<MeterTarget> {
         let state = self.read();
         let Some(key) = only else {
-            let executors =
-                state.executors.values().map(|executor| executor_meter_target(executor));
+            // A pod has no process to measure.
+            let executors = state.executors.values().filter(|executor| !is_pod(&executor.info));
+            let executors = executors.map(|executor| executor_meter_target(executor));
             return state.tasks.values().filter_map(Entry::meter_target).chain(executors).collect();
         };
         let Some(entry) = state.tasks.get(key) else { return Vec::new() };
-        match &entry.task.executor_id {
+        match entry.task.executor_id.as_ref().filter(|_| !is_in_pod(&entry.task.info)) {
             None => entry.meter_target().into_iter().collect(),
             Some(executor) => {
                 let executor = state.executors.get(&(key.0.clone(), executor.clone()));
@@ -524,7 +530,7 @@ impl Entry {
     }
 
     fn meter_target(&self) -> Option<MeterTarget> {
-        if self.task.stage == TaskStage::Ended || self.task.executor_id.is_some() {
+        if self.task.stage == TaskStage::Ended || !self.task.has_own_container() {
             return None;
         }
         let info = &self.task.info;

@@ -12,7 +12,7 @@ use mezzo_agent_container::{
 };
 use mezzo_proto::storage::v1::ContainerRecord;
 use mezzo_proto::v1::task_status::Reason;
-use mezzo_types::{ContainerId, ExecutorId, Now, Resource, Resources};
+use mezzo_types::{ContainerId, Now, Resource, Resources};
 
 pub(crate) use self::orphans::Orphans;
 pub(crate) use self::table::{ContainerOwner, Containers, Process};
@@ -36,13 +36,7 @@ impl Core {
         user: String,
         resources: Resources,
     ) {
-        let (framework_id, executor_id) = match self.containers.owner(&id) {
-            Some(ContainerOwner::Task((framework, task))) => {
-                (framework.clone(), ExecutorId::new(task.as_str()))
-            }
-            Some(ContainerOwner::Executor(key)) => key.clone(),
-            None => return,
-        };
+        let Some((framework_id, executor_id)) = self.containers.executor_key(&id) else { return };
         let Some(framework) = self.frameworks.info(&framework_id).cloned() else { return };
         let agent_id = self.identity.id().cloned().unwrap_or_default().into();
         let spec = ContainerSpec {
@@ -154,6 +148,9 @@ impl Core {
             self.containers.set_limitation(id, limitation);
             self.persist_container(id);
         }
+        if let Some(ContainerOwner::Executor(key)) = self.live_owner(id) {
+            self.pod_limited(&key);
+        }
         self.containers.destroy(id, &mut self.output);
     }
 
@@ -187,6 +184,11 @@ impl Core {
             );
         }
         self.containers.remove(id, &mut self.output);
+        if let Some(ContainerOwner::Executor(key)) =
+            id.parent().and_then(|pod| self.live_owner(&pod))
+        {
+            self.destroy_pod_if_empty(&key);
+        }
         self.finish_departure_if_idle();
     }
 

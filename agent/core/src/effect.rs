@@ -263,6 +263,14 @@ pub struct TaskView {
     pub status: Option<Box<v1::TaskStatus>>,
 }
 
+impl TaskView {
+    /// Returns whether the task has a container and a sandbox to itself, as command tasks and the launched tasks of pods do.
+    pub fn has_own_container(&self) -> bool {
+        self.executor_id.is_none()
+            || self.container.as_ref().is_some_and(|id| id.parent().is_some())
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TaskStage {
     Launching,

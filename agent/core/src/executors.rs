@@ -20,12 +20,14 @@
 //! | `subscription` | SUBSCRIBE, and the delivery of tasks |
 //! | `update` | status updates from executors |
 //! | `shutdown` | KILL, SHUTDOWN and timeouts |
+//! | `pod` | executors of type DEFAULT, whose tasks the agent runs itself |
 //! | `recovery` | executors after a restart of the agent |
 
 mod call;
 mod container;
 mod executor;
 mod launch;
+mod pod;
 mod queue;
 mod recovery;
 mod shutdown;
@@ -64,9 +66,9 @@ impl Core {
         self.executors.insert(key, executor, &mut self.frameworks);
     }
 
-    /// Returns the resources of an executor and its tasks.
+    /// Returns the resources of an executor's container.
     pub(crate) fn executor_resources(&self, key: &ExecutorKey) -> Resources {
-        self.executors.get(key).map(|executor| executor.resources().clone()).unwrap_or_default()
+        self.executors.get(key).map(Executor::container_resources).unwrap_or_default()
     }
 
     /// Checkpoints an executor together with `changes`.

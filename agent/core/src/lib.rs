@@ -14,7 +14,7 @@
 //! | `link` | the connection to the master, registration, and dispatch of messages |
 //! | `frameworks` | frameworks, their memory limits and their shutdown |
 //! | `tasks`, `checks` | launches, kills, checks and terminal statuses |
-//! | `executors` | executors, their calls and their task queues |
+//! | `executors` | executors and pods, their calls and their task queues |
 //! | `containers` | containers, their events, and orphans |
 //! | `updates` | status updates until they are acknowledged |
 //! | `history` | completed tasks |

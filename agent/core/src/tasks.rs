@@ -26,6 +26,7 @@ use std::time::Duration;
 
 use mezzo_proto::storage::v1::TaskRecord;
 use mezzo_proto::v1;
+use mezzo_proto::v1::TaskState;
 use mezzo_types::{FrameworkId, Now, TaskId};
 
 pub(crate) use self::ending::exit_message;
@@ -101,11 +102,21 @@ impl Core {
     }
 
     /// Reports a task's terminal status. If the task's framework was removed, forgets the task without a report.
-    pub(crate) fn end_task(&mut self, now: Now, key: &TaskKey, status: v1::TaskStatus) {
-        if self.tasks.get(key).is_some_and(Task::is_abandoned) {
+    pub(crate) fn end_task(&mut self, now: Now, key: &TaskKey, mut status: v1::TaskStatus) {
+        let Some(task) = self.tasks.get(key) else { return };
+        let executor = task.executor_key(key);
+        if let (TaskState::TaskKilled, Some(explanation)) =
+            (status.state(), task.kill_explanation())
+        {
+            status.message = Some(explanation.to_owned());
+        }
+        if task.is_abandoned() {
             self.forget_task(now, key);
         } else {
             self.report(now, key, status, Vec::new());
+        }
+        if let Some(executor) = executor {
+            self.pod_task_ended(now, &executor, key);
         }
     }
 

@@ -109,7 +109,14 @@ impl Files {
         if !is_beneath(&request.path) {
             return Err(FileError::Path { path: request.path });
         }
-        let location = self.view.locate(caller, framework.as_ref(), &task);
+        let mut location = self.view.locate(caller, framework.as_ref(), &task);
+        if request.follow
+            && let Ok(Some(TaskLocation { container: None, stage, .. })) = &mut location
+        {
+            // A task gets its container only when its pod is ready.
+            stage.wait_for(|stage| *stage != TaskStage::Launching).await.ok();
+            location = self.view.locate(caller, framework.as_ref(), &task);
+        }
         let location = location.map_err(|_| FileError::Ambiguous { task: task.clone() })?;
         let read_error = |source| FileError::Read { path: request.path.clone(), source };
         let thread_error = |error: JoinError| read_error(io::Error::other(error));

@@ -55,7 +55,7 @@ impl EventLoop {
                     framework_id = %spec.framework_id,
                     executor_id = %spec.executor_id,
                     container = %spec.container_id,
-                    custom_executor = matches!(spec.workload, Workload::Executor(_)),
+                    custom_executor = matches!(spec.workload, Workload::Executor(_)) && !spec.is_pod(),
                     "launching a container"
                 );
                 if self.full_disk.mark_launched(&spec.container_id) {

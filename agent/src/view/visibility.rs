@@ -92,7 +92,7 @@ impl State {
     /// enough to call for every task.
     fn sandbox_user(&self, entry: &Entry) -> Option<String> {
         let TaskView { framework_id, executor_id, container, info, .. } = &*entry.task;
-        let command = match executor_id {
+        let command = match executor_id.as_ref().filter(|_| !entry.task.has_own_container()) {
             // The sandbox belongs to the executor's user, whatever user the task names.
             Some(id) => match self.find_executor(framework_id, id, container.as_ref()) {
                 Some(found) => &found.info.command,

@@ -57,6 +57,27 @@ impl Containers {
         Some(&self.by_id.get(id)?.owner)
     }
 
+    /// Returns the executor under which the container's sandbox is filed. A command task is its own executor.
+    pub(super) fn executor_key(&self, id: &ContainerId) -> Option<ExecutorKey> {
+        Some(match &self.outermost(id)?.owner {
+            ContainerOwner::Task((framework, task)) => (framework.clone(), task.as_str().into()),
+            ContainerOwner::Executor(key) => key.clone(),
+        })
+    }
+
+    /// Returns the pod's container for a task of a pod, and otherwise the container `id` itself.
+    fn outermost(&self, id: &ContainerId) -> Option<&Container> {
+        id.parent().and_then(|pod| self.by_id.get(&pod)).or_else(|| self.by_id.get(id))
+    }
+
+    /// Returns the containers of a pod's tasks.
+    pub(crate) fn nested(&self, pod: &ContainerId) -> impl Iterator<Item = &ContainerId> {
+        // '/' follows '.' in ASCII, so this range has exactly the ids that begin with "POD.".
+        let [first, end] =
+            ['.', '/'].map(|separator| ContainerId::from(format!("{pod}{separator}")));
+        self.by_id.range(first..end).map(|(id, _)| id)
+    }
+
     /// Returns the pid of the container's first process, once it has started.
     pub(crate) fn pid(&self, id: &ContainerId) -> Option<i32> {
         Some(self.by_id.get(id)?.process?.pid)
@@ -73,9 +94,9 @@ impl Containers {
         }
     }
 
-    /// Returns the container's own networks. The list is empty for a container on the host's network.
+    /// Returns the networks of the container or its pod. The list is empty for a container on the host's network.
     pub(crate) fn networks(&self, id: &ContainerId) -> &[v1::NetworkInfo] {
-        self.by_id.get(id).map_or(&[], |container| &container.networks)
+        self.outermost(id).map_or(&[], |container| &container.networks)
     }
 
     pub(crate) fn set_networks(&mut self, id: &ContainerId, networks: Vec<v1::NetworkInfo>) {
@@ -84,9 +105,9 @@ impl Containers {
         }
     }
 
-    /// Returns the first resource limit that the container exceeded.
+    /// Returns the first resource limit that the container or its pod exceeded.
     pub(crate) fn limitation(&self, id: &ContainerId) -> Option<&Limitation> {
-        self.by_id.get(id)?.limitation.as_ref()
+        self.by_id.get(id)?.limitation.as_ref().or_else(|| self.outermost(id)?.limitation.as_ref())
     }
 
     pub(super) fn set_limitation(&mut self, id: &ContainerId, limitation: Limitation) {
@@ -138,16 +159,34 @@ impl Containers {
         true
     }
 
+    /// Assigns a nested container to a recovered task, because the container's record names only the pod.
+    pub(crate) fn claim_nested(&mut self, id: &ContainerId, key: &TaskKey) {
+        if let Some(container) = self.by_id.get_mut(id).filter(|_| id.parent().is_some()) {
+            container.owner = ContainerOwner::Task(key.clone());
+        }
+    }
+
     pub(crate) fn set_started(&mut self, id: &ContainerId, process: Process) {
         if let Some(container) = self.by_id.get_mut(id) {
             container.process = Some(process);
         }
     }
 
-    /// Asks the I/O shell to destroy a container, at most once.
+    /// Asks the I/O shell to destroy a container, at most once. A pod's container waits until those of its tasks are
+    /// destroyed.
     pub(crate) fn destroy(&mut self, id: &ContainerId, output: &mut Output) {
         let Some(container) = self.by_id.get_mut(id) else { return };
         if !std::mem::replace(&mut container.destroying, true) {
+            for nested in Vec::from_iter(self.nested(id).cloned()) {
+                self.destroy(&nested, output);
+            }
+            self.continue_destruction(id, output);
+        }
+    }
+
+    fn continue_destruction(&self, id: &ContainerId, output: &mut Output) {
+        let is_requested = self.by_id.get(id).is_some_and(|container| container.destroying);
+        if is_requested && self.nested(id).next().is_none() {
             output.when_durable(|after| Effect::Destroy { container: id.clone(), after });
         }
     }
@@ -172,6 +211,9 @@ impl Containers {
     pub(super) fn remove(&mut self, id: &ContainerId, output: &mut Output) {
         self.by_id.remove(id);
         output.persist(vec![Change::DeleteContainer(id.clone())]);
+        if let Some(pod) = id.parent() {
+            self.continue_destruction(&pod, output);
+        }
     }
 
     pub(super) fn record(
@@ -182,16 +224,11 @@ impl Containers {
     ) -> Option<ContainerRecord> {
         let container = self.by_id.get(id)?;
         let Process { pid, start_time_ticks } = container.process.unwrap_or_default();
-        let (framework_id, executor_id) = match &container.owner {
-            ContainerOwner::Task((framework, task)) => (framework.to_string(), task.to_string()),
-            ContainerOwner::Executor((framework, executor)) => {
-                (framework.to_string(), executor.to_string())
-            }
-        };
+        let (framework_id, executor_id) = self.executor_key(id)?;
         Some(ContainerRecord {
             container_id: id.to_string(),
-            framework_id,
-            executor_id,
+            framework_id: framework_id.to_string(),
+            executor_id: executor_id.to_string(),
             boot_id: boot_id.to_owned(),
             pid,
             start_time_ticks,

@@ -112,7 +112,8 @@ impl Core {
         if !self.frameworks.contains(&key.0) {
             return bad_request("Framework cannot be found");
         }
-        let Some(executor) = self.executors.get(&key) else {
+        // A pod has no process that could call.
+        let Some(executor) = self.executors.get(&key).filter(|executor| !executor.is_pod()) else {
             return bad_request("Executor cannot be found");
         };
         // Reject a token that was issued for an earlier container of this executor. Leftover processes of that

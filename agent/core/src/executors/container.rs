@@ -22,6 +22,9 @@ impl Core {
     }
 
     pub(crate) fn executor_started(&mut self, key: &ExecutorKey, pid: i32) {
+        if self.pod(key).is_some() {
+            return self.pod_started(key);
+        }
         let Some(container) = self.executors.get(key).map(Executor::container).cloned() else {
             return;
         };
@@ -36,8 +39,11 @@ impl Core {
         if self.executors.get(key).is_none_or(Executor::is_terminating) {
             return;
         }
-        self.executors.update(key, Executor::request_resize);
-        self.run_pending_resize(key);
+        // The tasks of a pod have their own containers.
+        if self.pod(key).is_none() {
+            self.executors.update(key, Executor::request_resize);
+            self.run_pending_resize(key);
+        }
         self.publish_executor(key);
     }
 
@@ -100,7 +106,9 @@ impl Core {
         let mut deletions = vec![Change::DeleteExecutor(key.0.clone(), key.1.clone())];
         deletions.extend(self.descriptions.remove_executor(key));
         self.output.persist(deletions);
-        self.send_executor_exited(key, exit);
+        // Mesos' default executor exits with 0 after its last task.
+        let is_done = executor.is_pod() && executor.is_idle();
+        self.send_executor_exited(key, if is_done { CommandExit::Status(0) } else { exit });
         if let Some(deletion) = self.remove_framework_if_idle(&key.0) {
             self.output.persist(vec![deletion]);
         }

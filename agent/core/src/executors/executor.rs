@@ -9,7 +9,7 @@ use mezzo_agent_container::{CommandExit, Limitation};
 use mezzo_proto::storage::v1::{ExecutorRecord, executor_record};
 use mezzo_proto::v1::task_status::Reason;
 use mezzo_proto::{memory_of, v1};
-use mezzo_types::{ContainerId, Now, Resources, TaskId};
+use mezzo_types::{ContainerId, Now, Resources, TaskId, is_pod};
 
 use super::ExecutorKey;
 use super::queue::{Batch, Queue};
@@ -64,11 +64,8 @@ pub(crate) struct Executor {
 
 impl Executor {
     fn new(info: Arc<v1::ExecutorInfo>, role: String, container: ContainerId) -> Self {
-        let mut own_resources = info.resources.clone();
-        allocate(&mut own_resources, &role);
         Executor {
-            // Parsing cannot fail, because the resources were validated when the executor was launched.
-            resources: Resources::from_proto(&own_resources).unwrap_or_default(),
+            resources: own_resources(&info, &role),
             info_bytes: memory_of(&*info),
             info,
             role,
@@ -143,7 +140,7 @@ impl Executor {
             info: self.info.clone(),
             role: self.role.clone(),
             container: self.container.clone(),
-            pid: containers.pid(&self.container),
+            pid: containers.pid(&self.container).filter(|_| !self.is_pod()),
             phase: self.phase,
             resources: self.resources.clone(),
         }
@@ -162,6 +159,15 @@ impl Executor {
         &self.container
     }
 
+    pub(crate) fn is_pod(&self) -> bool {
+        is_pod(&self.info)
+    }
+
+    /// Returns the resources of the container. For a pod they exclude the tasks, which have their own containers.
+    pub(super) fn container_resources(&self) -> Resources {
+        if self.is_pod() { own_resources(&self.info, &self.role) } else { self.resources.clone() }
+    }
+
     pub(super) fn phase(&self) -> ExecutorPhase {
         self.phase
     }
@@ -171,7 +177,8 @@ impl Executor {
     }
 
     pub(super) fn must_subscribe(&self) -> bool {
-        matches!(self.phase, ExecutorPhase::Registering | ExecutorPhase::Recovering)
+        !self.is_pod()
+            && matches!(self.phase, ExecutorPhase::Registering | ExecutorPhase::Recovering)
     }
 
     /// Returns whether the executor can receive tasks and framework messages.
@@ -244,6 +251,7 @@ impl Executor {
     /// Starts the timeout of the current phase.
     pub(super) fn start_timeout(&mut self, now: Now, config: &Config) {
         let timeout = match self.phase {
+            ExecutorPhase::Registering | ExecutorPhase::Recovering if self.is_pod() => return,
             ExecutorPhase::Registering => config.executor_registration_timeout,
             ExecutorPhase::Recovering => config.executor_reregistration_timeout,
             ExecutorPhase::Subscribed => return,
@@ -285,7 +293,7 @@ impl Executor {
         self.terminate();
     }
 
-    fn terminate(&mut self) {
+    pub(super) fn terminate(&mut self) {
         self.phase = ExecutorPhase::Terminating;
         self.due_ns = None;
         self.queue.clear();
@@ -326,6 +334,14 @@ impl Executor {
         }
         Ok(())
     }
+}
+
+/// Returns the resources of an executor without those of its tasks.
+fn own_resources(info: &v1::ExecutorInfo, role: &str) -> Resources {
+    let mut resources = info.resources.clone();
+    allocate(&mut resources, role);
+    // Parsing cannot fail, because the resources were validated when the executor was launched.
+    Resources::from_proto(&resources).unwrap_or_default()
 }
 
 /// The reason why an executor exited. It determines the terminal status of the executor's tasks.

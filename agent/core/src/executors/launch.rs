@@ -7,9 +7,8 @@ use bytes::Bytes;
 use mezzo_agent_container::{CommandExit, Workload};
 use mezzo_proto::internal::v1::{LaunchPosition, RunTaskGroup};
 use mezzo_proto::v1;
-use mezzo_proto::v1::executor_info;
 use mezzo_proto::v1::task_status::Reason;
-use mezzo_types::{ContainerId, FrameworkId, HasSecrets, Now, Resources, TaskId};
+use mezzo_types::{ContainerId, FrameworkId, HasSecrets, Now, Resources, TaskId, is_pod};
 
 use super::queue::Batch;
 use super::{Executor, ExecutorKey};
@@ -55,6 +54,17 @@ impl ExecutorLaunch {
             delivered: false,
         };
         (key, Task::new(ReceivedTask { info, raw }, Some(assignment)))
+    }
+
+    fn validate_pod(&self, tasks: &[ReceivedTask]) -> Result<(), &'static str> {
+        if !self.group || tasks.is_empty() {
+            return Err("type DEFAULT needs a task group; use LAUNCH_GROUP, or set type to CUSTOM");
+        }
+        for ReceivedTask { info, .. } in tasks {
+            let command = info.command.as_ref().ok_or("each task of a pod must have a command")?;
+            command_user(Some(command), &self.framework)?;
+        }
+        Ok(())
     }
 
     fn invalid(&self, rule: &str) -> Failure {
@@ -118,7 +128,10 @@ impl Core {
                 self.executors.update(&key, |executor| executor.enqueue(batch));
                 let changes = self.insert_executor_tasks(tasks, &container, &launch.framework);
                 self.output.persist(changes);
-                self.resize_executor(&key);
+                match self.pod(&key) {
+                    Some(_) => self.launch_queued_groups(&key),
+                    None => self.resize_executor(&key),
+                }
             }
             Err(failure) => return self.reject_launch(now, &key, &launch, tasks, &failure),
         }
@@ -185,11 +198,8 @@ impl Core {
         tasks: &[ReceivedTask],
     ) -> Result<(), Failure> {
         self.check_accepting_tasks()?;
-        if launch.executor.r#type() == executor_info::Type::Default {
-            return Err(launch.invalid(
-                "executor type DEFAULT is not supported; set type to CUSTOM, and set command to \
-                 the command that starts your executor",
-            ));
+        if is_pod(&launch.executor) {
+            launch.validate_pod(tasks).map_err(|rule| launch.invalid(rule))?;
         }
         let check = |field: &str, resources: &[v1::Resource]| {
             let resources = Resources::from_proto(resources)
@@ -222,9 +232,11 @@ impl Core {
             None if !launch.launch_executor => {
                 dropped("The executor ended before the task reached it: launch the task again")
             }
+            None if launch.executor.command.is_none() && !is_pod(&launch.executor) => {
+                Err(launch.invalid("command must be set"))
+            }
             None => {
-                let command = launch.executor.command.as_ref().ok_or("command must be set");
-                let user = command.and_then(|command| command_user(command, &launch.framework));
+                let user = command_user(launch.executor.command.as_ref(), &launch.framework);
                 Ok(Target::New { user: user.map_err(|rule| launch.invalid(rule))? })
             }
         }

@@ -46,6 +46,11 @@ impl Queue {
             .map(|(batch, _)| batch)
     }
 
+    /// Removes and returns the first batch without waiting for a resize.
+    pub(super) fn pop(&mut self) -> Option<Batch> {
+        self.batches.pop_front().map(|(batch, _)| batch)
+    }
+
     pub(super) fn remove(&mut self, task: &TaskId) {
         self.batches.retain_mut(|(batch, _)| {
             batch.tasks.retain(|queued| queued != task);

@@ -25,7 +25,7 @@ use crate::containers::Process;
 use crate::core::Core;
 use crate::effect::Change;
 use crate::identity::Startup;
-use crate::tasks::{Failure, TaskKey};
+use crate::tasks::{Failure, Task, TaskKey};
 
 impl Core {
     /// Restores an executor. This runs before the tasks are recovered.
@@ -43,6 +43,7 @@ impl Core {
         }
         let container = executor.container();
         if container.as_str().is_empty()
+            || container.parent().is_some()
             || self.executors.contains(&key)
             || !self.containers.claim(container, &key)
         {
@@ -68,8 +69,10 @@ impl Core {
         };
         let resources = self.tasks.get(task).map_or(&[][..], |task| &task.info().resources);
         self.executors.update(key, |executor| executor.adopt(task.1.clone(), resources));
-        let pid = self.containers.pid(&container);
-        self.update_task(task, |task| task.place_in(container, pid));
+        if !self.tasks.get(task).is_some_and(Task::is_command) {
+            let pid = self.containers.pid(&container);
+            self.update_task(task, |task| task.place_in(container, pid));
+        }
     }
 
     /// Reconciles the executors with the host. This runs after the tasks are recovered.
@@ -80,10 +83,20 @@ impl Core {
     ) {
         for key in self.executors.keys() {
             self.executors.update(&key, |executor| executor.rebuild_queue(&key, &self.tasks));
+        }
+        // The restart may have come between the end of a task and the kill of its group. Such a task is still here,
+        // because its acknowledgement is checkpointed after the kill.
+        for task in self.tasks.keys_where(|_, task| task.has_ended()) {
+            self.kill_group_if_broken(now, &task);
+        }
+        for key in self.executors.keys() {
             self.publish_executor(&key);
             if let Some(id) = self.executors.get(&key).map(Executor::container).cloned() {
                 let state = observed.get(&id).cloned().unwrap_or(ObservedState::NotStarted);
-                self.resume_executor(now, &key, &id, state);
+                match self.pod(&key) {
+                    Some(_) => self.resume_pod(now, &key, &id, state),
+                    None => self.resume_executor(now, &key, &id, state),
+                }
             }
         }
     }

@@ -101,7 +101,9 @@ impl Core {
         let graceful = self.executors.update(key, |executor| executor.shut_down(now, &self.config));
         self.persist_executor(key, Vec::new());
         self.publish_executor(key);
-        if graceful == Some(true) {
+        if self.pod(key).is_some() {
+            self.stop_pod(now, key);
+        } else if graceful == Some(true) {
             self.send_event(key, event::Type::Shutdown, |_| {});
         } else {
             self.destroy_executor_container(key);
@@ -145,7 +147,7 @@ impl Core {
         self.fail_executor(key, failure);
     }
 
-    fn destroy_executor_container(&mut self, key: &ExecutorKey) {
+    pub(super) fn destroy_executor_container(&mut self, key: &ExecutorKey) {
         if let Some(executor) = self.executors.get(key) {
             self.containers.destroy(executor.container(), &mut self.output);
         }

@@ -88,11 +88,16 @@ impl Core {
         let lost = executor.task_keys(key).filter(|task| {
             !received.contains(&task.1) && self.tasks.get(task).is_some_and(unconfirmed)
         });
-        let incomplete = executor.queued_with_groups(key, |id| {
+        lost.chain(self.queued_without_secrets(key)).collect()
+    }
+
+    /// Returns the queued tasks whose secrets were lost in an agent restart, and the other tasks of their groups.
+    pub(super) fn queued_without_secrets(&self, key: &ExecutorKey) -> Vec<TaskKey> {
+        let Some(executor) = self.executors.get(key) else { return Vec::new() };
+        executor.queued_with_groups(key, |id| {
             let task = self.tasks.get(&(key.0.clone(), id.clone()));
             task.is_some_and(|task| task.spec().has_lost_secrets())
-        });
-        lost.chain(incomplete).collect()
+        })
     }
 
     pub(super) fn deliver_tasks(&mut self, key: &ExecutorKey) {

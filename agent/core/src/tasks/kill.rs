@@ -47,7 +47,7 @@ impl Core {
         cause: KillCause,
     ) {
         let Some(task) = self.tasks.live(key) else { return };
-        if let Some(executor) = task.executor_key(key) {
+        if let Some(executor) = task.executor_key(key).filter(|_| !task.is_command()) {
             self.kill_in_executor(now, &executor, key, grace, cause);
         } else if !task.is_being_killed() {
             self.kill_command(now, key, grace.unwrap_or_else(|| self.kill_grace(key)), cause);

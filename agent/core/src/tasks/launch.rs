@@ -106,7 +106,7 @@ impl Core {
             );
             return Err(Failure::dropped(Reason::ResourcesUnknown, message));
         }
-        Ok((command_user(command, framework).map_err(invalid)?, resources))
+        Ok((command_user(Some(command), framework).map_err(invalid)?, resources))
     }
 
     pub(crate) fn check_accepting_tasks(&self) -> Result<(), Failure> {
@@ -170,12 +170,12 @@ impl Core {
     }
 }
 
-/// Returns the user that a command runs as.
+/// Returns the user that a command runs as. The default is the framework's user.
 pub(crate) fn command_user(
-    command: &v1::CommandInfo,
+    command: Option<&v1::CommandInfo>,
     framework: &v1::FrameworkInfo,
 ) -> Result<String, &'static str> {
-    match command.user.as_deref().unwrap_or(&framework.user) {
+    match command.and_then(|command| command.user.as_deref()).unwrap_or(&framework.user) {
         "" => Err("no user to run as; set command.user or the framework's user"),
         user => Ok(user.to_owned()),
     }

@@ -73,9 +73,12 @@ impl Core {
         let Some(task) = self.tasks.live(&key) else { return };
         if let Some(executor) = task.executor_key(&key) {
             self.rejoin_executor(now, &executor, &key);
-        } else if let Some(container) = task.container().cloned() {
+        }
+        let command = self.tasks.live(&key).filter(|task| task.is_command());
+        if let Some(container) = command.and_then(Task::container).cloned() {
             // The container is normally known from its own checkpoint record. Add it here in case that record was lost.
             self.containers.add(container.clone(), ContainerOwner::Task(key.clone()));
+            self.containers.claim_nested(&container, &key);
             let state = observed.get(&container).cloned().unwrap_or(ObservedState::NotStarted);
             self.resume_command(now, &key, &container, state);
         }

@@ -113,6 +113,7 @@ impl TaskSpec {
             ..v1::CommandInfo::default()
         };
         let executor = self.info.executor.as_ref().map(|executor| v1::ExecutorInfo {
+            r#type: executor.r#type,
             executor_id: executor.executor_id.clone(),
             command: executor.command.as_ref().map(user_only),
             ..v1::ExecutorInfo::default()

@@ -75,7 +75,7 @@ impl Core {
             // If a command task has a `TaskInfo.check`, the statuses that the agent sends as its executor always carry
             // a `check_status`. It is empty until the check has a result.
             check_status: task
-                .filter(|_| source == Source::Executor && executor.is_none())
+                .filter(|task| source == Source::Executor && task.is_command())
                 .and_then(|task| task.info().check.as_ref())
                 .and_then(empty_status),
             ..v1::TaskStatus::default()

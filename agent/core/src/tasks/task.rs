@@ -36,6 +36,8 @@ pub(crate) struct Task {
     statuses: Vec<v1::TaskStatus>,
     latest_bytes: usize,
     kill: Option<Kill>,
+    /// Message for the task's `TASK_KILLED`. It is not checkpointed.
+    kill_explanation: Option<String>,
     /// Start time of the command.
     started_unix_ns: Option<i64>,
     checks: Option<Box<Checks>>,
@@ -79,6 +81,7 @@ impl Task {
             statuses: Vec::new(),
             latest_bytes: 0,
             kill: None,
+            kill_explanation: None,
             started_unix_ns: None,
             checks: None,
             recovered_health_failures: 0,
@@ -109,6 +112,13 @@ impl Task {
 
     pub(crate) fn container(&self) -> Option<&ContainerId> {
         self.container.as_ref()
+    }
+
+    /// Returns whether the agent runs the task's command in the task's own container. This holds for a task without an
+    /// executor, and for a task of a pod once it has left the queue.
+    pub(crate) fn is_command(&self) -> bool {
+        self.assignment.is_none()
+            || (!self.is_undelivered() && self.container().is_some_and(|id| id.parent().is_some()))
     }
 
     pub(crate) fn latest(&self) -> Option<&v1::TaskStatus> {

@@ -8,6 +8,7 @@ mod endings;
 mod kills;
 mod launches;
 mod memory;
+mod pods;
 mod registration;
 mod restarts;
 

@@ -6,7 +6,7 @@ use mezzo_proto::v1;
 use mezzo_types::{Resources, TaskId};
 
 use crate::executors::queue::Batch;
-use crate::executors::{Executor, ExecutorKey};
+use crate::executors::{Executor, ExecutorKey, ExecutorPhase};
 use crate::identity::launch_order;
 use crate::tasks::{Assignment, Task, TaskKey, Tasks};
 
@@ -85,6 +85,15 @@ impl Executor {
         let batch = self.queue.pop_ready()?;
         self.has_received_task = true;
         Some(batch)
+    }
+
+    /// Removes and returns the next queued group of a pod whose container is ready.
+    pub(crate) fn next_group(&mut self) -> Option<Batch> {
+        if self.phase != ExecutorPhase::Subscribed {
+            return None;
+        }
+        self.has_received_task = true;
+        self.queue.pop()
     }
 
     pub(crate) fn request_resize(&mut self) {

@@ -43,6 +43,14 @@ impl Task {
         Some(self.kill?.cause)
     }
 
+    pub(crate) fn kill_explanation(&self) -> Option<&str> {
+        self.kill_explanation.as_deref()
+    }
+
+    pub(crate) fn explain_kill(&mut self, message: String) {
+        self.kill_explanation = Some(message);
+    }
+
     /// Begins to kill a command task, and stops its checks. Only a running command gets its grace period.
     pub(crate) fn begin_kill(&mut self, now: Now, grace: Duration, cause: KillCause) {
         let due_ns = self.is_running().then(|| now.plus(grace));

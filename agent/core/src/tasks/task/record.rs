@@ -57,7 +57,7 @@ impl Task {
             record.delivered = assignment.delivered;
         }
         if let Some(kill) = self.kill {
-            let executor_chooses = self.assignment.is_some() && kill.executor_grace.is_none();
+            let executor_chooses = !self.is_command() && kill.executor_grace.is_none();
             record.kill_ordered_unix_ns = kill.requested_at.unix_ns;
             record.kill_grace_ns = if executor_chooses { GRACE_UNSET } else { nanos(kill.grace) };
             record.set_kill_cause(match kill.cause {
@@ -92,12 +92,12 @@ impl Task {
         let mut task = Task {
             container,
             pid,
-            stage: recovered_stage(record, pid.is_some()),
-            kill: killing.then(|| recovered_kill(now, record, pid.is_some())),
             started_unix_ns: (record.started_unix_ns != 0).then_some(record.started_unix_ns),
             recovered_health_failures: record.health_check_failures,
             ..Task::new(ReceivedTask { info, raw }, assignment)
         };
+        task.stage = recovered_stage(record, task.is_command(), pid.is_some());
+        task.kill = killing.then(|| recovered_kill(now, record, task.is_command(), pid.is_some()));
         if task.has_ended() || !task.is_undelivered() {
             task.spec.drop_data_and_secrets();
         }
@@ -108,14 +108,14 @@ impl Task {
     }
 }
 
-fn recovered_stage(record: &TaskRecord, container_started: bool) -> TaskStage {
+fn recovered_stage(record: &TaskRecord, is_command: bool, container_started: bool) -> TaskStage {
     // A task with an unacknowledged terminal update has ended, whatever `phase` the record has.
     if record.phase() == task_record::Phase::Ended
         || record.updates.iter().any(|status| is_terminal(status.state()))
     {
         return TaskStage::Ended;
     }
-    let running = if record.executor_id.is_empty() {
+    let running = if is_command {
         container_started || record.phase() == task_record::Phase::Running
     } else {
         record.latest.as_ref().is_some_and(implies_running)
@@ -125,8 +125,12 @@ fn recovered_stage(record: &TaskRecord, container_started: bool) -> TaskStage {
 
 /// Restores a kill that was in progress when the agent stopped. The time that the agent was down counts towards the
 /// grace period.
-fn recovered_kill(now: Now, record: &TaskRecord, container_started: bool) -> Kill {
-    let is_command = record.executor_id.is_empty();
+fn recovered_kill(
+    now: Now,
+    record: &TaskRecord,
+    is_command: bool,
+    container_started: bool,
+) -> Kill {
     let recorded_grace = u64::try_from(record.kill_grace_ns).ok().map(Duration::from_nanos);
     let grace = recorded_grace.unwrap_or_default();
     let unix_ns = record.kill_ordered_unix_ns;
