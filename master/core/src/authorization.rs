@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 
 use mezzo_authorization::{AccessDenied, Acls, Action};
 use mezzo_proto::v1;
-use mezzo_types::{ContainerRequest, Resource, ResourceOperation, Resources, UNRESERVED_ROLE};
+use mezzo_types::{
+    ContainerRequest, Resource, ResourceOperation, Resources, UNRESERVED_ROLE, is_pod,
+};
 
 use crate::frameworks::Framework;
 
@@ -84,7 +86,8 @@ impl Framework {
     ) -> Result<(), AccessDenied> {
         let executor_resources = task.executor.iter().flat_map(|executor| &executor.resources);
         self.may_use_volumes(acls, task.resources.iter().chain(executor_resources), total)?;
-        let executor = task.executor.as_ref().or(executor);
+        // A task of a pod runs in its own container.
+        let executor = task.executor.as_ref().or(executor).filter(|executor| !is_pod(executor));
         let commands = [task.command.as_ref(), executor.and_then(|e| e.command.as_ref())];
         let user = commands.into_iter().flatten().find_map(|command| command.user.as_deref());
         let container = executor.map_or(&task.container, |executor| &executor.container);
@@ -99,6 +102,10 @@ impl Framework {
         total: &Resources,
     ) -> Result<(), AccessDenied> {
         self.may_use_volumes(acls, &executor.resources, total)?;
+        if is_pod(executor) {
+            // A pod has no process, and so no user.
+            return Ok(());
+        }
         let user = executor.command.as_ref().and_then(|command| command.user.as_deref());
         self.may_run_as(acls, user, executor.container.as_ref())
     }

@@ -194,6 +194,48 @@ fn rejects_group_executor_with_unauthorized_user() {
 }
 
 #[test]
+fn authorizes_each_task_of_a_pod_by_its_own_container() {
+    for (user, privileged, is_allowed) in
+        [("nobody", false, true), ("daemon", false, false), ("nobody", true, false)]
+    {
+        let mut cluster = cluster();
+        let (_, agent) = cluster.agent("cpus:4;mem:1024;disk:100");
+        let (stream, id) = framework(&mut cluster, "ann");
+        cluster.advance(Duration::from_secs(1));
+        let offer_ids = vec![cluster.take_offers(stream).remove(0).id];
+        let mut task = task("t", &agent, "cpus:1;mem:64");
+        task.command.as_mut().expect("a command").user = Some(user.to_owned());
+        let docker = v1::container_info::DockerInfo {
+            image: "nginx".to_owned(),
+            privileged: Some(privileged),
+            ..Default::default()
+        };
+        let r#type = v1::container_info::Type::Docker as i32;
+        task.container =
+            Some(v1::ContainerInfo { r#type, docker: Some(docker), ..Default::default() });
+        let group = v1::offer::operation::LaunchGroup {
+            executor: super::executors::pod(),
+            task_group: v1::TaskGroupInfo { tasks: vec![task] },
+        };
+        let operations = vec![v1::offer::Operation {
+            r#type: Some(v1::offer::operation::Type::LaunchGroup as i32),
+            launch_group: Some(Box::new(group)),
+            ..v1::offer::Operation::default()
+        }];
+        let accept = call::Accept { offer_ids, operations, filters: None };
+        cluster
+            .call(stream, &id, call::Type::Accept, |call| call.accept = Some(accept))
+            .expect("taken");
+        let reason = cluster.take_statuses(stream).first().map(v1::TaskStatus::reason);
+        assert_eq!(
+            reason,
+            (!is_allowed).then_some(Reason::TaskGroupUnauthorized),
+            "{user} {privileged}"
+        );
+    }
+}
+
+#[test]
 fn kill_and_teardown_require_teardown_permission() {
     let mut cluster = cluster();
     let (_, agent) = cluster.agent("cpus:4;mem:1024");

@@ -539,3 +539,48 @@ fn a_removed_framework_leaves_no_executor_behind() {
     (world.stream, world.id) = (stream, id);
     assert_eq!(world.free_resources(), world.parse_resources("cpus:4;mem:1024;disk:100"));
 }
+
+pub(super) fn pod() -> v1::ExecutorInfo {
+    v1::ExecutorInfo {
+        r#type: Some(Type::Default as i32),
+        command: None,
+        ..executor("cpus:0.5;mem:64;disk:10")
+    }
+}
+
+#[test]
+fn rejects_invalid_pods_with_specific_errors() {
+    fn on_bridge() -> Option<v1::ContainerInfo> {
+        let mapping =
+            v1::network_info::PortMapping { host_port: 80, container_port: 80, protocol: None };
+        let network = v1::NetworkInfo {
+            name: Some("bridge".to_owned()),
+            port_mappings: vec![mapping],
+            ..Default::default()
+        };
+        let r#type = v1::container_info::Type::Mesos as i32;
+        Some(v1::ContainerInfo { r#type, network_infos: vec![network], ..Default::default() })
+    }
+    let check = |edit: fn(&mut v1::ExecutorInfo, &mut v1::TaskInfo), expected: &str| {
+        let mut world = World::new();
+        let (mut pod, mut member) = (pod(), task("a", &world.agent, "cpus:1"));
+        edit(&mut pod, &mut member);
+        world.launch_group(pod, vec![member]);
+        let status = world.cluster.take_statuses(world.stream).remove(0);
+        assert_eq!(status.reason(), Reason::TaskGroupInvalid);
+        assert!(status.message().contains(expected), "{status:?}");
+    };
+    check(|_, task| task.command = None, "each task of a pod must have a command");
+    check(|_, task| task.container = on_bridge(), "uses the network of its pod");
+    check(|pod, _| pod.container = on_bridge(), "a mapped port must be allocated");
+    check(
+        |pod, _| {
+            let docker =
+                v1::container_info::DockerInfo { image: "nginx".to_owned(), ..Default::default() };
+            let r#type = v1::container_info::Type::Docker as i32;
+            pod.container =
+                Some(v1::ContainerInfo { r#type, docker: Some(docker), ..Default::default() });
+        },
+        "has an image",
+    );
+}

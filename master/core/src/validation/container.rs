@@ -6,16 +6,29 @@ use mezzo_types::{ContainerRequest, NetworkMode, VolumeSource};
 use super::environment::check_secret;
 use super::task::Context;
 
+/// The position of a container, which decides the settings that it may have.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Nesting {
+    TopLevel,
+    InPod,
+}
+
 /// Validates the command, the container and the user. `subject` names the task or executor in errors.
 /// Returns the container's network, whose host ports the caller must check.
 pub(super) fn check(
     subject: &str,
     command: &v1::CommandInfo,
     container: Option<&v1::ContainerInfo>,
+    nesting: Nesting,
     context: &Context<'_>,
 ) -> Result<NetworkMode, String> {
     let request =
         ContainerRequest::parse(container).map_err(|error| format!("{subject}: {error}"))?;
+    let allowed = match nesting {
+        Nesting::TopLevel => request.check_top_level(),
+        Nesting::InPod => request.check_in_pod(),
+    };
+    allowed.map_err(|error| format!("{subject}: {error}"))?;
     check_command(subject, command, request.image.is_some())?;
     for volume in &request.volumes {
         if let VolumeSource::Secret(secret) = &volume.source {

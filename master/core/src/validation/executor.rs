@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 
 use mezzo_proto::v1;
 use mezzo_proto::v1::executor_info::Type;
-use mezzo_types::{FrameworkId, Resources};
+use mezzo_types::{FrameworkId, NetworkMode, Resources, is_pod};
 
+use super::container::Nesting;
 use super::task::{self, Context};
 use crate::tasks::Executor;
 
@@ -39,8 +40,14 @@ pub(crate) fn executor_task(
     context: &Context<'_>,
     executor_context: &ExecutorContext<'_>,
 ) -> Result<RequiredResources, String> {
-    let wanted = executor_resources(executor, context, executor_context)?;
     let executor_id = &executor.executor_id.value;
+    if is_pod(executor) {
+        return Err(format!(
+            "executor '{executor_id}' has type DEFAULT, which runs only task groups: use LAUNCH_GROUP, or set type to \
+             CUSTOM and provide the executor's command"
+        ));
+    }
+    let wanted = executor_resources(executor, &[], context, executor_context)?;
     let mut remaining = context.remaining.clone();
     if let Some(wanted) = &wanted {
         remaining = subtract(&remaining, wanted, || format!("executor '{executor_id}' asks for"))?;
@@ -65,10 +72,10 @@ pub(crate) fn task_group(
     let executor_id = &executor.executor_id.value;
     if executor.r#type.is_none() {
         return Err(format!(
-            "executor '{executor_id}' has no 'type': with LAUNCH_GROUP it must be CUSTOM"
+            "executor '{executor_id}' has no 'type': with LAUNCH_GROUP it must be DEFAULT or CUSTOM"
         ));
     }
-    let wanted = executor_resources(executor, context, executor_context)?;
+    let wanted = executor_resources(executor, tasks, context, executor_context)?;
     let requested = Resources::from_proto(&executor.resources).unwrap_or_default();
     for (name, amount, minimum) in [
         ("cpus", requested.cpus().to_f64(), MIN_CPUS),
@@ -112,7 +119,10 @@ pub(crate) fn task_group(
             ));
         }
         let context = Context { remaining: &remaining, id_taken: id_taken(id), ..*context };
-        let resources = task::for_executor(info, &context)?;
+        let resources = match is_pod(executor) {
+            true => task::in_pod(info, &context)?,
+            false => task::for_executor(info, &context)?,
+        };
         remaining = subtract(&remaining, &resources, || format!("task '{id}' asks for"))?;
         task_resources.push(resources);
     }
@@ -146,30 +156,12 @@ fn subtract(
     })
 }
 
-/// Validates the executor. Returns its resources, or `None` if it already exists.
-fn executor_resources(
+/// Validates the command and the container of a custom executor, and returns its network.
+fn check_process(
     executor: &v1::ExecutorInfo,
     context: &Context<'_>,
-    executor_context: &ExecutorContext<'_>,
-) -> Result<Option<Resources>, String> {
+) -> Result<NetworkMode, String> {
     let id = &executor.executor_id.value;
-    super::id::check("executor_id", id)?;
-    match executor.r#type() {
-        Type::Default => {
-            return Err(format!(
-                "executor '{id}' has type DEFAULT, which needs nested containers; this version of \
-                 Mezzo does not support them: launch the tasks one by one with 'command', or set \
-                 type to CUSTOM and provide the executor's command"
-            ));
-        }
-        Type::Unknown if executor.r#type.is_some() => {
-            return Err(format!(
-                "executor '{id}' has type UNKNOWN: set the type to CUSTOM (with LAUNCH, the type \
-                 may also be omitted)"
-            ));
-        }
-        Type::Custom | Type::Unknown => {}
-    }
     let Some(command) = &executor.command else {
         return Err(format!(
             "executor '{id}' has no 'command': set it to the program that runs the executor"
@@ -179,8 +171,34 @@ fn executor_resources(
         &format!("executor '{id}'"),
         command,
         executor.container.as_ref(),
+        Nesting::TopLevel,
         context,
     )?;
+    if let Some(environment) = &command.environment {
+        super::environment::check(&format!("executor '{id}': command.environment"), environment)?;
+    }
+    Ok(network)
+}
+
+/// Validates the executor. Returns its resources, or `None` if it already exists.
+fn executor_resources(
+    executor: &v1::ExecutorInfo,
+    group: &[v1::TaskInfo],
+    context: &Context<'_>,
+    executor_context: &ExecutorContext<'_>,
+) -> Result<Option<Resources>, String> {
+    let id = &executor.executor_id.value;
+    super::id::check("executor_id", id)?;
+    let network = match executor.r#type() {
+        Type::Default => super::pod::check(executor)?,
+        Type::Unknown if executor.r#type.is_some() => {
+            return Err(format!(
+                "executor '{id}' has type UNKNOWN: set the type to CUSTOM or DEFAULT (with LAUNCH, the type \
+                 may also be omitted)"
+            ));
+        }
+        Type::Custom | Type::Unknown => check_process(executor, context)?,
+    };
     if let Some(framework_id) = &executor.framework_id
         && framework_id.value != executor_context.framework.as_str()
     {
@@ -189,9 +207,6 @@ fn executor_resources(
              framework's id",
             framework_id.value, executor_context.framework
         ));
-    }
-    if let Some(environment) = &command.environment {
-        super::environment::check(&format!("executor '{id}': command.environment"), environment)?;
     }
     if let Some(grace) = &executor.shutdown_grace_period
         && grace.nanoseconds < 0
@@ -215,10 +230,14 @@ fn executor_resources(
         &executor.resources,
         context.role,
     )?;
-    // The ports of the executor's tasks do not count, because the mappings outlive the tasks.
-    network
-        .check_host_ports(&wanted.ports())
-        .map_err(|error| format!("executor '{id}': {error}"))?;
+    if executor_context.existing.is_none() {
+        // The ports of a custom executor's tasks do not count, because the mappings outlive the tasks. The agent ends a
+        // pod together with the task whose port it maps.
+        let tasks = group.iter().filter(|_| is_pod(executor));
+        let of_tasks = tasks.filter_map(|task| Resources::from_proto(&task.resources).ok());
+        let ports = of_tasks.chain([wanted.clone()]).sum::<Resources>().ports();
+        network.check_host_ports(&ports).map_err(|error| format!("executor '{id}': {error}"))?;
+    }
     if !wanted.shared().is_empty() {
         return Err(format!("executor '{id}' asks for shared resources: only tasks may have them"));
     }

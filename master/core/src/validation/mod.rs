@@ -13,6 +13,7 @@ mod limits;
 mod maintenance;
 mod offer_preferences;
 pub(crate) mod operation;
+mod pod;
 mod quota;
 mod task;
 

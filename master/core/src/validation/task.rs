@@ -3,6 +3,7 @@
 use mezzo_proto::v1;
 use mezzo_types::{AgentId, Resources, Scalar};
 
+use super::container::Nesting;
 use crate::size::{RANGES_MAX, count_ranges};
 
 /// Context for validating a task.
@@ -23,20 +24,41 @@ pub(crate) struct Context<'a> {
 
 /// Validates a task that has a command. Returns its resources, with the offers' role as their allocation role.
 pub(crate) fn task_info(task: &v1::TaskInfo, context: &Context<'_>) -> Result<Resources, String> {
-    let id = &task.task_id.value;
     check_ids(task, context)?;
-    let command = task_command(task)?;
+    check_share_cgroups(task)?;
+    with_command(task, task_command(task)?, Nesting::TopLevel, context)
+}
+
+/// Validates a task of a pod. Such a task always has its own cgroups, so `share_cgroups` is ignored.
+pub(super) fn in_pod(task: &v1::TaskInfo, context: &Context<'_>) -> Result<Resources, String> {
+    check_ids(task, context)?;
+    let Some(command) = &task.command else {
+        let id = &task.task_id.value;
+        return Err(format!(
+            "task '{id}' has no 'command': each task of a pod must have a command"
+        ));
+    };
+    with_command(task, command, Nesting::InPod, context)
+}
+
+fn with_command(
+    task: &v1::TaskInfo,
+    command: &v1::CommandInfo,
+    nesting: Nesting,
+    context: &Context<'_>,
+) -> Result<Resources, String> {
+    let id = &task.task_id.value;
     let network = super::container::check(
         &format!("task '{id}'"),
         command,
         task.container.as_ref(),
+        nesting,
         context,
     )?;
     if let Some(environment) = task.command.as_ref().and_then(|c| c.environment.as_ref()) {
         super::environment::check(&format!("task '{id}': command.environment"), environment)?;
     }
     check_durations(task)?;
-    check_share_cgroups(task)?;
     super::check::of_task(task).map_err(|error| format!("task '{id}' is invalid: {error}"))?;
     let wanted = task_resources(task, context)?;
     network.check_host_ports(&wanted.ports()).map_err(|error| format!("task '{id}': {error}"))?;
