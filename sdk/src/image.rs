@@ -3,6 +3,7 @@
 use crate::secret::Secret;
 use crate::v1;
 use crate::v1::container_info::DockerInfo;
+use crate::v1::volume::source::{SandboxPath, sandbox_path};
 
 /// The image that a task runs in, with the options of `docker run`.
 ///
@@ -62,6 +63,19 @@ impl Volume {
     /// fetched file or a persistent volume.
     pub fn path(source: impl Into<String>, target: impl Into<String>) -> Self {
         Volume(v1::Volume { host_path: Some(source.into()), ..writable(target) })
+    }
+
+    /// Mounts the relative path `source` of the [pod](crate::Pod)'s sandbox, which all its tasks can share. It is the path
+    /// of a persistent volume of the pod, or a directory that is created at its first use.
+    pub fn pod(source: impl Into<String>, target: impl Into<String>) -> Self {
+        let path =
+            SandboxPath { r#type: Some(sandbox_path::Type::Parent as i32), path: source.into() };
+        let source = v1::volume::Source {
+            r#type: Some(v1::volume::source::Type::SandboxPath as i32),
+            sandbox_path: Some(path),
+            ..Default::default()
+        };
+        Volume(v1::Volume { source: Some(source), ..writable(target) })
     }
 
     /// Mounts a directory that the agent keeps under `name` for the task's role. It is created at its first use.

@@ -89,6 +89,7 @@ mod network;
 mod offer_capacity;
 pub mod operation;
 mod operator;
+mod pod;
 pub mod resource;
 mod scheduler;
 mod secret;
@@ -115,6 +116,7 @@ pub use crate::operator::{
     Agent, BackupReader, ClusterEvent, ClusterEvents, FileReader, FileRequest, Master,
     agent_addresses,
 };
+pub use crate::pod::Pod;
 pub use crate::scheduler::{Acknowledgement, Calls, Event, Events, Scheduler};
 pub use crate::secret::Secret;
 pub use crate::status::{ProcessExit, state_name};

@@ -3,8 +3,10 @@
 //! Amounts are compared in thousandths, as in the master, so that ten tasks of 0.1 CPUs fill one
 //! CPU exactly.
 
+use crate::pod::Pod;
 use crate::task::Task;
 use crate::v1;
+use crate::v1::offer::operation::LaunchGroup;
 
 /// The ranges from which a task gets the ports that it does not name, in order of preference. Low ports come last,
 /// because other tasks and programs ask for them by number.
@@ -54,6 +56,29 @@ impl OfferCapacity {
         take_ports(&mut remaining, demand.ports, &UNNAMED_PORTS, &mut taken)?;
         (self.remaining, self.special) = (remaining, special);
         Some(task.on(self.agent_id.clone(), taken))
+    }
+
+    /// Places a new pod with all its tasks, for [`Calls::launch_group`](crate::Calls::launch_group). Returns `None` and
+    /// changes nothing if they do not fit.
+    pub fn fit_pod(&mut self, pod: &Pod) -> Option<LaunchGroup> {
+        let mut rest = self.clone();
+        let executor = pod.executor(rest.fit(&pod.request)?.resources);
+        let group = rest.fit_group(&executor, pod.tasks())?;
+        *self = rest;
+        Some(group)
+    }
+
+    /// Places a further group of tasks in a running pod. `executor` comes from the pod's first launch, and the offer's
+    /// `executor_ids` should name it. Returns `None` and changes nothing unless all tasks fit.
+    pub fn fit_group(
+        &mut self,
+        executor: &v1::ExecutorInfo,
+        tasks: &[Task],
+    ) -> Option<LaunchGroup> {
+        let mut rest = self.clone();
+        let tasks = tasks.iter().map(|task| rest.fit(task)).collect::<Option<_>>()?;
+        *self = rest;
+        Some(LaunchGroup { executor: executor.clone(), task_group: v1::TaskGroupInfo { tasks } })
     }
 
     /// Returns the remaining amount of a scalar resource: `cpus`, or `mem` and `disk` in megabytes.
@@ -267,6 +292,19 @@ mod tests {
             OfferCapacity::of(&offer(vec![scalar("cpus", 2.0), scalar("mem", 10.0)]));
         assert!(capacity.fit(&task(1.0, 11.0)).is_none());
         assert_eq!(capacity.scalar("cpus"), 2.0);
+    }
+
+    #[test]
+    fn pod_fits_completely_or_not_at_all() {
+        let mut capacity = OfferCapacity::of(&offer(vec![
+            scalar("cpus", 2.0),
+            scalar("mem", 64.0),
+            scalar("disk", 64.0),
+        ]));
+        let pod = Pod::new("p").task(task(1.0, 1.0));
+        assert_eq!(capacity.fit_pod(&pod.clone().task(task(1.0, 1.0))), None);
+        assert!(capacity.fit_pod(&pod).is_some());
+        assert_eq!(capacity.scalar("cpus"), 0.99);
     }
 
     #[test]

@@ -62,6 +62,16 @@ impl Calls {
         self.accept(vec![offer.id.clone()], vec![launch], Some(Duration::ZERO)).await
     }
 
+    /// Launches a [pod](crate::Pod) or a further group of its tasks. Unused resources may be offered again immediately.
+    pub async fn launch_group(
+        &self,
+        offer: &v1::Offer,
+        group: offer::operation::LaunchGroup,
+    ) -> Result<(), CallError> {
+        let launch = crate::operation::launch_group(group.executor, group.task_group.tasks);
+        self.accept(vec![offer.id.clone()], vec![launch], Some(Duration::ZERO)).await
+    }
+
     /// Applies operations to offers, which must all be from one agent. The master does not offer the unused resources
     /// to this framework again for the duration `refuse` (default: 5 s).
     pub async fn accept(

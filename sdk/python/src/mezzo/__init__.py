@@ -5,7 +5,7 @@ executor is an :class:`Executor` with an :class:`ExecutorDriver`. Messages are i
 """
 
 from mezzo import v1
-from mezzo.containers import container, image_volume, named_volume, path_volume
+from mezzo.containers import container, image_volume, named_volume, path_volume, pod_volume
 from mezzo.environment import Environment
 from mezzo.errors import (
     AddressError,
@@ -25,6 +25,7 @@ from mezzo.errors import (
 from mezzo.executor import Executor, ExecutorDriver
 from mezzo.identity import Identity
 from mezzo.networks import on_network, port_mapping, ports
+from mezzo.pods import pod
 from mezzo.scheduler import Scheduler, SchedulerDriver
 from mezzo.state import Lease, Namespace
 from mezzo.tasks import (
@@ -66,6 +67,8 @@ __all__ = [
     "on_network",
     "path_volume",
     "persistent_volume",
+    "pod",
+    "pod_volume",
     "port_mapping",
     "ports",
     "reserved",

@@ -48,6 +48,14 @@ def path_volume(source: str, target: str, *, read_only: bool = False) -> v1.Volu
     return _volume(target, read_only, host_path=source)
 
 
+def pod_volume(source: str, target: str, *, read_only: bool = False) -> v1.Volume:
+    """Mounts a directory or persistent volume in the sandbox of the task's pod."""
+    Source = v1.Volume.Source
+    path = Source.SandboxPath(type=Source.SandboxPath.PARENT, path=source)
+    in_pod = Source(type=Source.SANDBOX_PATH, sandbox_path=path)
+    return _volume(target, read_only, source=in_pod)
+
+
 def named_volume(name: str, target: str, *, read_only: bool = False) -> v1.Volume:
     """Mounts a directory that the agent keeps under `name` for the task's role."""
     source = v1.Volume.Source(

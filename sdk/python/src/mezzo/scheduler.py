@@ -157,6 +157,15 @@ class SchedulerDriver(Driver):
         operation.launch.task_infos.extend(tasks)
         self.accept([offer.id], [operation], refuse_seconds=0.0)
 
+    def launch_group(
+        self, offer: v1.Offer, executor: v1.ExecutorInfo, tasks: Sequence[v1.TaskInfo]
+    ) -> None:
+        """Launches tasks together, in a new or a running :func:`pod` or executor."""
+        operation = v1.Offer.Operation(type=v1.Offer.Operation.LAUNCH_GROUP)
+        operation.launch_group.executor.CopyFrom(executor)
+        operation.launch_group.task_group.tasks.extend(tasks)
+        self.accept([offer.id], [operation], refuse_seconds=0.0)
+
     def accept(
         self,
         offer_ids: Iterable[v1.OfferID],
