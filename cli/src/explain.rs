@@ -1,6 +1,7 @@
 //! `mezzo explain`: explains offer decisions and task histories.
 
 mod history;
+mod pod;
 
 use std::collections::BTreeMap;
 
@@ -33,6 +34,15 @@ pub(crate) enum ExplainCommand {
         /// Host or id of the agent.
         agent: String,
     },
+    /// Show what happened to the tasks of a pod, in the order of the events.
+    Pod {
+        /// Id of the pod, as `mezzo ps` shows it.
+        pod: String,
+
+        /// Id or name of the pod's framework; needed if several frameworks use the same pod id.
+        #[arg(long, value_name = "ID")]
+        framework: Option<String>,
+    },
     /// Show what happened to a task, and why.
     Task {
         /// Id or name of the task, or the beginning of its id.
@@ -53,6 +63,11 @@ pub(crate) async fn explain(global: &Global, command: ExplainCommand) -> Result<
         ExplainCommand::Role { role } => Subject::Role(role),
         ExplainCommand::Agent { agent } => {
             Subject::AgentId(find::agent_id(&master, &agent).await?.value)
+        }
+        ExplainCommand::Pod { pod, framework } => {
+            let framework = find::given_framework(&master, framework.as_deref()).await?;
+            let rows = pod::rows(&master.tasks().await?, &pod, framework.as_deref())?;
+            return output::print(global.output, &rows);
         }
         ExplainCommand::Task { task, framework } => {
             let (task, _) = find::task_in_cluster(&master, &task, framework.as_deref()).await?;

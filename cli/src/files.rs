@@ -155,7 +155,11 @@ fn virtual_path(task: &Task, path: &str) -> String {
     let framework = &task.framework_id.value;
     let executor = task.executor_id.as_ref().map_or(&task.task_id.value, |id| &id.value);
     let path = path.trim_start_matches("./");
-    format!("/frameworks/{framework}/executors/{executor}/runs/latest/{path}")
+    let sandbox = format!("/frameworks/{framework}/executors/{executor}/runs/latest");
+    match task.in_pod() {
+        true => format!("{sandbox}/tasks/{}/{path}", task.task_id.value),
+        false => format!("{sandbox}/{path}"),
+    }
 }
 
 fn request(task: &Task, path: &str) -> FileRequest {

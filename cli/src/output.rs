@@ -30,6 +30,8 @@ pub(crate) enum Format {
 /// end in their unit, as in `duration_seconds`. A field with several entries holds a list of such objects.
 pub(crate) trait Row: Serialize {
     const HEADINGS: &'static [&'static str];
+    /// Headings of the columns that the table omits if all their cells are empty.
+    const OPTIONAL_HEADINGS: &'static [&'static str] = &[];
 
     /// Returns one cell per heading.
     fn cells(&self) -> Vec<String>;
@@ -62,10 +64,9 @@ pub(crate) fn table<R: Row>(rows: &[R]) -> String {
     let mut table = Table::new();
     table.load_style(NOTHING);
     table.set_content_arrangement(ContentArrangement::Disabled);
-    let headings = R::HEADINGS.iter().map(|heading| (*heading).to_owned()).collect::<Vec<_>>();
     // The last column needs no padding, so its cells are appended afterwards, in full.
     let mut last_cells = Vec::new();
-    for mut cells in std::iter::once(headings).chain(rows.iter().map(R::cells)) {
+    for mut cells in lines(rows) {
         last_cells.push(cells.pop().unwrap_or_default());
         let aligned =
             cells.iter().map(|cell| truncated(&terminal::escape_name(cell), CELL_CHARS_MAX));
@@ -81,6 +82,22 @@ pub(crate) fn table<R: Row>(rows: &[R]) -> String {
         text.push('\n');
     }
     text
+}
+
+/// Returns the headings and the cells of each row, without the unused optional columns.
+fn lines<R: Row>(rows: &[R]) -> Vec<Vec<String>> {
+    let mut lines = vec![Vec::from_iter(R::HEADINGS.iter().map(|heading| (*heading).to_owned()))];
+    lines.extend(rows.iter().map(R::cells));
+    for (column, heading) in R::HEADINGS.iter().enumerate().rev() {
+        if R::OPTIONAL_HEADINGS.contains(heading)
+            && lines[1..].iter().all(|cells| cells[column].is_empty())
+        {
+            for cells in &mut lines {
+                cells.remove(column);
+            }
+        }
+    }
+    lines
 }
 
 /// Replaces everything after the first `chars_max` characters of a cell with an ellipsis.

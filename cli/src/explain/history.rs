@@ -1,5 +1,7 @@
 //! `mezzo explain task`: the statuses of a task.
 
+use std::cmp::Ordering;
+
 use mezzo_sdk::v1::{Task, TaskStatus};
 use mezzo_sdk::{ProcessExit, state_name};
 use serde::Serialize;
@@ -51,6 +53,15 @@ pub(super) fn status_rows(task: &Task) -> Vec<StatusRow> {
         }
     };
     task.statuses.iter().map(row).collect()
+}
+
+impl StatusRow {
+    /// Orders by time. A `TASK_KILLING` has the same time as the failure that caused it, and follows that failure.
+    pub(super) fn order(&self, other: &Self) -> Ordering {
+        let is_killing = |row: &Self| row.state == "TASK_KILLING";
+        let by_time = self.time.unwrap_or_default().total_cmp(&other.time.unwrap_or_default());
+        by_time.then(is_killing(self).cmp(&is_killing(other)))
+    }
 }
 
 impl Row for StatusRow {

@@ -31,6 +31,10 @@ pub(crate) struct PsArguments {
     /// List only the tasks of this framework (id or name).
     #[arg(long, value_name = "ID")]
     framework: Option<String>,
+
+    /// List only the tasks of this pod.
+    #[arg(long, value_name = "ID")]
+    pod: Option<String>,
 }
 
 #[derive(Debug, clap::Args)]
@@ -72,6 +76,7 @@ pub(crate) async fn tasks(global: &Global, arguments: &PsArguments) -> Result<()
     let listed: Vec<&v1::Task> = all_tasks(&tasks)
         .filter(|task| arguments.all || !is_terminal(task.state()))
         .filter(|task| framework.as_ref().is_none_or(|id| task.framework_id.value == *id))
+        .filter(|task| arguments.pod.as_deref().is_none_or(|pod| pod_of(task) == Some(pod)))
         .collect();
     let usage = DiskUsage::fetch(&master, &agents.agents, &listed).await;
     let mut rows = Vec::from_iter(listed.into_iter().map(|task| {
@@ -84,7 +89,7 @@ pub(crate) async fn tasks(global: &Global, arguments: &PsArguments) -> Result<()
             .as_ref()
             .is_none_or(|id| info.id.as_ref().is_some_and(|info_id| info_id.value == *id))
     });
-    rows.extend(infos.filter_map(|info| {
+    rows.extend(infos.filter(|_| arguments.pod.is_none()).filter_map(|info| {
         let waiting = WaitingTasks::from_labels(info)?;
         Some(TaskRow::waiting(info, &waiting, waiting.reason(&agents.agents)))
     }));
@@ -92,9 +97,14 @@ pub(crate) async fn tasks(global: &Global, arguments: &PsArguments) -> Result<()
     output::print(global.output, &rows)
 }
 
+/// Returns the id of the task's pod, if it runs in a pod.
+pub(crate) fn pod_of(task: &v1::Task) -> Option<&str> {
+    task.executor_id.as_ref().filter(|_| task.in_pod()).map(|id| id.value.as_str())
+}
+
 /// Iterates over all tasks. While a task of a removed framework shuts down, the master lists it both as an orphan task
 /// and as killed; only the orphan task is returned.
-fn all_tasks(tasks: &GetTasks) -> impl Iterator<Item = &v1::Task> {
+pub(crate) fn all_tasks(tasks: &GetTasks) -> impl Iterator<Item = &v1::Task> {
     fn key(task: &v1::Task) -> (&str, &str) {
         (&task.framework_id.value, &task.task_id.value)
     }

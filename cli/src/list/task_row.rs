@@ -7,8 +7,8 @@ use serde::Serialize;
 
 use crate::find::last_status_time;
 use crate::images::short_digest;
-use crate::list::amount;
 use crate::list::task_network::TaskNetwork;
+use crate::list::{amount, pod_of};
 use crate::output::{Row, truncated};
 use crate::quantity;
 use crate::waiting::WaitingTasks;
@@ -21,6 +21,8 @@ const DETAILS_MAX: usize = 80;
 pub(crate) struct TaskRow {
     task_id: String,
     name: String,
+    /// Id of the task's pod.
+    pod: Option<String>,
     /// State in Mesos' spelling, such as `TASK_RUNNING`; `waiting` for tasks that wait for an offer.
     state: &'static str,
     framework_id: String,
@@ -81,6 +83,7 @@ impl TaskRow {
         TaskRow {
             task_id: task.task_id.value.clone(),
             name: task.name.clone(),
+            pod: pod_of(task).map(str::to_owned),
             state: state_name(task.state),
             framework_id: task.framework_id.value.clone(),
             agent_id: task.agent_id.value.clone(),
@@ -243,14 +246,16 @@ fn check_result(status: &CheckStatusInfo) -> Option<String> {
 
 impl Row for TaskRow {
     const HEADINGS: &'static [&'static str] = &[
-        "TASK", "NAME", "STATE", "HEALTH", "SINCE", "AGENT", "CPUS", "MEM", "DISK", "ADDRESS",
-        "PORTS", "DETAILS",
+        "TASK", "NAME", "POD", "STATE", "HEALTH", "SINCE", "AGENT", "CPUS", "MEM", "DISK",
+        "ADDRESS", "PORTS", "DETAILS",
     ];
+    const OPTIONAL_HEADINGS: &'static [&'static str] = &["POD"];
 
     fn cells(&self) -> Vec<String> {
         vec![
             self.task_id.clone(),
             self.name.clone(),
+            self.pod.clone().unwrap_or_default(),
             self.state.trim_start_matches("TASK_").to_lowercase(),
             self.health(),
             self.age_seconds.map_or_else(|| "-".to_owned(), quantity::age),
@@ -319,6 +324,7 @@ mod tests {
             [
                 "web.1",
                 "web",
+                "",
                 "failed",
                 "",
                 "1m05s",
@@ -388,7 +394,7 @@ mod tests {
         assert_eq!(
             json,
             concat!(
-                r#"{"task_id":"web.1","name":"web","state":"TASK_FAILED","framework_id":"f","#,
+                r#"{"task_id":"web.1","name":"web","pod":null,"state":"TASK_FAILED","framework_id":"f","#,
                 r#""agent_id":"a","agent":null,"user":null,"role":"ads","#,
                 r#""image":null,"image_digest":null,"cpus":0.1,"mem_mb":32.0,"#,
                 r#""disk_mb":0.0,"disk_used_bytes":null,"disk_limit_bytes":null,"ports":"","addresses":[],"port_mappings":[],"#,

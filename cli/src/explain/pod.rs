@@ -1,0 +1,49 @@
+//! `mezzo explain pod`: the statuses of a pod's tasks, merged so that causes precede their effects.
+
+use mezzo_sdk::v1::master::response::GetTasks;
+use serde::Serialize;
+
+use super::history::{StatusRow, status_rows};
+use crate::failure::Failure;
+use crate::list::{all_tasks, pod_of};
+use crate::output::Row;
+
+#[derive(Debug, Serialize)]
+pub(super) struct PodStatusRow {
+    task_id: String,
+    #[serde(flatten)]
+    status: StatusRow,
+}
+
+/// Returns the statuses of all tasks of the pod, the oldest first.
+pub(super) fn rows(
+    tasks: &GetTasks,
+    pod: &str,
+    framework: Option<&str>,
+) -> Result<Vec<PodStatusRow>, Failure> {
+    let members = Vec::from_iter(all_tasks(tasks).filter(|task| {
+        pod_of(task) == Some(pod) && framework.is_none_or(|id| task.framework_id.value == id)
+    }));
+    let Some(first) = members.first() else {
+        return Err(Failure::new(format!("no pod has the id '{pod}'"))
+            .hint("`mezzo ps --all` lists the pod of each task"));
+    };
+    if members.iter().any(|task| task.framework_id != first.framework_id) {
+        return Err(Failure::new(format!("several frameworks have a pod '{pod}'"))
+            .hint("choose a framework with --framework"));
+    }
+    let mut rows = Vec::from_iter(members.iter().flat_map(|task| {
+        let row = |status| PodStatusRow { task_id: task.task_id.value.clone(), status };
+        status_rows(task).into_iter().map(row)
+    }));
+    rows.sort_by(|a, b| a.status.order(&b.status));
+    Ok(rows)
+}
+
+impl Row for PodStatusRow {
+    const HEADINGS: &'static [&'static str] = &["TASK", "STATE", "AFTER", "REASON", "MESSAGE"];
+
+    fn cells(&self) -> Vec<String> {
+        [vec![self.task_id.clone()], self.status.cells()].concat()
+    }
+}
