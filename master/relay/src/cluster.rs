@@ -21,6 +21,8 @@ pub struct TaskRoute {
     pub agent_id: String,
     /// `None` for a command task.
     pub executor_id: Option<String>,
+    /// The executor is a pod, so the task has its own sandbox.
+    pub in_pod: bool,
 }
 
 /// The unverified claims of a framework.

@@ -29,6 +29,7 @@ impl View {
             .is_none_or(|viewer| viewer.sees_task(task.user(), &framework.facts.info));
         let task = is_visible.then(|| task.decode())?;
         Some(TaskRoute {
+            in_pod: task.in_pod(),
             agent_id: task.agent_id.value,
             executor_id: task.executor_id.map(|id| id.value),
         })

@@ -19,6 +19,7 @@ use mezzo_legacy_json as legacy;
 const NAME: u64 = 1;
 const TASK_ID: u64 = 2;
 const FRAMEWORK_ID: u64 = 3;
+const EXECUTOR_ID: u64 = 4;
 const AGENT_ID: u64 = 5;
 const STATE: u64 = 6;
 const RESOURCES: u64 = 7;
@@ -26,6 +27,7 @@ const STATUSES: u64 = 8;
 const STATUS_UPDATE_STATE: u64 = 9;
 const STATUS_UPDATE_UUID: u64 = 10;
 const USER: u64 = 14;
+const IN_POD: u64 = 10001;
 const STATUS_STATE: u64 = 2;
 const STATUS_TIMESTAMP: u64 = 6;
 
@@ -171,6 +173,10 @@ impl TaskEntry {
 
     pub(super) fn framework_id(&self) -> &str {
         scan::id(&self.bytes, FRAMEWORK_ID).unwrap_or_default()
+    }
+
+    pub(super) fn pod(&self) -> Option<&str> {
+        scan::number(&self.bytes, IN_POD).and_then(|_| scan::id(&self.bytes, EXECUTOR_ID))
     }
 
     pub(super) fn agent_id(&self) -> &str {

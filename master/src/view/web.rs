@@ -212,6 +212,10 @@ impl web::Task for TaskEntry {
         TaskEntry::agent_id(self)
     }
 
+    fn pod(&self) -> Option<&str> {
+        TaskEntry::pod(self)
+    }
+
     fn user(&self) -> Option<&str> {
         TaskEntry::user(self)
     }

@@ -94,6 +94,8 @@ pub trait Task {
     fn id(&self) -> &str;
     fn name(&self) -> &str;
     fn agent_id(&self) -> &str;
+    /// Returns the id of the task's pod, if it runs in a pod.
+    fn pod(&self) -> Option<&str>;
     /// Returns the task's user, if it overrides the framework's user.
     fn user(&self) -> Option<&str>;
     fn resources(&self) -> Resources;

@@ -85,6 +85,7 @@ pub(crate) struct Filter {
     pub(crate) agent_id: Exact,
     pub(crate) id_prefix: String,
     pub(crate) name: Exact,
+    pub(crate) pod: Exact,
     pub(crate) role: Exact,
     pub(crate) zone: Exact,
 }

@@ -115,6 +115,8 @@ export interface Filter {
   idPrefix?: string;
   /** A task's exact name, which finds its earlier runs. */
   name?: string;
+  /** Id of a task's pod. */
+  pod?: string;
   /** Role of a framework, volume or offer. */
   role?: string;
   zone?: string;
@@ -158,6 +160,8 @@ export interface TaskRow extends TaskRef {
 }
 
 export interface TaskDetail extends TaskRow {
+  /** Id of the task's pod. */
+  pod: string | null;
   user: string;
   image: string | null;
   labels: Record<string, string>;

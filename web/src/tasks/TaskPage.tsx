@@ -24,8 +24,8 @@ export default function TaskPage() {
   const [, frameworkId = "", taskId = "", tab = ""] = usePathSegments();
   const [, navigate] = useLocation();
   const path = taskPath({ frameworkId, taskId });
-  // In the list of runs, the key opens the logs of the focused row.
-  useShortcuts(tab === "runs" ? {} : { l: () => navigate(`${path}/logs`) });
+  // In a list of tasks, the key opens the logs of the focused row.
+  useShortcuts(tab === "runs" || tab === "pod" ? {} : { l: () => navigate(`${path}/logs`) });
 
   const remote = useWatch("task", { frameworkId, taskId });
   // A new leader knows the task only after its agent has returned. The logs stay in the meantime.
@@ -46,6 +46,7 @@ export default function TaskPage() {
         { label: "Logs", href: `${path}/logs` },
         { label: "Files", href: `${path}/files` },
         { label: "Runs", href: `${path}/runs` },
+        ...(task.pod ? [{ label: "Pod", href: `${path}/pod` }] : []),
       ]}
     >
       {remote.data === null && (
@@ -57,6 +58,9 @@ export default function TaskPage() {
       {tab === "logs" && <TaskLogs task={task} />}
       {tab === "files" && <TaskFiles task={task} />}
       {tab === "runs" && <TaskList scope={{ name: task.name }} />}
+      {tab === "pod" && task.pod && (
+        <TaskList scope={{ frameworkId, agentId: task.agentId, pod: task.pod }} />
+      )}
     </Page>
   );
 }
@@ -76,6 +80,7 @@ function Kill({ task }: { task: TaskDetail }) {
         The task gets its stop signal, and SIGKILL after its grace period. Its framework may start a
         replacement.
       </p>
+      {task.pod && <p>The other tasks of its group in the pod are then killed too.</p>}
     </ActionButton>
   );
 }

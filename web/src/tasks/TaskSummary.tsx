@@ -8,7 +8,7 @@ import { Tags } from "../components/Tags";
 import { Time } from "../components/Time";
 import { TaskExplanation } from "../explain/TaskExplanation";
 import { formatConstant } from "../format";
-import { agentPath, frameworkPath, rolePath } from "../paths";
+import { agentPath, frameworkPath, rolePath, taskPath } from "../paths";
 import { formatAmounts } from "../resources";
 import { TaskState } from "./TaskState";
 import { TaskUsage } from "./TaskUsage";
@@ -71,6 +71,9 @@ function Details({ task }: { task: TaskDetail }) {
           <Copy text={task.taskId} />
         </Fact>
         <Fact label="App">{app && <Link href={appPath(app)}>{app}</Link>}</Fact>
+        <Fact label="Pod">
+          {task.pod && <Link href={`${taskPath(task)}/pod`}>{task.pod}</Link>}
+        </Fact>
         <Fact label="Framework">
           <Link href={frameworkPath(task.frameworkId)}>
             {task.frameworkName || task.frameworkId}

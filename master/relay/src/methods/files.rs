@@ -63,7 +63,8 @@ pub(super) async fn read(
 }
 
 pub(super) async fn list(client: Client, FileRef { task, path }: FileRef) -> Reply {
-    let TaskRoute { agent_id, executor_id } = client.locate(&task)?;
+    let TaskRoute { agent_id, executor_id, in_pod } = client.locate(&task)?;
+    let path = if in_pod { format!("tasks/{}/{path}", task.task_id) } else { path };
     let executor = executor_id.unwrap_or(task.task_id);
     let path = format!("/frameworks/{}/executors/{executor}/runs/latest/{path}", task.framework_id);
     let call = Call {

@@ -145,7 +145,7 @@ pub(super) fn start_order(task: &dyn Task) -> f64 {
 
 /// Reads only the fields that the filter uses, because each field has to be found in the encoded task.
 fn matches(filter: &Filter, task: &dyn Task) -> bool {
-    let Filter { text, state, agent_id, id_prefix, name, .. } = filter;
+    let Filter { text, state, agent_id, id_prefix, name, pod, .. } = filter;
     let has_state = match state.0.as_str() {
         "" => true,
         "active" => !is_terminal(task.state()),
@@ -156,5 +156,6 @@ fn matches(filter: &Filter, task: &dyn Task) -> bool {
         && (agent_id.is_empty() || agent_id.accepts(task.agent_id()))
         && (id_prefix.is_empty() || task.id().starts_with(id_prefix))
         && (name.is_empty() || name.accepts(shortened(task.name())))
+        && (pod.is_empty() || task.pod().is_some_and(|id| pod.accepts(id)))
         && (text.is_empty() || text.is_in(&[task.id(), shortened(task.name())]))
 }
