@@ -231,9 +231,10 @@ impl Testbed {
         let tally = self.load.tally();
         let sandboxes = self.cluster.sandboxes().len();
         ensure!(
-            sandboxes <= tally.launched,
-            "found {sandboxes} sandboxes, but only {} tasks were launched",
-            tally.launched
+            sandboxes <= tally.launched + tally.groups,
+            "found {sandboxes} sandboxes, but only {} tasks and {} groups were launched",
+            tally.launched,
+            tally.groups
         );
         Ok(tally)
     }

@@ -8,8 +8,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use mezzo_sdk::v1::{self, TaskStatus};
 use mezzo_sdk::{
-    Acknowledgement, CallError, Calls, Event, Events, Framework, OfferCapacity, Scheduler,
-    is_terminal,
+    Acknowledgement, CallError, Calls, Event, Events, Framework, OfferCapacity, Pod, Scheduler,
+    is_terminal, operation,
 };
 
 use crate::journal::{Entry, Journal, Update};
@@ -190,15 +190,13 @@ impl LoadScheduler {
         while self.connected && self.open_tasks.len() < CONCURRENT_TASKS {
             let Some(offer) = self.offers.pop() else { return Ok(()) };
             let mut capacity = OfferCapacity::of(&offer);
-            let mut infos = Vec::new();
+            let mut launches = Vec::new();
             let first_number = self.next_number;
-            while self.open_tasks.len() + infos.len() < CONCURRENT_TASKS {
-                let id = task::id(self.next_number);
-                let kind = Kind::generate(self.arguments.seed, self.next_number);
-                let task = kind.task(&id, &self.arguments.directory.join("witness"));
-                let Some(info) = capacity.fit(&task) else { break };
-                infos.push(info);
-                self.next_number += 1;
+            let free_slots = (CONCURRENT_TASKS - self.open_tasks.len()) as u64;
+            while self.next_number - first_number < free_slots
+                && let Some(launch) = self.next_launch(&mut capacity)
+            {
+                launches.push(launch);
             }
             for number in first_number..self.next_number {
                 let (task, agent) = (task::id(number), offer.agent_id.value.clone());
@@ -206,7 +204,8 @@ impl LoadScheduler {
                 self.journal.write(&Entry::Launching { task: task.clone(), agent })?;
                 self.open_tasks.insert(task, open_task);
             }
-            let result = self.calls.launch(&offer, infos).await;
+            let refuse = (!launches.is_empty()).then_some(Duration::ZERO);
+            let result = self.calls.accept(vec![offer.id], launches, refuse).await;
             let tasks: BTreeSet<String> = (first_number..self.next_number).map(task::id).collect();
             match result {
                 Ok(()) => {
@@ -227,6 +226,21 @@ impl LoadScheduler {
             }
         }
         Ok(())
+    }
+
+    /// Fits the next task or task group into an offer.
+    fn next_launch(&mut self, capacity: &mut OfferCapacity) -> Option<v1::offer::Operation> {
+        let (seed, witness) = (self.arguments.seed, self.arguments.directory.join("witness"));
+        let task = |number| Kind::generate(seed, number).task(&task::id(number), &witness);
+        let Some(group) = task::group(self.next_number) else {
+            let info = capacity.fit(&task(self.next_number))?;
+            self.next_number += 1;
+            return Some(operation::launch([info]));
+        };
+        let tasks = (self.next_number..group.numbers.end).map(task);
+        let launch = capacity.fit_pod(&tasks.fold(Pod::new(group.pod), Pod::task))?;
+        self.next_number = group.numbers.end;
+        Some(operation::launch_group(launch.executor, launch.task_group.tasks))
     }
 
     /// Reconciles all unfinished tasks and retries pending kills.

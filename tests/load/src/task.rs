@@ -1,5 +1,6 @@
 //! The tasks of the load. The seed and a task's id determine its outcome.
 
+use std::ops::Range;
 use std::path::Path;
 use std::time::Duration;
 
@@ -77,6 +78,23 @@ impl Kind {
             }
             Kind::MissingProgram => task.argv(["/no/such/program"]),
         }
+    }
+}
+
+/// Tasks that are launched together in a pod.
+pub struct Group {
+    pub pod: String,
+    pub numbers: Range<u64>,
+}
+
+/// Returns the group of task `number`. A quarter of the tasks have a group. Every second group joins the pod that two
+/// of the long-running tasks keep alive.
+pub fn group(number: u64) -> Option<Group> {
+    let base = number - number % 20;
+    match number % 20 {
+        1..3 => Some(Group { pod: "shared".to_owned(), numbers: base + 1..base + 3 }),
+        10..13 => Some(Group { pod: format!("p{base}"), numbers: base + 10..base + 13 }),
+        _ => None,
     }
 }
 

@@ -58,6 +58,8 @@ pub struct Verdict {
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub struct Tally {
     pub launched: usize,
+    /// Number of launched task groups.
+    pub groups: usize,
     pub ended: usize,
     pub started: usize,
     /// Number of ended tasks by state and reason.
@@ -105,6 +107,8 @@ impl Verdict {
 
     pub fn tally(&self, evidence: &Evidence) -> Tally {
         let mut tally = Tally { launched: self.tasks.len(), ..Tally::default() };
+        let groups = self.tasks.keys().filter_map(|id| task::group(task::number(id)?));
+        tally.groups = BTreeSet::from_iter(groups.map(|group| group.numbers.start)).len();
         tally.started = evidence.start_counts.len();
         for final_update in self.tasks.values().filter_map(History::final_update) {
             tally.ended += 1;
@@ -112,6 +116,20 @@ impl Verdict {
             *tally.endings.entry(format!("{} {reason}", final_update.state)).or_default() += 1;
         }
         tally
+    }
+
+    /// Returns whether another task of the group may have caused the kill of task `id`. The updates of different tasks
+    /// arrive in any order, so that includes a task whose end is not known yet.
+    fn group_may_have_failed(&self, id: &str) -> bool {
+        let numbers = task::number(id).and_then(task::group).map(|group| group.numbers);
+        let others = numbers.into_iter().flatten().map(task::id).filter(|other| other != id);
+        others.filter_map(|other| self.tasks.get(&other)).any(|other| {
+            match other.final_update().map(|update| update.state.as_str()) {
+                Some("TASK_FINISHED") => false,
+                Some("TASK_KILLED") => other.killing,
+                _ => true,
+            }
+        })
     }
 
     /// Returns all violations, each with the task's history. If `is_final` is set, unfinished tasks count as
@@ -127,6 +145,11 @@ impl Verdict {
             let init_killed = evidence.init_killed.contains(id);
             let history_violation =
                 history.order_violation().or_else(|| match (history.final_update(), kind) {
+                    (Some(update), _)
+                        if update.state == "TASK_KILLED" && self.group_may_have_failed(id) =>
+                    {
+                        None
+                    }
                     (Some(final_update), Some(kind)) => {
                         history.outcome_violation(kind, final_update, start_count, init_killed)
                     }
@@ -330,7 +353,9 @@ mod tests {
     fn finishing_task_id() -> String {
         let exits_with_zero =
             |number: &u64| Kind::generate(SEED, *number) == Kind::Exits { after_ms: 0, code: 0 };
-        task::id((0..).find(exits_with_zero).unwrap())
+        task::id(
+            (0..).filter(|number| task::group(*number).is_none()).find(exits_with_zero).unwrap(),
+        )
     }
 
     #[track_caller]

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use mezzo_agent_container::{
-    CommandExit, ContainerEvent, ContainerSpec, LaunchStage, ObservedState, Workload,
+    CommandExit, ContainerEvent, ContainerSpec, LaunchStage, ObservedState,
 };
 use mezzo_agent_core::{
     Change, Config, Core, Effect, Input, LinkId, ReconfigurationPolicy, ViewChange,
@@ -16,7 +16,7 @@ use mezzo_types::{ContainerId, Now, Position};
 
 use crate::agent_outbox::Outbox;
 use crate::describe;
-use crate::fact::Fact;
+use crate::fact::{Fact, key_of};
 use crate::faults::agent_disk_space;
 use crate::host::{Behaviour, Command, Container, Host, limitation};
 use crate::network::{Client, ConnId, End};
@@ -418,7 +418,7 @@ impl World {
             Effect::View(_) => {}
             // Ignore the effect, because simulated tasks define no health checks or other checks.
             Effect::Check { .. } => {}
-            // Ignore the effects that concern executors, because simulated frameworks launch only command tasks.
+            // Ignore the effects that concern custom executors, which simulated frameworks do not launch.
             Effect::Update { .. }
             | Effect::ExecutorAnswer { .. }
             | Effect::ExecutorEvent { .. }
@@ -439,16 +439,14 @@ impl World {
     }
 
     fn make_container(&mut self, number: usize, spec: &ContainerSpec) {
-        let Workload::Task(task) = &spec.workload else {
-            panic!("the simulated frameworks launch command tasks only")
-        };
         let agent = &mut self.agents[number];
         let (written, flushed) = (&agent.store.written, agent.store.flushed());
         self.monitor.observe(&Fact::LaunchesContainer { agent: number, spec, written, flushed });
         let container = Container {
-            key: (spec.framework_id.to_string(), spec.executor_id.to_string()),
+            key: key_of(spec),
             resources: spec.resources.clone(),
-            behaviour: Behaviour::from_task(task),
+            behaviour: spec.task().map_or(Behaviour::POD, Behaviour::from_task),
+            is_pod: spec.is_pod(),
             command: Command::Requested,
             pid: 0,
             got_early_sigterm: false,
@@ -617,7 +615,7 @@ impl World {
 }
 
 fn short_id(id: &ContainerId) -> &str {
-    id.as_str().get(..6).unwrap_or_default()
+    id.as_str().rsplit('.').next().and_then(|own| own.get(..6)).unwrap_or_default()
 }
 
 /// Returns the sequence number of the last store write that `effect` depends on. The effect may run only once that

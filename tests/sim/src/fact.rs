@@ -14,6 +14,12 @@ use crate::store::Records;
 /// Framework id and task id, as they appear in messages.
 pub type TaskKey = (String, String);
 
+/// Returns the key of the task that a container runs. For a pod, the key has the pod's id.
+pub(crate) fn key_of(spec: &ContainerSpec) -> TaskKey {
+    let id = spec.task().map_or(spec.executor_id.as_str(), |task| &task.task_id.value);
+    (spec.framework_id.to_string(), id.to_owned())
+}
+
 /// An event that the invariant checkers observe. The `agent`, `framework` and `master` fields are indices that the
 /// simulation assigns. Each start of a master gets a new index.
 #[derive(Debug)]

@@ -199,7 +199,8 @@ impl World {
                 }
             }
             Kind::InitKilled => {
-                let running = self.running_containers(agent);
+                let mut running = self.running_containers(agent);
+                running.retain(|id| !self.agents[agent].host.containers[id].is_pod);
                 if let Some(container) = self.faults.rng.pick(&running).cloned() {
                     self.command_ends(agent, &container, CommandExit::Unknown);
                 }

@@ -5,6 +5,7 @@
 mod actions;
 mod invalid_calls;
 mod operations;
+mod pods;
 
 use std::collections::{BTreeMap, BTreeSet};
 

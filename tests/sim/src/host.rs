@@ -18,6 +18,10 @@ pub struct Behaviour {
 }
 
 impl Behaviour {
+    /// A pod exists until it is destroyed.
+    pub(crate) const POD: Self =
+        Behaviour { run_time_ms: None, exit_code: 0, exits_on_sigterm: false };
+
     pub fn to_command(self) -> v1::CommandInfo {
         let run_time = self.run_time_ms.map_or("-".to_owned(), |ms| ms.to_string());
         let value = format!("{run_time} {} {}", self.exit_code, self.exits_on_sigterm);
@@ -54,6 +58,7 @@ pub(crate) struct Container {
     pub(crate) key: (String, String),
     pub(crate) resources: Resources,
     pub(crate) behaviour: Behaviour,
+    pub(crate) is_pod: bool,
     pub(crate) command: Command,
     pub(crate) pid: i32,
     /// SIGTERM arrived before the command had started.

@@ -195,7 +195,7 @@ impl World {
         let Some(id) = framework.offers.keys().next().cloned() else { return };
         let Some(offer) = framework.offers.remove(&id) else { return };
         let mut unused = offer.resources.clone();
-        let operations = framework.random_operations(&mut unused);
+        let mut operations = framework.random_operations(&mut unused);
         let mut tasks = Vec::new();
         for _ in 0..framework.rng.between(1, 4) {
             if framework.next_task >= TASKS_MAX {
@@ -225,6 +225,7 @@ impl World {
             let limit = framework.rng.chance(10).then(|| framework.rng.between(1, 5_000));
             tasks.push(task(&name, &offer.agent_id, resources, behaviour, limit));
         }
+        operations.extend(framework.random_group(&mut tasks, &unused));
         let seconds = framework.rng.between(0, 3) as f64;
         let filters = v1::Filters { refuse_seconds: Some(seconds) };
         self.accept_with(number, vec![offer.id], operations, tasks, Some(filters));

@@ -107,6 +107,9 @@ impl Invariant for NoTaskLost {
             if let Some((key, _)) = agent.store.written.tasks.first_key_value() {
                 return Err(format!("agent {number} still has a record of task {key:?}"));
             }
+            if let Some((key, _)) = agent.store.written.executors.first_key_value() {
+                return Err(format!("agent {number} still has a record of pod {key:?}"));
+            }
             if let Some((id, _)) = agent.store.written.containers.first_key_value() {
                 return Err(format!("agent {number} still has a record of container {id}"));
             }

@@ -13,7 +13,7 @@ use mezzo_types::{AgentId, FrameworkId, TaskId, is_terminal};
 use prost::Message;
 
 use super::Invariant;
-use crate::fact::{Fact, TaskKey};
+use crate::fact::{Fact, TaskKey, key_of};
 use crate::store::Records;
 
 #[derive(Default)]
@@ -216,9 +216,11 @@ impl Invariant for PersistBeforeConfirm {
                 Ok(())
             }
             Fact::LaunchesContainer { agent, spec, written, flushed } => {
-                let key = (spec.framework_id.to_string(), spec.executor_id.to_string());
-                let recorded_container =
-                    written.tasks.get(&key).map(|record| record.container_id.as_str());
+                let key = key_of(spec);
+                let recorded_container = match spec.is_pod() {
+                    true => written.executors.get(&key).map(|record| record.container_id.as_str()),
+                    false => written.tasks.get(&key).map(|record| record.container_id.as_str()),
+                };
                 let container = spec.container_id.as_str();
                 if recorded_container != Some(container)
                     || !written.containers.contains_key(container)

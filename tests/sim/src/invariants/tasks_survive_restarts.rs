@@ -1,18 +1,24 @@
 //! `tasks-survive-restarts`: tasks keep running when agent, launcher, master or framework crash and restart.
 //!
 //! An agent may only signal or destroy a running command for an external reason: a kill request, the removal of the
-//! framework, an exceeded resource or time limit, or the agent leaving the cluster.
+//! framework, an exceeded resource or time limit, the failure of a task of the same group, or the agent leaving the
+//! cluster. A pod must outlive its tasks.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_agent_container::{ContainerSpec, Workload};
+use mezzo_agent_core::Change;
 use mezzo_proto::internal::v1::master_to_agent::Message as ToAgent;
 use mezzo_proto::storage::v1::command::Command as Kind;
 use mezzo_proto::storage::v1::framework_record;
-use mezzo_types::ContainerId;
+use mezzo_proto::v1::TaskState;
+use mezzo_types::{ContainerId, is_terminal};
 
 use super::Invariant;
 use crate::fact::{Fact, TaskKey};
+
+/// A task group: its pod's container, and the term and sequence number of its launch.
+type Group = (ContainerId, u64, u64);
 
 #[derive(Default)]
 pub(super) struct TasksSurviveRestarts {
@@ -28,6 +34,11 @@ pub(super) struct TasksSurviveRestarts {
     time_limited: BTreeSet<(usize, ContainerId)>,
     /// Agents that are leaving the cluster, and therefore kill all their tasks.
     leaving: BTreeSet<usize>,
+    /// The running containers of each pod.
+    pods: BTreeMap<ContainerId, BTreeSet<ContainerId>>,
+    groups: BTreeMap<ContainerId, Group>,
+    /// Groups with a task that ended without success.
+    broken_groups: BTreeSet<Group>,
 }
 
 impl Invariant for TasksSurviveRestarts {
@@ -76,6 +87,35 @@ impl Invariant for TasksSurviveRestarts {
             Fact::LaunchesContainer { agent, spec, .. } if has_time_limit(spec) => {
                 self.time_limited.insert((*agent, spec.container_id.clone()));
             }
+            Fact::LaunchesContainer { spec, .. } if spec.is_pod() => {
+                self.pods.insert(spec.container_id.clone(), BTreeSet::new());
+            }
+            Fact::CommandStarted { container, .. } if let Some(pod) = container.parent() => {
+                self.pods.entry(pod).or_default().insert((*container).clone());
+            }
+            Fact::CommandEnded { container, .. } if let Some(pod) = container.parent() => {
+                self.pods.entry(pod).or_default().remove(*container);
+            }
+            Fact::Recorded { change: Change::PutTask(_, _, record), .. } => {
+                let container = ContainerId::from(record.container_id.as_str());
+                let (Some(pod), Some(launch)) = (container.parent(), record.position) else {
+                    return Ok(());
+                };
+                let group = (pod, launch.term, launch.sequence);
+                let state = record.latest.as_ref().map(|status| status.state());
+                if state.is_some_and(|state| is_terminal(state) && state != TaskState::TaskFinished)
+                {
+                    self.broken_groups.insert(group.clone());
+                }
+                self.groups.insert(container, group);
+            }
+            Fact::StopsContainer { agent, container, key, .. }
+                if let Some(tasks) = self.pods.get(*container) =>
+            {
+                if !tasks.is_empty() && !self.leaving.contains(agent) {
+                    return Err(format!("agent {agent} destroys pod {key:?} before its tasks"));
+                }
+            }
             Fact::AgentLeaves { agent } => {
                 self.leaving.insert(*agent);
             }
@@ -87,6 +127,13 @@ impl Invariant for TasksSurviveRestarts {
                 let has_reason = self.kill_sent.contains(&(*agent, (*key).clone()))
                     || self.shutdown_sent.contains(&(*agent, key.0.clone()))
                     || self.exceeded_limit.contains(&container_key)
+                    || container
+                        .parent()
+                        .is_some_and(|pod| self.exceeded_limit.contains(&(*agent, pod)))
+                    || self
+                        .groups
+                        .get(*container)
+                        .is_some_and(|group| self.broken_groups.contains(group))
                     || self.time_limited.contains(&container_key)
                     || self.leaving.contains(agent);
                 if !has_reason {

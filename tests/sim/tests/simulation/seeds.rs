@@ -52,6 +52,7 @@ fn runs_cover_expected_faults_and_outcomes() {
         "loses power",
         "fault: MasterDeposed",
         "ShutdownFramework",
+        "RunTaskGroup",
         "Refused",
         "Unregister",
         "RESCIND",
