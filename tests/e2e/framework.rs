@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use mezzo_sdk::v1::{self, TaskState, TaskStatus};
 use mezzo_sdk::{
-    CallError, Calls, Event, Events, Framework, OfferCapacity, Scheduler, Task, is_terminal,
+    CallError, Calls, Event, Events, Framework, OfferCapacity, Pod, Scheduler, Task, is_terminal,
+    operation,
 };
 use mezzo_tests::{Cluster, scaled_timeout};
 
@@ -27,6 +28,10 @@ pub(crate) struct Probe {
     pub(crate) calls: Calls,
     pub(crate) events: Events,
     waiting: Vec<Task>,
+    waiting_pod: Option<Pod>,
+    waiting_operations: Vec<v1::offer::Operation>,
+    /// The launched pods, by id.
+    pods: BTreeMap<String, v1::ExecutorInfo>,
     /// The `max_completion_time` of each task, by task id.
     completion_limits: BTreeMap<String, Duration>,
     /// All received updates, by task, in order.
@@ -68,6 +73,9 @@ impl Probe {
             calls,
             events,
             waiting: Vec::new(),
+            waiting_pod: None,
+            waiting_operations: Vec::new(),
+            pods: BTreeMap::new(),
             completion_limits: BTreeMap::new(),
             updates: BTreeMap::new(),
         }
@@ -75,6 +83,16 @@ impl Probe {
 
     pub(crate) fn launch(&mut self, task: Task) {
         self.waiting.push(task);
+    }
+
+    /// Launches a pod. If a pod with this id was launched before, the tasks join that pod.
+    pub(crate) fn launch_pod(&mut self, pod: Pod) {
+        self.waiting_pod = Some(pod);
+    }
+
+    /// Applies operations to the next offer.
+    pub(crate) fn apply(&mut self, operations: impl IntoIterator<Item = v1::offer::Operation>) {
+        self.waiting_operations.extend(operations);
     }
 
     /// Sets `max_completion_time` for a task that is not launched yet.
@@ -126,8 +144,39 @@ impl Probe {
         }
     }
 
+    /// Uses an offer for the waiting operations and the waiting pod.
+    async fn accept(&mut self, offer: &v1::Offer) {
+        let mut capacity = OfferCapacity::of(offer);
+        let group = self.waiting_pod.as_ref().and_then(|pod| match self.pods.get(pod.id()) {
+            Some(executor) => capacity.fit_group(executor, pod.tasks()),
+            None => capacity.fit_pod(pod),
+        });
+        let mut operations = std::mem::take(&mut self.waiting_operations);
+        operations.extend(
+            group
+                .clone()
+                .map(|group| operation::launch_group(group.executor, group.task_group.tasks)),
+        );
+        match (
+            self.calls.accept(vec![offer.id.clone()], operations, Some(POLL_INTERVAL)).await,
+            group,
+        ) {
+            (Ok(()), Some(group)) => {
+                self.waiting_pod = None;
+                self.pods.insert(group.executor.executor_id.value.clone(), group.executor);
+            }
+            (Ok(()) | Err(CallError::Disconnected { .. }), _) => {}
+            (Err(error), _) => panic!("the master did not accept the call: {error}"),
+        }
+    }
+
     async fn launch_waiting(&mut self, offers: &[v1::Offer]) {
         for offer in offers {
+            let uses_pods = self.waiting_pod.is_some() || !self.pods.is_empty();
+            if self.waiting.is_empty() && (uses_pods || !self.waiting_operations.is_empty()) {
+                self.accept(offer).await;
+                continue;
+            }
             let mut capacity = OfferCapacity::of(offer);
             let mut placed: Vec<_> =
                 self.waiting.iter().map_while(|task| capacity.fit(task)).collect();

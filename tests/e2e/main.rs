@@ -13,6 +13,7 @@ mod images;
 mod languages;
 mod networks;
 mod package;
+mod pods;
 mod recovery;
 mod relay;
 mod security;

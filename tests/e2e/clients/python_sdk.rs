@@ -91,6 +91,14 @@ fn example_scheduler_runs_tasks() {
 }
 
 #[test]
+fn example_pod_shares_a_volume() {
+    let _ = &*PYTHON;
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
+    let out = python(&["examples/pod.py", cluster.address()]);
+    assert!(out.contains("reader: TASK_FINISHED"), "{out}");
+}
+
+#[test]
 fn example_executor_runs_tasks() {
     let _ = &*PYTHON;
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");

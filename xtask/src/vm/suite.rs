@@ -55,6 +55,7 @@ const SELECTIONS: &[TestSelection] = &[
         names: &[
             "tasks::gpus::",
             "images::cgroups::",
+            "pods::exceeded_memory_limit",
             "disks::io_limits::",
             "guards::",
             "survival::",
