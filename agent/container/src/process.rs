@@ -95,7 +95,7 @@ pub struct ProcessSpec {
     /// Capabilities that the command has even if it does not run as root: bit N for capability N.
     #[prost(uint64, tag = "27")]
     pub ambient_capabilities: u64,
-    /// Runs the command with a pseudo-terminal that receives no input. Both stdout and stderr of the command then go to
+    /// Runs the command with a pseudo-terminal. Both stdout and stderr of the command then go to
     /// the container's stdout file.
     #[prost(bool, tag = "28")]
     pub terminal: bool,
@@ -113,6 +113,13 @@ pub struct ProcessSpec {
     /// does not exist is skipped. Needs a mount namespace.
     #[prost(message, repeated, tag = "32")]
     pub replaced_files: Vec<Mount>,
+    /// The standard input of the request is a pipe of input packets, which `mezzo-init` keeps open and passes on to the command.
+    #[prost(bool, tag = "33")]
+    pub input: bool,
+    /// Starts the command, but not `mezzo-init`, in an existing pid namespace, whose descriptor is passed with the request.
+    /// Needs `rootfs`, and excludes `pid_namespace`.
+    #[prost(bool, tag = "34")]
+    pub join_pid_namespace: bool,
 }
 
 /// Arguments of setrlimit(2).
@@ -155,6 +162,11 @@ impl ProcessSpec {
         self.mount_namespace = mount;
         self.ipc_namespace = ipc;
         self.uts_namespace = uts;
+    }
+
+    /// Returns whether the command runs in another pid namespace than `mezzo-init`.
+    pub fn has_separate_init(&self) -> bool {
+        self.nested_pid_namespace || self.join_pid_namespace
     }
 
     /// Returns the capability bounding set: bit N for capability N. An unconfined container has all bits.

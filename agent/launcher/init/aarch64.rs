@@ -32,6 +32,7 @@ pub mod number {
     pub const EXECVE: usize = 221;
     pub const MMAP: usize = 222;
     pub const WAIT4: usize = 260;
+    pub const EXECVEAT: usize = 281;
 }
 
 global_asm!(

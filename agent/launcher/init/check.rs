@@ -1,4 +1,4 @@
-//! Supervises the command of a check, such as a health check: reports its exit status and kills its descendants.
+//! Supervises the command of a check or of `mezzo exec`: reports its exit status and kills its descendants.
 //!
 //! All descendants are killed when the command exits, or when the agent's end of the status socket closes. That end
 //! closes when the check times out or the agent dies. This process is a subreaper, so every descendant eventually
@@ -6,6 +6,7 @@
 
 use core::mem::MaybeUninit;
 
+use crate::input::Input;
 use crate::output::Output;
 use crate::processes::parse_pid;
 use crate::protocol::{KIND_ENDED, STATUS_FD, record};
@@ -19,9 +20,9 @@ const LIST_SIZE: usize = 1024;
 
 /// Copies the command's output until the command exits or the agent closes the status socket. Then kills all remaining
 /// descendants and exits.
-pub fn supervise(command: i32, signals: i32, mut output: Output) -> ! {
+pub fn supervise(command: i32, signals: i32, mut input: Input, mut output: Output) -> ! {
     loop {
-        let agent_closed = output.copy_until(signals, STATUS_FD);
+        let agent_closed = output.copy_until(&mut input, signals, STATUS_FD);
         while syscall::pending_signal() > 0 {}
         while let Some((pid, status)) = syscall::reap() {
             if pid == command {

@@ -1,8 +1,9 @@
 //! Starts the command with vfork and searches `PATH`.
 
+use crate::input::Input;
 use crate::options::Options;
 use crate::output::Output;
-use crate::protocol::{CAP_KILL, PROC_FD};
+use crate::protocol::{CAP_KILL, EXIT_FD, PROC_FD};
 use crate::syscall;
 
 const ENOENT: i32 = 2;
@@ -35,6 +36,7 @@ static mut CANDIDATE: [u8; PATH_MAX] = [0; PATH_MAX];
 
 /// Arguments and result of the vfork child. Both processes share this memory.
 pub struct Command<'o> {
+    input: &'o Input,
     output: &'o Output,
     options: Options,
     argv: *mut *const u8,
@@ -50,12 +52,13 @@ impl<'o> Command<'o> {
     /// Both arrays hold C strings and end with a null pointer; `argv` has at least three elements and may be
     /// overwritten. Call this function only once.
     pub unsafe fn spawn(
+        input: &'o Input,
         output: &'o Output,
         options: Options,
         argv: *mut *const u8,
         environment: *const *const u8,
     ) -> Result<i32, i32> {
-        let mut command = Command { output, options, argv, environment, errno: 0 };
+        let mut command = Command { input, output, options, argv, environment, errno: 0 };
         let shared: *mut Command<'_> = &raw mut command;
         // SAFETY: the child has its own stack and shares all other memory. This thread is suspended until the child
         // calls exec or exits, so the two never access the memory at the same time.
@@ -80,8 +83,12 @@ impl<'o> Command<'o> {
         // SAFETY: `shared` points to the `Command` that `spawn` created. The parent is suspended in `spawn` until this
         // child calls exec or exits. The caller of `spawn` guarantees that `argv` and `environment` are valid.
         unsafe {
+            (*command).input.redirect();
             (*command).output.redirect();
             let errno = match prepare((*command).options) {
+                Ok(()) if (*command).options.executable => {
+                    syscall::fexecve(EXIT_FD, (*command).argv.add(2), (*command).environment)
+                }
                 Ok(()) => execute((*command).argv, (*command).environment),
                 Err(errno) => errno,
             };

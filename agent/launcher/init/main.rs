@@ -35,6 +35,7 @@
 mod check;
 mod command;
 mod forwarder;
+mod input;
 mod options;
 mod output;
 mod processes;
@@ -43,6 +44,7 @@ mod syscall;
 
 use command::Command;
 use forwarder::Forwarder;
+use input::Input;
 use options::Options;
 use output::Output;
 use protocol::{CHECK_NAME, EXIT_FD, INIT_NAME, KIND_FAILED, KIND_STARTED, STATUS_FD, STEP_EXEC, STEP_INIT};
@@ -86,23 +88,25 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
     // Map the exit file, which will receive the command's wait status. The supervisor of a check (such as a health
     // check) has no exit file, because it reports the status on a socket.
     let record = if is_check { Ok(core::ptr::null_mut()) } else { syscall::map_record(EXIT_FD) };
-    syscall::close(EXIT_FD);
+    if options.executable { syscall::set_close_on_exec(EXIT_FD) } else { syscall::close(EXIT_FD) }
     if options.nested_namespace {
         command::move_proc_socket();
     }
     // Open the output pipes before the signalfd, because the order determines their descriptor numbers. The agent opens
     // the pipes by those numbers to save the last output of a killed container (see `src/last_output.rs`).
-    let output = if options.terminal { Output::open_terminal() } else { Output::open() };
+    let output = Output::open(options);
     let (record, mut output, signals) =
         match (record, output, syscall::signal_descriptor()) {
             (Ok(record), Ok(output), signals @ 0..) => (record, output, signals),
             (Err(errno), ..) | (_, Err(errno), _) => fail(errno),
             (.., signals) => fail(-signals),
         };
+    let input = if options.input { Input::open(output.terminal()) } else { Ok(Input::NONE) };
+    let mut input = input.unwrap_or_else(|errno| fail(errno));
 
     // SAFETY: argv and environment are null-terminated arrays of C strings that live for ever;
     // argc >= 4.
-    let command = match unsafe { Command::spawn(&output, options, argv.add(1), environment) } {
+    let command = match unsafe { Command::spawn(&input, &output, options, argv.add(1), environment) } {
         Ok(pid) => pid,
         Err(errno) => {
             syscall::write(STATUS_FD, &protocol::record(KIND_FAILED, STEP_EXEC, 0, errno));
@@ -119,17 +123,17 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
     // If the launcher has died, the write raised SIGPIPE. Forwarding that signal would kill the command.
     syscall::discard_signal(SIGPIPE);
     output.close_writers();
-    syscall::close(0);
+    input.hand_over(command);
     syscall::change_directory(c"/");
     if is_check {
-        check::supervise(command, signals, output);
+        check::supervise(command, signals, input, output);
     }
     syscall::close(STATUS_FD);
 
     let mut forwarder = Forwarder::new(command, options);
     let mut command_status = None;
     loop {
-        output.copy_until(signals, -1);
+        output.copy_until(&mut input, signals, -1);
         loop {
             match syscall::pending_signal() {
                 SIGCHLD => {

@@ -10,6 +10,9 @@ pub struct Options {
     pub signal_command_only: bool,
     pub nested_namespace: bool,
     pub drop_kill: bool,
+    pub input: bool,
+    pub output_packets: bool,
+    pub executable: bool,
 }
 
 impl Options {
@@ -22,6 +25,9 @@ impl Options {
                 option::SIGNAL_COMMAND_ONLY => options.signal_command_only = true,
                 option::NESTED_NAMESPACE => options.nested_namespace = true,
                 option::DROP_KILL => options.drop_kill = true,
+                option::INPUT => options.input = true,
+                option::OUTPUT_PACKETS => options.output_packets = true,
+                option::EXECUTABLE => options.executable = true,
                 _ => {}
             }
         }

@@ -1,18 +1,19 @@
-//! Copies the command's output to the log files.
+//! Copies the command's output to the log files, or in packets to the agent.
 //!
 //! The command writes into pipes, and this process appends the data to the log files. If the command's stdout were the
 //! log file itself, every `> /dev/stdout` in a script would reopen that file and truncate it.
 
-use crate::syscall::{self, PollFd};
+use crate::input::Input;
+use crate::options::Options;
+use crate::protocol::{KIND_STDERR, KIND_STDOUT, OUTPUT_PACKET_SIZE};
+use crate::syscall::{self, EAGAIN, PollFd};
 
-/// Size of the buffer for copying output from the pipes to the log files. Its pages use no memory until they are
-/// written.
-const BUFFER_SIZE: usize = 16 * 1024;
 /// Maximum number of times that the pipes are read after the command has exited. The limit is needed because other
 /// processes may keep writing. 64 reads of 16 KiB empty a pipe of the maximum size, 1 MiB.
 const ROUNDS_AFTER_END: usize = 64;
 
-static mut BUFFER: [u8; BUFFER_SIZE] = [0; BUFFER_SIZE];
+/// The first byte is for the kind of a packet. The pages use no memory until they are written.
+static mut BUFFER: [u8; OUTPUT_PACKET_SIZE] = [0; OUTPUT_PACKET_SIZE];
 
 /// The pipes of stdout and stderr.
 pub struct Output {
@@ -22,23 +23,26 @@ pub struct Output {
     /// True if a pseudo-terminal replaces the pipes. Both `writers` are then its slave side, `readers[0]` is its master
     /// side, and `readers[1]` is unused.
     is_terminal: bool,
+    in_packets: bool,
 }
 
 impl Output {
-    /// Makes the pipes. Returns the errno on failure.
-    pub fn open() -> Result<Output, i32> {
-        let (stdout, stderr) = (syscall::pipe()?, syscall::pipe()?);
+    /// Makes the pipes or the pseudo-terminal. With a terminal, all output counts as stdout, as with `docker run --tty`.
+    /// Returns the errno on failure.
+    pub fn open(options: Options) -> Result<Output, i32> {
+        let stdout = if options.terminal { syscall::pseudo_terminal()? } else { syscall::pipe()? };
+        let stderr = if options.terminal { (-1, stdout.1) } else { syscall::pipe()? };
         Ok(Output {
             readers: [stdout.0, stderr.0],
             writers: [stdout.1, stderr.1],
-            is_terminal: false,
+            is_terminal: options.terminal,
+            in_packets: options.output_packets,
         })
     }
 
-    /// Creates a pseudo-terminal instead of pipes. All output then goes to the log file of stdout, as with `docker run --tty`.
-    pub fn open_terminal() -> Result<Output, i32> {
-        let (master, slave) = syscall::pseudo_terminal()?;
-        Ok(Output { readers: [master, -1], writers: [slave; 2], is_terminal: true })
+    /// Returns the master side of the terminal, if there is a terminal.
+    pub fn terminal(&self) -> Option<i32> {
+        self.is_terminal.then_some(self.readers[0])
     }
 
     /// Redirects stdout and stderr to the pipes. Called in the child that executes the command.
@@ -59,14 +63,16 @@ impl Output {
         }
     }
 
-    /// Copies output to the log files until the signalfd `signals` or the socket `agent` is readable or closed. Returns
-    /// true if `agent` is readable or closed. Pass a negative `agent` to wait only for signals.
-    pub fn copy_until(&mut self, signals: i32, agent: i32) -> bool {
+    /// Copies output and input until the signalfd `signals` is readable or the socket `agent` is closed. Returns true if
+    /// `agent` is closed. Pass a negative `agent` to wait only for signals.
+    pub fn copy_until(&mut self, input: &mut Input, signals: i32, agent: i32) -> bool {
         loop {
             let [stdout, stderr] = self.readers;
-            let mut files = [signals, agent, stdout, stderr].map(PollFd::new);
+            let [signals, stdout, stderr] = [signals, stdout, stderr].map(PollFd::new);
+            let mut files = [input.interest(), signals, PollFd::closed(agent), stdout, stderr];
             syscall::poll(&mut files, true);
-            let [signals, agent, stdout, stderr] = files.map(|file| file.is_ready());
+            input.advance(&files[0]);
+            let [_, signals, agent, stdout, stderr] = files.map(|file| file.is_ready());
             self.copy([stdout, stderr]);
             if signals || agent {
                 return agent;
@@ -92,17 +98,19 @@ impl Output {
             if !is_ready {
                 continue;
             }
-            let buffer = (&raw mut BUFFER).cast::<u8>();
             // SAFETY: there is one thread, and it has no other reference to the buffer.
-            let bytes = unsafe {
-                let length = syscall::read(*reader, buffer, BUFFER_SIZE);
-                core::slice::from_raw_parts(buffer, length.max(0) as usize)
-            };
-            if bytes.is_empty() {
-                syscall::close(*reader);
-                *reader = -1;
+            let buffer = unsafe { &mut *(&raw mut BUFFER) };
+            let [kind, data @ ..] = buffer;
+            *kind = if file == 1 { KIND_STDOUT } else { KIND_STDERR };
+            // SAFETY: the pointer and the length are those of `data`.
+            match unsafe { syscall::read(*reader, data.as_mut_ptr(), data.len()) } {
+                EAGAIN => {}
+                length @ 1.. => {
+                    let start = usize::from(!self.in_packets);
+                    syscall::write(file, buffer.get(start..=length as usize).unwrap_or_default());
+                }
+                _ => syscall::close(core::mem::replace(reader, -1)),
             }
-            syscall::write(file, bytes);
         }
     }
 }

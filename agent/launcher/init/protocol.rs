@@ -20,10 +20,30 @@ pub mod option {
     pub const TERMINAL: u8 = b't';
     /// Forwards signals to the command instead of its process group.
     pub const SIGNAL_COMMAND_ONLY: u8 = b'c';
-    /// The command will be process 1 of a nested pid namespace, and `PROC_FD` is open.
+    /// The command will be in another pid namespace than init, and `PROC_FD` is open.
     pub const NESTED_NAMESPACE: u8 = b'n';
     /// Init has `CAP_KILL`, but the command must not inherit it.
     pub const DROP_KILL: u8 = b'k';
+    /// Standard input delivers the packets of the module `input`. The first packet, a window size, is already queued.
+    pub const INPUT: u8 = b'i';
+    /// Output is sent in packets that begin with `KIND_STDOUT` or `KIND_STDERR`.
+    pub const OUTPUT_PACKETS: u8 = b'o';
+    /// `EXIT_FD` is the program to execute. Only for `CHECK_NAME`.
+    pub const EXECUTABLE: u8 = b'x';
+}
+
+/// Packets that the agent sends to the standard input of init. The first byte is the kind.
+pub mod input {
+    /// Maximum size of a packet: `PIPE_BUF`, above which a pipe would split it.
+    pub const PACKET_SIZE: usize = 4096;
+    /// Followed by bytes for the command.
+    pub const DATA: u8 = 1;
+    /// Ends the command's input.
+    pub const END: u8 = 2;
+    /// Followed by the terminal's rows and columns, each as two bytes in little-endian order.
+    pub const RESIZE: u8 = 3;
+    /// Followed by the number of a signal for the command's process group.
+    pub const SIGNAL: u8 = 4;
 }
 
 /// The bit of `CAP_KILL` in a capability set.
@@ -60,6 +80,15 @@ pub const KIND_FAILED: u8 = 2;
 /// Kind of status record: the command of a check, such as a health check, has ended. The record's errno field holds the
 /// raw status of wait(2).
 pub const KIND_ENDED: u8 = 3;
+
+/// First byte of a packet with the command's standard output.
+pub const KIND_STDOUT: u8 = 4;
+
+/// First byte of a packet with the command's standard error.
+pub const KIND_STDERR: u8 = 5;
+
+/// Maximum size of an output packet.
+pub const OUTPUT_PACKET_SIZE: usize = 16 * 1024 + 1;
 
 /// Value of a failure record's `step` field if `mezzo-init` cannot set itself up, for example map the exit file.
 pub const STEP_INIT: u8 = 12;

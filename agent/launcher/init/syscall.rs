@@ -16,7 +16,10 @@ use machine::number;
 use crate::protocol::EXIT_RECORD_SIZE;
 
 const EINTR: isize = -4;
+pub const EAGAIN: isize = -11;
 const F_SETFD: usize = 2;
+const F_SETFL: usize = 4;
+const F_DUPFD_CLOEXEC: usize = 1030;
 const FD_CLOEXEC: usize = 1;
 const PROT_READ: usize = 1;
 const PROT_WRITE: usize = 2;
@@ -37,10 +40,16 @@ const AT_FDCWD: isize = -100;
 const O_CLOEXEC: usize = 0x8_0000;
 const O_RDWR: usize = 2;
 const O_NOCTTY: usize = 0x100;
+const O_NONBLOCK: usize = 0x800;
+const AT_EMPTY_PATH: usize = 0x1000;
+const TIOCSWINSZ: usize = 0x5414;
 const TIOCSCTTY: usize = 0x540e;
 const TIOCSPTLCK: usize = 0x4004_5431;
 const TIOCGPTPEER: usize = 0x5441;
 const POLLIN: i16 = 1;
+const POLLOUT: i16 = 4;
+const POLLHUP: i16 = 0x10;
+const POLLRDHUP: i16 = 0x2000;
 const CLONE_VM: usize = 0x100;
 const CLONE_VFORK: usize = 0x4000;
 const CAPABILITY_VERSION_3: u32 = 0x2008_0522;
@@ -76,19 +85,35 @@ pub fn set_close_on_exec(fd: i32) {
     unsafe { call(number::FCNTL, [fd as usize, F_SETFD, FD_CLOEXEC, 0]) };
 }
 
+pub fn set_nonblocking(fd: i32) {
+    // SAFETY: no pointer arguments.
+    unsafe { call(number::FCNTL, [fd as usize, F_SETFL, O_NONBLOCK, 0]) };
+}
+
+/// Returns a copy of `fd` that closes on exec, or the errno.
+pub fn copy_descriptor(fd: i32) -> Result<i32, i32> {
+    // SAFETY: no pointer arguments.
+    let copy = unsafe { call(number::FCNTL, [fd as usize, F_DUPFD_CLOEXEC, 0, 0]) } as i32;
+    if copy < 0 { Err(-copy) } else { Ok(copy) }
+}
+
 /// Writes `bytes` to `fd`. On an error, such as a full disk, silently drops the unwritten bytes. A closed pipe also
 /// raises SIGPIPE, which stays pending because this process blocks all signals.
 pub fn write(fd: i32, mut bytes: &[u8]) {
     while !bytes.is_empty() {
-        // SAFETY: the kernel reads `bytes`.
-        let written =
-            unsafe { call(number::WRITE, [fd as usize, bytes.as_ptr() as usize, bytes.len(), 0]) };
+        let written = write_once(fd, bytes);
         match written {
             EINTR => {}
             1.. => bytes = bytes.get(written as usize..).unwrap_or_default(),
             _ => return,
         }
     }
+}
+
+/// Writes once. Returns the number of bytes, or a negative errno.
+pub fn write_once(fd: i32, bytes: &[u8]) -> isize {
+    // SAFETY: the kernel reads `bytes`.
+    unsafe { call(number::WRITE, [fd as usize, bytes.as_ptr() as usize, bytes.len(), 0]) }
 }
 
 /// Reads once. Returns the number of bytes, 0 at the end, or a negative errno.
@@ -132,6 +157,12 @@ pub fn pseudo_terminal() -> Result<(i32, i32), i32> {
 pub fn set_controlling_terminal(terminal: i32) {
     // SAFETY: no pointer arguments.
     unsafe { call(number::IOCTL, [terminal as usize, TIOCSCTTY, 0, 0]) };
+}
+
+pub fn resize_terminal(terminal: i32, rows: u16, columns: u16) {
+    let size = [rows, columns, 0, 0];
+    // SAFETY: the kernel reads a `struct winsize`, which has four 16-bit fields.
+    unsafe { call(number::IOCTL, [terminal as usize, TIOCSWINSZ, size.as_ptr() as usize, 0]) };
 }
 
 /// Makes `number` a copy of `fd` that survives exec.
@@ -244,6 +275,19 @@ impl PollFd {
     /// Creates an entry that makes `poll` wait for input or end of file on `fd`.
     pub fn new(fd: i32) -> PollFd {
         PollFd { fd, events: POLLIN, revents: 0 }
+    }
+
+    pub fn writable(fd: i32) -> PollFd {
+        PollFd { fd, events: POLLOUT, revents: 0 }
+    }
+
+    /// Creates an entry that makes `poll` wait until the peer of the socket `fd` closes.
+    pub fn closed(fd: i32) -> PollFd {
+        PollFd { fd, events: POLLRDHUP, revents: 0 }
+    }
+
+    pub fn is_hung_up(&self) -> bool {
+        self.revents & POLLHUP != 0
     }
 
     pub fn is_ready(&self) -> bool {
@@ -374,6 +418,16 @@ pub unsafe fn execve(
     let result =
         unsafe { call(number::EXECVE, [path as usize, argv as usize, environment as usize, 0]) };
     -result as i32
+}
+
+/// Like `execve`, but for the open file `fd`.
+///
+/// # Safety
+/// The arrays hold C strings and end with a null pointer.
+pub unsafe fn fexecve(fd: i32, argv: *const *const u8, environment: *const *const u8) -> i32 {
+    let arguments = [fd as usize, c"".as_ptr() as usize, argv as usize, environment as usize, AT_EMPTY_PATH, 0];
+    // SAFETY: guaranteed by the caller.
+    -(unsafe { machine::call(number::EXECVEAT, arguments) }) as i32
 }
 
 /// Runs `function(argument)` in a child that has its own stack and shares this memory. Returns the child's pid once the

@@ -122,7 +122,9 @@ fn prepare(
     let failed_at = |step| move |errno| Failure::new(step, errno);
     setsid().map_err(failed_at(Step::Session))?;
     join_cgroups(&files.cgroup_procs)?;
-    let proc_socket = spec.nested_pid_namespace.then(|| nested_namespace::create(spec, status));
+    let proc_socket = spec
+        .has_separate_init()
+        .then(|| nested_namespace::create(spec, files.pid_namespace.as_ref(), status));
     let proc_socket =
         proc_socket.transpose().map_err(|error| Failure::new(Step::Fork, errno_of(&error)))?;
     // Enter the sandbox before `unshare`, which carries the working directory over into the new mount namespace.
@@ -307,7 +309,8 @@ fn run_in_namespaces(
     let output = opened.as_ref().map_or(plan.stdin.as_fd(), AsFd::as_fd);
     let stdin = plan.stdin.as_fd();
     const _: () = assert!(EXIT_FD == 3 && STATUS_FD == 4);
-    let descriptors = [stdin, output, output, stdin, plan.report.as_fd()];
+    let executable = plan.executable.as_ref().map_or(stdin, AsFd::as_fd);
+    let descriptors = [stdin, output, output, executable, plan.report.as_fd()];
     execute(
         child_context.init.as_fd(),
         &plan.arguments,

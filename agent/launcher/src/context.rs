@@ -46,6 +46,12 @@ pub struct CommandContext {
     pub rlimits: Vec<ResourceLimit>,
     #[prost(uint64, tag = "11")]
     pub ambient_capabilities: u64,
+    #[prost(bool, tag = "12")]
+    pub terminal: bool,
+    #[prost(bool, tag = "13")]
+    pub input: bool,
+    #[prost(string, optional, tag = "14")]
+    pub hostname: Option<String>,
 }
 
 impl CommandContext {
@@ -71,6 +77,9 @@ impl CommandContext {
                 .unwrap_or_default(),
             rlimits: spec.rlimits.clone(),
             ambient_capabilities: spec.ambient_capabilities,
+            terminal: spec.terminal,
+            input: spec.input,
+            hostname: spec.hostname.clone(),
         }
     }
 

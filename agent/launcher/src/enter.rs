@@ -17,7 +17,8 @@ use crate::credentials::Credentials;
 use crate::failure::{Failure, Report, parse_report};
 use crate::features::Features;
 use crate::launch::{c_string, c_strings, check_environment, check_ids};
-use crate::protocol::{self, CHECK_NAME};
+use crate::protocol::{self, CHECK_NAME, option};
+use crate::session::SessionOptions;
 use crate::wire::{Call, ENTER_DESCRIPTORS, EnterCall, MAX_CGROUPS};
 
 /// A command to run in the namespaces of a live process.
@@ -44,6 +45,8 @@ pub struct EnterSpec<'a> {
     pub report: BorrowedFd<'a>,
     /// `cgroup.procs` of each cgroup to join, open for writing; at most 16.
     pub cgroup_procs: Vec<BorrowedFd<'a>>,
+    /// Exchanges the command's input and output in packets. `stdin` must then be `report`, and `output` must be `None`.
+    pub session: Option<SessionOptions<'a>>,
 }
 
 /// User, capabilities and seccomp filter of a command that enters a container.
@@ -101,6 +104,9 @@ impl EnterSpec<'_> {
             environment: self.environment.iter().map(bytes).collect(),
             directory: self.directory.as_os_str().as_bytes().to_vec(),
             output: self.output.as_ref().map(bytes).unwrap_or_default(),
+            session: self.session.is_some(),
+            terminal: self.session.is_some_and(|session| session.terminal),
+            executable: self.executable().is_some(),
             ..EnterCall::default()
         };
         match &self.run_as {
@@ -108,6 +114,7 @@ impl EnterSpec<'_> {
             RunAs::Context(context) => context.apply(&mut call),
         }
         let features = Features::of([
+            (Features::SESSIONS, call.session),
             (Features::CONTEXT, !call.container.is_empty()),
             (Features::SYSTEM_CALLS, !call.system_calls.is_empty()),
             (Features::NO_NEW_PRIVILEGES, call.no_new_privileges),
@@ -118,10 +125,18 @@ impl EnterSpec<'_> {
         Call::Enter(call)
     }
 
+    fn executable(&self) -> Option<BorrowedFd<'_>> {
+        self.session?.executable
+    }
+
     /// Returns the descriptors in wire order.
     pub(crate) fn descriptors(&self) -> Vec<BorrowedFd<'_>> {
         let fixed = [self.pidfd, self.stdin, self.report];
-        fixed.into_iter().chain(self.cgroup_procs.iter().copied()).collect()
+        fixed
+            .into_iter()
+            .chain(self.cgroup_procs.iter().copied())
+            .chain(self.executable())
+            .collect()
     }
 }
 
@@ -172,6 +187,7 @@ pub(crate) struct EnterPlan {
     pub stdin: OwnedFd,
     pub report: OwnedFd,
     pub cgroup_procs: Vec<OwnedFd>,
+    pub executable: Option<OwnedFd>,
 }
 
 impl EnterPlan {
@@ -193,6 +209,7 @@ impl EnterPlan {
                  '/'"
             ));
         }
+        let executable = descriptors.pop_if(|_| call.executable);
         let count = descriptors.len();
         let allowed = ENTER_DESCRIPTORS..=ENTER_DESCRIPTORS + MAX_CGROUPS;
         if !allowed.contains(&count) {
@@ -208,9 +225,16 @@ impl EnterPlan {
         let [pidfd, stdin, report] = fixed.map_err(|_| {
             "the request to run a command in a container has too few file descriptors".to_owned()
         })?;
-        let no_options = CString::default();
+        let letters = [
+            (option::INPUT, call.session),
+            (option::OUTPUT_PACKETS, call.session),
+            (option::TERMINAL, call.terminal),
+            (option::EXECUTABLE, call.executable),
+        ];
+        let options = letters.into_iter().filter_map(|(letter, is_set)| is_set.then_some(letter));
+        let options = c_string("the options", options.collect())?;
         let mut arguments =
-            vec![CHECK_NAME.to_owned(), no_options, c_string("the program", call.program)?];
+            vec![CHECK_NAME.to_owned(), options, c_string("the program", call.program)?];
         arguments.extend(c_strings("an argument", call.arguments)?);
         Ok(EnterPlan {
             arguments,
@@ -232,6 +256,7 @@ impl EnterPlan {
             stdin,
             report,
             cgroup_procs,
+            executable,
         })
     }
 
@@ -252,7 +277,7 @@ impl EnterPlan {
     /// Returns the descriptors that must stay open in the forked child.
     pub fn descriptors(&self) -> Vec<BorrowedFd<'_>> {
         let fixed = [&self.pidfd, &self.stdin, &self.report].into_iter();
-        fixed.chain(&self.cgroup_procs).map(AsFd::as_fd).collect()
+        fixed.chain(&self.cgroup_procs).chain(&self.executable).map(AsFd::as_fd).collect()
     }
 }
 

@@ -18,7 +18,7 @@ pub(crate) const UNKNOWN_REQUEST: &str = "the request asks for nothing that this
 pub(crate) struct Features(pub u64);
 
 /// Feature names in the order of their bits. Add new names only at the end.
-const NAMES: [&str; 15] = [
+const NAMES: [&str; 16] = [
     "confinement",
     "secret files",
     "system call filters",
@@ -34,6 +34,7 @@ const NAMES: [&str; 15] = [
     "anonymous volumes, tmpfs options and links in images",
     "stop signals and commands that are process 1",
     "container networks",
+    "interactive commands",
 ];
 
 impl Features {
@@ -53,6 +54,7 @@ impl Features {
     pub const MOUNT_OPTIONS: Features = Features(1 << 12);
     pub const INIT_OPTIONS: Features = Features(1 << 13);
     pub const NETWORKS: Features = Features(1 << 14);
+    pub const SESSIONS: Features = Features(1 << 15);
 
     pub fn required_by(spec: &ProcessSpec) -> Features {
         let has_options = |mount: &Mount| match mount.source {
@@ -81,6 +83,7 @@ impl Features {
             (Features::MOUNT_OPTIONS, spec.rootfs.iter().any(|root| !root.links.is_empty())),
             (Features::NETWORKS, spec.join_network),
             (Features::TERMINAL, spec.terminal),
+            (Features::SESSIONS, spec.input || spec.join_pid_namespace),
             (Features::INIT_OPTIONS, spec.stop_signal.is_some() || spec.nested_pid_namespace),
             (Features::LIMITS, !spec.rlimits.is_empty() || spec.ambient_capabilities != 0),
         ])

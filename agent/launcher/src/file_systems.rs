@@ -72,7 +72,7 @@ pub(crate) fn set_up(plan: &ExecPlan) -> Result<(), Failure> {
     attach_volumes(&volumes)?;
     // A nested pid namespace gets its `/proc` later. A mount of init's `/proc` must not exist below it, because the
     // command could reach init through a working directory in that mount.
-    if !spec.nested_pid_namespace {
+    if !spec.has_separate_init() {
         mount_proc(spec)?;
     }
     new_root

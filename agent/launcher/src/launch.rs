@@ -87,7 +87,8 @@ fn init_options(spec: &ProcessSpec) -> Vec<u8> {
     let letters = [
         (option::TERMINAL, spec.terminal),
         (option::SIGNAL_COMMAND_ONLY, spec.rootfs.is_some() && spec.pid_namespace),
-        (option::NESTED_NAMESPACE, spec.nested_pid_namespace),
+        (option::NESTED_NAMESPACE, spec.has_separate_init()),
+        (option::INPUT, spec.input),
         (option::DROP_KILL, init_needs_kill(spec)),
     ];
     let mut options = spec.stop_signal.unwrap_or(SIGTERM as u32).to_string().into_bytes();
@@ -116,6 +117,11 @@ fn check_spec(spec: &ProcessSpec) -> Result<(), String> {
         return Err(
             "a command can be process 1 only in a container with an image and a PID namespace"
                 .to_owned(),
+        );
+    }
+    if spec.join_pid_namespace && (spec.pid_namespace || spec.rootfs.is_none()) {
+        return Err(
+            "only a container with an image and no PID namespace can join another".to_owned()
         );
     }
     if let Some(name) = &spec.hostname {

@@ -34,13 +34,16 @@ pub struct LaunchFiles<F> {
     pub user_namespace: Option<F>,
     /// The network namespace, if [`ProcessSpec::join_network`] is set.
     pub network_namespace: Option<F>,
+    /// The pid namespace, if [`ProcessSpec::join_pid_namespace`] is set.
+    pub pid_namespace: Option<F>,
 }
 
 impl<F: AsFd> LaunchFiles<F> {
     pub(crate) fn descriptors(&self) -> Vec<BorrowedFd<'_>> {
         let required = [&self.directory].into_iter().chain(&self.stdio).chain([&self.exit_file]);
         let optional = self.cgroup_procs.iter().chain(&self.late_limit).chain(&self.pause);
-        let namespaces = self.user_namespace.iter().chain(&self.network_namespace);
+        let namespaces =
+            self.user_namespace.iter().chain(&self.network_namespace).chain(&self.pid_namespace);
         required.chain(optional).chain(namespaces).map(AsFd::as_fd).collect()
     }
 }
@@ -51,6 +54,7 @@ impl LaunchFiles<OwnedFd> {
         spec: &ProcessSpec,
         mut descriptors: Vec<OwnedFd>,
     ) -> Result<Self, String> {
+        let pid_namespace = descriptors.pop_if(|_| spec.join_pid_namespace);
         let network_namespace = descriptors.pop_if(|_| spec.join_network);
         let user_namespace = descriptors.pop_if(|_| spec.user_namespace);
         let pause = descriptors.pop_if(|_| spec.pause);
@@ -68,6 +72,7 @@ impl LaunchFiles<OwnedFd> {
                     pause,
                     user_namespace,
                     network_namespace,
+                    pid_namespace,
                 })
             }
             _ => Err(format!(

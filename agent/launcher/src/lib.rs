@@ -16,6 +16,7 @@
 //!
 //! - [`LauncherClient`], [`LaunchFiles`], [`Event`]: the agent's side;
 //! - [`EnterSpec`], [`CheckReport`]: runs the command of a check in a container;
+//! - [`SessionOptions`], [`InputPacket`], [`OutputPacket`]: input and output of interactive commands;
 //! - [`write_context_file`], [`read_context_file`]: a check's [`CommandContext`], known even if the launcher was killed;
 //! - [`Launcher`]: starts the daemon and waits until it answers;
 //! - [`create_exit_file`], [`read_exit_file`]: how a container ended, known even if the launcher was dead;
@@ -62,6 +63,7 @@ mod rate_limited_log;
 mod rootfs;
 mod secrets;
 mod server;
+mod session;
 mod socket;
 mod spawn;
 mod state;
@@ -83,6 +85,7 @@ pub use inspect::inspect_packet;
 pub use last_output::LastOutput;
 pub use launch_files::LaunchFiles;
 pub use secrets::SECRETS;
+pub use session::{InputPacket, OutputPacket, SessionOptions};
 pub use spawn::{Launcher, SpawnError};
 pub use state::formats_line;
 pub use table::MAX_ENDED;

@@ -2,6 +2,9 @@
 //!
 //! Init remains process 1 of the outer namespace, so killing init still ends the whole container.
 //!
+//! A debug container uses the same steps to start its command in the pid namespace of a task. Its init stays outside,
+//! so the task never sees the container's setup.
+//!
 //! Only a privileged process inside the nested namespace can mount its `/proc`. But the first process there must be
 //! init's child, which has no privileges. So a helper stays root until that child exists, and then enters the container
 //! like a check. The child executes the command only after the helper has exited.
@@ -12,18 +15,23 @@ use std::os::unix::net::UnixStream;
 
 use mezzo_agent_container::ProcessSpec;
 use mezzo_agent_sys::{KeptFds, Parent, PidFd, fork, fork_into_namespaces};
-use nix::sched::{CloneFlags, unshare};
+use nix::sched::{CloneFlags, setns, unshare};
 use nix::unistd::{getpid, write};
 
 use crate::child::{errno_of, report};
 use crate::failure::{Failure, Step};
 use crate::file_systems::mount_proc;
 
-/// Starts the helper, and makes the next child of this process the first process of a new pid namespace. Returns the
+/// Starts the helper, and makes the next child of this process the first process of a new pid namespace, or a
+/// process of the `existing` namespace. Returns the
 /// socket for [`PROC_FD`](crate::protocol::PROC_FD). The helper reports a failure to `status`.
 ///
 /// Call it before leaving the host's mount namespace, because the helper needs the host's `/proc`.
-pub(crate) fn create(spec: &ProcessSpec, status: BorrowedFd<'_>) -> io::Result<OwnedFd> {
+pub(crate) fn create(
+    spec: &ProcessSpec,
+    existing: Option<&OwnedFd>,
+    status: BorrowedFd<'_>,
+) -> io::Result<OwnedFd> {
     let init = PidFd::open(getpid().as_raw())?;
     let (init_end, helper_end) = UnixStream::pair()?;
     let fail = |failure| {
@@ -44,6 +52,9 @@ pub(crate) fn create(spec: &ProcessSpec, status: BorrowedFd<'_>) -> io::Result<O
     };
     let keep = KeptFds::only(&[init.as_fd(), helper_end.as_fd(), status]);
     fork(Parent::Caller, CloneFlags::empty(), keep, helper)?;
-    unshare(CloneFlags::CLONE_NEWPID)?;
+    match existing {
+        Some(namespace) => setns(namespace, CloneFlags::CLONE_NEWPID)?,
+        None => unshare(CloneFlags::CLONE_NEWPID)?,
+    }
     Ok(init_end.into())
 }

@@ -142,6 +142,14 @@ pub struct EnterCall {
     pub rlimits: Vec<ResourceLimit>,
     #[prost(uint64, tag = "17")]
     pub ambient_capabilities: u64,
+    /// If true, the stdin descriptor carries input and output packets.
+    #[prost(bool, tag = "18")]
+    pub session: bool,
+    #[prost(bool, tag = "19")]
+    pub terminal: bool,
+    /// If true, the last descriptor is the program to execute.
+    #[prost(bool, tag = "20")]
+    pub executable: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

@@ -46,6 +46,7 @@ impl EnteredCommand {
         let null = File::options().read(true).write(true).open("/dev/null").expect("/dev/null");
         let (socket, report) = check_socket().expect("socket");
         let mut enter = EnterSpec {
+            session: None,
             program: "sh".into(),
             arguments: vec!["sh".into(), "-c".into()],
             environment: vec!["PATH=/usr/sbin:/usr/bin:/sbin:/bin".into(), "WHO=me".into()],

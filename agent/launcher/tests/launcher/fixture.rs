@@ -219,6 +219,7 @@ impl<'a> Setup<'a> {
             pause: None,
             user_namespace: None,
             network_namespace: None,
+            pid_namespace: None,
         };
         self.fixture.client().launch(self.spec, &files)
     }

@@ -165,6 +165,7 @@ fn refuses_invalid_requests_with_message() {
         pause: None,
         user_namespace: None,
         network_namespace: None,
+        pid_namespace: None,
     };
     check(client.launch(spec(), &files).map(drop), RefusalCode::Invalid, "exit status file");
     let exit_file = tempfile::tempfile().expect("file");
