@@ -47,6 +47,23 @@ pub enum ContainerEvent {
     Destroyed { container: ContainerId },
 }
 
+impl ContainerEvent {
+    pub fn container(&self) -> &ContainerId {
+        match self {
+            Self::Pulling { container, .. }
+            | Self::Pulled { container, .. }
+            | Self::Attached { container, .. }
+            | Self::Started { container, .. }
+            | Self::LaunchFailed { container, .. }
+            | Self::Updated { container, .. }
+            | Self::Limited { container, .. }
+            | Self::Checked { container, .. }
+            | Self::Exited { container, .. }
+            | Self::Destroyed { container, .. } => container,
+        }
+    }
+}
+
 /// Stage that a launch has reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LaunchStage {

@@ -9,6 +9,7 @@
 //! - [`ProcessSpec`], [`Namespaces`], [`Confinement`], [`Rootfs`], [`Mount`]: the same container in the kernel's terms;
 //! - [`ContainerEvent`], [`CommandExit`], [`Limitation`], [`LaunchStage`]: the outcome;
 //! - [`Check`], [`Probe`], [`CheckOutcome`]: health checks;
+//! - [`subcontainer_id`], [`limit_owner`]: nested containers within the limits of their parent;
 //! - [`ObservedState`]: the state of a container after a restart of the agent.
 
 mod check;
@@ -21,6 +22,7 @@ mod process;
 mod rootfs;
 mod signal;
 mod spec;
+mod subcontainer;
 
 pub use check::{Check, CheckKind, CheckOutcome, Probe};
 pub use confinement::{Confinement, path_bytes};
@@ -36,3 +38,4 @@ pub use rootfs::{
 };
 pub use signal::signal_name;
 pub use spec::{ContainerSpec, Workload, short_principal};
+pub use subcontainer::{limit_owner, subcontainer_id};

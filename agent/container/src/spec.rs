@@ -5,8 +5,6 @@ use std::sync::Arc;
 use mezzo_proto::v1;
 use mezzo_types::{AgentId, ContainerId, ExecutorId, FrameworkId, Resources, UNRESERVED_ROLE};
 
-use crate::{CheckKind, Probe};
-
 /// Maximum length of the framework principal that is stored with each container. The limit is needed because, without
 /// authentication, a framework can claim a principal of any length.
 const PRINCIPAL_BYTES_MAX: usize = 256;
@@ -98,13 +96,6 @@ impl ContainerSpec {
             variables.map(|environment| environment.variables.as_slice()).unwrap_or_default();
         variables.iter().any(|variable| variable.secret.is_some())
             || self.container().is_some_and(|container| !container.volumes.is_empty())
-    }
-
-    /// Returns whether a check or the pre-stop hook of the task runs a command in the container.
-    pub fn has_command_check(&self) -> bool {
-        let Some(task) = self.task() else { return false };
-        let mut kinds = CheckKind::PERIODIC.into_iter().chain([CheckKind::PreStop]);
-        kinds.any(|kind| matches!(kind.probe(task), Some(Probe::Command(_))))
     }
 
     pub fn uris(&self) -> &[v1::command_info::Uri] {

@@ -6,7 +6,7 @@ use std::os::fd::AsFd;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use mezzo_agent_container::Namespaces;
+use mezzo_agent_container::{Namespaces, limit_owner};
 use mezzo_agent_sys::in_mount_namespace;
 use mezzo_types::ContainerId;
 
@@ -41,6 +41,11 @@ impl Container {
     /// Returns whether the container has an image as its root file system.
     pub fn has_image(&self) -> bool {
         self.rootfs.as_os_str() != HOST_ROOTFS
+    }
+
+    /// Returns whether the container counts towards the limits of an ancestor instead of having its own limits.
+    pub fn is_subcontainer(&self) -> bool {
+        limit_owner(self.id.as_str()).is_some()
     }
 
     /// Runs `work` as root in the container's mount namespace, and blocks meanwhile.

@@ -1,5 +1,7 @@
 //! [`Containerizer`], through which the agent launches, updates and destroys containers.
 
+mod nested;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
@@ -230,6 +232,7 @@ impl Containerizer {
     /// launcher's list. Call it after the agent has deleted the container's checkpoint record.
     pub fn forget(&self, container: &ContainerId) {
         self.shared.gpus().release(container);
+        self.shared.events.unsubscribe(container);
         let (shared, id) = (Arc::clone(&self.shared), container.clone());
         // The cleanup is not awaited: nothing depends on it, and the next start of the agent would clean up too.
         task::spawn_blocking(move || {

@@ -13,6 +13,7 @@ mod command;
 mod environment;
 mod error;
 mod executor;
+mod inheritance;
 mod logs;
 mod mounts;
 mod network;
@@ -74,7 +75,7 @@ pub(crate) async fn launch(
         images: shared.provisioner.images(),
         secrets: &shared.config.secrets,
         fetch_slots: &shared.launch_limits.fetches,
-        events: &shared.events,
+        events: &shared.events.sender(&spec.container_id),
     };
     let images =
         unless_cancelled(&cancellation, pull::pull_images(&services, &spec, &request)).await??;

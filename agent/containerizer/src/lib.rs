@@ -21,6 +21,7 @@
 //! | `provisioner` | Protects the images in use from garbage collection, and creates writable layers |
 //! | `networks` | Network namespaces, addresses and port mappings |
 //! | `pods` | Containers without a process, whose tasks have their own containers |
+//! | `exec`, `input` | Interactive commands in containers, and the input of commands |
 //! | `checks` | Health checks |
 //! | [`host`] | Clock, memory and directories of the host |
 
@@ -32,11 +33,14 @@ mod config;
 mod container;
 mod device_guard;
 pub mod disks;
+mod event_routes;
+mod exec;
 pub mod fetcher;
 mod framework_permits;
 pub mod gpus;
 mod handle;
 pub mod host;
+mod input;
 pub mod isolators;
 mod launch;
 mod launch_limits;
@@ -63,10 +67,13 @@ mod kernel_tests;
 #[cfg(test)]
 mod test_process;
 
+pub use checks::EnterError;
 pub use config::{ContainerizerConfig, StartError};
 pub use container::Container;
 pub use device_guard::DeviceGuard;
+pub use exec::{Exec, ExecError, ExecEvent, ExecSpec};
 pub use handle::Containerizer;
+pub use input::Input;
 pub(crate) use launch::{CommandLine, plain_value};
 pub use launch::{ExecutorSettings, User, UserError, describe_pull};
 pub use networks::{NamespaceKey, NetworkSettings};

@@ -25,7 +25,6 @@ use crate::cgroups::RefusedForks;
 use crate::checks::{Target, excuse_failure, record_baseline};
 use crate::launch::{LaunchError, SentRequest};
 use crate::mailbox::{Message, Update};
-use crate::networks::published_addresses;
 use crate::process::ExitWatch;
 use crate::shared::Shared;
 use crate::{Container, Process, blocking, chain};
@@ -197,22 +196,7 @@ impl ContainerTask {
         // Drops the results of finished checks.
         while self.checks.try_join_next().is_some() {}
         let Check { framework, kind, probe, timeout } = check;
-        let attachment = self.shared.networks.attachment(&self.id);
-        let target = Target {
-            container: self.id.clone(),
-            framework,
-            principal: self
-                .container()
-                .map(|container| container.principal.clone())
-                .unwrap_or_default(),
-            process: (process.pid, process.start_time_ticks),
-            cgroup: self.container().map(|container| container.cgroup.clone()),
-            sandbox: self.sandbox.clone(),
-            has_image: self.container().is_some_and(|container| container.has_image()),
-            published: attachment.map(published_addresses).unwrap_or_default(),
-            context_file: self.shared.context_path(&self.id),
-            old_context_file: self.shared.old_context_dir().join(self.id.as_str()),
-        };
+        let target = Target::new(&self.shared, &self.id, framework, process, self.sandbox.clone());
         let (shared, container) = (Arc::clone(&self.shared), self.id.clone());
         let refused_forks = Arc::clone(&self.refused_forks);
         let needs_baseline = kind.is_health() && !self.has_probed_health;

@@ -90,6 +90,11 @@ impl Mailboxes {
         table.early_events = HashMap::new();
     }
 
+    /// Returns the token that a destroy request cancels, or `None` if the container is unknown.
+    pub(crate) fn destroy_requested(&self, id: &ContainerId) -> Option<CancellationToken> {
+        self.lock().by_container.get(id).map(|(_, token)| token.clone())
+    }
+
     pub(crate) fn remove(&self, id: &ContainerId) {
         self.lock().by_container.remove(id);
     }

@@ -272,7 +272,8 @@ fn account(
         task: record.executor_id.as_str().into(),
         container: record.container_id.as_str().into(),
     };
-    let container = shared.containers.get(&owner.container)?;
+    let container =
+        shared.containers.get(&owner.container).filter(|found| !found.is_subcontainer())?;
     let grant = shared.isolators.prepare(&container.demand).ok()?.grant;
     Some((owner, container.cgroup.clone(), grant))
 }

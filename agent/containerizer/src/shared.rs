@@ -1,13 +1,14 @@
 //! The services that all containers of an agent share.
 
-use std::fs;
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
+use std::{fs, io};
 
 use mezzo_agent_accounting::Grant;
 use mezzo_agent_container::ContainerEvent;
 use mezzo_agent_images::Images;
+use mezzo_agent_launcher::{CommandContext, read_context_file};
 use mezzo_telemetry::Counter;
 use mezzo_types::ContainerId;
 use tokio::sync::{Semaphore, mpsc};
@@ -18,7 +19,10 @@ use crate::checks::Checks;
 use crate::container::Containers;
 use crate::device_guard::DeviceAccess;
 use crate::disks::Disks;
+use crate::event_routes::EventRoutes;
+use crate::exec::EXECS_PER_FRAMEWORK;
 use crate::fetcher::{self, Fetcher};
+use crate::framework_permits::FrameworkPermits;
 use crate::gpus::Gpus;
 use crate::host::proc_mounts::ProcMounts;
 use crate::host::user_namespace::UserNamespaces;
@@ -38,8 +42,8 @@ use crate::{ContainerizerConfig, StartError};
 /// status.
 const EXITS: &str = "exits";
 
-/// Subdirectory of [`SANDBOXES`] with one file per container that has a command check. The file holds the user and the
-/// restrictions for the check.
+/// Subdirectory of [`SANDBOXES`] with one file per container. The file holds the user and the restrictions for
+/// further commands in the container.
 ///
 /// A framework controls the size of these files, so they do not belong in the small runtime directory. Tasks must not
 /// change them, and confinement already hides [`SANDBOXES`]; any other place would cost each launch another mount.
@@ -75,6 +79,7 @@ pub(crate) struct Shared {
     pub(crate) user_namespaces: Arc<UserNamespaces>,
     pub(crate) networks: ContainerNetworks,
     pub(crate) checks: Arc<Checks>,
+    pub(crate) exec_permits: FrameworkPermits,
     pub(crate) link: LauncherLink,
     pub(crate) mailboxes: Mailboxes,
     pub(crate) launch_limits: LaunchLimits,
@@ -82,10 +87,10 @@ pub(crate) struct Shared {
     removal_permits: Semaphore,
     /// Number of containers whose destruction failed or took too long.
     pub(crate) destroy_errors: Counter,
-    /// `/dev/null`, the standard input of all commands.
+    /// `/dev/null`, the standard input of the commands that accept no input.
     pub(crate) null: OwnedFd,
     pub(crate) boot_id: String,
-    pub(crate) events: mpsc::Sender<ContainerEvent>,
+    pub(crate) events: EventRoutes,
 }
 
 impl Shared {
@@ -157,6 +162,7 @@ impl Shared {
             user_namespaces: Arc::default(),
             networks: ContainerNetworks::default(),
             launch_limits: LaunchLimits::default(),
+            exec_permits: FrameworkPermits::new(EXECS_PER_FRAMEWORK),
             destroy_permits: Semaphore::new(DESTROYS_AT_ONCE),
             removal_permits: Semaphore::new(REMOVALS_AT_ONCE),
             destroy_errors: Counter::default(),
@@ -170,13 +176,13 @@ impl Shared {
             mailboxes,
             null,
             boot_id,
-            events,
+            events: EventRoutes::new(events),
         })
     }
 
     pub(crate) async fn emit(&self, event: ContainerEvent) {
         // The send fails only if the agent is stopping; the agent then recovers the container at its next start.
-        let _ = self.events.send(event).await;
+        let _ = self.events.sender(event.container()).send(event).await;
     }
 
     /// Allows garbage collection of a container's images again, and deletes its writable layers. Runs in the
@@ -190,6 +196,12 @@ impl Shared {
             let _ =
                 tokio::task::spawn_blocking(move || shared.provisioner.release(&container)).await;
         });
+    }
+
+    /// Reads the settings that a container was launched with.
+    pub(crate) async fn read_context(&self, container: &ContainerId) -> io::Result<CommandContext> {
+        let path = self.context_path(container);
+        tokio::task::spawn_blocking(move || read_context_file(&path)).await?
     }
 
     pub(crate) fn gpus(&self) -> &Gpus {

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use mezzo_agent_container::limit_owner;
 use mezzo_types::IoLimits;
 use nix::fcntl::Flock;
 
@@ -193,7 +194,14 @@ impl Cgroups {
                 return Err(e);
             }
         }
-        Ok(group)
+        // A subcontainer must not escape the I/O limits of its ancestor.
+        match limit_owner(id).and(self.blkio_root()).map(|root| root.join(directory_of(id))) {
+            Some(dir) if dir.parent().is_some_and(Path::is_dir) => {
+                fs::create_dir(&dir).map_err(|source| CgroupError::Create { path: dir, source })?;
+                Ok(self.with_blkio(group))
+            }
+            _ => Ok(group),
+        }
     }
 
     /// Limits the block I/O of a new container. Processes must join the returned cgroup, which on v1 has one more
@@ -218,7 +226,7 @@ impl Cgroups {
     /// Adds the container's directory in the v1 I/O hierarchy, if it exists. That directory comes first and so is
     /// removed first: [`list`](Self::list) finds a partly removed cgroup only by its other directories.
     fn with_blkio(&self, group: ContainerCgroup) -> ContainerCgroup {
-        let dir = self.blkio_root().map(|root| root.join(group.id()));
+        let dir = self.blkio_root().map(|root| root.join(directory_of(group.id())));
         let Some(dir) =
             dir.filter(|dir| dir.is_dir() && group.directories().all(|known| known != dir))
         else {
@@ -294,7 +302,7 @@ impl Cgroups {
     /// Returns the path `/<root>/<id>` of a container's cgroup, relative to the mount point of each hierarchy. The
     /// agent stores this path in the container's record.
     pub fn path_of(&self, id: &str) -> String {
-        format!("/{}/{id}", self.inner.root)
+        format!("/{}/{}", self.inner.root, directory_of(id).display())
     }
 
     /// Removes the root and the launcher's cgroup unless they are in use.
@@ -310,10 +318,19 @@ impl Cgroups {
         let cgroup_dirs = self
             .inner
             .cgroup_dirs()
-            .map(|cgroup_dir| CgroupDir { dir: cgroup_dir.dir.join(id), ..cgroup_dir.clone() })
+            .map(|cgroup_dir| CgroupDir {
+                dir: cgroup_dir.dir.join(directory_of(id)),
+                ..cgroup_dir.clone()
+            })
             .collect();
         ContainerCgroup::new(id, cgroup_dirs)
     }
+}
+
+/// Returns the path of a container's cgroup below the root. The cgroup of a subcontainer sets no limits and serves only
+/// to kill its processes, so cgroup v2 allows it below a cgroup that has processes.
+fn directory_of(id: &str) -> PathBuf {
+    limit_owner(id).into_iter().chain([id]).collect()
 }
 
 /// Creates the agent's root cgroup in one hierarchy. On v2, each ancestor must enable the controllers for its children.

@@ -1,43 +1,24 @@
 //! Command checks: runs a command inside a task's container.
 
-use std::ffi::OsString;
 use std::io;
-use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mezzo_agent_container::{CheckOutcome, SANDBOX_IN_IMAGE, signal_name};
-use mezzo_agent_launcher::{
-    CheckReport, ClientError, EnterSpec, LauncherClient, RefusalCode, RunAs, check_socket,
-};
+use mezzo_agent_container::{CheckOutcome, signal_name};
+use mezzo_agent_launcher::{CheckReport, LauncherClient};
 use mezzo_proto::v1;
 use nix::errno::Errno;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
-use tokio::task;
 
+use super::enter::{EnterError, EnterRequest};
 use super::report_socket::{Permits, ReportSocket};
-use super::{Checks, Target, context, process, timed_out};
-use crate::{CommandLine, chain, plain_value};
+use super::{Checks, Target, timed_out};
 
 /// Maximum number of packets that are read from a check's socket. `mezzo-check` sends at most two, but a task can
 /// replace that program and keep the socket full. The reading would then never yield its thread of the runtime, not
 /// even to the check's timeout.
 const REPORTS_MAX: usize = 8;
-
-/// Failure to start the check's command.
-enum StartError {
-    /// The check's definition is invalid, so the check fails.
-    Check(String),
-    /// A temporary problem of the agent, which says nothing about the health of the task.
-    Agent(String),
-}
-
-impl From<io::Error> for StartError {
-    fn from(error: io::Error) -> Self {
-        StartError::Agent(error.to_string())
-    }
-}
 
 pub(super) async fn run_probe(
     checks: Arc<Checks>,
@@ -47,20 +28,11 @@ pub(super) async fn run_probe(
     permits: Permits,
     launcher: impl FnOnce() -> Option<Arc<LauncherClient>> + Send + 'static,
 ) -> CheckOutcome {
-    let start_result = {
-        let shared = Arc::clone(&checks);
-        let _framework_permits =
-            shared.framework_starts.acquire(&target.framework, &target.principal).await;
-        let Ok(_start_permit) = shared.starts.acquire().await else {
-            return CheckOutcome::Unavailable("the agent is shutting down".to_owned());
-        };
-        task::spawn_blocking(move || enter(&checks, &target, &command, permits, launcher)).await
-    };
-    let socket = match start_result {
-        Ok(Ok(socket)) => socket,
-        Ok(Err(StartError::Check(reason))) => return CheckOutcome::Failed(reason),
-        Ok(Err(StartError::Agent(reason))) => return CheckOutcome::Unavailable(reason),
-        Err(error) => return CheckOutcome::Unavailable(error.to_string()),
+    let spec = EnterRequest { command, session: None };
+    let socket = match checks.enter(target, spec, permits, launcher).await {
+        Ok(socket) => socket,
+        Err(EnterError::Command(reason)) => return CheckOutcome::Failed(reason),
+        Err(EnterError::Agent(reason)) => return CheckOutcome::Unavailable(reason),
     };
     // On a timeout the socket is dropped, which kills the command.
     let outcome = match timeout {
@@ -71,69 +43,6 @@ pub(super) async fn run_probe(
         },
     };
     outcome.unwrap_or_else(|error| CheckOutcome::Unavailable(error.to_string()))
-}
-
-/// Starts the command through the launcher. Returns the socket that reports the command's exit; closing it kills the
-/// command and its descendants. Blocks briefly.
-fn enter(
-    checks: &Checks,
-    target: &Target,
-    command: &v1::CommandInfo,
-    permits: Permits,
-    launcher: impl FnOnce() -> Option<Arc<LauncherClient>>,
-) -> Result<ReportSocket, StartError> {
-    let agent_error = |error: &dyn std::error::Error| StartError::Agent(chain(error));
-    let command_line = CommandLine::from_command_info(Some(command))
-        .map_err(|error| StartError::Check(chain(&error)))?;
-    let pidfd = process::open(target.process)?;
-    let check_variables = variables(command)?;
-    let procs = match &target.cgroup {
-        Some(cgroup) => cgroup.procs_files().map_err(|error| agent_error(&error))?,
-        None => {
-            return Err(StartError::Agent(
-                "could not run the check in the task's cgroups: the agent did not find them"
-                    .to_owned(),
-            ));
-        }
-    };
-    let client = launcher()
-        .ok_or_else(|| StartError::Agent("could not start or reach mezzo-launcher".to_owned()))?;
-    let (socket, report) = check_socket()?;
-    let socket = ReportSocket::new(socket, permits);
-    let mut enter_spec = EnterSpec {
-        program: command_line.program,
-        arguments: command_line.arguments,
-        environment: check_variables.clone(),
-        run_as: RunAs::Container(target.container.to_string()),
-        directory: if target.has_image { SANDBOX_IN_IMAGE.into() } else { target.sandbox.clone() },
-        output: Some("stderr".into()),
-        pidfd: pidfd.as_fd(),
-        stdin: checks.null.as_fd(),
-        report: report.as_fd(),
-        cgroup_procs: procs.iter().map(AsFd::as_fd).collect(),
-    };
-    let result = match client.enter(&enter_spec) {
-        Err(ClientError::Refused { code: RefusalCode::Unknown, .. }) => {
-            enter_spec.run_as = context::run_as(target)?;
-            enter_spec.environment =
-                [context::environment(target, &pidfd)?, check_variables].concat();
-            client.enter(&enter_spec)
-        }
-        result => result,
-    };
-    result.map_err(|error| agent_error(&error))?;
-    Ok(socket)
-}
-
-/// Returns the environment variables that the check's definition sets, as `NAME=value`.
-fn variables(command: &v1::CommandInfo) -> Result<Vec<OsString>, StartError> {
-    let variables = command.environment.iter().flat_map(|own| &own.variables);
-    variables
-        .map(|variable| {
-            let value = plain_value(variable).map_err(|error| StartError::Check(chain(&error)))?;
-            Ok(OsString::from(format!("{}={value}", variable.name)))
-        })
-        .collect()
 }
 
 /// Waits for the command's result.

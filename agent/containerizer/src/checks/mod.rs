@@ -11,12 +11,14 @@
 //!
 //! - [`Checks`] runs checks; [`Target`] is the container to check;
 //! - `process`: the first process of a container;
+//! - `enter`: starts a command in a container;
 //! - `context`: restores the user and environment for a check command if the launcher does not have them;
 //! - `command`, `network`, `http`, `tls`: the probes;
 //! - `exhaustion`: ignores failures while a resource that all tasks share is used up.
 
 mod command;
 mod context;
+mod enter;
 mod exhaustion;
 mod http;
 mod network;
@@ -40,9 +42,15 @@ use mezzo_agent_launcher::LauncherClient;
 use mezzo_types::{ContainerId, FrameworkId};
 use tokio::sync::Semaphore;
 
+pub use self::enter::EnterError;
+pub(crate) use self::enter::{EnterRequest, Session};
 pub(crate) use self::exhaustion::{excuse_failure, record_baseline};
+pub(crate) use self::report_socket::ReportSocket;
+use crate::Process;
 use crate::cgroups::ContainerCgroup;
 use crate::framework_permits::FrameworkPermits;
+use crate::networks::published_addresses;
+use crate::shared::Shared;
 
 /// Maximum number of check commands that one framework may run at the same time. Each command needs a process in the
 /// task's cgroups and a socket in the agent. Further commands wait, and the wait does not count towards their timeout.
@@ -89,6 +97,31 @@ pub(crate) struct Target {
     pub(crate) context_file: PathBuf,
     /// Path of the same file if the previous release launched the container.
     pub(crate) old_context_file: PathBuf,
+}
+
+impl Target {
+    pub(crate) fn new(
+        shared: &Shared,
+        id: &ContainerId,
+        framework: FrameworkId,
+        process: Process,
+        sandbox: PathBuf,
+    ) -> Target {
+        let container = shared.containers.get(id);
+        let container = container.as_deref();
+        Target {
+            container: id.clone(),
+            framework,
+            principal: container.map(|container| container.principal.clone()).unwrap_or_default(),
+            process: (process.pid, process.start_time_ticks),
+            cgroup: container.map(|container| container.cgroup.clone()),
+            sandbox,
+            has_image: container.is_some_and(|container| container.has_image()),
+            published: shared.networks.attachment(id).map(published_addresses).unwrap_or_default(),
+            context_file: shared.context_path(id),
+            old_context_file: shared.old_context_dir().join(id.as_str()),
+        }
+    }
 }
 
 impl Checks {

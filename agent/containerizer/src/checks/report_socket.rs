@@ -8,17 +8,17 @@ use std::io::{self, IoSliceMut};
 use std::mem::ManuallyDrop;
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 
-use nix::sys::socket::{MsgFlags, Shutdown, recv, recvmsg, shutdown};
+use nix::sys::socket::{MsgFlags, Shutdown, recv, recvmsg, send, shutdown};
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::blocking::spawn_detached;
 
 /// The permits of a check's framework and principal.
-pub(super) type Permits = [OwnedSemaphorePermit; 2];
+pub(crate) type Permits = [OwnedSemaphorePermit; 2];
 
 /// A socket that never closes a passed descriptor on the calling thread. Dropping it kills the check's command.
 #[derive(Debug)]
-pub(super) struct ReportSocket {
+pub(crate) struct ReportSocket {
     /// `None` only during the drop. The permits are kept until the socket is closed, so that blocked closes take a
     /// bounded number of threads, and delay only the checks of the same principal.
     open: Option<(OwnedFd, Permits)>,
@@ -26,7 +26,7 @@ pub(super) struct ReportSocket {
 }
 
 impl ReportSocket {
-    pub(super) fn new(socket: OwnedFd, permits: Permits) -> Self {
+    pub(crate) fn new(socket: OwnedFd, permits: Permits) -> Self {
         ReportSocket { fd: socket.as_raw_fd(), open: Some((socket, permits)) }
     }
 
@@ -34,7 +34,7 @@ impl ReportSocket {
     ///
     /// # Errors
     /// `InvalidData` if the packet carries descriptors. The packet then stays in the socket.
-    pub(super) fn receive(&self, packet: &mut [u8]) -> io::Result<usize> {
+    pub(crate) fn receive(&self, packet: &mut [u8]) -> io::Result<usize> {
         let flags = MsgFlags::MSG_DONTWAIT;
         let mut parts = [IoSliceMut::new(packet)];
         let peeked_flags =
@@ -45,9 +45,19 @@ impl ReportSocket {
         Ok(recv(self.fd, packet, flags)?)
     }
 
+    /// Sends one packet without waiting.
+    pub(crate) fn send(&self, packet: &[u8]) -> io::Result<usize> {
+        Ok(send(self.fd, packet, MsgFlags::MSG_DONTWAIT | MsgFlags::MSG_NOSIGNAL)?)
+    }
+
+    /// Stops further packets, which kills the command and its descendants.
+    pub(crate) fn hang_up(&self) -> io::Result<()> {
+        Ok(shutdown(self.fd, Shutdown::Both)?)
+    }
+
     /// Stops further packets, and returns whether the socket is known to hold no descriptors.
     fn can_close_at_once(&self) -> bool {
-        shutdown(self.fd, Shutdown::Both).is_ok()
+        self.hang_up().is_ok()
             && std::fs::read_to_string(format!("/proc/self/fdinfo/{}", self.fd))
                 .is_ok_and(|info| info.lines().any(|line| line == "scm_fds: 0"))
     }

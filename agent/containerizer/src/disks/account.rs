@@ -1,6 +1,7 @@
 //! The disk usage and the limit of one container.
 
 use std::cell::LazyCell;
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex};
 
@@ -42,6 +43,10 @@ pub(super) struct State {
     /// True from a restart of the agent until the first measurement.
     pub(super) needs_repair: bool,
     pub(super) latest: Option<Measurement>,
+    /// For a subcontainer, the account whose limit it shares.
+    pub(super) owner: Option<Arc<Account>>,
+    /// Usage of the subcontainers whose sandboxes still exist.
+    pub(super) subcontainers: BTreeMap<ContainerId, Usage>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -79,6 +84,11 @@ impl State {
 
     pub(super) fn trees(&self) -> impl Iterator<Item = &Tree> {
         self.sandbox.iter().map(|(tree, _)| tree).chain(&self.layers)
+    }
+
+    /// Returns the latest usage, including that of the subcontainers.
+    fn used(&self) -> Usage {
+        self.latest.iter().map(Measurement::total).chain(self.subcontainers.values().copied()).sum()
     }
 
     fn cpu_time_ns(&self) -> Option<u64> {
@@ -196,7 +206,10 @@ impl Account {
     /// Applies the changed resources of an executor.
     pub(super) fn reallocate(&self, resources: &Resources) -> io::Result<()> {
         let (bytes, mut state) = (allocated_bytes(resources), lock(&self.state));
-        if std::mem::replace(&mut state.allocated_bytes, bytes) == bytes || state.is_exempt {
+        if state.owner.is_some()
+            || std::mem::replace(&mut state.allocated_bytes, bytes) == bytes
+            || state.is_exempt
+        {
             return Ok(());
         }
         let Some((sandbox, marker)) = &mut state.sandbox else { return Ok(()) };
@@ -216,9 +229,17 @@ impl Account {
     }
 
     fn record(&self, sandbox: &Tree, measurement: Measurement) {
-        let (mut state, used) = (lock(&self.state), measurement.total());
+        let mut state = lock(&self.state);
         (state.latest, state.needs_repair) = (Some(measurement), false);
-        if let Some(limit) = state.limit().filter(|limit| used.exceeds(sandbox.tolerated(*limit))) {
+        let (used, limit) = match &state.owner {
+            Some(owner) => {
+                let mut owner = lock(&owner.state);
+                owner.subcontainers.insert(self.id.clone(), measurement.total());
+                (owner.used(), owner.limit())
+            }
+            None => (state.used(), state.limit()),
+        };
+        if let Some(limit) = limit.filter(|limit| used.exceeds(sandbox.tolerated(*limit))) {
             self.breach.exceeded("the task", used, limit, "request more disk");
         }
     }

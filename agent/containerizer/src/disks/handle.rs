@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use mezzo_agent_container::{ContainerSpec, Limitation};
+use mezzo_agent_container::{ContainerSpec, Limitation, limit_owner};
 use mezzo_agent_disk::{FileSystem, Project};
 use mezzo_telemetry::Counter;
 use mezzo_types::{ContainerId, ContainerRequest, Resources, VolumeSource};
@@ -210,15 +210,29 @@ impl Disks {
         self.accounts.send_modify(|accounts| drop(accounts.remove(id)));
     }
 
+    /// Stops counting the files of an ended subcontainer towards its ancestor's limit.
+    pub(crate) fn discharge(&self, id: &ContainerId) {
+        if let Some(owner) = self.owner_of(id) {
+            lock(&owner.state).subcontainers.remove(id);
+        }
+    }
+
+    fn owner_of(&self, id: &ContainerId) -> Option<Arc<Account>> {
+        self.account(&limit_owner(id.as_str())?.into())
+    }
+
     pub(super) fn insert(
         &self,
         id: &ContainerId,
         resources: &Resources,
         state: State,
     ) -> Arc<Account> {
+        let owner = self.owner_of(id);
+        let shared_bytes = owner.as_ref().map(|owner| lock(&owner.state).allocated_bytes);
         let state = State {
             is_enforced: self.options.enforce,
-            allocated_bytes: allocated_bytes(resources),
+            allocated_bytes: shared_bytes.unwrap_or_else(|| allocated_bytes(resources)),
+            owner,
             ..state
         };
         let account = Account::new(id.clone(), state);

@@ -45,6 +45,12 @@ impl Isolators {
         Isolators(self.0.iter().cloned().chain([isolator]).collect())
     }
 
+    /// Returns the isolators that act on `container`. The cgroup of a subcontainer inherits its limits.
+    fn of(&self, container: &Container) -> impl DoubleEndedIterator<Item = &Arc<dyn Isolator>> {
+        let has_limits = !container.is_subcontainer();
+        self.0.iter().filter(move |isolator| has_limits || isolator.controllers().is_empty())
+    }
+
     pub(crate) fn controllers(&self) -> Vec<Controller> {
         self.0.iter().flat_map(|isolator| isolator.controllers()).copied().collect()
     }
@@ -72,7 +78,7 @@ impl Isolators {
         container: &Container,
         plan: &mut IsolationPlan,
     ) -> Result<(), IsolatorError> {
-        for isolator in &*self.0 {
+        for isolator in self.of(container) {
             isolator
                 .isolate(container, plan)
                 .await
@@ -82,7 +88,7 @@ impl Isolators {
     }
 
     pub(crate) async fn attach(&self, container: &Container) -> Result<(), IsolatorError> {
-        for isolator in &*self.0 {
+        for isolator in self.of(container) {
             isolator
                 .attach(container)
                 .await
@@ -94,7 +100,7 @@ impl Isolators {
     /// Resolves when the container first breaches a limit. If the watch of an isolator fails, the failure is logged and
     /// the other isolators keep watching.
     pub(crate) fn watch(&self, container: &Container) -> BoxFuture<'static, Limitation> {
-        let mut watches = FuturesUnordered::from_iter(self.0.iter().filter_map(|isolator| {
+        let mut watches = FuturesUnordered::from_iter(self.of(container).filter_map(|isolator| {
             let breach = isolator.watch(container).transpose()?;
             Some(async { breach?.await }.map_err(isolator_error(isolator.name(), "watch")))
         }));
@@ -113,7 +119,7 @@ impl Isolators {
     /// Asks each isolator whether the container has exceeded a limit, and returns the first such limit. An isolator's
     /// error is logged and otherwise ignored.
     pub(crate) fn breached(&self, container: &Container) -> Option<Limitation> {
-        self.0.iter().find_map(|isolator| {
+        self.of(container).find_map(|isolator| {
             let breach =
                 isolator.breached(container).map_err(isolator_error(isolator.name(), "watch"));
             breach.inspect_err(|error| log_unchecked_limit(&container.id, error)).ok()?
@@ -121,7 +127,7 @@ impl Isolators {
     }
 
     pub(crate) async fn update(&self, container: &Container) -> Result<(), IsolatorError> {
-        for isolator in &*self.0 {
+        for isolator in self.of(container) {
             isolator.update(container).await.map_err(isolator_error(isolator.name(), "update"))?;
         }
         Ok(())
@@ -129,7 +135,7 @@ impl Isolators {
 
     pub(crate) fn usage(&self, container: &Container) -> Result<Usage, IsolatorError> {
         let mut usage = Usage::default();
-        for isolator in &*self.0 {
+        for isolator in self.of(container) {
             isolator
                 .usage(container, &mut usage)
                 .map_err(isolator_error(isolator.name(), "measure"))?;
@@ -150,7 +156,7 @@ impl Isolators {
     /// Cleans up in reverse order. Continues after a failure, and returns the first error.
     pub(crate) async fn cleanup(&self, container: &Container) -> Result<(), IsolatorError> {
         let mut result = Ok(());
-        for isolator in self.0.iter().rev() {
+        for isolator in self.of(container).rev() {
             let cleanup =
                 || isolator.cleanup(container).map_err(isolator_error(isolator.name(), "clean up"));
             result = result.and(retry(cleanup).await);

@@ -28,6 +28,11 @@ pub struct IsolationPlan {
     pub(crate) driver: DriverFiles,
     /// The container's own network namespace.
     pub(crate) network_namespace: Option<Arc<OwnedFd>>,
+    /// Namespaces that a subcontainer shares with its parent.
+    pub(crate) parent_pid_namespace: Option<OwnedFd>,
+    pub(crate) parent_user_namespace: Option<OwnedFd>,
+    /// The pipe of input packets, if the command accepts input.
+    pub(crate) input: Option<OwnedFd>,
 }
 
 impl IsolationPlan {

@@ -11,6 +11,7 @@ use mezzo_types::{ContainerRequest, NetworkMode, SeccompRequest};
 use tokio_util::sync::CancellationToken;
 
 use super::environment::{add_library_directory, environment, image_variables};
+use super::inheritance::Inheritance;
 use super::mounts::Sources;
 use super::parent::Parent;
 use super::settings::{self, Policy};
@@ -23,7 +24,7 @@ use crate::isolators::{ContainerDemand, IsolationPlan, Isolators, SystemCalls};
 use crate::networks::OwnNetwork;
 use crate::provisioner::Provisioner;
 use crate::sandbox::{FileOwner, Sandbox, SandboxId, Sandboxes};
-use crate::{ContainerizerConfig, visibility, volumes};
+use crate::{ContainerizerConfig, input, visibility, volumes};
 
 /// The services that [`prepare`] needs.
 pub(super) struct Services<'a> {
@@ -47,6 +48,10 @@ pub(super) struct ValidatedLaunch {
 }
 
 impl ValidatedLaunch {
+    fn inheritance(&self) -> Option<&Inheritance> {
+        self.parent.as_ref()?.inheritance.as_ref()
+    }
+
     /// Returns the image of the root file system, if any, and the images of the volumes.
     pub(super) fn split_images(&self) -> (Option<&Image>, &[Image]) {
         match self.images.split_first() {
@@ -82,6 +87,10 @@ pub(super) fn prepare(
             User::of_task(&spec.user, config.master_user),
         ),
     };
+    let user = match launch.inheritance() {
+        Some(inheritance) => inheritance.user(spec, request, user),
+        None => user,
+    };
     let (command, user) = (command.map_err(invalid_task)?, user.map_err(invalid_task)?);
     let demand = demand(&config.isolation_options.gpus, spec, launch, &user)?;
     let mut plan = services.isolators.prepare(&demand).map_err(invalid_task)?;
@@ -96,6 +105,7 @@ pub(super) fn prepare(
     if let Some(network) = &launch.network {
         network::join(config, spec, network, &mut plan);
     }
+    connect(launch, &mut plan)?;
 
     let owner = FileOwner { uid: user.uid, gid: user.gid };
     let sandbox = create_sandbox(services.sandboxes, spec, owner)?;
@@ -152,6 +162,18 @@ pub(super) fn prepare(
     Ok(PreparedLaunch { demand, plan, sandbox })
 }
 
+/// Connects the container's process to its input, and to the parent of a subcontainer.
+fn connect(launch: &ValidatedLaunch, plan: &mut IsolationPlan) -> Result<(), LaunchError> {
+    let io_error = LaunchError::at_stage(LaunchStage::Isolate);
+    if launch.request.open_stdin {
+        plan.input = Some(input::create_pipe(launch.request.window_size).map_err(&io_error)?);
+        plan.process.input = true;
+    }
+    let Some(inheritance) = launch.inheritance() else { return Ok(()) };
+    inheritance.restrict(&launch.request, &mut plan.process).map_err(invalid_task)?;
+    inheritance.join_namespaces(plan).map_err(io_error)
+}
+
 fn demand(
     gpus: &Gpus,
     spec: &ContainerSpec,
@@ -164,6 +186,10 @@ fn demand(
     let demand = ContainerDemand::new(spec.resources.clone(), &limits)
         .and_then(|demand| demand.with_gpus(gpus.gpus_of(&spec.container_id)))
         .map_err(invalid_task)?;
+    let gpu_ids = match parent {
+        Some(Parent { container, inheritance: Some(_) }) => container.demand.gpu_ids.clone(),
+        _ => demand.gpu_ids,
+    };
     let system_calls = match &request.seccomp {
         _ if request.privileged => SystemCalls::All,
         SeccompRequest::Default => SystemCalls::Default,
@@ -173,6 +199,7 @@ fn demand(
         SeccompRequest::Profile(name) => SystemCalls::Profile(name.clone()),
     };
     Ok(ContainerDemand {
+        gpu_ids,
         system_calls,
         privileged: request.privileged,
         io: request.io_limits,

@@ -114,8 +114,8 @@ pub(super) fn open_pod(pods: &Pods, pod: IsolatedContainer) -> Result<SentReques
 }
 
 /// Applies all limits that can be set before the container has a process. Creates the container's cgroup first if
-/// `cgroup` is `None`. If the task has a command check, also writes the task's user and restrictions to the context
-/// file, so that the check can run with the same settings.
+/// `cgroup` is `None`. Also writes the task's user and restrictions to the context file, so that checks and
+/// `mezzo exec` can run with the same settings.
 pub(super) async fn isolate(
     services: &Services<'_>,
     spec: &ContainerSpec,
@@ -142,29 +142,35 @@ pub(super) async fn isolate(
     });
     mezzo_fault_points::hit!("agent.launch.grouped");
     services.isolators.isolate(&container, &mut plan).await.map_err(isolation_error)?;
-    services
-        .device_access
-        .limit(&container.cgroup, &plan.grant.devices)
-        .map_err(isolation_error)?;
+    // A subcontainer inherits the devices, the ports and the account of its ancestor.
+    let has_limits = !container.is_subcontainer();
+    if has_limits {
+        services
+            .device_access
+            .limit(&container.cgroup, &plan.grant.devices)
+            .map_err(isolation_error)?;
+    }
     mezzo_fault_points::hit!("agent.launch.limited");
     let owner = AccountOwner {
         framework: spec.framework_id.clone(),
         task: spec.executor_id.as_str().into(),
         container: spec.container_id.clone(),
     };
-    services.accounts.admit(owner, &container.cgroup, &plan.grant).map_err(isolation_error)?;
+    if has_limits {
+        services.accounts.admit(owner, &container.cgroup, &plan.grant).map_err(isolation_error)?;
+    }
     // Hide the agent's pinned eBPF objects from the container. This must come after `admit`, which waits until the
     // bpffs is mounted: `hide_pins` does nothing for a directory that is not a bpffs.
     if let Some(confinement) = &mut plan.process.confinement {
         visibility::hide_pins(confinement, services.bpffs);
     }
     mezzo_fault_points::hit!("agent.launch.admitted");
-    if spec.has_command_check() {
+    if !spec.is_pod() {
         let path = &services.context_path;
         write_context_file(path, &plan.process).map_err(|error| LaunchError {
             stage: LaunchStage::Isolate,
             message: format!(
-                "could not store the settings for the task's command checks in {}: {error}",
+                "could not store the task's user and restrictions in {}: {error}",
                 path.display()
             ),
         })?;
@@ -194,12 +200,21 @@ fn send_launch_request(
     mezzo_fault_points::hit!("agent.launch.exit_file");
     let files = LaunchFiles {
         directory: sandbox.directory.as_fd(),
-        stdio: [services.stdin.as_fd(), sandbox.stdout.as_fd(), sandbox.stderr.as_fd()],
+        stdio: [
+            plan.input.as_ref().unwrap_or(services.stdin).as_fd(),
+            sandbox.stdout.as_fd(),
+            sandbox.stderr.as_fd(),
+        ],
         exit_file: exit_file.as_fd(),
         cgroup_procs: cgroup_procs.iter().map(AsFd::as_fd).collect(),
         late_limit: plan.late_limit_file.as_ref().map(AsFd::as_fd),
         pause: pause_socket.as_ref().map(AsFd::as_fd),
-        user_namespace: user_namespace.as_ref().map(AsFd::as_fd),
+        user_namespace: plan
+            .parent_user_namespace
+            .as_ref()
+            .or(user_namespace.as_ref())
+            .map(AsFd::as_fd),
+        pid_namespace: plan.parent_pid_namespace.as_ref().map(AsFd::as_fd),
         network_namespace: plan.network_namespace.as_ref().map(AsFd::as_fd),
     };
     let (mailboxes, id) = (services.link.mailboxes.clone(), container.id.clone());

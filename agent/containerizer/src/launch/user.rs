@@ -39,6 +39,10 @@ pub enum UserError {
          start the masters with --root-submissions"
     )]
     OtherRoot { name: String },
+    #[error(
+        "a nested container cannot run as '{name}', because its parent runs as another user; omit the user"
+    )]
+    NotOfParent { name: String },
     #[error("user '{name}' could not be looked up")]
     Lookup {
         name: String,

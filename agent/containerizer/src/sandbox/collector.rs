@@ -178,6 +178,11 @@ impl Collector {
         self.changed.notify_one();
     }
 
+    pub(super) fn expire(&self, sandbox: SandboxId) {
+        self.state().ended.expire(sandbox);
+        self.changed.notify_one();
+    }
+
     pub(super) fn free_reserve(&self, reserve: Reserve) {
         self.reserve.get_or_init(|| reserve);
         self.changed.notify_one();

@@ -56,6 +56,14 @@ impl<K: Ord + Clone> Collection<K> {
         self.ended.insert(run, end_time);
     }
 
+    /// Makes a run due for removal at any allowed age.
+    pub fn expire(&mut self, run: K) {
+        if let Some(previous) = self.ended.insert(run.clone(), i64::MIN) {
+            self.by_time.remove(&(previous, run.clone()));
+        }
+        self.by_time.insert((i64::MIN, run));
+    }
+
     /// Returns the number of sandboxes awaiting collection.
     pub fn len(&self) -> usize {
         self.ended.len()

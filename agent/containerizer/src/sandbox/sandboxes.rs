@@ -114,6 +114,13 @@ impl Sandboxes {
         run_delayable(move || collector.mark_ended(&container)).await;
     }
 
+    /// Ends the retention period of an ended container's sandbox.
+    pub(crate) fn expire(&self, sandbox: &Path) {
+        if let Some(id) = SandboxId::from_path(&self.work_dir, sandbox) {
+            self.collector.expire(id);
+        }
+    }
+
     /// Starts removing the sandboxes of ended containers, oldest first, until their disk has `reserve` free.
     pub(crate) fn free_reserve(&self, reserve: Reserve) {
         self.collector.free_reserve(reserve);

@@ -1,0 +1,164 @@
+//! [`Exec`]: an interactive command in a running container.
+//!
+//! The command starts like the command of a check. One socket to its supervisor carries the input, the output and the
+//! exit status. Output is read only on demand, so a slow client stalls the command instead of filling the agent's memory.
+
+use std::io;
+use std::os::fd::OwnedFd;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use mezzo_agent_launcher::{CheckReport, Failure, OutputPacket, Step};
+use mezzo_proto::v1;
+use mezzo_types::ContainerId;
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
+use tokio::time::timeout;
+
+use crate::Input;
+use crate::checks::{EnterError, EnterRequest, ReportSocket, Session, Target};
+use crate::sandbox::SandboxId;
+use crate::shared::Shared;
+
+/// Maximum number of commands in the containers of one framework. Each command takes a socket and its buffers.
+pub(crate) const EXECS_PER_FRAMEWORK: usize = 512;
+/// Time that a command waits for a place among those commands.
+const PERMIT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A command to run in a container.
+#[derive(Clone, Debug, Default)]
+pub struct ExecSpec {
+    /// The program, its arguments and additional variables. The user and the URIs are ignored.
+    pub command: v1::CommandInfo,
+    pub terminal: Option<v1::TtyInfo>,
+    /// A static program to execute instead of the file that `command` names.
+    pub executable: Option<Arc<OwnedFd>>,
+}
+
+/// Failure to start an [`Exec`].
+#[derive(Debug, thiserror::Error)]
+pub enum ExecError {
+    #[error("the container is not running")]
+    NotRunning,
+    #[error(
+        "too many commands run in containers of this framework; the limit is {EXECS_PER_FRAMEWORK}"
+    )]
+    TooMany,
+    #[error(transparent)]
+    Enter(#[from] EnterError),
+    #[error("could not execute '{program}' in the container")]
+    Program {
+        program: String,
+        #[source]
+        source: io::Error,
+    },
+    #[error("{0}")]
+    Setup(Failure),
+    #[error(
+        "the command was killed while it started; the container has ended, or is out of memory"
+    )]
+    Killed,
+}
+
+/// Output of an [`Exec`], or its end.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ExecEvent {
+    Stdout(Bytes),
+    Stderr(Bytes),
+    /// The command ended with this status of wait(2).
+    Exited(i32),
+    /// The command's supervisor was killed, for example because the container ended.
+    Killed,
+}
+
+/// A running command. Dropping it kills the command and its descendants.
+#[derive(Debug)]
+pub struct Exec {
+    socket: Arc<AsyncFd<ReportSocket>>,
+    is_terminal: bool,
+    buffer: Box<[u8]>,
+}
+
+impl Exec {
+    pub(crate) async fn start(
+        shared: &Arc<Shared>,
+        id: &ContainerId,
+        spec: ExecSpec,
+    ) -> Result<Exec, ExecError> {
+        let target = target(shared, id).ok_or(ExecError::NotRunning)?;
+        let permits = shared.exec_permits.acquire(&target.framework, &target.principal);
+        let permits = timeout(PERMIT_TIMEOUT, permits).await.map_err(|_| ExecError::TooMany)?;
+        let ExecSpec { command, terminal, executable } = spec;
+        let program = if command.shell() { "/bin/sh" } else { command.value() }.to_owned();
+        let request = EnterRequest { command, session: Some(Session { terminal, executable }) };
+        let launcher = {
+            let shared = Arc::clone(shared);
+            move || shared.link.client().ok()
+        };
+        let socket = shared.checks.enter(target, request, permits, launcher).await?;
+        #[expect(deprecated, reason = "the replacement is unsafe; the socket owns its descriptor")]
+        let socket = AsyncFd::with_interest(socket, Interest::READABLE | Interest::WRITABLE);
+        let mut exec = Exec {
+            socket: Arc::new(socket.map_err(EnterError::from)?),
+            is_terminal: terminal.is_some(),
+            buffer: vec![0; OutputPacket::SIZE_MAX].into(),
+        };
+        match CheckReport::parse(exec.receive().await) {
+            Some(CheckReport::Started) => Ok(exec),
+            Some(CheckReport::Failed(Failure { step: Step::Exec, errno, .. })) => {
+                Err(ExecError::Program { program, source: io::Error::from_raw_os_error(errno) })
+            }
+            Some(CheckReport::Failed(failure)) => Err(ExecError::Setup(failure)),
+            Some(CheckReport::Ended(_)) | None => Err(ExecError::Killed),
+        }
+    }
+
+    pub fn input(&self) -> Input {
+        Input::of_exec(Arc::clone(&self.socket), self.is_terminal)
+    }
+
+    /// Waits for output or for the end of the command. Cancel-safe.
+    pub async fn next(&mut self) -> ExecEvent {
+        let packet = self.receive().await;
+        match (OutputPacket::parse(packet), CheckReport::parse(packet)) {
+            (Some(OutputPacket::Stdout(bytes)), _) => {
+                ExecEvent::Stdout(Bytes::copy_from_slice(bytes))
+            }
+            (Some(OutputPacket::Stderr(bytes)), _) => {
+                ExecEvent::Stderr(Bytes::copy_from_slice(bytes))
+            }
+            (None, Some(CheckReport::Ended(status))) => ExecEvent::Exited(status),
+            (None, _) => ExecEvent::Killed,
+        }
+    }
+
+    /// Returns the next packet, which is empty if the socket has closed or failed.
+    async fn receive(&mut self) -> &[u8] {
+        // A command that never pauses its output must not monopolize a thread of the runtime.
+        tokio::task::consume_budget().await;
+        let receive = |socket: &ReportSocket| match socket.receive(&mut self.buffer) {
+            // The supervisor has exited with unread input. The kernel reports that once, before the queued packets.
+            Err(error) if error.kind() == io::ErrorKind::ConnectionReset => {
+                socket.receive(&mut self.buffer)
+            }
+            received => received,
+        };
+        let length = self.socket.async_io(Interest::READABLE, receive).await.unwrap_or(0);
+        &self.buffer[..length]
+    }
+}
+
+impl Drop for Exec {
+    fn drop(&mut self) {
+        // An `Input` may keep the socket open. Shutting down a connected socket cannot fail.
+        let _ = self.socket.get_ref().hang_up();
+    }
+}
+
+fn target(shared: &Shared, id: &ContainerId) -> Option<Target> {
+    let container = shared.containers.get(id)?;
+    let sandbox = container.sandbox.clone()?;
+    let framework = SandboxId::from_path(&shared.config.work_dir, &sandbox)?.framework;
+    Some(Target::new(shared, id, framework, container.process?, sandbox))
+}
