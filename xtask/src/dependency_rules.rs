@@ -83,7 +83,17 @@ const ONE_IMPORTER: &[(&str, &str)] = &[
 const AGENT_LAYERS: &[(&str, &[&str])] = &[
     (
         "mezzo-agent",
-        &["accounting", "container", "containerizer", "core", "dns", "images", "network", "sys"],
+        &[
+            "accounting",
+            "container",
+            "containerizer",
+            "core",
+            "dns",
+            "helper",
+            "images",
+            "network",
+            "sys",
+        ],
     ),
     ("mezzo-agent-simulated", &["container", "core"]),
     ("mezzo-agent-core", &["container"]),
@@ -106,7 +116,8 @@ const MAY_USE_MASTER_AND_AGENT: &[&str] =
 
 /// Crates with lint tables of their own.
 const OWN_LINTS: &[(&str, &str)] = &[
-    ("mezzo-agent-sys", "the one library with unsafe code: it wraps system calls"),
+    ("mezzo-agent-sys", "it wraps system calls"),
+    ("mezzo-jni", "it exports functions to the JVM"),
     ("mezzo-agent-launcher", "its child runs between fork and exec, and its init has no libc"),
 ];
 

@@ -22,6 +22,10 @@ const COMPLETIONS: &[(&str, &str)] = &[
     ("zsh", "usr/share/zsh/vendor-completions/_mezzo"),
 ];
 
+/// Results of the build, and the directories where they are installed.
+const BINARIES: &[(&str, &str)] =
+    &[("mezzo", "usr/bin"), ("mezzo-launcher", "usr/bin"), ("libmezzo_jni.so", "usr/lib/mezzo")];
+
 /// Files of the repository, and where they are installed.
 const FILES: &[(&str, &str)] = &[
     ("packaging/mezzo-agent.service", "usr/lib/systemd/system/mezzo-agent.service"),
@@ -124,10 +128,11 @@ fn package(project: &Project, revision: u32, output: &Path) -> Result<PathBuf> {
     let tree = Tree::new(staging.path().join("package"))?;
 
     let mut binaries = Vec::new();
-    for name in ["mezzo", "mezzo-launcher"] {
+    for (name, directory) in BINARIES {
         let built_binary = project.binaries.join(name);
         let mut strip = Command::new("strip");
-        let installed = tree.write_file(&format!("usr/bin/{name}"), true, b"")?;
+        let installed =
+            tree.write_file(&format!("{directory}/{name}"), !name.ends_with(".so"), b"")?;
         strip
             .args(["--strip-unneeded", "--remove-section=.comment", "-o"])
             .arg(&installed)

@@ -124,6 +124,8 @@ fn task_survives_package_restart_upgrade_and_removal() {
         assert_eq!(property(&machine, unit, "UnitFileState"), "disabled");
     }
 
+    machine.run_ok(&["ldd", "/usr/lib/mezzo/libmezzo_jni.so"]);
+
     // Start both services. `systemctl` must return only once the daemons are ready, so the checks below do not wait.
     let defaults = "MEZZO_MASTER_OPTIONS=\"--root-submissions\"\n";
     machine.write("/etc/default/mezzo-master", defaults).expect("the write should succeed");
