@@ -4,6 +4,7 @@
 //! as one batch, and carries out the effects that are not waiting for a write. While the store is busy with a batch,
 //! the records of all later rounds are merged into the next batch.
 
+mod cpu_sampler;
 mod effects;
 mod ephemeral_ports;
 pub(crate) mod executors;
@@ -28,6 +29,7 @@ use mezzo_types::{Position, Uuid16};
 use tokio::sync::{mpsc, watch};
 
 use crate::checkpoint::CheckpointStore;
+use crate::event_loop::cpu_sampler::CpuSampler;
 use crate::event_loop::effects::{Action, is_pong};
 use crate::event_loop::executors::{ExecutorMessage, Executors};
 use crate::event_loop::full_disk::FullDisk;
@@ -122,6 +124,7 @@ struct EventLoop {
     link: Option<(LinkId, LinkHandle)>,
     executors: Executors,
     volume_creator: VolumeCreator,
+    cpu_sampler: CpuSampler,
     sync_progress: watch::Sender<SyncProgress>,
     /// True if the last `Input::DiskSpace` told the core that the disk has too little space for new work.
     is_disk_short: bool,
@@ -155,6 +158,7 @@ impl Agent {
             link: None,
             executors: Executors::new(),
             volume_creator: VolumeCreator::default(),
+            cpu_sampler: CpuSampler::default(),
             received_bytes: 0,
             bytes_since_write: 0,
             sync_progress,
@@ -196,6 +200,10 @@ impl Agent {
                 // Cancel-safe.
                 (operation, outcome) = event_loop.volume_creator.finished() => {
                     event_loop.handle_volumes_made(operation, outcome);
+                }
+                // Cancel-safe.
+                Some(samples) = event_loop.cpu_sampler.finished() => {
+                    event_loop.handle_input(Input::CpuSampled(samples));
                 }
                 () = sleep_until(event_loop.agent.clock, timeout) => event_loop.handle_timeout(),
                 () = tokio::time::sleep(FULL_DISK_CHECK_DELAY), if event_loop.outbox.needs_review() => {}
@@ -347,6 +355,10 @@ impl EventLoop {
                 // Answer the master's ping at once, without waiting for pending checkpoint writes. A pong only shows
                 // that the event loop is alive, so it depends on no record.
                 effect if is_pong(&effect) => self.carry_out(Action::Effect(Box::new(effect))),
+                // A slow disk must not prolong a throttle.
+                effect @ (Effect::SampleCpu | Effect::Throttle(_)) => {
+                    self.carry_out(Action::Effect(Box::new(effect)))
+                }
                 effect => {
                     if let Effect::Launch { spec, .. } = &effect {
                         let container = spec.container_id.clone();

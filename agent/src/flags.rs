@@ -3,6 +3,7 @@
 pub(crate) mod access;
 mod disks;
 mod images;
+mod lending;
 mod networks;
 
 use std::net::{IpAddr, SocketAddr};
@@ -29,6 +30,7 @@ use crate::dns::parse_resolver;
 use crate::flags::access::AccessFlags;
 use crate::flags::disks::DiskFlags;
 use crate::flags::images::ImageFlags;
+use crate::flags::lending::LendingFlags;
 use crate::flags::networks::NetworkFlags;
 
 /// Minimum of `--disk-watch-interval`; more frequent checks are not worth their cost.
@@ -322,6 +324,9 @@ pub struct Flags {
 
     #[command(flatten)]
     pub disks: DiskFlags,
+
+    #[command(flatten)]
+    pub lending: LendingFlags,
 
     #[command(flatten)]
     pub images: ImageFlags,
@@ -651,6 +656,7 @@ impl Flags {
         values
             .into_iter()
             .chain(self.disks.flag_values())
+            .chain(self.lending.flag_values())
             .chain(self.images.flag_values())
             .chain(self.networks.flag_values())
             .chain(more_values)

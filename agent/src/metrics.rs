@@ -145,13 +145,23 @@ fn read_view(view: &View, readings: &mut Readings) {
         readings.gauge(format!("slave/{name}_used"), used);
         let percent = if total > 0.0 { used / total } else { 0.0 };
         readings.gauge(format!("slave/{name}_percent"), percent);
-        // Mezzo does not oversubscribe resources, so Mesos' gauges for revocable resources are always zero.
-        for part in ["total", "used", "percent"] {
-            readings.gauge(format!("slave/{name}_revocable_{part}"), 0.0);
-        }
     }
-    // Always zero: only executors with revocable resources can be preempted, and this agent has no revocable resources.
-    readings.counter("slave/executors_preempted", 0);
+}
+
+fn read_lending(Statistics { pool, borrowed, .. }: &Statistics, readings: &mut Readings) {
+    for (name, total, used) in [
+        ("cpus", pool.cpus.to_f64(), borrowed.cpus.to_f64()),
+        ("mem", pool.mem_mb.to_f64(), borrowed.mem_mb.to_f64()),
+        ("disk", 0.0, 0.0),
+        ("gpus", 0.0, 0.0),
+    ] {
+        readings.gauge(format!("slave/{name}_revocable_total"), total);
+        readings.gauge(format!("slave/{name}_revocable_used"), used);
+        readings.gauge(
+            format!("slave/{name}_revocable_percent"),
+            if total > 0.0 { used / total } else { 0.0 },
+        );
+    }
 }
 
 fn read_sandboxes(sandboxes: &Sandboxes, readings: &mut Readings) {
@@ -164,6 +174,7 @@ fn read_sandboxes(sandboxes: &Sandboxes, readings: &mut Readings) {
 }
 
 fn read_statistics(statistics: &Statistics, readings: &mut Readings) {
+    read_lending(statistics, readings);
     let ended = |state| statistics.tasks_ended.get(&state).copied().unwrap_or_default();
     for (state, name) in TERMINAL_STATES {
         readings.counter(name, ended(state));
@@ -177,6 +188,9 @@ fn read_statistics(statistics: &Statistics, readings: &mut Readings) {
         ("slave/invalid_status_updates", statistics.updates_invalid),
         ("slave/valid_framework_messages", statistics.messages_valid),
         ("slave/invalid_framework_messages", statistics.messages_invalid),
+        ("slave/executors_preempted", statistics.evictions),
+        ("slave/qos_evictions", statistics.qos_evictions),
+        ("slave/qos_throttles", statistics.qos_throttles),
         ("slave/launches", statistics.launches),
         ("slave/launches_repeated", statistics.launches_repeated),
         ("slave/registrations", statistics.registrations),
@@ -198,7 +212,7 @@ mod tests {
     #[test]
     fn provides_metrics_that_mesos_exporters_read() {
         let metrics = Metrics::new();
-        metrics.source(|readings| read_view(&View::default(), readings));
+        metrics.source(|readings| read_statistics(&Statistics::default(), readings));
         let (errors, fetches) = (Counter::default(), Fetches::default());
         register_containers(&metrics, errors.clone(), fetches.clone(), || 7);
         errors.inc();

@@ -26,7 +26,7 @@ use mezzo_agent_containerizer::isolators::{AllowedDevicesError, Isolators};
 use mezzo_agent_containerizer::secrets::Secrets;
 use mezzo_agent_containerizer::volumes::{DiskError, VolumeRoot, Volumes, check_disks};
 use mezzo_agent_containerizer::{Containerizer, ContainerizerConfig, NetworkSettings, StartError};
-use mezzo_agent_core::{Checkpoint, Config, Core, RecoverError};
+use mezzo_agent_core::{Checkpoint, Config, Core, Lend, RecoverError};
 use mezzo_http_server::{
     Budget, ConnectionLimiter, Limits, MEMORY_BYTES, Share, connection_limit_for, raise_open_files,
 };
@@ -110,6 +110,10 @@ pub enum AgentError {
         "--ports-policy=enforce is not available on this machine: {0}; fix the cause or use --ports-policy=observe"
     )]
     PortsNotEnforceable(String),
+    #[error(
+        "--lend unused needs the eBPF feature 'scheduler': {0}; fix the cause or use --lend unallocated"
+    )]
+    UseNotMeasurable(String),
     #[error("could not apply --ports-policy=enforce")]
     OfferedPorts(#[source] OfferedPortsError),
     #[error("could not determine the ephemeral ports")]
@@ -187,6 +191,12 @@ pub async fn run(
     let prepared = PreparedAgent::new(&flags).await?;
     let with_containers = prepared.recover_containers(&flags).await?;
     let recovered = with_containers.recover(&flags)?;
+    if flags.lending.config().mode == Lend::Unused
+        && let Some(reason) = recovered.containers.scheduler_failure().await
+    {
+        recovered.containers.stop().await;
+        return Err(AgentError::UseNotMeasurable(reason));
+    }
     recovered.serve(&flags, heartbeat, ready, shutdown).await
 }
 
@@ -329,6 +339,7 @@ impl PreparedAgent {
             Arc::new(NamespaceServices::new(self.dns.server.clone(), executor_key.clone()));
         let config = ContainerizerConfig {
             cgroups_root: flags.cgroups_root.clone(),
+            lends: flags.lending.config().mode != Lend::Off,
             isolation: flags.isolation.clone(),
             isolation_options: flags
                 .isolation_options(self.gpus.clone())
@@ -415,6 +426,7 @@ fn core_config(flags: &Flags, info: v1::AgentInfo, boot_id: &str, ip: &str) -> C
     Config {
         reconfiguration_policy: flags.reconfiguration_policy,
         any_port: flags.port == 0,
+        lending: flags.lending.config(),
         executor_registration_timeout: flags.executor_registration_timeout,
         executor_reregistration_timeout: flags.executor_reregistration_timeout,
         executor_shutdown_grace: flags.executor_shutdown_grace_period,

@@ -362,7 +362,7 @@ impl View {
         for executor in state.executors.values() {
             counts.executors.count(executor.phase);
         }
-        counts.used = state.used().quantities();
+        counts.used = state.used().non_revocable().quantities();
         counts
     }
 }

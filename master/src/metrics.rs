@@ -164,6 +164,7 @@ fn read_statistics(statistics: &Statistics, clock: Clock, readings: &mut Reading
         ("master/offers_accepted", statistics.offers_accepted),
         ("master/offers_declined", statistics.offers_declined),
         ("master/offers_rescinded", statistics.offers_rescinded),
+        ("master/containers_preempted", statistics.containers_preempted),
         ("master/scheduler_calls", statistics.calls),
     ] {
         readings.counter(name, value);

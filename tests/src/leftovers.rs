@@ -35,7 +35,7 @@ impl Leftovers {
         let is_in_cluster = |pid: &i32| {
             let groups = std::fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_default();
             let command = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-            groups.split(['/', '\n']).any(|part| part == self.cgroup)
+            groups.split(['/', '\n']).any(|part| part.trim_end_matches("-revocable") == self.cgroup)
                 || command.windows(directory.len()).any(|window| window == directory)
         };
         let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
@@ -43,12 +43,14 @@ impl Leftovers {
         pids.filter(|pid| *pid != own_pid && !is_memory_helper(pid)).filter(is_in_cluster).collect()
     }
 
-    /// Returns the cluster's root cgroup in every hierarchy where it exists.
+    /// Returns the cluster's root cgroups in every hierarchy where they exist.
     pub(crate) fn roots(&self) -> Vec<PathBuf> {
         let base = Path::new("/sys/fs/cgroup");
         let entries = std::fs::read_dir(base).into_iter().flatten().flatten();
         let hierarchies = entries.map(|entry| entry.path()).chain([base.to_owned()]);
-        let groups = hierarchies.map(|hierarchy| hierarchy.join(&self.cgroup));
+        let names = [self.cgroup.clone(), format!("{}-revocable", self.cgroup)];
+        let groups =
+            hierarchies.flat_map(|hierarchy| names.each_ref().map(|name| hierarchy.join(name)));
         groups.filter(|group| group.is_dir()).collect()
     }
 

@@ -16,7 +16,7 @@ use crate::events::{Events, LostEvents};
 use crate::feature::{AttachPoint, Feature, PROGRAMS, ReuseOutcome, State, Status};
 use crate::grant::{Devices, Grant, SAFE_DEVICES};
 use crate::host::{self, Root, TaskId};
-use crate::load::LoadedObject;
+use crate::load::{LoadedObject, links};
 use crate::maps::{Maps, NamedMap};
 use crate::object::Object;
 use crate::pins::Pins;
@@ -32,6 +32,8 @@ pub const CAPACITY: u32 = 16384;
 pub struct Options {
     /// The agent's cgroup in the v2 tree; tasks are its children.
     pub root: PathBuf,
+    /// A sibling of `root` whose children are tasks too.
+    pub second_root: Option<PathBuf>,
     /// The bpffs directory in which this agent pins its eBPF maps and links, such as `/sys/fs/bpf/mezzo/<name>`. It is
     /// created if it is missing.
     pub pins: PathBuf,
@@ -55,6 +57,7 @@ impl Options {
     pub fn new(root: impl Into<PathBuf>, pins: impl Into<PathBuf>) -> Self {
         Options {
             root: root.into(),
+            second_root: None,
             pins: pins.into(),
             capacity: CAPACITY,
             delays: true,
@@ -96,12 +99,15 @@ impl Accounting {
             return Err(OpenError::NotPermitted { missing });
         }
         let root = Root::open(&options.root)?;
+        let second_root = options.second_root.as_deref().map(Root::open).transpose()?;
+        let roots = Vec::from_iter([&root].into_iter().chain(&second_root));
         let pins = Pins::open(&options.pins)?;
         let previous = provenance::read(&pins);
         let complete = previous == Some(provenance::record(&root, Some(&options.object)))
-            && PROGRAMS
-                .iter()
-                .all(|program| is_attached(program.attach_point, program.name, &pins, &root));
+            && PROGRAMS.iter().all(|program| {
+                links(program, &roots)
+                    .all(|(link, root)| is_attached(program.attach_point, &link, &pins, root))
+            });
         if complete {
             return Self::reuse(options, pins, running);
         }
@@ -119,7 +125,7 @@ impl Accounting {
         let mut loaded = load()?;
         provenance::write(&pins, &root, None)?;
         let mut accounting = Self::with_maps(options, pins, running)?;
-        let failures = loaded.attach(&root, &accounting.pins);
+        let failures = loaded.attach(&roots, &accounting.pins);
         provenance::write(&accounting.pins, &root, Some(&options.object))?;
         let other_layout = accounting.pins.clear_other_layouts()?;
         accounting.state = State {

@@ -60,20 +60,27 @@ impl LoadedObject {
     }
 
     /// Attaches and pins every supported program, replacing earlier versions. Returns the reason for each failure.
-    pub fn attach(&mut self, root: &Root, pins: &Pins) -> BTreeMap<&'static str, String> {
+    pub fn attach(&mut self, roots: &[&Root], pins: &Pins) -> BTreeMap<&'static str, String> {
         let mut failures = BTreeMap::new();
         for program in &PROGRAMS {
-            if let Err(reason) = self.attach_one(program, root, pins) {
+            if let Err(reason) = self.attach_one(program, roots, pins) {
                 // The new program could not be attached. Also detach the version that a previous run of the agent
                 // attached, because this agent does not know how that version behaves.
-                let _ = pins.unpin_link(program.name);
+                for (link, _) in links(program, roots) {
+                    let _ = pins.unpin_link(&link);
+                }
                 failures.insert(program.name, reason);
             }
         }
         failures
     }
 
-    fn attach_one(&mut self, program: &Program, root: &Root, pins: &Pins) -> Result<(), String> {
+    fn attach_one(
+        &mut self,
+        program: &Program,
+        roots: &[&Root],
+        pins: &Pins,
+    ) -> Result<(), String> {
         // Check that the tracepoint has the argument that the program reads, before checking the kernel's struct
         // fields. If both checks would fail, the missing argument is the more useful error message.
         if let (AttachPoint::Raw(name, Some((index, structure))), Some(types)) =
@@ -92,34 +99,9 @@ impl LoadedObject {
             });
         }
         let fd = self.load_program(program)?;
-        let attach_error = |error: std::io::Error| {
-            format!("program '{}' cannot be attached: {error}", program.name)
-        };
-        let link = match program.attach_point {
-            AttachPoint::Cgroup(attach_type) => {
-                if let Some((link, info)) = pins.link(program.name)
-                    && (info.cgroup, info.attach_type) == (root.id, attach_type)
-                {
-                    return bpf_link_update(link.as_fd(), fd).map_err(attach_error);
-                }
-                bpf_link_cgroup(fd, root.directory.as_fd(), attach_type)
-            }
-            AttachPoint::Typed(_) | AttachPoint::Raw(..) => {
-                // A tracepoint link cannot be switched to a new program, so it must be replaced. Remove the old link
-                // first, although a few events are then missed: with both links attached, every event would be counted
-                // twice.
-                pins.unpin_link(program.name).map_err(attach_error)?;
-                if program.name == "sched_switch" {
-                    maps::clear_running_map(pins).map_err(attach_error)?;
-                }
-                match program.attach_point {
-                    AttachPoint::Raw(name, _) => bpf_link_tracepoint(fd, Some(name)),
-                    _ => bpf_link_tracepoint(fd, None),
-                }
-            }
-        };
-        let link = link.map_err(attach_error)?;
-        pins.pin_link(program.name, &link).map_err(attach_error)
+        links(program, roots)
+            .try_for_each(|(name, root)| attach_link(program, fd, &name, root, pins))
+            .map_err(|error| format!("program '{}' cannot be attached: {error}", program.name))
     }
 
     /// Loads a program, which runs the kernel's verifier.
@@ -141,6 +123,53 @@ impl LoadedObject {
         let fd = loaded.and_then(|()| aya_program.fd());
         fd.map(|fd| fd.as_fd()).map_err(|error| summarize_load_error(program.name, &error))
     }
+}
+
+/// Returns the name and the root of each link of a program. A cgroup program needs a link for each root.
+pub(crate) fn links<'a>(
+    program: &Program,
+    roots: &[&'a Root],
+) -> impl Iterator<Item = (String, &'a Root)> {
+    let count =
+        if matches!(program.attach_point, AttachPoint::Cgroup(_)) { roots.len() } else { 1 };
+    ["", "_2"]
+        .into_iter()
+        .zip(roots)
+        .take(count)
+        .map(|(suffix, root)| (format!("{}{suffix}", program.name), *root))
+}
+
+fn attach_link(
+    program: &Program,
+    fd: BorrowedFd<'_>,
+    name: &str,
+    root: &Root,
+    pins: &Pins,
+) -> std::io::Result<()> {
+    let link = match program.attach_point {
+        AttachPoint::Cgroup(attach_type) => {
+            if let Some((link, info)) = pins.link(name)
+                && (info.cgroup, info.attach_type) == (root.id, attach_type)
+            {
+                return bpf_link_update(link.as_fd(), fd);
+            }
+            bpf_link_cgroup(fd, root.directory.as_fd(), attach_type)
+        }
+        AttachPoint::Typed(_) | AttachPoint::Raw(..) => {
+            // A tracepoint link cannot be switched to a new program, so it must be replaced. Remove the old link
+            // first, although a few events are then missed: with both links attached, every event would be counted
+            // twice.
+            pins.unpin_link(name)?;
+            if program.name == "sched_switch" {
+                maps::clear_running_map(pins)?;
+            }
+            match program.attach_point {
+                AttachPoint::Raw(tracepoint, _) => bpf_link_tracepoint(fd, Some(tracepoint)),
+                _ => bpf_link_tracepoint(fd, None),
+            }
+        }
+    };
+    pins.pin_link(name, &link?)
 }
 
 /// Summarizes a load error in one sentence; the verifier log can have thousands of lines.

@@ -75,6 +75,11 @@ impl ContainerSpec {
         self.executor().is_some_and(|info| info.r#type() == v1::executor_info::Type::Default)
     }
 
+    /// Returns whether the container borrows any resource.
+    pub fn is_revocable(&self) -> bool {
+        self.resources.iter().any(|resource| resource.revocable)
+    }
+
     pub fn command(&self) -> Option<&v1::CommandInfo> {
         match &self.workload {
             Workload::Task(task) => task.command.as_ref(),

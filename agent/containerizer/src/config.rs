@@ -33,6 +33,8 @@ pub struct ContainerizerConfig {
     pub open_files: Option<(u64, u64)>,
     /// Name of the agent's cgroup in each hierarchy (`--cgroups-root`). Agents must not share it.
     pub cgroups_root: String,
+    /// True if the agent lends resources, and so needs a second root cgroup for revocable containers.
+    pub lends: bool,
     /// Comma-separated list of isolators (`--isolation`).
     pub isolation: String,
     pub isolation_options: IsolationOptions,
@@ -91,6 +93,7 @@ impl ContainerizerConfig {
             launcher: launcher.into(),
             open_files: None,
             cgroups_root: "mezzo".to_owned(),
+            lends: false,
             isolation: DEFAULT_ISOLATION.to_owned(),
             isolation_options: IsolationOptions::default(),
             accounts: AccountsOptions::default(),

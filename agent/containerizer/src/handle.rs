@@ -275,6 +275,30 @@ impl Containerizer {
         self.shared.isolators.usage(&container).ok()
     }
 
+    /// Returns the number of periods in which a container hit its CPU limit. Blocks briefly.
+    pub fn throttled_periods(&self, container: &ContainerId) -> Option<u64> {
+        let mut usage = Usage::default();
+        self.shared.containers.get(container)?.cgroup.read_cpu(&mut usage).ok()?;
+        Some(usage.cpu?.throttled_periods)
+    }
+
+    /// Starts or stops throttling all revocable containers.
+    pub fn throttle_revocable(&self, on: bool) {
+        if let Some(root) = self.shared.cgroups.revocable_root() {
+            root.throttle(on);
+        }
+    }
+
+    /// Returns the reason why eBPF cannot measure CPU time and run-queue delays, if it cannot. Waits until the
+    /// initialization of eBPF accounting has finished.
+    pub async fn scheduler_failure(&self) -> Option<String> {
+        self.shared.accounts.opened().await;
+        match self.shared.accounts.features().remove(&Feature::Scheduler)? {
+            Status::Off(reason) => Some(reason),
+            Status::On => None,
+        }
+    }
+
     /// Returns whether a launcher is believed to be connected.
     #[cfg(test)]
     pub(crate) fn has_launcher(&self) -> bool {
@@ -387,6 +411,7 @@ impl Containerizer {
     /// Stops supervising the containers. The containers and the launcher keep running. The agent's root cgroup stays
     /// locked until the last clone of this `Containerizer` is dropped.
     pub async fn stop(&self) {
+        self.throttle_revocable(false);
         self.shared.sandboxes.stop();
         self.shared.accounts.stop();
         let supervisors = self.supervisors.lock().unwrap_or_else(PoisonError::into_inner).take();

@@ -86,7 +86,13 @@ pub(crate) async fn launch(
             .emit(ContainerEvent::Attached { container: spec.container_id.clone(), networks })
             .await;
     }
-    let launch = Arc::new(ValidatedLaunch { request, images, network, parent });
+    let launch = Arc::new(ValidatedLaunch {
+        is_revocable: spec.is_revocable(),
+        request,
+        images,
+        network,
+        parent,
+    });
     admit_to_disks(&shared, &spec, &launch).await?;
 
     // Wait for the container's GPUs, which a container that is being destroyed may still hold.

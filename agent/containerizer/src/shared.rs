@@ -112,6 +112,7 @@ impl Shared {
         let cgroups = Cgroups::open(&mounts, &config.cgroups_root, &isolators.controllers())
             .map(Arc::new)
             .map_err(StartError::Cgroups)?;
+        cgroups.open_revocable_root(config.lends).map_err(StartError::Cgroups)?;
         let exits = config.runtime_dir.join(EXITS);
         for dir in [&config.work_dir, &exits] {
             fs::create_dir_all(dir)

@@ -37,6 +37,37 @@ pub struct Config {
     /// True if the agent listens on any free port (`--port=0`). A different port after a restart then does not count as
     /// a configuration change.
     pub any_port: bool,
+    pub lending: LendingConfig,
+}
+
+/// Settings for revocable resources and evictions.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct LendingConfig {
+    pub mode: Lend,
+    /// Maximum time between SIGTERM and SIGKILL for an evicted task.
+    pub eviction_grace: Duration,
+    /// Highest tolerated ratio of a regular container's run-queue delay to its CPU time. `None` tolerates any delay.
+    pub qos_max_delay: Option<f64>,
+}
+
+impl Default for LendingConfig {
+    fn default() -> Self {
+        LendingConfig {
+            mode: Lend::Off,
+            eviction_grace: DEFAULT_KILL_GRACE,
+            qos_max_delay: Some(0.25),
+        }
+    }
+}
+
+/// The resources that an agent lends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Lend {
+    Off,
+    /// The CPUs and memory that no regular container has requested.
+    Unallocated,
+    /// The same memory, and the CPU time that regular containers have not used in the last minute.
+    Unused,
 }
 
 /// Permitted changes to the configuration of a registered agent (Mesos' `--reconfiguration_policy`).
@@ -63,6 +94,7 @@ impl Config {
             backoff: Backoff::default(),
             reconfiguration_policy: ReconfigurationPolicy::default(),
             any_port: false,
+            lending: LendingConfig::default(),
         }
     }
 }

@@ -40,16 +40,17 @@ impl Core {
         let Some(framework) = self.frameworks.info(&framework_id).cloned() else { return };
         let agent_id = self.identity.id().cloned().unwrap_or_default().into();
         let spec = ContainerSpec {
-            container_id: id,
+            container_id: id.clone(),
             agent_id,
             framework_id,
             framework,
             executor_id,
             workload,
             user,
-            resources,
+            resources: resources.clone(),
         };
-        self.output.when_durable(|after| Effect::Launch { spec: Box::new(spec), after });
+        let launch = Effect::Launch { spec: Box::new(spec), after: self.output.position() };
+        self.lending.submit(&id, &resources, launch, &mut self.output);
     }
 
     pub(crate) fn container_record(&self, id: &ContainerId) -> Option<Change> {
@@ -113,7 +114,7 @@ impl Core {
     }
 
     /// Returns the task or executor that runs in the container, or `None` if that task or executor has ended.
-    fn live_owner(&self, id: &ContainerId) -> Option<ContainerOwner> {
+    pub(crate) fn live_owner(&self, id: &ContainerId) -> Option<ContainerOwner> {
         let owner = self.containers.owner(id)?;
         (owner.current_container(&self.tasks, &self.executors) == Some(id)).then(|| owner.clone())
     }
@@ -193,6 +194,7 @@ impl Core {
     }
 
     fn end_owner(&mut self, now: Now, id: &ContainerId, exit: CommandExit) {
+        self.lending.remove(id);
         match self.live_owner(id) {
             Some(ContainerOwner::Task(key)) => self.command_exited(now, &key, exit),
             Some(ContainerOwner::Executor(key)) => self.executor_exited(now, &key, exit),
@@ -201,8 +203,9 @@ impl Core {
     }
 
     fn end_unstarted_owner(&mut self, now: Now, id: &ContainerId, cause: &str) {
+        self.lending.remove(id);
         let failure = match self.containers.limitation(id) {
-            Some(limitation) => Failure::failed(limitation.reason, &limitation.message),
+            Some(limitation) => Failure::limited(limitation),
             None => Failure::failed(
                 Reason::ContainerLaunchFailed,
                 format!("Failed to launch container: {cause}"),

@@ -17,6 +17,7 @@ use crate::input::Input;
 use crate::link::Link;
 use crate::operations::Operations;
 use crate::output::Output;
+use crate::revocable::Lending;
 use crate::statistics::Statistics;
 use crate::tasks::Tasks;
 use crate::updates::Updates;
@@ -39,6 +40,7 @@ pub struct Core {
     pub(crate) orphans: Orphans,
     pub(crate) updates: Updates,
     pub(crate) operations: Operations,
+    pub(crate) lending: Lending,
     pub(crate) drain: DrainState,
     pub(crate) departure: Departure,
     /// The error message with which the agent rejects launches and operations while its disk is full; otherwise `None`.
@@ -70,6 +72,7 @@ impl Core {
             containers: Containers::default(),
             orphans: Orphans::default(),
             updates: Updates::new(config.backoff),
+            lending: Lending::new(&config.lending, operations.total()),
             operations,
             drain: DrainState::default(),
             departure: Departure::default(),
@@ -96,11 +99,13 @@ impl Core {
             Input::VolumesMade { operation, outcome } => {
                 self.volumes_made(now, operation, outcome);
             }
+            Input::CpuSampled(samples) => self.cpu_sampled(now, &samples),
             Input::DiskSpace { shortage } => self.disk_shortage = shortage,
             Input::PortOverloaded => self.overloaded_at = Some(now),
             Input::Leave => self.leave(now, None),
             Input::EndTasksAndLeave => self.end_tasks_and_leave(now),
         }
+        self.settle_lending(now);
         self.forward_updates();
     }
 
@@ -117,6 +122,8 @@ impl Core {
                 self.destroy_undrained_executors();
             }
         }
+        self.lending.handle_timeout(now, &mut self.output);
+        self.settle_lending(now);
         self.updates.handle_timeout(now);
         self.operations.handle_timeout(now);
         self.forward_updates();
@@ -129,7 +136,12 @@ impl Core {
 
     /// Returns the monotonic time, in nanoseconds, at which to call [`Self::handle_timeout`].
     pub fn poll_timeout(&self) -> Option<u64> {
-        earliest([self.next_deadline(), self.updates.next_retry(), self.operations.next_retry()])
+        earliest([
+            self.next_deadline(),
+            self.lending.next_deadline(),
+            self.updates.next_retry(),
+            self.operations.next_retry(),
+        ])
     }
 
     fn next_deadline(&self) -> Option<u64> {

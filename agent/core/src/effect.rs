@@ -97,6 +97,10 @@ pub enum Effect {
         volumes: Resources,
         after: Position,
     },
+    /// Reads the scheduler's counters of all containers. Answered by `CpuSampled`.
+    SampleCpu,
+    /// Starts or stops throttling all revocable containers.
+    Throttle(bool),
     View(ViewChange),
     /// The agent has left the cluster, and the process may exit. `reason` is set if the master shut the agent down.
     Left {
@@ -123,6 +127,8 @@ impl Effect {
             Effect::Persist(_)
             | Effect::CloseLink { .. }
             | Effect::Check { .. }
+            | Effect::SampleCpu
+            | Effect::Throttle(_)
             | Effect::View(_) => Position::NONE,
         }
     }

@@ -1,9 +1,13 @@
 //! Inputs that the I/O shell passes to the core.
 
+use std::collections::BTreeMap;
+
 use mezzo_agent_container::ContainerEvent;
 use mezzo_proto::internal::v1::MasterToAgent;
 use mezzo_proto::v1;
 use mezzo_types::{ContainerId, Uuid16};
+
+use crate::revocable::CpuSample;
 
 /// Id of a stream to a master; unique within the process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,6 +55,8 @@ pub enum Input {
         operation: Uuid16,
         outcome: Result<(), String>,
     },
+    /// The result of `SampleCpu`. Containers that cannot be measured are missing.
+    CpuSampled(BTreeMap<ContainerId, CpuSample>),
     /// Free disk space changed. While the disk is full, `shortage` is the message for rejected launches and operations.
     DiskSpace {
         shortage: Option<String>,

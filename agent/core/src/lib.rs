@@ -20,6 +20,7 @@
 //! | `history` | completed tasks |
 //! | `descriptions` | large descriptions, checkpointed once |
 //! | `operations` | reservations and volumes |
+//! | `revocable` | lending idle resources, and evictions |
 //! | `drain`, `departure` | draining, and leaving the cluster |
 //! | `output` | the queue of effects, and the positions of writes |
 //! | `recovery` | reconciling the checkpoint with the host at startup |
@@ -63,6 +64,7 @@ mod memory_budget;
 mod operations;
 mod output;
 mod recovery;
+mod revocable;
 mod statistics;
 mod tasks;
 mod time;
@@ -76,7 +78,8 @@ pub use crate::core::Core;
 pub use allocation::allocate;
 pub use config::{
     Config, DEFAULT_EXECUTOR_REGISTRATION_TIMEOUT, DEFAULT_EXECUTOR_REREGISTRATION_TIMEOUT,
-    DEFAULT_EXECUTOR_SHUTDOWN_GRACE, DEFAULT_KILL_GRACE, ReconfigurationPolicy,
+    DEFAULT_EXECUTOR_SHUTDOWN_GRACE, DEFAULT_KILL_GRACE, Lend, LendingConfig,
+    ReconfigurationPolicy,
 };
 pub use descriptions::DescriptionKey;
 pub use effect::{
@@ -89,4 +92,5 @@ pub use input::{ExecutorStreamId, Input, LinkId, RequestId};
 pub use invariants::Violation;
 pub use memory_budget::FrameworkBudget;
 pub use recovery::Checkpoint;
+pub use revocable::{Amount, CpuSample};
 pub use statistics::Statistics;

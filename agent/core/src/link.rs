@@ -132,6 +132,7 @@ impl Core {
             }
             Some(Message::RunTask(run)) => self.run_task(now, id, *run),
             Some(Message::RunTaskGroup(run)) => self.run_task_group(now, id, *run),
+            Some(Message::Preempt(request)) => self.preempt(now, request),
             Some(Message::KillTask(kill)) => self.kill_requested(now, kill),
             Some(Message::Acknowledge(acknowledge)) => self.acknowledge(now, acknowledge),
             Some(Message::UpdateFramework(update)) => {
@@ -155,7 +156,7 @@ impl Core {
             }
             // Ignore an unknown message type. A newer master sends such a message only if older agents may safely
             // ignore it.
-            Some(Message::Preempt(_)) | None => {}
+            None => {}
         }
     }
 

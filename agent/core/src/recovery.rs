@@ -90,6 +90,9 @@ impl Core {
                 core.operations.recover(now, record, startup, &core.identity, &mut core.output);
         }
 
+        if startup == Startup::Restart {
+            core.recover_lending(now, &checkpoint.containers, &checkpoint.tasks);
+        }
         for record in checkpoint.containers {
             core.recover_container(record, startup, observed);
         }
@@ -115,6 +118,7 @@ impl Core {
             core.recover_drain(now, record, startup);
         }
         core.destroy_orphans(observed);
+        core.settle_lending(now);
         Ok(core)
     }
 

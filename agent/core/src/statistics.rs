@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use mezzo_agent_container::{CheckKind, CheckOutcome};
 use mezzo_proto::v1::{OperationState, TaskState};
 
+use crate::revocable::Amount;
+
 /// Counters for `/metrics`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Statistics {
@@ -47,6 +49,14 @@ pub struct Statistics {
     pub checks_failed: u64,
     /// Number of health checks and general checks (`TaskInfo.check`) that the agent could not run.
     pub checks_unavailable: u64,
+    /// Containers evicted for any cause, and the evictions for quality of service among them.
+    pub evictions: u64,
+    pub qos_evictions: u64,
+    /// Number of times that the revocable containers were throttled.
+    pub qos_throttles: u64,
+    /// The current pool of revocable resources, and the amount that containers have borrowed.
+    pub pool: Amount,
+    pub borrowed: Amount,
 }
 
 impl Statistics {

@@ -135,6 +135,8 @@ impl Machine {
                     requests.push(DriverRequest::Registered(term.is_some()));
                 }
                 Effect::View(_) => {}
+                // Simulated containers use no CPU time.
+                Effect::SampleCpu | Effect::Throttle(_) => {}
                 // Simulated agents never start executors, so these effects need no action.
                 Effect::Update { .. }
                 | Effect::ExecutorAnswer { .. }

@@ -123,6 +123,8 @@ impl EventLoop {
                 tracing::info!(%volumes, "removing the data of destroyed persistent volumes");
                 self.agent.volumes.remove(volumes);
             }
+            Effect::SampleCpu => self.cpu_sampler.start(self.agent.containers.clone()),
+            Effect::Throttle(on) => self.agent.containers.throttle_revocable(on),
             Effect::View(change) => self.apply_view_change(change),
             Effect::Left { reason, .. } => self.left = Some(reason),
         }

@@ -106,6 +106,9 @@ pub const POINTS: &[Point] = &[
         "agent.forget.launcher",
         "the agent is about to tell the launcher to drop the container from its list",
     ),
+    // The agent: lending.
+    point("agent.revocable.throttled", "the revocable containers are throttled"),
+    point("agent.revocable.boosted", "the revocable containers have a normal priority for a kill"),
     // The launcher.
     point(
         "launcher.start.locked",

@@ -14,7 +14,6 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use clap::Parser;
-use mezzo_fault_points::POINTS;
 use mezzo_tests_load::Harness;
 
 use crate::schedule::Schedule;
@@ -47,7 +46,7 @@ fn inject_faults(testbed: &mut Testbed, seed: u64, kills: u32, verbose: bool) ->
     // Leave out this fault point. A master reaches it only while it creates a new cluster, so a restarted master never
     // does.
     let is_repeatable = |name: &&str| *name != "master.start.founded";
-    let points: Vec<_> = POINTS.iter().map(|point| point.name).filter(is_repeatable).collect();
+    let points: Vec<_> = testbed::fault_points().filter(is_repeatable).collect();
     for (number, step) in Schedule::new(seed, &points).enumerate() {
         if testbed.kills >= kills {
             break;

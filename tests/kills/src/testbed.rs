@@ -243,6 +243,12 @@ impl Testbed {
     pub fn unreached_fault_points(&self) -> Vec<&'static str> {
         let seen = std::fs::read_to_string(self.directory.path().join("seen")).unwrap_or_default();
         let seen: BTreeSet<&str> = seen.lines().collect();
-        POINTS.iter().map(|point| point.name).filter(|name| !seen.contains(name)).collect()
+        fault_points().filter(|name| !seen.contains(name)).collect()
     }
+}
+
+/// Returns the fault points that the load can reach. The load has no revocable tasks, because an eviction would look
+/// like a lost task; the end-to-end tests in `lending` kill the agent at those points.
+pub(crate) fn fault_points() -> impl Iterator<Item = &'static str> {
+    POINTS.iter().map(|point| point.name).filter(|name| !name.starts_with("agent.revocable."))
 }

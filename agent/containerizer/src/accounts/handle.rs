@@ -80,6 +80,7 @@ impl Accounts {
     pub(crate) fn new(options: AccountsOptions, cgroups: &Cgroups) -> Self {
         let pins = options.pins(cgroups.root());
         let settings = cgroups.unified_root().map(|root| Options {
+            second_root: cgroups.revocable_root().and_then(|root| Some(root.unified()?.to_owned())),
             delays: options.delays,
             capacity: options.capacity,
             daemon_ports: options.agent_port.into_iter().collect(),

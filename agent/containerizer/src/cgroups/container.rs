@@ -15,8 +15,8 @@ use tokio::io::Interest;
 
 use super::tree::CgroupDir;
 use super::{
-    CgroupError, Controller, CpuLimits, CpuQuota, MemoryLimits, OomReport, OomWatch, Usage,
-    Version, devices, files, limits, oom, usage,
+    CgroupError, Controller, CpuLimits, CpuQuota, MemoryLimits, OomReport, OomWatch,
+    REVOCABLE_SUFFIX, Usage, Version, devices, files, limits, oom, usage,
 };
 
 /// Maximum number of times that SIGKILL is sent to all processes of a cgroup. On cgroup v1, processes can fork while
@@ -49,6 +49,13 @@ impl ContainerCgroup {
 
     pub fn id(&self) -> &str {
         &self.id
+    }
+
+    /// Returns whether the cgroup is below the root of revocable containers.
+    pub fn is_revocable(&self) -> bool {
+        self.directories()
+            .filter_map(|dir| dir.parent()?.to_str())
+            .any(|root| root.ends_with(REVOCABLE_SUFFIX))
     }
 
     /// The container's directories, one per hierarchy.
@@ -130,7 +137,12 @@ impl ContainerCgroup {
     /// containers.
     pub fn total_shared_memory(&self) -> Result<u64, CgroupError> {
         let CgroupDir { dir, version, .. } = self.cgroup_dir(Controller::Memory)?;
-        usage::shared_memory(dir.parent().unwrap_or(dir), *version)
+        let parent = dir.parent().unwrap_or(dir).to_string_lossy();
+        let root = parent.strip_suffix(REVOCABLE_SUFFIX).unwrap_or(&parent);
+        // The second root exists only if the agent lends.
+        let revocable =
+            usage::shared_memory(format!("{root}{REVOCABLE_SUFFIX}").as_ref(), *version);
+        Ok(usage::shared_memory(root.as_ref(), *version)? + revocable.unwrap_or(0))
     }
 
     /// Sets `oom_score_adj` (at most 1000) for all processes. Higher scores are killed first when the machine runs out

@@ -10,7 +10,7 @@ use super::Controller;
 pub enum CgroupError {
     #[error(
         "cgroup root '{root}' is not usable: each '/'-separated part must have 1 to 255 characters, \
-         contain no control characters, and not be '.' or '..'"
+         contain no control characters, and not be '.' or '..'; the suffix '-revocable' is reserved"
     )]
     BadRoot { root: String },
     #[error(

@@ -7,6 +7,7 @@
 //!
 //! - [`CgroupMounts`] describes the machine's hierarchies, detected once at startup.
 //! - [`Cgroups`] is the agent's root in each hierarchy; it creates, finds and lists container groups.
+//! - [`RevocableRoot`] is a second root with the lowest CPU priority, if the agent lends.
 //! - [`ContainerCgroup`] sets one container's limits, reads its usage, kills its processes and removes its cgroups.
 //! - The v1 devices controller is used only if eBPF cannot control devices ([`Cgroups::guard_devices`]).
 //! - The I/O controller is used only for containers with I/O limits ([`Cgroups::limit_io`]).
@@ -16,7 +17,7 @@
 //! the rest: weight conversion, the v2 tree on hybrid machines, swap, out-of-memory events, killing and waiting.
 //!
 //! Rules that hold everywhere in this module: limits are in place, and read back, before any process enters;
-//! a group that was killed is never used again; nothing outside the agent's root is touched.
+//! a group that was killed is never used again; nothing outside the agent's roots is touched.
 
 mod block_io;
 mod container;
@@ -28,6 +29,7 @@ mod limits;
 mod mounts;
 mod oom;
 mod process_limit;
+mod revocable;
 mod tree;
 mod usage;
 
@@ -45,5 +47,6 @@ pub use limits::{
 pub use mounts::{CgroupMounts, Controller, DetectError, Hierarchy, Layout, Version};
 pub use oom::{OomReport, OomWatch};
 pub(crate) use process_limit::RefusedForks;
+pub use revocable::{REVOCABLE_SUFFIX, RevocableRoot};
 pub use tree::Cgroups;
 pub use usage::{CpuUsage, MemoryUsage, Usage};

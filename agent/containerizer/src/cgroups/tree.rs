@@ -13,14 +13,18 @@ use mezzo_types::IoLimits;
 use nix::fcntl::Flock;
 
 use super::{
-    CgroupError, CgroupMounts, ContainerCgroup, Controller, Hierarchy, Version, block_io, files,
-    limits,
+    CgroupError, CgroupMounts, ContainerCgroup, Controller, Hierarchy, REVOCABLE_SUFFIX,
+    RevocableRoot, Version, block_io, files, limits,
 };
 use crate::host::directory_lock::lock_directory;
 use crate::host::open_directory::create_traversable;
 
 /// Name of the launcher's cgroup, a sibling of the containers' cgroups.
 pub(super) const LAUNCHER: &str = "launcher";
+
+/// On cgroup v2, the root of revocable containers has its own process limit: that of the agent's root divided by this
+/// number. Both limits together leave a sixteenth of the machine's processes to the system.
+const REVOCABLE_PIDS_DIVISOR: u64 = 14;
 
 /// The directory of a cgroup in one hierarchy.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,6 +52,7 @@ struct Inner {
     devices_dir: OnceLock<CgroupDir>,
     /// The hierarchy with the I/O controller.
     io: Option<Hierarchy>,
+    revocable: OnceLock<RevocableRoot>,
     /// Lock on the root cgroup, held while this agent uses the root. The kernel releases the lock when the agent exits or
     /// is killed.
     _lock: Flock<File>,
@@ -56,6 +61,22 @@ struct Inner {
 impl Inner {
     fn cgroup_dirs(&self) -> impl Iterator<Item = &CgroupDir> {
         self.cgroup_dirs.iter().chain(self.devices_dir.get())
+    }
+
+    /// Iterates over the directories of both roots.
+    fn all_dirs(&self) -> impl Iterator<Item = &CgroupDir> {
+        self.cgroup_dirs()
+            .chain(self.revocable.get().into_iter().flat_map(|root| &root.cgroup_dirs))
+    }
+}
+
+impl CgroupDir {
+    /// Returns the root of revocable containers beside this root, if the hierarchy needs such a root.
+    fn revocable_sibling(&self) -> Option<CgroupDir> {
+        let mut sibling = self.clone();
+        sibling.dir.as_mut_os_string().push(REVOCABLE_SUFFIX);
+        (self.version == Version::V2 || self.controllers.contains(&Controller::Cpu))
+            .then_some(sibling)
     }
 }
 
@@ -77,7 +98,9 @@ impl Cgroups {
         let bad_part = |part: &&str| {
             matches!(*part, "." | "..") || part.len() > 255 || part.chars().any(char::is_control)
         };
-        if parts.is_empty() || parts.iter().any(bad_part) {
+        if parts.last().is_none_or(|last| last.ends_with(REVOCABLE_SUFFIX))
+            || parts.iter().any(bad_part)
+        {
             return Err(bad_root());
         }
 
@@ -123,7 +146,7 @@ impl Cgroups {
         if let Some(cgroup_dir) =
             cgroup_dirs.iter().find(|cgroup_dir| cgroup_dir.controllers.contains(&Controller::Pids))
         {
-            limit_all_pids(cgroup_dir)?;
+            limit_all_pids(cgroup_dir, 1)?;
         }
         let mut devices_hierarchies =
             mounts.hierarchies.iter().filter(|hierarchy| has_devices(hierarchy));
@@ -146,6 +169,7 @@ impl Cgroups {
                 .hierarchy_of(Controller::Blkio)
                 .or(mounts.hierarchy_of(Controller::Io))
                 .cloned(),
+            revocable: OnceLock::new(),
             _lock: lock,
         };
         let cgroups = Cgroups { inner: Arc::new(inner) };
@@ -173,10 +197,40 @@ impl Cgroups {
         Ok(true)
     }
 
+    /// Opens the root of revocable containers if the agent `lends`, or if its previous run left that root behind.
+    pub fn open_revocable_root(&self, lends: bool) -> Result<(), CgroupError> {
+        let siblings =
+            Vec::from_iter(self.inner.cgroup_dirs().filter_map(CgroupDir::revocable_sibling));
+        if !lends && !siblings.iter().any(|sibling| sibling.dir.is_dir()) {
+            return Ok(());
+        }
+        for sibling @ CgroupDir { dir, version, controllers } in &siblings {
+            create_traversable(dir)
+                .map_err(|source| CgroupError::Create { path: dir.clone(), source })?;
+            delegate(dir, *version, controllers)?;
+            if controllers.contains(&Controller::Pids) {
+                limit_all_pids(sibling, REVOCABLE_PIDS_DIVISOR)?;
+            }
+        }
+        let root = RevocableRoot::new(siblings)?;
+        self.inner.revocable.get_or_init(|| root);
+        Ok(())
+    }
+
+    pub fn revocable_root(&self) -> Option<&RevocableRoot> {
+        self.inner.revocable.get()
+    }
+
     /// Creates a container's cgroup in every hierarchy. The cgroup has no limits and no processes yet.
     pub fn create(&self, id: &str) -> Result<ContainerCgroup, CgroupError> {
+        self.create_as(id, false)
+    }
+
+    /// Like [`create`](Self::create), but uses the root of revocable containers if `is_revocable` is set.
+    pub fn create_as(&self, id: &str, is_revocable: bool) -> Result<ContainerCgroup, CgroupError> {
         check_name(id)?;
-        let group = self.group(id);
+        let group =
+            self.revocable_group(id).filter(|_| is_revocable).unwrap_or_else(|| self.group(id));
         for (index, cgroup_dir) in group.cgroup_dirs().iter().enumerate() {
             let created = fs::create_dir(&cgroup_dir.dir).map_err(|source| {
                 if source.kind() == io::ErrorKind::AlreadyExists {
@@ -215,7 +269,9 @@ impl Cgroups {
             return Ok(group);
         }
         let hierarchy = self.inner.io.as_ref().ok_or(CgroupError::NoIoController)?;
-        let parts = Vec::from_iter(self.inner.root.split('/'));
+        let is_beside = hierarchy.version == Version::V2 && group.is_revocable();
+        let root = format!("{}{}", self.inner.root, if is_beside { REVOCABLE_SUFFIX } else { "" });
+        let parts = Vec::from_iter(root.split('/'));
         let dir = open_cgroup_dir(hierarchy, &parts, vec![Controller::Io])?.dir.join(group.id());
         fs::create_dir_all(&dir)
             .map_err(|source| CgroupError::Create { path: dir.clone(), source })?;
@@ -246,14 +302,17 @@ impl Cgroups {
     /// cgroup.
     pub fn find(&self, id: &str) -> Result<Option<ContainerCgroup>, CgroupError> {
         check_name(id)?;
-        let group = self.with_blkio(self.group(id));
+        let mut roots = self.revocable_root().into_iter().flat_map(|root| &root.cgroup_dirs);
+        let group =
+            self.revocable_group(id).filter(|_| roots.any(|root| root.dir.join(id).is_dir()));
+        let group = self.with_blkio(group.unwrap_or_else(|| self.group(id)));
         Ok(group.cgroup_dirs().iter().any(|cgroup_dir| cgroup_dir.dir.is_dir()).then_some(group))
     }
 
     /// Returns the sorted ids of all containers that have a cgroup in any hierarchy.
     pub fn list(&self) -> Result<Vec<String>, CgroupError> {
         let mut ids = BTreeSet::new();
-        for cgroup_dir in self.inner.cgroup_dirs() {
+        for cgroup_dir in self.inner.all_dirs() {
             let read_error = |source| CgroupError::Read { path: cgroup_dir.dir.clone(), source };
             for entry in fs::read_dir(&cgroup_dir.dir).map_err(read_error)? {
                 let entry = entry.map_err(read_error)?;
@@ -308,10 +367,22 @@ impl Cgroups {
     /// Removes the root and the launcher's cgroup unless they are in use.
     pub fn remove_unused(&self) {
         let _ = self.blkio_root().map(fs::remove_dir);
-        for cgroup_dir in self.inner.cgroup_dirs() {
+        for cgroup_dir in self.inner.all_dirs() {
             let _ = fs::remove_dir(cgroup_dir.dir.join(LAUNCHER));
             let _ = fs::remove_dir(&cgroup_dir.dir);
         }
+    }
+
+    fn revocable_group(&self, id: &str) -> Option<ContainerCgroup> {
+        self.revocable_root()?;
+        let roots = self
+            .inner
+            .cgroup_dirs()
+            .map(|root| root.revocable_sibling().unwrap_or_else(|| root.clone()));
+        Some(ContainerCgroup::new(
+            id,
+            roots.map(|root| CgroupDir { dir: root.dir.join(id), ..root }).collect(),
+        ))
     }
 
     fn group(&self, id: &str) -> ContainerCgroup {
@@ -355,10 +426,10 @@ fn open_cgroup_dir(
 /// Sets `pids.max` on the agent's root cgroup, which limits the processes of all containers together. The launcher is
 /// in this cgroup too, so it cannot fork once the limit is reached. That is acceptable, because a new container could
 /// not fork either.
-fn limit_all_pids(root: &CgroupDir) -> Result<(), CgroupError> {
+fn limit_all_pids(root: &CgroupDir, divisor: u64) -> Result<(), CgroupError> {
     let sysctl = |name| files::read_number(&Path::new("/proc/sys/kernel").join(name));
     let limit = limits::total_pids_limit(sysctl("pid_max")?, sysctl("threads-max")?);
-    limits::set_pids(&root.dir, root.version, Some(limit))
+    limits::set_pids(&root.dir, root.version, Some(limit / divisor))
 }
 
 fn delegate(dir: &Path, version: Version, controllers: &[Controller]) -> Result<(), CgroupError> {

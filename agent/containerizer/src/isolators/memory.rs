@@ -80,7 +80,7 @@ impl Isolator for MemoryIsolator {
         plan: &mut IsolationPlan,
     ) -> Result<(), BoxError> {
         self.add(container);
-        if self.may_hold_leftovers(container) {
+        if container.cgroup.is_revocable() || self.may_hold_leftovers(container) {
             plan.process.oom_score_adj = OOM_SCORE_ADJ_MAX;
         }
         Ok(container.cgroup.set_memory(&Self::limits(&container.demand))?)
@@ -134,11 +134,12 @@ impl Isolator for MemoryIsolator {
         }
         let requested = demand.memory_bytes().max(MIN_MEMORY_BYTES);
         let exceeds_request = limits.hard_bytes.is_none_or(|limit| limit > requested);
-        let score = match (self.may_hold_leftovers(container), exceeds_request) {
-            (true, _) => OOM_SCORE_ADJ_MAX,
-            (false, true) => oom_score_adj(requested, machine_bytes()),
-            (false, false) => 0,
-        };
+        let score =
+            match (cgroup.is_revocable() || self.may_hold_leftovers(container), exceeds_request) {
+                (true, _) => OOM_SCORE_ADJ_MAX,
+                (false, true) => oom_score_adj(requested, machine_bytes()),
+                (false, false) => 0,
+            };
         set_oom_score(cgroup, score);
         Ok(())
     }

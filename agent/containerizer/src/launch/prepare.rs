@@ -45,6 +45,7 @@ pub(super) struct ValidatedLaunch {
     /// `None` on the host's network.
     pub(super) network: Option<OwnNetwork>,
     pub(super) parent: Option<Parent>,
+    pub(super) is_revocable: bool,
 }
 
 impl ValidatedLaunch {

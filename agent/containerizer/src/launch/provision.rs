@@ -51,7 +51,7 @@ impl ProvisionJob {
         task::spawn_blocking(move || {
             // Ignore failed sends: if the agent is stopping, the launch no longer waits for the results.
             if let Some((cgroups, cgroup_sender)) = cgroups.zip(cgroup_sender) {
-                let cgroup = cgroups.create(id.as_str());
+                let cgroup = cgroups.create_as(id.as_str(), launch.is_revocable);
                 let _ =
                     cgroup_sender.send(cgroup.map_err(LaunchError::at_stage(LaunchStage::Isolate)));
             }

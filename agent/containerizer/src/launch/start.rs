@@ -125,7 +125,10 @@ pub(super) async fn isolate(
     // Decide between eBPF and cgroup v1 for device access control before creating the container's cgroup. If cgroup v1
     // is chosen, the cgroup must also be created in the v1 devices hierarchy.
     services.device_access.guard_for(&plan.grant.devices);
-    let cgroup = cgroup.map_or_else(|| services.cgroups.create(spec.container_id.as_str()), Ok);
+    let cgroup = cgroup.map_or_else(
+        || services.cgroups.create_as(spec.container_id.as_str(), spec.is_revocable()),
+        Ok,
+    );
     let cgroup = cgroup.and_then(|cgroup| services.cgroups.limit_io(cgroup, &demand.io));
     let container = services.containers.insert(Container {
         id: spec.container_id.clone(),

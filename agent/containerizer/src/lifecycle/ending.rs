@@ -71,7 +71,13 @@ impl ContainerTask {
         self.limitation_reported = true;
         self.shared.pods.remove(&self.id);
         self.checks.shutdown().await;
-        self.kill().await;
+        let cgroups = self.shared.cgroups.clone();
+        let may_starve = self.may_be_running()
+            && self.container().is_some_and(|container| container.cgroup.is_revocable());
+        match cgroups.revocable_root().filter(|_| may_starve) {
+            Some(root) => Box::pin(root.boosted(self.kill())).await,
+            None => self.kill().await,
+        }
         destroy::destroy(&self.shared, &self.id).await;
         self.shared.sandboxes.mark_ended(&self.id).await;
         // Remove the container's mailbox before emitting `Destroyed`, so that the receiver of the event can launch a

@@ -53,6 +53,10 @@ impl Containers {
         self.by_id.contains_key(id)
     }
 
+    pub(crate) fn is_destroying(&self, id: &ContainerId) -> bool {
+        self.by_id.get(id).is_some_and(|container| container.destroying)
+    }
+
     pub(crate) fn owner(&self, id: &ContainerId) -> Option<&ContainerOwner> {
         Some(&self.by_id.get(id)?.owner)
     }
@@ -110,7 +114,7 @@ impl Containers {
         self.by_id.get(id)?.limitation.as_ref().or_else(|| self.outermost(id)?.limitation.as_ref())
     }
 
-    pub(super) fn set_limitation(&mut self, id: &ContainerId, limitation: Limitation) {
+    pub(crate) fn set_limitation(&mut self, id: &ContainerId, limitation: Limitation) {
         if let Some(container) = self.by_id.get_mut(id) {
             container.limitation = Some(limitation);
         }

@@ -57,14 +57,14 @@ impl Core {
         let Some(executor) = self.executors.get(key) else { return };
         let (container, resources) = (executor.container().clone(), executor.resources().clone());
         self.persist_container(&container);
-        let executor_key = key.clone();
-        self.output.when_durable(|after| Effect::Update {
-            container,
-            executor: executor_key,
-            resources,
+        let update = Effect::Update {
+            container: container.clone(),
+            executor: key.clone(),
+            resources: resources.clone(),
             resize_seq,
-            after,
-        });
+            after: self.output.position(),
+        };
+        self.lending.submit(&container, &resources, update, &mut self.output);
     }
 
     pub(crate) fn executor_resized(

@@ -115,8 +115,12 @@ impl Core {
             return self.output.persist(vec![self.identity.last_launch_record()]);
         }
         self.statistics.launches += ids.len() as u64;
-        let target =
-            self.validate_launch(&launch, &tasks).and_then(|()| self.choose_target(&key, &launch));
+        let target = self
+            .validate_launch(&launch, &tasks)
+            .and_then(|()| self.choose_target(&key, &launch))
+            .and_then(|target| {
+                self.admit_to_executor(now, &key, &launch.executor, &tasks).map(|()| target)
+            });
         let tasks: Vec<_> = tasks.into_iter().map(|task| launch.new_task(task)).collect();
         let bytes = tasks.iter().map(|(_, task)| task.bytes()).sum();
         let batch = Batch { tasks: ids.clone(), group: launch.group };

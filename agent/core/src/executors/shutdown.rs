@@ -66,11 +66,19 @@ impl Core {
     /// Shuts executors down because their framework was removed or the agent is leaving. Their grace period is capped
     /// at the agent's default, even if a shutdown is already in progress.
     pub(crate) fn shut_down_executors(&mut self, now: Now, include: impl Fn(&ExecutorKey) -> bool) {
-        let latest_ns = now.plus(self.config.executor_shutdown_grace);
         for key in self.executors.keys().into_iter().filter(include) {
-            self.shut_down_executor(now, &key);
-            self.executors.update(&key, |executor| executor.limit_deadline(latest_ns));
+            self.shut_down_executor_within(now, &key, self.config.executor_shutdown_grace);
         }
+    }
+
+    pub(crate) fn shut_down_executor_within(
+        &mut self,
+        now: Now,
+        key: &ExecutorKey,
+        grace: Duration,
+    ) {
+        self.shut_down_executor(now, key);
+        self.executors.update(key, |executor| executor.limit_deadline(now.plus(grace)));
     }
 
     /// Shuts an executor down if the agent is draining and the executor has no live tasks. The grace period is capped

@@ -98,6 +98,14 @@ impl Core {
         if reported.network_infos.is_empty() {
             reported.network_infos = container.network_infos;
         }
+        // An evicted executor sees an ordinary SHUTDOWN, so it cannot know the reason.
+        if matches!(status.state(), TaskState::TaskKilled | TaskState::TaskFailed)
+            && let Some(evicted) = self.evicted_status(now, key)
+        {
+            status.state = evicted.state;
+            status.reason = evicted.reason;
+            status.message = evicted.message;
+        }
         let cause = self.tasks.get(key).and_then(Task::kill_cause);
         if cause == Some(KillCause::Draining)
             && matches!(status.state(), TaskState::TaskKilling | TaskState::TaskKilled)

@@ -19,7 +19,7 @@ pub(super) struct Dependencies {
     pub(super) usage: ResourceUse,
 }
 
-/// The use that a message makes of *plain* resources, which are neither dynamically reserved nor volumes.
+/// The use that a message makes of *plain* resources, which are not dynamically reserved, volumes or revocable.
 #[derive(Debug)]
 pub(super) enum ResourceUse {
     None,
@@ -46,6 +46,7 @@ impl Dependencies {
             Some(Message::ApplyOperation(apply)) => {
                 Self::of_operation(id(&apply.framework_id), apply.info.as_ref())
             }
+            Some(Message::Preempt(preempt)) => Self::new(id(&preempt.framework_id)),
             Some(Message::KillTask(kill)) => Self::new(id(&kill.framework_id)),
             Some(Message::ExecutorMessage(message)) => Self::new(id(&message.framework_id)),
             Some(Message::ShutdownExecutor(shutdown)) => Self::new(id(&shutdown.framework_id)),
@@ -96,7 +97,7 @@ fn parse_unallocated(resources: &[v1::Resource]) -> Resources {
 }
 
 fn filter_plain(resources: &Resources) -> Resources {
-    resources.filter(|resource| !resource.is_made_by_operation())
+    resources.filter(|resource| !resource.is_made_by_operation() && !resource.revocable)
 }
 
 fn roles_of(resources: &Resources) -> impl Iterator<Item = String> {

@@ -64,6 +64,7 @@ impl Core {
             task_digest: digest.map(|digest| digest.as_bytes().to_vec().into()).unwrap_or_default(),
             reports_ended_frameworks: true,
             lists_completed_tasks: true,
+            supports_preemption: true,
             resizes_tasks: true,
             ..self.identity.registration()
         };
@@ -102,6 +103,7 @@ impl Core {
             for exited in self.link.take_held_exits() {
                 self.output.send(id, agent_to_master::Message::ExecutorExited(exited));
             }
+            self.lending.registered();
             self.updates.resume(now);
             self.operations.resume_updates(now);
         } else {

@@ -58,7 +58,9 @@ impl Core {
             return self.output.persist(changes);
         }
         self.statistics.launches += 1;
-        let validated = self.validate_command(&key.1, &received.info, &framework);
+        let validated = self
+            .validate_command(&key.1, &received.info, &framework)
+            .and_then(|valid| self.lending.admit(now, &valid.1).map(|()| valid));
         // Only an executor can read `TaskInfo.data`, so a command task does not need it.
         received.drop_data();
         let mut task = Task::new(received, None);

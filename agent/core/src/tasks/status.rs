@@ -29,6 +29,14 @@ impl Failure {
         Failure { state: TaskState::TaskFailed, reason, message: message.into() }
     }
 
+    /// Creates the failure of a task whose container exceeded a limit or was evicted.
+    pub(crate) fn limited(Limitation { reason, message, .. }: &Limitation) -> Self {
+        match reason {
+            Reason::ContainerPreempted => Failure::gone(*reason, message),
+            _ => Failure::failed(*reason, message),
+        }
+    }
+
     /// Creates a `TASK_KILLED`.
     pub(crate) fn killed(reason: Reason, message: impl Into<String>) -> Self {
         Failure { state: TaskState::TaskKilled, reason, message: message.into() }
@@ -118,14 +126,18 @@ impl Core {
         key: &TaskKey,
         limitation: &Limitation,
     ) -> v1::TaskStatus {
-        let Limitation { reason, message, resources } = limitation;
+        let Limitation { reason, resources, .. } = limitation;
         v1::TaskStatus {
-            limitation: Some(v1::TaskResourceLimitation { resources: resources.clone() }),
-            ..self.agent_status(now, key, TaskState::TaskFailed, *reason, message)
+            limitation: (*reason != Reason::ContainerPreempted)
+                .then(|| v1::TaskResourceLimitation { resources: resources.clone() }),
+            ..self.failure_status(now, key, &Failure::limited(limitation))
         }
     }
 
     pub(crate) fn killed_during_launch(&self, now: Now, key: &TaskKey) -> v1::TaskStatus {
+        if let Some(status) = self.evicted_status(now, key) {
+            return status;
+        }
         let cause = self.tasks.get(key).and_then(Task::kill_cause);
         let (state, reason) = match cause {
             Some(KillCause::Draining) => (self.drained_state(&key.0), Reason::AgentDraining),

@@ -405,6 +405,8 @@ fn effect_line(effect: &Effect) -> Option<String> {
         Effect::CloseExecutor { stream, reason, after } => {
             format!("close executor {}: {reason} after {after}", stream.0)
         }
+        Effect::SampleCpu => "sample".to_owned(),
+        Effect::Throttle(on) => format!("throttle {on}"),
         Effect::View(_) => return None,
     })
 }
