@@ -7,7 +7,7 @@ use mezzo_agent_container::{
     CommandExit, ContainerEvent, ContainerSpec, LaunchStage, ObservedState,
 };
 use mezzo_agent_core::{
-    Change, Config, Core, Effect, Input, LinkId, ReconfigurationPolicy, ViewChange,
+    Change, Config, Core, Effect, Input, LendingConfig, LinkId, ReconfigurationPolicy, ViewChange,
 };
 use mezzo_proto::internal::v1::master_to_agent::Message as ToAgent;
 use mezzo_proto::internal::v1::{AgentToMaster, MasterToAgent};
@@ -47,6 +47,7 @@ pub(crate) struct Agent {
     pub(crate) host: Host,
     pub(crate) rng: Rng,
     pub(crate) info: v1::AgentInfo,
+    pub(crate) lending: LendingConfig,
     /// The agent cannot reach the master before this time.
     pub(crate) unreachable_until: u64,
     /// If true, the next write to the disk fails.
@@ -112,6 +113,7 @@ impl World {
         }
         let config = Config {
             reconfiguration_policy: ReconfigurationPolicy::Additive,
+            lending: agent.lending,
             ..Config::new(agent.info.clone(), "sim", &boot_id, &format!("10.0.0.{}", number + 1))
         };
         let now = Now { mono_ns: 0, unix_ns: EPOCH_NS + self.now_ns as i64 };
@@ -302,9 +304,7 @@ impl World {
                         batch.push(change);
                     }
                 }
-                effect => process
-                    .outbox
-                    .push(required_position(&effect), Action::Effect(Box::new(effect))),
+                effect => process.outbox.push(effect.after(), Action::Effect(Box::new(effect))),
             }
         }
         if let Some((batch, sync)) = process.unwritten.take_if(|_| !process.outbox.is_writing()) {
@@ -415,7 +415,11 @@ impl World {
             Effect::View(ViewChange::Registered(Some(term))) => {
                 self.monitor.observe(&Fact::Registered { agent: number, term });
             }
-            Effect::View(_) => {}
+            Effect::SampleCpu => {
+                let starts = self.agents[number].starts;
+                self.queue.push(self.now_ns + MS, SimEvent::CpuSampled { agent: number, starts });
+            }
+            Effect::View(_) | Effect::Throttle(_) => {}
             // Ignore the effect, because simulated tasks define no health checks or other checks.
             Effect::Check { .. } => {}
             // Ignore the effects that concern custom executors, which simulated frameworks do not launch.
@@ -449,6 +453,7 @@ impl World {
             is_pod: spec.is_pod(),
             command: Command::Requested,
             pid: 0,
+            cpu: Default::default(),
             got_early_sigterm: false,
             exceeded_memory_limit: false,
             destroyed: false,
@@ -538,6 +543,7 @@ impl World {
         let (task, behaviour) = (container.key.1.clone(), container.behaviour);
         let terminated_early = container.got_early_sigterm && behaviour.exits_on_sigterm;
         let boot = agent.boots;
+        self.observe_load(number);
         self.write_to_volumes(number, &resources);
         if terminated_early {
             let end_event =
@@ -616,25 +622,4 @@ impl World {
 
 fn short_id(id: &ContainerId) -> &str {
     id.as_str().rsplit('.').next().and_then(|own| own.get(..6)).unwrap_or_default()
-}
-
-/// Returns the sequence number of the last store write that `effect` depends on. The effect may run only once that
-/// write is durable. The real agent's event loop applies the same rule.
-fn required_position(effect: &Effect) -> Position {
-    match effect {
-        Effect::Send { after, .. }
-        | Effect::Launch { after, .. }
-        | Effect::Update { after, .. }
-        | Effect::ExecutorAnswer { after, .. }
-        | Effect::ExecutorEvent { after, .. }
-        | Effect::CloseExecutor { after, .. }
-        | Effect::Signal { after, .. }
-        | Effect::Destroy { after, .. }
-        | Effect::MakeVolumes { after, .. }
-        | Effect::RemoveVolumes { after, .. }
-        | Effect::Left { after, .. } => *after,
-        Effect::Persist(_) | Effect::CloseLink { .. } | Effect::Check { .. } | Effect::View(_) => {
-            Position::NONE
-        }
-    }
 }

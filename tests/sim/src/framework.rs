@@ -17,6 +17,7 @@ use mezzo_proto::v1::task_status::Reason;
 use mezzo_types::{FrameworkId, is_terminal};
 
 use crate::describe;
+use crate::evictions::Strategy;
 use crate::fact::Fact;
 use crate::network::{Client, ConnId, End};
 use crate::rng::Rng;
@@ -73,6 +74,7 @@ pub(crate) struct KnownTask {
 
 pub(crate) struct Framework {
     pub(crate) profile: Profile,
+    pub(crate) strategy: Strategy,
     pub(crate) partition_aware: bool,
     pub(crate) role: &'static str,
     pub(crate) failover_s: f64,
@@ -124,6 +126,7 @@ impl Framework {
             role,
             failover_s,
             rng,
+            strategy: Strategy::Regular,
             id: None,
             stream: None,
             subscribed: false,
@@ -162,9 +165,13 @@ impl Framework {
             id: self.id.as_ref().map(Into::into),
             roles: vec![self.role.to_owned()],
             failover_timeout: Some(self.failover_s),
+            offer_filters: self.offer_filters(),
             capabilities: capabilities
                 .into_iter()
                 .chain(partition_aware)
+                .chain(
+                    (self.strategy == Strategy::Borrow).then_some(Capability::RevocableResources),
+                )
                 .map(|kind| v1::framework_info::Capability { r#type: Some(kind as i32) })
                 .collect(),
             ..v1::FrameworkInfo::default()

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use mezzo_agent_container::{CommandExit, ObservedState};
+use mezzo_agent_core::CpuSample;
 use mezzo_proto::v1;
 use mezzo_types::{ContainerId, Resources};
 
@@ -61,6 +62,7 @@ pub(crate) struct Container {
     pub(crate) is_pod: bool,
     pub(crate) command: Command,
     pub(crate) pid: i32,
+    pub(crate) cpu: CpuSample,
     /// SIGTERM arrived before the command had started.
     pub(crate) got_early_sigterm: bool,
     pub(crate) exceeded_memory_limit: bool,

@@ -58,6 +58,7 @@ fn agent(rng: &mut Rng, number: u64) -> Agent {
         host: Host::default(),
         rng: rng.fork(100 + number),
         info,
+        lending: Default::default(),
         unreachable_until: 0,
         disk_fails: false,
         disk_full: false,

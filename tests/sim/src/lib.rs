@@ -27,6 +27,7 @@ mod agent;
 #[path = "../../../agent/src/event_loop/outbox.rs"]
 mod agent_outbox;
 mod describe;
+mod evictions;
 pub mod fact;
 mod faults;
 mod framework;

@@ -4,7 +4,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
-use mezzo_master_allocator::{AllocatorConfig, HierarchicalAllocator};
+use mezzo_master_allocator::HierarchicalAllocator;
 use mezzo_master_core::{Config, Effect, Input, LinkId, Master, RateLimit, RequestId, StreamId};
 use mezzo_proto::internal::v1::MasterToAgent;
 use mezzo_proto::v1;
@@ -81,7 +81,7 @@ impl World {
         self.note(format_args!("master {number} leads in term {term}"));
         let registry = &self.log.registry;
         self.monitor.observe(&Fact::BecameLeader { master: number, term, registry });
-        let allocator = Box::new(HierarchicalAllocator::new(AllocatorConfig::default()));
+        let allocator = Box::new(HierarchicalAllocator::new(self.allocator_config.clone()));
         let now = Now { mono_ns: 0, unix_ns: EPOCH_NS + self.now_ns as i64 };
         let core = Master::recover(self.master_config.clone(), term, registry, allocator, now);
         let process = MasterProcess {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Arguments;
 
 use mezzo_agent_container::CommandExit;
+use mezzo_master_allocator::AllocatorConfig;
 use mezzo_master_core::{Config, Input, LinkId, StreamId};
 use mezzo_proto::internal::v1::{AgentToMaster, MasterToAgent};
 use mezzo_proto::v1::scheduler::{Call, Event};
@@ -46,6 +47,10 @@ pub(crate) enum SimEvent {
         agent: usize,
     },
     WakeAgent {
+        agent: usize,
+        starts: u64,
+    },
+    CpuSampled {
         agent: usize,
         starts: u64,
     },
@@ -149,6 +154,7 @@ pub struct World {
     pub(crate) network: Network,
     pub(crate) log: Log,
     pub(crate) master_config: Config,
+    pub(crate) allocator_config: AllocatorConfig,
     pub(crate) masters: BTreeMap<usize, MasterProcess>,
     pub(crate) masters_started: usize,
     /// The current leader, if it is running.
@@ -179,6 +185,7 @@ impl World {
             network: Network::new(rng.fork(1)),
             log: Log::new(rng.fork(2)),
             master_config: crate::master::config(&mut rng.fork(3)),
+            allocator_config: AllocatorConfig::default(),
             masters: BTreeMap::new(),
             masters_started: 0,
             leader: None,
@@ -191,6 +198,9 @@ impl World {
             settling: false,
             declines_until: 0,
         };
+        if seed % 3 == 2 {
+            world.enable_evictions(&mut rng.fork(5));
+        }
         world.queue.push(0, SimEvent::StartMaster);
         for agent in 0..world.agents.len() {
             let at = rng.skewed(MS, 3_000 * MS);
@@ -237,6 +247,7 @@ impl World {
             SimEvent::Synced { agent, starts, batch, position } => {
                 self.agent_synced(agent, starts, batch, position);
             }
+            SimEvent::CpuSampled { agent, starts } => self.sample_cpu(agent, starts),
             SimEvent::Flush { agent, boot } => self.flush_agent(agent, boot),
             SimEvent::Dial { agent, starts } => self.dial(agent, starts),
             SimEvent::ToMaster { conn, message } => self.master_receives(conn, message),

@@ -196,6 +196,8 @@ impl World {
         let Some(offer) = framework.offers.remove(&id) else { return };
         let mut unused = offer.resources.clone();
         let mut operations = framework.random_operations(&mut unused);
+        // Tasks take the first resources that fit.
+        unused.sort_by_key(|resource| resource.revocable.is_none());
         let mut tasks = Vec::new();
         for _ in 0..framework.rng.between(1, 4) {
             if framework.next_task >= TASKS_MAX {

@@ -16,7 +16,14 @@ impl Framework {
     ) -> Option<v1::offer::Operation> {
         let unused = Resources::from_proto(unused).ok()?.unallocated();
         let candidates = ["cpus:0.1;mem:32;disk:1", "cpus:0.1;mem:32;disk(prod):1"];
-        let mut candidates = candidates.iter().filter_map(|text| Resources::parse(text, "*").ok());
+        let candidates = candidates.iter().filter_map(|text| Resources::parse(text, "*").ok());
+        let borrows = tasks
+            .iter()
+            .flat_map(|task| &task.resources)
+            .any(|resource| resource.revocable.is_some());
+        let mut candidates = candidates.map(|resources| {
+            resources.map(|resource| resource.revocable = borrows && resource.name != "disk")
+        });
         let resources = candidates.find(|resources| unused.contains(resources))?;
         if tasks.is_empty() || !self.rng.chance(40) {
             return None;

@@ -28,7 +28,8 @@ impl LimitsEnforced {
             self.running.get(&agent).into_iter().flat_map(|containers| containers.values())
         {
             if !self.completed_frameworks.contains(&key.0) {
-                used += &resources.unallocated();
+                // Revocable CPUs may be oversubscribed, and `memory-fits` checks revocable memory.
+                used += &resources.non_revocable().unallocated();
             }
         }
         let total = self.totals.get(&agent).cloned().unwrap_or_default();

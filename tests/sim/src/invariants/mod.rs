@@ -5,7 +5,9 @@
 
 mod bounded;
 pub mod deterministic;
+mod eviction_allowed;
 mod limits_enforced;
+mod memory_fits;
 mod no_double_offer;
 mod no_task_lost;
 mod no_volume_lost;
@@ -62,6 +64,8 @@ impl Default for Monitor {
             Box::<no_volume_lost::NoVolumeLost>::default(),
             Box::<limits_enforced::LimitsEnforced>::default(),
             Box::<bounded::Bounded>::default(),
+            Box::<eviction_allowed::EvictionAllowed>::default(),
+            Box::<memory_fits::MemoryFits>::default(),
         ];
         Monitor { invariants, failure: None }
     }

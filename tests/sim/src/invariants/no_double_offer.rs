@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use mezzo_master_core::ViewChange;
 use mezzo_proto::v1;
-use mezzo_types::{Resources, is_terminal};
+use mezzo_types::{Resource, Resources, is_terminal};
 use prost::Message;
 
 use super::Invariant;
@@ -47,18 +47,23 @@ impl Allocations {
         sum
     }
 
-    fn check(&self, agent: &str) -> Result<(), String> {
-        let offered = self.offered(agent);
+    /// Checks the agent after a new offer. A pool may shrink, so revocable resources count only if they are in that offer.
+    fn check(&self, agent: &str, new_offer: &Resources) -> Result<(), String> {
+        let counts =
+            |resource: &Resource| !resource.revocable || new_offer.find_alike(resource).is_some();
+        let offered = self.offered(agent).filter(counts);
         let mut claimed = offered.clone();
         for claim in self.tasks.values().filter(|claim| claim.agent == agent) {
-            claimed += &claim.resources;
+            claimed += &claim.resources.filter(counts);
         }
         let total = self.totals.get(agent).cloned().unwrap_or_default();
         // `claimed` is the offered plus the allocated resources. It can include a reservation that `total` lacks: a
         // task that was launched on a failed RESERVE holds that reservation until the agent rejects the task. So
         // compare `claimed` by quantity only. The offered resources must be part of `total` including their
         // reservations.
-        let amounts_fit = total.quantities().contains(&claimed.quantities());
+        let amounts_fit =
+            total.non_revocable().quantities().contains(&claimed.non_revocable().quantities())
+                && total.contains(&claimed.revocable());
         if total.contains(&claimed) || amounts_fit && total.contains(&offered) {
             return Ok(());
         }
@@ -81,9 +86,9 @@ impl Allocations {
                 let offer = v1::Offer::decode(added.encoded.clone()).map_err(|e| e.to_string())?;
                 let agent = offer.agent_id.value.clone();
                 let resources = unallocated(&offer.resources);
-                let claim = Claim { agent: agent.clone(), resources };
+                let claim = Claim { agent: agent.clone(), resources: resources.clone() };
                 self.offers.insert(offer.id.value.clone(), claim);
-                self.check(&agent)?;
+                self.check(&agent, &resources)?;
             }
             ViewChange::OfferRemoved(id) => {
                 self.offers.remove(id.as_str());
@@ -147,14 +152,13 @@ impl Invariant for NoDoubleOffer {
                     framework.subscribed && !eligible.is_empty()
                 })
             });
-            // Resources may stay unoffered if they are below the minimum size of an offer: 0.01 CPUs or 32 MB.
+            // Resources may stay unoffered if they are below the minimum size of an offer.
             let unoffered = offerable.without(&offered);
-            let is_worth_offering =
-                world.frameworks.iter().filter(|framework| framework.subscribed).any(|f| {
-                    let unoffered = unoffered.eligible_for(f.role);
-                    unoffered.cpus().thousandths() >= 10
-                        || unoffered.mem_mb().thousandths() >= 32_000
-                });
+            let is_worth_offering = world
+                .frameworks
+                .iter()
+                .filter(|framework| framework.subscribed)
+                .any(|f| f.would_be_offered(&unoffered));
             if is_worth_offering {
                 return Err(format!("only {offered} of {offerable} is offered on agent {id}"));
             }

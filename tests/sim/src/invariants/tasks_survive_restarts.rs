@@ -1,7 +1,7 @@
 //! `tasks-survive-restarts`: tasks keep running when agent, launcher, master or framework crash and restart.
 //!
 //! An agent may only signal or destroy a running command for an external reason: a kill request, the removal of the
-//! framework, an exceeded resource or time limit, the failure of a task of the same group, or the agent leaving the
+//! framework, an exceeded resource or time limit, an eviction, the failure of a task of the same group, or the agent leaving the
 //! cluster. A pod must outlive its tasks.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -81,6 +81,12 @@ impl Invariant for TasksSurviveRestarts {
                 }
                 self.shutdown_sent.insert((*agent, id));
             }
+            // `eviction-allowed` checks the reason of an eviction.
+            Fact::Recorded { agent, change: Change::PutContainer(record) }
+                if super::eviction_allowed::is_evicted(record) =>
+            {
+                self.exceeded_limit.insert((*agent, record.container_id.as_str().into()));
+            }
             Fact::MemoryLimitExceeded { agent, container } => {
                 self.exceeded_limit.insert((*agent, (*container).clone()));
             }
@@ -110,12 +116,14 @@ impl Invariant for TasksSurviveRestarts {
                 self.groups.insert(container, group);
             }
             Fact::StopsContainer { agent, container, key, .. }
-                if let Some(tasks) = self.pods.get(*container) =>
+                if let Some(tasks) = self.pods.get(*container)
+                    && !tasks.is_empty()
+                    && !self.leaving.contains(agent) =>
             {
-                if !tasks.is_empty() && !self.leaving.contains(agent) {
-                    return Err(format!("agent {agent} destroys pod {key:?} before its tasks"));
-                }
+                return Err(format!("agent {agent} destroys pod {key:?} before its tasks"));
             }
+            // A pod without tasks needs no other reason to end.
+            Fact::StopsContainer { container, .. } if self.pods.contains_key(*container) => {}
             Fact::AgentLeaves { agent } => {
                 self.leaving.insert(*agent);
             }

@@ -49,6 +49,9 @@ found! {
     agent_launches_unwritten: AgentLaunchesBeforeCheckpoint,
     agent_removes_early: AgentRemovesEarly,
     agent_ignores_reboots: AgentIgnoresReboots,
+    allocator_preempts_any_role: AllocatorPreemptsAnyRole,
+    agent_evicts_regular_tasks: AgentEvictsRegularTasks,
+    agent_launches_before_eviction: AgentLaunchesBeforeEviction,
     updates_out_of_order: UpdatesOutOfOrder,
     updates_not_resent: UpdatesNotResent,
 }

@@ -56,6 +56,7 @@ fn runs_cover_expected_faults_and_outcomes() {
         "Refused",
         "Unregister",
         "RESCIND",
+        "RevocableTotal",
         "OPERATION_FINISHED",
         "OPERATION_FAILED",
         "GONE_BY_OPERATOR",
