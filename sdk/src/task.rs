@@ -39,6 +39,8 @@ pub struct Task {
     health_check: Option<HealthCheck>,
     check: Option<Check>,
     image: Option<Image>,
+    terminal: Option<v1::TtyInfo>,
+    open_stdin: bool,
     network: NetworkSettings,
     /// Volumes to mount. Each file added with `secret_file` is a volume too.
     volumes: Vec<v1::Volume>,
@@ -65,6 +67,8 @@ impl Task {
             health_check: None,
             check: None,
             image: None,
+            terminal: None,
+            open_stdin: false,
             network: NetworkSettings::default(),
             volumes: Vec::new(),
             resources: Vec::new(),
@@ -163,6 +167,18 @@ impl Task {
     /// image's own command.
     pub fn image(mut self, image: Image) -> Self {
         self.image = Some(image);
+        self
+    }
+
+    /// Runs the task in a terminal. A [session](crate::Agent::session) can attach to it. All output goes to `stdout`.
+    pub fn terminal(mut self, size: v1::tty_info::WindowSize) -> Self {
+        self.terminal = Some(v1::TtyInfo { window_size: Some(size) });
+        self
+    }
+
+    /// Keeps standard input open until a [session](crate::Agent::session) attaches and closes it.
+    pub fn open_stdin(mut self) -> Self {
+        self.open_stdin = true;
         self
     }
 
@@ -337,15 +353,18 @@ impl Task {
 
     fn container_message(&self) -> Option<v1::ContainerInfo> {
         let io_limits = (!self.io_limits.is_unlimited()).then(|| self.io_limits.into());
+        let has_input = self.terminal.is_some() || self.open_stdin;
         let kind = match &self.image {
             Some(_) => v1::container_info::Type::Docker,
-            None if self.volumes.is_empty() && io_limits.is_none() => return None,
+            None if self.volumes.is_empty() && io_limits.is_none() && !has_input => return None,
             None => v1::container_info::Type::Mesos,
         };
         Some(v1::ContainerInfo {
             r#type: kind as i32,
             docker: self.image.as_ref().map(Image::message),
             volumes: self.volumes.clone(),
+            tty_info: self.terminal,
+            open_stdin: self.open_stdin.then_some(true),
             linux_info: io_limits
                 .is_some()
                 .then(|| v1::LinuxInfo { io_limits, ..Default::default() }),

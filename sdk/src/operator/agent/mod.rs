@@ -3,7 +3,10 @@
 mod containers;
 mod images;
 mod queries;
+mod sessions;
 mod volumes;
+
+pub use sessions::{SessionInput, SessionOutput};
 
 use crate::detection::{Detector, no_address};
 use crate::endpoint::{MAX_MESSAGE_BYTES, Target};
