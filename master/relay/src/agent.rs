@@ -10,11 +10,12 @@ use axum::extract::Request;
 use axum::response::Response;
 use futures::{StreamExt, stream};
 use http::header::CONTENT_TYPE;
-use http::{HeaderMap, HeaderValue, Method};
+use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use http_body_util::{BodyStream, StreamBody};
 use hyper::body::Frame;
 use mezzo_access::{AuthChannel, Caller, Identity, ServerKind, mark_if_restricted};
 use mezzo_authorization::Action;
+use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use tower::ServiceExt;
 use tower::util::BoxCloneSyncService;
@@ -27,11 +28,22 @@ use crate::{AgentRoute, Relay, RelayError};
 const PING_INTERVAL: Duration = Duration::from_secs(15);
 
 /// The permissions that an agent checks for relayed requests.
-const ACTIONS: [Action; 12] = [
+const ACTIONS: [Action; 26] = [
     Action::AccessSandboxes,
+    Action::AttachContainersInput,
+    Action::AttachContainersOutput,
     Action::DestroyVolumes,
     Action::GetEndpoints,
+    Action::KillNestedContainers,
+    Action::KillStandaloneContainers,
+    Action::LaunchNestedContainerSessionsAsUser,
+    Action::LaunchNestedContainerSessionsUnderParentWithUser,
+    Action::LaunchNestedContainersAsUser,
+    Action::LaunchNestedContainersUnderParentWithUser,
+    Action::LaunchStandaloneContainers,
     Action::PruneImages,
+    Action::RemoveNestedContainers,
+    Action::RemoveStandaloneContainers,
     Action::SetLogLevel,
     Action::ViewContainers,
     Action::ViewExecutors,
@@ -39,7 +51,10 @@ const ACTIONS: [Action; 12] = [
     Action::ViewFrameworks,
     Action::ViewResourceProviders,
     Action::ViewRoles,
+    Action::ViewStandaloneContainers,
     Action::ViewTasks,
+    Action::WaitNestedContainers,
+    Action::WaitStandaloneContainers,
 ];
 
 /// The only metadata of an agent that reaches the caller. Other keys, such as `mezzo-leader`, speak for the master.
@@ -62,6 +77,12 @@ impl Relay {
     /// Relays a gRPC call.
     pub(crate) async fn call_agent(&self, caller: &Caller, id: &str, request: Request) -> Response {
         let mut response = match self.send_to_agent(caller, id, request).await {
+            Ok(response) if response.status() == StatusCode::NOT_FOUND => {
+                return Status::unimplemented(
+                    "the agent does not have this call; it may need an upgrade",
+                )
+                .into_http();
+            }
             Ok(response) => response.map(with_status),
             Err(error) => return error.into_grpc().into_http(),
         };
@@ -93,12 +114,14 @@ impl Relay {
 
         let unreachable =
             |cause: Cause| RelayError::unreachable(ServerKind::Agent, &address, cause);
-        let channel = upstream::connect(&identity, |identity| connect(identity, &address))
+        let tasks = ConnectionTasks(CancellationToken::new());
+        let connection = tasks.0.clone().drop_guard();
+        let channel = upstream::connect(&identity, |identity| connect(identity, &address, &tasks))
             .await
             .map_err(unreachable)?;
         let response = channel.oneshot(request.map(tonic::body::Body::new)).await;
         let response = response.map_err(|error| unreachable(error.into()))?;
-        Ok(response.map(|body| upstream::holding(Body::new(body), slot)))
+        Ok(response.map(|body| upstream::holding(Body::new(body), (slot, connection))))
     }
 }
 
@@ -112,9 +135,25 @@ fn is_grpc_call(request: &Request) -> bool {
         && names.is_some_and(|(service, method)| service.split('.').all(is_name) && is_name(method))
 }
 
-async fn connect(identity: Identity, address: &str) -> Result<AuthChannel, Cause> {
+/// Runs the tasks of one connection until the token is cancelled. Dropping a response does not end its call while the
+/// agent leaves the request unread, as it does for a command that ignores its input.
+#[derive(Clone)]
+struct ConnectionTasks(CancellationToken);
+
+impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for ConnectionTasks {
+    fn execute(&self, task: F) {
+        tokio::spawn(self.0.clone().run_until_cancelled_owned(task));
+    }
+}
+
+async fn connect(
+    identity: Identity,
+    address: &str,
+    tasks: &ConnectionTasks,
+) -> Result<AuthChannel, Cause> {
     let endpoint = identity
         .endpoint(ServerKind::Agent, address)?
+        .executor(tasks.clone())
         .initial_stream_window_size(BUFFER_BYTES)
         .initial_connection_window_size(BUFFER_BYTES)
         .http2_keep_alive_interval(PING_INTERVAL)

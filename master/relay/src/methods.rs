@@ -4,6 +4,7 @@
 mod agent;
 mod files;
 mod scheduler;
+mod terminal;
 
 use std::sync::Arc;
 
@@ -15,6 +16,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+pub(crate) use self::terminal::Terminals;
 use crate::{Relay, RelayError, TaskRoute};
 
 type Reply = Result<Value, RelayError>;
@@ -50,6 +52,8 @@ impl Relay {
             "readFile" => flatten(client.call(params, files::read)),
             "listFiles" => once(client.call(params, files::list)),
             "usage" => flatten(client.call(params, agent::usage)),
+            "terminal" => flatten(client.call(params, terminal::open)),
+            "terminalInput" => once(client.call(params, terminal::input)),
             "agentFeatures" => once(client.call(params, agent::features)),
             "agentImages" => once(client.call(params, agent::images)),
             "agentVolumes" => once(client.call(params, agent::volumes)),

@@ -12,6 +12,7 @@ use mezzo_http_server::{percent_decoded, query_value};
 use tokio_util::sync::CancellationToken;
 
 use crate::download::download;
+use crate::methods::Terminals;
 use crate::sessions::Sessions;
 use crate::slots::Slots;
 use crate::{Cluster, RelayError, login, upstream};
@@ -29,6 +30,7 @@ pub struct Relay {
     pub(crate) anonymous: Identity,
     pub(crate) sessions: Arc<Sessions>,
     pub(crate) slots: Slots,
+    pub(crate) terminals: Terminals,
     term: CancellationToken,
 }
 
@@ -41,7 +43,14 @@ impl Relay {
     ) -> Self {
         let term = CancellationToken::new();
         let sessions = Arc::new(Sessions::new(Arc::clone(&cluster), credentials, term.clone()));
-        Self { cluster, anonymous: identity.anonymous(), sessions, slots: Slots::new(), term }
+        Self {
+            cluster,
+            anonymous: identity.anonymous(),
+            sessions,
+            slots: Slots::new(),
+            terminals: Terminals::default(),
+            term,
+        }
     }
 
     /// Ends the streams of all sessions. Call it when the leadership ends, because a follower does not see logouts.

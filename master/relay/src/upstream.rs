@@ -18,7 +18,6 @@ use tokio::time::timeout;
 
 use crate::RelayError;
 use crate::error::Cause;
-use crate::slots::Slot;
 
 /// Timeout for name resolution and all handshakes together.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -97,10 +96,10 @@ pub(crate) fn inert(response: Response) -> Response {
     response
 }
 
-/// Returns a body that keeps `slot` for as long as it exists.
-pub(crate) fn holding(body: Body, slot: Slot) -> Body {
+/// Returns a body that keeps `guard` for as long as it exists.
+pub(crate) fn holding(body: Body, guard: impl Send + 'static) -> Body {
     Body::new(body.map_frame(move |frame| {
-        let _held = &slot;
+        let _held = &guard;
         frame
     }))
 }
