@@ -22,6 +22,7 @@ use crate::log::LogCommand;
 use crate::logs::LogsArguments;
 use crate::output::Format;
 use crate::run::RunArguments;
+use crate::session::{AttachArguments, DebugArguments, ExecArguments, PortForwardArguments};
 use crate::usage::{StatsArguments, TopArguments};
 use crate::volumes::VolumesArguments;
 
@@ -145,9 +146,17 @@ pub(crate) enum Command {
     Frameworks(FrameworksArguments),
     /// Print a task's stdout and stderr.
     Logs(LogsArguments),
+    /// Run a command or a shell in a running task.
+    Exec(ExecArguments),
+    /// Run tools from another image beside a running task, with its processes and network.
+    Debug(DebugArguments),
+    /// Connect to the output and input of a running task.
+    Attach(AttachArguments),
+    /// Forward local TCP ports to a running task.
+    PortForward(PortForwardArguments),
     /// List a directory of a task's sandbox, or print a file.
     Fs(FsArguments),
-    /// Copy a file of a task's sandbox to this machine.
+    /// Copy a file or directory from or to a task.
     Cp(CpArguments),
     /// List, pull and remove the container images of agents.
     Images(ImagesArguments),

@@ -1,4 +1,4 @@
-//! `mezzo fs TASK [PATH]` and `mezzo cp TASK:PATH [LOCAL]`.
+//! `mezzo fs TASK [PATH]` and `mezzo cp SOURCE [DESTINATION]`.
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
@@ -15,6 +15,7 @@ use tokio::io::{AsyncWrite, AsyncWriteExt};
 use crate::arguments::Global;
 use crate::failure::{Failure, note};
 use crate::output::{self, Row};
+use crate::session::archive;
 use crate::{find, follow, quantity};
 
 #[derive(Debug, clap::Args)]
@@ -32,14 +33,17 @@ pub(crate) struct FsArguments {
 }
 
 #[derive(Debug, clap::Args)]
+#[command(after_help = "\
+A relative PATH is in the task's sandbox. A single file can be copied from there even after the task \
+has ended. Every other copy needs a running task, and has the permissions of the task's user.")]
 pub(crate) struct CpArguments {
-    /// Id of the task and the file in its sandbox.
-    #[arg(value_name = "TASK:PATH")]
+    /// File or directory to copy: TASK:PATH, or a local path.
+    #[arg(value_name = "SOURCE")]
     from: String,
 
-    /// File or directory to copy to, or - for stdout.
-    #[arg(value_name = "LOCAL", default_value = ".")]
-    to: PathBuf,
+    /// File or directory to copy to: a local path, - for stdout, or TASK:PATH.
+    #[arg(value_name = "DESTINATION", default_value = ".")]
+    to: String,
 
     /// Id or name of the task's framework; needed if several frameworks use the same task id.
     #[arg(long, value_name = "ID")]
@@ -72,21 +76,39 @@ pub(crate) async fn fs(global: &Global, arguments: &FsArguments) -> Result<(), F
     print(&agent, request(&task, &arguments.path)).await
 }
 
-/// Copies a file of a sandbox to this machine.
+/// Copies a file or directory from or to a task.
 pub(crate) async fn cp(global: &Global, arguments: &CpArguments) -> Result<(), Failure> {
-    let (agent, task, path) =
-        open_file(global, &arguments.from, arguments.framework.as_deref()).await?;
-    if arguments.to == Path::new("-") {
-        return print(&agent, request(&task, path)).await;
+    let CpArguments { from, to, framework } = arguments;
+    if is_remote(to) && (!is_remote(from) || Path::new(from).exists()) {
+        let (agent, task, path) = open_file(global, to, framework.as_deref()).await?;
+        return archive::upload(&agent, &task, Path::new(from), path).await;
     }
-    let to = destination(&arguments.to, path);
+    let (agent, task, path) = open_file(global, from, framework.as_deref()).await?;
+    // Reading a file of the sandbox needs neither a running task nor the permission to run commands in it.
+    let is_sandbox_file =
+        !path.starts_with('/') && agent.list_files(virtual_path(&task, path)).await.is_err();
+    let local = destination(Path::new(to), path);
+    match (is_sandbox_file, to.as_str()) {
+        (true, "-") => print(&agent, request(&task, path)).await,
+        (true, _) => save(&agent, request(&task, path), &local).await,
+        (false, "-") => archive::print(&agent, &task, path).await,
+        (false, _) => archive::download(&agent, &task, path, &local).await,
+    }
+}
+
+/// Returns whether an argument can mean `TASK:PATH`. Task ids contain no slash.
+fn is_remote(argument: &str) -> bool {
+    splits(argument).next().is_some_and(|(task, _)| !task.contains('/'))
+}
+
+async fn save(agent: &Agent, request: FileRequest, to: &Path) -> Result<(), Failure> {
     let write_error = |error: std::io::Error| {
         Failure::from_error(format!("could not write {}", to.display()), &error)
     };
-    let temporary = temporary_next_to(&to).map_err(write_error)?;
+    let temporary = temporary_next_to(to).map_err(write_error)?;
     let file = File::from_std(temporary.as_file().try_clone().map_err(write_error)?);
-    let bytes = copy(&agent, request(&task, path), file, write_error).await?;
-    temporary.persist(&to).map_err(|error| write_error(error.error))?;
+    let bytes = copy(agent, request, file, write_error).await?;
+    temporary.persist(to).map_err(|error| write_error(error.error))?;
     note(&format!("{bytes} bytes copied to {}", to.display()));
     Ok(())
 }

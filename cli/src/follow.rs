@@ -36,6 +36,11 @@ pub(crate) fn stderr() -> std::io::Result<File> {
     Ok(File::from_std(std::io::stderr().as_fd().try_clone_to_owned()?.into()))
 }
 
+/// Like [`stdout`], for stdin.
+pub(crate) fn stdin() -> std::io::Result<File> {
+    Ok(File::from_std(std::io::stdin().as_fd().try_clone_to_owned()?.into()))
+}
+
 /// The reason why copying a file from a task's sandbox stopped before the end.
 #[derive(Debug)]
 pub(crate) enum CopyError {

@@ -10,6 +10,7 @@
 //! | `masters` | listing and removing masters, leadership transfer |
 //! | `log` | inspection, backup and restore of the replicated log |
 //! | `logs`, `files`, `kill` | reading a task's output and files, killing a task |
+//! | `session` | `mezzo exec`, `mezzo debug`, `mezzo attach`, `mezzo port-forward` |
 //! | `images` | listing, pulling and removing images |
 //! | `volumes` | listing and removing volumes |
 //! | `find` | lookup of tasks, agents and frameworks |
@@ -27,7 +28,7 @@
 //! | `diagnosis` | probes that explain why the masters are unavailable |
 //!
 //! Results go to stdout, diagnostics to stderr. Exit codes: 0 for success, 1 for failure, 2 for a usage error.
-//! `mezzo run` exits with the code of its task.
+//! `mezzo run` exits with the code of its task, and `mezzo exec` with the code of its command.
 
 mod admin;
 mod agent_calls;
@@ -56,6 +57,7 @@ mod output;
 mod quantity;
 mod run;
 mod secret;
+mod session;
 mod terminal;
 mod ui;
 mod usage;
@@ -154,6 +156,10 @@ async fn dispatch(arguments: Arguments) -> Result<u8, Failure> {
         Command::Weights(command) => admin::weights(&global, command).await,
         Command::Frameworks(arguments) => list::frameworks(&global, &arguments).await,
         Command::Logs(arguments) => logs::logs(&global, &arguments).await,
+        Command::Exec(arguments) => return session::exec(&global, arguments).await,
+        Command::Debug(arguments) => return session::debug(&global, arguments).await,
+        Command::Attach(arguments) => return session::attach(&global, arguments).await,
+        Command::PortForward(arguments) => session::port_forward(&global, arguments).await,
         Command::Fs(arguments) => files::fs(&global, &arguments).await,
         Command::Cp(arguments) => files::cp(&global, &arguments).await,
         Command::Volumes(arguments) => volumes::volumes(&global, arguments).await,

@@ -11,6 +11,7 @@ use crate::quantity::{parse_amount, parse_duration, parse_megabytes};
 use crate::run::container::ContainerArguments;
 use crate::run::disk::{IoArguments, parse_disk};
 use crate::run::health::HealthArguments;
+use crate::run::input::InputArguments;
 use crate::run::network::NetworkArguments;
 use crate::run::placement::PlacementArguments;
 
@@ -108,6 +109,9 @@ pub(crate) struct RunArguments {
     #[arg(short, long)]
     pub(crate) detach: bool,
 
+    #[command(flatten)]
+    pub(crate) input: InputArguments,
+
     /// Command and its arguments. For shell syntax, use `-- sh -c '…'`.
     #[arg(last = true, required_unless_present = "image", value_name = "COMMAND")]
     pub(crate) command: Vec<String>,
@@ -184,6 +188,7 @@ impl RunArguments {
             .argv(self.command.iter().map(String::as_str));
         task = self.container.apply(task);
         task = self.network.apply(task);
+        task = self.input.apply(task);
         if let Some(user) = self.user.as_ref().filter(|_| self.container.image.is_some()) {
             task = task.user(user);
         }

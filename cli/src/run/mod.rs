@@ -7,6 +7,7 @@
 //! - `batch`: the state of each task (no I/O)
 //! - `ending`: exit codes and failure messages (no I/O)
 //! - `summary`: the result of several instances (no I/O)
+//! - `input`: the task's standard input and terminal
 //! - `output`: streaming of the task's output
 //! - `runner`: the event loop that talks to the master
 
@@ -16,6 +17,7 @@ mod container;
 mod disk;
 mod ending;
 mod health;
+mod input;
 mod network;
 mod output;
 mod placement;

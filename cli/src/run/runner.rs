@@ -14,6 +14,7 @@ use crate::output::{self, Format, print_text};
 use crate::run::RunArguments;
 use crate::run::batch::Batch;
 use crate::run::ending::{FAILED, exit_code, failure_message};
+use crate::run::input::Input;
 use crate::run::output::Output;
 use crate::run::summary::{DetachedTask, Summary};
 use crate::waiting::WaitingTasks;
@@ -49,6 +50,7 @@ pub(crate) struct Runner<'r> {
     events: Events,
     interrupts: Interrupts,
     batch: Batch,
+    input: Input<'r>,
     output: Option<Output>,
     /// Exit code to return; set once the run starts to kill its tasks.
     stop_code: Option<u8>,
@@ -78,6 +80,7 @@ impl<'r> Runner<'r> {
             events,
             interrupts,
             batch,
+            input: Input::default(),
             output: None,
             stop_code: None,
             first_launch: None,
@@ -89,6 +92,10 @@ impl<'r> Runner<'r> {
 
     pub(crate) async fn run(mut self) -> Result<u8, Failure> {
         let outcome = self.run_to_completion().await;
+        // The last output of a finished task still needs the terminal's raw mode.
+        if !matches!(outcome, Ok(RunOutcome::Finished)) {
+            self.input = Input::default();
+        }
         match outcome {
             Ok(RunOutcome::Finished) => {
                 let code = self.report().await?;
@@ -130,6 +137,7 @@ impl<'r> Runner<'r> {
                     note("stopping the task; press Ctrl-C again to exit without waiting");
                     self.stop_tasks(128 + signal).await;
                 }
+                failure = self.input.failure() => return Err(failure),
                 () = reader_gone(&mut self.output), if self.stop_code.is_none() => {
                     self.stop_tasks(BROKEN_PIPE).await;
                 }
@@ -288,7 +296,7 @@ impl<'r> Runner<'r> {
         }
     }
 
-    /// Starts to stream the output, unless the run is detached or has several instances.
+    /// Starts to stream the output and the input, unless the run is detached or has several instances.
     fn show_output(&mut self, index: usize) {
         if self.batch.len() > 1 || self.arguments.detach || self.output.is_some() {
             return;
@@ -296,6 +304,14 @@ impl<'r> Runner<'r> {
         if let Some(agent_id) = self.batch.sandbox_agent(index) {
             let task_id = self.batch.task_id(index);
             let framework_id = self.calls.framework_id().clone();
+            if self.arguments.input.interactive {
+                self.input = Input::start(
+                    self.global,
+                    agent_id.clone(),
+                    framework_id.clone(),
+                    task_id.clone(),
+                );
+            }
             let global = self.global.clone();
             self.output = Some(Output::start(global, agent_id, framework_id, task_id));
         }
@@ -322,6 +338,7 @@ impl<'r> Runner<'r> {
             Some(output) => output.finish().await,
             None => true,
         };
+        self.input = Input::default();
         let mut failures = self
             .batch
             .ended_tasks()

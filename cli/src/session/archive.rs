@@ -1,0 +1,182 @@
+//! Copies files and directories to and from a running task, as tar archives.
+//!
+//! The task controls the archives that it sends. They are therefore unpacked into an empty directory, which `tar` does
+//! not let them leave. The result is then moved into place without following symbolic links.
+
+use std::fs;
+use std::io::{self, Read, Write};
+use std::path::{Path, PathBuf};
+
+use mezzo_sdk::Agent;
+use mezzo_sdk::v1::Task;
+use mezzo_sdk::v1::agent::start_session::{Archive, Kind};
+use tempfile::TempDir;
+use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
+use tokio::runtime::Handle;
+
+use super::streams::{self, CHUNK_BYTES};
+use crate::failure::Failure;
+use crate::interrupt::Interrupts;
+
+/// Name of the top-level entry of a downloaded archive.
+const TOP_LEVEL: &str = "data";
+/// Permissions that a task cannot give to a downloaded file: writing by other users.
+const MODE_MASK: u32 = 0o022;
+
+/// Copies `from` into the task's directory `path`, or to `path` if that is not a directory.
+pub(crate) async fn upload(
+    agent: &Agent,
+    task: &Task,
+    from: &Path,
+    path: &str,
+) -> Result<(), Failure> {
+    let unreadable = |error: io::Error| {
+        Failure::from_error(format!("could not read {}", from.display()), &error)
+    };
+    let source = from.canonicalize().map_err(unreadable)?;
+    let name = PathBuf::from(from.file_name().or(source.file_name()).unwrap_or_default());
+    let kind = Kind::Upload(Archive { path: path.to_owned() });
+    match exchange(agent, task, kind, move |pipe| pack(&source, &name, pipe)).await? {
+        (_, Err(error)) if error.kind() != io::ErrorKind::BrokenPipe => Err(unreadable(error)),
+        (remote, _) => remote,
+    }
+}
+
+/// Copies the task's file or directory `path` to `to`. An incomplete download changes nothing.
+pub(crate) async fn download(
+    agent: &Agent,
+    task: &Task,
+    path: &str,
+    to: &Path,
+) -> Result<(), Failure> {
+    let unwritable =
+        |error: io::Error| Failure::from_error(format!("could not write {}", to.display()), &error);
+    let mut interrupts = Interrupts::listen()?;
+    let parent = if to.is_dir() { to } else { to.parent().unwrap_or(to) };
+    let staging = TempDir::with_prefix_in(".mezzo-cp-", parent).map_err(unwritable)?;
+    let (kind, directory) =
+        (Kind::Download(Archive { path: path.to_owned() }), staging.path().to_owned());
+    // Returning removes the partial download, which the default action of a signal would not do.
+    let (remote, local) = tokio::select! {
+        results = exchange(agent, task, kind, move |pipe| unpack(pipe, &directory)) => results?,
+        _ = interrupts.next() => return Err(Failure::new("the copy was interrupted")),
+    };
+    remote?;
+    local.and_then(|unpacked| merge(&unpacked, to)).map_err(unwritable)
+}
+
+/// Writes the task's file `path` to stdout.
+pub(crate) async fn print(agent: &Agent, task: &Task, path: &str) -> Result<(), Failure> {
+    let print_first = |pipe| match tar::Archive::new(pipe).entries()?.next().transpose()? {
+        Some(mut file) if file.header().entry_type().is_file() => {
+            io::copy(&mut file, &mut io::stdout()).map(drop)
+        }
+        _ => Err(io::Error::other("the source is not a regular file")),
+    };
+    let kind = Kind::Download(Archive { path: path.to_owned() });
+    let (remote, local) = exchange(agent, task, kind, print_first).await?;
+    remote?;
+    Ok(local?)
+}
+
+/// Connects a session to `work`, which may block. Returns the results of the task's side and of this side.
+async fn exchange<T: Send + 'static>(
+    agent: &Agent,
+    task: &Task,
+    kind: Kind,
+    work: impl FnOnce(Pipe) -> io::Result<T> + Send + 'static,
+) -> Result<(Result<(), Failure>, io::Result<T>), Failure> {
+    let session = agent.session(task.framework_id.clone(), task.task_id.clone(), kind).await?;
+    let (near, far) = tokio::io::duplex(CHUNK_BYTES);
+    let local = tokio::task::spawn_blocking(|| work(Pipe(far)));
+    let (from, to) = tokio::io::split(near);
+    let remote = streams::transfer(session, from, to).await;
+    Ok((remote, local.await.map_err(|error| Failure::of(&error))?))
+}
+
+fn pack(source: &Path, name: &Path, pipe: Pipe) -> io::Result<()> {
+    let mut archive = tar::Builder::new(pipe);
+    archive.follow_symlinks(false);
+    archive.sparse(false);
+    match source.is_dir() {
+        true => archive.append_dir_all(name, source)?,
+        false => archive.append_path_with_name(source, name)?,
+    }
+    archive.finish()
+}
+
+/// Returns the path of the top-level entry.
+fn unpack(archive: impl Read, directory: &Path) -> io::Result<PathBuf> {
+    let mut archive = tar::Archive::new(archive);
+    archive.set_mask(MODE_MASK);
+    archive.unpack(directory)?;
+    let path = directory.join(TOP_LEVEL);
+    // A link would redirect the next download to the same destination.
+    match path.symlink_metadata() {
+        Ok(metadata) if !metadata.is_symlink() => Ok(path),
+        _ => Err(io::Error::other("the source is neither a regular file nor a directory")),
+    }
+}
+
+/// Moves `from` to `to`. A directory that exists on both sides keeps its other files.
+fn merge(from: &Path, to: &Path) -> io::Result<()> {
+    let is_directory =
+        |path: &Path| path.symlink_metadata().is_ok_and(|metadata| metadata.is_dir());
+    if !is_directory(from) || !is_directory(to) {
+        return fs::rename(from, to);
+    }
+    for entry in fs::read_dir(from)? {
+        let name = entry?.file_name();
+        merge(&from.join(&name), &to.join(&name))?;
+    }
+    Ok(())
+}
+
+/// The end of an in-memory stream for one of Tokio's blocking threads.
+struct Pipe(DuplexStream);
+
+impl Read for Pipe {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        Handle::current().block_on(self.0.read(buffer))
+    }
+}
+
+impl Write for Pipe {
+    fn write(&mut self, data: &[u8]) -> io::Result<usize> {
+        Handle::current().block_on(self.0.write(data))
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hostile_archives_cannot_write_through_links() {
+        let (outside, home) = (TempDir::new().unwrap(), TempDir::new().unwrap());
+        let download = |link: Option<&str>, file: Option<&str>| {
+            let (mut archive, mut header) = (tar::Builder::new(Vec::new()), tar::Header::new_gnu());
+            header.set_size(0);
+            if let Some(link) = link {
+                header.set_entry_type(tar::EntryType::Symlink);
+                archive.append_link(&mut header, link, outside.path()).unwrap();
+            }
+            if let Some(file) = file {
+                header.set_entry_type(tar::EntryType::Regular);
+                archive.append_data(&mut header, file, io::empty()).unwrap();
+            }
+            let staging = TempDir::new_in(&home).unwrap();
+            let unpacked = unpack(&*archive.into_inner().unwrap(), staging.path())?;
+            merge(&unpacked, &home.path().join("copy"))
+        };
+        assert!(download(Some("data"), None).is_err());
+        assert!(download(Some("data/link"), Some("data/link/file")).is_err());
+        assert!(download(Some("data/link"), None).is_ok());
+        assert!(download(None, Some("data/link/file")).is_err());
+        assert_eq!(fs::read_dir(&outside).unwrap().count(), 0);
+    }
+}
