@@ -7,6 +7,7 @@ mod dashboard;
 mod dev;
 mod failover;
 mod instances;
+mod pods;
 mod rest;
 mod slow_requests;
 mod traffic;

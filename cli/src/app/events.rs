@@ -39,8 +39,10 @@ pub(super) async fn follow(client: &Client, scope: &PathId) -> Result<(), Failur
 /// Returns the apps that an event concerns.
 fn apps(event: &Value) -> BTreeSet<PathId> {
     let steps = event["plan"]["steps"].as_array().into_iter().flatten();
-    let planned =
-        steps.filter_map(|step| step["actions"].as_array()).flatten().map(|action| &action["app"]);
+    let planned = steps
+        .filter_map(|step| step["actions"].as_array())
+        .flatten()
+        .map(|action| action.get("pod").unwrap_or(&action["app"]));
     let ids = planned.chain([&event["appId"], &event["runSpecId"], &event["appDefinition"]["id"]]);
     ids.filter_map(|id| id.as_str()?.parse().ok()).collect()
 }

@@ -160,7 +160,14 @@ pub(super) fn urls(status: &AppStatus) -> Vec<String> {
 }
 
 fn program(app: &App) -> String {
+    if app.is_pod() {
+        return format!("pod: {}", containers(app));
+    }
     app.image().map_or_else(|| command(app), str::to_owned)
+}
+
+pub(super) fn containers(app: &App) -> String {
+    Vec::from_iter(app.containers.iter().map(|container| &*container.name)).join(", ")
 }
 
 pub(super) fn command(app: &App) -> String {

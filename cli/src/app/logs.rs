@@ -38,7 +38,7 @@ pub(super) async fn print(
         tasks = ended.into_iter().filter(|task| task.task_id.value == failure.task_id).collect();
     } else {
         let of_last_run = status.last_run.map_or(0, |run| (run.succeeded + run.failed) as usize);
-        let count = of_last_run.max(tasks.is_empty().into());
+        let count = of_last_run.max(tasks.is_empty().into()) * status.app.containers.len().max(1);
         ended.sort_by(|left, right| last_status_time(left).total_cmp(&last_status_time(right)));
         tasks.splice(..0, ended.split_off(ended.len().saturating_sub(count)));
     }
@@ -49,9 +49,16 @@ pub(super) async fn print(
     print_instances(&master, &tasks, options, short_task_id).await
 }
 
-/// Returns the beginning of a task id, which commands such as `mezzo logs` accept: `web.instance-1f0c3a9e`.
+/// Returns the beginning of a task id, which commands such as `mezzo logs` accept: `web.instance-1f0c3a9e`. The tasks
+/// of a pod differ only at the end, so their ids stay whole.
 pub(super) fn short_task_id(id: &str) -> &str {
     id.rfind(SEPARATOR)
+        .filter(|&start| {
+            id[start + SEPARATOR.len()..]
+                .split('.')
+                .nth(1)
+                .is_none_or(|container| container == "_app")
+        })
         .and_then(|start| id.get(..start + SEPARATOR.len() + UUID_CHARS))
         .unwrap_or(id)
 }

@@ -55,16 +55,18 @@ fn facts(status: &AppStatus) -> Vec<(&'static str, Option<String>)> {
     let last_failure = last_failure.as_ref().map(|failure| {
         format!("{} on {}: {}", relative(failure.time), failure.host, failure.message)
     });
+    let total = app.instance_resources();
     vec![
         ("Name:", Some(app.id.to_string())),
         ("State:", job.is_none().then(|| format!("{state}, {ready} of {target} ready"))),
         ("Waiting:", status.waiting.clone()),
         ("Paused:", deployment.as_ref().and_then(|deployment| deployment.reason.clone())),
+        ("Containers:", Some(list::containers(app))),
         ("Image:", app.image().map(str::to_owned)),
         ("Command:", Some(list::command(app))),
         (
             "Resources:",
-            Some(format!("{} CPUs, {} MB of memory, role {}", app.cpus, app.mem, app.role)),
+            Some(format!("{} CPUs, {} MB of memory, role {}", total.cpus, total.mem, app.role)),
         ),
         ("Constraints:", Some(constraints.join(" "))),
         ("Routes:", Some(list::urls(status).join(" "))),

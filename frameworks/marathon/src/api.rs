@@ -13,6 +13,7 @@ mod groups;
 mod info;
 mod native;
 mod permissions;
+mod pods;
 pub(crate) mod response;
 pub(crate) mod selector;
 mod streams;

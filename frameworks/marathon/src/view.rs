@@ -4,6 +4,7 @@ mod app;
 mod deployment;
 mod event;
 mod group;
+mod pod;
 mod queue;
 mod task;
 
@@ -13,6 +14,7 @@ pub(crate) use self::app::{Embeds, app};
 pub(crate) use self::deployment::{deployment, steps};
 pub(crate) use self::event::{Audience, Notification, events};
 pub(crate) use self::group::GroupTree;
+pub(crate) use self::pod::{pod_instance, pod_status};
 pub(crate) use self::queue::queue_entry;
 pub(crate) use self::task::{task, tasks_as_text};
 

@@ -152,6 +152,15 @@ impl OfferPool {
         self.tasks.push(task);
     }
 
+    /// Adds a task group whose resources were taken from this pool.
+    pub fn launch_group(&mut self, group: operation::LaunchGroup) {
+        self.operations.push(Operation {
+            r#type: Some(operation::Type::LaunchGroup as i32),
+            launch_group: Some(Box::new(group)),
+            ..Operation::default()
+        });
+    }
+
     /// Returns the operations for the ACCEPT call. Decline the offer if the list is empty.
     pub fn into_operations(mut self) -> Vec<Operation> {
         if !self.tasks.is_empty() {

@@ -85,7 +85,7 @@ fn invalid_requests_change_nothing() {
     }
     for (status, method, path) in [
         (404, "GET", "/v2/nothing"),
-        (404, "GET", "/v2/pods"),
+        (404, "GET", "/v2/pods/none"),
         (404, "PATCH", "/v2/apps/good"),
         (404, "DELETE", "/v2/groups/shop"),
         (404, "DELETE", "/v2/deployments/1"),

@@ -12,7 +12,11 @@ pub(crate) fn definitions(data: &[u8]) {
     let _ = parser.group(&PathId::root(), body.clone());
     for app in parser.apply(body.clone(), ApplyMode::Replace).unwrap_or_default().apps {
         let host_ports = (31_000..).take(app.demand().ports.len()).collect();
-        app.task_info(&Launch { host_ports, ..Launch::default() });
+        let launch = Launch { host_ports, ..Launch::default() };
+        match app.is_pod() {
+            true => drop((app.task_group(&launch, str::to_owned), app.to_pod_json(true))),
+            false => drop(app.task_info(&launch)),
+        }
         let stored = serde_json::from_value::<App>(json!(app)).ok();
         assert_eq!(stored.as_ref(), Some(&app));
         let parser = Parser::new(&settings, &stored);
@@ -28,6 +32,9 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
         r#"{"id":"a","cmd":"bc","ipAddress":{"networkName":"d","discovery":{"ports":[{"number":53}]}}}"#,
         r#"{"id":"a","enforceRole":true,"groups":[{"id":"b","dependencies":["../c"],"apps":[{"id":"d","args":["e"]}]}]}"#,
         r#"{"id":"a","cmd":"bc","mezzo":{"job":{"timeout":"5m","schedule":{"cron":"*/5 1-3,7 L * FRI#2","timeZone":"CET"}}}}"#,
+        r#"{"id":"a","scheduling":{"placement":{"constraints":[{"fieldName":"b","operator":"UNIQUE"}]}},"volumes":[{"name":"c"}],
+            "containers":[{"name":"d","image":{"id":"e"},"endpoints":[{"name":"f"}],"healthCheck":{"tcp":{"endpoint":"f"}},
+            "volumeMounts":[{"name":"c","mountPath":"/g"}]}]}"#,
     ];
     seeds.map(Vec::from).into()
 }

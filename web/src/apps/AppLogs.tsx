@@ -6,7 +6,7 @@ import { useLastValue } from "../hooks/useLastValue";
 import { useQueryParameter } from "../hooks/useQueryParameter";
 import { LogViewer } from "../logs/LogViewer";
 import { type AppProps, useAppTasks } from "./api";
-import { shortInstanceId } from "./paths";
+import { shortTaskId } from "./paths";
 
 /** Each task takes two streams through the master. */
 const TASKS_MAX = 20;
@@ -36,9 +36,7 @@ export function AppLogs(props: AppProps) {
             </Notice>
           )}
           <LogViewer
-            tasks={rows
-              .toReversed()
-              .map((task) => ({ ...task, label: shortInstanceId(task.taskId) }))}
+            tasks={rows.toReversed().map((task) => ({ ...task, label: shortTaskId(task.taskId) }))}
           >
             <Segments label="Tasks" value={scope} options={SCOPES} onChange={setScope} />
           </LogViewer>

@@ -6,10 +6,13 @@ import type { AppProps } from "./api";
 import { Configuration } from "./Configuration";
 import { DeploymentProgress } from "./DeploymentProgress";
 import { Instances } from "./Instances";
+import { amountOf } from "./model";
 
 export function AppOverview(props: AppProps) {
   const { status } = props;
   const { app, ready, target, deployment } = status;
+  const [cpus, mem] = [amountOf(app, "cpus"), amountOf(app, "mem")];
+  const isChecked = app.healthChecks ?? app.containers?.some(({ healthCheck }) => healthCheck);
   return (
     <>
       <AppExplanation status={status} />
@@ -17,15 +20,15 @@ export function AppOverview(props: AppProps) {
       <Stats>
         <Stat
           label="Ready instances"
-          detail={app.healthChecks ? "Passing their health check" : "No health check"}
+          detail={isChecked ? "Passing their health check" : "No health check"}
         >
           {ready} / {target}
         </Stat>
-        <Stat label="CPUs" detail={`${formatNumber(app.cpus)} per instance`}>
-          {formatNumber(app.cpus * target)}
+        <Stat label="CPUs" detail={`${formatNumber(cpus)} per instance`}>
+          {formatNumber(cpus * target)}
         </Stat>
-        <Stat label="Memory" detail={`${formatMebibytes(app.mem)} per instance`}>
-          {formatMebibytes(app.mem * target)}
+        <Stat label="Memory" detail={`${formatMebibytes(mem)} per instance`}>
+          {formatMebibytes(mem * target)}
         </Stat>
         <Stat label="Changed" detail={<Time at={app.version} absolute />}>
           <Time at={app.version} />

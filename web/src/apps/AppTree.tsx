@@ -1,10 +1,10 @@
-import { Box, CalendarClock, Folder } from "lucide-react";
+import { Box, Boxes, CalendarClock, Folder } from "lucide-react";
 import { Copy } from "../components/Copy";
 import { Meter } from "../components/Meter";
 import { type Column, Table } from "../components/Table";
 import { Time } from "../components/Time";
 import { formatMebibytes, formatNumber } from "../format";
-import { type AppStatus, commandOf, type Kind, routesOf } from "./model";
+import { type AppStatus, amountOf, commandOf, containersOf, type Kind, routesOf } from "./model";
 import { appPath, groupPath, groupsOf, lastSegment, LIST_TITLES } from "./paths";
 import { AppBadge } from "./states";
 
@@ -24,7 +24,9 @@ const PROGRAM: Column<AppStatus> = {
   title: "Image or command",
   from: "wide",
   cell: ({ app }) => (
-    <code className="muted">{app.container?.docker?.image ?? commandOf(app)}</code>
+    <code className="muted">
+      {app.container?.docker?.image ?? commandOf(app) ?? containersOf(app)}
+    </code>
   ),
 };
 
@@ -53,14 +55,14 @@ const COLUMNS: Record<Kind, Column<AppStatus>[]> = {
       width: 60,
       align: "right",
       from: "medium",
-      cell: ({ app, target }) => formatNumber(app.cpus * target),
+      cell: ({ app, target }) => formatNumber(amountOf(app, "cpus") * target),
     },
     {
       title: "Memory",
       width: 90,
       align: "right",
       from: "medium",
-      cell: ({ app, target }) => formatMebibytes(app.mem * target),
+      cell: ({ app, target }) => formatMebibytes(amountOf(app, "mem") * target),
     },
     {
       title: "Changed",
@@ -125,7 +127,7 @@ function treeRows(root: string, apps: AppStatus[]): TreeRow[] {
 }
 
 function Name({ id, depth, status }: TreeRow) {
-  const Icon = status?.app.mezzo.job ? CalendarClock : Box;
+  const Icon = status?.app.mezzo.job ? CalendarClock : status?.app.containers ? Boxes : Box;
   return (
     <span className="tree-name" data-group={!status} style={{ paddingLeft: `${depth * 1.75}em` }}>
       {status ? <Icon /> : <Folder />}

@@ -7,7 +7,7 @@ import { Time } from "../components/Time";
 import { formatCount, formatDuration, formatMebibytes } from "../format";
 import { rolePath, taskPath } from "../paths";
 import type { AppProps } from "./api";
-import { commandOf, type HealthCheck, routesOf } from "./model";
+import { amountOf, commandOf, containersOf, type HealthCheck, routesOf } from "./model";
 
 /** The narrow column of an app's or job's overview. */
 export function Configuration(props: AppProps) {
@@ -27,10 +27,11 @@ export function Configuration(props: AppProps) {
               <Copy text={route} />
             </Fact>
           ))}
+          <Fact label="Containers">{containersOf(app)}</Fact>
           <Fact label="Image">{image && <Copy text={image} />}</Fact>
           <Fact label="Command">{command && <Copy text={command} />}</Fact>
           <Fact label="Resources">
-            {formatCount(app.cpus, "CPU")}, {formatMebibytes(app.mem)}
+            {formatCount(amountOf(app, "cpus"), "CPU")}, {formatMebibytes(amountOf(app, "mem"))}
           </Fact>
           <Fact label="Health check">{app.healthChecks?.map(describeCheck).join(", ")}</Fact>
           <Fact label="Constraints">

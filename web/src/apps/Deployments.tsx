@@ -31,7 +31,10 @@ export function Deployments() {
         columns={COLUMNS}
         rows={plans}
         rowKey={({ id }) => id}
-        href={(plan) => appPath(currentStep(plan).actions[0]?.app ?? "/")}
+        href={(plan) => {
+          const [first] = currentStep(plan).actions;
+          return appPath(first?.app ?? first?.pod ?? "/");
+        }}
       />
     </Card>
   );

@@ -22,11 +22,16 @@ export interface App {
   args?: string[];
   constraints?: string[][];
   container?: { docker?: { image: string } };
+  /** Present in a pod, whose own `cpus` and `mem` are 0. */
+  containers?: { name: string; resources: Amounts; healthCheck?: object }[];
+  executorResources?: Amounts;
   healthChecks?: HealthCheck[];
   /** Present if the app has persistent volumes. */
   residency?: object;
   mezzo: { routes?: { host: string }[]; job?: Job };
 }
+
+type Amounts = Record<"cpus" | "mem", number>;
 
 export interface HealthCheck {
   protocol: string;
@@ -79,13 +84,14 @@ export interface DeploymentPlan {
   id: string;
   version: Timestamp;
   affectedApps: string[];
+  affectedPods: string[];
   steps: DeploymentStep[];
   /** Counts from 1. */
   currentStep: number;
 }
 
 export interface DeploymentStep {
-  actions: { action: string; app: string }[];
+  actions: { action: string; app?: string; pod?: string }[];
 }
 
 export interface Run {
@@ -118,6 +124,18 @@ export function commandOf(app: App): string | undefined {
   return app.cmd ?? app.args?.map(shellQuote).join(" ");
 }
 
+export function containersOf(app: App): string | undefined {
+  return app.containers?.map(({ name }) => name).join(", ");
+}
+
+/** Returns the amount of a resource that one instance needs. */
+export function amountOf(app: App, resource: keyof Amounts): number {
+  const own = app.executorResources?.[resource] ?? 0;
+  return (
+    app.containers?.reduce((sum, { resources }) => sum + resources[resource], own) ?? app[resource]
+  );
+}
+
 /** Returns the fields that a user chooses. */
 export function definitionOf({ version, versionInfo, ...definition }: App) {
   return definition;
@@ -131,5 +149,7 @@ export function routesOf({ app, routerPort }: AppStatus): string[] {
 /** Returns a phrase such as "Restart /shop/web and 2 more". */
 export function describeStep({ actions: [first, ...others] }: DeploymentStep): string {
   const more = others.length > 0 ? ` and ${others.length} more` : "";
-  return first ? `${first.action.replace("Application", "")} ${first.app}${more}` : "";
+  return first
+    ? `${first.action.replace(/Application|Pod/, "")} ${first.app ?? first.pod}${more}`
+    : "";
 }

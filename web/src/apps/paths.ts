@@ -54,3 +54,9 @@ export function appOfTask(taskId: string): string | undefined {
 export function shortInstanceId(taskId: string): string {
   return taskId.split(INSTANCE_SEPARATOR).at(-1)?.slice(0, 8) ?? taskId;
 }
+
+/** Like `shortInstanceId`, with the name of the container if the task is part of a pod. */
+export function shortTaskId(taskId: string): string {
+  const container = taskId.split(".").at(-2);
+  return shortInstanceId(taskId) + (container === "_app" ? "" : ` ${container}`);
+}

@@ -43,7 +43,7 @@ pub use config::Config;
 pub use deployments::Deployment;
 pub use error::{Error, RestoreError, Violation};
 pub use event::Event;
-pub use instance::{Goal, Health, Instance, InstanceId, Task};
+pub use instance::{ContainerTask, Goal, Health, Instance, InstanceId, Task};
 pub use io::{Batch, Change, Command, Effect, Input};
 pub use plan::{Action, ActionKind, DeploymentId, GroupTransition, Plan, Transition};
 pub use queue::{OfferStatistics, QueueEntry, UnusedOffer};

@@ -101,6 +101,12 @@ impl Offer {
         self.pool.launch(task);
     }
 
+    pub fn launch_group(&mut self, group: v1::offer::operation::LaunchGroup) {
+        self.launches += group.task_group.tasks.len();
+        self.launch_bytes += prost::Message::encoded_len(&group);
+        self.pool.launch_group(group);
+    }
+
     pub fn answer(self, cx: &mut Context) {
         let refuse = if self.launches > 0 { Duration::ZERO } else { REFUSAL };
         cx.call(calls::answer(self.message.id.clone(), self.pool.into_operations(), refuse));

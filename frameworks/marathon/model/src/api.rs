@@ -102,6 +102,7 @@ impl AppPage {
 #[serde(rename_all = "camelCase")]
 pub struct Instance {
     pub index: u32,
+    /// For a pod, the task of the first container that has not finished.
     pub task_id: String,
     pub state: InstanceState,
     /// The version that introduced the instance's configuration.

@@ -1,4 +1,4 @@
-//! The definition of an app or job.
+//! The definition of an app, pod or job.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -8,8 +8,9 @@ use serde_json::Value;
 
 use crate::{
     Artifact, Check, Container, EnvValue, ExecutorResources, Extensions, HealthCheck,
-    KillSelection, Network, PathId, PersistentVolume, PortDefinition, ReadinessCheck, Residency,
-    ResourceLimits, Secret, Timestamp, UnreachableStrategy, UpgradeStrategy, Volume,
+    KillSelection, Network, PathId, PersistentVolume, PodContainer, PodVolume, PortDefinition,
+    ReadinessCheck, Residency, ResourceLimits, Secret, Timestamp, UnreachableStrategy,
+    UpgradeStrategy, Volume,
 };
 
 /// Names and values that describe an app, a port or a network.
@@ -42,6 +43,11 @@ pub struct App {
     pub constraints: Vec<Vec<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub container: Option<Container>,
+    /// Makes the definition a pod. Its own command, image, checks, ports and resources are then empty.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub containers: Vec<PodContainer>,
+    #[serde(rename = "volumes", skip_serializing_if = "Vec::is_empty")]
+    pub pod_volumes: Vec<PodVolume>,
     pub cpus: f64,
     /// Apps and groups that are deployed before this app.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
@@ -117,6 +123,8 @@ impl Default for App {
             cmd: None,
             constraints: Vec::new(),
             container: None,
+            containers: Vec::new(),
+            pod_volumes: Vec::new(),
             cpus: 1.0,
             dependencies: BTreeSet::new(),
             disk: 0.0,
@@ -205,9 +213,12 @@ impl App {
         self.container.as_ref().map_or(&[], |container| &container.volumes)
     }
 
-    /// Returns the volumes that are created on reserved disk space.
-    pub fn persistent_volumes(&self) -> impl Iterator<Item = (&Volume, &PersistentVolume)> {
-        self.volumes().iter().filter_map(|volume| Some((volume, volume.persistent.as_ref()?)))
+    /// Returns the volumes that are created on reserved disk space, with their names.
+    pub fn persistent_volumes(&self) -> impl Iterator<Item = (&String, &PersistentVolume)> {
+        let of_app =
+            self.volumes().iter().map(|volume| (&volume.container_path, &volume.persistent));
+        let of_pod = self.pod_volumes.iter().map(|volume| (&volume.name, &volume.persistent));
+        of_app.chain(of_pod).filter_map(|(name, persistent)| Some((name, persistent.as_ref()?)))
     }
 
     /// Returns whether persistent volumes bind each instance to its agent.

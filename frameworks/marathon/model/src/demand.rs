@@ -3,12 +3,12 @@
 use mezzo_toolkit::{AcceptedResources, Constraint, Demand, PortDemand, VolumeDemand};
 use mezzo_types::{Scalar, UNRESERVED_ROLE};
 
-use crate::{App, DiskType, ExecutorResources, Invalid, PersistentVolume, Volume};
+use crate::{App, DiskType, ExecutorResources, Invalid, PersistentVolume, PodResources};
 
 impl App {
     /// Returns the resources of one instance, including those of a custom executor.
     pub fn demand(&self) -> Demand {
-        let executor = self.executor_demand();
+        let total = self.instance_resources();
         let port = |number| if number == 0 { PortDemand::Any } else { PortDemand::Fixed(number) };
         Demand {
             role: self.role.clone(),
@@ -17,13 +17,27 @@ impl App {
                 Some(roles) if roles.len() == 1 => AcceptedResources::Unreserved,
                 _ => AcceptedResources::Any,
             },
-            cpus: scalar(self.cpus + executor.cpus),
-            mem_mb: scalar(self.mem + executor.mem),
-            disk_mb: scalar(self.disk + executor.disk),
-            gpus: Scalar::from_units(self.gpus),
+            cpus: scalar(total.cpus),
+            mem_mb: scalar(total.mem),
+            disk_mb: scalar(total.disk),
+            gpus: Scalar::from_units(total.gpus),
             ports: self.ports().filter_map(|port| port.host_port).map(port).collect(),
             volumes: self.persistent_volumes().map(volume_demand).collect(),
         }
+    }
+
+    /// Returns the sum of the resources of one instance's tasks and executor.
+    pub fn instance_resources(&self) -> PodResources {
+        let ExecutorResources { cpus, mem, disk } = self.executor_demand();
+        let own = PodResources { cpus: self.cpus, mem: self.mem, disk: self.disk, gpus: self.gpus };
+        let tasks = self.containers.iter().map(|container| container.resources).chain([own]);
+        let add = |left: f64, right: f64| scalar(left + right).to_f64();
+        tasks.fold(PodResources { cpus, mem, disk, gpus: 0 }, |sum, task| PodResources {
+            cpus: add(sum.cpus, task.cpus),
+            mem: add(sum.mem, task.mem),
+            disk: add(sum.disk, task.disk),
+            gpus: sum.gpus.saturating_add(task.gpus),
+        })
     }
 
     /// Returns the constraints that have no regular expression.
@@ -51,10 +65,11 @@ impl App {
         self.mezzo.instances.is_some() || fields.any(|field| field == "@region" || field == "@zone")
     }
 
-    /// Returns `executorResources`, which apply only to a custom executor.
+    /// Returns `executorResources`, which apply only to a pod or a custom executor.
     pub(crate) fn executor_demand(&self) -> ExecutorResources {
         let nothing = ExecutorResources { cpus: 0.0, mem: 0.0, disk: 0.0 };
-        self.custom_executor().and(self.executor_resources).unwrap_or(nothing)
+        let applies = self.is_pod() || self.custom_executor().is_some();
+        self.executor_resources.filter(|_| applies).unwrap_or(nothing)
     }
 
     /// Returns the entries of `resourceLimits`.
@@ -79,9 +94,9 @@ fn is_pattern(words: &[String]) -> bool {
     words.get(1).is_some_and(|operator| operator.to_ascii_uppercase().ends_with("LIKE"))
 }
 
-fn volume_demand((volume, persistent): (&Volume, &PersistentVolume)) -> VolumeDemand {
+fn volume_demand((name, persistent): (&String, &PersistentVolume)) -> VolumeDemand {
     VolumeDemand {
-        container_path: volume.container_path.clone(),
+        container_path: name.clone(),
         read_only: false,
         size_mb: scalar(persistent.size as f64),
         max_size_mb: persistent.max_size.map(|size| scalar(size as f64)),

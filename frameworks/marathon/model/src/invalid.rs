@@ -40,6 +40,16 @@ impl Invalid {
         self
     }
 
+    /// Replaces the beginning of each path. Each pair has an old and a new beginning; the first match counts.
+    pub(crate) fn renamed(mut self, pairs: &[(impl AsRef<str>, &str)]) -> Invalid {
+        for Detail { path, .. } in &mut self.details {
+            if let Some((old, new)) = pairs.iter().find(|(old, _)| path.starts_with(old.as_ref())) {
+                path.replace_range(..old.as_ref().len(), new);
+            }
+        }
+        self
+    }
+
     pub(crate) fn add(&mut self, path: impl fmt::Display, message: impl fmt::Display) {
         if self.details.len() == DETAILS_MAX {
             return;

@@ -1,4 +1,4 @@
-//! Definitions of apps, jobs and groups in the JSON format of Marathon 1.10. This crate does no I/O.
+//! Definitions of apps, pods, jobs and groups in the JSON format of Marathon 1.10. This crate does no I/O.
 //!
 //! ```text
 //!  request ──Parser──▶ App ──App::to_json────▶ response
@@ -23,6 +23,7 @@ mod job;
 mod network;
 mod parser;
 mod path_id;
+mod pod;
 mod process;
 mod strategy;
 mod task;
@@ -49,6 +50,10 @@ pub use parser::{
     Definitions, GroupDefinition, GroupUpdate, Parser, Settings, Stored, requested_version,
 };
 pub use path_id::{PathId, PathIdError};
+pub use pod::{
+    Endpoint, EndpointCheck, ImageKind, PodCheck, PodContainer, PodExec, PodImage, PodLifecycle,
+    PodResources, PodVolume, VolumeMount,
+};
 pub use process::{
     Artifact, EnvValue, ExecutorResources, Limit, ResourceLimits, Secret, SecretRef,
 };

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{App, Labels};
+use crate::{App, Endpoint, Labels};
 
 /// A network that the app's containers join.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -81,7 +81,7 @@ pub struct PortMapping {
     pub network_names: Vec<String>,
 }
 
-/// The common view of a [`PortDefinition`] or [`PortMapping`].
+/// The common view of a [`PortDefinition`], [`PortMapping`] or [`Endpoint`].
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Port<'a> {
     pub name: Option<&'a str>,
@@ -91,8 +91,10 @@ pub struct Port<'a> {
     pub host_port: Option<u16>,
     /// Port on which the process listens; 0 for the number of the host port.
     pub container_port: u16,
-    /// Port for load balancers, unique in the cluster; 0 until the scheduler assigns it.
+    /// Port for load balancers, unique in the cluster; 0 until the scheduler assigns it, and in pods.
     pub service_port: u16,
+    /// Networks on which the port is mapped; empty for all networks.
+    pub network_names: &'a [String],
 }
 
 impl App {
@@ -118,15 +120,19 @@ impl App {
             host_port: Some(if self.require_ports { definition.port } else { 0 }),
             container_port: 0,
             service_port: definition.port,
+            network_names: &[],
         });
-        defined.chain(self.port_mappings().iter().map(|mapping| Port {
+        let mapped = self.port_mappings().iter().map(|mapping| Port {
             name: mapping.name.as_deref(),
             protocol: mapping.protocol,
             labels: &mapping.labels,
             host_port: mapping.host_port,
             container_port: mapping.container_port,
             service_port: mapping.service_port,
-        }))
+            network_names: &mapping.network_names,
+        });
+        let endpoints = self.containers.iter().flat_map(|container| &container.endpoints);
+        defined.chain(mapped).chain(endpoints.map(Endpoint::port))
     }
 
     /// Returns the ports of an instance, with the numbers that it got. `host_ports` has an entry for each port that
@@ -141,6 +147,11 @@ impl App {
             }
         }
         ports
+    }
+
+    /// Like [`assigned_ports`](Self::assigned_ports), with arbitrary distinct host ports.
+    pub(crate) fn placeholder_ports(&self) -> Vec<Port<'_>> {
+        self.assigned_ports(&Vec::from_iter((1..=u16::MAX).take(self.ports().count())))
     }
 
     /// Returns the service ports, so that the scheduler can replace those that are 0.

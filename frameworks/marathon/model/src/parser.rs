@@ -4,6 +4,7 @@ mod defaults;
 mod group;
 mod json;
 mod old_notation;
+mod pod_notation;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -109,6 +110,20 @@ impl<'a> Parser<'a> {
         &self,
         group: &PathId,
         id: Option<&PathId>,
+        mut body: Value,
+        merge: Merge,
+    ) -> Result<App, Invalid> {
+        if body["containers"].is_null() {
+            return self.app_notation(group, id, body, merge);
+        }
+        let restore_paths = pod_notation::translate(&mut body);
+        self.app_notation(group, id, body, merge).map_err(restore_paths)
+    }
+
+    fn app_notation(
+        &self,
+        group: &PathId,
+        id: Option<&PathId>,
         body: Value,
         merge: Merge,
     ) -> Result<App, Invalid> {
@@ -191,6 +206,10 @@ fn merged(old: Option<&App>, mut body: Value, merge: Merge) -> Result<Value, Inv
     }
     // Clients write back whole responses, whose list of tasks can be long.
     fields.retain(|key, _| !matches!(key.as_str(), "version" | "versionInfo" | "tasks"));
+    // Marathon ignores this field in an app.
+    if fields.get("containers").is_none_or(|containers| containers[0].is_null()) {
+        fields.shift_remove("volumes");
+    }
     let mut body = Value::Object(fields);
     let bytes = body.to_string().len();
     if bytes > APP_BYTES_MAX {

@@ -3,6 +3,7 @@
 mod checks;
 mod container;
 mod environment;
+mod pod;
 
 use std::time::Duration;
 
@@ -34,7 +35,7 @@ pub struct Launch {
 }
 
 impl App {
-    /// Returns the task to launch.
+    /// Returns the task to launch. A pod needs [`task_group`](Self::task_group) instead.
     pub fn task_info(&self, launch: &Launch) -> v1::TaskInfo {
         let ports = self.assigned_ports(&launch.host_ports);
         let default_grace = self.mezzo.pre_stop_command().and(Some(PRE_STOP_GRACE_SECONDS));

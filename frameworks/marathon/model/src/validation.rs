@@ -5,6 +5,7 @@ mod checks;
 mod container;
 mod extensions;
 mod network;
+mod pod;
 
 use std::ops::RangeInclusive;
 
@@ -37,6 +38,7 @@ impl App {
             network::validate,
             checks::validate,
             extensions::validate,
+            pod::validate,
             container::validate,
         ];
         for validate in parts {
@@ -51,9 +53,14 @@ impl App {
         let rule = "cannot be added or removed; remove the app and create it again";
         errors.require(self.mezzo.job.is_some() == old.mezzo.job.is_some(), "/mezzo/job", rule);
         errors.require(self.mezzo.instances == old.mezzo.instances, "/mezzo/instances", rule);
+        errors.require(self.is_pod() == old.is_pod(), "/containers", rule);
         let same_volumes = self.persistent_volumes().eq(old.persistent_volumes());
         let rule = "persistent volumes cannot be added, changed or removed; create a new app";
-        errors.require(same_volumes, "/container/volumes", rule);
+        errors.require(
+            same_volumes,
+            if self.is_pod() { "/volumes" } else { "/container/volumes" },
+            rule,
+        );
         if old.is_resident() {
             let host_ports =
                 |app: &App| Vec::from_iter(app.ports().filter_map(|port| port.host_port));
@@ -62,6 +69,10 @@ impl App {
                 (self.mem == old.mem, "/mem"),
                 (self.disk == old.disk, "/disk"),
                 (self.gpus == old.gpus, "/gpus"),
+                (
+                    !self.is_pod() || self.instance_resources() == old.instance_resources(),
+                    "/containers",
+                ),
                 (self.role == old.role, "/role"),
                 (self.executor_demand() == old.executor_demand(), "/executorResources"),
                 (host_ports(self) == host_ports(old), network::ports_path(self)),
@@ -78,13 +89,12 @@ fn command(app: &App, errors: &mut Invalid) {
         errors.require(cmd.len() > 1, "/cmd", "must have at least 2 characters");
         errors.require(app.args.is_empty(), "/cmd", "cannot be combined with args");
         no_zero_byte(errors, "/cmd", cmd);
-    } else if app.args.is_empty() && app.image().is_none() {
+    } else if app.args.is_empty() && app.image().is_none() && !app.is_pod() {
         errors.add("/cmd", "is missing; an app needs cmd, args or container.docker.image");
     }
     errors.each("/args", &app.args, |argument, errors| no_zero_byte(errors, "", argument));
     errors.each("/fetch", &app.fetch, |artifact, errors| text(errors, "/uri", &artifact.uri));
     app.user.iter().for_each(|user| text(errors, "/user", user));
-    errors.require(app.tty != Some(true), "/tty", "terminals are not supported yet");
 }
 
 fn environment(app: &App, errors: &mut Invalid) {
@@ -109,7 +119,7 @@ fn resources(app: &App, errors: &mut Invalid) {
     in_range(errors, "/instances", app.instances, 0.0..=INSTANCES_MAX);
     let executor = app.executor_resources.unwrap_or_default();
     for (path, amount, minimum) in [
-        ("/cpus", app.cpus, 0.001),
+        ("/cpus", app.cpus, if app.is_pod() { 0.0 } else { 0.001 }),
         ("/mem", app.mem, 0.0),
         ("/disk", app.disk, 0.0),
         ("/executorResources/cpus", executor.cpus, 0.1),

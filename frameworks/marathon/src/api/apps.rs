@@ -8,7 +8,7 @@ use mezzo_marathon_model::{App, Definitions, Invalid, PathId, requested_version}
 use serde_json::{Value, json};
 
 use super::selector::LabelSelector;
-use super::{ApiError, Call, Permissions, Reply, changes, response};
+use super::{ApiError, Call, Permissions, Reply, changes, pods, response};
 use crate::leader::State;
 use crate::view::{self, Embeds, Notification};
 
@@ -21,7 +21,7 @@ pub(super) fn list(state: &State, call: &Call) -> Reply {
     let contains = |text: Option<&str>, part: &Option<String>| {
         part.as_ref().is_none_or(|part| text.is_some_and(|text| text.to_lowercase().contains(part)))
     };
-    let mut apps = call.visible_apps(state)?;
+    let mut apps = call.listed_apps(state)?;
     apps.retain(|app| {
         contains(Some(app.id.as_str()), &id)
             && contains(app.cmd.as_deref(), &cmd)
@@ -35,7 +35,7 @@ pub(super) fn list_in_group(state: &State, call: &Call) -> Reply {
     let embeds = Embeds::DETAILS.and(&call.parameters("embed"));
     Ok(response::list(
         "*",
-        call.visible_apps(state)?.into_iter().map(|app| view::app(state, app, embeds)),
+        call.listed_apps(state)?.into_iter().map(|app| view::app(state, app, embeds)),
     ))
 }
 
@@ -152,7 +152,7 @@ fn read_update(state: &State, call: &Call, id: &PathId, body: Value) -> Result<A
     }
 }
 
-fn define(apps: Vec<App>) -> Change {
+pub(super) fn define(apps: Vec<App>) -> Change {
     Change::Define(Definitions { groups: Vec::new(), apps })
 }
 
@@ -163,6 +163,9 @@ fn location(state: &State, id: &PathId) -> String {
 /// Sends `api_post_event`, which makes load balancers read the app again.
 pub(super) fn announce(state: &mut State, call: &Call, id: &PathId) {
     if let Some(app) = state.core.catalog().app(id).filter(|_| state.subscribers.want_events()) {
+        if app.is_pod() {
+            return pods::announce(state, call, id, "pod_updated_event");
+        }
         let fields = json!({ "clientIp": call.ip, "uri": call.uri.path(), "appDefinition": app.to_json(false) });
         state.events.push(Notification::of_app("api_post_event", id, fields));
     }

@@ -124,6 +124,11 @@ impl Call {
         }
     }
 
+    /// Like [`visible_apps`](Self::visible_apps), without the pods, which Marathon lists separately.
+    pub(super) fn listed_apps<'a>(&self, state: &'a State) -> Result<Vec<&'a Arc<App>>, ApiError> {
+        Ok(self.visible_apps(state)?.into_iter().filter(|app| !app.is_pod()).collect())
+    }
+
     pub(super) fn parameter(&self, name: &str) -> Option<String> {
         query_value(self.uri.query(), name)
     }

@@ -45,8 +45,10 @@ pub(crate) enum ApiError {
         "the app scheduler does not know this caller; log in as a principal of its --http-credentials"
     )]
     UnknownCaller,
-    #[error("pods are not supported yet")]
-    Pods,
+    #[error("Pod '{0}' does not exist")]
+    UnknownPod(PathId),
+    #[error("the path names '{path}', but the definition has the id '{body}'")]
+    DifferentIds { path: PathId, body: PathId },
     #[error("this endpoint accepts only {allowed}")]
     Method { allowed: String },
     #[error("this principal has too many open event streams; close a stream first")]
@@ -77,15 +79,17 @@ impl ApiError {
             Self::Core(error) => core_status(error),
             Self::Body(error) => error.status(),
             Self::Denied(_) | Self::UnknownCaller => StatusCode::FORBIDDEN,
-            Self::Json(_) | Self::Version(_) | Self::ScaleAndWipe | Self::Backup => {
-                StatusCode::BAD_REQUEST
-            }
+            Self::Json(_)
+            | Self::Version(_)
+            | Self::ScaleAndWipe
+            | Self::Backup
+            | Self::DifferentIds { .. } => StatusCode::BAD_REQUEST,
             Self::Selector(_) => StatusCode::UNPROCESSABLE_ENTITY,
             Self::AppExists(_) | Self::GroupExists(_) => StatusCode::CONFLICT,
             Self::UnknownTask(_)
             | Self::UnknownDeployment(_)
             | Self::UnknownEndpoint
-            | Self::Pods => StatusCode::NOT_FOUND,
+            | Self::UnknownPod(_) => StatusCode::NOT_FOUND,
             Self::Method { .. } => StatusCode::METHOD_NOT_ALLOWED,
             Self::TooManyStreams => StatusCode::TOO_MANY_REQUESTS,
             Self::NoLeader | Self::NoMaster | Self::Interrupted => StatusCode::SERVICE_UNAVAILABLE,

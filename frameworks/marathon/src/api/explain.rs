@@ -19,11 +19,12 @@ pub(super) async fn explain(leader: &Handle, call: Call) -> Reply {
             .ok_or(ApiError::Internal)?;
         let wants_offers =
             core.queue(now).any(|entry| entry.app.id == app.id && entry.delay.is_zero());
+        let total = app.instance_resources();
         let mut needs = vec![
-            ("cpus", app.cpus),
-            ("mem", app.mem),
-            ("disk", app.disk),
-            ("gpus", f64::from(app.gpus)),
+            ("cpus", total.cpus),
+            ("mem", total.mem),
+            ("disk", total.disk),
+            ("gpus", f64::from(total.gpus)),
         ];
         needs.retain(|(name, _)| offers_lacked(&explanation, name));
         let is_incomplete = explanation.agents.is_empty() || !needs.is_empty();

@@ -17,7 +17,7 @@ pub(super) fn show(state: &State, call: &Call) -> Reply {
 pub(super) fn apps(state: &State, call: &Call) -> Reply {
     let embeds = Embeds::NONE.and(&call.parameters("embed"));
     Ok(response::array(
-        call.visible_apps(state)?.into_iter().map(|app| view::app(state, app, embeds)),
+        call.listed_apps(state)?.into_iter().map(|app| view::app(state, app, embeds)),
     ))
 }
 

@@ -13,7 +13,7 @@ pub(super) fn apply(state: &mut State, call: &mut Call) -> Reply {
     let Apply { definition, mode, force, dry_run } = serde_json::from_value(call.take_body()?)?;
     // Report a missing or existing app first, because it can cause misleading errors in the parser.
     if mode != ApplyMode::Replace
-        && definition.get("apps").or(definition.get("groups")).is_none()
+        && definition.get("apps").or(definition.get("pods")).or(definition.get("groups")).is_none()
         && let Some(Ok(id)) = definition["id"].as_str().map(str::parse)
     {
         check_mode(state, call, &id, mode)?;

@@ -53,7 +53,10 @@ impl Permissions for Caller {
         let is_confined =
             app.container_request().is_ok_and(|request| !request.is_root_equivalent());
         let user = if is_confined { app.user.as_deref().unwrap_or(default_user) } else { "root" };
-        self.check(Action::RunTasks, Some(user))?;
+        match app.is_pod() && is_confined {
+            true => app.container_apps().try_for_each(|app| self.check_run(&app, default_user))?,
+            false => self.check(Action::RunTasks, Some(user))?,
+        }
         self.check(Action::RegisterFrameworks, Some(&app.role))?;
         if app.is_resident() {
             self.check(Action::ReserveResources, Some(&app.role))?;

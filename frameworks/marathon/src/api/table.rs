@@ -5,7 +5,7 @@ use http::Method;
 use mezzo_http_server::percent_decoded;
 
 use self::Handler::{Explain, Read, Stream, Write};
-use super::{ApiError, Call, Reply, apps, deployments, groups, info, native, streams, tasks};
+use super::{ApiError, Call, Reply, apps, deployments, groups, info, native, pods, streams, tasks};
 use crate::endpoints;
 use crate::leader::State;
 
@@ -38,6 +38,17 @@ const ENDPOINTS: &[(&str, &str, Handler)] = &[
     ("PUT", "/v2/apps/APP", Write(apps::update)),
     ("PATCH", "/v2/apps/APP", Write(apps::update)),
     ("DELETE", "/v2/apps/APP", Write(apps::remove)),
+    ("GET", "/v2/pods", Read(pods::list)),
+    ("POST", "/v2/pods", Write(pods::create)),
+    ("GET", "/v2/pods/::status", Read(pods::statuses)),
+    ("GET", "/v2/pods/APP/::status", Read(pods::status)),
+    ("GET", "/v2/pods/APP/::versions", Read(pods::versions)),
+    ("GET", "/v2/pods/APP/::versions/ITEM", Read(pods::version)),
+    ("DELETE", "/v2/pods/APP/::instances", Write(pods::kill_listed)),
+    ("DELETE", "/v2/pods/APP/::instances/ITEM", Write(pods::kill_one)),
+    ("GET", "/v2/pods/APP", Read(pods::show)),
+    ("PUT", "/v2/pods/APP", Write(pods::update)),
+    ("DELETE", "/v2/pods/APP", Write(pods::remove)),
     ("GET", "/v2/groups/GROUP/apps", Read(groups::apps)),
     ("GET", "/v2/groups/GROUP/versions", Read(groups::versions)),
     ("GET", "/v2/groups/GROUP/versions/ITEM", Read(groups::version)),
@@ -81,7 +92,8 @@ pub(super) struct Captures {
 
 pub(super) fn find(method: &Method, path: &str) -> Result<(Handler, Captures), ApiError> {
     let method = if method == Method::HEAD { "GET" } else { method.as_str() };
-    let path = percent_decoded(path);
+    // A suffix such as `::status` counts as a segment.
+    let path = percent_decoded(path).replace("::", "/::");
     // Clients append absolute ids, as in `/v2/apps//web`.
     let segments = Vec::from_iter(path.split('/').filter(|segment| !segment.is_empty()));
     let mut allowed = Vec::new();
@@ -92,9 +104,8 @@ pub(super) fn find(method: &Method, path: &str) -> Result<(Handler, Captures), A
             _ => {}
         }
     }
-    Err(match segments[..] {
-        ["v2", "pods", ..] => ApiError::Pods,
-        _ if allowed.is_empty() => ApiError::UnknownEndpoint,
+    Err(match allowed[..] {
+        [] => ApiError::UnknownEndpoint,
         _ => ApiError::Method { allowed: allowed.join(", ") },
     })
 }

@@ -14,7 +14,7 @@ use crate::leader::State;
 use crate::view;
 
 pub(super) fn list_in_group(state: &State, call: &Call) -> Reply {
-    Ok(list(state, call, &call.visible_apps(state)?))
+    Ok(list(state, call, &call.listed_apps(state)?))
 }
 
 pub(super) fn list_of_app(state: &State, call: &Call) -> Reply {

@@ -18,7 +18,7 @@ pub(crate) struct Embeds {
     last_failure: bool,
     readiness: bool,
     statistics: bool,
-    mezzo: bool,
+    pub(crate) mezzo: bool,
 }
 
 impl Embeds {

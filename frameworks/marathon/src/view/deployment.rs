@@ -7,15 +7,16 @@ use serde_json::{Value, json};
 pub(crate) fn deployment(core: &Scheduler, deployment: &Deployment) -> Value {
     let plan = deployment.plan();
     let current = plan.steps.get(deployment.step()).into_iter().flatten().map(|current| {
-        let mut fields = action(current);
+        let mut fields = action(plan, current);
         fields["readinessCheckResults"] = readiness(core, &current.app);
         fields
     });
+    let (pods, apps): (Vec<_>, Vec<_>) = plan.apps.keys().partition(|id| is_pod(plan, id));
     json!({
         "id": plan.id.to_string(),
         "version": plan.version,
-        "affectedApps": Vec::from_iter(plan.apps.keys()),
-        "affectedPods": [],
+        "affectedApps": apps,
+        "affectedPods": pods,
         "steps": steps(plan),
         "currentActions": Value::from_iter(current),
         "currentStep": deployment.step() + 1,
@@ -28,15 +29,24 @@ pub(super) fn plan(plan: &Plan) -> Value {
 }
 
 pub(crate) fn steps(plan: &Plan) -> Value {
-    plan.steps.iter().map(|actions| step(actions)).collect()
+    plan.steps.iter().map(|actions| step(plan, actions)).collect()
 }
 
-pub(super) fn step(actions: &[Action]) -> Value {
-    json!({ "actions": Value::from_iter(actions.iter().map(action)) })
+pub(super) fn step(plan: &Plan, actions: &[Action]) -> Value {
+    json!({ "actions": Value::from_iter(actions.iter().map(|entry| action(plan, entry))) })
 }
 
-fn action(action: &Action) -> Value {
-    json!({ "action": action.kind.name(), "app": action.app })
+fn action(plan: &Plan, Action { kind, app }: &Action) -> Value {
+    match is_pod(plan, app) {
+        true => json!({ "action": kind.name().replace("Application", "Pod"), "pod": app }),
+        false => json!({ "action": kind.name(), "app": app }),
+    }
+}
+
+fn is_pod(plan: &Plan, id: &PathId) -> bool {
+    plan.apps
+        .get(id)
+        .is_some_and(|change| change.old.iter().chain(&change.new).any(|app| app.is_pod()))
 }
 
 /// Returns the results of an app's readiness checks. As in Marathon, they are reported only during a deployment.

@@ -139,7 +139,7 @@ fn unhealthy_kill(instance: &Instance, reason: &str) -> Notification {
 }
 
 fn step(kind: &'static str, plan: &Arc<Plan>, index: usize) -> Notification {
-    let current = deployment::step(plan.steps.get(index).map_or(&[], Vec::as_slice));
+    let current = deployment::step(plan, plan.steps.get(index).map_or(&[], Vec::as_slice));
     let fields = json!({ "plan": deployment::plan(plan), "currentStep": current });
     Notification { kind, audience: Audience::Deployment(Arc::clone(plan)), fields }
 }

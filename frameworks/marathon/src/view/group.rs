@@ -16,6 +16,7 @@ pub(crate) struct GroupTree<'a> {
     groups: BTreeMap<PathId, BTreeSet<PathId>>,
     embeds: Embeds,
     with_apps: bool,
+    with_pods: bool,
     with_groups: bool,
     /// The requested version, or `None` for the current version.
     version: Option<Timestamp>,
@@ -31,6 +32,7 @@ impl<'a> GroupTree<'a> {
             groups: BTreeMap::new(),
             embeds: Embeds::NONE.and(embeds),
             with_apps: wants("group.apps"),
+            with_pods: wants("group.pods"),
             with_groups: wants("group.groups"),
             version,
         }
@@ -40,7 +42,8 @@ impl<'a> GroupTree<'a> {
     pub(crate) fn add_app(&mut self, app: &'a App) {
         let parent = app.id.parent().unwrap_or_default();
         self.add_group(&parent);
-        if self.with_apps {
+        let is_wanted = if app.is_pod() { self.with_pods } else { self.with_apps };
+        if is_wanted {
             self.apps.entry(parent).or_default().push(app);
         }
     }
@@ -68,18 +71,19 @@ impl Serialize for Group<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let Group { tree, id } = *self;
         let stored = tree.state.core.catalog().group(id);
-        let apps = tree
-            .apps
-            .get(id)
-            .into_iter()
-            .flatten()
+        let members = || tree.apps.get(id).into_iter().flatten();
+        let pods = members()
+            .filter(|member| member.is_pod())
+            .map(|pod| pod.to_pod_json(tree.embeds.mezzo));
+        let apps = members()
+            .filter(|member| !member.is_pod())
             .map(|member| app(tree.state, member, tree.embeds));
         let groups = tree.groups.get(id).into_iter().flatten().map(|id| Group { tree, id });
         let dependencies = stored.into_iter().flat_map(|group| &group.settings.dependencies);
         let mut fields = serializer.serialize_map(None)?;
         fields.serialize_entry("id", id)?;
         fields.serialize_entry("apps", &Lazy::new(apps))?;
-        fields.serialize_entry("pods", &[(); 0])?;
+        fields.serialize_entry("pods", &Lazy::new(pods))?;
         fields.serialize_entry("groups", &Lazy::new(groups))?;
         fields.serialize_entry("dependencies", &Lazy::new(dependencies))?;
         fields.serialize_entry("version", &tree.version.or(stored.map(|group| group.version())))?;

@@ -31,7 +31,8 @@ pub(crate) fn queue_entry(entry: &QueueEntry<'_>, default_role: &str, with_offer
         "since": offers.since,
         "processedOffersSummary": summary(offers),
         "lastUnusedOffers": with_offers.then(|| Value::from_iter(offers.last_unused.iter().map(unused_offer))),
-        "app": app.to_json(false),
+        "app": (!app.is_pod()).then(|| app.to_json(false)),
+        "pod": app.is_pod().then(|| app.to_pod_json(false)),
     }))
 }
 

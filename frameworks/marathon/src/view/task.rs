@@ -69,12 +69,12 @@ fn check_result(check: &CheckStatusInfo) -> Option<Value> {
     })
 }
 
-fn volumes(instance: &Instance) -> Value {
+pub(super) fn volumes(instance: &Instance) -> Value {
     let volumes =
-        instance.app.persistent_volumes().zip(&instance.volumes).map(|((volume, _), id)| {
+        instance.app.persistent_volumes().zip(&instance.volumes).map(|((name, _), id)| {
             json!({
                 "runSpecId": instance.app.id,
-                "containerPath": volume.container_path,
+                "containerPath": name,
                 "uuid": instance.id.uuid.to_string(),
                 "persistenceId": id,
             })

@@ -27,7 +27,10 @@ export function DeploymentActions({ status, deployment, plan }: DeploymentAction
           command={`mezzo app rollback ${id}`}
           run={() => request("DELETE", `/v2/deployments/${plan.id}`)}
         >
-          <p>Returns {plan.affectedApps.join(", ")} to the state before this deployment.</p>
+          <p>
+            Returns {[...plan.affectedApps, ...plan.affectedPods].join(", ")} to the state before
+            this deployment.
+          </p>
         </AppAction>
       )}
       {deployment.state !== "running" && (

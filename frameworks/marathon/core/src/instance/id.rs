@@ -6,7 +6,8 @@ use mezzo_marathon_model::PathId;
 use mezzo_types::{TaskId, Uuid16};
 use serde::{Deserialize, Serialize};
 
-/// The id of an instance, written as `shop_web.instance-UUID`. Its tasks add `._app.1`, `._app.2` and so on.
+/// The id of an instance, written as `shop_web.instance-UUID`. Its tasks add `._app.1`, `._app.2` and so on. In a pod, the
+/// name of the container replaces `_app`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct InstanceId {
@@ -22,8 +23,8 @@ impl InstanceId {
         Some(InstanceId { app: PathId::from_safe_name(app).ok()?, uuid })
     }
 
-    pub(crate) fn task_id(&self, incarnation: u64) -> TaskId {
-        format!("{self}._app.{incarnation}").into()
+    pub(crate) fn task_id(&self, container: Option<&str>, incarnation: u64) -> TaskId {
+        format!("{self}.{}.{incarnation}", container.unwrap_or("_app")).into()
     }
 }
 

@@ -1,17 +1,19 @@
 //! An instance of an app: a sequence of tasks with the same index and volumes.
 
 mod id;
+mod pod;
 mod task;
 
 use std::sync::Arc;
 
 use mezzo_marathon_model::{App, Timestamp};
-use mezzo_proto::v1::TaskState;
+use mezzo_proto::v1::{TaskState, TaskStatus};
 use mezzo_toolkit::AgentProfile;
 use mezzo_types::TaskId;
 use serde::{Deserialize, Serialize};
 
 pub use id::InstanceId;
+pub use pod::ContainerTask;
 pub use task::{Health, Task};
 pub(crate) use task::{condition_of, has_ended, message_of, state_name};
 
@@ -106,9 +108,29 @@ pub(crate) enum Phase {
 }
 
 impl Instance {
-    /// Returns the id of the latest task.
+    /// Returns the id of the latest task. In a pod, that is the task that best explains the instance's state.
     pub fn task_id(&self) -> TaskId {
-        self.id.task_id(self.task.incarnation)
+        self.id.task_id(self.task.main_container().map(|main| &*main.name), self.task.incarnation)
+    }
+
+    /// Returns the id of a container's task.
+    pub fn container_id(&self, container: &ContainerTask) -> TaskId {
+        self.id.task_id(Some(&container.name), self.task.incarnation)
+    }
+
+    /// Returns the tasks that determine the instance's state: the latest task, or the live tasks of a pod.
+    pub(crate) fn task_ids(&self) -> Vec<TaskId> {
+        let live = Vec::from_iter(self.task.live_containers().map(|live| self.container_id(live)));
+        if live.is_empty() { vec![self.task_id()] } else { live }
+    }
+
+    /// Applies a status of one of the [`task_ids`](Self::task_ids).
+    pub(crate) fn apply(&mut self, status: &TaskStatus, time: Timestamp) {
+        let is_meant = |container| self.container_id(container) == *status.task_id.value;
+        match self.task.containers.iter().position(is_meant) {
+            Some(index) => self.task.apply_to_container(index, status, time),
+            None => self.task.apply(status, time),
+        }
     }
 
     /// Returns whether the instance should receive requests.
@@ -123,7 +145,9 @@ impl Instance {
 
     pub(crate) fn phase(&self) -> Phase {
         let task = &self.task;
-        let is_healthy = self.app.health_checks.is_empty() || task.health.healthy == Some(true);
+        let is_unchecked =
+            self.app.health_checks.is_empty() && task.checked_containers().next().is_none();
+        let is_healthy = is_unchecked || task.health.healthy == Some(true);
         let passes_checks = is_healthy && (self.app.readiness_checks.is_empty() || task.ready);
         match task.state {
             state if has_ended(state) => Phase::Idle,

@@ -2,11 +2,13 @@
 
 use std::net::IpAddr;
 
-use mezzo_marathon_model::Timestamp;
+use mezzo_marathon_model::{App, Timestamp};
 use mezzo_proto::v1::task_status::Reason;
 use mezzo_proto::v1::{CheckStatusInfo, TaskState, TaskStatus};
 use mezzo_types::is_terminal;
 use serde::{Deserialize, Serialize};
+
+use super::ContainerTask;
 
 /// Limits on the stored parts of a status, which a custom executor chooses freely.
 const MESSAGE_BYTES_MAX: usize = 1024;
@@ -32,6 +34,9 @@ pub struct Task {
     /// Latest result of the app's `check`. After a failover, reconciliation brings it back.
     #[serde(skip)]
     pub check: Option<CheckStatusInfo>,
+    /// The tasks of a pod, in the order of the definition. The other fields combine their states.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub containers: Vec<ContainerTask>,
     /// True if the task has been ready for `minHealthyTime`.
     pub(crate) available: bool,
     pub(crate) unreachable_since: Option<Timestamp>,
@@ -52,11 +57,28 @@ pub struct Health {
 }
 
 impl Task {
-    pub(crate) fn staged(incarnation: u64, ports: Vec<u16>, staged_at: Timestamp) -> Task {
-        Task { incarnation, ports, staged_at, state: TaskState::TaskStaging, ..Task::default() }
+    pub(crate) fn staged(
+        app: &App,
+        incarnation: u64,
+        ports: Vec<u16>,
+        staged_at: Timestamp,
+    ) -> Task {
+        let containers = app
+            .containers
+            .iter()
+            .map(|container| ContainerTask::staged(container, staged_at))
+            .collect();
+        Task {
+            incarnation,
+            ports,
+            containers,
+            staged_at,
+            state: TaskState::TaskStaging,
+            ..Task::default()
+        }
     }
 
-    pub(crate) fn apply(&mut self, status: &TaskStatus, time: Timestamp) {
+    pub(super) fn apply(&mut self, status: &TaskStatus, time: Timestamp) {
         let state = status.state();
         if state == TaskState::TaskUnreachable {
             let reported = status.unreachable_time.map(|since| since.nanoseconds / 1_000_000);

@@ -91,7 +91,8 @@ impl<'a> Draft<'a> {
         for group in &definitions.groups {
             let is_child = |id: &&PathId| id.parent().as_ref() == Some(&group.id);
             if group.replaces_apps {
-                let children = catalog.apps(&group.id).map(|app| &app.id).filter(is_child);
+                let apps = catalog.apps(&group.id).filter(|app| !app.is_pod());
+                let children = apps.map(|app| &app.id).filter(is_child);
                 self.apps.extend(children.map(|id| (id.clone(), None)));
             }
             if group.replaces_groups {

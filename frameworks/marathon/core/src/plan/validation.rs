@@ -53,7 +53,9 @@ pub(super) fn check(draft: &Draft) -> Result<(), Invalid> {
 fn check_service_ports(draft: &Draft) -> Result<(), Invalid> {
     let mut claimed = BTreeMap::new();
     for app in draft.apps.values().flatten().filter(|app| !app.require_ports) {
-        for (index, port) in app.ports().map(|port| port.service_port).enumerate() {
+        for (index, port) in
+            app.ports().map(|port| port.service_port).filter(|_| !app.is_pod()).enumerate()
+        {
             let is_stored = draft.catalog.claims().apps_with_port(port).any(|holder| {
                 !draft.apps.contains_key(holder)
                     && draft.app(holder).is_some_and(|app| !app.require_ports)

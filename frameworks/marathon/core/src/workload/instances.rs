@@ -81,7 +81,8 @@ impl Instances {
         change(&mut new);
         new.task.available &= new.is_ready();
         // TASK_STARTING is not worth a write, which would delay its acknowledgement and thus TASK_RUNNING.
-        let is_staging = (old.phase(), new.phase()) == (Phase::Staging, Phase::Staging);
+        let is_staging = (old.phase(), new.phase()) == (Phase::Staging, Phase::Staging)
+            && old.task.live_containers().count() == new.task.live_containers().count();
         if (&old.task, old.goal) != (&new.task, new.goal) && !is_staging {
             cx.changed_instances.insert(id.clone());
         }
@@ -115,7 +116,7 @@ impl Instances {
     ) -> Option<Instance> {
         let (old, time) = (self.get(id)?.task.clone(), cx.time());
         let instance = self.edit(id, cx, |instance| {
-            instance.task.apply(status, time);
+            instance.apply(status, time);
             instance.volume_state =
                 instance.volume_state.max(VolumeState::implied_by(status.state()));
             instance.confirmed = true;
@@ -135,6 +136,14 @@ impl Instances {
         }
         if instance.task.stopping && instance.task.state == TaskState::TaskUnreachable {
             return self.expunge(id, cx);
+        }
+        // The agent ends the rest of a pod by itself, unless only the master has given up on the container.
+        if instance.task.has_lost_container() {
+            let running = instance
+                .task
+                .live_containers()
+                .filter(|live| live.task.state == TaskState::TaskRunning);
+            running.for_each(|container| cx.kills.request(instance.container_id(container)));
         }
         let ended = instance.is_idle().then(|| instance.clone())?;
         self.dispose(
@@ -218,7 +227,7 @@ impl Instances {
             if let Some(instance) =
                 instance.filter(|instance| is_subscribed && (!instance.is_idle() || is_per_agent))
             {
-                cx.reconciliation.insert(cx.now, (instance.task_id(), instance.agent.id.clone()));
+                ask_master(instance, cx);
             }
         }
     }
@@ -252,6 +261,13 @@ impl Instances {
             _ => None,
         };
         cx.set_timer(Timer::Instance(instance.id.clone()), delay);
+    }
+}
+
+/// Starts the reconciliation of an instance's tasks.
+pub(super) fn ask_master(instance: &Instance, cx: &mut Context) {
+    for task in instance.task_ids() {
+        cx.reconciliation.insert(cx.now, (task, instance.agent.id.clone()));
     }
 }
 

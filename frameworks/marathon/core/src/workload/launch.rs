@@ -185,8 +185,9 @@ impl Workload {
         let previous = self.instances.get(&id);
         let incarnation = previous.map_or(1, |previous| previous.task.incarnation + 1);
         let agent = offer.agent().clone();
-        offer.launch(attempt.app.task_info(&Launch {
-            task_id: id.task_id(incarnation).to_string(),
+        let task_id = |container: Option<&str>| id.task_id(container, incarnation).to_string();
+        let launch = Launch {
+            task_id: task_id(attempt.app.is_pod().then_some("_pod")),
             agent_id: agent.id.to_string(),
             host: agent.hostname.clone(),
             resources: allocation.resources.to_proto(),
@@ -194,7 +195,11 @@ impl Workload {
             index,
             run,
             enforce_role: attempt.enforce_role,
-        }));
+        };
+        match attempt.app.is_pod() {
+            true => offer.launch_group(attempt.app.task_group(&launch, |name| task_id(Some(name)))),
+            false => offer.launch(attempt.app.task_info(&launch)),
+        }
         let instance = Instance {
             id,
             index,
@@ -203,7 +208,7 @@ impl Workload {
             agent,
             volumes: allocation.volumes,
             goal: Goal::Running,
-            task: Task::staged(incarnation, allocation.ports, cx.time()),
+            task: Task::staged(attempt.app, incarnation, allocation.ports, cx.time()),
             volume_state: previous.map_or(VolumeState::Requested, |previous| {
                 previous.volume_state.max(VolumeState::Reserved)
             }),

@@ -3,7 +3,7 @@
 use mezzo_proto::v1::task_status::Reason;
 use mezzo_proto::v1::{TaskState, TaskStatus};
 
-use super::instances::is_agent_lost;
+use super::instances::{ask_master, is_agent_lost};
 use super::target::Kind;
 use super::{Workload, rollout};
 use crate::context::Context;
@@ -23,7 +23,9 @@ impl Workload {
 
     /// Applies a status. Returns false if the status is not about the instance's live task.
     pub fn update(&mut self, id: &InstanceId, status: &TaskStatus, cx: &mut Context) -> bool {
-        let is_latest = |instance: &&Instance| instance.task_id() == *status.task_id.value;
+        let is_latest = |instance: &&Instance| {
+            instance.task_ids().iter().any(|id| *id == *status.task_id.value)
+        };
         let Some(instance) = self.instances.get(id).filter(is_latest) else { return false };
         if instance.is_idle() {
             if is_agent_lost(status.state()) {
@@ -32,21 +34,22 @@ impl Workload {
             return false;
         }
         let Some(instance) = self.instances.update(id, status, cx) else { return true };
-        let is_unhealthy = status.state() == TaskState::TaskKilled
-            && status.healthy == Some(false)
+        let (healthy, message) = match instance.task.main_container() {
+            Some(main) => (main.task.health.healthy, format!("{}: {}", main.name, main.message)),
+            None => (status.healthy, message_of(status)),
+        };
+        let is_unhealthy = instance.task.state == TaskState::TaskKilled
+            && healthy == Some(false)
             && !instance.task.stopping;
         if is_unhealthy {
-            cx.emit(Event::UnhealthyKill {
-                instance: instance.clone(),
-                reason: message_of(status),
-            });
+            cx.emit(Event::UnhealthyKill { instance: instance.clone(), reason: message.clone() });
         }
         if status.reason() == Reason::AgentDraining {
             self.record.failures.reset_delay();
         } else {
             // After failed health checks, the last status names only the signal.
             let cause = instance.task.health.last_failure_cause.clone().filter(|_| is_unhealthy);
-            let message = cause.unwrap_or_else(|| message_of(status));
+            let message = cause.unwrap_or(message);
             self.task_ended(&instance, message, is_unhealthy, cx);
         }
         true
@@ -67,9 +70,11 @@ impl Workload {
                     self.task_ended(&instance, "the agent is unreachable".to_owned(), false, cx);
                 }
             }
-            Phase::Stopping => cx.kills.request(instance.task_id()),
+            Phase::Stopping => {
+                instance.task_ids().into_iter().for_each(|task| cx.kills.request(task))
+            }
             Phase::Staging if staged < cx.config.launch_timeout => {
-                cx.reconciliation.insert(cx.now, (instance.task_id(), instance.agent.id.clone()));
+                ask_master(&instance, cx);
                 self.instances.set_timer(&instance, cx);
             }
             Phase::Staging => {

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::{
     App, Container, Engine, HealthCheck, HealthProtocol, Network, NetworkMode, PortDefinition,
-    PortMapping, Residency, Settings, UnreachableStrategy, UpgradeStrategy,
+    PortMapping, Protocol, Residency, Settings, UnreachableStrategy, UpgradeStrategy,
 };
 
 /// Completes `app`, which was read from `request` and replaces `old`.
@@ -18,7 +18,11 @@ pub(super) fn fill_in(app: &mut App, request: &Value, old: Option<&App>, setting
         app.instances = 0;
     }
     networks(app, settings);
-    ports(app);
+    if app.is_pod() {
+        pod(app, request)
+    } else {
+        ports(app)
+    }
     if let Some(old) = old.filter(|old| old.require_ports == app.require_ports) {
         keep_service_ports(app, old);
     }
@@ -36,6 +40,18 @@ fn networks(app: &mut App, settings: &Settings) {
     for network in &mut app.networks {
         if network.mode == NetworkMode::Container && network.name.is_none() {
             network.name.clone_from(&settings.default_network_name);
+        }
+    }
+}
+
+fn pod(pod: &mut App, request: &Value) {
+    [pod.cpus, pod.mem] = ["cpus", "mem"].map(|name| request[name].as_f64().unwrap_or(0.0));
+    pod.executor_resources.get_or_insert_default();
+    let needs_host_port = pod.networks.iter().any(|network| network.mode != NetworkMode::Container);
+    for endpoint in pod.containers.iter_mut().flat_map(|container| &mut container.endpoints) {
+        endpoint.host_port = endpoint.host_port.or(needs_host_port.then_some(0));
+        if endpoint.protocol.is_empty() {
+            endpoint.protocol.push(Protocol::Tcp);
         }
     }
 }

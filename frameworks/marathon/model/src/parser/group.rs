@@ -38,7 +38,7 @@ pub struct GroupDefinition {
     pub dependencies: Option<BTreeSet<PathId>>,
     /// True if new apps of this top-level group must have the group's name as their role.
     pub enforce_role: Option<bool>,
-    /// True to remove the group's apps that the request does not list.
+    /// True to remove the group's apps that the request does not list. As in Marathon, pods stay.
     pub replaces_apps: bool,
     /// True to remove the subgroups that the request does not list.
     pub replaces_groups: bool,
@@ -119,7 +119,7 @@ impl<'a> Collector<'a> {
         let root = PathId::root();
         if let Some(app) = body.get_mut("app") {
             self.app(&root, app.take()).map_err(|error| error.below("/app"))
-        } else if body.get("apps").or(body.get("groups")).is_some() {
+        } else if body.get("apps").or(body.get("pods")).or(body.get("groups")).is_some() {
             self.outermost_group(&root, body)
         } else {
             self.app(&root, body)
@@ -163,11 +163,9 @@ impl<'a> Collector<'a> {
         errors.append(each("/groups", body["groups"].take(), |group| self.subgroup(id, group)));
         let is_allowed = enforce_role != Some(true) || id.segments().count() == 1;
         errors.require(is_allowed, "/enforceRole", "is allowed only in top-level groups");
-        errors.require(
-            pods.is_none_or(|pods| pods.is_empty()),
-            "/pods",
-            "pods are not supported yet",
-        );
+        if pods.is_some() {
+            errors.append(each("/pods", body["pods"].take(), |pod| self.app(id, pod)));
+        }
         errors.into_result()
     }
 

@@ -7,7 +7,7 @@ use serde_path_to_error::Segment;
 use crate::Invalid;
 
 /// Fields that Marathon reads in any case, and writes in uppercase. Lists on the way are entered.
-const UPPERCASE: [&str; 9] = [
+const UPPERCASE: [&str; 11] = [
     "killSelection",
     "container/type",
     "container/docker/network",
@@ -16,16 +16,19 @@ const UPPERCASE: [&str; 9] = [
     "healthChecks/protocol",
     "readinessChecks/protocol",
     "check/http/scheme",
+    "containers/image/kind",
+    "containers/healthCheck/http/scheme",
     "residency/taskLostBehavior",
 ];
 /// Like [`UPPERCASE`], for lowercase.
-const LOWERCASE: [&str; 7] = [
+const LOWERCASE: [&str; 8] = [
     "networks/mode",
     "portDefinitions/protocol",
     "container/portMappings/protocol",
     "container/docker/portMappings/protocol",
     "container/volumes/persistent/type",
     "ipAddress/discovery/ports/protocol",
+    "containers/endpoints/protocol",
     "mezzo/routes/host",
 ];
 

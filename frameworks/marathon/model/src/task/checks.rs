@@ -113,7 +113,7 @@ fn absolute(path: &str) -> String {
     format!("/{}", path.strip_prefix('/').unwrap_or(path))
 }
 
-fn command(line: &CommandLine) -> v1::CommandInfo {
+pub(super) fn command(line: &CommandLine) -> v1::CommandInfo {
     match line {
         CommandLine::Shell(line) => shell(line),
         CommandLine::Argv(words) => v1::CommandInfo {

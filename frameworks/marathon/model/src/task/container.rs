@@ -8,7 +8,8 @@ use v1::volume::{Mode, Source, source};
 
 use super::{labels, secret};
 use crate::{
-    App, Docker, Engine, IpcMode, LinuxInfo, Network, NetworkMode, Port, Volume, VolumeMode,
+    App, Container, Docker, Engine, IpcMode, LinuxInfo, Network, NetworkMode, Port, Volume,
+    VolumeMode,
 };
 
 /// Number of characters of an app's name in a host name. With the index, the name stays a valid DNS label.
@@ -18,8 +19,7 @@ impl App {
     /// Returns the container as the master will read it, with placeholders for the ports. Never fails for an app from
     /// the [`Parser`](crate::Parser).
     pub fn container_request(&self) -> Result<ContainerRequest, ContainerError> {
-        let host_ports = Vec::from_iter((1..=u16::MAX).take(self.ports().count()));
-        ContainerRequest::parse(build(self, 0, &self.assigned_ports(&host_ports)).as_ref())
+        ContainerRequest::parse(build(self, 0, &self.placeholder_ports()).as_ref())
     }
 
     /// Returns whether requests may be sent to the address in a task's status. That needs a CNI network: the address of
@@ -34,7 +34,8 @@ impl App {
 }
 
 pub(super) fn build(app: &App, index: u32, ports: &[Port<'_>]) -> Option<v1::ContainerInfo> {
-    let container = app.container.as_ref()?;
+    let (plain, has_terminal) = (Container::default(), app.tty == Some(true));
+    let container = app.container.as_ref().or((has_terminal || app.is_pod()).then_some(&plain))?;
     let networks = app.networks.iter().filter(|network| network.mode != NetworkMode::Host);
     // A persistent volume is one of the task's resources.
     let volumes = container.volumes.iter().filter(|volume| volume.persistent.is_none());
@@ -42,8 +43,9 @@ pub(super) fn build(app: &App, index: u32, ports: &[Port<'_>]) -> Option<v1::Con
         r#type: Type::Mesos as i32,
         hostname: hostname(app, index),
         volumes: volumes.map(|entry| volume(app, entry)).collect(),
-        network_infos: networks.map(|entry| network(app, entry, ports)).collect(),
+        network_infos: networks.map(|entry| network(entry, ports)).collect(),
         linux_info: container.linux_info.as_ref().map(linux_info),
+        tty_info: has_terminal.then(v1::TtyInfo::default),
         ..v1::ContainerInfo::default()
     };
     match (container.engine, &container.docker) {
@@ -112,11 +114,11 @@ fn docker_info(app: &App, docker: &Docker, networks: &mut Vec<v1::NetworkInfo>) 
     }
 }
 
-fn network(app: &App, network: &Network, ports: &[Port<'_>]) -> v1::NetworkInfo {
+fn network(network: &Network, ports: &[Port<'_>]) -> v1::NetworkInfo {
     let name = network.name.clone().unwrap_or_else(|| BRIDGE_NETWORK.to_owned());
     let mut port_mappings = Vec::new();
-    for (port, mapping) in ports.iter().zip(app.port_mappings()) {
-        let applies = mapping.network_names.is_empty() || mapping.network_names.contains(&name);
+    for port in ports {
+        let applies = port.network_names.is_empty() || port.network_names.contains(&name);
         let Some(host_port) = port.host_port.filter(|_| applies) else { continue };
         port_mappings.extend(port.protocol.names().iter().map(|&protocol| PortMapping {
             host_port: host_port.into(),

@@ -6,7 +6,7 @@ use mezzo_proto::v1;
 use v1::environment::{Variable, variable};
 
 use super::secret;
-use crate::{App, EnvValue, Labels, Launch, Port};
+use crate::{App, EnvValue, Labels, Launch, PodContainer, Port};
 
 /// Length from which the name or value of a label's variable is too long for Marathon.
 const LABEL_LENGTH_LIMIT: usize = 512;
@@ -53,6 +53,30 @@ fn of_instance(app: &App, launch: &Launch) -> Variables {
         .chain(run)
         .map(|(name, value)| (name.to_owned(), value))
         .collect()
+}
+
+/// Returns the additional variables of a pod's container. Each container learns the endpoints of the whole pod.
+pub(super) fn of_container(pod: &App, container: &PodContainer, ports: &[Port<'_>]) -> Variables {
+    let mut variables =
+        Variables::from([("MARATHON_CONTAINER_ID".to_owned(), container.name.clone())]);
+    let own = container.resources;
+    for (name, amount) in [("CPUS", own.cpus), ("MEM", own.mem), ("DISK", own.disk)] {
+        variables.insert(format!("MARATHON_CONTAINER_RESOURCE_{name}"), format!("{amount:?}"));
+    }
+    variables.insert("MARATHON_CONTAINER_RESOURCE_GPUS".to_owned(), own.gpus.to_string());
+    for port in ports {
+        let inner = Some(port.container_port).filter(|_| !pod.uses_host_network());
+        for (prefix, number) in [
+            ("ENDPOINT", port.host_port.or(inner)),
+            ("EP_HOST", port.host_port),
+            ("EP_CONTAINER", inner),
+        ] {
+            let Some(number) = number else { continue };
+            let name = format!("{prefix}_{}", port.name.unwrap_or_default().to_uppercase());
+            variables.extend([variable_name(&name), name].map(|name| (name, number.to_string())));
+        }
+    }
+    variables
 }
 
 fn of_ports(app: &App, ports: &[Port<'_>]) -> Variables {

@@ -3,14 +3,33 @@
 use std::collections::BTreeSet;
 
 use super::{AMOUNT_MAX, in_range, is_exactly_one, secret, text};
-use crate::{App, DiskType, Engine, ExternalVolume, Invalid, PersistentVolume, Volume, VolumeMode};
+use crate::{
+    App, Container, DiskType, Engine, ExternalVolume, Invalid, PersistentVolume, Volume, VolumeMode,
+};
 
 /// Maximum number of persistent volumes. Each offer is searched for a disk for each volume.
 const PERSISTENT_VOLUMES_MAX: usize = 32;
 
 /// Must run last, because it translates the container, which only works for an otherwise valid app.
 pub(super) fn validate(app: &App, errors: &mut Invalid) {
-    let Some(container) = &app.container else { return };
+    if let Some(container) = &app.container {
+        fields(app, container, errors);
+    }
+    if errors.details.is_empty()
+        && let Err(error) = app.container_request()
+    {
+        errors.add("/container", error);
+    }
+    if errors.details.is_empty() && !app.has_routable_address() {
+        errors.each("/mezzo/routes", &app.mezzo.routes, |route, errors| {
+            let host_port = app.ports().nth(route.port_index).and_then(|port| port.host_port);
+            let rule = "needs a hostPort, unless the app has only CNI networks and no executor";
+            errors.require(host_port.is_some(), "/portIndex", rule);
+        });
+    }
+}
+
+fn fields(app: &App, container: &Container, errors: &mut Invalid) {
     if let Some(docker) = &container.docker {
         text(errors, "/container/docker/image", &docker.image);
         if let Some(config) = &docker.pull_config {
@@ -36,18 +55,6 @@ pub(super) fn validate(app: &App, errors: &mut Invalid) {
         errors.require(paths.insert(&entry.container_path), "/containerPath", "is used twice");
         volume(app, entry, errors);
     });
-    if errors.details.is_empty()
-        && let Err(error) = app.container_request()
-    {
-        errors.add("/container", error);
-    }
-    if errors.details.is_empty() && !app.has_routable_address() {
-        errors.each("/mezzo/routes", &app.mezzo.routes, |route, errors| {
-            let host_port = app.ports().nth(route.port_index).and_then(|port| port.host_port);
-            let rule = "needs a hostPort, unless the app has only CNI networks and no executor";
-            errors.require(host_port.is_some(), "/portIndex", rule);
-        });
-    }
 }
 
 fn volume(app: &App, volume: &Volume, errors: &mut Invalid) {
@@ -79,7 +86,7 @@ fn volume(app: &App, volume: &Volume, errors: &mut Invalid) {
     }
 }
 
-fn persistent_volume(volume: &PersistentVolume, errors: &mut Invalid) {
+pub(super) fn persistent_volume(volume: &PersistentVolume, errors: &mut Invalid) {
     in_range(errors, "/size", volume.size as f64, 1.0..=AMOUNT_MAX);
     if let Some(max_size) = volume.max_size {
         errors.require(volume.disk == DiskType::Mount, "/maxSize", "needs the type 'mount'");

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::path_id::is_label;
-use crate::{App, Invalid, NetworkMode};
+use crate::{App, Endpoint, Invalid, NetworkMode, Port};
 
 /// Maximum number of ports of an app. The master allows a container as many port mappings.
 const PORTS_MAX: usize = 256;
@@ -31,10 +31,10 @@ pub(super) fn validate(app: &App, errors: &mut Invalid) {
             );
         }
     });
-    errors.each("/container/portMappings", app.port_mappings(), |mapping, errors| {
+    each_port(app, errors, |mapping, errors| {
         let is_joined =
             |name| app.networks.iter().any(|network| network.name.as_ref() == Some(name));
-        let names = &mapping.network_names;
+        let names = mapping.network_names;
         errors.require(
             names.iter().all(is_joined),
             "/networkNames",
@@ -55,7 +55,7 @@ fn ports(app: &App, errors: &mut Invalid) {
         return errors.add(ports_path(app), format!("may have at most {PORTS_MAX} entries"));
     }
     let (mut names, mut numbers) = (BTreeSet::new(), BTreeSet::new());
-    errors.each(ports_path(app), app.ports(), |port, errors| {
+    each_port(app, errors, |port, errors| {
         if let Some(name) = port.name {
             errors.require(
                 is_label(name),
@@ -72,7 +72,7 @@ fn ports(app: &App, errors: &mut Invalid) {
                 format_args!("{number} is used twice; one port can have the protocol 'udp,tcp'"),
             );
         };
-        if app.uses_host_network() {
+        if app.port_definitions.is_some() {
             unique("/port", port.service_port);
         } else {
             unique("/servicePort", port.service_port);
@@ -81,6 +81,25 @@ fn ports(app: &App, errors: &mut Invalid) {
     });
 }
 
+fn each_port<'a>(
+    app: &'a App,
+    errors: &mut Invalid,
+    mut check: impl FnMut(Port<'a>, &mut Invalid),
+) {
+    if !app.is_pod() {
+        return errors.each(ports_path(app), app.ports(), check);
+    }
+    errors.each("/containers", &app.containers, |container, errors| {
+        errors.each("/endpoints", container.endpoints.iter().map(Endpoint::port), &mut check);
+    });
+}
+
 pub(super) fn ports_path(app: &App) -> &'static str {
-    if app.uses_host_network() { "/portDefinitions" } else { "/container/portMappings" }
+    if app.is_pod() {
+        "/containers"
+    } else if app.uses_host_network() {
+        "/portDefinitions"
+    } else {
+        "/container/portMappings"
+    }
 }

@@ -35,7 +35,7 @@ fn errors_of_all_members_are_reported() {
         "/groups(0)/apps(0)/cmd",
         "/groups(0)/apps(1)",
         "/groups(0)/enforceRole",
-        "/groups(0)/pods",
+        "/groups(0)/pods(0)/id",
     ];
     assert_eq!(paths(shop(body).unwrap_err()), expected);
 }

@@ -31,7 +31,7 @@
 - [/cmd, {args: [a]}]
 - [/args(0), {cmd: null, args: ["\0"]}]
 - [/fetch(0)/uri, {fetch: [{}]}]
-- [/tty, {tty: true}]
+- [/tty, {tty: 1}]
 - [/env/A/secret, {env: {A: {secret: none}}}]
 - [/cpus, {cpus: 0}]
 - [/mem, {mem: 1.0e+30}]

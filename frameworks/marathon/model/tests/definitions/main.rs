@@ -4,6 +4,7 @@
 #![cfg(test)]
 
 mod groups;
+mod pods;
 mod tasks;
 
 use std::collections::BTreeMap;
