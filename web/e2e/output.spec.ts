@@ -66,3 +66,18 @@ test("a long log can be scrolled back, searched, and opened at a time", async ({
   await user.button("Follow").click();
   await expect(line(20_000)).toBeInViewport();
 });
+
+test("the terminal runs a shell in a task", async ({ page, user }) => {
+  mezzo("run", "--detach", "--name", "host", "--env", "WORD=inside", "--", "sleep", "1000");
+  await page.goto("/ui/tasks");
+  await user.openRow("Tasks", "host");
+  await user.follow("Terminal");
+  await user.button("Start").click();
+  const terminal = page.getByRole("group", { name: "Terminal" });
+  await expect(terminal.getByRole("textbox")).toBeFocused();
+
+  // This much output pauses the stream until the page has drawn it.
+  await page.keyboard.type("printf %300000s; echo; echo $WORD; exit 3\n");
+  await expect(terminal).toContainText("inside");
+  await expect(user.main).toContainText("exited with the code 3");
+});

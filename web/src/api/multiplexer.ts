@@ -49,23 +49,24 @@ export class Multiplexer {
     const request = { method, params, observer, isRepeatable: true };
     this.#unsent.add(request);
     this.#start(request);
-    return () => {
-      this.#withdraw((sent) => sent === request);
-      this.#unsent.delete(request);
-    };
+    return () => this.#cancel(request);
+  }
+
+  /** Like `open`, but the request is sent at most once, and continues during a pause. */
+  openOnce<M extends keyof Methods>(
+    method: M,
+    params: Params<M>,
+    observer: Observer<Data<M>>,
+  ): () => void {
+    const request = { method, params: () => params, observer, isRepeatable: false };
+    if (this.#send) this.#transmit(request);
+    else observer.onError(unavailable("No master is connected. Try again in a moment."));
+    return () => this.#cancel(request);
   }
 
   /** Sends a request at most once. */
   call<M extends keyof Calls>(method: M, params: Params<M>): Promise<Data<M>> {
-    return new Promise((onData, onError) => {
-      if (!this.#send) throw unavailable("No master is connected. Try again in a moment.");
-      this.#transmit({
-        method,
-        params: () => params,
-        observer: { onData, onError },
-        isRepeatable: false,
-      });
-    });
+    return new Promise((onData, onError) => this.openOnce(method, params, { onData, onError }));
   }
 
   connect(send: (message: ClientMessage) => void): void {
@@ -112,6 +113,11 @@ export class Multiplexer {
     const id = this.#nextId++;
     this.#sent.set(id, request);
     this.#send?.({ id, method: request.method, params: request.params() });
+  }
+
+  #cancel(request: Request) {
+    this.#withdraw((sent) => sent === request);
+    this.#unsent.delete(request);
   }
 
   #withdraw(matches: (request: Request) => boolean) {

@@ -53,6 +53,8 @@ export interface Watches {
 export interface Streams {
   window: Method<WindowQuery, WindowUpdate<Rows[Table]>>;
   readFile: Method<ReadFile, FileChunk>;
+  /** Runs a command in a task until the request is cancelled. It must not be repeated. */
+  terminal: Method<TaskRef & { command: string[]; rows: number; columns: number }, TerminalEvent>;
 }
 
 /** Methods with exactly one `data` message. */
@@ -71,6 +73,8 @@ export interface Calls {
   handOver: Method<{ nodeId: number }, null>;
   /** Scans all agents, so call it on demand only. */
   explain: Method<{ frameworkId: string } | { role: string } | { agentId: string }, Explanation>;
+  /** Answers when the terminal with this id has accepted the input. */
+  terminalInput: Method<{ id: string } & TerminalAction, null>;
   listFiles: Method<FileRef, FileEntry[]>;
   agentImages: Method<{ agentId: string }, { images?: StoredImage[] }>;
   agentVolumes: Method<{ agentId: string }, { volumes?: StoredVolume[] }>;
@@ -80,6 +84,19 @@ export interface Calls {
   /** A request to the app scheduler. Fails with 503 if no scheduler can be reached. */
   scheduler: Method<{ method: string; path: string; body?: unknown }, SchedulerResponse>;
 }
+
+// Terminals
+
+/** `data` is Base64. After `paused`, the master waits for the action `resume`. */
+export type TerminalEvent =
+  | { type: "started"; id: string }
+  | { type: "output"; data: string; paused: boolean }
+  | { type: "exited"; code: number; message: string };
+
+export type TerminalAction =
+  | { type: "keys"; text: string }
+  | { type: "resize"; rows: number; columns: number }
+  | { type: "resume" };
 
 // Windows
 

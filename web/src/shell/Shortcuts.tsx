@@ -15,6 +15,7 @@ const HELP = [
   { keys: "k", label: "Previous row" },
   { keys: "Enter", label: "Open the row" },
   { keys: "l", label: "Open the logs" },
+  { keys: "e", label: "Open the task's terminal" },
   { keys: "?", label: "Show this help" },
   ...SCREENS,
 ];

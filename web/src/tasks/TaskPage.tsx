@@ -1,3 +1,4 @@
+import { lazy, Suspense } from "react";
 import { useLocation } from "wouter";
 import { connection } from "../api/connection";
 import { usePermission, useWatch } from "../api/hooks";
@@ -17,8 +18,14 @@ import { TaskState } from "./TaskState";
 import { TaskSummary } from "./TaskSummary";
 import { TaskList } from "./TaskTable";
 
+const TaskTerminal = lazy(() => import("../terminal/TaskTerminal"));
+
 const LIST = { label: "Tasks", href: "/tasks" };
-const COMMANDS: Partial<Record<string, string>> = { logs: "logs --follow", files: "fs" };
+const COMMANDS: Partial<Record<string, string>> = {
+  logs: "logs --follow",
+  files: "fs",
+  exec: "exec",
+};
 
 export default function TaskPage() {
   const [, frameworkId = "", taskId = "", tab = ""] = usePathSegments();
@@ -26,6 +33,7 @@ export default function TaskPage() {
   const path = taskPath({ frameworkId, taskId });
   // In a list of tasks, the key opens the logs of the focused row.
   useShortcuts(tab === "runs" || tab === "pod" ? {} : { l: () => navigate(`${path}/logs`) });
+  useShortcuts({ e: () => navigate(`${path}/exec`) });
 
   const remote = useWatch("task", { frameworkId, taskId });
   // A new leader knows the task only after its agent has returned. The logs stay in the meantime.
@@ -45,6 +53,7 @@ export default function TaskPage() {
         { label: "Summary", href: path },
         { label: "Logs", href: `${path}/logs` },
         { label: "Files", href: `${path}/files` },
+        { label: "Terminal", href: `${path}/exec` },
         { label: "Runs", href: `${path}/runs` },
         ...(task.pod ? [{ label: "Pod", href: `${path}/pod` }] : []),
       ]}
@@ -57,6 +66,11 @@ export default function TaskPage() {
       {tab === "" && <TaskSummary task={task} />}
       {tab === "logs" && <TaskLogs task={task} />}
       {tab === "files" && <TaskFiles task={task} />}
+      {tab === "exec" && (
+        <Suspense>
+          <TaskTerminal key={path} frameworkId={frameworkId} taskId={taskId} />
+        </Suspense>
+      )}
       {tab === "runs" && <TaskList scope={{ name: task.name }} />}
       {tab === "pod" && task.pod && (
         <TaskList scope={{ frameworkId, agentId: task.agentId, pod: task.pod }} />
