@@ -11,6 +11,7 @@
 //! - `launch`: the latency and cost of tasks.
 //! - `disks`: the cost of disk limits.
 //! - `ebpf`: the overhead of eBPF accounting.
+//! - `exec`: commands in running tasks, and the start of pods.
 //! - `failover`: the downtime after the leader fails.
 //! - `images`: starts in an image, and pulls.
 //! - `log`: commits of the replicated log.
@@ -31,6 +32,7 @@ mod conditions;
 mod counters;
 mod disks;
 mod ebpf;
+mod exec;
 mod failover;
 mod images;
 mod launch;
@@ -54,7 +56,7 @@ use self::rivals::mesos;
 type Bench = fn(&Sizes, &mut dyn FnMut(Measurement)) -> Result<()>;
 
 /// All benchmarks. The argument `api` selects every name that starts with `api/`.
-const BENCHES: [(&str, Bench); 19] = [
+const BENCHES: [(&str, Bench); 20] = [
     ("allocator", allocator::run),
     ("api/state", api::state),
     ("api/watchers", api::watchers),
@@ -67,6 +69,7 @@ const BENCHES: [(&str, Bench); 19] = [
     ("apps/scale", apps::scale::run),
     ("disks", disks::run),
     ("ebpf", ebpf::run),
+    ("exec", exec::run),
     ("failover", failover::run),
     ("images", images::run),
     ("launch", launch::run),

@@ -5,7 +5,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use mezzo_sdk::v1::{Offer, TaskState, TaskStatus};
-use mezzo_sdk::{Calls, Event, Events, Framework, OfferCapacity, Scheduler, Task, is_terminal};
+use mezzo_sdk::{
+    Calls, Event, Events, Framework, OfferCapacity, Pod, Scheduler, Task, is_terminal,
+};
 use tokio::task::JoinSet;
 
 /// A generous timeout for every wait.
@@ -54,6 +56,28 @@ impl Driver {
         let status =
             self.wait_for_update(task.id(), |state| state == TaskState::TaskRunning).await?;
         Ok((status, begin.elapsed()))
+    }
+
+    /// Launches tasks with one ACCEPT, as the tasks of `pod` if it is given. Returns the time until all tasks run.
+    pub async fn start_together(&mut self, pod: Option<Pod>, tasks: &[Task]) -> Result<Duration> {
+        let offer = self.next_offer().await?;
+        let begin = Instant::now();
+        if let Some(pod) = pod {
+            let group =
+                OfferCapacity::of(&offer).fit_pod(&tasks.iter().cloned().fold(pod, Pod::task));
+            self.calls
+                .launch_group(&offer, group.context("the pod does not fit into the offer")?)
+                .await?;
+        } else {
+            self.launch(offer, tasks)?;
+        }
+        let mut running = 0;
+        while running < tasks.len() {
+            let Some(status) = self.next().await? else { continue };
+            ensure!(!is_terminal(status.state()), "a task ended too early: {status:?}");
+            running += usize::from(status.state() == TaskState::TaskRunning);
+        }
+        Ok(begin.elapsed())
     }
 
     /// Launches `count` identical tasks and returns their TASK_RUNNING statuses.
