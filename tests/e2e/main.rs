@@ -8,6 +8,7 @@ mod comparisons;
 #[path = "../conformance/mod.rs"]
 mod conformance;
 mod disks;
+mod exec;
 mod framework;
 mod images;
 mod languages;

@@ -1,0 +1,66 @@
+//! Pipes, terminals and slow readers.
+
+use std::io::{Read, copy, sink};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use mezzo_tests::{binary, output, output_of, scaled_timeout};
+
+use super::{Fixture, random_bytes};
+use crate::images::succeeded;
+
+#[test]
+fn pipes_carry_binary_data_and_their_end() {
+    let (fixture, data) = (Fixture::start("-i -- wc -c"), random_bytes());
+    assert!(fixture.pipe(&data, &["exec", "-i", "box", "cat"]).stdout == data);
+    assert_eq!(succeeded(&fixture.pipe(&data, &["attach", "-i", "box"])), data.len().to_string());
+    assert_eq!(succeeded(&fixture.pipe(b"abc\n", &["run", "-i", "--", "cat"])), "abc");
+    assert_eq!(succeeded(&fixture.pipe(&data, &["run", "-i", "--", "echo", "early"])), "early");
+}
+
+#[test]
+fn terminal_passes_window_size_interrupts_and_binary_data() {
+    let fixture = Fixture::start("-it -- sh");
+    let mut python = Command::new("python3");
+    python.args(["-c", include_str!("terminal.py")]).env("MEZZO_MASTER", fixture.cluster.address());
+    python
+        .arg(binary("mezzo").expect("mezzo should be built"))
+        .arg(scaled_timeout(60).as_secs().to_string());
+    succeeded(&output(&mut python).expect("Python should run"));
+}
+
+#[test]
+fn gigabyte_to_slow_reader_does_not_grow_the_daemons() {
+    const PORTION_BYTES: u64 = 64 << 20;
+    const GROWTH_KIB_MAX: u64 = 16 << 10;
+    let fixture = Fixture::start("-- sleep 1000");
+    let mut client =
+        fixture.spawn(&["exec", "box", "dd", "if=/dev/zero", "bs=1M", "count=1024"], Stdio::null());
+    let (cluster, client_pid) = (&fixture.cluster, client.id().cast_signed());
+    let pids = [cluster.master_pid(), cluster.agent_pid(), cluster.launcher(), Some(client_pid)];
+    let memory = || pids.map(|pid| pid.and_then(heap_kib).expect("the process should run"));
+    let stdout = client.stdout.as_mut().expect("stdout should be piped");
+    let mut read = |bytes| {
+        copy(&mut stdout.by_ref().take(bytes), &mut sink()).expect("the output should arrive")
+    };
+
+    let (mut total, before) = (read(1), memory());
+    for _ in 0..(1 << 30) / PORTION_BYTES {
+        // The pause makes the reader slow. Without backpressure, the output would pile up during it.
+        std::thread::sleep(Duration::from_millis(200));
+        let now = memory();
+        let is_bounded = now.iter().zip(before).all(|(now, before)| *now < before + GROWTH_KIB_MAX);
+        assert!(
+            is_bounded,
+            "master, agent, launcher and client grew from {before:?} to {now:?} KiB"
+        );
+        total += read(PORTION_BYTES);
+    }
+    succeeded(&output_of(client).expect("mezzo should end"));
+    assert_eq!(total, 1 << 30);
+}
+
+fn heap_kib(pid: i32) -> Option<u64> {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    status.split_once("RssAnon:")?.1.split_whitespace().next()?.parse().ok()
+}
