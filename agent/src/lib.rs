@@ -12,6 +12,7 @@
 //! | `link` | The connection to the leading master |
 //! | `dns` | Connects the DNS server to the host and to the master |
 //! | `api` | HTTP and gRPC for operators and executors |
+//! | `nested` | Nested and standalone containers, which API callers launch |
 //! | `view` | A copy of the state, so that reads never wait for the event loop |
 //! | `meter` | Resource usage of running tasks |
 //! | `metrics` | Counters and gauges |
@@ -25,6 +26,7 @@ mod flags;
 mod link;
 mod meter;
 mod metrics;
+mod nested;
 mod offline;
 mod start;
 mod view;

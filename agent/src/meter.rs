@@ -138,10 +138,14 @@ impl Meter {
 
     /// Measures only the running tasks that match `wanted`.
     pub(crate) fn measure_matching(&self, wanted: impl Fn(&MeterTarget) -> bool) -> Readings {
+        self.measure_targets(self.view.meter_targets(None).into_iter().filter(wanted))
+    }
+
+    /// Measures containers that need not belong to tasks. Blocks.
+    pub(crate) fn measure_targets(&self, tasks: impl Iterator<Item = MeterTarget>) -> Readings {
         let Some(containers) = &self.containers else { return Readings::default() };
         let _guard = self.lock_measuring();
         let features = Features::new(containers.features());
-        let tasks = self.view.meter_targets(None).into_iter().filter(wanted);
         let tasks = self.measure_each(containers, tasks, &features);
         Readings { tasks, features }
     }

@@ -59,6 +59,7 @@ use crate::link::{self, MasterAddressError, Masters};
 use crate::meter::Meter;
 use crate::metrics;
 use crate::metrics::launch_times::LaunchTimes;
+use crate::nested::NestedContainers;
 use crate::start::machine::ResourcesError;
 use crate::start::offered_ports::OfferedPortsError;
 use crate::view::View;
@@ -378,12 +379,16 @@ impl PreparedAgent {
         let containers =
             Containerizer::start(config, sender).await.map_err(AgentError::Containers)?;
         mezzo_fault_points::hit!("agent.start.launcher_connected");
-        let observed = containers
+        let nested = NestedContainers::new(
+            containers.clone(),
+            random_id_source().map_err(AgentError::Seed)?,
+        );
+        let observed = nested
             .recover(self.checkpoint.containers.clone())
             .await
             .map_err(AgentError::Containers)?;
         mezzo_fault_points::hit!("agent.start.containers_listed");
-        Ok(AgentWithContainers { prepared: self, containers, namespaces, events, observed })
+        Ok(AgentWithContainers { prepared: self, containers, nested, namespaces, events, observed })
     }
 }
 
@@ -391,6 +396,7 @@ impl PreparedAgent {
 struct AgentWithContainers {
     prepared: PreparedAgent,
     containers: Containerizer,
+    nested: Arc<NestedContainers>,
     namespaces: Arc<NamespaceServices>,
     events: mpsc::Receiver<ContainerEvent>,
     observed: BTreeMap<ContainerId, ObservedState>,
@@ -398,7 +404,8 @@ struct AgentWithContainers {
 
 impl AgentWithContainers {
     fn recover(self, flags: &Flags) -> Result<RecoveredAgent, AgentError> {
-        let AgentWithContainers { mut prepared, containers, namespaces, events, observed } = self;
+        let AgentWithContainers { mut prepared, containers, nested, namespaces, events, observed } =
+            self;
         let mut id_source = random_id_source().map_err(AgentError::Seed)?;
         let ip = prepared.advertised_ip.to_string();
         let config = core_config(flags, prepared.info.clone(), containers.boot_id(), &ip);
@@ -417,7 +424,7 @@ impl AgentWithContainers {
             containers = observed.len(),
             "recovered tasks and containers"
         );
-        Ok(RecoveredAgent { prepared, containers, namespaces, events, core })
+        Ok(RecoveredAgent { prepared, containers, nested, namespaces, events, core })
     }
 }
 
@@ -439,6 +446,7 @@ fn core_config(flags: &Flags, info: v1::AgentInfo, boot_id: &str, ip: &str) -> C
 struct RecoveredAgent {
     prepared: PreparedAgent,
     containers: Containerizer,
+    nested: Arc<NestedContainers>,
     namespaces: Arc<NamespaceServices>,
     events: mpsc::Receiver<ContainerEvent>,
     core: Core,
@@ -452,7 +460,7 @@ impl RecoveredAgent {
         ready: impl FnOnce(SocketAddr),
         shutdown: impl Future<Output = Shutdown> + Send + 'static,
     ) -> Result<(), AgentError> {
-        let RecoveredAgent { prepared, containers, namespaces, events, mut core } = self;
+        let RecoveredAgent { prepared, containers, nested, namespaces, events, mut core } = self;
         let PreparedAgent { clock, access, masters, work_dir, records, listener, address, .. } =
             prepared;
         let Access { authenticator, acceptor, tokens, agent_key } = access;
@@ -482,7 +490,7 @@ impl RecoveredAgent {
         let launch_times = LaunchTimes::new(metrics.timer("containerizer/launch_ms"));
         let open_files = OpenFiles::new(raise_open_files());
         let files = Files::new(view.clone(), &work_dir, locks, open_files);
-        let files = files.map_err(AgentError::Inotify)?;
+        let files = files.map_err(AgentError::Inotify)?.with_nested(Arc::clone(&nested));
         let store = records.store().clone();
         let connection_limit = connection_limit_for(raise_open_files(), Share::Half);
         let limits = Limits { peer: flags.peer_timeout, ..Limits::new(connection_limit) };
@@ -508,7 +516,13 @@ impl RecoveredAgent {
         let (executors, executor_messages) = ExecutorHandle::new();
         let (host, master_hostname) = watch::channel(masters.first_host());
         let redacted_master = masters.redacted();
+        let container_api = api::ContainerApi {
+            nested,
+            files: files.clone(),
+            allow_standalone: flags.images.allow_standalone_containers,
+        };
         let context = Context {
+            containers: Some(container_api),
             view: view.clone(),
             meter,
             metrics,

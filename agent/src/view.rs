@@ -1,5 +1,6 @@
 //! A read-only copy of the agent's state, updated by the core's effects, so that reads never wait for the event loop.
 
+mod containers;
 mod history;
 mod overview;
 mod visibility;

@@ -58,7 +58,9 @@ impl Process {
     pub(crate) fn open_proc_file(self, path: &str, options: &fs::OpenOptions) -> io::Result<File> {
         let file = options.open(format!("/proc/{}/{path}", self.pid));
         // Check afterwards, because the pid may have been reused.
-        self.open()?.ok_or_else(|| io::Error::other("the container has ended")).and(file)
+        self.open()?
+            .ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "the container has ended"))
+            .and(file)
     }
 
     /// Finds the init of a container whose launcher died during the launch. Returns `None` if the init does not exist,

@@ -29,10 +29,13 @@ impl Encoding {
 
     /// Returns the encoding of the request body.
     pub(super) fn of_body(headers: &HeaderMap) -> Result<Self, HttpError> {
-        let Some(value) = headers.get(header::CONTENT_TYPE) else {
-            return Err(HttpError::bad_request(
-                "Expecting 'Content-Type' to be present".to_owned(),
-            ));
+        Self::named_by(headers, "Content-Type")
+    }
+
+    /// Returns the encoding that the header `name` names.
+    pub(super) fn named_by(headers: &HeaderMap, name: &str) -> Result<Self, HttpError> {
+        let Some(value) = headers.get(name) else {
+            return Err(HttpError::bad_request(format!("Expecting '{name}' to be present")));
         };
         let value = String::from_utf8_lossy(value.as_bytes());
         match media_type(&value) {
@@ -41,7 +44,7 @@ impl Encoding {
             other => Err(HttpError {
                 code: StatusCode::UNSUPPORTED_MEDIA_TYPE,
                 message: format!(
-                    "Expecting 'Content-Type' of application/json or application/x-protobuf, not '{other}'"
+                    "Expecting '{name}' of application/json or application/x-protobuf, not '{other}'"
                 ),
             }),
         }
@@ -60,22 +63,31 @@ impl Encoding {
         let received = read
             .await
             .map_err(|error| HttpError { code: error.status(), message: error.to_string() })?;
-        let decode = move |body: Bytes| match self {
-            Encoding::Json => json::from_slice(&body).map_err(|error| error.to_string()),
+        let call = received.parse(move |body| self.decode(&body)).await?;
+        Ok((call, received.charge))
+    }
+
+    pub(super) fn decode<C: JsonMessage + Required>(self, body: &Bytes) -> Result<C, HttpError> {
+        let call = match self {
+            Encoding::Json => json::from_slice(body).map_err(|error| error.to_string()),
             Encoding::Protobuf => {
-                mezzo_proto::decode_checked(&body).map_err(|error| error.to_string())
+                mezzo_proto::decode_checked(body).map_err(|error| error.to_string())
             }
         };
-        let call = received.parse(decode).await.map_err(|error| {
+        call.map_err(|error| {
             HttpError::bad_request(format!("Failed to parse body into Call protobuf: {error}"))
-        })?;
-        Ok((call, received.charge))
+        })
     }
 
     /// Returns the response encoding: JSON if the caller accepts it or sends no `Accept` header.
     pub(super) fn accepted(headers: &HeaderMap) -> Result<Self, HttpError> {
+        Self::accepted_by(headers, "Accept")
+    }
+
+    /// Like [`accepted`](Self::accepted), for the header `name`.
+    pub(super) fn accepted_by(headers: &HeaderMap, name: &str) -> Result<Self, HttpError> {
         let values: Vec<String> = headers
-            .get_all(header::ACCEPT)
+            .get_all(name)
             .iter()
             .flat_map(|value| {
                 let value = String::from_utf8_lossy(value.as_bytes()).into_owned();
@@ -90,8 +102,9 @@ impl Encoding {
         } else {
             Err(HttpError {
                 code: StatusCode::NOT_ACCEPTABLE,
-                message: "Expecting 'Accept' to allow application/json or application/x-protobuf"
-                    .to_owned(),
+                message: format!(
+                    "Expecting '{name}' to allow application/json or application/x-protobuf"
+                ),
             })
         }
     }
@@ -109,6 +122,15 @@ pub(super) struct HttpError {
 }
 
 impl HttpError {
+    pub(super) fn new(code: StatusCode, message: impl Into<String>) -> Self {
+        HttpError { code, message: message.into() }
+    }
+
+    /// Creates an error whose message lists `error` and its causes.
+    pub(super) fn caused_by(code: StatusCode, error: &(dyn std::error::Error + 'static)) -> Self {
+        HttpError::new(code, mezzo_telemetry::chain(error).to_string())
+    }
+
     pub(super) fn bad_request(message: String) -> Self {
         HttpError { code: StatusCode::BAD_REQUEST, message }
     }

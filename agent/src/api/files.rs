@@ -25,6 +25,7 @@ use tokio::task::JoinError;
 use super::open_files::{OpenFile, OpenFiles, TooManyFiles};
 use super::read_threads::{PrincipalThreads, ReadThreads};
 use super::source::Source;
+use crate::nested::NestedContainers;
 use crate::view::{TaskLocation, View};
 
 /// Maximum number of file bytes in one response message: large enough to keep the overhead low, small enough to keep
@@ -76,6 +77,7 @@ pub(crate) struct Files {
     pub(super) open_files: OpenFiles,
     pub(super) threads: ReadThreads,
     changes: Changes,
+    pub(super) nested: Option<Arc<NestedContainers>>,
 }
 
 impl Files {
@@ -87,7 +89,58 @@ impl Files {
         open_files: OpenFiles,
     ) -> io::Result<Self> {
         let (threads, changes) = (ReadThreads::new(), Changes::start()?);
-        Ok(Files { view, work_dir: work_dir.into(), locks, open_files, threads, changes })
+        Ok(Files {
+            view,
+            work_dir: work_dir.into(),
+            locks,
+            open_files,
+            threads,
+            changes,
+            nested: None,
+        })
+    }
+
+    /// Adds the virtual paths of the containers that API callers launch.
+    pub(crate) fn with_nested(self, nested: Arc<NestedContainers>) -> Self {
+        Files { nested: Some(nested), ..self }
+    }
+
+    /// Follows `stdout` or `stderr` of a sandbox until `stage` ends. Starts at the oldest byte with `replay`, and
+    /// otherwise at the end. The caller must already be authorized.
+    pub(super) async fn follow_output(
+        &self,
+        caller: &Caller,
+        sandbox: PathBuf,
+        name: &'static str,
+        replay: bool,
+        stage: watch::Receiver<TaskStage>,
+    ) -> Result<Reader, FileError> {
+        let permit = self.open_files.open(caller)?;
+        let read_error = |source| FileError::Read { path: name.to_owned(), source };
+        let (threads, locks) = (self.threads.of(caller), self.locks.clone());
+        let opened = threads.run(move || {
+            let source = open_run(&sandbox)
+                .and_then(|run| Source::open(run, name, locks))
+                .map_err(io::Error::other)?;
+            Ok((source.span()?, source))
+        });
+        let (span, source) = opened
+            .await
+            .unwrap_or_else(|error| Err(io::Error::other(error)))
+            .map_err(read_error)?;
+        let writes = self.changes.follow(source.file()).map_err(read_error)?;
+        Ok(Reader {
+            path: name.to_owned(),
+            source: Arc::new(source),
+            position: if replay { span.oldest } else { span.end },
+            base: 0,
+            skips_holes: true,
+            end_position: u64::MAX,
+            follow_state: Some(FollowState { writes, stage }),
+            is_finished: false,
+            threads,
+            _permit: permit,
+        })
     }
 
     /// Reads a file from an offset. With `follow`, also reads appended data until the task has ended.

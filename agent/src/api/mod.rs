@@ -1,6 +1,7 @@
 //! The agent's API, on a single port: HTTP/1.1 for Mesos tools and gRPC for new clients.
 
 mod browse;
+mod containers;
 mod encoding;
 mod executor;
 mod executor_grpc;
@@ -33,6 +34,7 @@ use mezzo_telemetry::Metrics;
 use tokio::sync::watch;
 
 pub use browse::mode_text;
+pub(crate) use containers::ContainerApi;
 pub(crate) use files::Files;
 pub(crate) use namespaces::NamespaceServices;
 pub(crate) use open_files::OpenFiles;
@@ -68,6 +70,8 @@ pub(crate) struct Context {
     pub(crate) images: Images,
     /// `None` in tests without a containerizer.
     pub(crate) volumes: Option<VolumeApi>,
+    /// `None` in tests without a containerizer.
+    pub(crate) containers: Option<ContainerApi>,
     pub(crate) executors: ExecutorHandle,
     /// Verifies executor tokens; `None` if executor authentication is off.
     pub(crate) tokens: Option<ExecutorTokens>,
@@ -82,6 +86,12 @@ pub(crate) struct Context {
 }
 
 impl Context {
+    fn containers(&self) -> Result<&ContainerApi, HttpError> {
+        self.containers.as_ref().ok_or_else(|| {
+            HttpError::new(http::StatusCode::NOT_IMPLEMENTED, "this agent has no containerizer")
+        })
+    }
+
     /// Reserves the size of a decoded request in the API's memory budget. Dropping the returned `Charge` releases the
     /// reservation, so keep it for as long as the request is in memory.
     fn charge(&self, request: &impl Required) -> Result<Charge, HttpError> {
@@ -107,6 +117,7 @@ impl Context {
             files,
             images: Images::new(mezzo_agent_images::ImagesConfig::new(missing_dir.to_owned())),
             volumes: None,
+            containers: None,
             executors: ExecutorHandle::new().0,
             tokens: None,
             store: Store::open(dir.path(), &layout).unwrap(),

@@ -20,7 +20,7 @@ use prost::Message;
 
 use super::encoding::{Encoding, HttpError};
 use super::metrics::scrape;
-use super::{Context, MAX_MESSAGE_BYTES, MESOS_VERSION, images, statistics};
+use super::{Context, MAX_MESSAGE_BYTES, MESOS_VERSION, containers, images, statistics};
 use crate::view::Viewer;
 
 /// Returns the body of `/version`: the Mesos API version and Mezzo's own version.
@@ -36,16 +36,21 @@ pub(super) async fn handle(context: Context, request: Request) -> Response {
 
 async fn answer(context: Context, request: Request) -> Result<Response, HttpError> {
     let (parts, body) = request.into_parts();
+    if containers::is_input_stream(&parts.headers) {
+        return context.containers()?.receive_input(&parts, body, context.limits.body).await;
+    }
     let encoding = Encoding::of_body(&parts.headers)?;
     let (call, _charge): (Call, _) =
         encoding.read_call(&context, &parts.headers, body, MAX_MESSAGE_BYTES).await?;
-    // Reject unimplemented calls before checking the `Accept` header, as Mesos does. The caller of an unimplemented
-    // streaming call accepts only a stream, and would otherwise get a misleading error about the encoding.
+    // Reject unimplemented calls before checking the `Accept` header, as Mesos does.
     if let Some(error) = not_implemented(&call) {
         return Err(error);
     }
-    let response_encoding = Encoding::accepted(&parts.headers)?;
     let caller = Caller::of(&parts.extensions);
+    if matches!(call.r#type(), Type::LaunchNestedContainerSession | Type::AttachContainerOutput) {
+        return context.containers()?.send_output(&caller, &parts.headers, call).await;
+    }
+    let response_encoding = Encoding::accepted(&parts.headers)?;
     let encode = move |response: OperatorResponse| {
         (response != OperatorResponse::default()).then(|| match response_encoding {
             Encoding::Json => json::to_vec(&response),
@@ -83,7 +88,10 @@ pub(super) async fn invoke<T: Send + 'static>(
         },
         Type::GetContainers => {
             let _charge = context.charge(&call)?;
-            let respond = move |containers| {
+            let launched =
+                containers::list(context, caller, call.get_containers.unwrap_or_default()).await?;
+            let respond = move |mut containers: response::GetContainers| {
+                containers.containers.extend(launched);
                 render(OperatorResponse {
                     r#type: response_type(kind),
                     get_containers: Some(containers),
@@ -183,8 +191,11 @@ async fn invoke_other(
             response.get_resource_providers = Some(GetResourceProviders::default());
         }
         _ => {
-            let error = not_implemented(call);
-            return Err(error.unwrap_or_else(|| missing_field("type")));
+            if let Some(error) = not_implemented(call) {
+                return Err(error);
+            }
+            let call = containers::ContainerCall::parse(call)?;
+            return context.containers()?.invoke(caller, call).await;
         }
     }
     response.r#type = response_type(kind);
@@ -196,20 +207,8 @@ fn not_implemented(call: &Call) -> Option<HttpError> {
     let number = call.r#type?;
     let message = match Type::try_from(number) {
         Err(_) => format!("call type {number} is unknown"),
-        #[expect(deprecated, reason = "old Mesos clients still make these deprecated calls")]
         Ok(
-            kind @ (Type::LaunchNestedContainer
-            | Type::WaitNestedContainer
-            | Type::KillNestedContainer
-            | Type::RemoveNestedContainer
-            | Type::LaunchNestedContainerSession
-            | Type::AttachContainerInput
-            | Type::AttachContainerOutput
-            | Type::LaunchContainer
-            | Type::WaitContainer
-            | Type::KillContainer
-            | Type::RemoveContainer
-            | Type::AddResourceProviderConfig
+            kind @ (Type::AddResourceProviderConfig
             | Type::UpdateResourceProviderConfig
             | Type::RemoveResourceProviderConfig
             | Type::MarkResourceProviderGone),
@@ -257,7 +256,7 @@ fn set_level(change: &SetLoggingLevel) -> Result<(), HttpError> {
     Ok(())
 }
 
-fn missing_field(field: &str) -> HttpError {
+pub(super) fn missing_field(field: &str) -> HttpError {
     HttpError::bad_request(format!("Expecting '{field}' to be present"))
 }
 

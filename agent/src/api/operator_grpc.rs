@@ -78,6 +78,7 @@ pub(super) fn http_error_status(HttpError { code, message }: HttpError) -> Statu
     // HTTP error messages end with a newline.
     let message = message.trim_end();
     match code {
+        StatusCode::ACCEPTED => Status::already_exists(message),
         StatusCode::BAD_REQUEST => Status::invalid_argument(message),
         StatusCode::FORBIDDEN => Status::permission_denied(message),
         StatusCode::NOT_FOUND => Status::not_found(message),

@@ -9,6 +9,7 @@ use mezzo_authorization::Action;
 use mezzo_http_server::{SMALL_MESSAGE_BYTES, attach_messages, detach_messages};
 use mezzo_proto::v1::agent::images_server::ImagesServer;
 use mezzo_proto::v1::agent::operator_server::OperatorServer;
+use mezzo_proto::v1::agent::sessions_server::SessionsServer;
 use mezzo_proto::v1::agent::volumes_server::VolumesServer;
 use mezzo_telemetry::Metrics;
 
@@ -71,6 +72,9 @@ pub(crate) async fn router(context: Context) -> Result<axum::Router, RoutesError
         .add_service(executor)
         .add_service(reflection)
         .add_service(health_service.max_decoding_message_size(SMALL_MESSAGE_BYTES));
+    if let Some(containers) = context.containers.clone() {
+        routes = routes.add_service(SessionsServer::new(containers));
+    }
     if let Some(volumes) = context.volumes.clone().map(VolumesServer::new) {
         routes = routes.add_service(volumes.max_decoding_message_size(SMALL_MESSAGE_BYTES));
     }
@@ -329,7 +333,7 @@ mod tests {
         assert_eq!(call(&[JSON], "{").await.0, 400);
         assert_eq!(call(&[JSON], "{}").await, (400, "Expecting 'type' to be present".into()));
         assert_eq!(call(&[JSON, ("Accept", "text/html")], r#"{"type":"GET_HEALTH"}"#).await.0, 406);
-        let unsupported = call(&[JSON], r#"{"type":"ATTACH_CONTAINER_INPUT"}"#).await;
+        let unsupported = call(&[JSON], r#"{"type":"MARK_RESOURCE_PROVIDER_GONE"}"#).await;
         assert_eq!(unsupported.0, 501, "{}", unsupported.1);
     }
 }

@@ -1,5 +1,6 @@
 //! Resolves Mesos' virtual sandbox paths, `/frameworks/<framework>/executors/<executor>/runs/<container or latest>/…`,
-//! to directories.
+//! to directories. Below a sandbox, `tasks/<task>` and `containers/<id>` lead to the sandboxes of nested containers.
+//! `/containers/<id>` is the sandbox of a standalone container.
 
 use std::path::PathBuf;
 
@@ -77,6 +78,15 @@ impl Files {
             }
             None => path.strip_prefix('/').unwrap_or(path),
         };
+        if let Some((name, path)) = child("containers/", relative) {
+            let entry = self.nested.as_ref()?.get(name)?;
+            let owner = &entry.record.owner;
+            let (framework, executor) =
+                (owner.framework.as_str().into(), owner.executor.as_str().into());
+            let parsed =
+                ParsedSandboxPath { framework, executor, container: Some(entry.id()), path };
+            return Some(self.descend(parsed, name.to_owned()));
+        }
         let mut parts = relative.splitn(7, '/');
         let mut id_after = |segment: &str| {
             let is_match = parts.next()? == segment;
@@ -89,6 +99,45 @@ impl Files {
             id => Some(ContainerId::from(id)),
         };
         let path = parts.next().unwrap_or_default().trim_end_matches('/');
-        Some(ParsedSandboxPath { framework, executor, container, path })
+        let mut parsed = ParsedSandboxPath { framework, executor, container, path };
+        let ParsedSandboxPath { framework, executor, container, .. } = &parsed;
+        if let Some((task, rest)) = child("tasks/", path)
+            && let Some(id) =
+                self.view.container_in_pod(framework, executor, container.as_ref(), task)
+        {
+            (parsed.container, parsed.path) = (Some(id), rest);
+        }
+        if child("containers/", parsed.path).is_some()
+            && let Some(run) =
+                self.find_run(&parsed.framework, &parsed.executor, parsed.container.clone())
+        {
+            return Some(self.descend(parsed, run.file_name()?.to_str()?.to_owned()));
+        }
+        Some(parsed)
     }
+
+    /// Follows the leading `containers/<id>` of a path in the container `name`, as long as they name known containers.
+    fn descend<'a>(
+        &self,
+        mut parsed: ParsedSandboxPath<'a>,
+        mut name: String,
+    ) -> ParsedSandboxPath<'a> {
+        while let Some((id, rest)) = child("containers/", parsed.path) {
+            name = format!("{name}.{id}");
+            let launched =
+                self.nested.as_ref().and_then(|nested| nested.get(&name)).map(|entry| entry.id());
+            let task = || {
+                Some(ContainerId::from(name.as_str())).filter(|id| self.view.owner_of(id).is_some())
+            };
+            let Some(container) = launched.or_else(task) else { break };
+            (parsed.container, parsed.path) = (Some(container), rest);
+        }
+        parsed
+    }
+}
+
+/// Splits a path below `directory` into its first name and the rest.
+fn child<'a>(directory: &str, path: &'a str) -> Option<(&'a str, &'a str)> {
+    let path = path.strip_prefix(directory)?;
+    Some(path.split_once('/').unwrap_or((path, "")))
 }

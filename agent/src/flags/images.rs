@@ -76,6 +76,13 @@ pub struct ImageFlags {
     #[arg(long, env = "MEZZO_ALLOW_PRIVILEGED", num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true", action = clap::ArgAction::Set)]
     #[arg(help_heading = "Isolation")]
     pub allow_privileged: bool,
+
+    /// Let API callers launch standalone containers, which belong to no task
+    ///
+    /// The master neither authorizes these containers nor counts their resources.
+    #[arg(long, env = "MEZZO_ALLOW_STANDALONE_CONTAINERS", num_args = 0..=1, require_equals = true, default_value_t = false, default_missing_value = "true", action = clap::ArgAction::Set)]
+    #[arg(help_heading = "Isolation")]
+    pub allow_standalone_containers: bool,
 }
 
 impl ImageFlags {
@@ -98,7 +105,7 @@ impl ImageFlags {
     }
 
     /// Returns the name and the value of each flag, for `/flags`.
-    pub(super) fn flag_values(&self) -> [(&'static str, Option<String>); 9] {
+    pub(super) fn flag_values(&self) -> [(&'static str, Option<String>); 10] {
         let text = |path: &PathBuf| path.display().to_string();
         let list = |items: &[String]| (!items.is_empty()).then(|| items.join(","));
         [
@@ -114,6 +121,7 @@ impl ImageFlags {
             ("excluded_images", list(&self.excluded_images)),
             ("allowed_host_paths", self.allowed_host_paths.as_ref().map(ToString::to_string)),
             ("allow_privileged", Some(self.allow_privileged.to_string())),
+            ("allow_standalone_containers", Some(self.allow_standalone_containers.to_string())),
         ]
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use mezzo_access::{AuditGuard, Caller};
+use mezzo_agent_container::limit_owner;
 use mezzo_agent_core::{ExecutorView, TaskView};
 use mezzo_authorization::{AccessDenied, Action};
 use mezzo_proto::v1;
@@ -52,7 +53,8 @@ impl View {
         executor: &ExecutorId,
         container: Option<&ContainerId>,
     ) -> Result<(), AccessDenied> {
-        let user = self.read().user_of(framework, executor, container);
+        let ancestor = container.and_then(|id| limit_owner(id.as_str())).map(ContainerId::from);
+        let user = self.read().user_of(framework, executor, ancestor.as_ref().or(container));
         let result = match &user {
             Some(user) => caller.check(Action::AccessSandboxes, Some(user)),
             // The executor's user is unknown, so require access to the sandboxes of all users. The agent remembers only
@@ -120,7 +122,7 @@ impl State {
     }
 
     /// Returns the command's user, or else the framework's user.
-    fn user_of_command(
+    pub(super) fn user_of_command(
         &self,
         framework: &FrameworkId,
         command: Option<&v1::CommandInfo>,

@@ -90,6 +90,9 @@ fn outcome_from_status(status: i32) -> CheckOutcome {
 
 #[cfg(test)]
 mod tests {
+    use std::os::fd::AsFd;
+
+    use mezzo_agent_launcher::check_socket;
     use mezzo_agent_sys::send_packet;
     use tokio::sync::Semaphore;
 

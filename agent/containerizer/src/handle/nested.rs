@@ -25,11 +25,11 @@ impl Containerizer {
     /// Opens the input of a container's command. Returns `None` if the command accepts no input.
     ///
     /// # Errors
-    /// Fails if the command is not running.
+    /// `NotFound` if the command is not running.
     pub async fn input(&self, container: &ContainerId) -> io::Result<Option<Input>> {
         let context = self.shared.read_context(container).await.unwrap_or_default();
         let process = self.container(container).and_then(|container| container.process);
-        let process = process.ok_or_else(|| io::Error::other(ExecError::NotRunning))?;
+        let process = process.ok_or(io::ErrorKind::NotFound)?;
         context.input.then(|| Input::of_init(process, context.terminal)).transpose()
     }
 

@@ -247,6 +247,8 @@ async fn check_without_context_file_runs_only_until_the_launcher_is_killed() {
     let mut f = Fixture::new().await;
     f.containers.launch(spec("c1", "exec sleep 1000"));
     f.expect_started().await;
+    fs::remove_file(f.temp_dir.path().join("work/slaves/.contexts/c1"))
+        .expect("the file should exist");
     assert_eq!(f.check("c1", "true").await, CheckOutcome::Exited(0));
     f.kill_launcher().await;
     let outcome = f.check("c1", "true").await;

@@ -288,6 +288,7 @@ mod tests {
     #[test]
     fn path_belongs_to_innermost_volume() {
         let volumes = ["data", "data/logs"].map(|container_path| PersistentVolume {
+            shared: false,
             container_path: container_path.to_owned(),
             path: PathBuf::new(),
             read_only: false,

@@ -1,0 +1,211 @@
+//! Connects a caller to a command, whatever the protocol.
+//!
+//! The output of an executed command comes straight from its supervisor. The output of a container comes from its log
+//! files, so a slow caller never stalls a task. Both are read only as fast as the caller reads.
+
+use std::os::fd::OwnedFd;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::stream::{self, BoxStream, Stream, StreamExt};
+use http::StatusCode;
+use mezzo_access::Caller;
+use mezzo_agent_containerizer::{EnterError, Exec, ExecError, ExecEvent, ExecSpec, Input};
+use mezzo_agent_core::TaskStage;
+use mezzo_authorization::Action;
+use mezzo_types::ContainerRequest;
+
+use super::launch::Launch;
+use super::{ContainerApi, Target};
+use crate::api::encoding::HttpError;
+use crate::api::files::{FileError, Reader};
+use crate::nested::{Entry, NestedContainers, Termination, exited, killed};
+
+pub(super) enum Event {
+    Stdout(Bytes),
+    Stderr(Bytes),
+    /// The last event.
+    Ended(Termination),
+}
+
+/// The events of a command. Dropping them kills the processes that the session has started.
+pub(super) type Events = BoxStream<'static, Event>;
+
+/// Ends the named session when its caller has gone.
+struct SessionGuard {
+    containers: Arc<NestedContainers>,
+    entry: Arc<Entry>,
+}
+
+impl SessionGuard {
+    /// Keeps the session for as long as `events`, and records their end for WAIT_CONTAINER.
+    fn watch(self, events: Events) -> Events {
+        events.inspect(move |event| self.record(event)).boxed()
+    }
+
+    fn record(&self, event: &Event) {
+        if let Event::Ended(termination) = event {
+            self.entry.end(termination.clone());
+        }
+    }
+}
+
+impl Drop for SessionGuard {
+    fn drop(&mut self) {
+        self.containers.close_session(Arc::clone(&self.entry));
+    }
+}
+
+impl ContainerApi {
+    /// Authorizes and validates a session in `parent`.
+    pub(super) fn check_session(
+        &self,
+        caller: &Caller,
+        parent: &Target,
+        launch: &Launch,
+    ) -> Result<(), HttpError> {
+        self.check_parent(
+            caller,
+            parent,
+            launch,
+            [
+                Action::LaunchNestedContainerSessionsUnderParentWithUser,
+                Action::LaunchNestedContainerSessionsAsUser,
+            ],
+        )?;
+        let ContainerRequest { terminal, window_size, open_stdin, .. } = launch.request;
+        let is_plain = launch.request
+            == ContainerRequest { terminal, window_size, open_stdin, ..Default::default() }
+            && launch.user().is_none_or(|user| user == parent.owner.user)
+            && launch.task.command.iter().all(|command| command.uris.is_empty());
+        if launch.request.image.is_none() && !is_plain {
+            let rule = "a session without an image has its parent's user and settings; set only the command and tty_info";
+            return Err(HttpError::new(StatusCode::BAD_REQUEST, rule));
+        }
+        Ok(())
+    }
+
+    /// Runs the command of a checked session directly in `parent`.
+    pub(super) async fn exec(
+        &self,
+        parent: &Target,
+        launch: Launch,
+        executable: Option<Arc<OwnedFd>>,
+    ) -> Result<(Input, Events), ExecError> {
+        let terminal = launch.task.container.and_then(|container| container.tty_info);
+        let spec =
+            ExecSpec { command: launch.task.command.unwrap_or_default(), terminal, executable };
+        let exec = self.nested.containerizer.exec(&parent.id, spec).await?;
+        Ok((exec.input(), stream::unfold(Some(exec), next_event).boxed()))
+    }
+
+    /// Starts a checked session under its name, so that other calls can refer to it. With an image, the session is a
+    /// container that sees the processes of `parent`.
+    pub(super) async fn launch_session(
+        &self,
+        caller: &Caller,
+        parent: &Target,
+        mut launch: Launch,
+    ) -> Result<(Target, Events), HttpError> {
+        let record = launch.record(caller, parent.owner.clone(), true);
+        let containers = Arc::clone(&self.nested);
+        if launch.request.image.is_none() {
+            let guard = SessionGuard { entry: containers.add(record)?, containers };
+            let (input, events) = self.exec(parent, launch, None).await?;
+            guard.entry.start(Some(input));
+            return Ok((Target::of(Arc::clone(&guard.entry)), guard.watch(events)));
+        }
+        let container = launch.task.container.get_or_insert_default();
+        container.open_stdin = Some(true);
+        container.linux_info.get_or_insert_default().share_pid_namespace.get_or_insert(true);
+        let guard =
+            SessionGuard { entry: self.begin_launch(record, Some(parent), launch)?, containers };
+        self.finish_launch(&guard.entry).await?;
+        let target = Target::of(Arc::clone(&guard.entry));
+        let events = self.output(caller, &target, true).await?;
+        Ok((target, guard.watch(events)))
+    }
+
+    /// Opens the input of a container. Returns `None` if its command has ended.
+    pub(super) async fn input(&self, target: &Target) -> Result<Option<Input>, HttpError> {
+        target.stage.clone().wait_for(|stage| *stage != TaskStage::Launching).await.ok();
+        if let Some(entry) = target.entry.as_ref().filter(|entry| !entry.record.has_container()) {
+            return Ok(entry.input());
+        }
+        match self.nested.containerizer.input(&target.id).await {
+            Ok(Some(input)) => Ok(Some(input)),
+            Ok(None) => {
+                let message = "the container accepts no input; launch it with tty_info or open_stdin (`mezzo run -i`)";
+                Err(HttpError::new(StatusCode::CONFLICT, message))
+            }
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(HttpError::caused_by(StatusCode::INTERNAL_SERVER_ERROR, &error)),
+        }
+    }
+
+    /// Follows the log files of a container until it ends. With `replay`, begins with the earlier output.
+    pub(super) async fn output(
+        &self,
+        caller: &Caller,
+        target: &Target,
+        replay: bool,
+    ) -> Result<Events, HttpError> {
+        target.stage.clone().wait_for(|stage| *stage != TaskStage::Launching).await.ok();
+        let (files, Target { id, owner, .. }) = (self.files.clone(), target.clone());
+        let find =
+            move || files.find_run(&owner.framework.into(), &owner.executor.into(), Some(id));
+        let sandbox = self.files.threads.of(caller).run(find).await.ok().flatten();
+        let sandbox = sandbox.ok_or_else(|| {
+            HttpError::new(StatusCode::CONFLICT, "the container has no log files to attach to")
+        })?;
+        let follow = |name| {
+            self.files.follow_output(caller, sandbox.clone(), name, replay, target.stage.clone())
+        };
+        let stdout = chunks(follow("stdout").await.map_err(output_error)?).map(Event::Stdout);
+        let stderr = chunks(follow("stderr").await.map_err(output_error)?).map(Event::Stderr);
+        let (api, target) = (self.clone(), target.clone());
+        let end = stream::once(async move { Event::Ended(api.termination(&target).await) });
+        Ok(stream::select(stdout, stderr).chain(end).boxed())
+    }
+}
+
+async fn next_event(exec: Option<Exec>) -> Option<(Event, Option<Exec>)> {
+    let mut exec = exec?;
+    Some(match exec.next().await {
+        ExecEvent::Stdout(bytes) => (Event::Stdout(bytes), Some(exec)),
+        ExecEvent::Stderr(bytes) => (Event::Stderr(bytes), Some(exec)),
+        ExecEvent::Exited(status) => (Event::Ended(exited(status)), None),
+        ExecEvent::Killed => (Event::Ended(killed()), None),
+    })
+}
+
+fn chunks(reader: Reader) -> impl Stream<Item = Bytes> {
+    stream::unfold(reader, async |mut reader| {
+        let log =
+            |error: &FileError| tracing::warn!(?error, "could not read the output of a container");
+        let chunk = reader.next().await?.inspect_err(log).ok()?;
+        Some((chunk.data, reader))
+    })
+}
+
+fn output_error(error: FileError) -> HttpError {
+    let code = if matches!(error, FileError::TooMany(_)) {
+        StatusCode::SERVICE_UNAVAILABLE
+    } else {
+        StatusCode::CONFLICT
+    };
+    HttpError::caused_by(code, &error)
+}
+
+impl From<ExecError> for HttpError {
+    fn from(error: ExecError) -> Self {
+        let code = match error {
+            ExecError::Program { .. } | ExecError::Enter(EnterError::Command(_)) => {
+                StatusCode::BAD_REQUEST
+            }
+            ExecError::TooMany => StatusCode::SERVICE_UNAVAILABLE,
+            _ => StatusCode::CONFLICT,
+        };
+        HttpError::caused_by(code, &error)
+    }
+}

@@ -1,0 +1,116 @@
+//! Finds tasks and executors by their containers.
+
+use mezzo_agent_container::short_principal;
+use mezzo_agent_core::TaskStage;
+use mezzo_proto::v1;
+use mezzo_types::{
+    ContainerId, ContainerRequest, ExecutorId, FrameworkId, UNRESERVED_ROLE, is_in_pod,
+};
+use tokio::sync::watch;
+
+use super::{Entry, State, View};
+use crate::nested::Owner;
+
+impl View {
+    /// Describes the task or the running executor that has `container`. Only a task has a stage.
+    pub(crate) fn owner_of(
+        &self,
+        container: &ContainerId,
+    ) -> Option<(Owner, Option<watch::Receiver<TaskStage>>)> {
+        let state = self.read();
+        if let Some(entry) = state.task_in(container) {
+            let info = &entry.task.info;
+            let role = info
+                .resources
+                .iter()
+                .find_map(|resource| resource.allocation_info.as_ref()?.role.as_deref());
+            let owner = state.owner(
+                &entry.task.framework_id,
+                &entry.executor_id(),
+                role,
+                info.command.as_ref(),
+                info.container.as_ref(),
+            );
+            return Some((owner?, Some(entry.stage.subscribe())));
+        }
+        let executor =
+            state.executors.values().find(|executor| executor.container == *container)?;
+        let (info, role) =
+            (&executor.info, Some(executor.role.as_str()).filter(|role| !role.is_empty()));
+        let owner = state.owner(
+            &executor.framework_id,
+            &executor.executor_id,
+            role,
+            info.command.as_ref(),
+            info.container.as_ref(),
+        );
+        Some((owner?, None))
+    }
+
+    /// Returns the latest status of the task that has `container` for itself.
+    pub(crate) fn status_in(&self, container: &ContainerId) -> Option<Box<v1::TaskStatus>> {
+        self.read().task_in(container)?.task.status.clone()
+    }
+
+    /// Returns the newest container of a task of a pod. `run` restricts the search to one run of the pod.
+    pub(crate) fn container_in_pod(
+        &self,
+        framework: &FrameworkId,
+        pod: &ExecutorId,
+        run: Option<&ContainerId>,
+        task_id: &str,
+    ) -> Option<ContainerId> {
+        let state = self.read();
+        let tasks = state.newest_tasks().map(|entry| &entry.task).filter(|task| {
+            task.task_id == task_id
+                && task.framework_id == *framework
+                && task.executor_id.as_ref() == Some(pod)
+                && is_in_pod(&task.info)
+        });
+        let is_in_run = |id: &ContainerId| {
+            id.parent().is_some_and(|parent| run.is_none_or(|run| *run == parent))
+        };
+        tasks.filter_map(|task| task.container.clone()).find(is_in_run)
+    }
+}
+
+impl State {
+    fn newest_tasks(&self) -> impl Iterator<Item = &Entry> {
+        self.tasks.values().chain(self.completed.iter().rev())
+    }
+
+    fn task_in(&self, container: &ContainerId) -> Option<&Entry> {
+        self.newest_tasks().find(|entry| {
+            entry.task.container.as_ref() == Some(container) && entry.task.has_own_container()
+        })
+    }
+
+    fn owner(
+        &self,
+        framework: &FrameworkId,
+        executor: &ExecutorId,
+        role: Option<&str>,
+        command: Option<&v1::CommandInfo>,
+        container: Option<&v1::ContainerInfo>,
+    ) -> Option<Owner> {
+        // The master has authorized the launch by the same rule.
+        let is_root =
+            ContainerRequest::parse(container).is_ok_and(|request| request.is_root_equivalent());
+        Some(Owner {
+            framework: framework.to_string(),
+            executor: executor.to_string(),
+            principal: self
+                .frameworks
+                .get(framework)
+                .map(|info| short_principal(info))
+                .unwrap_or_default(),
+            role: role.unwrap_or(UNRESERVED_ROLE).to_owned(),
+            user: if is_root {
+                "root".to_owned()
+            } else {
+                self.user_of_command(framework, command)?
+            },
+            is_standalone: false,
+        })
+    }
+}
