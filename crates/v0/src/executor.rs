@@ -1,0 +1,12 @@
+//! The agent's side of the protocol. [`Executors`] receives the messages that arrive at one listening socket.
+//!
+//! The agent binds an executor to the UPID that registers first, and checkpoints that UPID. Unlike a v1 executor, a v0
+//! executor never reconnects by itself: the agent must ask for that.
+
+mod calls;
+mod events;
+mod server;
+
+pub use calls::parse;
+pub use events::Event;
+pub use server::{Agent, Config, Executors};
