@@ -16,6 +16,7 @@ mod mutate;
 mod plausible;
 mod seeds;
 mod text;
+mod v0;
 mod web;
 
 pub use mutate::{Rng, mutate};
@@ -64,6 +65,7 @@ pub const TARGETS: &[Target] = &[
     },
     Target { name: "launcher_packets", body: launcher::packets, seeds: seeds::launcher_packets },
     Target { name: "image_layers", body: layers::archive, seeds: layers::seeds },
+    Target { name: "v0_messages", body: v0::messages, seeds: v0::seeds },
     Target { name: "web_queries", body: web::queries, seeds: web::seeds },
 ];
 
