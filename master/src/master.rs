@@ -203,7 +203,11 @@ pub async fn run(
         flags.access.authenticates_all_writes(&flags.identity),
     );
     metrics::register_connections(&metrics, limiter.clone());
-    let limits = Limits { peer: flags.peer_timeout, ..Limits::new(connection_limit) };
+    let limits = Limits {
+        peer: flags.peer_timeout,
+        is_one_way: mezzo_v0::is_message,
+        ..Limits::new(connection_limit)
+    };
     let budget = Budget::new(MEMORY_BYTES);
     let (stale_readers, stale_readers_receiver) = watch::channel(standby.readers());
     let dispatcher =
@@ -217,6 +221,8 @@ pub async fn run(
         None => router,
     };
     let router = crate::relay::add_middleware(router, role.subscribe(), Follower::new(&identity));
+    let router =
+        api::v0::add_middleware(router, role.subscribe(), flags.access.serves_v0(&flags.identity));
     let (port_limiter, memory_budget, page_rules) =
         (limiter.clone(), budget.clone(), flags.page_rules());
     let serving = mezzo_http_server::serve(

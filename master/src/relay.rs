@@ -79,7 +79,7 @@ async fn admit(
 ) -> Result<Response, RelayError> {
     let is_forwarded = Follower::restore_sender(&mut request);
     let leader = match elected(&mut role).await {
-        Role::Leading(_, relay) => return Ok(relay.admit(request, next).await),
+        Role::Leading(_, relay, _) => return Ok(relay.admit(request, next).await),
         // Forward a request only once: during an election, two masters may each take the other for the leader.
         Role::Following { leader } => {
             leader.filter(|_| !is_forwarded).ok_or(RelayError::NoLeader)?

@@ -40,7 +40,7 @@ pub(crate) enum Role {
         leader: Option<String>,
     },
     /// This master is the leader. The router serves the API until this master loses the leadership.
-    Leading(Router, Relay),
+    Leading(Router, Relay, api::v0::Drivers),
 }
 
 /// Top-level request handler, with the state that a follower needs.
@@ -82,7 +82,7 @@ impl Dispatcher {
             return file;
         }
         let role = self.role.borrow().clone();
-        if let Role::Leading(api, _) = role {
+        if let Role::Leading(api, ..) = role {
             return serve_as_leader(api, request).await;
         }
         if let Some(answer) = api::idle::answer(&self.metrics, &self.store, &request) {
@@ -93,7 +93,7 @@ impl Dispatcher {
             return api::stale::answer(&readers, request).await;
         }
         match elected(&mut self.role).await {
-            Role::Leading(api, _) => serve_as_leader(api, request).await,
+            Role::Leading(api, ..) => serve_as_leader(api, request).await,
             Role::Following { leader } => redirect_to_leader(&request, leader.as_deref()),
         }
     }

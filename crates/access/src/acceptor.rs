@@ -36,6 +36,8 @@ pub enum Plaintext {
     Rejected,
     /// Allowed for callers on this machine, whose traffic never reaches the network.
     LocalOnly,
+    /// Allowed only for the one-way requests of Mesos' v0 protocol. The HTTP server refuses all other requests.
+    OneWayOnly,
     Allowed,
 }
 
@@ -99,6 +101,11 @@ impl Acceptor {
         Self { plaintext, ..self }
     }
 
+    /// Returns the policy for connections without TLS.
+    pub fn plaintext(&self) -> Plaintext {
+        self.plaintext
+    }
+
     /// Performs the TLS handshake. Returns the connection and the identity in the client certificate.
     ///
     /// This function has no timeout, so the caller must apply one. `wrap` lets the caller put its own stream type
@@ -116,7 +123,7 @@ impl Acceptor {
             let is_allowed = match self.plaintext {
                 Plaintext::Rejected => false,
                 Plaintext::LocalOnly => stream.peer_addr()?.ip() == stream.local_addr()?.ip(),
-                Plaintext::Allowed => true,
+                Plaintext::OneWayOnly | Plaintext::Allowed => true,
             };
             if is_allowed {
                 return Ok((Either::Left(wrap(stream)), CertificateIdentity::default()));

@@ -292,7 +292,8 @@ impl Acls {
         if is_granted { Ok(()) } else { self.check(principal, action, None) }
     }
 
-    fn is_administrator(&self, principal: Option<&str>) -> bool {
+    /// Returns whether the ACLs list the principal under `administrators`.
+    pub fn is_administrator(&self, principal: Option<&str>) -> bool {
         self.administrators.matches(principal) && self.administrators.allows()
     }
 

@@ -10,12 +10,13 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::body::Body;
+use axum::response::IntoResponse;
 use bytes::Bytes;
-use http::{Request, Response, Version};
+use http::{Request, Response, StatusCode, Version};
 use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
-use mezzo_access::{Acceptor, CertificateIdentity, SocketAddresses, discard, is_grpc};
+use mezzo_access::{Acceptor, CertificateIdentity, Plaintext, SocketAddresses, discard, is_grpc};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
 use tower::ServiceExt;
@@ -53,6 +54,8 @@ const TONIC_BUFFER_BYTES: usize = 2 * 8 * 1024;
 const AT_LIMIT_RESPONSE: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\n\
     Content-Type: text/plain; charset=utf-8\r\nRetry-After: 1\r\nContent-Length: 47\r\n\r\n\
     too many connections are open; try again later\n";
+
+const TLS_REQUIRED: &str = "this port is encrypted: use https://, or --tls-ca FILE\n";
 
 /// Serves connections until the future is dropped, which closes all connections.
 ///
@@ -124,6 +127,7 @@ pub async fn serve(
             addresses: SocketAddresses::of(&stream).ok(),
             pages: pages.clone(),
             is_encrypted: false,
+            plaintext: acceptor.as_ref().map_or(Plaintext::Allowed, Acceptor::plaintext),
             upgrade,
         };
         let acceptor = acceptor.clone();
@@ -295,6 +299,7 @@ struct ConnectionService {
     addresses: Option<SocketAddresses>,
     pages: PageRules,
     is_encrypted: bool,
+    plaintext: Plaintext,
     upgrade: UpgradeSender,
 }
 
@@ -360,7 +365,11 @@ impl ConnectionService {
             None => Body::new(body),
         };
         let request = Request::from_parts(parts, body);
+        let lacks_tls = self.plaintext == Plaintext::OneWayOnly
+            && !self.is_encrypted
+            && !self.permit.is_one_way();
         let refusal = match self.pages.check(&request, self.is_encrypted) {
+            Ok(()) if lacks_tls => Some((StatusCode::BAD_REQUEST, TLS_REQUIRED).into_response()),
             Ok(()) => grpc_refusal(&request),
             Err(refusal) => {
                 self.permit.limiter().report_refusal(&refusal);

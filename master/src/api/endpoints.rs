@@ -75,12 +75,16 @@ async fn respond(
         let facts = Arc::make_mut(&mut facts);
         (facts.cluster, facts.flags) = (None, Arc::default());
     }
+    let drivers = Arc::clone(&context.drivers);
     let build = move |view: &View| {
         let snapshot = match endpoint {
             Endpoint::Roles => view.snapshot_with_roles(),
             _ => view.snapshot(),
         };
-        let snapshot = snapshot.seen_by(&caller);
+        let mut snapshot = snapshot.seen_by(&caller);
+        if caller.acls().is_administrator(caller.name()) {
+            snapshot.upids = drivers.upids();
+        }
         match &endpoint {
             Endpoint::State => snapshot.state(&facts),
             Endpoint::Summary => snapshot.summary(&facts),

@@ -27,6 +27,7 @@ mod scheduler_http;
 mod scheduler_service;
 pub(crate) mod stale;
 pub(crate) mod stream_names;
+pub(crate) mod v0;
 pub(crate) mod web;
 
 use std::sync::Arc;
@@ -75,6 +76,7 @@ pub(crate) struct Context {
     pub(crate) membership: MembershipRequests,
     pub(crate) agent_keys: AgentKeys,
     pub(crate) relay: Relay,
+    pub(crate) drivers: v0::Drivers,
     /// The open queries of the web interface.
     pub(crate) feeds: Arc<Feeds>,
     pub(crate) acls: CurrentAcls,
@@ -99,14 +101,14 @@ impl Context {
     fn handle_for(&self, request: &impl Required) -> Result<Handle, BudgetExhausted> {
         Ok(self.handle.charged(self.budget.charge(memory_of(request))?))
     }
+}
 
-    /// Rejects a new framework while the disk is full, because the framework would have to be persisted.
-    fn may_subscribe(&self, call: &Call) -> Result<(), Shortage> {
-        let info = call.subscribe.as_ref().map(|subscribe| &subscribe.framework_info);
-        match info.is_none_or(|info| info.id.is_none()) {
-            true => self.store.check_disk_space(),
-            false => Ok(()),
-        }
+/// Rejects a new framework while the disk is full, because the framework would have to be persisted.
+fn may_subscribe(store: &Store, call: &Call) -> Result<(), Shortage> {
+    let info = call.subscribe.as_ref().map(|subscribe| &subscribe.framework_info);
+    match info.is_none_or(|info| info.id.is_none()) {
+        true => store.check_disk_space(),
+        false => Ok(()),
     }
 }
 

@@ -18,7 +18,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::scheduler_http::decode_protobuf;
-use super::{Context, MAX_MESSAGE_BYTES, parse_message};
+use super::{Context, MAX_MESSAGE_BYTES, may_subscribe, parse_message};
 use crate::leader::handle::{Handle, LeaderGone, PendingRequest, Subscription};
 
 /// Maximum number of a client's calls that are in progress or have an unread result. At the limit, the master stops
@@ -67,7 +67,7 @@ impl Api {
         mezzo_master_core::validation::scheduler_call(&call).map_err(|error| {
             Status::invalid_argument(format!("Failed to validate scheduler::Call: {error}"))
         })?;
-        let shortage = self.context.may_subscribe(&call);
+        let shortage = may_subscribe(&self.context.store, &call);
         shortage.map_err(|shortage| Status::unavailable(shortage.to_string()))?;
         let handle = self.context.handle.charged(charge);
         let subscription = handle.subscribe(call, principal).await.map_err(unavailable)?;

@@ -19,7 +19,7 @@ use mezzo_proto::{DecodeError, json};
 use prost::Message;
 
 use super::event_records::EventRecords;
-use super::{Context, MAX_MESSAGE_BYTES};
+use super::{Context, MAX_MESSAGE_BYTES, may_subscribe};
 use crate::leader::handle::Subscription;
 
 const STREAM_ID: &str = "Mesos-Stream-Id";
@@ -117,7 +117,7 @@ async fn answer(context: Context, request: Request) -> Result<Response, Response
                 "Subscribe calls should not include the 'Mesos-Stream-Id' header".to_owned(),
             ));
         }
-        context.may_subscribe(&call).map_err(|shortage| unavailable(&shortage))?;
+        may_subscribe(&context.store, &call).map_err(|shortage| unavailable(&shortage))?;
         let subscription =
             handle.subscribe(call, principal).await.map_err(|gone| unavailable(&gone))?;
         return Ok(event_stream_response(subscription, response_encoding));

@@ -63,6 +63,11 @@ pub struct AccessFlags {
     #[arg(long)]
     pub allow_plaintext: bool,
 
+    /// Accept Mesos' native scheduler driver (the v0 protocol) although TLS or authentication is required. Its traffic
+    /// is not encrypted, and it authenticates with CRAM-MD5, which needs a plain secret in --credentials.
+    #[arg(long)]
+    pub allow_v0: bool,
+
     /// Require authentication for read-only endpoints [default: true if authentication is configured]
     #[arg(long, alias = "authenticate_http_readonly", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     pub authenticate_http_readonly: Option<bool>,
@@ -105,6 +110,18 @@ impl AccessFlags {
         can_authenticate && readwrite && frameworks && agents && masters
     }
 
+    /// Returns whether frameworks must authenticate.
+    pub(crate) fn authenticates_frameworks(&self, identity_flags: &IdentityFlags) -> bool {
+        let can_authenticate = self.can_authenticate() || identity_flags.tls_ca.is_some();
+        can_authenticate && RequiredAuthentication::from_flags(self).frameworks
+    }
+
+    /// Returns whether the v0 protocol is on.
+    pub(crate) fn serves_v0(&self, identity_flags: &IdentityFlags) -> bool {
+        let requires_tls = identity_flags.tls_ca.is_some() && !self.allow_plaintext;
+        self.allow_v0 || !(requires_tls || self.authenticates_frameworks(identity_flags))
+    }
+
     /// Returns whether authentication is required by default. It is not required during a migration to TLS if
     /// certificates are the only credentials, because some callers have no certificate yet.
     fn requires_authentication(&self) -> bool {
@@ -127,7 +144,11 @@ impl AccessFlags {
             return Err(AccessError::Token);
         }
         let mut identity = Identity::read(identity_flags)?;
-        let plaintext = if self.allow_plaintext { Plaintext::Allowed } else { Plaintext::Rejected };
+        let plaintext = match (self.allow_plaintext, self.allow_v0) {
+            (true, _) => Plaintext::Allowed,
+            (false, true) => Plaintext::OneWayOnly,
+            (false, false) => Plaintext::Rejected,
+        };
         let acceptor = Acceptor::for_daemon(&identity, plaintext)?;
         if self.allow_plaintext {
             identity = identity.allowing_plaintext();
@@ -161,6 +182,7 @@ impl AccessFlags {
             ("jwt_keys", self.jwt_keys.as_ref().map(|path| path.display().to_string())),
             ("acls", self.acls.as_ref().map(ToString::to_string)),
             ("allow_plaintext", self.allow_plaintext.then(|| "true".to_owned())),
+            ("allow_v0", self.allow_v0.then(|| "true".to_owned())),
             ("authenticate_http_readonly", format_bool(self.authenticate_http_readonly)),
             ("authenticate_http_readwrite", format_bool(self.authenticate_http_readwrite)),
             ("authenticate_http_frameworks", format_bool(self.authenticate_http_frameworks)),

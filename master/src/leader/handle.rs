@@ -193,7 +193,7 @@ impl Handle {
     }
 
     /// Carries out a call of the framework that is subscribed on `stream`.
-    async fn call(
+    pub(crate) async fn call(
         &self,
         stream: Option<StreamId>,
         call: Call,

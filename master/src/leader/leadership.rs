@@ -67,6 +67,7 @@ pub(crate) struct Leadership {
     helpers: Vec<AbortOnDrop>,
     api: axum::Router,
     relay: Relay,
+    drivers: api::v0::Drivers,
 }
 
 impl Leadership {
@@ -114,6 +115,7 @@ impl Leadership {
             elected_time,
         );
         let web = Source::new(flags.cluster.clone(), view.clone(), describe_masters);
+        let drivers = api::v0::drivers(shared, handle.clone(), view.clone(), store.clone());
         let context = Context {
             handle: handle.clone(),
             limits: shared.limits,
@@ -125,6 +127,7 @@ impl Leadership {
             membership: membership.clone(),
             agent_keys,
             relay: relay.clone(),
+            drivers: Arc::clone(&drivers),
             feeds: Feeds::new(Arc::clone(&web)),
             acls: shared.acls.clone(),
             store,
@@ -152,7 +155,7 @@ impl Leadership {
         let leader = Leader::begin((core, state), *clock, log, view, statistics, inbox, meters)
             .map_err(MasterError::Leader)?
             .with_acls(shared.acls.clone());
-        Ok(Self { leader, notifications, applying, helpers, api, relay })
+        Ok(Self { leader, notifications, applying, helpers, api, relay, drivers })
     }
 
     /// Serves until the leadership is lost or `stop` is set, then returns the replica.
@@ -162,10 +165,10 @@ impl Leadership {
         heartbeat: Heartbeat,
         stop: watch::Receiver<bool>,
     ) -> Result<Replica, MasterError> {
-        let Self { leader, notifications, applying, helpers, api, relay } = self;
+        let Self { leader, notifications, applying, helpers, api, relay, drivers } = self;
         // Run the loop in its own task, because the calling task may poll many other futures.
         let leading = tokio::spawn(leader.run(notifications, heartbeat, stop.clone()));
-        role.send_replace(Role::Leading(api, relay.clone()));
+        role.send_replace(Role::Leading(api, relay.clone(), drivers));
         let outcome = leading.await;
         // From here on, new requests are told that no leader is known. Open streams were already closed when the loop
         // ended.

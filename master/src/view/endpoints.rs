@@ -1,7 +1,7 @@
 //! Responses of the legacy Mesos read endpoints: `/state`, `/state-summary`, `/slaves`, `/frameworks`,
 //! `/tasks`, `/roles`. They use cached pages, like the v1 responses.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use mezzo_proto::v1;
@@ -71,10 +71,15 @@ impl Snapshot {
         parts.name("frameworks");
         write_frameworks(
             parts,
+            &self.upids,
             self.frameworks.iter().map(|framework| &**framework).filter(wanted),
         );
         parts.name("completed_frameworks");
-        write_frameworks(parts, self.completed.iter().map(|framework| &**framework).filter(wanted));
+        write_frameworks(
+            parts,
+            &self.upids,
+            self.completed.iter().map(|framework| &**framework).filter(wanted),
+        );
     }
 
     /// Builds the response of `/slaves`.
@@ -252,7 +257,11 @@ fn write_master_fields(
     });
 }
 
-fn write_frameworks<'a>(parts: &mut Parts, frameworks: impl Iterator<Item = &'a FrameworkEntry>) {
+fn write_frameworks<'a>(
+    parts: &mut Parts,
+    upids: &BTreeMap<String, String>,
+    frameworks: impl Iterator<Item = &'a FrameworkEntry>,
+) {
     parts.literal("[");
     for (index, framework) in frameworks.enumerate() {
         if index > 0 {
@@ -260,6 +269,9 @@ fn write_frameworks<'a>(parts: &mut Parts, frameworks: impl Iterator<Item = &'a 
         }
         let mut head = Object::begin(parts.tail());
         framework.write_summary(&mut head);
+        if let Some(upid) = upids.get(framework.id()) {
+            head.text("pid", upid);
+        }
         framework.write_details(&mut head);
         parts.list("tasks", Form::Legacy, [&framework.tasks]);
         parts.list("unreachable_tasks", Form::Legacy, [&framework.unreachable]);

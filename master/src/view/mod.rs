@@ -20,6 +20,7 @@
 
 mod addresses;
 mod agent;
+mod drivers;
 mod endpoints;
 mod entries;
 mod event;

@@ -35,6 +35,8 @@ pub(crate) struct Snapshot {
     pub(super) roles: Roles,
     /// The caller by whose permissions this snapshot was filtered; `None` if the snapshot is unfiltered.
     pub(super) viewer: Option<Viewer>,
+    /// The UPIDs of v0 schedulers by framework id; empty unless the caller is an administrator.
+    pub(crate) upids: BTreeMap<String, String>,
     /// Sequence number of the last operator API event whose change the snapshot includes.
     pub(super) last_event: u64,
     pub(super) last_requests: Arc<LastRequests>,
@@ -97,6 +99,7 @@ impl Snapshot {
             quotas: Arc::clone(&state.quotas),
             roles: if with_roles { state.roles.clone() } else { Roles::default() },
             viewer: None,
+            upids: BTreeMap::new(),
             last_event: state.last_event,
             last_requests: Arc::clone(last_requests),
         }

@@ -191,6 +191,7 @@ impl Snapshot {
             last_requests: Arc::clone(&self.last_requests),
             frameworks: frameworks.clone(),
             viewer: Some(viewer),
+            upids: BTreeMap::new(),
         }
     }
 }
