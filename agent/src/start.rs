@@ -493,7 +493,11 @@ impl RecoveredAgent {
         let files = files.map_err(AgentError::Inotify)?.with_nested(Arc::clone(&nested));
         let store = records.store().clone();
         let connection_limit = connection_limit_for(raise_open_files(), Share::Half);
-        let limits = Limits { peer: flags.peer_timeout, ..Limits::new(connection_limit) };
+        let limits = Limits {
+            peer: flags.peer_timeout,
+            is_one_way: mezzo_v0::is_message,
+            ..Limits::new(connection_limit)
+        };
         let limiter = ConnectionLimiter::new(
             connection_limit,
             flags.access.authenticates_all_apis(&flags.identity),
@@ -530,6 +534,7 @@ impl RecoveredAgent {
             images: containers.images().clone(),
             volumes: Some(VolumeApi::new(Arc::clone(containers.disks()), volumes.storage())),
             executors,
+            serves_v0: flags.access.serves_v0(tokens.is_some(), acceptor.is_some()),
             tokens,
             store: store.clone(),
             master_hostname,
@@ -539,6 +544,9 @@ impl RecoveredAgent {
             budget: budget.clone(),
         };
         namespaces.open(context.clone(), limiter.clone());
+        let endpoint = SocketAddr::new(advertised::local_ip(address.ip()), address.port());
+        let drivers =
+            api::Drivers::start(&context, endpoint, None, |id| containers.networks(id).is_none());
         let router = api::router(context).await.map_err(AgentError::Api)?;
         let acls = mezzo_plugins::current_acls(flags.access.acls.as_ref());
         let router = Caller::add_middleware(router, acls, api::endpoint, api::GUARDED_ENDPOINTS);
@@ -550,6 +558,7 @@ impl RecoveredAgent {
             Some(authenticator) => authenticator.wrap(router),
             None => router,
         };
+        let router = drivers.wrap(router);
 
         let (link_events, links) = mpsc::channel(LINK_EVENTS_MAX);
         let master_user = flags.master_user.as_ref().map(|user| user.uid);

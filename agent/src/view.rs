@@ -226,6 +226,23 @@ impl View {
         self.read().drain
     }
 
+    pub(crate) fn executor_container(
+        &self,
+        key: &(FrameworkId, ExecutorId),
+    ) -> Option<ContainerId> {
+        Some(self.read().executors.get(key)?.container.clone())
+    }
+
+    /// Returns the container and UPID of each v0 executor.
+    pub(crate) fn upids(&self) -> Vec<(ContainerId, String)> {
+        let state = self.read();
+        state
+            .executors
+            .values()
+            .filter_map(|executor| Some((executor.container.clone(), executor.upid.clone()?)))
+            .collect()
+    }
+
     pub(crate) fn agent(&self) -> Option<v1::AgentInfo> {
         self.read().agent.as_deref().cloned()
     }

@@ -92,8 +92,8 @@ impl Core {
             Input::LinkDown { link } => self.link_down(link),
             Input::Master { link, message } => self.master_message(now, link, *message),
             Input::Container(event) => self.container_event(now, event),
-            Input::ExecutorCall { request, stream, container, call } => {
-                self.executor_call(now, request, stream, container, *call);
+            Input::ExecutorCall { request, stream, container, upid, call } => {
+                self.executor_call(now, request, stream, container, upid, *call);
             }
             Input::ExecutorGone { stream } => self.executors.stream_closed(stream),
             Input::VolumesMade { operation, outcome } => {

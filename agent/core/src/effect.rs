@@ -246,6 +246,8 @@ pub struct ExecutorView {
     pub container: ContainerId,
     /// Pid of the container's first process, once it has started.
     pub pid: Option<i32>,
+    /// The name and address of an executor that uses the v0 protocol.
+    pub upid: Option<String>,
     pub phase: ExecutorPhase,
     /// Resources of the executor and its tasks.
     pub resources: Resources,

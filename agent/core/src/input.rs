@@ -39,11 +39,12 @@ pub enum Input {
     Container(ContainerEvent),
     /// An executor API call that has passed [`validate_call`](crate::validate_call). For SUBSCRIBE, `stream` identifies
     /// the event stream that the call opens. If executors must authenticate, `container` is the container named in the
-    /// caller's token.
+    /// caller's token. `upid` is the name and address of a caller that uses the v0 protocol.
     ExecutorCall {
         request: RequestId,
         stream: Option<ExecutorStreamId>,
         container: Option<ContainerId>,
+        upid: Option<String>,
         call: Box<v1::executor::Call>,
     },
     /// An event stream ended, because the executor closed it or read too slowly.

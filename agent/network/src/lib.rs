@@ -29,6 +29,7 @@ mod sysctl;
 pub use config::Config;
 pub use error::{NetworkError, PluginError};
 pub use ipnet::{Ipv4Net, Ipv6Net};
+pub use namespace::Namespace;
 pub use networks::Networks;
 pub use records::FAMILY;
 pub use request::{

@@ -19,7 +19,7 @@ use crate::links::Links;
 use crate::sysctl;
 
 /// An open network namespace.
-pub(crate) struct Namespace(File);
+pub struct Namespace(File);
 
 impl Namespace {
     /// Creates a namespace with a loopback interface, in which every user may bind low ports and send pings. A
@@ -39,10 +39,10 @@ impl Namespace {
     }
 
     /// Runs `work` inside the namespace. Sockets that it opens stay there.
-    pub(crate) fn enter<T: Send>(
-        &self,
-        work: impl FnOnce() -> io::Result<T> + Send,
-    ) -> io::Result<T> {
+    ///
+    /// # Errors
+    /// `work` fails, or no thread can be started for it.
+    pub fn enter<T: Send>(&self, work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
         on_temporary_thread(|| {
             setns(self, CloneFlags::CLONE_NEWNET)?;
             work()

@@ -24,7 +24,12 @@ pub trait Services: Send + Sync {
 
     /// Serves the API inside the namespace of container `id`. The peers have loopback addresses, but must not be
     /// trusted like processes of the host.
-    fn serve_api(&self, id: &str, listener: TcpListener) -> BoxFuture<'static, ()>;
+    fn serve_api(
+        &self,
+        id: &str,
+        listener: TcpListener,
+        namespace: Namespace,
+    ) -> BoxFuture<'static, ()>;
 }
 
 /// The sockets of a DNS server.
@@ -53,8 +58,11 @@ pub(crate) fn serve_inside(
 ) -> io::Result<Vec<AbortOnDropHandle<()>>> {
     let mut servers = Vec::new();
     if let Some(address) = attachment.api {
-        let listener = TcpListener::from_std(Namespace::open(pin)?.enter(|| listen(address))?)?;
-        servers.push(AbortOnDropHandle::new(tokio::spawn(services.serve_api(id, listener))));
+        let namespace = Namespace::open(pin)?;
+        let listener = TcpListener::from_std(namespace.enter(|| listen(address))?)?;
+        servers.push(AbortOnDropHandle::new(tokio::spawn(
+            services.serve_api(id, listener, namespace),
+        )));
     }
     if attachment.dns.nameservers.contains(&LOCAL_ADDRESS) {
         let sockets =

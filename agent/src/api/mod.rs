@@ -22,6 +22,7 @@ mod routes;
 mod source;
 mod state;
 mod statistics;
+mod v0;
 mod virtual_path;
 mod volumes;
 
@@ -40,6 +41,7 @@ pub(crate) use namespaces::NamespaceServices;
 pub(crate) use open_files::OpenFiles;
 pub use routes::RoutesError;
 pub(crate) use routes::{GUARDED_ENDPOINTS, endpoint, is_under, router};
+pub(crate) use v0::Drivers;
 pub(crate) use volumes::VolumeApi;
 
 use self::encoding::HttpError;
@@ -75,6 +77,8 @@ pub(crate) struct Context {
     pub(crate) executors: ExecutorHandle,
     /// Verifies executor tokens; `None` if executor authentication is off.
     pub(crate) tokens: Option<ExecutorTokens>,
+    /// True if executors may use the v0 protocol.
+    pub(crate) serves_v0: bool,
     /// Used only to report disk health.
     pub(crate) store: Store,
     /// Host name of the master that the agent found last.
@@ -120,6 +124,7 @@ impl Context {
             containers: None,
             executors: ExecutorHandle::new().0,
             tokens: None,
+            serves_v0: false,
             store: Store::open(dir.path(), &layout).unwrap(),
             master_hostname: watch::channel("master.example".to_owned()).1,
             flags: Vec::new(),

@@ -2,18 +2,19 @@
 //!
 //! The executor API listens on the namespace's loopback interface, so it works on every network, and on an agent that
 //! listens only on the host's loopback. Its callers look local but are not trusted: they always need a token, and no
-//! other endpoint exists.
+//! other endpoint exists. A v0 executor has no token, and can act only for the container that owns the namespace.
 
 use futures::future::BoxFuture;
 use mezzo_agent_containerizer::NamespaceKey;
 use mezzo_agent_dns::Dns;
-use mezzo_agent_network::Services;
+use mezzo_agent_network::{Namespace, Services};
 use mezzo_http_server::{ConnectionLimiter, PageRules, serve};
+use mezzo_types::ContainerId;
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::watch;
 
-use super::Context;
 use super::routes::executor_router;
+use super::{Context, Drivers};
 
 /// Serves the sockets that `mezzo-agent-network` opens for containers.
 #[derive(Debug)]
@@ -50,13 +51,22 @@ impl Services for NamespaceServices {
         })
     }
 
-    fn serve_api(&self, id: &str, listener: TcpListener) -> BoxFuture<'static, ()> {
+    fn serve_api(
+        &self,
+        id: &str,
+        listener: TcpListener,
+        namespace: Namespace,
+    ) -> BoxFuture<'static, ()> {
         let (mut api, tokens) = (self.api.subscribe(), Some(self.key.tokens(id)));
+        let container = ContainerId::from(id);
         Box::pin(async move {
             let opened = api.wait_for(Option::is_some).await.ok().and_then(|api| api.clone());
             let Some((context, limiter)) = opened else { return };
             let (limits, budget) = (context.limits, context.budget.clone());
-            let router = executor_router(Context { tokens, ..context });
+            let Ok(address) = listener.local_addr() else { return };
+            let own_network = Some((container.clone(), namespace));
+            let drivers = Drivers::start(&context, address, own_network, |id| *id == container);
+            let router = drivers.wrap(executor_router(Context { tokens, ..context }));
             serve(listener, router, limits, limiter, budget, None, PageRules::default()).await;
         })
     }

@@ -309,6 +309,7 @@ mod tests {
             role: "ann".to_owned(),
             container: "c".into(),
             pid: None,
+            upid: None,
             phase: ExecutorPhase::Registering,
             resources: Resources::default(),
         })));

@@ -59,6 +59,7 @@ pub(crate) enum ExecutorMessage {
         bytes: usize,
         /// The container id in the executor's authentication token; see [`Input::ExecutorCall`].
         container: Option<ContainerId>,
+        upid: Option<String>,
         answer: oneshot::Sender<ExecutorCallResult>,
         /// The new event stream, for SUBSCRIBE only.
         stream: Option<(ExecutorStreamId, mpsc::Sender<QueuedMessage<ExecutorEvent>>)>,
@@ -89,6 +90,7 @@ pub(crate) struct ExecutorHandle {
     memory: WaitingMemory,
     /// The free queue slots of each framework that has made calls recently.
     slots: Arc<Permits<FrameworkId>>,
+    upid: Option<String>,
 }
 
 impl ExecutorHandle {
@@ -98,7 +100,12 @@ impl ExecutorHandle {
         let memory = WaitingMemory::new(CALL_BYTES_MAX, MAX_DECODED_BYTES);
         let next_stream = Arc::new(AtomicU64::new(1));
         let slots = Arc::new(Permits::new(FRAMEWORK_SLOTS));
-        (ExecutorHandle { inbox, next_stream, memory, slots }, messages)
+        (ExecutorHandle { inbox, next_stream, memory, slots, upid: None }, messages)
+    }
+
+    /// Returns a handle for the calls of the v0 executor with this UPID.
+    pub(crate) fn for_upid(&self, upid: String) -> Self {
+        ExecutorHandle { upid: Some(upid), ..self.clone() }
     }
 
     /// Carries out a call other than SUBSCRIBE.
@@ -142,8 +149,15 @@ impl ExecutorHandle {
         let call = call.ok_or(DispatchError::Busy)?;
         let slots = self.slots.acquire(framework, 1 + updates).await;
         let (answer, receiver) = oneshot::channel();
-        let message =
-            ExecutorMessage::Call { call, bytes, container, answer, stream, _slots: slots };
+        let message = ExecutorMessage::Call {
+            call,
+            bytes,
+            container,
+            upid: self.upid.clone(),
+            answer,
+            stream,
+            _slots: slots,
+        };
         self.inbox.send(message).await.map_err(|_| DispatchError::ShuttingDown)?;
         Ok(receiver)
     }
@@ -211,7 +225,7 @@ impl Executors {
                 self.streams.remove(&stream);
                 Input::ExecutorGone { stream }
             }
-            ExecutorMessage::Call { call, bytes, container, answer, stream, .. } => {
+            ExecutorMessage::Call { call, bytes, container, upid, answer, stream, .. } => {
                 let call = call.take();
                 self.unanswered_bytes += bytes;
                 self.last_request += 1;
@@ -221,7 +235,7 @@ impl Executors {
                     self.streams.insert(stream, ((&call.framework_id).into(), events));
                     stream
                 });
-                Input::ExecutorCall { request, stream, container, call }
+                Input::ExecutorCall { request, stream, container, upid, call }
             }
         }
     }

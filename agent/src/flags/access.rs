@@ -61,6 +61,12 @@ pub struct AccessFlags {
     #[arg(help_heading = "Security")]
     pub allow_plaintext: bool,
 
+    /// Accept Mesos' native executor driver (the v0 protocol) although TLS or authentication is required. That driver
+    /// sends no token, so any process on the host's network can pose as a starting executor or as a v0 executor.
+    #[arg(long, env = "MEZZO_ALLOW_V0")]
+    #[arg(help_heading = "Security")]
+    pub allow_v0: bool,
+
     /// Require authentication for read-only endpoints [default: true if authentication is configured]
     #[arg(long, alias = "authenticate_http_readonly", env = "MEZZO_AUTHENTICATE_HTTP_READONLY", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     #[arg(help_heading = "Security")]
@@ -110,6 +116,11 @@ impl AccessFlags {
     /// make authentication required, because some callers have no certificate yet.
     fn requires_authentication(&self, can_identify: bool) -> bool {
         self.has_credential_source() || can_identify && !self.allow_plaintext
+    }
+
+    /// Returns whether the v0 protocol is on.
+    pub(crate) fn serves_v0(&self, authenticates_executors: bool, has_tls: bool) -> bool {
+        self.allow_v0 || !(authenticates_executors || has_tls && !self.allow_plaintext)
     }
 
     fn has_credential_source(&self) -> bool {
@@ -170,6 +181,7 @@ impl AccessFlags {
             ("jwt_keys", path(&self.jwt_keys)),
             ("acls", self.acls.as_ref().map(|acls| acls.to_string())),
             ("allow_plaintext", self.allow_plaintext.then(|| "true".to_owned())),
+            ("allow_v0", self.allow_v0.then(|| "true".to_owned())),
             ("authenticate_http_readonly", bool_text(self.authenticate_http_readonly)),
             ("authenticate_http_readwrite", bool_text(self.authenticate_http_readwrite)),
             ("authenticate_http_executors", bool_text(self.authenticate_http_executors)),

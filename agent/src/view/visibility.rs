@@ -422,6 +422,7 @@ mod tests {
             role: String::new(),
             container: "c-executor-bob".into(),
             pid: None,
+            upid: None,
             phase: ExecutorPhase::Subscribed,
             resources: Resources::default(),
         })));

@@ -116,6 +116,7 @@ pub(super) fn messages(data: &[u8]) {
                             request,
                             stream,
                             container: None,
+                            upid: None,
                             call: Box::new(call),
                         },
                     );

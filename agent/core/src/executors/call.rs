@@ -58,9 +58,10 @@ impl Core {
         request: RequestId,
         stream: Option<ExecutorStreamId>,
         container: Option<ContainerId>,
+        upid: Option<String>,
         call: Call,
     ) {
-        let key = match self.caller(&call, container) {
+        let key = match self.caller(&call, container, upid.as_deref()) {
             Ok(Some(key)) => key,
             Ok(None) => return self.answer(request, Ok(ExecutorAnswer::Accepted)),
             Err(refusal) => return self.answer(request, Err(refusal)),
@@ -76,6 +77,7 @@ impl Core {
                 // the stream.
                 self.answer(request, Ok(ExecutorAnswer::Subscribed));
                 let subscribe = call.subscribe.unwrap_or_default();
+                self.executors.update(&key, |executor| executor.set_upid(upid));
                 self.subscribe_executor(now, &key, stream, subscribe);
             }
             call::Type::Update => {
@@ -101,6 +103,7 @@ impl Core {
         &self,
         call: &Call,
         container: Option<ContainerId>,
+        upid: Option<&str>,
     ) -> Result<Option<ExecutorKey>, ExecutorRefusal> {
         let number = call.r#type.unwrap_or_default();
         let kind = call::Type::try_from(number).unwrap_or(call::Type::Unknown);
@@ -120,6 +123,9 @@ impl Core {
         // container still have the token.
         if let Some(container) = container.filter(|id| id != executor.container()) {
             return Err(ExecutorRefusal::StaleToken(container));
+        }
+        if upid.is_some_and(|upid| !executor.accepts_upid(upid)) {
+            return bad_request("another process has registered as this executor");
         }
         if executor.must_subscribe() && kind != call::Type::Subscribe {
             return Err(ExecutorRefusal::NotSubscribed);

@@ -46,6 +46,8 @@ pub(crate) struct Executor {
     container: ContainerId,
     phase: ExecutorPhase,
     stream: Option<ExecutorStreamId>,
+    /// The name and address with which a v0 executor registered.
+    upid: Option<String>,
     /// Time on the monotonic clock by which the executor must subscribe or, if it is shutting down, exit.
     due_ns: Option<u64>,
     /// The container's images are being pulled, so the registration timeout is suspended.
@@ -72,6 +74,7 @@ impl Executor {
             container,
             phase: ExecutorPhase::Registering,
             stream: None,
+            upid: None,
             due_ns: None,
             pulling: false,
             tasks: BTreeMap::new(),
@@ -103,7 +106,13 @@ impl Executor {
         };
         let new =
             Self::new(Arc::new(record.executor_info?), record.role, record.container_id.into());
-        Some(Executor { phase, has_received_task: phase != ExecutorPhase::Registering, ..new })
+        let upid = Some(record.upid).filter(|upid| !upid.is_empty());
+        Some(Executor {
+            phase,
+            upid,
+            has_received_task: phase != ExecutorPhase::Registering,
+            ..new
+        })
     }
 
     /// Returns the executor's checkpoint record, with `framework_info` unset. A large `ExecutorInfo` is stored in a
@@ -128,7 +137,7 @@ impl Executor {
             executor_info: Some(summary.unwrap_or_else(|| self.info().clone())),
             container_id: self.container.to_string(),
             phase: phase as i32,
-            upid: String::new(),
+            upid: self.upid.clone().unwrap_or_default(),
             role: self.role.clone(),
         }
     }
@@ -141,6 +150,7 @@ impl Executor {
             role: self.role.clone(),
             container: self.container.clone(),
             pid: containers.pid(&self.container).filter(|_| !self.is_pod()),
+            upid: self.upid.clone(),
             phase: self.phase,
             resources: self.resources.clone(),
         }
@@ -190,6 +200,15 @@ impl Executor {
     /// executor down, because the executor might otherwise wait forever for its first task.
     pub(super) fn is_unneeded(&self) -> bool {
         !self.has_received_task && self.tasks.is_empty()
+    }
+
+    /// Returns whether a v0 caller may act as this executor. v0 has no tokens, so the first UPID to register is trusted.
+    pub(super) fn accepts_upid(&self, upid: &str) -> bool {
+        self.phase == ExecutorPhase::Registering || self.upid.as_deref() == Some(upid)
+    }
+
+    pub(super) fn set_upid(&mut self, upid: Option<String>) {
+        self.upid = upid;
     }
 
     /// Makes `stream` the executor's event stream, and closes the previous stream, if any.

@@ -156,6 +156,7 @@ impl World {
             request: RequestId(9),
             stream,
             container: None,
+            upid: None,
             call: Box::new(call),
         });
     }

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use futures::FutureExt;
 use futures::future::{BoxFuture, join};
 use mezzo_agent_network::{
-    BRIDGE, Bandwidth, Config, FAMILY, Membership, Networks, PortMapping, Protocol, Request,
-    Services,
+    BRIDGE, Bandwidth, Config, FAMILY, Membership, Namespace, Networks, PortMapping, Protocol,
+    Request, Services,
 };
 use mezzo_store::{Layout, Store};
 use nix::mount::{MntFlags, umount2};
@@ -148,7 +148,7 @@ impl Services for Greeter {
         join(datagrams, greet(tcp, "dns".to_owned())).map(drop).boxed()
     }
 
-    fn serve_api(&self, id: &str, listener: TcpListener) -> BoxFuture<'static, ()> {
+    fn serve_api(&self, id: &str, listener: TcpListener, _: Namespace) -> BoxFuture<'static, ()> {
         greet(listener, format!("api of {id}")).boxed()
     }
 }

@@ -50,7 +50,7 @@ fn token_is_valid_only_for_its_container() {
     let answer_with_token = |world: &mut World, container: ContainerId| {
         let call = Box::new(update_call(status("t", TaskState::TaskRunning, 1)));
         let (request, container) = (RequestId(9), Some(container));
-        world.handle(Input::ExecutorCall { request, stream: None, container, call });
+        world.handle(Input::ExecutorCall { request, stream: None, container, upid: None, call });
         executor_lines(world).join(" ")
     };
     let refusal = answer_with_token(&mut world, "earlier".into());

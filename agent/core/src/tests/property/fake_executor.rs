@@ -180,6 +180,7 @@ impl Scenario {
             request,
             stream,
             container: None,
+            upid: None,
             call: Box::new(call),
         });
     }
@@ -216,7 +217,13 @@ impl Scenario {
         fake_executor.updates.push(status.clone());
         let call = Box::new(update_call(status));
         let request = RequestId(1_000_000);
-        self.world.handle(Input::ExecutorCall { request, stream: None, container: None, call });
+        self.world.handle(Input::ExecutorCall {
+            request,
+            stream: None,
+            container: None,
+            upid: None,
+            call,
+        });
     }
 
     /// Completes the oldest pending container resize. One in twenty resizes fails.

@@ -1,0 +1,133 @@
+//! Connects v0 executor drivers (`mezzo-v0`) to the event loop.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::Request;
+use axum::middleware::{Next, from_fn};
+use futures::stream::{self, BoxStream, StreamExt};
+use mezzo_agent_core::{ExecutorEvent, ExecutorRefusal, validate_call};
+use mezzo_agent_network::Namespace;
+use mezzo_proto::v1::AgentId;
+use mezzo_proto::v1::executor::Call;
+use mezzo_types::ContainerId;
+use mezzo_v0::executor::{Agent, Config, Event, Executors};
+use mezzo_v0::{Error, Upid, is_message};
+
+use super::{Context, MAX_EXECUTOR_BYTES, executor};
+use crate::event_loop::executors::{DispatchError, ExecutorHandle};
+use crate::view::View;
+
+/// The v0 executors of one listening socket. Empty if v0 is off.
+#[derive(Clone)]
+pub(crate) struct Drivers(Option<Arc<Executors<Api>>>);
+
+impl Drivers {
+    /// Prepares to serve at `address`, on the host or in a container's `own_network`. Asks the recovered executors
+    /// whose containers are `in_network` to register again.
+    pub(crate) fn start(
+        context: &Context,
+        address: SocketAddr,
+        own_network: Option<(ContainerId, Namespace)>,
+        in_network: impl Fn(&ContainerId) -> bool,
+    ) -> Self {
+        if !context.serves_v0 {
+            return Drivers(None);
+        }
+        let (container, namespace) = own_network.unzip();
+        let api = Api {
+            executors: context.executors.clone(),
+            view: context.view.clone(),
+            container,
+            namespace,
+        };
+        let (limits, budget) = (context.limits, context.budget.clone());
+        let executors = Executors::new(
+            api,
+            Config { limits, budget, message_bytes_max: MAX_EXECUTOR_BYTES, address },
+        );
+        let recovered =
+            context.view.upids().into_iter().filter(|(container, _)| in_network(container));
+        for upid in recovered.filter_map(|(_, upid)| upid.parse().ok()) {
+            tokio::spawn(Arc::clone(&executors).reconnect(upid));
+        }
+        Drivers(Some(executors))
+    }
+
+    /// Adds the middleware that takes all v0 messages. It must run before the authentication, which v0 executors lack.
+    pub(crate) fn wrap(self, router: Router) -> Router {
+        router.layer(from_fn(move |request: Request, next: Next| {
+            let drivers = is_message(request.method(), request.headers()).then(|| self.clone());
+            async move {
+                match drivers {
+                    None => next.run(request).await,
+                    // Boxed, so that other requests do not pay for the size of this future.
+                    Some(Drivers(Some(executors))) => Box::pin(executors.receive(request)).await,
+                    Some(Drivers(None)) => Error::Disabled.respond(request.extensions()),
+                }
+            }
+        }))
+    }
+}
+
+struct Api {
+    executors: ExecutorHandle,
+    view: View,
+    /// The only container that can reach the socket, and its namespace. `None` on the host's network.
+    container: Option<ContainerId>,
+    namespace: Option<Namespace>,
+}
+
+impl Agent for Api {
+    async fn subscribe(&self, call: Call, from: &Upid) -> Result<BoxStream<'static, Event>, Error> {
+        validate(&call)?;
+        let handle = self.executors.for_upid(from.to_string());
+        let subscription = outcome(handle.subscribe(call, self.container.clone()).await)?;
+        let events = executor::events(subscription).flat_map(|event| {
+            stream::iter(match event {
+                ExecutorEvent::Launch(task) => vec![Event::Launch(task.raw)],
+                // v0 has no task groups.
+                ExecutorEvent::LaunchGroup(tasks) => {
+                    tasks.into_iter().map(|task| Event::Launch(task.raw)).collect()
+                }
+                ExecutorEvent::Other(event) => vec![Event::Other(event)],
+            })
+        });
+        Ok(events.boxed())
+    }
+
+    async fn call(&self, call: Call, from: &Upid) -> Result<(), Error> {
+        validate(&call)?;
+        let handle = self.executors.for_upid(from.to_string());
+        outcome(handle.call(call, self.container.clone()).await).map(drop)
+    }
+
+    fn id(&self) -> Option<AgentId> {
+        self.view.agent()?.id
+    }
+
+    fn runs(&self, framework: &str, executor: &str) -> bool {
+        let container = self.view.executor_container(&(framework.into(), executor.into()));
+        container.is_some() && (self.container.is_none() || self.container == container)
+    }
+
+    fn in_network<T: Send>(&self, work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
+        match &self.namespace {
+            Some(namespace) => namespace.enter(work),
+            None => work(),
+        }
+    }
+}
+
+fn validate(call: &Call) -> Result<(), Error> {
+    validate_call(call).map_err(|error| {
+        Error::Refused(format!("Failed to validate Executor::Call: {error}").into())
+    })
+}
+
+fn outcome<T>(result: Result<Result<T, ExecutorRefusal>, DispatchError>) -> Result<T, Error> {
+    let answer = result.map_err(|error| Error::Unavailable(error.into()))?;
+    answer.map_err(|refusal| Error::Refused(refusal.into()))
+}
