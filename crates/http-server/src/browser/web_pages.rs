@@ -135,6 +135,8 @@ impl PageRules {
         let address = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
         address.unwrap_or(host).parse::<IpAddr>().is_ok()
             || host.eq_ignore_ascii_case("localhost")
+            // Go clients use `http://:PORT` for their own machine. Browsers reject such URLs.
+            || host.is_empty()
             || self.names.iter().any(|name| host.eq_ignore_ascii_case(name))
     }
 }
@@ -217,6 +219,12 @@ mod tests {
 
     fn unknown(host: &str) -> Result<(), PageError> {
         Err(PageError::UnknownHost(host.to_owned()))
+    }
+
+    #[test]
+    fn accepts_port_without_host() {
+        let request = Request::post("/").header(header::HOST, ":5050").body(()).unwrap();
+        assert_eq!(PageRules::default().check(&request, false), Ok(()));
     }
 
     #[test]
