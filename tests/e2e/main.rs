@@ -8,6 +8,7 @@ mod comparisons;
 #[path = "../conformance/mod.rs"]
 mod conformance;
 mod disks;
+mod drivers;
 mod exec;
 mod framework;
 mod images;
@@ -20,5 +21,6 @@ mod relay;
 mod security;
 mod services;
 mod tasks;
+mod v0;
 mod web;
 mod zookeeper;

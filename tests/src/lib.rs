@@ -4,6 +4,7 @@ mod cluster;
 mod disk;
 mod java;
 mod leftovers;
+mod libmesos;
 mod marathon;
 mod masters;
 mod mirror;
@@ -21,7 +22,8 @@ pub mod zookeeper;
 
 pub use cluster::{Cluster, Options, binary, http_get};
 pub use disk::Disk;
-pub use java::java_on_mesos_jar;
+pub use java::{JavaProgram, MESOS_JARS_INSTALLER};
+pub use libmesos::{LIBMESOS_INSTALLER, python_with_libmesos};
 pub use marathon::{Marathon, Reply, http_request};
 pub use masters::{Masters, reserve_port};
 pub use mirror::Mirror;

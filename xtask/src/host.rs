@@ -264,6 +264,9 @@ const TO_BENCH: &[Package] = &[
         reason: "sets up the network namespace of the rivals benchmark",
         is_present: || on_path("ip"),
     },
+];
+
+const LIBMESOS: &[Package] = &[
     Package {
         package: "libsvn1",
         reason: "provides libraries that Mesos links to",
@@ -275,6 +278,12 @@ const TO_BENCH: &[Package] = &[
         is_present: || library("sasl2/libcrammd5.so").exists(),
     },
 ];
+
+const GO: &[Package] = &[Package {
+    package: "golang-go",
+    reason: "builds the Go clients",
+    is_present: || on_path("go"),
+}];
 
 /// Packages for the virtual machine.
 const MACHINE: &[Package] = &[
@@ -376,7 +385,17 @@ pub fn prepare_to_bench() -> Result<()> {
     prepare_to_build()?;
     prepare(TO_BUILD_IMAGES)?;
     prepare(PODMAN)?;
+    prepare(LIBMESOS)?;
     prepare(TO_BENCH)
+}
+
+/// Installs the packages that Mesos' original driver and mesos-go need.
+///
+/// # Errors
+/// As [`prepare_to_build`].
+pub fn prepare_drivers() -> Result<()> {
+    prepare(LIBMESOS)?;
+    prepare(GO)
 }
 
 /// Installs Podman.

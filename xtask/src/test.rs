@@ -48,6 +48,8 @@ enum Suite {
     Ebpf,
     /// Compare the results of images with those of umoci and Podman
     Comparisons,
+    /// Run Mesos' original scheduler driver and the programs of mesos-go
+    Drivers,
     /// Use the web interface by keyboard and at 360 px, and check its screens with axe
     Accessibility,
     /// Operate ZooKeeper as a service, with faults
@@ -97,6 +99,10 @@ impl Suite {
             Suite::Comparisons => steps.run("comparisons", || {
                 host::prepare_podman()?;
                 nextest::run(["--profile=comparisons"])
+            }),
+            Suite::Drivers => steps.run("drivers", || {
+                host::prepare_drivers()?;
+                nextest::run(["--profile=drivers"])
             }),
             Suite::Accessibility => {
                 steps.run("accessibility", || nextest::run(["--profile=accessibility"]))

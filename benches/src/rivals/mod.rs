@@ -45,34 +45,40 @@ const INSTALL_SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/rivals/in
 pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let workload = if sizes.quick { Workload::QUICK } else { Workload::FULL };
     let install_dir = install()?;
+    let libmesos = install_with(mezzo_tests::LIBMESOS_INSTALLER, "libmesos")?;
     let conditions = Conditions::now()?;
-    let samples = network::isolated(|| measure(&install_dir, &workload))?;
+    let samples = network::isolated(|| measure(&install_dir, &libmesos, &workload))?;
     figures::compare(&samples, &workload, &conditions).into_iter().for_each(report);
     Ok(())
 }
 
-/// Installs the rivals below Cargo's target directory, and returns their directory.
+/// Installs Nomad, and returns the parent of its directory.
 pub fn install() -> Result<PathBuf> {
+    install_with(INSTALL_SCRIPT, "rivals")
+}
+
+/// Runs the script `installer` on the directory `name` below Cargo's target directory, and returns that directory.
+pub fn install_with(installer: &str, name: &str) -> Result<PathBuf> {
     let executable = std::env::current_exe().context("cannot locate this executable")?;
     let target = executable
         .ancestors()
         .nth(2)
         .context("this executable is not in Cargo's `target` directory")?;
-    let directory = target.join("rivals");
+    let directory = target.join(name);
     let mut script = Command::new("bash");
     // Stdout is reserved for results.
-    script.arg(INSTALL_SCRIPT).arg(&directory).stdout(std::io::stderr());
+    script.arg(installer).arg(&directory).stdout(std::io::stderr());
     let status = script.status().context("cannot start bash")?;
-    ensure!(status.success(), "{INSTALL_SCRIPT} failed with {status}");
+    ensure!(status.success(), "{installer} failed with {status}");
     Ok(directory)
 }
 
 /// Runs one system at a time. The order rotates from round to round.
-fn measure(install_dir: &Path, workload: &Workload) -> Result<Samples> {
+fn measure(install_dir: &Path, libmesos: &Path, workload: &Workload) -> Result<Samples> {
     let mut samples = Samples::default();
     let mut systems: [(&str, round::Start, _); 3] = [
         ("Mezzo", &|| Ok(Box::new(Mezzo::start()?)), &mut samples.mezzo),
-        ("Mesos", &|| Ok(Box::new(Mesos::start(&install_dir.join("mesos"))?)), &mut samples.mesos),
+        ("Mesos", &|| Ok(Box::new(Mesos::start(libmesos)?)), &mut samples.mesos),
         ("Nomad", &|| Ok(Box::new(Nomad::start(&install_dir.join("nomad"))?)), &mut samples.nomad),
     ];
     for number in 1..=workload.rounds {

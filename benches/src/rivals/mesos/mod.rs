@@ -12,6 +12,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result};
+use mezzo_tests::python_with_libmesos;
 use serde_json::Value;
 
 use super::daemon::Daemon;
@@ -24,8 +25,7 @@ pub const SETUP: &str =
 
 const ADDRESS: &str = "127.0.0.1:5050";
 
-const FLAGS: [(&str, &str); 10] = [
-    ("LIBPROCESS_IP", "127.0.0.1"),
+const FLAGS: [(&str, &str); 9] = [
     ("LIBPROCESS_PORT", "5050"),
     ("MESOS_HOSTNAME_LOOKUP", "false"),
     ("MESOS_RESOURCES", AGENT_RESOURCES),
@@ -48,9 +48,8 @@ impl Mesos {
     pub fn start(prefix: &Path) -> Result<Mesos> {
         let directory = Daemon::directory()?;
         write_substitutes(directory.path()).context("cannot write Mesos' helper programs")?;
-        let mut command = Command::new(prefix.join("bin/python"));
+        let mut command = python_with_libmesos(prefix);
         command.args(["-c", include_str!("cluster.py")]).envs(FLAGS);
-        command.env("LD_LIBRARY_PATH", prefix.join("lib"));
         command.env("MESOS_LAUNCHER_DIR", directory.path());
         command.env("MESOS_WORK_DIR", directory.path().join("work"));
         let daemon = Daemon::start(&command, directory)?;
