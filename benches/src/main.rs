@@ -10,6 +10,7 @@
 //! - `apps`: the app scheduler.
 //! - `launch`: the latency and cost of tasks.
 //! - `disks`: the cost of disk limits.
+//! - `drivers`: the drivers of old frameworks.
 //! - `ebpf`: the overhead of eBPF accounting.
 //! - `exec`: commands in running tasks, and the start of pods.
 //! - `failover`: the downtime after the leader fails.
@@ -31,6 +32,7 @@ mod baseline;
 mod conditions;
 mod counters;
 mod disks;
+mod drivers;
 mod ebpf;
 mod exec;
 mod failover;
@@ -68,6 +70,7 @@ const BENCHES: [(&str, Bench); 20] = [
     ("apps/updates", apps::updates::run),
     ("apps/scale", apps::scale::run),
     ("disks", disks::run),
+    ("drivers", drivers::run),
     ("ebpf", ebpf::run),
     ("exec", exec::run),
     ("failover", failover::run),
