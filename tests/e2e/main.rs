@@ -13,6 +13,7 @@ mod exec;
 mod framework;
 mod images;
 mod languages;
+mod nested;
 mod networks;
 mod package;
 mod pods;

@@ -164,12 +164,11 @@ fn legacy_client_sees_same_responses_as_from_mesos() {
 fn unsupported_call_returns_501_regardless_of_accept_header() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let accept_header = ("Accept", "application/recordio");
-    let attach = br#"{"type":"ATTACH_CONTAINER_OUTPUT",
-        "attach_container_output":{"container_id":{"value":"c"}}}"#;
+    let provider_call = br#"{"type":"MARK_RESOURCE_PROVIDER_GONE"}"#;
     // A call of type 99, in protobuf.
     let unknown_call = [0x08, 99];
     for (address, content_type, body, reason) in [
-        (cluster.agent_address(), JSON, &attach[..], "ATTACH_CONTAINER_OUTPUT"),
+        (cluster.agent_address(), JSON, &provider_call[..], "MARK_RESOURCE_PROVIDER_GONE"),
         (cluster.agent_address(), PROTOBUF, &unknown_call[..], "99"),
         (cluster.address(), PROTOBUF, &unknown_call[..], "99"),
     ] {

@@ -500,11 +500,11 @@ fn master_table(fixture: &Fixture) -> Vec<String> {
 fn agent_table(fixture: &Fixture) -> Vec<String> {
     use v1::agent::call::Type;
     let address = fixture.cluster.agent_address();
-    let framework = {
-        let body = request_to(address, "GET", "/state", &[("Authorization", OPS)], b"").body();
-        let state: serde_json::Value = serde_json::from_str(&body).expect("the JSON should parse");
-        state["frameworks"][0]["id"].as_str().expect("the id should be a string").to_owned()
-    };
+    let state = request_to(address, "GET", "/state", &[("Authorization", OPS)], b"").json();
+    let framework = state["frameworks"][0]["id"].as_str().expect("the id should be a string");
+    let container =
+        serde_json::json!({ "value": state["frameworks"][0]["executors"][0]["container"] });
+    let child = |name| serde_json::json!({ "container_id": { "value": name, "parent": container }, "command": { "value": "true" } });
     let sandbox = format!("/frameworks/{framework}/executors/{}/runs/latest", fixture.task);
     let mut rows = Vec::new();
     for path in [
@@ -543,10 +543,19 @@ fn agent_table(fixture: &Fixture) -> Vec<String> {
     let contents = [
         (Type::SetLoggingLevel, serde_json::json!({ "level": 0, "duration": duration })),
         (Type::ListFiles, serde_json::json!({ "path": sandbox })),
+        (Type::LaunchNestedContainerSession, child("session")),
+        (Type::AttachContainerOutput, serde_json::json!({ "container_id": container })),
+        (Type::LaunchContainer, child("child")),
+        (Type::WaitContainer, child("child")),
+        (Type::KillContainer, child("child")),
+        (Type::RemoveContainer, child("child")),
         (Type::ReadFile, serde_json::json!({ "path": format!("{sandbox}/stdout"), "offset": 0 })),
     ];
-    // The other call types are for features that this agent does not have.
-    for kind in (1..=13).chain([20, 26, 31]).filter_map(|number| Type::try_from(number).ok()) {
+    // The other call types are deprecated, take a stream, or are for features that this agent does not have.
+    for kind in (1..=13)
+        .chain([17, 19, 20, 22, 23, 24, 25, 26, 31])
+        .filter_map(|number| Type::try_from(number).ok())
+    {
         let name = kind.as_str_name();
         let mut call = serde_json::json!({ "type": name });
         if let Some((_, content)) = contents.iter().find(|(call_type, _)| *call_type == kind) {

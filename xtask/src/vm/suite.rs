@@ -57,6 +57,8 @@ const SELECTIONS: &[TestSelection] = &[
             "exec::commands::command_has_the_context",
             "images::cgroups::",
             "pods::exceeded_memory_limit",
+            "nested::confinement::limits_of_the_task",
+            "nested::lifecycle::nested_containers",
             "disks::io_limits::",
             "guards::",
             "survival::",
