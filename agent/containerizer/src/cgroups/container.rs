@@ -36,11 +36,33 @@ const REMOVE_PAUSES_MS: [u64; 9] = [0, 1, 1, 2, 4, 8, 16, 64, 256];
 pub struct ContainerCgroup {
     id: String,
     cgroup_dirs: Arc<[CgroupDir]>,
+    /// Cgroups of an ancestor that the processes of a subcontainer join in the other hierarchies.
+    inherited: Vec<CgroupDir>,
 }
 
 impl ContainerCgroup {
     pub(super) fn new(id: &str, cgroup_dirs: Vec<CgroupDir>) -> Self {
-        ContainerCgroup { id: id.to_owned(), cgroup_dirs: cgroup_dirs.into() }
+        ContainerCgroup {
+            id: id.to_owned(),
+            cgroup_dirs: cgroup_dirs.into(),
+            inherited: Vec::new(),
+        }
+    }
+
+    /// Returns the cgroup of a subcontainer, which serves only to find and kill its processes. It has no controllers,
+    /// so cgroup v2 allows it below a cgroup with processes. One hierarchy is enough. The v1 memory hierarchy is the last
+    /// choice, because it would hide the child's out-of-memory kills from this cgroup.
+    pub(super) fn child(&self, id: &str) -> Self {
+        let mut inherited = self.cgroup_dirs.to_vec();
+        inherited.sort_by_key(|dir| {
+            (dir.version == Version::V2, !dir.controllers.contains(&Controller::Memory))
+        });
+        let own = inherited.pop().map(|parent| CgroupDir {
+            dir: parent.dir.join(id),
+            version: parent.version,
+            controllers: Vec::new(),
+        });
+        ContainerCgroup { inherited, ..Self::new(id, Vec::from_iter(own)) }
     }
 
     pub(super) fn cgroup_dirs(&self) -> &[CgroupDir] {
@@ -169,6 +191,7 @@ impl ContainerCgroup {
     pub fn procs_files(&self) -> Result<Vec<OwnedFd>, CgroupError> {
         self.cgroup_dirs
             .iter()
+            .chain(&self.inherited)
             .map(|cgroup_dir| {
                 let path = cgroup_dir.dir.join("cgroup.procs");
                 fs::OpenOptions::new()

@@ -248,14 +248,7 @@ impl Cgroups {
                 return Err(e);
             }
         }
-        // A subcontainer must not escape the I/O limits of its ancestor.
-        match limit_owner(id).and(self.blkio_root()).map(|root| root.join(directory_of(id))) {
-            Some(dir) if dir.parent().is_some_and(Path::is_dir) => {
-                fs::create_dir(&dir).map_err(|source| CgroupError::Create { path: dir, source })?;
-                Ok(self.with_blkio(group))
-            }
-            _ => Ok(group),
-        }
+        Ok(group)
     }
 
     /// Limits the block I/O of a new container. Processes must join the returned cgroup, which on v1 has one more
@@ -282,7 +275,7 @@ impl Cgroups {
     /// Adds the container's directory in the v1 I/O hierarchy, if it exists. That directory comes first and so is
     /// removed first: [`list`](Self::list) finds a partly removed cgroup only by its other directories.
     fn with_blkio(&self, group: ContainerCgroup) -> ContainerCgroup {
-        let dir = self.blkio_root().map(|root| root.join(directory_of(group.id())));
+        let dir = self.blkio_root().map(|root| root.join(group.id()));
         let Some(dir) =
             dir.filter(|dir| dir.is_dir() && group.directories().all(|known| known != dir))
         else {
@@ -302,10 +295,7 @@ impl Cgroups {
     /// cgroup.
     pub fn find(&self, id: &str) -> Result<Option<ContainerCgroup>, CgroupError> {
         check_name(id)?;
-        let mut roots = self.revocable_root().into_iter().flat_map(|root| &root.cgroup_dirs);
-        let group =
-            self.revocable_group(id).filter(|_| roots.any(|root| root.dir.join(id).is_dir()));
-        let group = self.with_blkio(group.unwrap_or_else(|| self.group(id)));
+        let group = self.locate(id);
         Ok(group.cgroup_dirs().iter().any(|cgroup_dir| cgroup_dir.dir.is_dir()).then_some(group))
     }
 
@@ -361,7 +351,7 @@ impl Cgroups {
     /// Returns the path `/<root>/<id>` of a container's cgroup, relative to the mount point of each hierarchy. The
     /// agent stores this path in the container's record.
     pub fn path_of(&self, id: &str) -> String {
-        format!("/{}/{}", self.inner.root, directory_of(id).display())
+        format!("/{}/{id}", self.inner.root)
     }
 
     /// Removes the root and the launcher's cgroup unless they are in use.
@@ -371,6 +361,14 @@ impl Cgroups {
             let _ = fs::remove_dir(cgroup_dir.dir.join(LAUNCHER));
             let _ = fs::remove_dir(&cgroup_dir.dir);
         }
+    }
+
+    /// Returns the cgroup of an existing container, under whichever root it is.
+    fn locate(&self, id: &str) -> ContainerCgroup {
+        let mut roots = self.revocable_root().into_iter().flat_map(|root| &root.cgroup_dirs);
+        let group =
+            self.revocable_group(id).filter(|_| roots.any(|root| root.dir.join(id).is_dir()));
+        self.with_blkio(group.unwrap_or_else(|| self.group(id)))
     }
 
     fn revocable_group(&self, id: &str) -> Option<ContainerCgroup> {
@@ -386,22 +384,16 @@ impl Cgroups {
     }
 
     fn group(&self, id: &str) -> ContainerCgroup {
+        if let Some(owner) = limit_owner(id) {
+            return self.locate(owner).child(id);
+        }
         let cgroup_dirs = self
             .inner
             .cgroup_dirs()
-            .map(|cgroup_dir| CgroupDir {
-                dir: cgroup_dir.dir.join(directory_of(id)),
-                ..cgroup_dir.clone()
-            })
+            .map(|cgroup_dir| CgroupDir { dir: cgroup_dir.dir.join(id), ..cgroup_dir.clone() })
             .collect();
         ContainerCgroup::new(id, cgroup_dirs)
     }
-}
-
-/// Returns the path of a container's cgroup below the root. The cgroup of a subcontainer sets no limits and serves only
-/// to kill its processes, so cgroup v2 allows it below a cgroup that has processes.
-fn directory_of(id: &str) -> PathBuf {
-    limit_owner(id).into_iter().chain([id]).collect()
 }
 
 /// Creates the agent's root cgroup in one hierarchy. On v2, each ancestor must enable the controllers for its children.

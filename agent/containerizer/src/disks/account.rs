@@ -234,7 +234,11 @@ impl Account {
         let (used, limit) = match &state.owner {
             Some(owner) => {
                 let mut owner = lock(&owner.state);
-                owner.subcontainers.insert(self.id.clone(), measurement.total());
+                // A measurement can outlast the removal of the sandbox.
+                owner
+                    .subcontainers
+                    .entry(self.id.clone())
+                    .and_modify(|used| *used = measurement.total());
                 (owner.used(), owner.limit())
             }
             None => (state.used(), state.limit()),

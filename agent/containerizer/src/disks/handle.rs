@@ -228,7 +228,11 @@ impl Disks {
         state: State,
     ) -> Arc<Account> {
         let owner = self.owner_of(id);
-        let shared_bytes = owner.as_ref().map(|owner| lock(&owner.state).allocated_bytes);
+        let shared_bytes = owner.as_ref().map(|owner| {
+            let mut owner = lock(&owner.state);
+            owner.subcontainers.entry(id.clone()).or_default();
+            owner.allocated_bytes
+        });
         let state = State {
             is_enforced: self.options.enforce,
             allocated_bytes: shared_bytes.unwrap_or_else(|| allocated_bytes(resources)),
