@@ -5,8 +5,7 @@ use crate::error::OperatorError;
 use crate::v1;
 use crate::v1::agent::{Call, call, response};
 
-/// Commands of the v1 operator API. Attaching to a container's input and output is not supported
-/// yet.
+/// Commands of the v1 operator API. For a task's input and output, see [`Agent::session`].
 ///
 /// # Errors
 /// All methods return [`OperatorError`] if the connection is lost or the agent refuses the call.
