@@ -12,8 +12,10 @@ use tokio::sync::watch;
 use tonic::Status;
 use tonic::transport::Channel;
 
-use crate::socket;
+use crate::health::Health;
+use crate::{Monitor, socket};
 
+pub(crate) const NAME: &str = "acls";
 /// Initial and maximum delay between attempts to reach the plugin. The delay doubles each time.
 const RETRY_INITIAL: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_secs(5);
@@ -21,18 +23,23 @@ const RETRY_MAX: Duration = Duration::from_secs(5);
 /// Returns the ACLs that `--acls` specifies; without the flag, everything is allowed. An authorizer plugin is
 /// watched until all clones of the result are dropped. Requires a tokio runtime.
 pub fn current_acls(flag: Option<&AclsFlag>) -> CurrentAcls {
+    monitored_acls(flag, &Monitor::default())
+}
+
+/// Like [`current_acls`], but also adds an authorizer plugin to `monitor`.
+pub fn monitored_acls(flag: Option<&AclsFlag>, monitor: &Monitor) -> CurrentAcls {
     match flag {
         None => CurrentAcls::default(),
         Some(AclsFlag::Fixed(acls)) => CurrentAcls::from(Arc::clone(acls)),
         Some(AclsFlag::Authorizer(socket)) => {
             let (sender, receiver) = watch::channel(Arc::new(Acls::closed()));
-            tokio::spawn(follow(socket.clone(), sender));
+            tokio::spawn(follow(socket.clone(), sender, monitor.add(NAME, socket)));
             CurrentAcls::from(receiver)
         }
     }
 }
 
-async fn follow(socket: PathBuf, sender: watch::Sender<Arc<Acls>>) {
+async fn follow(socket: PathBuf, sender: watch::Sender<Arc<Acls>>, health: Arc<Health>) {
     let channel = socket::channel(&socket);
     let mut retry_delay = RETRY_INITIAL;
     let mut is_unreachable = false;
@@ -41,7 +48,7 @@ async fn follow(socket: PathBuf, sender: watch::Sender<Arc<Acls>>) {
         let started_at = Instant::now();
         // Cancelling `listen` loses nothing: it is cancelled only when all receivers of the ACLs have been dropped.
         let result = tokio::select! {
-            result = listen(&channel, &sender, &mut is_first) => result,
+            result = listen(&channel, &sender, &health, &mut is_first) => result,
             () = sender.closed() => return,
         };
         // Reset the backoff only if the connection lasted for a while. A plugin that keeps disconnecting thus counts as
@@ -50,11 +57,12 @@ async fn follow(socket: PathBuf, sender: watch::Sender<Arc<Acls>>) {
             retry_delay = RETRY_INITIAL;
             is_unreachable = false;
         }
+        let reason = result.err().map_or(
+            "the authorizer plugin closed the stream of ACL updates".to_owned(),
+            |status| status.to_string(),
+        );
+        health.set_down(&reason);
         if !std::mem::replace(&mut is_unreachable, true) {
-            let reason = result.err().map_or(
-                "the authorizer plugin closed the stream of ACL updates".to_owned(),
-                |status| status.to_string(),
-            );
             tracing::warn!(
                 socket = %socket.display(),
                 reason,
@@ -72,12 +80,16 @@ async fn follow(socket: PathBuf, sender: watch::Sender<Arc<Acls>>) {
 async fn listen(
     channel: &Channel,
     sender: &watch::Sender<Arc<Acls>>,
+    health: &Health,
     is_first: &mut bool,
 ) -> Result<(), Status> {
     let mut client = AuthorizerClient::new(channel.clone());
     let mut policies = client.watch(WatchRequest {}).await?.into_inner();
     while let Some(policy) = policies.message().await? {
-        match policy.acls.parse::<Acls>() {
+        let parsed = policy.acls.parse::<Acls>();
+        health.set_up();
+        health.count(&parsed);
+        match parsed {
             Ok(acls) => {
                 let is_first = std::mem::take(is_first);
                 let has_changed = sender.send_if_modified(|current| {

@@ -1,7 +1,8 @@
 //! Resolves secrets through a plugin.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use mezzo_proto::plugin::v1::ResolveRequest;
@@ -9,8 +10,10 @@ use mezzo_proto::plugin::v1::secret_resolver_client::SecretResolverClient;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use crate::socket;
+use crate::health::Health;
+use crate::{Monitor, socket};
 
+pub(crate) const NAME: &str = "secrets";
 /// Timeout for resolving a secret. The task's launch waits for the result.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay between attempts to reach the plugin.
@@ -37,12 +40,17 @@ pub enum ResolveError {
 pub struct Resolver {
     socket: PathBuf,
     channel: Channel,
+    health: Arc<Health>,
 }
 
 impl Resolver {
     /// Creates a client that connects on first use. Requires a tokio runtime.
-    pub fn new(socket: &Path) -> Resolver {
-        Resolver { socket: socket.to_owned(), channel: socket::channel(socket) }
+    pub fn new(socket: &Path, monitor: &Monitor) -> Resolver {
+        Resolver {
+            socket: socket.to_owned(),
+            channel: socket::channel(socket),
+            health: monitor.add(NAME, socket),
+        }
     }
 
     /// Returns the value of a secret.
@@ -67,11 +75,16 @@ impl Resolver {
                 }
             }
         };
-        match tokio::time::timeout(TIMEOUT, attempts).await {
-            Ok(Ok(response)) => Ok(response.into_inner().value),
-            Ok(Err(status)) => Err(ResolveError::Refused(Box::new(status))),
-            Err(_) => Err(ResolveError::Timeout(self.socket.clone())),
-        }
+        let started = Instant::now();
+        let answered = tokio::time::timeout(TIMEOUT, attempts).await;
+        let answered = answered.map_err(|_| ResolveError::Timeout(self.socket.clone()));
+        // A refusal is not a failure of the plugin, and its message may name a tenant's secret.
+        self.health.observe(started.elapsed());
+        self.health.count(&answered);
+        let result = answered.inspect_err(|error| _ = self.health.set_down(error))?;
+        self.health.set_up();
+        let response = result.map_err(|status| ResolveError::Refused(Box::new(status)))?;
+        Ok(response.into_inner().value)
     }
 }
 

@@ -1,18 +1,36 @@
-//! The gRPC channel to a plugin.
+//! Connections to a plugin.
 
 use std::io;
 use std::path::Path;
-use std::time::Duration;
+use std::sync::LazyLock;
+use std::task::{Context, Poll};
+use std::time::{Duration, Instant};
 
-use hyper_util::rt::TokioIo;
+use futures::future::BoxFuture;
+use hyper::body::Incoming;
+use hyper::client::conn::http2::{self, SendRequest};
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use nix::unistd::geteuid;
 use tokio::net::UnixStream;
+use tokio::task::JoinHandle;
+use tonic::Status;
+use tonic::body::Body;
 use tonic::transport::{Channel, Endpoint};
+
+use crate::health::shortened;
 
 /// Connect timeout. It is short because plugins are local.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Keepalive interval and timeout. A hung plugin is detected within twice this time.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
+/// Initial and maximum delay of [`Backoff`]. The maximum is well below the default timeout of a call, so that a waiting
+/// launch finds a plugin that has restarted.
+const RETRY_INITIAL: Duration = Duration::from_millis(10);
+const RETRY_MAX: Duration = Duration::from_millis(500);
+
+/// The `:scheme` and `:authority` of all requests.
+pub(crate) static ORIGIN: LazyLock<http::Uri> =
+    LazyLock::new(|| http::Uri::from_static("http://plugin"));
 
 /// Returns a channel that connects on first use and reconnects when needed.
 pub(crate) fn channel(socket: &Path) -> Channel {
@@ -21,9 +39,7 @@ pub(crate) fn channel(socket: &Path) -> Channel {
         let socket = socket.clone();
         async move { connect(&socket).await.map(TokioIo::new) }
     });
-    // tonic requires a URI, but `dial` ignores it and connects to the Unix socket. The URI only fills the `:scheme` and
-    // `:authority` headers.
-    Endpoint::from_static("http://plugin")
+    Endpoint::from(ORIGIN.clone())
         .connect_timeout(CONNECT_TIMEOUT)
         .http2_keep_alive_interval(KEEP_ALIVE)
         .keep_alive_timeout(KEEP_ALIVE)
@@ -41,4 +57,63 @@ async fn connect(socket: &Path) -> io::Result<UnixStream> {
         ));
     }
     Ok(stream)
+}
+
+/// A single HTTP/2 connection, which closes when its last clone and its last call are dropped.
+///
+/// A [`Channel`] would hide a plugin's restart by reconnecting. This connection also sends no pings, because gRPC servers
+/// in Python, Go and Java disconnect a client that pings an idle stream.
+#[derive(Clone, Debug)]
+pub(crate) struct Connection(SendRequest<Body>);
+
+impl Connection {
+    /// Connects without waiting for the plugin to respond. The returned task ends when the connection closes.
+    pub(crate) async fn open(socket: &Path) -> io::Result<(Self, JoinHandle<()>)> {
+        let stream = TokioIo::new(connect(socket).await?);
+        let (sender, driver) =
+            http2::handshake(TokioExecutor::new(), stream).await.map_err(io::Error::other)?;
+        // The calls in progress report an error of the connection.
+        Ok((Connection(sender), tokio::spawn(async { drop(driver.await) })))
+    }
+}
+
+impl tower::Service<http::Request<Body>> for Connection {
+    type Response = http::Response<Incoming>;
+    type Error = hyper::Error;
+    type Future = BoxFuture<'static, hyper::Result<Self::Response>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<hyper::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+        Box::pin(self.0.send_request(request))
+    }
+}
+
+/// Delays between attempts to reach a plugin. The delay doubles, unless the last attempt lasted for a while.
+pub(crate) struct Backoff {
+    delay: Duration,
+    attempt_started: Instant,
+}
+
+impl Backoff {
+    pub(crate) fn new() -> Self {
+        Backoff { delay: RETRY_INITIAL, attempt_started: Instant::now() }
+    }
+
+    pub(crate) async fn wait(&mut self) {
+        let has_lasted = self.attempt_started.elapsed() > RETRY_MAX;
+        let delay = if has_lasted { RETRY_INITIAL } else { self.delay };
+        tokio::time::sleep(delay).await;
+        *self = Backoff { delay: RETRY_MAX.min(2 * delay), ..Backoff::new() };
+    }
+}
+
+/// Returns the start of an error's message, or its code if it has no message.
+pub(crate) fn status_text(status: &Status) -> String {
+    match status.message() {
+        "" => format!("{:?}", status.code()),
+        message => shortened(message),
+    }
 }

@@ -13,7 +13,7 @@ use mezzo_proto::plugin::v1::secret_resolver_client::SecretResolverClient;
 use tempfile::TempDir;
 use tokio::sync::watch;
 
-use crate::{Resolver, current_acls, socket};
+use crate::{Monitor, Resolver, current_acls, socket};
 
 #[path = "../examples/plugin.rs"]
 #[allow(dead_code, unreachable_pub, reason = "a program of its own")]
@@ -73,7 +73,7 @@ async fn uses_fixed_acls_from_flag() {
 async fn resolver_returns_secret_or_error() {
     let directory = TempDir::new().expect("a directory");
     let socket = directory.path().join("resolver");
-    let resolver = Resolver::new(&socket);
+    let resolver = Resolver::new(&socket, &Monitor::default());
     let resolve = |name: &str| {
         resolver.resolve(ResolveRequest {
             name: name.into(),
@@ -96,7 +96,7 @@ async fn resolver_returns_secret_or_error() {
 async fn resolver_sends_only_valid_names_and_keys() {
     let directory = TempDir::new().expect("a directory");
     let socket = directory.path().join("resolver");
-    let resolver = Resolver::new(&socket);
+    let resolver = Resolver::new(&socket, &Monitor::default());
     let (_sender, policies) = watch::channel(String::new());
     tokio::spawn(async move { plugin::serve(&socket, policies).await });
     let long = "x".repeat(1025);
