@@ -14,6 +14,7 @@ pub(crate) mod leadership;
 pub(crate) mod link_backlog;
 pub(crate) mod log_entries;
 pub(crate) mod outbox;
+pub(crate) mod policy;
 pub(crate) mod queue;
 pub(crate) mod rate_limits;
 pub(crate) mod settings;

@@ -29,6 +29,7 @@ mod server;
 mod view;
 
 pub use flags::{Flags, master_address};
+pub use leader::policy::validate_policy;
 pub use master::{MasterError, run};
 pub use offline::backup::{Backup, BackupError, BackupFileError, BackupHeader, back_up};
 pub use offline::entry::EntryLine;

@@ -12,6 +12,7 @@ use mezzo_discovery::ZooKeeperUrl;
 use mezzo_http_server::{Budget, ConnectionLimiter, Limits, MEMORY_BYTES, Share};
 use mezzo_master_core::Registry;
 use mezzo_master_relay::Follower;
+use mezzo_plugins::{Monitor, PolicyPlugin, monitored_acls};
 use mezzo_store::WriteError;
 use mezzo_telemetry::{Heartbeat, Metrics, Timer};
 use tokio::net::TcpListener;
@@ -143,7 +144,10 @@ pub async fn run(
     let access = flags.access.access(&flags.identity, has_peers);
     let access = access.map_err(|error| MasterError::Access(error.into()))?;
     let Access { authenticator, acceptor, identity, credentials } = access;
-    let acls = mezzo_plugins::current_acls(flags.access.acls.as_ref());
+    let plugins = Monitor::default();
+    let acls = monitored_acls(flags.access.acls.as_ref(), &plugins);
+    let policy_socket = flags.allocation.allocation_policy.as_ref();
+    let policy_plugin = policy_socket.map(|socket| PolicyPlugin::new(socket, &plugins));
     tokio::pin!(shutdown);
     if let Some(AclsFlag::Authorizer(socket)) = &flags.access.acls {
         // Wait for the authorizer's first ACLs before listening. Frameworks retry a failed connection, but would give
@@ -254,6 +258,8 @@ pub async fn run(
         syncs: sync_timer,
         fetch: fetch_timer,
         acls,
+        plugins,
+        policy_plugin,
         identity,
         credentials,
         static_routes: api::static_routes().map_err(MasterError::Api)?,

@@ -9,7 +9,7 @@ use mezzo_types::{
     ResourceName, Resources, Scalar,
 };
 
-use crate::{Constraints, Explanation, Occupancy, Preemption, Subject};
+use crate::{ClusterUsage, Constraints, Explanation, Occupancy, Policy, Preemption, Subject};
 
 /// Maximum duration of a decline filter; longer durations are clamped.
 pub const FILTER_DURATION_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
@@ -79,6 +79,13 @@ pub trait Allocator: Send {
     /// Sets the weight of a role (default 1): twice the weight of a sibling gives twice its share. The role need not
     /// exist yet. A weight that is not positive is ignored.
     fn set_weight(&mut self, now: Now, role: &str, weight: f64);
+
+    /// Replaces the plugin's policy, which overrides the weights until it lapses. Existing allocations stay, and
+    /// preemption ignores the policy's weights.
+    fn set_policy(&mut self, now: Now, policy: Policy);
+
+    /// Returns the input of the policy plugin. Visits every framework, but no agent.
+    fn usage(&self) -> ClusterUsage;
 
     /// Replaces the quota of a role. Roles have no quota by default.
     ///
@@ -268,8 +275,7 @@ pub enum Sorter {
 #[derive(Clone, Debug, PartialEq)]
 pub struct AllocatorConfig {
     pub roles: Sorter,
-    /// Order of the frameworks in a role. Frameworks have no weights, so [`Sorter::Priority`] orders them by dominant
-    /// share.
+    /// Order of the frameworks in a role. Only a [`Policy`] gives frameworks weights.
     pub frameworks: Sorter,
     /// Minimum interval between two allocation passes. The first event after an idle period is handled immediately.
     pub coalesce: Duration,

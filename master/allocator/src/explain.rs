@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use mezzo_proto::v1::master::PolicyValues;
 use mezzo_types::{AgentId, FrameworkId, Quantities, ResourceName, Resources};
 
-use crate::{PreemptionState, Quota};
+use crate::{PolicyPeriod, PreemptionState, Quota};
 
 /// The framework, role or agent to explain.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,6 +36,8 @@ pub struct Explanation {
     pub borrowed: Quantities,
     /// Number of agents that are not offered because they are deactivated, draining or disconnected.
     pub inactive_agents: u64,
+    /// Set while a plugin's policy applies.
+    pub policy: Option<PolicyPeriod>,
 }
 
 /// The allocation state of one framework in one role.
@@ -43,8 +46,10 @@ pub struct Claim {
     pub framework: FrameworkId,
     pub role: Arc<str>,
     pub standing: ClaimStanding,
-    /// Weight of the role.
+    /// The operator's weight of the role.
     pub weight: f64,
+    /// The values of a plugin's policy. The role's weight is that of the nearest ancestor if the role has none.
+    pub policy: Option<PolicyValues>,
     /// The framework's dominant resource, and the framework's share of that resource in the cluster, from 0 to 1.
     pub dominant: Option<(ResourceName, f64)>,
     /// Resources held in offers, tasks and executors.
@@ -101,6 +106,8 @@ pub enum Obstacle {
     Refused { until_ns: u64 },
     /// The framework's constraints exclude the agent.
     Constraints,
+    /// The allocation policy's constraints for the role exclude the agent.
+    Policy,
     /// The agent is held back for another framework that waits for a large offer.
     HeldBack,
 }
@@ -126,6 +133,7 @@ impl fmt::Display for Obstacle {
             }
             Obstacle::Refused { .. } => "the framework declined these resources",
             Obstacle::Constraints => "the offer constraints exclude the agent",
+            Obstacle::Policy => "the allocation policy excludes the agent",
             Obstacle::HeldBack => "the agent is held back for another framework",
         })
     }

@@ -22,6 +22,7 @@ mod memory;
 mod offer_cache;
 mod offer_filters;
 mod pass;
+mod policy;
 mod preemption;
 mod preferences;
 mod quotas;
@@ -49,7 +50,7 @@ use self::preferences::{Preferences, meets_minimum};
 use self::quotas::{QuotaPriority, Quotas, open_amounts};
 use self::roles::{NodeId, RoleTree};
 use self::work_queue::WorkQueue;
-use crate::{AllocatorConfig, FrameworkOptions, Violation};
+use crate::{AllocatorConfig, FrameworkOptions, PolicyPeriod, Violation};
 
 /// The built-in [`Allocator`](crate::Allocator), which shares resources along the role hierarchy. The module
 /// documentation describes the algorithm.
@@ -69,6 +70,8 @@ pub struct HierarchicalAllocator {
     work_queue: WorkQueue,
     offer_cache: OfferCache,
     hold_back: HoldBack,
+    /// Set while a plugin's policy applies. The tree holds the policy itself.
+    policy_period: Option<PolicyPeriod>,
     demands: Demands,
     /// Monotonic time of the next allocation pass; `Some` if and only if the work queue is not empty.
     due: Option<u64>,
@@ -118,6 +121,7 @@ impl HierarchicalAllocator {
             agent_numbers: IdMap::default(),
             work_queue: WorkQueue::default(),
             offer_cache: OfferCache::default(),
+            policy_period: None,
             due: None,
             last_pass: None,
             fault: None,
@@ -162,6 +166,13 @@ impl HierarchicalAllocator {
         }
         for (role, quota_priority) in self.quotas.take_priority_changes() {
             self.tree.set_quota_priority(role, quota_priority);
+            // The policy's constraints no longer keep the role from any agent.
+            if quota_priority == QuotaPriority::GuaranteeUnmet
+                && !self.tree.policy.role_constraints.is_empty()
+                && self.tree.is_live(role)
+            {
+                self.work_queue.start_round(role);
+            }
             if quota_priority == QuotaPriority::Full && self.custom_minimum_count == 0 {
                 self.work_queue.end_round(role);
             }
@@ -231,8 +242,8 @@ impl HierarchicalAllocator {
         let state = self.frameworks.get(framework);
         let subscribed = state.is_some_and(|state| state.options.roles.contains(role));
         let wanting_offers = state.filter(|state| state.wants_offers_in(role));
-        let preferences =
-            wanting_offers.map(|state| Preferences::new(&state.options, role, &self.minimum));
+        let preferences = wanting_offers
+            .map(|state| Preferences::new(&state.options, role, &self.minimum, &self.tree.policy));
         let client = match self.tree.find(framework, role) {
             Some(client) => client,
             None if subscribed => self.tree.get_or_insert_client(framework, role),

@@ -8,6 +8,7 @@
 //! - `allocator`: the trait, with its inputs and outputs.
 //! - `constraints`: offer constraints on agent attributes.
 //! - `explain`: reasons why a framework is or is not offered resources.
+//! - `policy`: the weights and constraints of a plugin.
 //! - `hierarchical`: the built-in implementation, a role tree ordered by share, at random or by priority.
 //!   - `hierarchical::events`: handlers for the master's calls.
 //!   - `hierarchical::work_queue`: the work queue for passes.
@@ -33,6 +34,7 @@ mod allocator;
 mod constraints;
 mod explain;
 mod hierarchical;
+mod policy;
 mod preemption;
 
 pub use allocator::{
@@ -42,4 +44,5 @@ pub use allocator::{
 pub use constraints::{ConstraintError, Constraints, ExpressionMemory};
 pub use explain::{AgentGroup, Claim, ClaimStanding, Explanation, Obstacle, QuotaUsage, Subject};
 pub use hierarchical::HierarchicalAllocator;
+pub use policy::{ClusterUsage, Policy, PolicyError, PolicyPeriod};
 pub use preemption::{Entitlement, Occupancy, Occupant, OccupantId, Preemption, PreemptionState};

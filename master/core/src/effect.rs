@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use mezzo_authorization::AccessDenied;
-use mezzo_master_allocator::Explanation;
+use mezzo_master_allocator::{ClusterUsage, Explanation};
 use mezzo_proto::internal::v1::MasterToAgent;
 use mezzo_proto::storage::v1::Command;
 use mezzo_proto::v1;
@@ -56,6 +56,8 @@ pub enum Answer {
     Master { node_id: u64 },
     /// The answer to `mezzo explain`, and the time at which the allocator computed it.
     Explanation(Now, Box<Explanation>),
+    /// The input of the allocation policy plugin.
+    Usage(Box<ClusterUsage>),
 }
 
 /// A rejected call, with an error message for the caller.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use mezzo_authorization::Acls;
-use mezzo_master_allocator::Subject;
+use mezzo_master_allocator::{Policy, Subject};
 use mezzo_proto::internal::v1::{AgentToMaster, agent_to_master};
 use mezzo_proto::storage::v1::PutState;
 use mezzo_proto::v1;
@@ -79,6 +79,10 @@ pub enum Input {
     /// A request from `mezzo explain`: why a framework or role does or does not get offers, or why an agent is or is
     /// not offered.
     Explain { request: RequestId, subject: Subject },
+    /// A request for the usage that the allocation policy plugin receives.
+    Usage { request: RequestId },
+    /// A new policy of that plugin. The policy is not stored, and rescinds no offers.
+    Policy { request: RequestId, policy: Box<Policy> },
     /// An operator changes weights, quotas, the maintenance schedule, the state of an agent, or the set of masters.
     Command { request: RequestId, command: Box<OperatorCommand> },
     /// A change to the state of frameworks. The core only gives it a position in the log.
@@ -106,6 +110,8 @@ impl Input {
             | Self::KillTask { .. }
             | Self::Teardown { .. }
             | Self::MarkAgentGone { .. }
+            | Self::Usage { .. }
+            | Self::Policy { .. }
             | Self::Explain { .. } => false,
         }
     }

@@ -12,7 +12,7 @@ use mezzo_types::{AgentId, FrameworkId, Now, Position, Principal, TaskId};
 
 use crate::agents::{Agents, Descriptions, RemovalRate};
 use crate::config::Config;
-use crate::effect::{AuditRecord, Effect, ViewChange};
+use crate::effect::{Answer, AuditRecord, Effect, ViewChange};
 use crate::frameworks::{FULL_DISK_BYTES_MAX, Frameworks, Throttle};
 use crate::ids::Ids;
 use crate::input::{Input, StreamId};
@@ -126,6 +126,13 @@ impl Master {
                 self.operator_operation(now, request, &agent, &operation, principal.as_deref());
             }
             Input::Explain { request, subject } => self.explain(now, request, &subject),
+            Input::Usage { request } => {
+                self.output.reply(request, Ok(Answer::Usage(Box::new(self.allocator.usage()))));
+            }
+            Input::Policy { request, policy } => {
+                self.allocator.set_policy(now, *policy);
+                self.output.reply(request, Ok(Answer::Done));
+            }
             Input::Command { request, command } => self.operator_command(now, request, *command),
             Input::PutState(put) => {
                 self.output.persist(Command::PutState(put));

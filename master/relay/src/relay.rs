@@ -21,6 +21,8 @@ use crate::{Cluster, RelayError, login, upstream};
 pub const API_PATH: &str = "/ui/api";
 /// The prefix of the agent's public gRPC services.
 const AGENT_SERVICES: &str = "/mezzo.v1.agent.";
+/// The prefix of the gRPC service that masters and agents both have.
+const COMMON_SERVICE: &str = "/mezzo.v1.Plugins/";
 
 /// The sessions and the relay of one term as the leader. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -95,6 +97,20 @@ impl Relay {
             path.strip_prefix(API_PATH).and_then(|rest| rest.strip_prefix('/')?.split('/').next());
         matches!(section, Some("session" | "tickets" | "agents" | "scheduler"))
             || path.starts_with(AGENT_SERVICES)
+    }
+
+    /// Relays an authenticated call of a service that the master has too, if the call names an agent. Passes all other
+    /// requests to `next`.
+    pub async fn divert(self, request: Request, next: Next) -> Response {
+        let is_common = request.uri().path().starts_with(COMMON_SERVICE);
+        let agent = request.headers().get(AGENT_HEADER).filter(|_| is_common).cloned();
+        match agent {
+            Some(id) => {
+                let caller = Caller::of(request.extensions());
+                Box::pin(self.call_agent(&caller, id.to_str().unwrap_or_default(), request)).await
+            }
+            None => next.run(request).await,
+        }
     }
 
     /// Answers an authenticated request.

@@ -69,7 +69,7 @@ impl Allocation for Api {
 }
 
 fn response(now: Now, explanation: Explanation) -> ExplainResponse {
-    let Explanation { claims, omitted, quotas, free, revocable, borrowed, inactive_agents } =
+    let Explanation { policy, claims, omitted, quotas, free, revocable, borrowed, inactive_agents } =
         explanation;
     let quotas = quotas.into_iter().map(|(role, usage)| wire::ConsumedQuota {
         role: role.to_string(),
@@ -86,7 +86,10 @@ fn response(now: Now, explanation: Explanation) -> ExplainResponse {
         left_out: omitted,
         revocable: amounts(revocable.iter()),
         borrowed: amounts(borrowed.iter()),
-        policy: None,
+        policy: policy.map(|period| wire::PolicyAge {
+            age_seconds: now.since(period.since_ns).as_secs_f64(),
+            remaining_seconds: period.until_ns.saturating_sub(now.mono_ns) as f64 / 1e9,
+        }),
         ..ExplainResponse::default()
     }
 }
@@ -111,7 +114,7 @@ fn claim_to_wire(now: Now, claim: Claim) -> wire::Claim {
         dominant_resource,
         dominant_share,
         held: amounts(claim.held.iter()),
-        policy: None,
+        policy: claim.policy,
         preemption: claim.preemption.map(|state| state.to_string()).unwrap_or_default(),
         agents: claim.agents.into_iter().map(|group| agent_group_to_wire(now, group)).collect(),
     }
@@ -132,6 +135,7 @@ fn agent_group_to_wire(now: Now, group: AgentGroup) -> wire::AgentsVerdict {
         Some(Obstacle::Headroom) => WireObstacle::Headroom,
         Some(Obstacle::Refused { .. }) => WireObstacle::Refused,
         Some(Obstacle::Constraints) => WireObstacle::Constraints,
+        Some(Obstacle::Policy) => WireObstacle::Policy,
         Some(Obstacle::HeldBack) => WireObstacle::Kept,
     };
     wire::AgentsVerdict {

@@ -37,6 +37,7 @@ use mezzo_access::CurrentAcls;
 use mezzo_http_server::{Budget, BudgetExhausted, BufferedBody, Charge, Limits};
 use mezzo_master_relay::Relay;
 use mezzo_master_web::Feeds;
+use mezzo_plugins::Monitor;
 use mezzo_proto::v1::scheduler::Call;
 use mezzo_proto::{Required, memory_of, v1};
 use mezzo_store::{Shortage, Store};
@@ -80,6 +81,7 @@ pub(crate) struct Context {
     /// The open queries of the web interface.
     pub(crate) feeds: Arc<Feeds>,
     pub(crate) acls: CurrentAcls,
+    pub(crate) plugins: Monitor,
     /// The master's store, which handlers use to check the free disk space and to take backups.
     pub(crate) store: Store,
     pub(crate) limits: Limits,

@@ -3,6 +3,7 @@
 //! and other clients request `/slaves/ID`.
 
 use axum::extract::Request;
+use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use http::{Method, StatusCode, header};
 use mezzo_access::known_endpoint;
@@ -12,6 +13,7 @@ use mezzo_proto::internal::v1::agent_link_server::AgentLinkServer;
 use mezzo_proto::internal::v1::names_server::NamesServer;
 use mezzo_proto::v1::master::allocation_server::AllocationServer;
 use mezzo_proto::v1::master::masters_server::MastersServer;
+use mezzo_proto::v1::plugins_server::PluginsServer;
 use mezzo_store::Store;
 use mezzo_telemetry::Metrics;
 use tonic::service::Routes;
@@ -66,6 +68,7 @@ pub(crate) async fn router(context: Context, static_routes: Routes) -> axum::Rou
     let operator = OperatorService::new(context.clone());
     let masters = MastersServer::new(masters_service::Api::new(context.clone()));
     let allocation = AllocationServer::new(allocation_service::Api::new(context.clone()));
+    let plugins = PluginsServer::new(context.plugins.clone());
     health.set_serving::<SchedulerService>().await;
     health.set_serving::<OperatorService>().await;
     let routes = static_routes
@@ -75,13 +78,17 @@ pub(crate) async fn router(context: Context, static_routes: Routes) -> axum::Rou
         .add_service(operator)
         .add_service(masters.max_decoding_message_size(SMALL_MESSAGE_BYTES))
         .add_service(allocation.max_decoding_message_size(SMALL_MESSAGE_BYTES))
+        .add_service(plugins.max_decoding_message_size(SMALL_MESSAGE_BYTES))
         .add_service(health_service.max_decoding_message_size(SMALL_MESSAGE_BYTES));
+    let relay = context.relay.clone();
+    let divert = move |request: Request, next: Next| relay.clone().divert(request, next);
     let fallback = move |request: Request| dispatch(context.clone(), request);
     routes
         .prepare()
         .into_axum_router()
         .layer(axum::middleware::map_request(detach_messages))
         .layer(axum::middleware::map_response(attach_messages))
+        .layer(axum::middleware::from_fn(divert))
         .fallback(fallback)
 }
 

@@ -1,6 +1,7 @@
 //! Allocator flags.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use mezzo_master_allocator::{AllocatorConfig, Sorter};
@@ -37,10 +38,14 @@ pub struct AllocationFlags {
     #[arg(long, alias = "role_sorter", value_enum, default_value_t = SortOrder::Drf)]
     pub role_sorter: SortOrder,
 
-    /// Order in which the frameworks of a role get offers. Frameworks have no weights, so priority behaves like
-    /// drf.
+    /// Order in which the frameworks of a role get offers. Without the weights of an --allocation-policy, priority
+    /// behaves like drf.
     #[arg(long, alias = "framework_sorter", value_enum, default_value_t = SortOrder::Drf)]
     pub framework_sorter: SortOrder,
+
+    /// Socket of a plugin that sets the weights of roles and frameworks, and restricts roles to certain agents.
+    #[arg(long, value_name = "unix:///PATH", value_parser = mezzo_plugins::socket_flag)]
+    pub allocation_policy: Option<PathBuf>,
 
     /// Resources to exclude from fair sharing, such as gpus.
     #[arg(
@@ -118,7 +123,11 @@ impl AllocationFlags {
         ];
         let flag =
             |(name, value): (&str, String)| v1::Flag { name: name.to_owned(), value: Some(value) };
-        values.into_iter().map(flag).collect()
+        let policy = self
+            .allocation_policy
+            .as_ref()
+            .map(|socket| ("allocation_policy", format!("unix://{}", socket.display())));
+        values.into_iter().chain(policy).map(flag).collect()
     }
 }
 

@@ -307,7 +307,7 @@ impl Handle {
         self.calls.closed().await;
     }
 
-    async fn request(
+    pub(super) async fn request(
         &self,
         input: impl FnOnce(RequestId) -> Input,
     ) -> Result<Result<Answer, Refusal>, LeaderGone> {

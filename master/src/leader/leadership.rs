@@ -6,6 +6,7 @@ use mezzo_access::{Credentials, CurrentAcls, Identity};
 use mezzo_http_server::{Budget, ConnectionLimiter, Limits};
 use mezzo_master_relay::Relay;
 use mezzo_master_web::{Feeds, Source};
+use mezzo_plugins::{Monitor, PolicyPlugin};
 use mezzo_proto::v1;
 use mezzo_telemetry::{Heartbeat, Timer};
 use tokio::sync::{mpsc, watch};
@@ -52,6 +53,8 @@ pub(crate) struct SharedState {
     pub(crate) fetch: Timer,
     /// Access control lists.
     pub(crate) acls: CurrentAcls,
+    pub(crate) plugins: Monitor,
+    pub(crate) policy_plugin: Option<PolicyPlugin>,
     pub(crate) identity: Identity,
     /// The credentials that this master accepts.
     pub(crate) credentials: Option<Credentials>,
@@ -94,6 +97,8 @@ impl Leadership {
         metrics::register_view(&metrics, view.clone(), statistics_receiver, excluded_from_shares);
         let (handle, inbox) = Handle::new();
         metrics::register_queues(&metrics, handle.queues());
+        shared.plugins.register(&metrics);
+        let steering = shared.policy_plugin.clone().map(|plugin| plugin.steer(handle.clone()));
         let meters = Meters::new(&metrics);
         metrics::register_connections(&metrics, shared.limiter.clone());
         let flag_values = Arc::new(flags.flag_values());
@@ -130,6 +135,7 @@ impl Leadership {
             drivers: Arc::clone(&drivers),
             feeds: Feeds::new(Arc::clone(&web)),
             acls: shared.acls.clone(),
+            plugins: shared.plugins.clone(),
             store,
             master_facts: Arc::new(MasterFacts {
                 version: api::MESOS_VERSION.to_owned(),
@@ -145,12 +151,13 @@ impl Leadership {
             flags: flag_values,
         };
         let api = api::router(context, shared.static_routes.clone()).await;
-        let helpers = vec![
+        let mut helpers = vec![
             AbortOnDrop(tokio::spawn(view.clone().run_publisher())),
             AbortOnDrop(tokio::spawn(web.record_history())),
             AbortOnDrop(tokio::spawn(versions::report_to_core(masters.clone(), versions_handle))),
             AbortOnDrop(tokio::spawn(membership::reconcile(masters, membership))),
         ];
+        helpers.extend(steering.map(tokio::spawn).map(AbortOnDrop));
         let (log, notifications, applying) = replica.lead();
         let leader = Leader::begin((core, state), *clock, log, view, statistics, inbox, meters)
             .map_err(MasterError::Leader)?

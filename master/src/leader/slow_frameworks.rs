@@ -50,6 +50,7 @@ fn shrink_to_limit(event: &mut Event) -> Option<usize> {
         status.message = Some(message);
         status.data = None;
         status.labels = None;
+        status.plugin_labels = None;
     }
     // If the update is still too large, keep only the message and the essential fields. An executor can also make other
     // fields huge, such as `container_status`.

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use mezzo_master_allocator::{
-    AgentOptions, Allocation, Allocator, Explanation, FrameworkOptions, HierarchicalAllocator,
-    Occupancy, Preemption, Quota, Subject, Violation,
+    AgentOptions, Allocation, Allocator, ClusterUsage, Explanation, FrameworkOptions,
+    HierarchicalAllocator, Occupancy, Policy, Preemption, Quota, Subject, Violation,
 };
 use mezzo_telemetry::{Counter, Metrics, Timer};
 use mezzo_types::{AgentId, Conversion, ConversionError, FrameworkId, Now, Quantities, Resources};
@@ -111,6 +111,14 @@ impl Allocator for TimedAllocator {
 
     fn set_weight(&mut self, now: Now, role: &str, weight: f64) {
         self.inner.set_weight(now, role, weight);
+    }
+
+    fn set_policy(&mut self, now: Now, policy: Policy) {
+        self.inner.set_policy(now, policy);
+    }
+
+    fn usage(&self) -> ClusterUsage {
+        self.inner.usage()
     }
 
     fn set_quota(&mut self, now: Now, role: &str, quota: Quota) {

@@ -2,6 +2,7 @@
 //! task.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -26,10 +27,13 @@ const RESOURCES: u64 = 7;
 const STATUSES: u64 = 8;
 const STATUS_UPDATE_STATE: u64 = 9;
 const STATUS_UPDATE_UUID: u64 = 10;
+const LABELS: u64 = 11;
 const USER: u64 = 14;
 const IN_POD: u64 = 10001;
 const STATUS_STATE: u64 = 2;
 const STATUS_TIMESTAMP: u64 = 6;
+/// Field number of `v1::Label::key`.
+const LABEL_KEY: u64 = 1;
 
 /// Returns the part of a status to store. Drops `data`, and reduces a very large status to its essential fields
 /// and the start of its message.
@@ -44,27 +48,61 @@ fn status_to_store(status: &v1::TaskStatus) -> Cow<'_, v1::TaskStatus> {
     }
 }
 
+/// Returns the encoded task with the labels of the agent's plugins, which replace its own labels of the same key. Does
+/// not decode the task's labels, of which there can be tens of thousands.
+fn with_plugin_labels(mut task: Vec<u8>, added: Option<&v1::Labels>) -> Vec<u8> {
+    let Some(added) = added.filter(|added| added.encoded_len() <= STATUS_BYTES_MAX) else {
+        return task;
+    };
+    let keys = BTreeSet::from_iter(added.labels.iter().map(|label| label.key.as_bytes()));
+    let mut labels = Vec::new();
+    let field = scan::fields(&task).find(|field| field.number == LABELS);
+    if let Some(field) = field {
+        let own = &task[field.content];
+        for label in scan::fields(own) {
+            if !keys.contains(scan::content(&own[label.content], LABEL_KEY).unwrap_or_default()) {
+                labels.extend_from_slice(&own[label.whole]);
+            }
+        }
+        task.drain(field.whole);
+    }
+    labels.extend(added.encode_to_vec());
+    put_field_header(&mut task, LABELS as u32, labels.len());
+    [task, labels].concat()
+}
+
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct TaskEntry {
     bytes: Bytes,
     start_time: f64,
     state: i32,
+    /// True once the labels of the agent's plugins are merged. They never change, and merging them again would let a
+    /// compromised agent grow the entry without limit.
+    has_plugin_labels: bool,
 }
 
 impl TaskEntry {
-    fn from_encoded(bytes: Bytes) -> TaskEntry {
+    fn from_encoded(bytes: Bytes, has_plugin_labels: bool) -> TaskEntry {
         let status = scan::content(&bytes, STATUSES);
         let start_time = status.map_or(f64::NEG_INFINITY, |status| {
             scan::double(status, STATUS_TIMESTAMP).unwrap_or_default()
         });
         let state = scan::number(&bytes, STATE).unwrap_or_default();
-        TaskEntry { bytes, start_time, state: i32::try_from(state).unwrap_or_default() }
+        TaskEntry {
+            bytes,
+            start_time,
+            state: i32::try_from(state).unwrap_or_default(),
+            has_plugin_labels,
+        }
     }
 
     /// Encodes a task. `before` is the task's previous entry; the new statuses are appended to its statuses. As in
     /// Mesos, a new status replaces the last status if both have the same state, and the `data` field of a status is
     /// not stored.
     pub(super) fn new(mut task: v1::Task, before: Option<&TaskEntry>) -> TaskEntry {
+        let earlier = before.filter(|before| before.has_plugin_labels).map(TaskEntry::decode);
+        let mut statuses = earlier.iter().chain(Some(&task)).flat_map(|task| &task.statuses);
+        let added = statuses.find_map(|status| status.plugin_labels.clone());
         for status in &mut task.statuses {
             let shorter = match status_to_store(status) {
                 Cow::Borrowed(_) => None,
@@ -84,7 +122,7 @@ impl TaskEntry {
         bytes.reserve_exact(task.encoded_len());
         // Encoding into a `Vec` cannot fail.
         task.encode(&mut bytes).ok();
-        TaskEntry::from_encoded(bytes.into())
+        TaskEntry::from_encoded(with_plugin_labels(bytes, added.as_ref()).into(), added.is_some())
     }
 
     /// Returns a copy of this entry with the update applied, without decoding the task. The result is the same as
@@ -121,7 +159,12 @@ impl TaskEntry {
             put_field_header(&mut bytes, STATUS_UPDATE_UUID as u32, uuid.len());
             bytes.extend_from_slice(uuid);
         }
-        TaskEntry::from_encoded(Bytes::from(bytes.into_boxed_slice()))
+        let added = delta.status.as_ref().and_then(|status| status.plugin_labels.as_ref());
+        let bytes = with_plugin_labels(bytes, added.filter(|_| !self.has_plugin_labels));
+        TaskEntry::from_encoded(
+            Bytes::from(bytes.into_boxed_slice()),
+            self.has_plugin_labels || added.is_some(),
+        )
     }
 
     /// Returns the byte ranges of the task's stored statuses to keep when `new_count` statuses are added.
@@ -275,7 +318,7 @@ mod tests {
         // Append malformed labels, which would make decoding the whole task fail.
         put_field_header(&mut bytes, LABELS, 1);
         bytes.push(0xff);
-        let entry = TaskEntry::from_encoded(bytes.into());
+        let entry = TaskEntry::from_encoded(bytes.into(), false);
         assert_eq!((entry.name(), entry.resources()), ("n", resources));
     }
 

@@ -425,7 +425,8 @@ export type Obstacle =
   | "HEADROOM"
   | "REFUSED"
   | "CONSTRAINTS"
-  | "KEPT";
+  | "KEPT"
+  | "POLICY";
 
 // Relayed to agents and to the app scheduler
 

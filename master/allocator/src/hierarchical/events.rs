@@ -13,8 +13,8 @@ use super::HierarchicalAllocator;
 use super::amounts::{Amounts, Weight};
 use super::quotas::{open_amounts, reserved_below};
 use crate::{
-    AgentOptions, Allocation, Allocator, Explanation, FILTER_DURATION_MAX, FrameworkOptions,
-    Occupancy, Preemption, Quota, Subject, Violation,
+    AgentOptions, Allocation, Allocator, ClusterUsage, Explanation, FILTER_DURATION_MAX,
+    FrameworkOptions, Occupancy, Policy, Preemption, Quota, Subject, Violation,
 };
 
 impl Allocator for HierarchicalAllocator {
@@ -169,6 +169,14 @@ impl Allocator for HierarchicalAllocator {
         }
     }
 
+    fn set_policy(&mut self, now: Now, policy: Policy) {
+        self.begin_policy(now, policy);
+    }
+
+    fn usage(&self) -> ClusterUsage {
+        self.cluster_usage()
+    }
+
     fn set_quota(&mut self, now: Now, role: &str, quota: Quota) {
         let node = self.tree.find_role(role).filter(|node| self.quotas.get(*node).is_some());
         if quota != Quota::default() {
@@ -288,6 +296,7 @@ impl Allocator for HierarchicalAllocator {
 
     fn allocate(&mut self, now: Now) -> Vec<Allocation> {
         self.demands.settle_answers(now);
+        self.expire_policy(now);
         self.pass(now)
     }
 
@@ -305,6 +314,7 @@ impl Allocator for HierarchicalAllocator {
             self.demands.answered_at(),
             self.offer_filters.next_expiry(),
             self.hold_back.next_expiry(),
+            self.policy_period.map(|period| period.until_ns),
         ];
         deadlines.into_iter().flatten().min()
     }

@@ -40,7 +40,8 @@ impl HierarchicalAllocator {
         let checks: usize = scanned.map(|resources| 1 + resources / RESOURCES_PER_CHECK).sum();
         let max_clients = (CHECKS_MAX / checks.max(1)).max(1);
         let omitted = clients.len().saturating_sub(max_clients) as u64;
-        let mut explanation = Explanation { omitted, ..Explanation::default() };
+        let mut explanation =
+            Explanation { omitted, policy: self.policy_period, ..Explanation::default() };
         for client in clients.into_iter().take(max_clients) {
             let Some(client_info) = self.tree.client_of(client) else { continue };
             for (role, quota, consumed) in self.quotas.applying_to(client_info.quota_role) {
@@ -99,6 +100,7 @@ impl HierarchicalAllocator {
                 (None, false) => ClaimStanding::Disconnected,
             },
             weight: self.tree.weight(&client.role).to_f64(),
+            policy: self.tree.policy.values(&client.framework, &client.role),
             dominant: self.tree.cluster.dominant(held),
             held: held.into(),
             preemption: self.preemption_state(id),

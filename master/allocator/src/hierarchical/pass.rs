@@ -142,6 +142,7 @@ impl HierarchicalAllocator {
                     trace::skipped(agent, client, obstacle);
                     if obstacle == Obstacle::BelowMinimum
                         && self.would_suffice(agent, client, preferences, &mut total_scans)
+                        && !self.policy_excludes(id, agent, &Resources::new())
                     {
                         starving.push(id);
                     }
@@ -267,6 +268,11 @@ impl HierarchicalAllocator {
         }
         if !preferences.allows(agent) {
             return Some(Obstacle::Constraints);
+        }
+        if preferences.policy_constraints.is_some()
+            && self.policy_excludes(client, agent, resources)
+        {
+            return Some(Obstacle::Policy);
         }
         let until_ns = self.offer_filters.blocks(client, number, resources, filter_cache)?;
         Some(Obstacle::Refused { until_ns })

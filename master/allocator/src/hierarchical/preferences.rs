@@ -6,7 +6,7 @@ use mezzo_types::{Resource, is_same_or_subrole};
 
 use super::agents::Agent;
 use super::amounts::Amounts;
-use crate::{Capabilities, Constraints, FrameworkOptions};
+use crate::{Capabilities, Constraints, FrameworkOptions, Policy};
 
 /// A framework's capabilities, minimum offer size and constraints in one role.
 #[derive(Clone, Debug, PartialEq)]
@@ -18,10 +18,17 @@ pub(super) struct Preferences {
     pub(super) has_own_minimum: bool,
     /// Offer constraints; `None` accepts any agent.
     pub(super) constraints: Option<Arc<Constraints>>,
+    /// The allocation policy's constraints for the role.
+    pub(super) policy_constraints: Option<Arc<Constraints>>,
 }
 
 impl Preferences {
-    pub(super) fn new(options: &FrameworkOptions, role: &str, minimum: &Arc<[Amounts]>) -> Self {
+    pub(super) fn new(
+        options: &FrameworkOptions,
+        role: &str,
+        minimum: &Arc<[Amounts]>,
+        policy: &Policy,
+    ) -> Self {
         let custom = options.min_allocatable.get(role);
         Preferences {
             capabilities: options.capabilities,
@@ -31,6 +38,7 @@ impl Preferences {
             },
             has_own_minimum: custom.is_some(),
             constraints: options.constraints.get(role).cloned(),
+            policy_constraints: policy.role_constraints.get(role).cloned(),
         }
     }
 
@@ -48,7 +56,8 @@ impl Preferences {
     /// framework that sets neither.
     pub(super) fn extra_work(&self) -> usize {
         let alternatives = if self.has_own_minimum { self.minimum.len() } else { 0 };
-        alternatives + self.constraints.as_ref().map_or(0, |constraints| constraints.extra_work())
+        let constraints = self.constraints.iter().chain(&self.policy_constraints);
+        alternatives + constraints.map(|constraints| constraints.extra_work()).sum::<usize>()
     }
 
     /// Returns whether the framework says how much it needs, which preemption requires.

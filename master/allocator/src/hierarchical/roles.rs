@@ -15,6 +15,7 @@
 mod check;
 mod order;
 mod siblings;
+mod weights;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -28,7 +29,7 @@ use self::siblings::Siblings;
 use super::amounts::{Amounts, Cluster, Weight};
 use super::preferences::Preferences;
 use super::quotas::QuotaPriority;
-use crate::Sorter;
+use crate::{Policy, Sorter};
 
 /// Index of a tree node. Indexes are reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -131,7 +132,9 @@ pub(super) struct RoleTree {
     nodes: Slab<Node>,
     /// The leaf nodes of each framework: one leaf for each of its roles, keyed by role name.
     clients: IdMap<FrameworkId, BTreeMap<Arc<str>, NodeId>>,
+    /// The operator's weights.
     weights: BTreeMap<String, Weight>,
+    pub(super) policy: Arc<Policy>,
     pub(super) cluster: Cluster,
     role_sorter: Sorter,
     framework_sorter: Sorter,
@@ -151,6 +154,7 @@ impl RoleTree {
             nodes: Slab::new(),
             clients: IdMap::default(),
             weights: BTreeMap::new(),
+            policy: Arc::default(),
             cluster: Cluster::new(excluded),
             role_sorter,
             framework_sorter,
@@ -182,7 +186,12 @@ impl RoleTree {
             agent_count: 0,
         };
         let name = framework.as_str().into();
-        let node = self.insert(Kind::Client(client), Some(own_node), name, Weight::ONE);
+        let node = self.insert(
+            Kind::Client(client),
+            Some(own_node),
+            name,
+            self.framework_weight(framework),
+        );
         self.clients.entry(framework.clone()).or_default().insert(role_path, node);
         node
     }
@@ -254,6 +263,12 @@ impl RoleTree {
         self.clients.get(framework).into_iter().flat_map(BTreeMap::values).copied().collect()
     }
 
+    /// Returns the frameworks in `role` itself, without those in its subroles.
+    pub(super) fn clients_in(&self, role: &str) -> Vec<NodeId> {
+        let own = self.find_role(role).and_then(|role| self.child(role, OWN));
+        own.iter().flat_map(|own| self.nodes[own.index()].children.values()).copied().collect()
+    }
+
     /// Removes a node that wants no offers and holds no resources, and any ancestors that become empty.
     pub(super) fn prune(&mut self, node: NodeId) {
         let mut id = node;
@@ -279,23 +294,6 @@ impl RoleTree {
             client.preferences = preferences;
         }
         self.walk_up(client, |_| {});
-    }
-
-    pub(super) fn set_weight(&mut self, role: &str, weight: Weight) {
-        if weight == Weight::ONE {
-            self.weights.remove(role);
-        } else {
-            self.weights.insert(role.to_owned(), weight);
-        }
-        if let Some(id) = self.find_role(role) {
-            self.nodes[id.index()].weight = weight;
-            self.walk_up(id, |_| {});
-        }
-    }
-
-    /// Returns the weight of a role, which is 1 by default.
-    pub(super) fn weight(&self, role: &str) -> Weight {
-        self.weights.get(role).copied().unwrap_or(Weight::ONE)
     }
 
     pub(super) fn set_quota_priority(&mut self, role: NodeId, quota_priority: QuotaPriority) {
@@ -353,7 +351,7 @@ impl RoleTree {
             end += name.len();
             node = self.child(node, name).unwrap_or_else(|| {
                 let kind = Kind::Role { path: path[..end].into() };
-                let weight = self.weight(&path[..end]);
+                let weight = self.effective_weight(&path[..end]);
                 self.insert(kind, Some(node), name.into(), weight)
             });
             end += 1;

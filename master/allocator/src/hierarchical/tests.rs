@@ -6,6 +6,7 @@ mod explain;
 mod fairness;
 mod hold_back;
 mod nested_quotas;
+mod policy;
 mod properties;
 mod quotas;
 mod reference;
