@@ -315,6 +315,8 @@ impl EventLoop {
             ContainerEvent::Pulling { .. }
             | ContainerEvent::Pulled { .. }
             | ContainerEvent::Attached { .. }
+            | ContainerEvent::Labelled { .. }
+            | ContainerEvent::UpdateRefused { .. }
             | ContainerEvent::Updated { .. }
             | ContainerEvent::Limited { .. }
             | ContainerEvent::Checked { .. } => {}

@@ -23,6 +23,7 @@ use mezzo_agent_containerizer::sandbox::{LogLimits, PIECES_MAX, Retention, Sandb
 use mezzo_agent_core::ReconfigurationPolicy;
 use mezzo_discovery::ZooKeeperUrl;
 use mezzo_http_server::{PEER_TIMEOUT_MIN, PageFlags, PageRules};
+use mezzo_plugins::PluginFlag;
 use mezzo_proto::v1;
 use mezzo_types::{format_domain, format_duration, parse_domain, parse_duration};
 
@@ -322,6 +323,19 @@ pub struct Flags {
     #[arg(long, env = "MEZZO_LAUNCHER")]
     pub launcher: Option<PathBuf>,
 
+    /// Plugin that adds an isolator or hooks; may be repeated up to eight times.
+    ///
+    /// Options follow after commas: timeout=DURATION (default 2s, at most 60s) and on-failure=fail|ignore (default fail).
+    /// Tasks cannot see the socket's directory.
+    #[arg(
+        long = "plugin",
+        env = "MEZZO_PLUGIN",
+        value_name = "NAME=unix:///PATH",
+        value_delimiter = ';'
+    )]
+    #[arg(help_heading = "Isolation")]
+    pub plugins: Vec<PluginFlag>,
+
     #[command(flatten)]
     pub disks: DiskFlags,
 
@@ -532,6 +546,7 @@ impl Flags {
         let paths = paths
             .map(|path| plugin_socket(&path).map_or(path, socket_directory))
             .chain(authorizer.map(socket_directory))
+            .chain(self.plugins.iter().map(|plugin| socket_directory(plugin.socket.clone())))
             // A `--master` file without a password stays visible, because tasks may use it to find the masters.
             .chain(master_password_file);
         paths.filter_map(|path| std::path::absolute(path).ok()).collect()
@@ -587,6 +602,7 @@ impl Flags {
         };
         let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
         let resolvers = Vec::from_iter(self.dns_resolvers.iter().map(ToString::to_string));
+        let plugins = Vec::from_iter(self.plugins.iter().map(ToString::to_string));
         let values = [
             ("master", Some(master.to_owned())),
             ("master_user", self.master_user.as_ref().map(|user| user.name.clone())),
@@ -655,6 +671,7 @@ impl Flags {
         let more_values = more_values.map(|(name, value)| (name, Some(value)));
         values
             .into_iter()
+            .chain([("plugin", (!plugins.is_empty()).then(|| plugins.join(";")))])
             .chain(self.disks.flag_values())
             .chain(self.lending.flag_values())
             .chain(self.images.flag_values())

@@ -30,6 +30,7 @@ use mezzo_agent_core::{Checkpoint, Config, Core, Lend, RecoverError};
 use mezzo_http_server::{
     Budget, ConnectionLimiter, Limits, MEMORY_BYTES, Share, connection_limit_for, raise_open_files,
 };
+use mezzo_plugins::{AgentPlugins, Monitor, SetupError, monitored_acls};
 use mezzo_proto::v1;
 use mezzo_store::WriteError;
 use mezzo_telemetry::{Heartbeat, Metrics};
@@ -66,6 +67,9 @@ use crate::view::View;
 
 /// Timeout for GPU discovery. A working driver needs a few seconds per GPU.
 const GPU_DISCOVERY_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Subdirectory of the work directory with the agent's records about plugins.
+const PLUGINS: &str = "plugins";
 
 /// A fatal error of the agent.
 #[derive(Debug, thiserror::Error)]
@@ -105,6 +109,8 @@ pub enum AgentError {
     Attributes(#[source] ParseAttributesError),
     #[error("--attributes exceeds a size limit")]
     AttributeSizes(#[source] AttributeSizeError),
+    #[error("could not set up the plugins")]
+    Plugins(#[from] SetupError),
     #[error("could not determine the allowed devices")]
     Devices(#[source] AllowedDevicesError),
     #[error(
@@ -189,7 +195,14 @@ pub async fn run(
 ) -> Result<(), AgentError> {
     // Raise the open file limit first: this also saves the original limit, which containers inherit.
     raise_open_files();
-    let prepared = PreparedAgent::new(&flags).await?;
+    let mut prepared = PreparedAgent::new(&flags).await?;
+    let (mut shutdown, is_new) = (Box::pin(shutdown), prepared.is_new());
+    // A new agent waits for its plugins without a time limit, so it must be able to stop meanwhile.
+    tokio::select! {
+        biased;
+        added = prepared.add_plugins(&flags) => added?,
+        _ = &mut shutdown, if is_new => return Ok(()),
+    }
     let with_containers = prepared.recover_containers(&flags).await?;
     let recovered = with_containers.recover(&flags)?;
     if flags.lending.config().mode == Lend::Unused
@@ -219,6 +232,8 @@ struct PreparedAgent {
     advertised_ip: IpAddr,
     address: SocketAddr,
     gpus: Gpus,
+    plugins: Arc<AgentPlugins>,
+    plugin_monitor: Monitor,
 }
 
 impl PreparedAgent {
@@ -326,7 +341,25 @@ impl PreparedAgent {
             advertised_ip,
             address,
             gpus,
+            plugins: Arc::default(),
+            plugin_monitor: Monitor::default(),
         })
+    }
+
+    /// Returns whether the agent has never registered.
+    fn is_new(&self) -> bool {
+        let info = self.checkpoint.identity.as_ref().and_then(|identity| identity.info.as_ref());
+        info.is_none_or(|info| info.id.is_none())
+    }
+
+    /// Gets the descriptions of the plugins, and adds their attributes and resources.
+    async fn add_plugins(&mut self, flags: &Flags) -> Result<(), SetupError> {
+        let directory = self.work_dir.join(PLUGINS);
+        let mut plugins = AgentPlugins::new(&flags.plugins, &directory, &self.plugin_monitor)?;
+        plugins.describe(self.is_new()).await;
+        plugins.extend(&mut self.info, &flags.default_role)?;
+        self.plugins = Arc::new(plugins);
+        Ok(())
     }
 
     async fn recover_containers(self, flags: &Flags) -> Result<AgentWithContainers, AgentError> {
@@ -334,6 +367,7 @@ impl PreparedAgent {
         let offered_ports = offered_ports::to_enforce(flags.ports_policy, &resources.ports())
             .map_err(AgentError::OfferedPorts)?;
         let private_files = [store_path(&self.work_dir), self.work_dir.join(EXECUTOR_KEY)];
+        let plugin_records = Some(self.work_dir.join(PLUGINS)).filter(|path| path.exists());
         let secret_paths = flags.secret_paths(self.master_password_file.clone());
         let executor_key = namespace_key(&self.runtime_dir).map_err(AgentError::Access)?;
         let namespaces =
@@ -356,8 +390,9 @@ impl PreparedAgent {
             .to_string(),
             port_reservation: Some(Arc::clone(&self.port_reservation)),
             executors: flags.executor_settings(self.access.tokens.clone()),
-            secrets: Secrets::new(flags.secrets.as_deref()),
-            hidden: private_files.into_iter().chain(secret_paths).collect(),
+            secrets: Secrets::new(flags.secrets.as_deref(), &self.plugin_monitor),
+            plugins: Arc::clone(&self.plugins),
+            hidden: private_files.into_iter().chain(plugin_records).chain(secret_paths).collect(),
             // The agent has raised its own open file limit for its connections; tasks get the original limit.
             open_files: mezzo_http_server::open_files_at_start(),
             volume_roots: VolumeRoot::all(&self.work_dir, &resources),
@@ -411,12 +446,16 @@ impl AgentWithContainers {
         let config = core_config(flags, prepared.info.clone(), containers.boot_id(), &ip);
         let networks =
             observed.keys().filter_map(|id| Some((id.clone(), containers.networks(id)?))).collect();
-        let checkpoint = Checkpoint { networks, ..std::mem::take(&mut prepared.checkpoint) };
+        let plugin_labels =
+            observed.keys().map(|id| (id.clone(), prepared.plugins.labels(id.as_str()))).collect();
+        let checkpoint =
+            Checkpoint { networks, plugin_labels, ..std::mem::take(&mut prepared.checkpoint) };
         let task_count = checkpoint.tasks.len();
         let seed = [id_source.next_u64(), id_source.next_u64()];
         let now = prepared.clock.now();
         let core =
             Core::recover(now, config, checkpoint, &observed, seed).map_err(AgentError::Recover)?;
+        prepared.plugins.save_descriptions();
         containers.start_accounting();
         mezzo_fault_points::hit!("agent.start.recovered");
         tracing::info!(
@@ -471,6 +510,7 @@ impl RecoveredAgent {
             view.apply(change);
         }
         let metrics = Metrics::new();
+        prepared.plugin_monitor.register(&metrics);
         let (statistics, statistics_receiver) = watch::channel(core.statistics().clone());
         let recovery_time = clock.now().since(0);
         let sandboxes = containers.sandboxes().clone();
@@ -532,6 +572,7 @@ impl RecoveredAgent {
             metrics,
             files,
             images: containers.images().clone(),
+            plugins: prepared.plugin_monitor.clone(),
             volumes: Some(VolumeApi::new(Arc::clone(containers.disks()), volumes.storage())),
             executors,
             serves_v0: flags.access.serves_v0(tokens.is_some(), acceptor.is_some()),
@@ -548,7 +589,7 @@ impl RecoveredAgent {
         let drivers =
             api::Drivers::start(&context, endpoint, None, |id| containers.networks(id).is_none());
         let router = api::router(context).await.map_err(AgentError::Api)?;
-        let acls = mezzo_plugins::current_acls(flags.access.acls.as_ref());
+        let acls = monitored_acls(flags.access.acls.as_ref(), &prepared.plugin_monitor);
         let router = Caller::add_middleware(router, acls, api::endpoint, api::GUARDED_ENDPOINTS);
         let router = match flags.access.acls {
             Some(_) => router,

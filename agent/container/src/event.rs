@@ -1,5 +1,6 @@
 //! Events of containers.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use mezzo_proto::v1::NetworkInfo;
@@ -10,7 +11,8 @@ use crate::{CheckKind, CheckOutcome, CommandExit, Limitation};
 
 /// An event of one container. Events arrive in this order:
 ///
-/// 1. `Pulling` and `Pulled`, if the container has images; then `Attached`, if it has its own network namespace.
+/// 1. `Pulling` and `Pulled`, if the container has images; then `Attached`, if it has its own network namespace;
+///    then `Labelled`, if plugins set labels.
 /// 2. `Started` or `LaunchFailed`.
 /// 3. `Limited`, if the container exceeded a limit.
 /// 4. `Exited`, if the command started.
@@ -26,6 +28,8 @@ pub enum ContainerEvent {
     Pulled { container: ContainerId, image: Option<ResolvedImage> },
     /// The container's network namespace is ready. `networks` has its addresses and port mappings.
     Attached { container: ContainerId, networks: Vec<NetworkInfo> },
+    /// Plugins have set labels for the container's tasks.
+    Labelled { container: ContainerId, labels: BTreeMap<String, String> },
     /// The container's command has started. `pid` is the container's first process (its init). Pids are reused, but the
     /// pair of `pid` and `start_time_ticks` (field 22 of `/proc/PID/stat`) is unique until the next reboot. Both are 0
     /// for a pod, which is now ready for its tasks.
@@ -35,6 +39,8 @@ pub enum ContainerEvent {
     /// Result of a resource update; `resize_seq` is the sequence number of that update. Sent for each update while the
     /// container lives.
     Updated { container: ContainerId, resize_seq: u64, result: Result<(), String> },
+    /// Replaces `Updated` if the new limits apply, but a plugin has failed. The container can keep running.
+    UpdateRefused { container: ContainerId, resize_seq: u64, message: String },
     /// The container exceeded a resource limit and must be destroyed.
     Limited { container: ContainerId, limitation: Limitation },
     /// The result of a health check or a general check. Sent once for each requested check, unless the container ends
@@ -53,6 +59,8 @@ impl ContainerEvent {
             Self::Pulling { container, .. }
             | Self::Pulled { container, .. }
             | Self::Attached { container, .. }
+            | Self::Labelled { container, .. }
+            | Self::UpdateRefused { container, .. }
             | Self::Started { container, .. }
             | Self::LaunchFailed { container, .. }
             | Self::Updated { container, .. }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use mezzo_agent_images::ImagesConfig;
 use mezzo_agent_launcher::{ClientError, SpawnError};
 use mezzo_agent_network::NetworkError;
+use mezzo_plugins::AgentPlugins;
 
 use crate::accounts::AccountsOptions;
 use crate::cgroups::{CgroupError, DetectError};
@@ -38,6 +39,8 @@ pub struct ContainerizerConfig {
     /// Comma-separated list of isolators (`--isolation`).
     pub isolation: String,
     pub isolation_options: IsolationOptions,
+    /// The operator's isolators and hooks (`--plugin`).
+    pub plugins: Arc<AgentPlugins>,
     /// Settings for eBPF accounting and enforcement.
     pub accounts: AccountsOptions,
     /// Id of the user that runs the master on this machine. No container may run as this user, because the container
@@ -96,6 +99,7 @@ impl ContainerizerConfig {
             lends: false,
             isolation: DEFAULT_ISOLATION.to_owned(),
             isolation_options: IsolationOptions::default(),
+            plugins: Arc::default(),
             accounts: AccountsOptions::default(),
             master_user: None,
             sandboxes: SandboxOptions::default(),

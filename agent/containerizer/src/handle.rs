@@ -129,6 +129,7 @@ impl Containerizer {
             self.images().clone(),
             self.shared.config.sandboxes.disk_watch_interval,
         ));
+        self.spawn(Arc::clone(&self.shared.config.plugins).run());
         self.spawn(disks::monitor(Arc::clone(self.disks())));
         self.spawn(disks::keep_reserve(
             Arc::clone(self.disks()),

@@ -1,7 +1,7 @@
 //! The launch pipeline: from a [`ContainerSpec`] to a request to the launcher.
 //!
 //! 1. [`pull_images`](pull::pull_images) waits for the container's images, if it has any. Then the
-//!    container gets its network namespace, unless it uses the host's network.
+//!    container gets its network namespace, unless it uses the host's network, and the plugins' [`hooks`] run.
 //! 2. [`prepare`](prepare::prepare) validates the task, lets the isolators plan, creates the sandbox and fetches URIs.
 //! 3. [`isolate`](start::isolate) creates the cgroup and lets the isolators act. [`ProvisionJob`] runs at the same time
 //!    as steps 2 and 3.
@@ -13,6 +13,7 @@ mod command;
 mod environment;
 mod error;
 mod executor;
+mod hooks;
 mod inheritance;
 mod logs;
 mod mounts;
@@ -86,12 +87,18 @@ pub(crate) async fn launch(
             .emit(ContainerEvent::Attached { container: spec.container_id.clone(), networks })
             .await;
     }
+    let hooks = hooks::run(&shared.config.plugins, &spec, &request);
+    let (plugin_variables, labelled) = unless_cancelled(&cancellation, hooks).await??;
+    if let Some(event) = labelled {
+        shared.emit(event).await;
+    }
     let launch = Arc::new(ValidatedLaunch {
         is_revocable: spec.is_revocable(),
         request,
         images,
         network,
         parent,
+        plugin_variables,
     });
     admit_to_disks(&shared, &spec, &launch).await?;
 

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use mezzo_agent_container::{Check, CheckOutcome, ContainerEvent, LaunchStage, Limitation};
+use mezzo_plugins::PluginError;
 use mezzo_types::ContainerId;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -168,6 +169,9 @@ impl ContainerTask {
     /// watching for exceeded limits. Any other state clears the process and stops the watch.
     fn set_state(&mut self, state: State) {
         self.state = state;
+        if matches!(state, State::NotStarted | State::Ended) {
+            self.shared.config.plugins.mark_ended(self.id.as_str());
+        }
         let process = if let State::Running(process) = state { Some(process) } else { None };
         self.shared.containers.set_process(&self.id, process);
         let is_live = process.is_some() || state == State::Pod;
@@ -251,6 +255,15 @@ impl ContainerTask {
             outcome = applying => outcome,
             never = kill_on_request => never,
         };
+        if let Ok(Err(error)) = &outcome
+            && error.is::<PluginError>()
+        {
+            let (container, message) = (self.id.clone(), chain(&**error));
+            return self
+                .shared
+                .emit(ContainerEvent::UpdateRefused { container, resize_seq, message })
+                .await;
+        }
         let result =
             outcome.unwrap_or_else(|panic| Err(panic.into())).map_err(|error| chain(&*error));
         if let Err(error) = &result {

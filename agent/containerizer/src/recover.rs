@@ -9,6 +9,7 @@ use std::sync::{Arc, PoisonError};
 use mezzo_agent_accounting::Grant;
 use mezzo_agent_container::{CommandExit, ObservedState};
 use mezzo_agent_launcher::{self as launcher, ClientError, ContainerState};
+use mezzo_proto::plugin;
 use mezzo_proto::storage::v1::ContainerRecord;
 use mezzo_types::{ContainerId, Resources};
 
@@ -66,6 +67,7 @@ pub(crate) async fn recover(
     records.retain(|record| record.boot_id == shared.boot_id);
     let mut recovered = find_all(&shared, &records)?;
     recover_networks(&shared, &recovered).await?;
+    recover_plugins(&shared, &recovered);
     let containers = Vec::from_iter(
         recovered.iter().filter_map(|container| shared.containers.get(&container.id)),
     );
@@ -90,6 +92,24 @@ pub(crate) async fn recover(
         shared.sandboxes.adopt(&entry.id, principal.unwrap_or_default(), &entry.sandbox);
     }
     Ok(recovered)
+}
+
+/// Loads the plugins' records of the `recovered` containers. The plugins are synchronized later, in the background.
+fn recover_plugins(shared: &Shared, recovered: &[RecoveredContainer]) {
+    let describe = |RecoveredContainer { id, sandbox, .. }: &RecoveredContainer| {
+        let mut described = plugin::v1::Container {
+            id: id.to_string(),
+            sandbox: sandbox.display().to_string(),
+            ..Default::default()
+        };
+        if let Some(container) = shared.containers.get(id) {
+            described.resources = mezzo_plugins::amounts(&container.demand.resources);
+            described.cgroups = container.cgroup.paths_by_controller();
+            described.pid = container.process.map_or(0, |process| process.pid);
+        }
+        described
+    };
+    shared.config.plugins.recover(recovered.iter().map(describe).collect());
 }
 
 /// Takes over the network namespaces of the `recovered` containers.
@@ -274,7 +294,7 @@ fn account(
     };
     let container =
         shared.containers.get(&owner.container).filter(|found| !found.is_subcontainer())?;
-    let grant = shared.isolators.prepare(&container.demand).ok()?.grant;
+    let grant = shared.grant(&container.id, &container.demand).ok()?;
     Some((owner, container.cgroup.clone(), grant))
 }
 

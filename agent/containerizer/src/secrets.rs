@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use mezzo_access::plugin_socket;
-use mezzo_plugins::{ResolveError, Resolver};
+use mezzo_plugins::{Monitor, ResolveError, Resolver};
 use mezzo_proto::plugin::v1::ResolveRequest;
 use mezzo_proto::v1;
 use mezzo_proto::v1::secret::Type;
@@ -79,10 +79,10 @@ pub(crate) struct Recipient<'a> {
 impl Secrets {
     /// Opens the source of secrets that `--secrets` names: a directory, or the socket of a resolver plugin. For a
     /// plugin, this must be called within a tokio runtime.
-    pub fn new(path: Option<&Path>) -> Self {
+    pub fn new(path: Option<&Path>, monitor: &Monitor) -> Self {
         let Some(path) = path else { return Secrets::Disabled };
         if let Some(socket) = plugin_socket(path) {
-            return Secrets::Resolver(Resolver::new(&socket));
+            return Secrets::Resolver(Resolver::new(&socket, monitor));
         }
         if fs::metadata(path).is_ok_and(|metadata| metadata.permissions().mode() & 0o077 != 0) {
             tracing::warn!(path = %path.display(), "other users can access the --secrets directory; run chmod 700 on it");
@@ -215,7 +215,7 @@ mod tests {
         fs::write(store.join("roles/ops/key"), "k").expect("written");
         fs::write(temp_dir.path().join("other"), "o").expect("written");
         std::os::unix::fs::symlink("../../other", store.join("all/link")).expect("a link");
-        let secrets = Secrets::new(Some(&store));
+        let secrets = Secrets::new(Some(&store), &Monitor::default());
         let framework = v1::FrameworkInfo::default();
         let recipient = |role| Recipient { framework: &framework, role };
         let cancellation = CancellationToken::new();

@@ -26,7 +26,7 @@ use crate::framework_permits::FrameworkPermits;
 use crate::gpus::Gpus;
 use crate::host::proc_mounts::ProcMounts;
 use crate::host::user_namespace::UserNamespaces;
-use crate::isolators::Isolators;
+use crate::isolators::{ContainerDemand, IsolatorError, Isolators};
 use crate::launch_limits::LaunchLimits;
 use crate::launcher_link::LauncherLink;
 use crate::mailbox::Mailboxes;
@@ -133,7 +133,10 @@ impl Shared {
             path: config.work_dir.clone(),
             source,
         })?;
-        let isolators = isolators.with(disks.clone());
+        let mut isolators = isolators.with(disks.clone());
+        if !config.plugins.is_empty() {
+            isolators = isolators.with(config.plugins.clone());
+        }
         let null: OwnedFd = fs::File::open("/dev/null").map_err(StartError::Null)?.into();
         let checks = Arc::new(Checks::new().map_err(StartError::Null)?);
         let boot_id = mezzo_agent_sys::boot_id().map_err(StartError::BootId)?;
@@ -203,6 +206,17 @@ impl Shared {
     pub(crate) async fn read_context(&self, container: &ContainerId) -> io::Result<CommandContext> {
         let path = self.context_path(container);
         tokio::task::spawn_blocking(move || read_context_file(&path)).await?
+    }
+
+    /// Returns the ports and devices of a container that was launched earlier, including the devices from plugins.
+    pub(crate) fn grant(
+        &self,
+        id: &ContainerId,
+        demand: &ContainerDemand,
+    ) -> Result<Grant, IsolatorError> {
+        let mut plan = self.isolators.prepare(demand)?;
+        plan.allow_plugin_devices(&self.config.plugins.devices(id.as_str()));
+        Ok(plan.grant)
     }
 
     pub(crate) fn gpus(&self) -> &Gpus {

@@ -87,6 +87,9 @@ impl Core {
             ContainerEvent::Attached { container, networks } => {
                 self.containers.set_networks(&container, networks)
             }
+            ContainerEvent::Labelled { container, labels } => {
+                self.containers.set_plugin_labels(&container, labels)
+            }
             ContainerEvent::Started { container, pid, start_time_ticks } => {
                 self.container_started(now, &container, Process { pid, start_time_ticks });
             }
@@ -96,6 +99,11 @@ impl Core {
             ContainerEvent::Updated { container, resize_seq, result } => {
                 if let Some(ContainerOwner::Executor(key)) = self.live_owner(&container) {
                     self.executor_resized(&key, resize_seq, result);
+                }
+            }
+            ContainerEvent::UpdateRefused { container, resize_seq, message } => {
+                if let Some(ContainerOwner::Executor(key)) = self.live_owner(&container) {
+                    self.executor_resize_refused(now, &key, resize_seq, &message);
                 }
             }
             ContainerEvent::Limited { container, limitation } => {

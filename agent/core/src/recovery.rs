@@ -40,6 +40,8 @@ pub struct Checkpoint {
     pub containers: Vec<ContainerRecord>,
     /// The networks of the containers that have their own. The containerizer stores them, not the core.
     pub networks: BTreeMap<ContainerId, Vec<NetworkInfo>>,
+    /// The labels that plugins have set. The containerizer stores them too.
+    pub plugin_labels: BTreeMap<ContainerId, BTreeMap<String, String>>,
     pub executors: Vec<ExecutorRecord>,
     pub descriptions: Vec<DescriptionRecord>,
     pub resources: Option<ResourcesRecord>,
@@ -98,6 +100,9 @@ impl Core {
         }
         for record in checkpoint.executors {
             core.recover_executor(record, startup);
+        }
+        for (id, labels) in checkpoint.plugin_labels {
+            core.containers.set_plugin_labels(&id, labels);
         }
         for (id, networks) in checkpoint.networks {
             core.containers.set_networks(&id, networks);

@@ -29,6 +29,7 @@ mod volumes;
 use mezzo_access::ExecutorTokens;
 use mezzo_agent_images::Images;
 use mezzo_http_server::{Budget, Charge, Limits};
+use mezzo_plugins::Monitor;
 use mezzo_proto::{Required, memory_of, v1};
 use mezzo_store::Store;
 use mezzo_telemetry::Metrics;
@@ -70,6 +71,7 @@ pub(crate) struct Context {
     pub(crate) budget: Budget,
     pub(crate) files: Files,
     pub(crate) images: Images,
+    pub(crate) plugins: Monitor,
     /// `None` in tests without a containerizer.
     pub(crate) volumes: Option<VolumeApi>,
     /// `None` in tests without a containerizer.
@@ -122,6 +124,7 @@ impl Context {
             images: Images::new(mezzo_agent_images::ImagesConfig::new(missing_dir.to_owned())),
             volumes: None,
             containers: None,
+            plugins: Monitor::default(),
             executors: ExecutorHandle::new().0,
             tokens: None,
             serves_v0: false,

@@ -11,6 +11,7 @@ use mezzo_proto::v1::agent::images_server::ImagesServer;
 use mezzo_proto::v1::agent::operator_server::OperatorServer;
 use mezzo_proto::v1::agent::sessions_server::SessionsServer;
 use mezzo_proto::v1::agent::volumes_server::VolumesServer;
+use mezzo_proto::v1::plugins_server::PluginsServer;
 use mezzo_telemetry::Metrics;
 
 use super::browse::json_text_response;
@@ -63,6 +64,7 @@ pub(crate) async fn router(context: Context) -> Result<axum::Router, RoutesError
     let operator = OperatorServer::new(operator_grpc::Api::new(context.clone()))
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
         .max_encoding_message_size(usize::MAX);
+    let plugins = PluginsServer::new(context.plugins.clone());
     health.set_serving::<OperatorServer<operator_grpc::Api>>().await;
     let executor = ExecutorService::new(executor_grpc::Api::new(context.clone()));
     health.set_serving::<ExecutorService>().await;
@@ -71,6 +73,7 @@ pub(crate) async fn router(context: Context) -> Result<axum::Router, RoutesError
         .add_service(images)
         .add_service(executor)
         .add_service(reflection)
+        .add_service(plugins.max_decoding_message_size(SMALL_MESSAGE_BYTES))
         .add_service(health_service.max_decoding_message_size(SMALL_MESSAGE_BYTES));
     if let Some(containers) = context.containers.clone() {
         routes = routes.add_service(SessionsServer::new(containers));

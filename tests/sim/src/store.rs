@@ -151,6 +151,7 @@ impl Store {
             drain: records.drain,
             completed_tasks: records.completed_tasks.into_values().collect(),
             networks: BTreeMap::new(),
+            plugin_labels: BTreeMap::new(),
             unreadable: 0,
         }
     }

@@ -1,5 +1,6 @@
 //! One container's control groups.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
 use std::os::fd::OwnedFd;
@@ -83,6 +84,16 @@ impl ContainerCgroup {
     /// The container's directories, one per hierarchy.
     pub fn directories(&self) -> impl Iterator<Item = &Path> {
         self.cgroup_dirs.iter().map(|cgroup_dir| cgroup_dir.dir.as_path())
+    }
+
+    /// Returns the container's directories by v1 controller, and its directory in the v2 tree as `unified`.
+    pub(crate) fn paths_by_controller(&self) -> BTreeMap<String, String> {
+        let v1 = self.cgroup_dirs.iter().filter(|cgroup_dir| cgroup_dir.version == Version::V1);
+        let v1 = v1.flat_map(|CgroupDir { dir, controllers, .. }| {
+            controllers.iter().map(|controller| (controller.name(), dir.as_path()))
+        });
+        let all = v1.chain(self.unified().map(|dir| ("unified", dir)));
+        all.map(|(name, dir)| (name.to_owned(), dir.display().to_string())).collect()
     }
 
     pub(super) fn cgroup_dir(&self, controller: Controller) -> Result<&CgroupDir, CgroupError> {

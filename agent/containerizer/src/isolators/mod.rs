@@ -15,6 +15,7 @@ mod memory;
 mod namespaces;
 mod pids;
 mod plan;
+mod plugin;
 mod ports;
 mod seccomp;
 mod selection;

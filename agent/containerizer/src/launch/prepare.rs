@@ -1,6 +1,7 @@
 //! Second step of a launch: validates the task, creates its sandbox and fetches its URIs. The container has no cgroup
 //! and no process yet.
 
+use std::collections::BTreeMap;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::Path;
 
@@ -46,6 +47,8 @@ pub(super) struct ValidatedLaunch {
     pub(super) network: Option<OwnNetwork>,
     pub(super) parent: Option<Parent>,
     pub(super) is_revocable: bool,
+    /// Environment variables from plugins, which override all other variables.
+    pub(super) plugin_variables: BTreeMap<String, String>,
 }
 
 impl ValidatedLaunch {
@@ -143,6 +146,10 @@ pub(super) fn prepare(
     let mut variables =
         environment(spec, &user, visible_path, config, &Vec::from_iter(added), cancellation)
             .map_err(invalid_task)?;
+    for (name, value) in &launch.plugin_variables {
+        variables.retain(|(other, _)| other != name.as_str());
+        variables.push((name.into(), value.into()));
+    }
     if let Some(directory) = plan.driver.library_directory {
         add_library_directory(&mut variables, directory);
     }

@@ -44,6 +44,8 @@ async fn remove(shared: Arc<Shared>, id: ContainerId) {
             "could not destroy a container; the agent tries again at its next start"
         );
     }
+    // The isolators have not seen a container whose launch ended before it had a cgroup.
+    shared.config.plugins.cleanup(id.as_str()).await;
     shared.disks.release(&id);
     shared.accounts.remove(&id);
     mezzo_fault_points::hit!("agent.destroy.accounted");

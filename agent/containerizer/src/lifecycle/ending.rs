@@ -78,6 +78,7 @@ impl ContainerTask {
             Some(root) => Box::pin(root.boosted(self.kill())).await,
             None => self.kill().await,
         }
+        self.shared.config.plugins.mark_ended(self.id.as_str());
         destroy::destroy(&self.shared, &self.id).await;
         self.shared.sandboxes.mark_ended(&self.id).await;
         // Remove the container's mailbox before emitting `Destroyed`, so that the receiver of the event can launch a

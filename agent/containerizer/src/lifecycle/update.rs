@@ -46,7 +46,7 @@ impl Update {
         let ContainerDemand { privileged, own_network, .. } = container.demand;
         let pod_ports = container.demand.pod_ports.clone();
         let demand = ContainerDemand { privileged, own_network, pod_ports, ..demand };
-        let grant = shared.isolators.prepare(&demand)?.grant;
+        let grant = shared.grant(&id, &demand)?;
         let container = Container { demand, ..Arc::unwrap_or_clone(container) };
         shared.isolators.update(&container).await?;
         shared.device_access.limit(&container.cgroup, &grant.devices)?;
@@ -56,8 +56,8 @@ impl Update {
             container: id,
         };
         shared.accounts.admit(owner, &container.cgroup, &grant)?;
-        shared.containers.insert(container);
-        Ok(())
+        let container = shared.containers.insert(container);
+        Ok(shared.config.plugins.update(container.id.as_str(), &container.demand.resources).await?)
     }
 }
 

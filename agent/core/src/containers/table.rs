@@ -40,6 +40,7 @@ struct Container {
     process: Option<Process>,
     destroying: bool,
     networks: Vec<v1::NetworkInfo>,
+    plugin_labels: Option<v1::Labels>,
     image: Option<ResolvedImage>,
     limitation: Option<Limitation>,
 }
@@ -109,6 +110,19 @@ impl Containers {
         }
     }
 
+    /// Returns the labels that plugins have set for the container's tasks.
+    pub(crate) fn plugin_labels(&self, id: &ContainerId) -> Option<v1::Labels> {
+        self.by_id.get(id)?.plugin_labels.clone()
+    }
+
+    pub(crate) fn set_plugin_labels(&mut self, id: &ContainerId, labels: BTreeMap<String, String>) {
+        if let Some(container) = self.by_id.get_mut(id).filter(|_| !labels.is_empty()) {
+            let labels =
+                labels.into_iter().map(|(key, value)| v1::Label { key, value: Some(value) });
+            container.plugin_labels = Some(v1::Labels { labels: labels.collect() });
+        }
+    }
+
     /// Returns the first resource limit that the container or its pod exceeded.
     pub(crate) fn limitation(&self, id: &ContainerId) -> Option<&Limitation> {
         self.by_id.get(id)?.limitation.as_ref().or_else(|| self.outermost(id)?.limitation.as_ref())
@@ -127,6 +141,7 @@ impl Containers {
             process: None,
             destroying: false,
             networks: Vec::new(),
+            plugin_labels: None,
             image: None,
             limitation: None,
         });
@@ -146,6 +161,7 @@ impl Containers {
                 process,
                 destroying: false,
                 networks: Vec::new(),
+                plugin_labels: None,
                 image: record.image,
                 limitation,
             },

@@ -82,6 +82,27 @@ impl Core {
         self.run_pending_resize(key);
     }
 
+    /// Fails the new tasks that depend on a resize which a plugin has refused. The executor's other tasks go on.
+    pub(crate) fn executor_resize_refused(
+        &mut self,
+        now: Now,
+        key: &ExecutorKey,
+        resize_seq: u64,
+        cause: &str,
+    ) {
+        let Some(executor) = self.executors.get(key) else { return };
+        let message = format!("Failed to update resources for container: {cause}");
+        let failure = Failure::failed(Reason::ContainerUpdateFailed, message);
+        for task in executor.added_by(key, resize_seq) {
+            let status = self.failure_status(now, &task, &failure);
+            self.end_task(now, &task, status);
+        }
+        if self.executors.get(key).is_some_and(Executor::is_unneeded) {
+            self.shut_down_executor(now, key);
+        }
+        self.executor_resized(key, resize_seq, Ok(()));
+    }
+
     /// Removes an ended task from its executor, and shrinks the container.
     pub(crate) fn release_from_executor(&mut self, key: &ExecutorKey, task: &TaskId) {
         if self.executors.update(key, |executor| executor.release(task)) == Some(true) {

@@ -51,6 +51,13 @@ impl Queue {
         self.batches.pop_front().map(|(batch, _)| batch)
     }
 
+    /// Returns the tasks whose resources the resize `resize_seq` adds to the container.
+    pub(super) fn added_by(&self, resize_seq: u64) -> impl Iterator<Item = &TaskId> {
+        let added = self.confirmed_seq + 1..=resize_seq;
+        let batches = self.batches.iter().filter(move |(_, resize)| added.contains(resize));
+        batches.flat_map(|(batch, _)| &batch.tasks)
+    }
+
     pub(super) fn remove(&mut self, task: &TaskId) {
         self.batches.retain_mut(|(batch, _)| {
             batch.tasks.retain(|queued| queued != task);

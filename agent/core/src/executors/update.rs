@@ -86,6 +86,7 @@ impl Core {
         status.source = generated.source;
         status.agent_id = generated.agent_id;
         status.executor_id = generated.executor_id;
+        status.plugin_labels = generated.plugin_labels;
         status.timestamp = status.timestamp.or(generated.timestamp);
         let container = generated.container_status.unwrap_or_default();
         let reported = status.container_status.get_or_insert_default();

@@ -80,6 +80,7 @@ impl Core {
             timestamp: Some(now.unix_secs_f64()),
             container_status: task
                 .and_then(|task| task.container_status(&self.config.ip, &self.containers)),
+            plugin_labels: task.and_then(|task| self.containers.plugin_labels(task.container()?)),
             // If a command task has a `TaskInfo.check`, the statuses that the agent sends as its executor always carry
             // a `check_status`. It is empty until the check has a result.
             check_status: task

@@ -126,6 +126,7 @@ impl FakeCheckpoint {
             drain: self.drain,
             completed_tasks: self.completed_tasks.values().cloned().collect(),
             networks: BTreeMap::new(),
+            plugin_labels: BTreeMap::new(),
             unreadable: 0,
         }
     }

@@ -106,6 +106,11 @@ impl Executor {
         self.queue.begin_resize()
     }
 
+    /// Returns the queued tasks that depend on the resize `resize_seq`.
+    pub(crate) fn added_by(&self, key: &ExecutorKey, resize_seq: u64) -> Vec<TaskKey> {
+        self.queue.added_by(resize_seq).map(|id| (key.0.clone(), id.clone())).collect()
+    }
+
     pub(crate) fn confirm_resize(&mut self, resize_seq: u64) {
         self.queue.confirm_resize(resize_seq);
     }
