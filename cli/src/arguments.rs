@@ -21,6 +21,7 @@ use crate::list::{FrameworksArguments, PsArguments};
 use crate::log::LogCommand;
 use crate::logs::LogsArguments;
 use crate::output::Format;
+use crate::plugins::PluginsCommand;
 use crate::run::RunArguments;
 use crate::session::{AttachArguments, DebugArguments, ExecArguments, PortForwardArguments};
 use crate::usage::{StatsArguments, TopArguments};
@@ -136,6 +137,9 @@ pub(crate) enum Command {
     /// Explain why offers are or are not made, or show the history of a task.
     #[command(subcommand)]
     Explain(ExplainCommand),
+    /// List the plugins of the cluster, or test a plugin.
+    #[command(subcommand)]
+    Plugins(PluginsCommand),
     /// Manage the resource guarantees and limits of roles.
     #[command(subcommand)]
     Quota(QuotaCommand),

@@ -2,6 +2,7 @@
 
 mod history;
 mod pod;
+mod policy;
 
 use std::collections::BTreeMap;
 
@@ -12,6 +13,7 @@ use mezzo_sdk::v1::master::explain_request::Subject;
 use mezzo_sdk::v1::master::{AgentsVerdict, Claim, ConsumedQuota, ExplainResponse};
 use serde::Serialize;
 
+use self::policy::PolicyFields;
 use crate::arguments::Global;
 use crate::failure::Failure;
 use crate::find;
@@ -104,11 +106,14 @@ struct ExplanationRow {
     agents: u64,
     reason: String,
     example_agent_id: Option<String>,
+    #[serde(flatten)]
+    policy: PolicyFields,
 }
 
 impl Row for ExplanationRow {
     const HEADINGS: &'static [&'static str] =
-        &["FRAMEWORK", "ROLE", "RANK", "SHARE", "QUOTA", "AGENTS", "REASON", "EXAMPLE"];
+        &["FRAMEWORK", "ROLE", "RANK", "SHARE", "QUOTA", "AGENTS", "REASON", "EXAMPLE", "POLICY"];
+    const OPTIONAL_HEADINGS: &'static [&'static str] = &["POLICY"];
 
     fn cells(&self) -> Vec<String> {
         let or_none = |text: &Option<String>| text.clone().unwrap_or_else(|| "-".to_owned());
@@ -124,6 +129,7 @@ impl Row for ExplanationRow {
             self.agents.to_string(),
             self.reason.clone(),
             or_none(&self.example_agent_id),
+            self.policy.cell(),
         ]
     }
 }
@@ -146,6 +152,7 @@ fn rows(explanation: &ExplainResponse, about_agent: bool) -> Vec<ExplanationRow>
             agents,
             reason,
             example_agent_id,
+            policy: PolicyFields::new(explanation, claim),
         };
         if claim.agents.is_empty() {
             rows.push(row(0, no_offers_reason(claim, explanation, about_agent), None));
@@ -254,10 +261,10 @@ mod tests {
             cells,
             [
                 "F | eng/web | 3 | 12.5% of mem | cpus 3, at most 4 | 4 | declined by the \
-                 framework; will be offered again in 3.2 s | S1",
-                "F | eng/web | 3 | 12.5% of mem | cpus 3, at most 4 | 1 | has GPUs, and the framework lacks the capability GPU_RESOURCES | S1",
+                 framework; will be offered again in 3.2 s | S1 | ",
+                "F | eng/web | 3 | 12.5% of mem | cpus 3, at most 4 | 1 | has GPUs, and the framework lacks the capability GPU_RESOURCES | S1 | ",
                 "F | eng/web | - | nothing | cpus 3, at most 4 | 0 | the framework suppressed \
-                 offers; it must call REVIVE | -",
+                 offers; it must call REVIVE | - | ",
             ]
         );
     }

@@ -18,6 +18,7 @@
 //! | `ui` | login links for the web interface |
 //! | `gone` | `mezzo mark-agent-gone` |
 //! | `explain` | offer decisions and task histories |
+//! | `plugins` | the state of plugins, and their test |
 //! | `waiting` | tasks that wait for an offer, and why |
 //! | `admin` | drains, maintenance, quotas, weights |
 //! | `can_i` | queries of the access control lists |
@@ -54,6 +55,7 @@ mod log;
 mod logs;
 mod masters;
 mod output;
+mod plugins;
 mod quantity;
 mod run;
 mod secret;
@@ -152,6 +154,7 @@ async fn dispatch(arguments: Arguments) -> Result<u8, Failure> {
         Command::Reactivate { agent } => admin::reactivate(&global, &agent).await,
         Command::Maintenance(command) => admin::maintenance(&global, command).await,
         Command::Explain(command) => explain::explain(&global, command).await,
+        Command::Plugins(command) => plugins::plugins(&global, command).await,
         Command::Quota(command) => admin::quota(&global, command).await,
         Command::Weights(command) => admin::weights(&global, command).await,
         Command::Frameworks(arguments) => list::frameworks(&global, &arguments).await,

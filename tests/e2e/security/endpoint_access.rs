@@ -448,6 +448,7 @@ fn master_table(fixture: &Fixture) -> Vec<String> {
     rows.push(unary_grpc_row("mezzo.v1.master.Masters/HandOver", &empty_message));
     rows.push(unary_grpc_row("mezzo.v1.master.Masters/Backup", &empty_message));
     rows.push(unary_grpc_row("mezzo.v1.master.Allocation/Explain", &framed(&explain)));
+    rows.push(unary_grpc_row("mezzo.v1.Plugins/List", &empty_message));
     rows.push(unary_grpc_row("mezzo.internal.v1.AgentLink/Connect", &empty_message));
     rows.push(unary_grpc_row("mezzo.internal.v1.Names/Lookup", &empty_message));
     rows.push(unary_grpc_row("mezzo.v1.state.State/Invoke", &empty_message));
@@ -588,6 +589,11 @@ fn agent_table(fixture: &Fixture) -> Vec<String> {
         v1::agent::Call { r#type: Some(Type::GetFlags as i32), ..v1::agent::Call::default() };
     let task_id = Some(v1::TaskId { value: fixture.task.clone() });
     let read = v1::agent::ReadFileRequest { task_id, path: "stdout".into(), ..Default::default() };
+    let kind = Some(v1::agent::start_session::Kind::Attach(Default::default()));
+    let start = v1::agent::StartSession { task_id: read.task_id.clone(), kind, framework_id: None };
+    let attach = v1::agent::SessionRequest {
+        message: Some(v1::agent::session_request::Message::Start(start)),
+    };
     for (service, message) in [
         ("grpc.health.v1.Health/Check", framed(&())),
         ("grpc.reflection.v1.ServerReflection/ServerReflectionInfo", framed(&())),
@@ -595,10 +601,12 @@ fn agent_table(fixture: &Fixture) -> Vec<String> {
         ("mezzo.v1.agent.Operator/Invoke", framed(&flags)),
         ("mezzo.v1.agent.Operator/ReadFile", framed(&read)),
         ("mezzo.v1.agent.Operator/Statistics", framed(&())),
+        ("mezzo.v1.agent.Sessions/Connect", framed(&attach)),
         ("mezzo.v1.agent.Images/List", framed(&())),
         ("mezzo.v1.agent.Images/Pull", framed(&())),
         ("mezzo.v1.agent.Images/Remove", framed(&())),
         ("mezzo.v1.agent.Images/Prune", framed(&())),
+        ("mezzo.v1.Plugins/List", framed(&())),
         ("mezzo.v1.agent.Volumes/List", framed(&())),
         ("mezzo.v1.agent.Volumes/Remove", framed(&())),
     ] {

@@ -2,6 +2,7 @@
 
 mod containers;
 mod images;
+mod plugins;
 mod queries;
 mod sessions;
 mod volumes;

@@ -6,6 +6,7 @@ mod commands;
 mod leader;
 mod lists;
 mod masters;
+mod plugins;
 mod queries;
 mod state;
 
