@@ -1,7 +1,8 @@
 """Builds the package, after generating the messages from the repository's .proto files.
 
-The pinned protoc of grpcio-tools generates `mezzo/v1`, and this script adds its `__init__.py`.
-Do not edit that directory; git ignores it. `python setup.py generate` runs only this step.
+The pinned protoc of grpcio-tools generates `mezzo/v1` and `mezzo/plugin`, and this script adds
+the `__init__.py` files. Do not edit those directories; git ignores them.
+`python setup.py generate` runs only this step.
 """
 
 import shutil
@@ -16,30 +17,44 @@ HERE = Path(__file__).resolve().parent
 PROTO = HERE.parent.parent / "proto"
 SOURCE = HERE / "src"
 OUT = SOURCE / "mezzo" / "v1"
+PLUGIN_OUT = SOURCE / "mezzo" / "plugin" / "v1"
 
 PACKAGE = "mezzo.v1"
 INIT_HEAD = '"""Messages of the v1 API, written by setup.py from the .proto files."""\n\n'
 
 
 def generate() -> None:
-    """Regenerates mezzo/v1."""
+    """Regenerates mezzo/v1 and mezzo/plugin."""
     if not PROTO.is_dir():
         if (OUT / "__init__.py").is_file():
             return  # A source distribution already contains the generated files.
         raise SystemExit(f"{PROTO} does not exist: build from the repository or from an sdist")
-    import grpc_tools
     from google.protobuf import descriptor_pb2
-    from grpc_tools import protoc
 
     shutil.rmtree(OUT, ignore_errors=True)
     OUT.mkdir(parents=True)
-    # Skip the gRPC service definitions, because this package does not use gRPC.
+    # Skip the gRPC service definitions, because the clients in this package use HTTP.
     files = sorted(
         str(path.relative_to(PROTO))
         for path in (PROTO / "mezzo" / "v1").glob("*.proto")
         if not path.name.endswith("_service.proto")
     )
     descriptors = OUT / "descriptors.bin"
+    run_protoc(f"--descriptor_set_out={descriptors}", *files)
+    parsed = descriptor_pb2.FileDescriptorSet.FromString(descriptors.read_bytes())
+    descriptors.unlink()
+    (OUT / "__init__.py").write_text(init_source(parsed.file))
+
+    shutil.rmtree(PLUGIN_OUT, ignore_errors=True)
+    run_protoc(f"--grpc_python_out={SOURCE}", *map(str, PROTO.glob("mezzo/plugin/v1/*.proto")))
+    for package in (PLUGIN_OUT.parent, PLUGIN_OUT):
+        (package / "__init__.py").touch()
+
+
+def run_protoc(*arguments: str) -> None:
+    import grpc_tools
+    from grpc_tools import protoc
+
     well_known = Path(grpc_tools.__file__).parent / "_proto"
     status = protoc.main(
         [
@@ -48,15 +63,11 @@ def generate() -> None:
             f"--proto_path={well_known}",
             f"--python_out={SOURCE}",
             f"--pyi_out={SOURCE}",
-            f"--descriptor_set_out={descriptors}",
-            *files,
+            *arguments,
         ]
     )
     if status != 0:
         raise SystemExit(f"protoc failed with {status}")
-    parsed = descriptor_pb2.FileDescriptorSet.FromString(descriptors.read_bytes())
-    descriptors.unlink()
-    (OUT / "__init__.py").write_text(init_source(parsed.file))
 
 
 def init_source(files) -> str:
@@ -108,7 +119,7 @@ class EggInfo(egg_info):
     """The first build step. It lists the package's files, so the messages must exist."""
 
     def run(self):
-        if not (OUT / "__init__.py").is_file():
+        if not (PLUGIN_OUT / "__init__.py").is_file():
             generate()
         super().run()
 
