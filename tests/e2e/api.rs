@@ -1,7 +1,7 @@
 //! The APIs of master and agent, for frameworks, executors and operators.
 
 mod allocation;
-mod executors;
+pub mod executors;
 mod framework_state;
 pub mod http;
 mod mesos_clients;

@@ -3,5 +3,5 @@
 mod cli;
 mod dev;
 pub mod everyday;
-mod python_sdk;
+pub mod python_sdk;
 pub mod sdk_examples;

@@ -16,6 +16,7 @@ mod languages;
 mod nested;
 mod networks;
 mod package;
+mod plugins;
 mod pods;
 mod recovery;
 mod relay;

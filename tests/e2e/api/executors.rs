@@ -27,7 +27,7 @@ const PATH: &str = "/api/v1/executor";
 type OperationBuilder = Box<dyn FnOnce(&v1::AgentId) -> offer::Operation + Send>;
 
 /// A test framework with an executor. It records the events that it receives.
-struct TestFramework {
+pub(crate) struct TestFramework {
     calls: Calls,
     events: Events,
     waiting: VecDeque<OperationBuilder>,
@@ -50,7 +50,7 @@ fn executor(command: &str) -> v1::ExecutorInfo {
 }
 
 /// Installs pymesos on first use and returns the test executor that is built on it.
-fn test_executor() -> v1::ExecutorInfo {
+pub(crate) fn test_executor() -> v1::ExecutorInfo {
     let python =
         python("pymesos-0.3.15", Path::new(INSTALL_SCRIPT)).expect("pymesos should be installed");
     executor(&format!("exec {} {EXECUTOR_SCRIPT}", python.display()))
@@ -68,7 +68,7 @@ fn task(id: &str, behavior: &str, agent: &v1::AgentId) -> v1::TaskInfo {
 }
 
 impl TestFramework {
-    async fn connect(cluster: &Cluster) -> Self {
+    pub(crate) async fn connect(cluster: &Cluster) -> Self {
         let framework =
             Framework::new("puppeteer", "root").failover_timeout(Duration::from_secs(600));
         let (calls, events) = Scheduler::connect(cluster.address(), framework)
@@ -85,7 +85,12 @@ impl TestFramework {
         }
     }
 
-    async fn launch(&mut self, executor_info: &v1::ExecutorInfo, id: &str, behavior: &str) {
+    pub(crate) async fn launch(
+        &mut self,
+        executor_info: &v1::ExecutorInfo,
+        id: &str,
+        behavior: &str,
+    ) {
         let (executor_info, id, behavior) =
             (executor_info.clone(), id.to_owned(), behavior.to_owned());
         self.waiting.push_back(Box::new(move |agent| {
@@ -162,7 +167,7 @@ impl TestFramework {
         }
     }
 
-    async fn until_state(&mut self, task: &str, state: TaskState) -> v1::TaskStatus {
+    pub(crate) async fn until_state(&mut self, task: &str, state: TaskState) -> v1::TaskStatus {
         let is_match =
             |status: &&v1::TaskStatus| status.task_id.value == task && status.state() == state;
         let description = format!("{task} to be {}", state.as_str_name());
@@ -173,7 +178,7 @@ impl TestFramework {
         self.updates.iter().find(is_match).cloned().expect("the awaited event should have arrived")
     }
 
-    async fn until_ended(&mut self, task: &str) -> v1::TaskStatus {
+    pub(crate) async fn until_ended(&mut self, task: &str) -> v1::TaskStatus {
         let is_match =
             |status: &&v1::TaskStatus| status.task_id.value == task && is_terminal(status.state());
         let description = format!("{task} to end");

@@ -14,7 +14,7 @@ const PACKAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../sdk/python");
 const INSTALL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/clients/python_sdk_install.sh");
 
 /// The interpreter of a virtual environment with the package.
-static PYTHON: LazyLock<PathBuf> = LazyLock::new(|| {
+pub(crate) static PYTHON: LazyLock<PathBuf> = LazyLock::new(|| {
     mezzo_tests::python("python-sdk", INSTALL.as_ref()).expect("the package should be installed")
 });
 
