@@ -17,6 +17,7 @@
 //! - `images`: starts in an image, and pulls.
 //! - `log`: commits of the replicated log.
 //! - `network`: launches with mapped ports, and their throughput.
+//! - `plugins`: the cost of agent plugins and of an allocation policy.
 //! - `rivals`: the same workload on Mezzo, Mesos and Nomad.
 //! - `web`: the web interface of a large cluster.
 //! - `baseline`: baselines for `launch`.
@@ -40,6 +41,7 @@ mod images;
 mod launch;
 mod log;
 mod network;
+mod plugins;
 mod result;
 mod rivals;
 mod simulators;
@@ -58,7 +60,7 @@ use self::rivals::mesos;
 type Bench = fn(&Sizes, &mut dyn FnMut(Measurement)) -> Result<()>;
 
 /// All benchmarks. The argument `api` selects every name that starts with `api/`.
-const BENCHES: [(&str, Bench); 20] = [
+const BENCHES: [(&str, Bench); 22] = [
     ("allocator", allocator::run),
     ("api/state", api::state),
     ("api/watchers", api::watchers),
@@ -78,6 +80,7 @@ const BENCHES: [(&str, Bench); 20] = [
     ("launch", launch::run),
     ("log", log::run),
     ("network", network::run),
+    ("plugins", plugins::run),
     ("rivals", rivals::run),
     ("web", web::run),
 ];

@@ -5,7 +5,7 @@
 //! measured in the same round.
 
 mod baseline;
-mod fixture;
+pub mod fixture;
 mod growth;
 mod mix;
 mod plot;
