@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::task::Demand;
 use crate::v1::{self, framework_info::capability::Type as Capability};
 
 /// Describes a framework. These capabilities are enabled by default:
@@ -79,6 +80,24 @@ impl Framework {
     pub fn without_capability(mut self, capability: Capability) -> Self {
         let number = Some(capability as i32);
         self.info.capabilities.retain(|known| known.r#type != number);
+        self
+    }
+
+    /// Asks only for offers to `role` that cover `demand`, not counting its ports. Each call adds an alternative.
+    ///
+    /// The master holds back an agent for such a demand, and with `--preempt-after` it evicts preemptible tasks. Call
+    /// [`suppress`](crate::Calls::suppress) before launching the last task, or the master makes room for a further task.
+    pub fn min_offer(mut self, role: impl Into<String>, demand: Demand) -> Self {
+        let Demand { cpus, mem_mb, disk_mb, gpus, ports: _ } = demand;
+        let quantities =
+            [("cpus", cpus), ("mem", mem_mb), ("disk", disk_mb), ("gpus", gpus.into())]
+                .into_iter()
+                .filter(|(_, value)| *value > 0.0)
+                .map(|(name, value)| (name.to_owned(), v1::value::Scalar { value }))
+                .collect();
+        let filters = self.info.offer_filters.entry(role.into()).or_default();
+        let minimum = filters.min_allocatable_resources.get_or_insert_default();
+        minimum.quantities.push(v1::offer_filters::ResourceQuantities { quantities });
         self
     }
 

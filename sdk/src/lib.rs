@@ -119,6 +119,6 @@ pub use crate::operator::{
 pub use crate::pod::Pod;
 pub use crate::scheduler::{Acknowledgement, Calls, Event, Events, Scheduler};
 pub use crate::secret::Secret;
-pub use crate::status::{ProcessExit, state_name};
+pub use crate::status::{ProcessExit, state_name, was_evicted};
 pub use crate::task::{Demand, Task};
 pub use crate::transport::Transport;

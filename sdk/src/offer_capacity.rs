@@ -23,7 +23,8 @@ pub struct OfferCapacity {
 
 impl OfferCapacity {
     /// Starts with all the offer's resources. Revocable and shared resources, persistent volumes, disks with a source, and
-    /// resources of resource providers go only to tasks that name them with [`Task::resource`].
+    /// resources of resource providers go only to tasks that ask for them with [`Task::resource`] or
+    /// [`Task::revocable`].
     pub fn of(offer: &v1::Offer) -> Self {
         let (remaining, special) = offer.resources.iter().cloned().partition(is_plain);
         OfferCapacity { agent_id: offer.agent_id.clone(), remaining, special }
@@ -42,18 +43,23 @@ impl OfferCapacity {
                 wanted,
             )?);
         }
+        let mut revocable =
+            Vec::from_iter(special.extract_if(.., |resource| resource.revocable.is_some()));
         for (name, amount) in [
             ("cpus", demand.cpus),
             ("mem", demand.mem_mb),
             ("disk", demand.disk_mb),
             ("gpus", f64::from(demand.gpus)),
         ] {
-            take_scalar(&mut remaining, name, thousandths(amount), &mut taken)?;
+            let is_borrowed = task.is_revocable() && matches!(name, "cpus" | "mem");
+            let source = if is_borrowed { &mut revocable } else { &mut remaining };
+            take_scalar(source, name, thousandths(amount), &mut taken)?;
         }
         for port in task.fixed_ports().map(u64::from) {
             take_ports(&mut remaining, 1, &[(port, port)], &mut taken)?;
         }
         take_ports(&mut remaining, demand.ports, &UNNAMED_PORTS, &mut taken)?;
+        special.append(&mut revocable);
         (self.remaining, self.special) = (remaining, special);
         Some(task.on(self.agent_id.clone(), taken))
     }
@@ -262,6 +268,25 @@ mod tests {
 
     fn task(cpus: f64, mem: f64) -> Task {
         Task::command("t", "t").cpus(cpus).mem(mem).shell("true")
+    }
+
+    #[test]
+    fn only_revocable_tasks_and_pods_borrow() {
+        let lent = |name, value| v1::Resource {
+            revocable: Some(v1::resource::RevocableInfo {}),
+            ..scalar(name, value)
+        };
+        let mut capacity = OfferCapacity::of(&offer(vec![
+            lent("cpus", 2.5),
+            lent("mem", 99.0),
+            scalar("disk", 99.0),
+        ]));
+        let task = Task::command("t", "t").cpus(1.0).disk(5.0);
+        assert_eq!(capacity.fit(&task), None);
+        let placed = capacity.fit(&task.clone().revocable()).unwrap();
+        assert_eq!(placed.resources, [lent("cpus", 1.0), scalar("disk", 5.0)]);
+        assert!(capacity.fit_pod(&Pod::new("p").revocable().task(task.clone())).is_some());
+        assert_eq!(capacity.fit(&task.revocable()), None);
     }
 
     #[test]

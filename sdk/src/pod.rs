@@ -45,8 +45,16 @@ impl Pod {
 
     /// Adds a task. It must not have a network of its own.
     pub fn task(mut self, task: Task) -> Self {
-        self.tasks.push(task);
+        self.tasks.push(if self.request.is_revocable() { task.revocable() } else { task });
         self
+    }
+
+    /// Makes the pod and all its tasks [revocable](Task::revocable). The agent evicts a pod as a whole.
+    pub fn revocable(self) -> Self {
+        Pod {
+            request: self.request.revocable(),
+            tasks: self.tasks.into_iter().map(Task::revocable).collect(),
+        }
     }
 
     /// Megabytes of disk: the limit for the pod's sandbox, which holds the [shared volumes](crate::Volume::pod).

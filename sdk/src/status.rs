@@ -1,10 +1,16 @@
 //! Reading the status of a task.
 
+use crate::v1::task_status::Reason;
 use crate::v1::{TaskState, TaskStatus};
 
 /// Returns Mesos' name of a task state, or `TASK_UNKNOWN` if the number is not a known state.
 pub fn state_name(number: i32) -> &'static str {
     TaskState::try_from(number).unwrap_or(TaskState::TaskUnknown).as_str_name()
+}
+
+/// Returns whether the task had to make room for another task, because it was revocable or its role is preemptible.
+pub fn was_evicted(status: &TaskStatus) -> bool {
+    status.reason() == Reason::ContainerPreempted
 }
 
 /// The exit status of a task's process.

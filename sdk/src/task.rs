@@ -31,6 +31,7 @@ pub struct Task {
     id: String,
     name: String,
     demand: Demand,
+    is_revocable: bool,
     cpu_limit: Option<f64>,
     io_limits: IoLimits,
     command: v1::CommandInfo,
@@ -59,6 +60,7 @@ impl Task {
             id: id.into(),
             name: name.into(),
             demand: Demand::default(),
+            is_revocable: false,
             cpu_limit: None,
             io_limits: IoLimits::default(),
             command: v1::CommandInfo::default(),
@@ -112,6 +114,18 @@ impl Task {
     pub fn mem(mut self, mem_mb: f64) -> Self {
         self.demand.mem_mb = mem_mb;
         self
+    }
+
+    /// Borrows the task's CPUs and memory from the resources that an agent lends. The agent may
+    /// [evict](crate::was_evicted) the task at any time. The framework needs the capability `REVOCABLE_RESOURCES`.
+    pub fn revocable(mut self) -> Self {
+        self.is_revocable = true;
+        self
+    }
+
+    /// Returns whether the task borrows its CPUs and memory.
+    pub fn is_revocable(&self) -> bool {
+        self.is_revocable
     }
 
     /// Limits the task's block I/O. The master refuses less than 1 MiB or 10 operations per second.

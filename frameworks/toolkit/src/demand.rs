@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use mezzo_proto::v1::{self, offer_filters::ResourceQuantities};
 use mezzo_types::{DiskKind, Resource, ResourceName, Resources, Scalar};
 
 use crate::Constraint;
@@ -30,6 +31,8 @@ pub enum AcceptedResources {
     Any,
     Unreserved,
     Reserved,
+    /// Revocable CPUs and memory, and any other resources.
+    Revocable,
 }
 
 /// A port on the host.
@@ -79,10 +82,36 @@ pub struct Allocation {
     pub volumes: Vec<String>,
 }
 
+impl Demand {
+    /// Returns the amounts for `min_allocatable_resources`. Returns `None` if the instance needs particular resources,
+    /// because the master might then preempt tasks for an offer that does not fit.
+    pub fn min_offer(&self) -> Option<ResourceQuantities> {
+        let amounts = [
+            ("cpus", self.cpus),
+            ("mem", self.mem_mb),
+            ("disk", self.disk_mb),
+            ("gpus", self.gpus),
+        ];
+        let quantities =
+            BTreeMap::from_iter(amounts.into_iter().filter(|(_, amount)| !amount.is_zero()).map(
+                |(name, amount)| (name.to_owned(), v1::value::Scalar { value: amount.to_f64() }),
+            ));
+        let fits_anywhere = self.accepted == AcceptedResources::Any
+            && self.volumes.is_empty()
+            && self.ports.iter().all(|port| *port == PortDemand::Any);
+        (fits_anywhere && !quantities.is_empty()).then_some(ResourceQuantities { quantities })
+    }
+}
+
 impl AcceptedResources {
     pub(crate) fn includes(self, resource: &Resource) -> bool {
+        let is_borrowed = self == Self::Revocable
+            && [ResourceName::CPUS, ResourceName::MEM].contains(&resource.name);
+        if resource.revocable != is_borrowed {
+            return false;
+        }
         match self {
-            Self::Any => true,
+            Self::Any | Self::Revocable => true,
             Self::Unreserved => resource.reservations.is_empty(),
             Self::Reserved => !resource.reservations.is_empty(),
         }

@@ -19,8 +19,7 @@ pub(crate) struct Selection {
 
 impl Selection {
     pub(crate) fn new<'r>(usable: impl Iterator<Item = &'r Resource>) -> Self {
-        let mut candidates: Vec<_> =
-            usable.filter(|resource| !resource.revocable).cloned().collect();
+        let mut candidates: Vec<_> = usable.cloned().collect();
         candidates.sort_by_key(|resource| {
             (owner_of(resource).is_none(), resource.reservations.is_empty())
         });

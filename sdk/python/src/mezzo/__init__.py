@@ -31,10 +31,13 @@ from mezzo.state import Lease, Namespace
 from mezzo.tasks import (
     TERMINAL_STATES,
     is_terminal,
+    min_offer,
     persistent_volume,
     reserved,
+    revocable,
     scalar,
     state_name,
+    was_evicted,
 )
 
 __all__ = [
@@ -63,6 +66,7 @@ __all__ = [
     "container",
     "image_volume",
     "is_terminal",
+    "min_offer",
     "named_volume",
     "on_network",
     "path_volume",
@@ -72,7 +76,9 @@ __all__ = [
     "port_mapping",
     "ports",
     "reserved",
+    "revocable",
     "scalar",
     "state_name",
     "v1",
+    "was_evicted",
 ]

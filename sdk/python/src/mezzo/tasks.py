@@ -29,11 +29,36 @@ def state_name(state: int) -> str:
     return v1.TaskState.Name(state)
 
 
+def was_evicted(status: v1.TaskStatus) -> bool:
+    """Returns whether a revocable or preemptible task had to make room for another task."""
+    return status.reason == v1.TaskStatus.REASON_CONTAINER_PREEMPTED
+
+
+def min_offer(**amounts: float) -> v1.OfferFilters:
+    """Returns an entry for `FrameworkInfo.offer_filters` that asks for offers of this size.
+
+    A master with --preempt-after evicts preemptible tasks to make such an offer.
+    """
+    filters = v1.OfferFilters()
+    minimum = filters.min_allocatable_resources.quantities.add()
+    for name, amount in amounts.items():
+        minimum.quantities[name].value = amount
+    return filters
+
+
 def scalar(name: str, amount: float) -> v1.Resource:
     """Creates a scalar resource: cpus, gpus, or mem and disk in megabytes."""
     return v1.Resource(
         name=name, type=v1.Value.SCALAR, scalar=v1.Value.Scalar(value=amount)
     )
+
+
+def revocable(resource: v1.Resource) -> v1.Resource:
+    """Returns a copy of `cpus` or `mem` that is borrowed from the resources that an agent lends."""
+    copy = v1.Resource()
+    copy.CopyFrom(resource)
+    copy.revocable.SetInParent()
+    return copy
 
 
 def reserved(
