@@ -67,6 +67,10 @@ pub struct Flags {
     #[arg(help_heading = "Apps")]
     pub mesos_role: String,
 
+    /// Let waiting instances evict the tasks of preemptible roles. The masters need --preempt-after.
+    #[arg(long, help_heading = "Apps")]
+    pub preempt: bool,
+
     /// User of apps if neither the app nor its image names a user.
     #[arg(long, alias = "mesos_user", value_name = "USER", default_value = "root")]
     #[arg(help_heading = "Apps")]

@@ -136,7 +136,10 @@ impl<'a> Leader<'a> {
                 self.lease.write(batch).await?;
             }
             Effect::Call(call) => self.push_call(state, call),
-            Effect::Roles { roles, suppressed } => self.connection.push_roles(roles, suppressed),
+            Effect::Roles { roles, suppressed, offer_filters } => {
+                self.connection.set_offer_filters(offer_filters);
+                self.connection.push_roles(roles, suppressed);
+            }
             Effect::EndpointsChanged(id) => self.publish_endpoints(state, &id),
             Effect::Event(event) => {
                 state.node.metrics.count(&event);

@@ -12,6 +12,8 @@ pub struct Config {
     pub new_group_enforce_role: bool,
     /// The framework's principal, which reservations and volumes must name.
     pub principal: Option<String>,
+    /// Whether to tell the master the sizes of waiting instances, so that it can preempt tasks for them.
+    pub preempt: bool,
     /// Range from which service ports are assigned.
     pub service_ports: RangeInclusive<u16>,
     /// Maximum number of running deployments.
@@ -43,6 +45,7 @@ impl Default for Config {
             default_role: "*".to_owned(),
             new_group_enforce_role: false,
             principal: None,
+            preempt: false,
             service_ports: 10_000..=20_000,
             deployments_max: 100,
             versions_max: 50,

@@ -115,6 +115,9 @@ impl Context {
         if let Some(app) = self.changed_endpoints.pop_first() {
             return Some(Effect::EndpointsChanged(app));
         }
+        if let Some(update) = self.roles.poll_filters() {
+            return Some(update);
+        }
         if self.effects.is_empty() && self.subscribed {
             self.queue_due_calls();
         }

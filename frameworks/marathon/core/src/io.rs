@@ -1,5 +1,7 @@
 //! Inputs and effects of the scheduler.
 
+use std::collections::BTreeMap;
+
 use mezzo_marathon_model::{Definitions, PathId, Timestamp};
 use mezzo_proto::v1;
 use mezzo_types::{AgentId, FrameworkId, OfferId};
@@ -75,7 +77,11 @@ pub enum Effect {
     /// Sends a call, which lacks the framework id. The scheduler recovers from lost calls by itself.
     Call(v1::scheduler::Call),
     /// Sends UPDATE_FRAMEWORK.
-    Roles { roles: Vec<String>, suppressed: Vec<String> },
+    Roles {
+        roles: Vec<String>,
+        suppressed: Vec<String>,
+        offer_filters: BTreeMap<String, v1::OfferFilters>,
+    },
     /// Updates DNS and the router: the app's definition or its [ready](crate::Instance::is_ready) instances changed, or an
     /// instance changed its health, began to stop or ended.
     EndpointsChanged(PathId),

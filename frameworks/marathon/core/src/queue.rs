@@ -121,6 +121,11 @@ impl Queue {
         };
         if !new.is_delayed {
             cx.roles.add_waiter(&new.app.role);
+            let may_use_any_agent =
+                new.app.constraints.is_empty() && new.app.mezzo.instances.is_none();
+            if cx.config.preempt && may_use_any_agent {
+                cx.roles.set_size(&new.app.role, id, new.app.demand().min_offer());
+            }
             self.due.entry(new.app.role.clone()).or_default().insert((offers.since, id.clone()));
         }
         self.entries.insert(id.clone(), (new, offers));
@@ -132,6 +137,7 @@ impl Queue {
             && apps.remove(&(offers.since, id.clone()))
         {
             roles.remove_waiter(&need.app.role);
+            roles.set_size(&need.app.role, id, None);
             if apps.is_empty() {
                 self.due.remove(&need.app.role);
             }

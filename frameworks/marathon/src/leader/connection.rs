@@ -1,6 +1,6 @@
 //! The scheduler's subscription to the master.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -101,6 +101,11 @@ impl Connection {
             let _ = tokio::time::timeout(KILL_DELAY_MAX, requests).await;
             calls.queue(kill).await;
         });
+    }
+
+    /// Sets the filters that accompany the next roles.
+    pub(super) fn set_offer_filters(&mut self, filters: BTreeMap<String, v1::OfferFilters>) {
+        self.info.offer_filters = filters;
     }
 
     pub(super) fn push_roles(&mut self, roles: Vec<String>, suppressed: Vec<String>) {

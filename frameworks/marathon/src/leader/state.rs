@@ -40,6 +40,7 @@ impl State {
             default_role: flags.mesos_role.clone(),
             new_group_enforce_role: flags.new_group_enforce_role == "top",
             principal: node.principal.as_ref().map(ToString::to_string),
+            preempt: flags.preempt,
             service_ports: flags.local_port_min..=flags.local_port_max,
             deployments_max: flags.max_running_deployments,
             launch_timeout: flags.task_launch_timeout,
