@@ -11,6 +11,7 @@ use mezzo_sdk::v1::master::agents_verdict::Obstacle;
 use mezzo_sdk::v1::master::claim::Standing;
 use mezzo_sdk::v1::master::explain_request::Subject;
 use mezzo_sdk::v1::master::{AgentsVerdict, Claim, ConsumedQuota, ExplainResponse};
+use mezzo_types::is_same_or_subrole;
 use serde::Serialize;
 
 use self::policy::PolicyFields;
@@ -79,6 +80,10 @@ pub(crate) async fn explain(global: &Global, command: ExplainCommand) -> Result<
     let about_agent = matches!(subject, Subject::AgentId(_));
     let explanation = master.explain(subject).await?;
     output::print(global.output, &rows(&explanation, about_agent))?;
+    for (name, pool) in &explanation.revocable {
+        let borrowed = explanation.borrowed.get(name).copied().unwrap_or_default();
+        eprintln!("revocable {name}: {borrowed} of {pool} are lent or offered");
+    }
     if explanation.left_out > 0 {
         eprintln!(
             "{} more results are not shown; use `mezzo explain framework` to see a single framework",
@@ -101,19 +106,31 @@ struct ExplanationRow {
     /// Dominant share as in DRF: the fraction of the cluster's `dominant_resource` that the framework holds in this
     /// role, from 0 to 1.
     dominant_share: f64,
-    /// The role's quota, if set.
+    /// The quotas of the role and its ancestors, if any.
     quota: Option<String>,
     agents: u64,
     reason: String,
     example_agent_id: Option<String>,
     #[serde(flatten)]
     policy: PolicyFields,
+    /// Why the master has not yet evicted tasks for the framework; null if preemption does not apply.
+    preemption: Option<String>,
 }
 
 impl Row for ExplanationRow {
-    const HEADINGS: &'static [&'static str] =
-        &["FRAMEWORK", "ROLE", "RANK", "SHARE", "QUOTA", "AGENTS", "REASON", "EXAMPLE", "POLICY"];
-    const OPTIONAL_HEADINGS: &'static [&'static str] = &["POLICY"];
+    const HEADINGS: &'static [&'static str] = &[
+        "FRAMEWORK",
+        "ROLE",
+        "RANK",
+        "SHARE",
+        "QUOTA",
+        "AGENTS",
+        "REASON",
+        "EXAMPLE",
+        "POLICY",
+        "PREEMPTION",
+    ];
+    const OPTIONAL_HEADINGS: &'static [&'static str] = &["POLICY", "PREEMPTION"];
 
     fn cells(&self) -> Vec<String> {
         let or_none = |text: &Option<String>| text.clone().unwrap_or_else(|| "-".to_owned());
@@ -130,6 +147,7 @@ impl Row for ExplanationRow {
             self.reason.clone(),
             or_none(&self.example_agent_id),
             self.policy.cell(),
+            self.preemption.clone().unwrap_or_default(),
         ]
     }
 }
@@ -137,9 +155,7 @@ impl Row for ExplanationRow {
 fn rows(explanation: &ExplainResponse, about_agent: bool) -> Vec<ExplanationRow> {
     let mut rows = Vec::new();
     for claim in &explanation.claims {
-        let is_role_quota =
-            |quota: &&ConsumedQuota| claim.role.split('/').next() == Some(&quota.role);
-        let quota = explanation.quotas.iter().find(is_role_quota).map(format_quota);
+        let quota = format_quotas(&claim.role, &explanation.quotas);
         let row = |agents, reason, example_agent_id| ExplanationRow {
             framework: claim.framework_id.clone(),
             role: claim.role.clone(),
@@ -153,6 +169,7 @@ fn rows(explanation: &ExplainResponse, about_agent: bool) -> Vec<ExplanationRow>
             reason,
             example_agent_id,
             policy: PolicyFields::new(explanation, claim),
+            preemption: Some(claim.preemption.clone()).filter(|state| !state.is_empty()),
         };
         if claim.agents.is_empty() {
             rows.push(row(0, no_offers_reason(claim, explanation, about_agent), None));
@@ -207,6 +224,18 @@ fn reason(verdict: &AgentsVerdict) -> String {
     text.to_owned()
 }
 
+/// Formats the quotas that apply to `role`. If there are several, each starts with the name of its role.
+fn format_quotas(role: &str, quotas: &[ConsumedQuota]) -> Option<String> {
+    let named = |quota: &&ConsumedQuota| format!("{}: {}", quota.role, format_quota(quota));
+    match Vec::from_iter(quotas.iter().filter(|quota| is_same_or_subrole(role, &quota.role)))
+        .as_slice()
+    {
+        [] => None,
+        [quota] => Some(format_quota(quota)),
+        several => Some(Vec::from_iter(several.iter().map(named)).join("; ")),
+    }
+}
+
 /// Formats usage and quota per resource: `cpus 3, guaranteed 2, at most 4; …`.
 fn format_quota(quota: &ConsumedQuota) -> String {
     let mut parts = BTreeMap::<&String, String>::new();
@@ -217,7 +246,8 @@ fn format_quota(quota: &ConsumedQuota) -> String {
             part.push_str(&format!(", {word} {amount}"));
         }
     }
-    parts.into_values().collect::<Vec<_>>().join("; ")
+    let preemptible = quota.preemptible.then(|| "preemptible".to_owned());
+    parts.into_values().chain(preemptible).collect::<Vec<_>>().join("; ")
 }
 
 #[cfg(test)]
@@ -261,10 +291,10 @@ mod tests {
             cells,
             [
                 "F | eng/web | 3 | 12.5% of mem | cpus 3, at most 4 | 4 | declined by the \
-                 framework; will be offered again in 3.2 s | S1 | ",
-                "F | eng/web | 3 | 12.5% of mem | cpus 3, at most 4 | 1 | has GPUs, and the framework lacks the capability GPU_RESOURCES | S1 | ",
+                 framework; will be offered again in 3.2 s | S1 |  | ",
+                "F | eng/web | 3 | 12.5% of mem | cpus 3, at most 4 | 1 | has GPUs, and the framework lacks the capability GPU_RESOURCES | S1 |  | ",
                 "F | eng/web | - | nothing | cpus 3, at most 4 | 0 | the framework suppressed \
-                 offers; it must call REVIVE | - | ",
+                 offers; it must call REVIVE | - |  | ",
             ]
         );
     }

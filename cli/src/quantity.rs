@@ -64,6 +64,13 @@ pub(crate) fn scalar(resources: &[v1::Resource], name: &str) -> f64 {
     thousandths as f64 / 1000.0
 }
 
+/// Splits resources into the regular and the revocable resources.
+pub(crate) fn split_revocable(
+    resources: &[v1::Resource],
+) -> (Vec<v1::Resource>, Vec<v1::Resource>) {
+    resources.iter().cloned().partition(|resource| resource.revocable.is_none())
+}
+
 /// Number of ports.
 pub(crate) fn port_count(resources: &[v1::Resource]) -> u64 {
     let ports = resources.iter().filter(|resource| resource.name == "ports");

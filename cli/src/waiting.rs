@@ -84,7 +84,7 @@ fn unschedulable_reason(agents: &[Agent], demand: &Demand) -> String {
     ];
     let total = |agent: &Agent, name| match name {
         "ports" => quantity::port_count(&agent.total_resources) as f64,
-        name => quantity::scalar(&agent.total_resources, name),
+        name => quantity::scalar(&quantity::split_revocable(&agent.total_resources).0, name),
     };
     for (name, unit, amount) in wanted {
         let largest = active.iter().map(|agent| total(agent, name)).fold(0.0, f64::max);

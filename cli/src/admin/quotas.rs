@@ -21,14 +21,14 @@ pub(crate) enum QuotaCommand {
     Set(SetArguments),
     /// Remove the guarantees and limits of a role.
     Remove {
-        /// A top-level role.
+        /// A role, such as eng or eng/batch.
         role: String,
     },
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct SetArguments {
-    /// A top-level role; the quota covers all roles below it.
+    /// A role, such as eng or eng/batch; the quota covers all roles below it.
     role: String,
 
     /// Resources to keep available for the role, such as cpus:8;mem:4096.
@@ -39,6 +39,10 @@ pub(crate) struct SetArguments {
     #[arg(long, value_name = "AMOUNTS", default_value = "", value_parser = parse_amounts)]
     limit: Amounts,
 
+    /// Let a master with --preempt-after evict the role's tasks, as long as the role keeps its guarantee.
+    #[arg(long)]
+    preemptible: bool,
+
     /// Set the quota even if the role already exceeds the limit or the guarantees exceed the cluster.
     #[arg(long)]
     force: bool,
@@ -47,9 +51,12 @@ pub(crate) struct SetArguments {
 pub(crate) async fn quota(global: &Global, command: QuotaCommand) -> Result<(), Failure> {
     let (config, force) = match command {
         QuotaCommand::List => return list(global).await,
-        QuotaCommand::Set(SetArguments { role, guarantee, limit, force }) => {
+        QuotaCommand::Set(SetArguments { role, guarantee, limit, preemptible, force }) => {
             let (guarantees, limits) = (guarantee.scalars(), limit.scalars());
-            (QuotaConfig { role, guarantees, limits, preemptible: None }, force)
+            (
+                QuotaConfig { role, guarantees, limits, preemptible: preemptible.then_some(true) },
+                force,
+            )
         }
         // An empty configuration removes the quota.
         QuotaCommand::Remove { role } => (QuotaConfig { role, ..QuotaConfig::default() }, false),
@@ -69,6 +76,7 @@ async fn list(global: &Global) -> Result<(), Failure> {
         role: config.role.clone(),
         guarantees: amounts(&config.guarantees),
         limits: amounts(&config.limits),
+        preemptible: config.preemptible(),
     };
     output::print(global.output, &configs.iter().map(row).collect::<Vec<_>>())
 }
@@ -79,17 +87,20 @@ struct QuotaRow {
     role: String,
     guarantees: BTreeMap<String, f64>,
     limits: BTreeMap<String, f64>,
+    preemptible: bool,
 }
 
 impl Row for QuotaRow {
-    const HEADINGS: &'static [&'static str] = &["ROLE", "GUARANTEE", "LIMIT"];
+    const HEADINGS: &'static [&'static str] = &["ROLE", "GUARANTEE", "LIMIT", "PREEMPTIBLE"];
+    const OPTIONAL_HEADINGS: &'static [&'static str] = &["PREEMPTIBLE"];
 
     fn cells(&self) -> Vec<String> {
         let text = |amounts: &BTreeMap<String, f64>| match amounts.is_empty() {
             true => "-".to_owned(),
             false => amounts.iter().map(|(n, a)| format!("{n}:{a}")).collect::<Vec<_>>().join(";"),
         };
-        vec![self.role.clone(), text(&self.guarantees), text(&self.limits)]
+        let preemptible = if self.preemptible { "yes" } else { "" };
+        vec![self.role.clone(), text(&self.guarantees), text(&self.limits), preemptible.to_owned()]
     }
 }
 
@@ -143,7 +154,8 @@ mod tests {
             role: "eng".into(),
             guarantees: BTreeMap::new(),
             limits: BTreeMap::from([("cpus".into(), 8.0), ("mem".into(), 512.0)]),
+            preemptible: true,
         };
-        assert_eq!(row.cells(), ["eng", "-", "cpus:8;mem:512"]);
+        assert_eq!(row.cells(), ["eng", "-", "cpus:8;mem:512", "yes"]);
     }
 }

@@ -39,6 +39,11 @@ pub(crate) struct AgentRow {
     disk_mb_offered: f64,
     ports: String,
     ports_allocated: String,
+    /// The resources that the agent can lend. The amounts above exclude them.
+    cpus_revocable: f64,
+    cpus_revocable_allocated: f64,
+    mem_mb_revocable: f64,
+    mem_mb_revocable_allocated: f64,
 
     #[serde(skip)]
     age_seconds: Option<f64>,
@@ -64,9 +69,9 @@ impl AgentRow {
             .or(agent.registered_time.as_ref())
             .map(|time| seconds(*time));
         let since = agent.disconnected_time.map(seconds).or(registered);
-        let total = &agent.total_resources;
-        let allocated = &agent.allocated_resources;
-        let offered = &agent.offered_resources;
+        let (total, pool) = &quantity::split_revocable(&agent.total_resources);
+        let (allocated, lent) = &quantity::split_revocable(&agent.allocated_resources);
+        let (offered, _) = &quantity::split_revocable(&agent.offered_resources);
         AgentRow {
             state,
             since,
@@ -83,6 +88,10 @@ impl AgentRow {
             disk_mb_offered: quantity::scalar(offered, "disk"),
             ports: quantity::ports(total),
             ports_allocated: quantity::ports(allocated),
+            cpus_revocable: quantity::scalar(pool, "cpus"),
+            cpus_revocable_allocated: quantity::scalar(lent, "cpus"),
+            mem_mb_revocable: quantity::scalar(pool, "mem"),
+            mem_mb_revocable_allocated: quantity::scalar(lent, "mem"),
             age_seconds: since.map(|since| now - since),
             ..AgentRow::recovered(&agent.agent_info)
         }
@@ -108,6 +117,10 @@ impl AgentRow {
             disk_mb_offered: 0.0,
             ports: quantity::ports(&info.resources),
             ports_allocated: String::new(),
+            cpus_revocable: 0.0,
+            cpus_revocable_allocated: 0.0,
+            mem_mb_revocable: 0.0,
+            mem_mb_revocable_allocated: 0.0,
             age_seconds: None,
         }
     }
@@ -130,7 +143,8 @@ fn seconds(time: TimeInfo) -> f64 {
 
 impl Row for AgentRow {
     const HEADINGS: &'static [&'static str] =
-        &["AGENT", "HOST", "STATE", "SINCE", "CPUS", "MEM", "DISK", "PORTS"];
+        &["AGENT", "HOST", "STATE", "SINCE", "CPUS", "MEM", "DISK", "PORTS", "LENT"];
+    const OPTIONAL_HEADINGS: &'static [&'static str] = &["LENT"];
 
     fn cells(&self) -> Vec<String> {
         let usage = |used: f64, total: f64| format!("{} of {}", amount(used), amount(total));
@@ -143,6 +157,14 @@ impl Row for AgentRow {
             format!("{} MB", usage(self.mem_mb_allocated, self.mem_mb)),
             format!("{} MB", usage(self.disk_mb_allocated, self.disk_mb)),
             self.ports.clone(),
+            match self.cpus_revocable + self.mem_mb_revocable > 0.0 {
+                true => format!(
+                    "{} CPUs, {} MB",
+                    usage(self.cpus_revocable_allocated, self.cpus_revocable),
+                    usage(self.mem_mb_revocable_allocated, self.mem_mb_revocable)
+                ),
+                false => String::new(),
+            },
         ]
     }
 }

@@ -71,6 +71,16 @@ pub(crate) struct RunArguments {
     #[arg(long, default_value = "*")]
     pub(crate) role: String,
 
+    /// Borrow CPUs and memory from agents with --lend. They count against no quota, but the task can be evicted at any
+    /// time.
+    #[arg(long)]
+    pub(crate) revocable: bool,
+
+    /// Evict tasks of preemptible roles if the cluster is full. The master needs --preempt-after, and --role needs a
+    /// guarantee or a higher priority.
+    #[arg(long, conflicts_with_all = ["revocable", "agent", "constraint"])]
+    pub(crate) preempt: bool,
+
     /// Set an environment variable; may be repeated.
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = parse_variable)]
     pub(crate) env: Vec<(String, String)>,
@@ -194,6 +204,9 @@ impl RunArguments {
         }
         if self.cpus.is_none() {
             task = task.cpu_limit(f64::INFINITY);
+        }
+        if self.revocable {
+            task = task.revocable();
         }
         if let Some(disk) = self.disk {
             task = task.disk(disk);

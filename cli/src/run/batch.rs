@@ -4,10 +4,13 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
 use mezzo_sdk::Task;
-use mezzo_sdk::v1::{self, TaskStatus, task_status::Source};
+use mezzo_sdk::v1::{
+    self, TaskStatus,
+    task_status::{Reason, Source},
+};
 use mezzo_toolkit::{
-    AgentProfile, Constraint, Demand, OfferPool, Phase, Placement, PortDemand, Rejections,
-    Transition,
+    AcceptedResources, AgentProfile, Constraint, Demand, OfferPool, Phase, Placement, PortDemand,
+    Rejections, Transition,
 };
 use mezzo_types::Scalar;
 
@@ -137,7 +140,11 @@ impl Batch {
     pub(crate) fn update(&mut self, status: &TaskStatus) -> Option<(usize, Transition)> {
         let index = *self.by_id.get(&status.task_id.value)?;
         let entry = self.entries.get_mut(index).filter(|entry| entry.phase.is_active())?;
-        let transition = entry.phase.update(status);
+        let mut transition = entry.phase.update(status);
+        // The agent drops a revocable task if the lent resources were taken back after the offer.
+        if entry.task.is_revocable() && status.reason() == Reason::ResourcesUnknown {
+            (entry.phase, transition) = (Phase::Waiting, Transition::NeverRan);
+        }
         if let Some(agent) = entry.agent.as_ref().filter(|_| !entry.phase.is_active()) {
             self.placement.remove(agent);
         }
@@ -200,7 +207,18 @@ fn demand_of(task: &Task, role: &str) -> Demand {
         .map(|amount| Scalar::from_f64(amount).unwrap_or(Scalar::MAX));
     let any_ports = std::iter::repeat_n(PortDemand::Any, ports);
     let ports = task.fixed_ports().map(PortDemand::Fixed).chain(any_ports).collect();
-    Demand { role: role.to_owned(), cpus, mem_mb, disk_mb, gpus, ports, ..Demand::default() }
+    let accepted =
+        if task.is_revocable() { AcceptedResources::Revocable } else { AcceptedResources::Any };
+    Demand {
+        role: role.to_owned(),
+        accepted,
+        cpus,
+        mem_mb,
+        disk_mb,
+        gpus,
+        ports,
+        ..Demand::default()
+    }
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use mezzo_sdk::v1::task_status::Reason;
 use mezzo_sdk::v1::{TaskState, TaskStatus};
-use mezzo_sdk::{ProcessExit, Task, state_name};
+use mezzo_sdk::{ProcessExit, Task, state_name, was_evicted};
 
 /// Exit code of `mezzo run` for a task that failed without an exit code of its own.
 pub(crate) const FAILED: u8 = 1;
@@ -19,6 +19,7 @@ pub(crate) fn exit_code(status: &TaskStatus) -> u8 {
         // The process exited with 0, but the task failed for another reason. Do not report success.
         (TaskState::TaskFailed, Some(ProcessExit::Exited(0))) => FAILED,
         (TaskState::TaskKilled, Some(ProcessExit::Exited(0))) if unhealthy(status) => FAILED,
+        (_, Some(ProcessExit::Exited(0))) if was_evicted(status) => FAILED,
         (_, Some(exit)) => exit.shell_code(),
         (_, None) => FAILED,
     }
@@ -67,6 +68,7 @@ pub(crate) fn failure_message(task_id: &str, status: &TaskStatus) -> Option<Stri
         }
         TaskState::TaskKilled => "was killed".to_owned(),
         TaskState::TaskError => "was refused".to_owned(),
+        _ if was_evicted(status) => "had to make room".to_owned(),
         _ => format!("ended as {}", state_name(status.state)),
     };
     let mut text = format!("{task_id} {verb}");

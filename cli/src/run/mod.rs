@@ -82,6 +82,13 @@ pub(crate) async fn run(global: &Global, arguments: RunArguments) -> Result<u8, 
     if arguments.name.is_some() {
         check_names(global, &batch).await?;
     }
+    let framework = if arguments.revocable {
+        framework.capability(Capability::RevocableResources)
+    } else if arguments.preempt {
+        framework.min_offer(&arguments.role, batch.task(0).demand())
+    } else {
+        framework
+    };
     let scheduler = Scheduler::new(&global.master, framework.clone()).identity(global.identity()?);
     let (calls, events) = scheduler.start().await?;
     Runner::new(global, &arguments, framework, calls, events, interrupts, batch).run().await

@@ -169,7 +169,11 @@ impl<'r> Runner<'r> {
         };
         let mut text = self.batch.explain_wait();
         // Ignore the error: the user may be allowed to launch tasks but not to list agents.
-        if let Ok(master) = self.global.connect().await
+        if self.arguments.revocable {
+            text.push_str(
+                "\n  only agents with --lend have revocable resources; see LENT in `mezzo agents`",
+            );
+        } else if let Ok(master) = self.global.connect().await
             && let Ok(agents) = master.agents().await
         {
             text.push_str(&format!("\n  {}", waiting.reason(&agents.agents)));
@@ -181,7 +185,11 @@ impl<'r> Runner<'r> {
 
     /// Updates the framework's labels. They are only informational, so errors are ignored.
     async fn update_labels(&self, framework: Framework) {
-        let _ = self.calls.update_framework(framework, Vec::new(), None).await;
+        let _ = self.calls.update_framework(framework, self.suppressed_roles(), None).await;
+    }
+
+    fn suppressed_roles(&self) -> Vec<String> {
+        Vec::from_iter((!self.batch.is_waiting()).then(|| self.arguments.role.clone()))
     }
 
     /// Returns the resources of one task; all tasks of a run need the same.
@@ -234,6 +242,10 @@ impl<'r> Runner<'r> {
         let was_waiting = self.batch.is_waiting();
         let mut pools = Vec::from_iter(offers.iter().map(OfferPool::new));
         let launched = self.batch.place(&mut pools);
+        if self.arguments.preempt && !self.batch.is_waiting() {
+            // Withdraw the demand first, because the master preempts again as soon as its offer is used.
+            let _ = self.calls.suppress(Vec::new()).await;
+        }
         let mut unused = Vec::new();
         for (pool, tasks) in pools.into_iter().zip(launched) {
             if tasks.is_empty() {
@@ -320,6 +332,9 @@ impl<'r> Runner<'r> {
     async fn stop_tasks(&mut self, code: u8) {
         self.stop_code = Some(code);
         self.batch.abandon_waiting();
+        if self.arguments.preempt {
+            let _ = self.calls.suppress(Vec::new()).await;
+        }
         self.kill_all().await;
     }
 
@@ -373,7 +388,9 @@ impl<'r> Runner<'r> {
     /// have already ended.
     async fn detach(&mut self) -> Result<u8, Failure> {
         let unattended = self.framework.clone().unattended();
-        if let Err(error) = self.calls.update_framework(unattended, Vec::new(), None).await {
+        if let Err(error) =
+            self.calls.update_framework(unattended, self.suppressed_roles(), None).await
+        {
             warn(&format!(
                 "could not mark the framework for automatic removal; it will stay registered after its \
                  tasks end: {error}"
