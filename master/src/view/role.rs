@@ -14,6 +14,8 @@ use mezzo_legacy_json::is_multi_role;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct RoleUse {
     pub(super) allocated: Quantities,
+    /// The revocable part of `allocated`.
+    pub(super) borrowed: Quantities,
     pub(super) offered: Quantities,
     /// Reservations on registered agents.
     pub(super) reserved: Quantities,
@@ -72,6 +74,9 @@ impl Roles {
 
     pub(super) fn update_allocated(&mut self, resources: &Resources, direction: Direction) {
         self.sums.update_used(resources, direction);
+        for (role, amounts) in by_allocation(&resources.revocable()) {
+            self.change(&role, |usage| adjust(&mut usage.borrowed, &amounts, direction));
+        }
         for (role, amounts) in by_allocation(resources) {
             self.change(&role, |usage| adjust(&mut usage.allocated, &amounts, direction));
         }
@@ -123,6 +128,7 @@ impl Roles {
             for name in role_and_ancestors(role) {
                 let sum = by_role.entry(name.to_owned()).or_default();
                 sum.allocated.add_all(&usage.allocated);
+                sum.borrowed.add_all(&usage.borrowed);
                 sum.offered.add_all(&usage.offered);
                 sum.reserved.add_all(&usage.reserved);
                 sum.reserved_allocated.add_all(&usage.reserved_allocated);
@@ -143,11 +149,12 @@ impl RoleUse {
         held
     }
 
-    /// Returns the quota consumption: allocations plus unused reservations.
+    /// Returns the quota consumption: regular allocations plus unused reservations.
     pub(super) fn consumed(&self) -> Quantities {
         let mut consumed = self.reserved.clone();
         consumed.subtract_all(&self.reserved_allocated);
         consumed.add_all(&self.allocated);
+        consumed.subtract_all(&self.borrowed);
         consumed
     }
 }

@@ -97,9 +97,15 @@ impl<'a> Reader<'a> {
         self.cluster.agent(id).map_or_else(|| id.to_owned(), |agent| agent.info().hostname.clone())
     }
 
-    /// Returns the visible amounts among an agent's resources.
+    /// Returns the visible amounts among an agent's regular resources.
     fn quantities(&self, resources: &Resources) -> Quantities {
-        self.viewer.resources(resources).quantities()
+        let mut quantities = self.viewer.resources(resources).quantities();
+        quantities.subtract_all(&self.revocable(resources));
+        quantities
+    }
+
+    fn revocable(&self, resources: &Resources) -> Quantities {
+        self.viewer.resources(&resources.revocable()).quantities()
     }
 
     fn amounts(&self, resources: &Resources) -> Value {

@@ -109,6 +109,8 @@ function Details({ agent }: { agent: AgentDetail }) {
         <Fact label="Region">{agent.region}</Fact>
         <Fact label="Zone">{agent.zone}</Fact>
         <Fact label="Capacity">{formatAmounts(agent.total)}</Fact>
+        <Fact label="Can lend">{formatAmounts(agent.revocable)}</Fact>
+        <Fact label="Lent">{formatAmounts(agent.lent)}</Fact>
         <Fact label="Attributes">
           <Tags values={agent.attributes} />
         </Fact>

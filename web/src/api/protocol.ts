@@ -179,6 +179,8 @@ export interface TaskRow extends TaskRef {
 export interface TaskDetail extends TaskRow {
   /** Id of the task's pod. */
   pod: string | null;
+  /** The revocable part of `resources`. */
+  borrowed: Amounts;
   user: string;
   image: string | null;
   labels: Record<string, string>;
@@ -233,6 +235,9 @@ export interface AgentRow {
 }
 
 export interface AgentDetail extends AgentRow {
+  /** The resources that the agent can lend. `total` and `allocated` exclude them. */
+  revocable: Amounts;
+  lent: Amounts;
   registeredAt: number;
   roles: { role: string; reserved: Amounts; allocated: Amounts }[];
   frameworks: { frameworkId: string; name: string; tasks: number; allocated: Amounts }[];
@@ -272,6 +277,7 @@ export interface RoleRow {
   name: string;
   weight: number;
   guarantees: Amounts;
+  preemptible: boolean;
   limits: Amounts;
   allocated: Amounts;
   offered: Amounts;
@@ -407,6 +413,8 @@ export interface Claim {
   weight: number;
   dominant_resource?: string;
   dominant_share?: number;
+  /** Why the master has not yet evicted tasks for the framework. */
+  preemption?: string;
   held?: Amounts;
   agents?: {
     obstacle: Obstacle;

@@ -56,6 +56,7 @@ function ClaimAnswer({ claim, names }: { claim: Claim; names: Response["names"] 
         In the role <strong>{claim.role}</strong>, the framework {describeStanding(claim)}.
       </Notice>
       <Reasons reasons={reasons} />
+      {claim.preemption && <p className="muted">Preemption: {claim.preemption}.</p>}
     </div>
   );
 }

@@ -34,6 +34,8 @@ export function TaskExplanation({ task }: { task: TaskDetail }) {
 
 function NextStep({ task }: { task: TaskDetail }) {
   if (task.statuses.at(-1)?.outOfMemory) return "Give the task more memory.";
+  if (task.statuses.at(-1)?.reason === "REASON_CONTAINER_PREEMPTED")
+    return "To avoid eviction, use regular resources and a role that is not preemptible.";
   const agent = <Link href={agentPath(task.agentId)}>{task.hostname || "its agent"}</Link>;
   switch (task.state) {
     case "TASK_STAGING":

@@ -32,6 +32,7 @@ export function SetQuota({ role }: { role?: RoleRow }) {
           role: role?.name ?? form.get("role"),
           guarantees: amounts("guarantee"),
           limits: amounts("limit"),
+          preemptible: form.has("preemptible") || undefined,
         },
       ],
     });
@@ -60,6 +61,10 @@ export function SetQuota({ role }: { role?: RoleRow }) {
           <AmountField kind="limit" resource={name} amounts={role?.limits} />
         </div>
       ))}
+      <label className="row">
+        <input type="checkbox" name="preemptible" defaultChecked={role?.preemptible} /> Other roles
+        may evict its tasks (preemptible)
+      </label>
       <label className="row">
         <input type="checkbox" name="force" /> Ignore current use and cluster size (force)
       </label>

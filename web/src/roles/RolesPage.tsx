@@ -20,7 +20,7 @@ const COLUMNS: WindowColumn<RoleRow>[] = [
   },
   { ...usageColumn(CPUS), width: 110 },
   { ...usageColumn(MEMORY), width: 150 },
-  { title: "Guarantee", width: 170, cell: (role) => formatAmounts(role.guarantees) },
+  { title: "Guarantee", width: 170, cell: describeGuarantee },
   { title: "Weight", width: 64, align: "right", cell: (role) => role.weight },
   {
     title: "Change",
@@ -35,8 +35,12 @@ const COLUMNS: WindowColumn<RoleRow>[] = [
   },
 ];
 
+function describeGuarantee({ guarantees, preemptible }: RoleRow): string {
+  return [preemptible && "Preemptible", formatAmounts(guarantees)].filter(Boolean).join(" · ");
+}
+
 function canHaveQuota({ name }: RoleRow): boolean {
-  return name !== "*" && !name.includes("/");
+  return name !== "*";
 }
 
 function usageColumn({ name, label, format }: Resource): WindowColumn<RoleRow> {

@@ -94,6 +94,7 @@ function Details({ task }: { task: TaskDetail }) {
         <Fact label="Image">{task.image && <Copy text={task.image} />}</Fact>
         <Fact label="User">{task.user}</Fact>
         <Fact label="Requests">{formatAmounts(task.resources)}</Fact>
+        <Fact label="Borrowed">{formatAmounts(task.borrowed)}</Fact>
         <Fact label="Limits">{formatAmounts(task.limits)}</Fact>
         <Fact label="Started">{task.startedAt && <Time at={task.startedAt} />}</Fact>
         <Fact label="Ended">{task.endedAt && <Time at={task.endedAt} />}</Fact>

@@ -72,6 +72,8 @@ pub(super) fn detail(reader: &Reader<'_>, id: &str) -> Option<Value> {
     let agent = reader.cluster.agent(id)?;
     let mut detail = row(reader, &*agent);
     detail["registeredAt"] = agent.registered_at().into();
+    detail["revocable"] = amounts(&reader.revocable(agent.total()));
+    detail["lent"] = amounts(&reader.revocable(&agent.allocated()));
     detail["roles"] = by_role(reader, &*agent);
     detail["frameworks"] = by_framework(reader, id);
     Some(detail)

@@ -53,6 +53,7 @@ fn row(reader: &Reader<'_>, role: &Role, is_next: bool) -> Value {
         "weight": role.weight,
         "guarantees": guarantees,
         "limits": limits,
+        "preemptible": role.quota.preemptible(),
         "allocated": amounts(&role.allocated),
         "offered": amounts(&role.offered),
         "reserved": amounts(&role.reserved),

@@ -70,6 +70,7 @@ pub(super) fn detail(reader: &Reader<'_>, ids: &Ids) -> Option<Value> {
         return None;
     }
     let mut detail = row(reader, (&*framework, &*task));
+    detail["borrowed"] = amounts(&task.resources().revocable().quantities());
     detail["pod"] = task.pod().into();
     let task = task.decode();
     let labels = task.labels.iter().flat_map(|labels| &labels.labels);
