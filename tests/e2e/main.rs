@@ -13,6 +13,7 @@ mod exec;
 mod framework;
 mod images;
 mod languages;
+mod lending;
 mod nested;
 mod networks;
 mod package;

@@ -64,9 +64,9 @@ fn weights_and_quotas_survive_master_restart() {
     let error = stderr_of_failure(&cluster, &["quota", "set", "ops", "--guarantee", "cpus:63"]);
     assert!(error.contains("add up to cpus:65"), "{error}");
     let nested = json!({ "type": "UPDATE_QUOTA", "update_quota": {
-        "quota_configs": [{ "role": "eng/web" }] } });
+        "quota_configs": [{ "role": "eng/web", "guarantees": { "cpus": { "value": 3 } } }] } });
     let (code, message) = call(&cluster, &nested);
-    assert_eq!((code, message.contains("nested")), (400, true), "{message}");
+    assert_eq!((code, message.contains("sub-roles of 'eng'")), (400, true), "{message}");
 
     // Kill the master right after its responses, to check that it had already persisted the accepted changes.
     cluster.kill_master().expect("the master should be killed");
@@ -76,7 +76,8 @@ fn weights_and_quotas_survive_master_restart() {
         json!([{ "role": "eng", "weight": 2.5 }])
     );
     let quotas = json!([{
-        "role": "eng", "guarantees": { "cpus": 2.0 }, "limits": { "cpus": 4.0, "mem": 512.0 } }]);
+        "role": "eng", "preemptible": false,
+        "guarantees": { "cpus": 2.0 }, "limits": { "cpus": 4.0, "mem": 512.0 } }]);
     assert_eq!(mezzo_json(&cluster, &["quota", "list"]), quotas);
     let response = query(&cluster, "GET_QUOTA");
     assert_eq!(response["get_quota"]["status"]["configs"][0]["limits"]["mem"]["value"], 512.0);

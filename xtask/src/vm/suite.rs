@@ -61,6 +61,7 @@ const SELECTIONS: &[TestSelection] = &[
             "nested::lifecycle::nested_containers",
             "disks::io_limits::",
             "guards::",
+            "lending::cgroups::",
             "survival::",
             "lifecycle::cpu_limit",
             "lifecycle::killed_task",

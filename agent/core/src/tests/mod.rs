@@ -9,6 +9,7 @@ mod executors;
 mod history;
 mod images;
 mod kills;
+mod lending;
 mod lifecycle;
 mod links;
 mod operations;

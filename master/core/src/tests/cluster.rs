@@ -52,6 +52,8 @@ pub(crate) struct Cluster {
     term: u64,
 }
 
+pub(crate) const PREEMPT_AFTER: Duration = Duration::from_secs(2);
+
 const START: Now = Now { mono_ns: 1_000_000_000, unix_ns: 1_700_000_000_000_000_000 };
 
 pub(crate) fn config() -> Config {
@@ -77,7 +79,10 @@ pub(crate) fn resources(text: &str) -> Vec<v1::Resource> {
 }
 
 fn allocator() -> Box<HierarchicalAllocator> {
-    Box::new(HierarchicalAllocator::new(AllocatorConfig::default()))
+    Box::new(HierarchicalAllocator::new(AllocatorConfig {
+        preempt_after: Some(PREEMPT_AFTER),
+        ..AllocatorConfig::default()
+    }))
 }
 
 /// Formats a new leader's state as text, so that two masters can be compared. Omits timestamps that depend on when the
@@ -408,6 +413,7 @@ impl Cluster {
             ..v1::AgentInfo::default()
         });
         register.reports_ended_frameworks = true;
+        register.supports_preemption = true;
         self.send_from_agent(link, ToMaster::Register(Box::new(register)));
         let messages = self.take_messages(link);
         let Some(ToAgent::Registered(registered)) = messages.first() else {

@@ -119,3 +119,9 @@ fn rejects_unknown_commands_and_newer_formats() {
     let refusal = check_known(&batch(vec![format(newer)]), NEWEST_FORMAT);
     assert_eq!(refusal, Err(TooNew::Format { found: newer, known: NEWEST_FORMAT }));
 }
+
+/// Lets the cluster use all features of this release.
+pub(super) fn raise_format(cluster: &mut Cluster) {
+    run_command(cluster, add_master("m1:1", "new", NEWEST_FORMAT)).expect("the master should join");
+    assert_done(cluster, record_version(1, "new", NEWEST_FORMAT));
+}

@@ -36,7 +36,7 @@ pub(super) fn assert_refused(cluster: &mut Cluster, command: OperatorCommand, ex
     assert_eq!(cluster.log.len(), before, "rejected commands are not persisted");
 }
 
-fn in_role(role: &str) -> v1::FrameworkInfo {
+pub(super) fn in_role(role: &str) -> v1::FrameworkInfo {
     let info = framework_info(true);
     let mut capabilities = info.capabilities.clone();
     let multi = CapabilityType::MultiRole as i32;
@@ -48,7 +48,7 @@ fn weight(role: &str, weight: f64) -> v1::WeightInfo {
     v1::WeightInfo { role: Some(role.to_owned()), weight }
 }
 
-fn quota(role: &str, guarantee: f64, limit: f64) -> QuotaConfig {
+pub(super) fn quota(role: &str, guarantee: f64, limit: f64) -> QuotaConfig {
     let cpus = |value: f64| {
         let amounts = (value >= 0.0).then(|| ("cpus".to_owned(), v1::value::Scalar { value }));
         amounts.into_iter().collect()
@@ -62,9 +62,9 @@ fn quota(role: &str, guarantee: f64, limit: f64) -> QuotaConfig {
 }
 
 /// Placeholder amount that stands for no guarantee or no limit.
-const NONE: f64 = -1.0;
+pub(super) const NONE: f64 = -1.0;
 
-fn quotas(quotas: Vec<QuotaConfig>) -> OperatorCommand {
+pub(super) fn quotas(quotas: Vec<QuotaConfig>) -> OperatorCommand {
     OperatorCommand::UpdateQuotas { quotas, force: false }
 }
 
@@ -241,7 +241,12 @@ fn quotas_are_checked_against_consumption_and_capacity() {
     let (_, agent) = cluster.agent("cpus:8;mem:1024");
     let offers = cluster.take_offers(stream);
     cluster.launch(stream, &id, &[&offers[0]], vec![task("t", &agent, "cpus:2;mem:32")]);
-    assert_refused(&mut cluster, quotas(vec![quota("eng/web", NONE, 1.0)]), "nested");
+    super::formats::raise_format(&mut cluster);
+    assert_refused(
+        &mut cluster,
+        quotas(vec![quota("eng/web", NONE, 1.0)]),
+        "consumes cpus:2 already",
+    );
     assert_refused(&mut cluster, quotas(vec![quota("eng", 2.0, 1.0)]), "may not exceed its limit");
     assert_refused(&mut cluster, quotas(vec![quota("eng", NONE, 1.0)]), "consumes cpus:2 already");
     let two_quotas = vec![quota("ops", 5.0, NONE), quota("eng", 4.0, NONE)];
@@ -253,6 +258,22 @@ fn quotas_are_checked_against_consumption_and_capacity() {
         OperatorCommand::UpdateQuotas { quotas: vec![quota("eng", NONE, 1.0)], force: true },
     );
     assert_eq!(cluster.fail_over().master.quotas.by_role().len(), 2);
+}
+
+#[test]
+fn nested_guarantees_need_new_format_and_fit_into_ancestors() {
+    let mut cluster = Cluster::new();
+    cluster.agent("cpus:8;mem:1024");
+    let nested = || quotas(vec![quota("eng", 6.0, NONE), quota("eng/web/shop", 4.0, NONE)]);
+    assert!(matches!(run_command(&mut cluster, nested()), Err(Refusal::Conflict(_))));
+    super::formats::raise_format(&mut cluster);
+    assert_done(&mut cluster, nested());
+    let mut cluster = cluster.fail_over();
+    for change in [quota("eng/batch", 3.0, NONE), quota("eng", 3.0, NONE), quota("eng", NONE, 3.0)]
+    {
+        let forced = OperatorCommand::UpdateQuotas { quotas: vec![change], force: true };
+        assert_refused(&mut cluster, forced, "the sub-roles of 'eng' would be guaranteed");
+    }
 }
 
 #[test]

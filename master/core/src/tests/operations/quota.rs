@@ -4,7 +4,7 @@ use mezzo_proto::v1::quota::QuotaConfig;
 
 use super::*;
 use crate::OperatorCommand;
-use crate::tests::operator_commands::assert_done;
+use crate::tests::operator_commands::{NONE, assert_done, quota, quotas};
 
 const NO_QUOTA_UPDATES: &str =
     r#"{"update_quotas": [{"principals": {"type": "ANY"}, "roles": {"type": "NONE"}}]}"#;
@@ -146,4 +146,15 @@ fn rejects_reservation_that_takes_offered_guarantee_of_other_role() {
     let refusal =
         fixture.cluster.operate(&fixture.agent, reserve_cpu(&["db"])).expect_err("guaranteed");
     assert!(refusal.to_string().contains("guarantees of other roles"), "{refusal}");
+}
+
+#[test]
+fn reservation_leaves_room_for_guarantee_of_sibling() {
+    let mut fixture = fixture_with_limit(NO_QUOTA_UPDATES);
+    crate::tests::formats::raise_format(&mut fixture.cluster);
+    assert_done(&mut fixture.cluster, quotas(vec![quota("web/a", 1.0, NONE)]));
+    let mut reserves = |role| fixture.cluster.operate(&fixture.agent, reserve_cpu(&[role])).is_ok();
+    assert!(reserves("web/b"));
+    assert!(!reserves("web/b"));
+    assert!(reserves("web/a"));
 }

@@ -1,0 +1,107 @@
+//! The root cgroup of revocable containers, and agents that die while they change it.
+
+use std::fs;
+use std::path::PathBuf;
+
+use mezzo_tests::Cluster;
+
+use super::{mezzo, options, start_sleepers, wait_for_running, wait_for_text};
+use crate::images::succeeded;
+
+fn cluster_dying_at(point: &str) -> Cluster {
+    let mut options = options("", "--lend unallocated --eviction-grace 0secs");
+    options.environment.push(("MEZZO_FAULT_POINTS".to_owned(), format!("{point}=kill")));
+    let mut cluster = Cluster::start(options).expect("the cluster should start");
+    cluster.options().environment.clear();
+    cluster
+}
+
+/// Returns the path of a file of the revocable root, if a hierarchy has that file.
+fn root_file(cluster: &Cluster, name: &str) -> Option<PathBuf> {
+    let root = format!("{}-revocable", cluster.cgroup());
+    cluster
+        .cgroups()
+        .iter()
+        .map(|path| path.with_file_name(&root).join(name))
+        .find(|path| path.exists())
+}
+
+/// Gives borrowers a normal priority. Otherwise they hardly run while other tests keep all CPUs busy.
+pub(super) fn raise_priority(cluster: &Cluster) {
+    for (name, value) in [("cpu.idle", "0"), ("cpu.shares", "1024"), ("cpu.weight", "100")] {
+        if let Some(path) = root_file(cluster, name) {
+            fs::write(path, value).expect("the priority should change");
+        }
+    }
+}
+
+/// Returns the priority and the throttle of the revocable root.
+fn settings(cluster: &Cluster) -> [Option<String>; 5] {
+    ["cpu.idle", "cpu.shares", "cpu.weight", "cpu.max", "cgroup.freeze"]
+        .map(|name| fs::read_to_string(root_file(cluster, name)?).ok())
+}
+
+#[test]
+fn borrower_runs_in_idle_root_and_is_first_oom_victim() {
+    let cluster =
+        Cluster::start(options("", "--lend unallocated")).expect("the cluster should start");
+    let [idle, ..] = settings(&cluster);
+    assert!(idle.is_none_or(|idle| idle == "1\n"));
+    raise_priority(&cluster);
+    let output = mezzo(&cluster, "run --revocable -- cat /proc/self/oom_score_adj");
+    assert_eq!(output.trim(), "1000");
+    start_sleepers(&cluster, "--revocable");
+    let root = format!("{}-revocable/", cluster.cgroup());
+    let mut cgroups = cluster
+        .other_processes()
+        .into_iter()
+        .flat_map(|pid| fs::read_to_string(format!("/proc/{pid}/cgroup")));
+    assert!(cgroups.any(|cgroups| cgroups.contains(&root)));
+}
+
+#[test]
+fn restart_during_eviction_resets_priority_and_ends_borrower() {
+    let mut cluster = cluster_dying_at("agent.revocable.boosted");
+    let before = settings(&cluster);
+    start_sleepers(&cluster, "--name batch --revocable");
+    let mut web = cluster
+        .mezzo_in_background(&["run", "--cpus=4", "--", "true"])
+        .expect("mezzo should start");
+    cluster.wait_for_agent_exit().expect("the agent should die");
+    assert_ne!(settings(&cluster), before);
+
+    cluster.start_agent().expect("the agent should restart");
+    wait_for_text(&mut cluster, "explain task batch", "container preempted");
+    let reset = cluster.wait("the reset", |cluster| {
+        (settings(cluster) == before && cluster.container_cgroups().is_empty()).then_some(())
+    });
+    reset.expect("the root should be idle and empty");
+    web.wait().expect("mezzo should end");
+}
+
+#[test]
+fn restart_during_throttle_releases_borrowers() {
+    let mut cluster = cluster_dying_at("agent.revocable.throttled");
+    let before = settings(&cluster);
+    // A borrower that gets no CPU time on a busy host is not suspected.
+    raise_priority(&cluster);
+    mezzo(&cluster, "run --detach --name batch --revocable --cpus 0.1 -- md5sum /dev/zero");
+    // Two loops on one CPU delay each other.
+    let script = "until [ -e go ]; do sleep 1; done; cpu=$(cut -d' ' -f39 /proc/self/stat); for n in 1 2; do taskset -c $cpu md5sum /dev/zero & done; wait";
+    succeeded(
+        &cluster
+            .mezzo(&["run", "--detach", "--name=web", "--", "sh", "-c", script])
+            .expect("mezzo should run"),
+    );
+    // Start the loops only now, because `mezzo run` would wait forever for an agent that dies too early.
+    for sandbox in cluster.sandboxes() {
+        fs::write(sandbox.join("go"), "").expect("the file should be created");
+    }
+    cluster.wait_for_agent_exit().expect("the agent should die");
+    assert_ne!(settings(&cluster)[3..], before[3..]);
+
+    cluster.set_agent_flags(&["--lend=unallocated", "--qos-max-delay=0"]);
+    cluster.start_agent().expect("the agent should restart");
+    assert_eq!(settings(&cluster), before);
+    wait_for_running(&mut cluster, &["batch", "web"]);
+}
