@@ -5,11 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_types::{
-    AgentId, Attributes, Conversion, ConversionError, FrameworkId, Now, Principal, Quantities,
-    ResourceName, Resources, Scalar,
+    AgentId, Attributes, Conversion, ConversionError, FrameworkId, Now, OfferId, Principal,
+    Quantities, ResourceName, Resources, Scalar,
 };
 
-use crate::{ClusterUsage, Constraints, Explanation, Occupancy, Policy, Preemption, Subject};
+use crate::{
+    AgentRequest, ClusterUsage, Conflict, Constraints, Explanation, Occupancy, Policy, Preemption,
+    Subject,
+};
 
 /// Maximum duration of a decline filter; longer durations are clamped.
 pub const FILTER_DURATION_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
@@ -168,6 +171,40 @@ pub trait Allocator: Send {
     /// The returned resources carry their allocation role and count as allocated from now on. One call returns at most
     /// one allocation per (framework, role, agent).
     fn allocate(&mut self, now: Now) -> Vec<Allocation>;
+
+    /// Like [`Self::allocate`], but runs only the pending work for `agents`, and does not wait until that work is due.
+    fn allocate_agents(&mut self, now: Now, agents: &[&AgentId]) -> Vec<Allocation>;
+
+    /// Decides whether the framework may have specific resources without an offer, and allocates nothing. Each agent may
+    /// occur once. The rules of offers apply, except suppression, decline filters and minimum sizes.
+    ///
+    /// Returns the offers to rescind before [`Self::charge`]. The framework's own offers are used first, then free
+    /// resources, and then the offers of frameworks that the caller would still precede in the allocation order.
+    ///
+    /// # Errors
+    /// Returns every agent on which the request fails.
+    fn can_allocate(
+        &self,
+        framework: &FrameworkId,
+        role: &str,
+        requests: &[AgentRequest<'_>],
+    ) -> Result<Vec<OfferId>, Vec<(AgentId, Conflict)>>;
+
+    /// Returns the part of an agent's `resources` that the framework may use in any of its roles, regardless of quotas.
+    /// Returns `None` if the framework's capabilities or constraints exclude the agent.
+    fn usable(
+        &self,
+        framework: &FrameworkId,
+        agent: &AgentId,
+        resources: &Resources,
+    ) -> Option<Resources>;
+
+    /// Returns whether the agent is known and may be offered.
+    fn is_active(&self, agent: &AgentId) -> bool;
+
+    /// Returns the agents whose state, resources or offers may have changed since the previous call. The allocator tracks
+    /// changes only after a call with `keep_tracking`.
+    fn take_changed_agents(&mut self, keep_tracking: bool) -> BTreeSet<AgentId>;
 
     /// Returns when to call `allocate` next, in monotonic nanoseconds. A time in the past means immediately; `None`
     /// means not before the next event.

@@ -26,6 +26,7 @@ mod policy;
 mod preemption;
 mod preferences;
 mod quotas;
+mod requests;
 mod roles;
 mod scan_cache;
 #[cfg(test)]
@@ -68,6 +69,8 @@ pub struct HierarchicalAllocator {
     agents: Agents,
     agent_numbers: IdMap<AgentId, AgentIndex>,
     work_queue: WorkQueue,
+    /// The agents that changed since the master last asked; `None` while the master does not need them.
+    changed_agents: Option<BTreeSet<AgentId>>,
     offer_cache: OfferCache,
     hold_back: HoldBack,
     /// Set while a plugin's policy applies. The tree holds the policy itself.
@@ -120,6 +123,7 @@ impl HierarchicalAllocator {
             agents: Agents::default(),
             agent_numbers: IdMap::default(),
             work_queue: WorkQueue::default(),
+            changed_agents: None,
             offer_cache: OfferCache::default(),
             policy_period: None,
             due: None,
@@ -205,6 +209,9 @@ impl HierarchicalAllocator {
     /// minimum offer size changed.
     fn reindex(&mut self, number: AgentIndex) {
         let Some(agent) = self.agents.get_mut(number) else { return };
+        if let Some(changed) = &mut self.changed_agents {
+            changed.insert(agent.id.clone());
+        }
         let free = if agent.active { agent.free().open.clone() } else { Amounts::default() };
         if free != agent.counted_free {
             let before = std::mem::replace(&mut agent.counted_free, free);

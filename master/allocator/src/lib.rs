@@ -9,10 +9,12 @@
 //! - `constraints`: offer constraints on agent attributes.
 //! - `explain`: reasons why a framework is or is not offered resources.
 //! - `policy`: the weights and constraints of a plugin.
+//! - `request`: requests for specific resources, without an offer.
 //! - `hierarchical`: the built-in implementation, a role tree ordered by share, at random or by priority.
 //!   - `hierarchical::events`: handlers for the master's calls.
 //!   - `hierarchical::work_queue`: the work queue for passes.
 //!   - `hierarchical::pass`: one allocation pass.
+//!   - `hierarchical::requests`: decisions about requests without an offer.
 //!   - `hierarchical::roles`: the role tree, with siblings in allocation order.
 //!   - `hierarchical::amounts`: sums of scalars, and dominant shares.
 //!   - `hierarchical::agents`: total, allocated and free resources of each agent.
@@ -36,6 +38,7 @@ mod explain;
 mod hierarchical;
 mod policy;
 mod preemption;
+mod request;
 
 pub use allocator::{
     AgentOptions, Allocation, Allocator, AllocatorConfig, Capabilities, FILTER_DURATION_MAX,
@@ -46,3 +49,4 @@ pub use explain::{AgentGroup, Claim, ClaimStanding, Explanation, Obstacle, Quota
 pub use hierarchical::HierarchicalAllocator;
 pub use policy::{ClusterUsage, Policy, PolicyError, PolicyPeriod};
 pub use preemption::{Entitlement, Occupancy, Occupant, OccupantId, Preemption, PreemptionState};
+pub use request::{AgentRequest, Conflict, OutstandingOffer};

@@ -1,15 +1,18 @@
 //! Measures the timing of allocation runs. A wrapper does this, because the allocator does no I/O and so reads no
 //! clock.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use mezzo_master_allocator::{
-    AgentOptions, Allocation, Allocator, ClusterUsage, Explanation, FrameworkOptions,
-    HierarchicalAllocator, Occupancy, Policy, Preemption, Quota, Subject, Violation,
+    AgentOptions, AgentRequest, Allocation, Allocator, ClusterUsage, Conflict, Explanation,
+    FrameworkOptions, HierarchicalAllocator, Occupancy, Policy, Preemption, Quota, Subject,
+    Violation,
 };
 use mezzo_telemetry::{Counter, Metrics, Timer};
-use mezzo_types::{AgentId, Conversion, ConversionError, FrameworkId, Now, Quantities, Resources};
+use mezzo_types::{
+    AgentId, Conversion, ConversionError, FrameworkId, Now, OfferId, Quantities, Resources,
+};
 
 /// Allocator wrapper that measures how long each allocation run takes, and how long after its due time the run starts.
 pub(crate) struct TimedAllocator {
@@ -185,6 +188,36 @@ impl Allocator for TimedAllocator {
 
     fn offer_ended(&mut self, now: Now, agent: &AgentId, resources: &Resources) {
         self.inner.offer_ended(now, agent, resources);
+    }
+
+    fn allocate_agents(&mut self, now: Now, agents: &[&AgentId]) -> Vec<Allocation> {
+        self.inner.allocate_agents(now, agents)
+    }
+
+    fn can_allocate(
+        &self,
+        framework: &FrameworkId,
+        role: &str,
+        requests: &[AgentRequest<'_>],
+    ) -> Result<Vec<OfferId>, Vec<(AgentId, Conflict)>> {
+        self.inner.can_allocate(framework, role, requests)
+    }
+
+    fn usable(
+        &self,
+        framework: &FrameworkId,
+        agent: &AgentId,
+        resources: &Resources,
+    ) -> Option<Resources> {
+        self.inner.usable(framework, agent, resources)
+    }
+
+    fn is_active(&self, agent: &AgentId) -> bool {
+        self.inner.is_active(agent)
+    }
+
+    fn take_changed_agents(&mut self, keep_tracking: bool) -> BTreeSet<AgentId> {
+        self.inner.take_changed_agents(keep_tracking)
     }
 
     fn poll_timeout(&self) -> Option<u64> {

@@ -1,11 +1,11 @@
 //! The `Allocator` implementation: each event updates the state and the work queue.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use mezzo_types::deliberate_bug::{Bug, is_on};
 use mezzo_types::{
-    AgentId, Conversion, ConversionError, FrameworkId, Now, Quantities, Resources,
+    AgentId, Conversion, ConversionError, FrameworkId, Now, OfferId, Quantities, Resources,
     is_same_or_subrole,
 };
 
@@ -13,8 +13,9 @@ use super::HierarchicalAllocator;
 use super::amounts::{Amounts, Weight};
 use super::quotas::{open_amounts, reserved_below};
 use crate::{
-    AgentOptions, Allocation, Allocator, ClusterUsage, Explanation, FILTER_DURATION_MAX,
-    FrameworkOptions, Occupancy, Policy, Preemption, Quota, Subject, Violation,
+    AgentOptions, AgentRequest, Allocation, Allocator, ClusterUsage, Conflict, Explanation,
+    FILTER_DURATION_MAX, FrameworkOptions, Occupancy, Policy, Preemption, Quota, Subject,
+    Violation,
 };
 
 impl Allocator for HierarchicalAllocator {
@@ -291,6 +292,10 @@ impl Allocator for HierarchicalAllocator {
         {
             self.demands.offer_ended(now, *number, resources);
         }
+
+        if let Some(changed) = &mut self.changed_agents {
+            changed.insert(agent.clone());
+        }
         self.unmark_shared_offered(now, agent, resources);
     }
 
@@ -306,6 +311,38 @@ impl Allocator for HierarchicalAllocator {
 
     fn poll_preemption(&self) -> Option<u64> {
         self.next_preemption_due()
+    }
+
+    fn allocate_agents(&mut self, now: Now, agents: &[&AgentId]) -> Vec<Allocation> {
+        self.partial_pass(now, agents)
+    }
+
+    fn can_allocate(
+        &self,
+        framework: &FrameworkId,
+        role: &str,
+        requests: &[AgentRequest<'_>],
+    ) -> Result<Vec<OfferId>, Vec<(AgentId, Conflict)>> {
+        self.try_requests(framework, role, requests)
+    }
+
+    fn usable(
+        &self,
+        framework: &FrameworkId,
+        agent: &AgentId,
+        resources: &Resources,
+    ) -> Option<Resources> {
+        self.usable_part(framework, agent, resources)
+    }
+
+    fn is_active(&self, agent: &AgentId) -> bool {
+        let agent = self.agent_numbers.get(agent).and_then(|number| self.agents.get(*number));
+        agent.is_some_and(|agent| agent.active)
+    }
+
+    fn take_changed_agents(&mut self, keep_tracking: bool) -> BTreeSet<AgentId> {
+        std::mem::replace(&mut self.changed_agents, keep_tracking.then(BTreeSet::new))
+            .unwrap_or_default()
     }
 
     fn poll_timeout(&self) -> Option<u64> {

@@ -4,7 +4,7 @@
 use std::ops::ControlFlow;
 
 use mezzo_types::deliberate_bug::{Bug, is_on};
-use mezzo_types::{Now, Resources};
+use mezzo_types::{AgentId, Now, Resources};
 use smallvec::SmallVec;
 
 use super::HierarchicalAllocator;
@@ -57,30 +57,7 @@ impl HierarchicalAllocator {
         let mut checks = 0;
         while offers.len() < OFFERS_MAX && checks < CHECKS_MAX {
             let Some(item) = self.work_queue.next() else { break };
-            let (number, mut subtrees) = match item {
-                Item::AllClients(number) => (number, vec![]),
-                Item::Subtrees(number, clients) => (number, clients),
-            };
-            while let Some(pick) = self.pick(now, number, &mut subtrees, &mut checks) {
-                self.end_hold_back(pick.client);
-                let client = pick.client;
-                if let Some(offer) = self.grant(number, pick) {
-                    self.demands.offered(now, client, number, &offer.resources);
-                    self.hold_back.end_preemption(number);
-                    offers.push(offer);
-                }
-                // The offer reduced the agent's free resources. Recompute whether enough is left for another offer.
-                self.reindex(number);
-                if self.quotas.has_priority_changes() {
-                    self.apply_quota_changes();
-                }
-                // One agent can yield many offers, for example one per role that has a reservation on it. If this pass
-                // has reached `CHECKS_MAX`, requeue the agent, so that the next pass makes the rest.
-                if checks >= CHECKS_MAX {
-                    self.work_queue.add(number);
-                    break;
-                }
-            }
+            self.offer_agent(now, item, &mut offers, &mut checks);
         }
         self.quotas.reset_recheck_limit();
         self.due = None;
@@ -92,6 +69,56 @@ impl HierarchicalAllocator {
         }
         self.recheck_quotas(now);
         offers
+    }
+
+    /// Runs the queued work for `agents` ahead of the next pass.
+    pub(super) fn partial_pass(&mut self, now: Now, agents: &[&AgentId]) -> Vec<Allocation> {
+        self.tree.refresh();
+        self.apply_quota_changes();
+        let (mut offers, mut checks) = (Vec::new(), 0);
+        for agent in agents {
+            if checks < CHECKS_MAX
+                && let Some(number) = self.agent_numbers.get(*agent)
+                && let Some(item) = self.work_queue.take(*number)
+            {
+                self.offer_agent(now, item, &mut offers, &mut checks);
+            }
+        }
+        self.recheck_quotas(now);
+        offers
+    }
+
+    fn offer_agent(
+        &mut self,
+        now: Now,
+        item: Item,
+        offers: &mut Vec<Allocation>,
+        checks: &mut usize,
+    ) {
+        let (number, mut subtrees) = match item {
+            Item::AllClients(number) => (number, vec![]),
+            Item::Subtrees(number, clients) => (number, clients),
+        };
+        while let Some(pick) = self.pick(now, number, &mut subtrees, checks) {
+            self.end_hold_back(pick.client);
+            let client = pick.client;
+            if let Some(offer) = self.grant(number, pick) {
+                self.demands.offered(now, client, number, &offer.resources);
+                self.hold_back.end_preemption(number);
+                offers.push(offer);
+            }
+            // The offer reduced the agent's free resources. Recompute whether enough is left for another offer.
+            self.reindex(number);
+            if self.quotas.has_priority_changes() {
+                self.apply_quota_changes();
+            }
+            // One agent can yield many offers, for example one per role that has a reservation on it. If this pass
+            // has reached `CHECKS_MAX`, requeue the agent, so that the next pass makes the rest.
+            if *checks >= CHECKS_MAX {
+                self.work_queue.add(number);
+                break;
+            }
+        }
     }
 
     /// Chooses the client (a framework in a role) that is offered the agent's resources: the first client in the
@@ -249,11 +276,8 @@ impl HierarchicalAllocator {
         eligible: &EligibleResources,
         filter_cache: &mut FilterCache,
     ) -> Option<Obstacle> {
-        if agent.has_gpus() && self.config.filter_gpu_resources && !preferences.capabilities.gpu {
-            return Some(Obstacle::Gpus);
-        }
-        if agent.options.remote_region && !preferences.capabilities.region_aware {
-            return Some(Obstacle::Region);
+        if let Some(obstacle) = self.missing_capability(agent, preferences) {
+            return Some(obstacle);
         }
         let (resources, amounts) = match &eligible.part {
             Some((resources, amounts)) => (resources, amounts),
@@ -276,6 +300,21 @@ impl HierarchicalAllocator {
         }
         let until_ns = self.offer_filters.blocks(client, number, resources, filter_cache)?;
         Some(Obstacle::Refused { until_ns })
+    }
+
+    /// Returns the capability that a framework lacks to use the agent at all.
+    pub(super) fn missing_capability(
+        &self,
+        agent: &Agent,
+        preferences: &Preferences,
+    ) -> Option<Obstacle> {
+        if agent.has_gpus() && self.config.filter_gpu_resources && !preferences.capabilities.gpu {
+            return Some(Obstacle::Gpus);
+        }
+        if agent.options.remote_region && !preferences.capabilities.region_aware {
+            return Some(Obstacle::Region);
+        }
+        None
     }
 
     fn grant(&mut self, number: AgentIndex, pick: Pick) -> Option<Allocation> {

@@ -15,6 +15,7 @@
 mod check;
 mod order;
 mod siblings;
+mod trial;
 mod weights;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,6 +27,7 @@ use slab::Slab;
 
 use self::order::Rank;
 use self::siblings::Siblings;
+pub(super) use self::trial::TrialOrder;
 use super::amounts::{Amounts, Cluster, Weight};
 use super::preferences::Preferences;
 use super::quotas::QuotaPriority;

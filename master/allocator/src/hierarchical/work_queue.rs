@@ -148,6 +148,16 @@ impl WorkQueue {
         Some(Item::Subtrees(next, nodes))
     }
 
+    /// Takes the work for one agent out of turn.
+    pub(super) fn take(&mut self, agent: AgentIndex) -> Option<Item> {
+        let mut nodes = self.per_client.remove(&agent).unwrap_or_default();
+        if self.changed.remove(agent) {
+            return Some(Item::AllClients(agent));
+        }
+        nodes.extend(self.rounds.iter().map(|(node, _)| *node));
+        (!nodes.is_empty()).then_some(Item::Subtrees(agent, nodes))
+    }
+
     /// Cancels the scan of all agents that `start_round` began for the role `node`. Called when the role has reached
     /// its quota limit.
     pub(super) fn end_round(&mut self, node: NodeId) {

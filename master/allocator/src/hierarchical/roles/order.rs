@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use smallvec::SmallVec;
 
-use super::super::amounts::Weight;
+use super::super::amounts::{Amounts, Weight};
 use super::super::quotas::QuotaPriority;
 use super::{Client, Kind, Node, NodeId, ROOT, RoleTree};
 use crate::Sorter;
@@ -155,7 +155,7 @@ impl RoleTree {
         }
     }
 
-    fn sorter(&self, node: &Node) -> Sorter {
+    pub(super) fn sorter(&self, node: &Node) -> Sorter {
         match node.kind {
             Kind::Client(_) => self.framework_sorter,
             Kind::Role { .. } | Kind::Own => self.role_sorter,
@@ -163,14 +163,24 @@ impl RoleTree {
     }
 
     pub(super) fn rank(&self, node: &Node) -> Rank {
-        let (priority, share) = match self.sorter(node) {
-            Sorter::Fair => (1, self.cluster.share(&node.held, node.weight)),
+        self.rank_by(node, &node.held, self.sorter(node), node.quota_priority)
+    }
+
+    pub(super) fn rank_by(
+        &self,
+        node: &Node,
+        held: &Amounts,
+        sorter: Sorter,
+        quota_priority: QuotaPriority,
+    ) -> Rank {
+        let (priority, share) = match sorter {
+            Sorter::Fair => (1, self.cluster.share(held, node.weight)),
             Sorter::Random => (1, node.turn),
             Sorter::Priority => {
-                (u64::MAX - node.weight.to_order(), self.cluster.share(&node.held, Weight::ONE))
+                (u64::MAX - node.weight.to_order(), self.cluster.share(held, Weight::ONE))
             }
         };
-        let priority = match node.quota_priority {
+        let priority = match quota_priority {
             QuotaPriority::GuaranteeUnmet => 0,
             QuotaPriority::Normal => priority,
             QuotaPriority::Full => u64::MAX,
