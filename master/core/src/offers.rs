@@ -2,6 +2,7 @@
 
 mod accept;
 mod inverse;
+mod launch;
 mod table;
 
 use std::collections::BTreeMap;

@@ -126,17 +126,9 @@ impl Master {
             return None;
         }
         let resources = reported_resources(&info.resources, &context.reportable, &role);
-        let placement = Placement {
-            framework_id: framework_id.to_string(),
-            task_id: id.to_string(),
-            agent_id: agent.to_string(),
-            role: role.clone(),
-            resources: resources.to_proto(),
-            launch_term: 0,
-            launch_sequence: 0,
-        };
         let launch = LaunchPosition::default();
         let mut task = Task::new(key.clone(), agent.clone(), role, resources, launch);
+        let placement = task.placement();
         task.describe(&info);
         task.executor = executor;
         task.state = state;

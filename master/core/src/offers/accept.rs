@@ -6,11 +6,9 @@
 //! | `offers` | validation of the offers, and errors for invalid offers |
 //! | `work` | the limit on operations and tasks for agents with many reservations |
 //! | `transaction` | applying operations in order, then committing and sending the results |
-//! | `launch` | LAUNCH |
-//! | `executor` | LAUNCH of tasks for an executor, and LAUNCH_GROUP |
+//! | `launch` | LAUNCH and LAUNCH_GROUP |
 //! | `operation` | RESERVE, CREATE and the other operations on resources |
 
-mod executor;
 mod launch;
 mod offers;
 mod operation;
@@ -85,10 +83,7 @@ impl Master {
             remaining += &offer.resources;
         }
         let (agent, role) = (first.agent.clone(), first.role.clone());
-        let info_bytes =
-            self.frameworks.get(framework).map_or(0, |framework| framework.info_bytes());
-        let mut transaction =
-            AcceptTransaction::new(framework.clone(), info_bytes, agent, role, remaining);
+        let mut transaction = AcceptTransaction::new(framework.clone(), agent, role, remaining);
         self.apply_operations(now, &mut transaction, accept.operations, task_infos);
         let rest = self.commit_transaction(transaction);
         // The decline filter does not apply to resources that the operations created, such as a new reservation,

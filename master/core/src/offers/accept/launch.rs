@@ -1,96 +1,111 @@
-//! LAUNCH: validates tasks, takes their resources from the offers and records the tasks on their agent.
+//! LAUNCH and LAUNCH_GROUP: records valid tasks on their agent, and reports invalid tasks.
 
-use bytes::Bytes;
-use mezzo_proto::internal::v1::{RunTask, master_to_agent};
-use mezzo_proto::storage::v1::Placement;
+use mezzo_proto::internal::v1::{RunTask, RunTaskGroup, master_to_agent};
 use mezzo_proto::v1;
 use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::offer::operation::Type as OperationType;
 use mezzo_proto::v1::task_status::Reason;
-use mezzo_types::{AgentId, FrameworkId, Now, Position, TaskId};
-use prost::Message;
+use mezzo_types::{AgentId, ExecutorId, FrameworkId, Now, Position, TaskId};
 
 use super::transaction::AcceptTransaction;
 use crate::effect::ViewChange;
+use crate::frameworks::Framework;
 use crate::master::Master;
-use crate::tasks::{Task, from_master};
-use crate::validation;
+use crate::offers::launch::{Launch, LaunchChecker, LaunchError, ValidLaunch};
+use crate::tasks::{Executor, Task, from_master};
 
 impl Master {
-    /// Validates and launches one task, taking its resources from the offers.
-    pub(super) fn launch(
-        &mut self,
-        now: Now,
-        transaction: &mut AcceptTransaction,
-        task: v1::TaskInfo,
-        bytes: Option<Bytes>,
-    ) {
+    pub(super) fn launch_checker<'a>(
+        &'a self,
+        framework: &'a Framework,
+        role: &'a str,
+    ) -> LaunchChecker<'a> {
+        let Self { acls, agents, frameworks, config, .. } = self;
+        LaunchChecker {
+            acls,
+            agents,
+            frameworks,
+            framework,
+            role,
+            root_submissions: config.root_submissions,
+        }
+    }
+
+    /// Checks and records one launch of an ACCEPT.
+    pub(super) fn launch(&mut self, now: Now, transaction: &mut AcceptTransaction, launch: Launch) {
         let Some(framework) = self.frameworks.get(&transaction.framework) else { return };
-        let Some(agent) = self.agents.get(&transaction.agent) else { return };
-        if let Err(denied) = framework.may_run(&self.acls, &task, None, agent.total()) {
-            let (reason, message) = (Reason::TaskUnauthorized, denied.to_string());
+        let available = transaction.available();
+        let checker = self.launch_checker(framework, &transaction.role);
+        let error =
+            match checker.check(&launch, &transaction.agent, &available, &mut transaction.launches)
+            {
+                Ok(required) => {
+                    return self.record_launch(transaction, ValidLaunch { launch, required });
+                }
+                Err(error) => error,
+            };
+        let (reason, message) = match (&error, launch.group_executor.is_some()) {
+            (LaunchError::Denied(_), false) => (Reason::TaskUnauthorized, error.to_string()),
+            (LaunchError::Denied(_), true) => (Reason::TaskGroupUnauthorized, error.to_string()),
+            (_, false) => (Reason::TaskInvalid, error.to_string()),
+            (_, true) => (Reason::TaskGroupInvalid, format!("Task group is invalid: {error}")),
+        };
+        for task in &launch.tasks {
             let (framework, agent) = (&transaction.framework, &transaction.agent);
-            return self.task_error(now, framework, &task.task_id, agent, reason, &message);
+            self.task_error(now, framework, &task.task_id, agent, reason, &message);
         }
-        if let (Some(executor), None) = (&task.executor, &task.command) {
-            let executor = executor.clone();
-            return self.launch_in_executor(now, transaction, task, executor, bytes);
+    }
+
+    /// Records the tasks and their executor, and adds their placements and the agent's message to the transaction.
+    pub(super) fn record_launch(
+        &mut self,
+        transaction: &mut AcceptTransaction,
+        valid: ValidLaunch,
+    ) {
+        let Some(position) = self.next_launch_position(&transaction.agent) else { return };
+        let (framework, agent, role) =
+            (transaction.framework.clone(), transaction.agent.clone(), transaction.role.clone());
+        if let Some((info, resources)) = valid.new_executor() {
+            self.take(transaction, resources);
+            let executor =
+                Executor { info: info.clone(), role: role.clone(), resources: resources.clone() };
+            self.add_executor(&agent, (framework.clone(), (&info.executor_id).into()), executor);
         }
-        let id = TaskId::from(&task.task_id);
-        let context = validation::Context {
-            agent: &transaction.agent,
-            role: &transaction.role,
-            remaining: &transaction.available(),
-            framework_user: &framework.info().user,
-            root_submissions: self.config.root_submissions,
-            id_taken: framework.tasks().contains(&id),
+        let ValidLaunch { mut launch, required } = valid;
+        let mut task_infos = launch.encode();
+        for (info, resources) in launch.tasks.iter().zip(required.tasks) {
+            self.take(transaction, &resources);
+            let key = (framework.clone(), TaskId::from(&info.task_id));
+            self.agents.insert_task(&agent, key.clone());
+            let mut task = Task::new(key, agent.clone(), role.clone(), resources, position);
+            task.describe(info);
+            task.executor =
+                launch.executor().map(|executor| ExecutorId::from(&executor.executor_id));
+            task.count(&mut self.statistics);
+            transaction.placements.push(task.placement());
+            self.output.view(ViewChange::Task(task.to_view(Some(info))));
+            self.frameworks.insert_task(task);
+        }
+        let framework_info =
+            self.frameworks.get(&framework).map(|framework| framework.info().clone());
+        let (position, launch_executor) = (Some(position.into()), required.executor.is_some());
+        let (kind, message) = if let Some(executor) = launch.group_executor {
+            let run = RunTaskGroup {
+                position,
+                framework_info,
+                executor_info: Some(*executor),
+                task_infos,
+                launch_executor,
+                role,
+            };
+            (OperationType::LaunchGroup, master_to_agent::Message::RunTaskGroup(Box::new(run)))
+        } else {
+            let task_info = task_infos.pop().unwrap_or_default();
+            let run = RunTask { position, framework_info, task_info, launch_executor, role };
+            (OperationType::Launch, master_to_agent::Message::RunTask(Box::new(run)))
         };
-        let length = bytes.as_ref().map_or_else(|| task.encoded_len(), Bytes::len);
-        let checked = transaction.measure([(&task, length)]);
-        let checked = checked.and_then(|total| {
-            let required = validation::task_info(&task, &context)?;
-            self.frameworks.check_task_budget(&transaction.framework, [&task], None)?;
-            Ok((total, required))
-        });
-        let (task_bytes, required) = match checked {
-            Ok(checked) => checked,
-            Err(message) => {
-                let reason = Reason::TaskInvalid;
-                let (framework, agent) = (&transaction.framework, &transaction.agent);
-                self.task_error(now, framework, &task.task_id, agent, reason, &message);
-                return;
-            }
-        };
-        let framework_info = framework.info().clone();
-        transaction.task_bytes = task_bytes;
-        self.take(transaction, &required);
-        let Some(launch) = self.next_launch_position(&transaction.agent) else { return };
-        self.agents.insert_task(&transaction.agent, (transaction.framework.clone(), id.clone()));
-        transaction.placements.push(Placement {
-            framework_id: transaction.framework.to_string(),
-            task_id: id.to_string(),
-            agent_id: transaction.agent.to_string(),
-            role: transaction.role.clone(),
-            resources: required.to_proto(),
-            launch_term: launch.term,
-            launch_sequence: launch.sequence,
-        });
-        let task_info = bytes.unwrap_or_else(|| task.encode_to_vec().into());
-        transaction.messages.push(master_to_agent::Message::RunTask(Box::new(RunTask {
-            position: Some(launch.into()),
-            framework_info: Some(framework_info),
-            task_info,
-            launch_executor: false,
-            role: transaction.role.clone(),
-        })));
-        let key = (transaction.framework.clone(), id);
-        let mut record =
-            Task::new(key, transaction.agent.clone(), transaction.role.clone(), required, launch);
-        record.describe(&task);
-        record.count(&mut self.statistics);
-        self.statistics.count_operation(&transaction.framework, OperationType::Launch);
-        self.output.view(ViewChange::Task(record.to_view(Some(&task))));
-        self.frameworks.insert_task(record);
+        self.statistics.count_operation(&framework, kind);
+        transaction.messages.push(message);
     }
 
     /// Rejects a launch that has an operation id. Launches are reported through task statuses instead.

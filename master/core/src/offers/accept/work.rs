@@ -7,7 +7,6 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::scheduler::call;
 use mezzo_types::OfferId;
 
-use super::transaction::count_tasks;
 use crate::agents::Agent;
 use crate::master::Master;
 use crate::offers::Offer;
@@ -127,4 +126,8 @@ impl Master {
 /// which consists mostly of reservation labels.
 fn weight(resources: &[v1::Resource]) -> usize {
     resources.iter().map(|resource| 1 + resource_bytes(resource) / LABEL_BYTES).sum()
+}
+
+fn count_tasks(operations: &[v1::offer::Operation]) -> usize {
+    operations.iter().flat_map(tasks_of).count()
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use mezzo_proto::storage::v1::Placement;
 use mezzo_proto::v1;
 use mezzo_proto::v1::task_status::Reason;
 use mezzo_proto::v1::{TaskState, TaskStatus};
@@ -105,6 +106,19 @@ impl Task {
             kill: None,
             unreachable_since_unix_ns: None,
             counted_state: None,
+        }
+    }
+
+    /// Returns the task's registry record.
+    pub(crate) fn placement(&self) -> Placement {
+        Placement {
+            framework_id: self.framework.to_string(),
+            task_id: self.id.to_string(),
+            agent_id: self.agent.to_string(),
+            role: self.role.clone(),
+            resources: self.resources.to_proto(),
+            launch_term: self.launch.term,
+            launch_sequence: self.launch.sequence,
         }
     }
 
