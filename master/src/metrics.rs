@@ -131,6 +131,7 @@ fn read_statistics(statistics: &Statistics, clock: Clock, readings: &mut Reading
         ("master/frameworks_connected", statistics.frameworks_connected),
         ("master/frameworks_active", statistics.frameworks_connected),
         ("master/frameworks_disconnected", statistics.frameworks_disconnected),
+        ("master/frameworks_optimistic", statistics.frameworks_optimistic),
         ("master/frameworks_inactive", statistics.frameworks_disconnected),
         ("master/slaves_connected", statistics.agents_connected),
         ("master/slaves_active", statistics.agents_active),

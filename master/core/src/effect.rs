@@ -54,8 +54,8 @@ pub enum Answer {
     Killing { framework: FrameworkId, agent: AgentId },
     /// The node id assigned to a joining master.
     Master { node_id: u64 },
-    /// The answer to `mezzo explain`, and the time at which the allocator computed it.
-    Explanation(Now, Box<Explanation>),
+    /// The answer to `mezzo explain`: the time, the allocator's explanation, and the commits of optimistic frameworks.
+    Explanation(Now, Box<Explanation>, BTreeMap<FrameworkId, v1::master::CommitHistory>),
     /// The input of the allocation policy plugin.
     Usage(Box<ClusterUsage>),
 }

@@ -98,6 +98,7 @@ impl Input {
             Self::Call { call, .. } => {
                 call.accept.as_ref().is_some_and(|accept| !accept.operations.is_empty())
                     || call.update_framework.is_some()
+                    || call.commit.is_some()
             }
             Self::AgentMessage { message, .. } => {
                 matches!(message.message, Some(agent_to_master::Message::Register(_)))

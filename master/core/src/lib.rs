@@ -10,7 +10,7 @@
 //! | `frameworks` | subscriptions, calls, disconnection and removal of frameworks |
 //! | `agents` | registration, pings, draining and removal of agents |
 //! | `tasks` | tasks, executors and status updates |
-//! | `offers` | offers, ACCEPT and inverse offers |
+//! | `offers` | offers, ACCEPT, optimistic offers and inverse offers |
 //! | `operations` | reservations and volumes, from request to acknowledgement |
 //! | `operator` | weights, quotas, maintenance and master membership |
 //! | `output` | the queue of effects, and log positions |

@@ -12,11 +12,11 @@ use mezzo_types::{AgentId, FrameworkId, Now, Position, Principal, TaskId};
 
 use crate::agents::{Agents, Descriptions, RemovalRate};
 use crate::config::Config;
-use crate::effect::{Answer, AuditRecord, Effect, ViewChange};
+use crate::effect::{Answer, AuditRecord, Effect, Refusal, ViewChange};
 use crate::frameworks::{FULL_DISK_BYTES_MAX, Frameworks, Throttle};
 use crate::ids::Ids;
 use crate::input::{Input, StreamId};
-use crate::offers::{InverseOffers, Offers};
+use crate::offers::{Availability, InverseOffers, Offers};
 use crate::operations::Operations;
 use crate::operator::{Maintenance, Masters, Quotas, Weights};
 use crate::output::Output;
@@ -43,6 +43,7 @@ pub struct Master {
     /// Agents that reregistered with a task digest and have not sent the details of their tasks yet.
     pub(crate) descriptions: Descriptions,
     pub(crate) offers: Offers,
+    pub(crate) availability: Availability,
     pub(crate) operations: Operations,
     pub(crate) weights: Weights,
     pub(crate) quotas: Quotas,
@@ -75,6 +76,7 @@ impl Master {
             removal_rate: RemovalRate::default(),
             descriptions: Descriptions::default(),
             offers: Offers::default(),
+            availability: Availability::default(),
             operations: Operations::default(),
             weights: Weights::default(),
             quotas: Quotas::default(),
@@ -165,22 +167,29 @@ impl Master {
     }
 
     /// Runs the work that is deferred until an input is fully handled: completing drains, requesting task lists from
-    /// agents, allocation, preemption, and inverse offers.
+    /// agents, allocation, preemption, inverse offers and AVAILABILITY events.
     fn run_deferred_work(&mut self, now: Now) {
         self.complete_drains(now);
         self.request_task_lists();
         self.allocate_if_due(now);
         self.preempt_if_due(now);
         self.send_inverse_offers(now);
+        let Self { allocator, agents, offers, frameworks, output, .. } = self;
+        self.availability.publish(now, &mut **allocator, agents, offers, frameworks, output);
     }
 
     /// Returns the monotonic time at which [`Master::handle_timeout`] has to be called.
     pub fn poll_timeout(&self) -> Option<u64> {
         let preemption = self.preemptions.poll_timeout(&*self.allocator, &self.agents);
-        [self.timers.next_due(), self.allocator.poll_timeout(), preemption]
-            .into_iter()
-            .flatten()
-            .min()
+        [
+            self.timers.next_due(),
+            self.allocator.poll_timeout(),
+            preemption,
+            self.availability.next_due(),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 
     /// Takes the next effect.
@@ -199,10 +208,16 @@ impl Master {
             agents_active: count(agents.active),
             agents_disconnected: count(agents.disconnected),
             agents_unreachable: count(agents.unreachable),
+            frameworks_optimistic: count(self.availability.subscriber_count()),
             outstanding_offers: count(self.offers.len()),
             containers_preempted: self.preemptions.victim_count(),
             ..self.statistics.clone()
         }
+    }
+
+    /// Refuses a call that adds state while the master's disk is full.
+    pub(crate) fn check_disk_space(&self) -> Result<(), Refusal> {
+        self.shortage.clone().map_or(Ok(()), |shortage| Err(Refusal::Unavailable(shortage)))
     }
 
     fn allocate_if_due(&mut self, now: Now) {

@@ -1,6 +1,8 @@
 //! Creates offers from allocations, and rescinds offers that become invalid.
 
 mod accept;
+mod availability;
+mod commit;
 mod inverse;
 mod launch;
 mod table;
@@ -8,13 +10,14 @@ mod table;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mezzo_master_allocator::{Allocation, FILTER_DURATION_MAX};
+use mezzo_master_allocator::{AgentRequest, Allocation, Conflict, FILTER_DURATION_MAX};
 use mezzo_proto::v1;
 use mezzo_proto::v1::framework_info::capability::Type as Capability;
 use mezzo_proto::v1::scheduler::{Event, event};
 use mezzo_types::{AgentId, FrameworkId, Now, OfferId, Position, Resources};
 use prost::Message;
 
+pub(crate) use self::availability::Availability;
 pub(crate) use self::inverse::InverseOffers;
 pub(crate) use self::table::{Offer, OfferIds, Offers};
 use crate::agents::Agent;
@@ -156,6 +159,34 @@ impl Master {
                 self.send_event(stream, event, after);
             }
         }
+    }
+
+    /// Allocates specific resources without an offer, on all agents or on no agent, and rescinds the offers in the way.
+    /// The resources must have `role` as their allocation role.
+    pub(crate) fn allocate_directly(
+        &mut self,
+        now: Now,
+        framework: &FrameworkId,
+        role: &str,
+        demands: &[(&AgentId, &Resources)],
+    ) -> Result<(), Vec<(AgentId, Conflict)>> {
+        // Without this step, a fast caller would take freed resources before a framework with a smaller share is offered them.
+        let pending = self
+            .allocator
+            .allocate_agents(now, &Vec::from_iter(demands.iter().map(|(agent, _)| *agent)));
+        self.make_offers(now, pending);
+        let requests = Vec::from_iter(demands.iter().map(|&(agent, resources)| {
+            let offers =
+                self.agents.get(agent).into_iter().flat_map(|agent| self.offers.outstanding(agent));
+            AgentRequest { agent, resources: resources.unallocated(), offers: offers.collect() }
+        }));
+        for offer in self.allocator.can_allocate(framework, role, &requests)? {
+            self.rescind_offer(now, &offer);
+        }
+        for (agent, resources) in demands {
+            self.allocator.charge(framework, agent, resources);
+        }
+        Ok(())
     }
 
     /// Removes an offer. The caller must use or recover its resources.

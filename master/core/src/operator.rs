@@ -48,8 +48,12 @@ impl Master {
         if let Ok(explanation) = &mut explanation {
             crate::preemption::explain_pause(explanation, &self.agents);
         }
-        self.output
-            .reply(request, explanation.map(|found| Answer::Explanation(now, Box::new(found))));
+        self.output.reply(
+            request,
+            explanation.map(|found| {
+                Answer::Explanation(now, Box::new(found), self.availability.histories())
+            }),
+        );
     }
 
     /// Kills a task for an operator. The framework receives the usual terminal update.

@@ -102,6 +102,9 @@ pub struct Statistics {
     pub offers_accepted: u64,
     pub offers_declined: u64,
     pub offers_rescinded: u64,
+    /// Valid COMMIT calls, by outcome.
+    pub commits_placed: u64,
+    pub commits_conflicted: u64,
     /// Command tasks and executors that this master asked agents to evict.
     pub containers_preempted: u64,
     pub agents_registered: u64,
@@ -152,6 +155,8 @@ pub struct Statistics {
     pub messages: Arc<BTreeMap<String, Arc<MessageCounts>>>,
     pub frameworks_connected: i64,
     pub frameworks_disconnected: i64,
+    /// Number of connected frameworks with the capability OPTIMISTIC_OFFERS.
+    pub frameworks_optimistic: i64,
     pub agents_connected: i64,
     /// Number of connected agents that are not deactivated.
     pub agents_active: i64,

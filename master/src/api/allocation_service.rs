@@ -56,8 +56,12 @@ impl Allocation for Api {
         let answer = handle.explain(subject).await.map_err(unavailable)?;
         self.context.handle.confirm().await.map_err(unavailable)?;
         match answer {
-            Ok(Answer::Explanation(now, explanation)) => {
-                Ok(Response::new(response(now, *explanation)))
+            Ok(Answer::Explanation(now, explanation, commits)) => {
+                let mut response = response(now, *explanation);
+                for claim in &mut response.claims {
+                    claim.commits = commits.get(claim.framework_id.as_str()).cloned();
+                }
+                Ok(Response::new(response))
             }
             Ok(_) => Err(Status::internal(
                 "internal error: the master produced a response of the wrong type for the explain \
@@ -90,7 +94,6 @@ fn response(now: Now, explanation: Explanation) -> ExplainResponse {
             age_seconds: now.since(period.since_ns).as_secs_f64(),
             remaining_seconds: period.until_ns.saturating_sub(now.mono_ns) as f64 / 1e9,
         }),
-        ..ExplainResponse::default()
     }
 }
 

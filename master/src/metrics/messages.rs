@@ -79,6 +79,8 @@ pub(super) fn read(statistics: &Statistics, readings: &mut Readings) {
         readings.counter(format!("master/messages_{name}"), value);
     }
     for (name, value) in [
+        ("commits_placed", statistics.commits_placed),
+        ("commits_conflicted", statistics.commits_conflicted),
         ("valid_operation_status_updates", statistics.operation_updates_valid),
         ("invalid_operation_status_updates", statistics.operation_updates_invalid),
         (

@@ -38,7 +38,12 @@ fn check_json<M: JsonMessage + Required + PartialEq + Debug>(data: &[u8]) {
 pub(super) fn protobuf(data: &[u8]) {
     if let Some(call) = check_bytes::<scheduler::Call>(data) {
         let mut tasks = Vec::new();
-        for operation in call.accept.iter().flat_map(|accept| &accept.operations) {
+        let committed = call
+            .commit
+            .iter()
+            .flat_map(|commit| &commit.agents)
+            .flat_map(|agent| &agent.operations);
+        for operation in call.accept.iter().flat_map(|accept| &accept.operations).chain(committed) {
             tasks.extend(operation.launch.iter().flat_map(|launch| &launch.task_infos));
             tasks.extend(operation.launch_group.iter().flat_map(|group| &group.task_group.tasks));
         }

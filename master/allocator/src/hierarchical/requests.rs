@@ -27,7 +27,7 @@ impl HierarchicalAllocator {
                 .map(|request| (request.agent.clone(), Conflict::Unavailable))
                 .collect());
         };
-        let preferences = Preferences::new(&state.options, role, &self.minimum);
+        let preferences = Preferences::new(&state.options, role, &self.minimum, &self.tree.policy);
         let holders = requests.iter().flat_map(|request| &request.offers).map(|offer| offer.role);
         let quotas =
             self.quotas.excerpt(holders.chain([role]).map(|role| self.tree.quota_role(role)));
@@ -64,7 +64,7 @@ impl HierarchicalAllocator {
         let options = &self.frameworks.get(framework)?.options;
         let mut unusable = None::<Resources>;
         for role in &options.roles {
-            let preferences = Preferences::new(options, role, &self.minimum);
+            let preferences = Preferences::new(options, role, &self.minimum, &self.tree.policy);
             if self.missing_capability(agent, &preferences).is_some() || !preferences.allows(agent)
             {
                 continue;
@@ -148,7 +148,7 @@ impl Trial<'_> {
 
     /// Applies the rules that do not depend on shares or quotas. Returns the agent's free resources.
     fn check_agent(&self, request: &AgentRequest<'_>) -> Result<&Resources, Conflict> {
-        let allocator = &*self.allocator;
+        let allocator = self.allocator;
         let number = *allocator.agent_numbers.get(request.agent).ok_or(Conflict::Unavailable)?;
         let agent = allocator
             .agents
@@ -160,6 +160,9 @@ impl Trial<'_> {
         }
         if !self.preferences.allows(agent) {
             return Err(Conflict::Obstacle(Obstacle::Constraints));
+        }
+        if allocator.policy_excludes(self.client, agent, &request.resources) {
+            return Err(Conflict::Obstacle(Obstacle::Policy));
         }
         if allocator.hold_back.held_for(number).is_some_and(|client| client != self.client) {
             return Err(Conflict::Obstacle(Obstacle::HeldBack));

@@ -87,6 +87,15 @@ impl Master {
                 self.check_work(&accept).map_err(Refusal::TooLarge)?;
                 self.accept(now, id, accept, task_infos);
             }
+            Some(Type::Commit) => {
+                self.check_disk_space()?;
+                if let Err(error) =
+                    self.commit(now, id, *call.commit.unwrap_or_default(), task_infos)
+                {
+                    self.audit(id, "COMMIT".to_owned(), Err(&error.to_string()));
+                    return Err(error.into());
+                }
+            }
             Some(Type::Decline) => {
                 let decline = call.decline.unwrap_or_default();
                 self.decline(now, id, &decline.offer_ids, decline.filters.as_ref());
@@ -156,7 +165,7 @@ impl Master {
                         .to_owned(),
                 ));
             }
-            Some(Type::Unknown | Type::Commit | Type::Resize) | None => {
+            Some(Type::Unknown | Type::Resize) | None => {
                 return Err(Refusal::NotImplemented(format!(
                     "call type {} is unknown",
                     call.r#type.unwrap_or_default()
@@ -180,9 +189,10 @@ impl Master {
         id: &FrameworkId,
         update: call::UpdateFramework,
     ) -> Result<Position, Refusal> {
-        if let Some(shortage) = &self.shortage {
-            return Err(Refusal::Unavailable(shortage.clone()));
-        }
+        self.check_disk_space()?;
+        self.availability
+            .check_room(&update.framework_info)
+            .map_err(|error| Refusal::Conflict(error.to_string()))?;
         let mut info = update.framework_info;
         let principal = self.frameworks.get(id).and_then(|framework| framework.principal());
         put_principal(&mut info, principal.map(|principal| &**principal))

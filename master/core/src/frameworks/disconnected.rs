@@ -28,6 +28,7 @@ impl Master {
         let due = self.frameworks.get(id).map_or(0, |framework| framework.heartbeat_due_ns);
         self.timers.cancel(due, Timer::Heartbeat(stream));
         self.allocator.deactivate_framework(id);
+        self.availability.framework_changed(id, &self.frameworks);
         self.remove_offers_of_framework(now, id);
         self.forget_inverse_offers_of_framework(id);
         self.view_framework(id);

@@ -136,6 +136,7 @@ impl Master {
         }
         let bytes = FrameworkBytes::new(info, &constraints);
         self.frameworks.check_budget(existing, principal, bytes)?;
+        self.availability.check_room(info).map_err(|error| error.to_string())?;
         let Some(id) = &info.id else { return Ok(constraints) };
         let id = FrameworkId::from(id);
         if self.ids.is_forged_framework(now, &id) {
@@ -250,6 +251,9 @@ impl Master {
         let (Some(changes), Some(framework)) = (changes, self.frameworks.get(id)) else {
             return Position(0);
         };
+        if changes.info || changes.offer_constraints {
+            self.availability.framework_changed(id, &self.frameworks);
+        }
         if !changes.info {
             let admitted_position = framework.admitted_position;
             if changes.offer_constraints {
@@ -346,6 +350,7 @@ impl Master {
         }
         self.resend_operations(id);
         self.allocator.activate_framework(now, id);
+        self.availability.framework_changed(id, &self.frameworks);
         self.view_framework(id);
         self.schedule_inverse_offers(id);
     }

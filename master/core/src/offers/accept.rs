@@ -1,8 +1,8 @@
-//! The ACCEPT call, which turns offers into tasks, reservations and volumes.
+//! The ACCEPT call, which turns offers into tasks, reservations and volumes, and the COMMIT call, which needs no offers.
 //!
 //! | module | contents |
 //! |---|---|
-//! | here | the overall flow of an ACCEPT |
+//! | here | the overall flow of both calls |
 //! | `offers` | validation of the offers, and errors for invalid offers |
 //! | `work` | the limit on operations and tasks for agents with many reservations |
 //! | `transaction` | applying operations in order, then committing and sending the results |
@@ -18,11 +18,17 @@ mod work;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use mezzo_proto::v1::scheduler::call;
+use mezzo_proto::storage::v1::PlaceTasks;
+use mezzo_proto::storage::v1::command::Command as CommandKind;
+use mezzo_proto::v1::scheduler::{Event, call, event};
 use mezzo_proto::v1::task_status::Reason;
-use mezzo_types::{FrameworkId, Now, OfferId, Resources};
+use mezzo_types::deliberate_bug::{Bug, is_on};
+use mezzo_types::{FrameworkId, Now, OfferId, Position, Resources};
 
 use self::transaction::AcceptTransaction;
+pub(super) use self::work::is_within_launch_work;
+use super::availability::UnusedResources;
+use super::commit::{self, AgentPlan, CommitError};
 use crate::master::Master;
 use crate::offers::{Offer, refuse_duration};
 
@@ -94,5 +100,70 @@ impl Master {
         if !rest.declined.is_empty() {
             self.allocator.recover(now, framework, &rest.agent, &rest.declined, Some(refuse));
         }
+    }
+
+    /// Handles COMMIT, and sends COMMIT_RESULT unless the call is refused. `task_infos` is as for [`Self::accept`].
+    pub(crate) fn commit(
+        &mut self,
+        now: Now,
+        id: &FrameworkId,
+        call: call::Commit,
+        task_infos: &[Bytes],
+    ) -> Result<(), CommitError> {
+        let Some(framework) = self.frameworks.get(id) else { return Ok(()) };
+        let role = commit::check_shape(framework, &call)?;
+        let checker = self.launch_checker(framework, &role);
+        let plans = commit::plan(&checker, &self.unused_resources(), call.agents, task_infos)?;
+        let demands = Vec::from_iter(plans.iter().map(|plan| (&plan.agent, &plan.demand)));
+        let conflicts = self.allocate_directly(now, id, &role, &demands).err().unwrap_or_default();
+        let Some(framework) = self.frameworks.get(id) else { return Ok(()) };
+        let conflicts = commit::describe_conflicts(conflicts, framework, &self.unused_resources());
+        self.availability.record_commit(id, plans.iter().map(|plan| &plan.agent), &conflicts);
+        let after = if conflicts.is_empty() {
+            self.statistics.commits_placed += 1;
+            self.place_commit(id, &role, plans)
+        } else {
+            self.statistics.commits_conflicted += 1;
+            Position(0)
+        };
+        if let Some(stream) = self.frameworks.stream_of(id) {
+            let event = Event {
+                r#type: Some(event::Type::CommitResult as i32),
+                commit_result: Some(event::CommitResult { id: call.id, conflicts }),
+                ..Event::default()
+            };
+            self.send_event(stream, event, after);
+        }
+        Ok(())
+    }
+
+    fn unused_resources(&self) -> UnusedResources<'_> {
+        UnusedResources { agents: &self.agents, offers: &self.offers, allocator: &*self.allocator }
+    }
+
+    /// Records the launches of a commit, whose resources are allocated, in one command.
+    fn place_commit(
+        &mut self,
+        framework: &FrameworkId,
+        role: &str,
+        plans: Vec<AgentPlan>,
+    ) -> Position {
+        let (mut placements, mut messages) = (Vec::new(), Vec::new());
+        for AgentPlan { agent, launches, demand } in plans {
+            let mut transaction =
+                AcceptTransaction::new(framework.clone(), agent, role.to_owned(), demand);
+            launches.into_iter().for_each(|launch| self.record_launch(&mut transaction, launch));
+            if is_on(Bug::MasterSplitsCommits) {
+                self.commit_transaction(transaction);
+                continue;
+            }
+            placements.extend(transaction.placements);
+            messages.push((transaction.agent, transaction.messages));
+        }
+        let position = self.output.persist(CommandKind::PlaceTasks(PlaceTasks { placements }));
+        for (agent, messages) in messages {
+            self.send_launches(&agent, messages, position);
+        }
+        position
     }
 }

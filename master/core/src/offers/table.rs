@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use mezzo_limits::Budget;
+use mezzo_master_allocator::OutstandingOffer;
 use mezzo_types::{AgentId, FrameworkId, IdMap, OfferId, Principal, Resources};
 
 use super::EXCESS_BYTES_MAX;
@@ -93,6 +94,17 @@ impl Offers {
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&OfferId, &Offer)> {
         self.by_id.iter()
+    }
+
+    /// Returns the offers of an agent.
+    pub(super) fn outstanding<'a>(
+        &'a self,
+        agent: &'a Agent,
+    ) -> impl Iterator<Item = OutstandingOffer<'a>> {
+        agent.offers().iter().filter_map(|id| {
+            let Offer { framework, role, resources, .. } = self.get(id)?;
+            Some(OutstandingOffer { id, framework, role, resources: resources.unallocated() })
+        })
     }
 
     pub(crate) fn len(&self) -> usize {

@@ -43,7 +43,7 @@ pub(crate) fn call(call: &Call) -> Result<(), String> {
     for (field, count, limit) in [
         ("revive.roles", revived, LISTED_ROLES_MAX),
         ("suppress.roles", suppressed, LISTED_ROLES_MAX),
-        ("accept.operations", accept_operations.count(), OPERATIONS_MAX),
+        ("accept.operations", accept_operations.clone().count(), OPERATIONS_MAX),
         ("accept.operations.launch.task_infos", launch_tasks, OPERATIONS_MAX),
         ("accept.operations.launch_group.task_group.tasks", group_tasks, OPERATIONS_MAX),
         ("reconcile.tasks", tasks, RECONCILED_MAX),
@@ -61,7 +61,9 @@ pub(crate) fn call(call: &Call) -> Result<(), String> {
             "message.data has {data} bytes: it may have at most {EXECUTOR_MESSAGE_BYTES_MAX}"
         ));
     }
-    check_parsing_cost(call.accept.as_ref().map_or(&[], |accept| &accept.operations))
+    let committed =
+        call.commit.iter().flat_map(|commit| &commit.agents).flat_map(|agent| &agent.operations);
+    check_parsing_cost(accept_operations.chain(committed))
 }
 
 /// Returns the tasks in an operation's `launch` and `launch_group` fields, regardless of its type.
@@ -107,7 +109,9 @@ pub(crate) fn is_cheap_to_parse(list: &[v1::Resource]) -> bool {
 
 /// Limits the number of ranges and set items before they are parsed. Parsing takes quadratic time, because merging a
 /// resource scans all earlier values of its list.
-pub(crate) fn check_parsing_cost(operations: &[v1::offer::Operation]) -> Result<(), String> {
+pub(crate) fn check_parsing_cost<'a>(
+    operations: impl IntoIterator<Item = &'a v1::offer::Operation>,
+) -> Result<(), String> {
     let mut steps = 0;
     for operation in operations {
         let executors = tasks_of(operation).filter_map(|task| task.executor.as_ref());

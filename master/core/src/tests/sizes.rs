@@ -160,7 +160,7 @@ fn refuses_tasks_that_are_too_large() {
     });
     let statuses = launch(&mut cluster, large_tasks.collect());
     assert_eq!(statuses.len(), 2, "eight of the ten tasks fit");
-    assert!(statuses[0].message().contains("the tasks of this ACCEPT have"));
+    assert!(statuses[0].message().contains("the tasks of this call have"));
 }
 
 #[test]

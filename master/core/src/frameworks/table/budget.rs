@@ -203,17 +203,17 @@ impl Frameworks {
         if extra == 0 { Ok(()) } else { self.budgets.check(&owner, extra) }
     }
 
-    /// Checks that the principal's memory budget has room for the tasks to be launched, and for their executor if it is
-    /// new.
+    /// Checks that the principal's memory budget has room for the tasks to be launched, and for their new
+    /// executors.
     pub(crate) fn check_task_budget<'a>(
         &self,
         framework: &FrameworkId,
         tasks: impl IntoIterator<Item = &'a v1::TaskInfo>,
-        executor: Option<&v1::ExecutorInfo>,
+        executors: impl IntoIterator<Item = &'a v1::ExecutorInfo>,
     ) -> Result<(), String> {
         let Some(framework) = self.by_id.get(framework) else { return Ok(()) };
         let tasks: usize = tasks.into_iter().map(size::of_task).sum();
-        let extra = tasks + executor.map_or(0, memory_of);
+        let extra = tasks + executors.into_iter().map(memory_of).sum::<usize>();
         self.budgets.check(&framework.principal, extra)
     }
 

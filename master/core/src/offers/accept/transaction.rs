@@ -67,7 +67,7 @@ impl AcceptTransaction {
 }
 
 /// Resources that an ACCEPT has not used.
-pub(super) struct UnusedResources {
+pub(super) struct Leftovers {
     pub(super) agent: AgentId,
     /// Resources that the operations of the ACCEPT created, such as new reservations and volumes, and that no task
     /// uses.
@@ -111,7 +111,7 @@ impl Master {
     }
 
     /// Commits the results of an ACCEPT together, then sends the messages to the agent. Returns the unused resources.
-    pub(super) fn commit_transaction(&mut self, transaction: AcceptTransaction) -> UnusedResources {
+    pub(super) fn commit_transaction(&mut self, transaction: AcceptTransaction) -> Leftovers {
         let AcceptTransaction {
             agent,
             remaining,
@@ -141,7 +141,7 @@ impl Master {
         }
         let created = (&remaining + &resized).without(&offered);
         let declined = remaining.without(&created);
-        UnusedResources { agent, created, declined }
+        Leftovers { agent, created, declined }
     }
 
     pub(super) fn send_launches(

@@ -7,7 +7,7 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::scheduler::call;
 use mezzo_types::OfferId;
 
-use crate::agents::Agent;
+use crate::agents::{Agent, Agents};
 use crate::master::Master;
 use crate::offers::Offer;
 use crate::size::{resource_bytes, resource_lists, tasks_of};
@@ -70,8 +70,7 @@ impl Master {
             .flat_map(|operation| &operation.create)
             .flat_map(|create| &create.volumes);
         let resources = scanned.iter().chain(reserved).chain(created);
-        let work_per_launch: usize =
-            resources.map(|resource| 1 + resource_bytes(resource) / LAUNCH_BYTES).sum();
+        let work_per_launch: usize = resources.map(launch_weight).sum();
         if launches * work_per_launch <= WORK_MAX {
             return Ok(());
         }
@@ -120,6 +119,27 @@ impl Master {
         let launched = accept.operations.iter().flat_map(tasks_of).map(|task| task.resources.len());
         existing.chain(launched).map(|resources| resources.max(TASK_WORK)).sum()
     }
+}
+
+/// Returns whether the launches of a COMMIT, on all its agents together, stay within the work limit.
+pub(in crate::offers) fn is_within_launch_work(
+    commit: &[call::commit::Agent],
+    agents: &Agents,
+) -> bool {
+    if commit.iter().map(|part| count_tasks(&part.operations)).sum::<usize>() <= FEW_LAUNCHES {
+        return true;
+    }
+    let mut work = 0;
+    commit.iter().all(|part| {
+        let total = agents.get(&part.agent_id.value).map(|agent| agent.total().to_proto());
+        work += count_tasks(&part.operations)
+            * total.iter().flatten().map(launch_weight).sum::<usize>();
+        work <= WORK_MAX
+    })
+}
+
+fn launch_weight(resource: &v1::Resource) -> usize {
+    1 + resource_bytes(resource) / LAUNCH_BYTES
 }
 
 /// Estimates the cost of scanning `resources`. Each resource counts as 1, plus 1 for every `LABEL_BYTES` of its size,
