@@ -7,7 +7,7 @@ use std::str::FromStr;
 macro_rules! actions {
     ($($action:ident $list:literal $objects:literal,)*) => {
         /// An action that needs authorization. All are named after Mesos' ACLs, except
-        /// those for apps, for the state of frameworks and for masters, which Mesos lacks.
+        /// those for resizing tasks, for apps, for the state of frameworks and for masters, which Mesos lacks.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Action { $($action,)* }
 
@@ -36,6 +36,7 @@ actions! {
     DestroyMountDisks "destroy_mount_disks" "roles",
     DestroyRawDisks "destroy_raw_disks" "roles",
     TeardownFrameworks "teardown_frameworks" "framework_principals",
+    ResizeTasks "resize_tasks" "framework_principals",
     UpdateWeights "update_weights" "roles",
     GetQuotas "get_quotas" "roles",
     UpdateQuotas "update_quotas" "roles",

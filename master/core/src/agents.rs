@@ -202,6 +202,9 @@ impl Master {
         let Some(link) = self.agents.disconnect(now, id) else { return };
         let due = self.agents.get(id).map_or(0, |agent| agent.ping_due_ns);
         self.descriptions.agent_left(id);
+        if let Some(agent) = self.agents.get(id) {
+            self.resizes.agent_disconnected(agent.operations().iter(), &mut self.output);
+        }
         self.timers.cancel(due, Timer::Ping(link));
         self.allocator.deactivate_agent(id);
         self.rescind_offers_of_agent(now, id);

@@ -29,41 +29,30 @@ pub(crate) fn put_principal(
     Ok(())
 }
 
-/// Checks whether the operator `principal` may tear down `framework` or kill its tasks. `framework` is `None` if it is
-/// unknown. An operator that may neither tear down nor view the framework gets the same denial as for an unknown
+/// Checks whether the operator `principal` may apply `action` to `framework` or its tasks. `framework` is `None` if it is
+/// unknown. An operator that may neither do that nor view the framework gets the same denial as for an unknown
 /// framework, which does not name the owner.
-pub(crate) fn may_tear_down(
+pub(crate) fn may_manage(
     acls: &Acls,
+    action: Action,
     principal: Option<&str>,
     framework: Option<&Framework>,
 ) -> Result<(), AccessDenied> {
     if let Some(framework) = framework {
-        let result = framework.may_be_torn_down(acls, principal);
+        let result =
+            acls.check(principal, action, Some(framework.acl_principal().unwrap_or_default()));
         let user = framework.info().user.as_str();
         if result.is_ok() || acls.allow(principal, Action::ViewFrameworks, Some(user)) {
             return result;
         }
     }
-    acls.check_all(principal, Action::TeardownFrameworks)
+    acls.check_all(principal, action)
 }
 
 impl Framework {
     /// Returns the principal for ACL checks: the authenticated principal, or else the claimed principal.
     pub(crate) fn acl_principal(&self) -> Option<&str> {
         self.info().principal.as_deref()
-    }
-
-    /// Checks whether the operator `principal` may tear down the framework or kill its tasks.
-    pub(crate) fn may_be_torn_down(
-        &self,
-        acls: &Acls,
-        principal: Option<&str>,
-    ) -> Result<(), AccessDenied> {
-        acls.check(
-            principal,
-            Action::TeardownFrameworks,
-            Some(self.acl_principal().unwrap_or_default()),
-        )
     }
 
     /// Checks whether the framework may subscribe to these roles.

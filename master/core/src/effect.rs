@@ -52,6 +52,8 @@ pub enum Answer {
     Done,
     /// The kill request is being delivered to the task's agent.
     Killing { framework: FrameworkId, agent: AgentId },
+    /// The task has this size now.
+    Resized(v1::TaskSize),
     /// The node id assigned to a joining master.
     Master { node_id: u64 },
     /// The answer to `mezzo explain`: the time, the allocator's explanation, and the commits of optimistic frameworks.
@@ -200,6 +202,13 @@ pub enum ViewChange {
     Task(v1::Task),
     /// A known task changed state or received a status.
     TaskDelta(TaskDelta),
+    /// A resize began or ended. `resources` are all resources that the task holds now.
+    TaskResized {
+        framework: FrameworkId,
+        task: TaskId,
+        resources: Vec<v1::Resource>,
+        limits: BTreeMap<String, v1::value::Scalar>,
+    },
     /// The task's terminal update was acknowledged; the task is completed.
     TaskCompleted(FrameworkId, TaskId),
     /// An agent reported its completed tasks of a framework, oldest first. They replace the agent's completed tasks with

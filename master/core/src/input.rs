@@ -64,6 +64,15 @@ pub enum Input {
         task: TaskId,
         policy: Option<v1::KillPolicy>,
     },
+    /// An operator resizes a task. Without `framework`, the task id must be unique. The reply follows when the agent has
+    /// answered.
+    ResizeTask {
+        request: RequestId,
+        principal: Option<String>,
+        framework: Option<FrameworkId>,
+        task: TaskId,
+        size: v1::TaskSize,
+    },
     /// An operator removes a framework with all its tasks.
     Teardown { request: RequestId, principal: Option<String>, framework: FrameworkId },
     /// An operator declares that an agent will never return, which bans its id.
@@ -94,11 +103,15 @@ impl Input {
     /// report any change of the free space with [`Input::DiskSpace`].
     pub fn depends_on_disk_space(&self) -> bool {
         match self {
-            Self::Subscribe { .. } | Self::Operate { .. } | Self::Command { .. } => true,
+            Self::Subscribe { .. }
+            | Self::Operate { .. }
+            | Self::Command { .. }
+            | Self::ResizeTask { .. } => true,
             Self::Call { call, .. } => {
                 call.accept.as_ref().is_some_and(|accept| !accept.operations.is_empty())
                     || call.update_framework.is_some()
                     || call.commit.is_some()
+                    || call.resize.is_some()
             }
             Self::AgentMessage { message, .. } => {
                 matches!(message.message, Some(agent_to_master::Message::Register(_)))

@@ -11,7 +11,7 @@
 //! | `agents` | registration, pings, draining and removal of agents |
 //! | `tasks` | tasks, executors and status updates |
 //! | `offers` | offers, ACCEPT, optimistic offers and inverse offers |
-//! | `operations` | reservations and volumes, from request to acknowledgement |
+//! | `operations` | reservations, volumes and resizes, from request to acknowledgement |
 //! | `operator` | weights, quotas, maintenance and master membership |
 //! | `output` | the queue of effects, and log positions |
 //! | `registry` | the replicated state and its commands |

@@ -17,7 +17,7 @@ use crate::frameworks::{FULL_DISK_BYTES_MAX, Frameworks, Throttle};
 use crate::ids::Ids;
 use crate::input::{Input, StreamId};
 use crate::offers::{Availability, InverseOffers, Offers};
-use crate::operations::Operations;
+use crate::operations::{Operations, Resizes};
 use crate::operator::{Maintenance, Masters, Quotas, Weights};
 use crate::output::Output;
 use crate::preemption::{Cluster, Preemptions};
@@ -45,6 +45,7 @@ pub struct Master {
     pub(crate) offers: Offers,
     pub(crate) availability: Availability,
     pub(crate) operations: Operations,
+    pub(crate) resizes: Resizes,
     pub(crate) weights: Weights,
     pub(crate) quotas: Quotas,
     preemptions: Preemptions,
@@ -78,6 +79,7 @@ impl Master {
             offers: Offers::default(),
             availability: Availability::default(),
             operations: Operations::default(),
+            resizes: Resizes::default(),
             weights: Weights::default(),
             quotas: Quotas::default(),
             preemptions: Preemptions::default(),
@@ -119,6 +121,13 @@ impl Master {
             Input::KillTask { request, principal, framework, task, policy } => {
                 let result = self.operator_kill(principal.as_deref(), framework, &task, policy);
                 self.output.reply(request, result);
+            }
+            Input::ResizeTask { request, principal, framework, task, size } => {
+                if let Err(refusal) =
+                    self.operator_resize(now, request, principal.as_deref(), framework, &task, size)
+                {
+                    self.output.reply(request, Err(refusal));
+                }
             }
             Input::Teardown { request, principal, framework } => {
                 self.operator_teardown(now, request, principal.as_deref(), &framework);

@@ -14,6 +14,7 @@
 //! | `reconcile` | RECONCILE_OPERATIONS |
 //! | `agent_changes` | agents that reregister, become unreachable or are removed |
 //! | `operator` | operations that operators request |
+//! | `resize` | resizes of running tasks |
 //! | `backlog` | the limits on a principal's pending operations |
 
 mod agent_changes;
@@ -21,22 +22,27 @@ mod backlog;
 mod operation;
 mod operator;
 mod reconcile;
+mod resize;
 mod table;
 mod updates;
 
 use mezzo_proto::internal::v1::{AcknowledgeOperation, ApplyOperation, master_to_agent};
 use mezzo_proto::storage::v1::command::Command as CommandKind;
-use mezzo_proto::storage::v1::{ForgetOperations, OperationPlacement, agent_record};
+use mezzo_proto::storage::v1::{ForgetOperations, OperationPlacement, PutOperations, agent_record};
 use mezzo_proto::v1;
 use mezzo_proto::v1::OperationState;
+use mezzo_proto::v1::offer::operation::{Resize, Type};
 use mezzo_proto::v1::scheduler::{Event, event};
+use mezzo_types::deliberate_bug::{Bug, is_on};
 use mezzo_types::{
-    AgentId, Conversion, FrameworkId, Now, Position, ResourceOperation, Resources, Uuid16,
+    AgentId, Conversion, FrameworkId, Now, Position, ResourceOperation, Resources, TaskId, Uuid16,
 };
 
 pub(crate) use self::operation::{Operation, is_terminal};
+use self::resize::ResizeError;
+pub(crate) use self::resize::{Requester, Resizes};
 pub(crate) use self::table::{Operations, OperationsOfAgent, OperationsOfFramework};
-use crate::effect::ViewChange;
+use crate::effect::{Refusal, ViewChange};
 use crate::master::Master;
 
 impl Master {
@@ -52,11 +58,24 @@ impl Master {
         operation: &ResourceOperation,
     ) -> Option<(OperationPlacement, master_to_agent::Message)> {
         let steps = operation.unallocated().conversions();
+        self.agents.get_mut(agent_id)?.begin_operation(&steps);
+        let info = v1::offer::Operation { id, ..operation.to_proto() };
+        let (_, placement, message) =
+            self.record_operation(framework, principal, agent_id, info, steps)?;
+        Some((placement, message))
+    }
+
+    fn record_operation(
+        &mut self,
+        framework: Option<&FrameworkId>,
+        principal: Option<&str>,
+        agent_id: &AgentId,
+        info: v1::offer::Operation,
+        steps: Vec<Conversion>,
+    ) -> Option<(Uuid16, OperationPlacement, master_to_agent::Message)> {
         let order = self.next_launch_position(agent_id)?;
         let uuid = self.operations.next_uuid(self.term);
         let agent = self.agents.get_mut(agent_id)?;
-        agent.begin_operation(&steps);
-        let info = v1::offer::Operation { id: id.clone(), ..operation.to_proto() };
         let (framework_id, agent_id) = (framework.cloned(), agent_id.clone());
         let operation = Operation::begin(uuid, framework_id, agent_id, info, steps, order);
         agent.operations_mut().backlog.add(principal, &operation);
@@ -72,7 +91,90 @@ impl Master {
         }
         self.insert_operation(operation);
         self.view_operation(uuid);
-        Some((placement, master_to_agent::Message::ApplyOperation(Box::new(message))))
+        Some((uuid, placement, master_to_agent::Message::ApplyOperation(Box::new(message))))
+    }
+
+    /// Begins a resize. Returns the log position of its record.
+    pub(crate) fn resize(
+        &mut self,
+        now: Now,
+        framework: &FrameworkId,
+        task: &TaskId,
+        size: v1::TaskSize,
+        requester: Requester<'_>,
+    ) -> Result<Position, Refusal> {
+        self.check_disk_space()?;
+        let begun = self.try_resize(now, framework, task, size, requester);
+        self.statistics.resizes_refused += u64::from(begun.is_err());
+        begun.map_err(|error| error.refusal(task))
+    }
+
+    fn try_resize(
+        &mut self,
+        now: Now,
+        owner: &FrameworkId,
+        task_id: &TaskId,
+        size: v1::TaskSize,
+        requester: Requester<'_>,
+    ) -> Result<Position, ResizeError> {
+        if !self.supports_resize() {
+            return Err(ResizeError::MastersTooOld);
+        }
+        let framework = self.frameworks.get(owner).ok_or(ResizeError::NotRunning)?;
+        let task = framework.tasks().get(task_id).ok_or(ResizeError::NotRunning)?;
+        let agent = self.agents.get(&task.agent).ok_or(ResizeError::AgentDisconnected)?;
+        let (size, growth) = resize::plan(task, agent, size)?;
+        let (caller, principal, id, request) = match requester {
+            Requester::Framework(id) => (Some(owner), framework.acl_principal(), id, None),
+            Requester::Operator { request, principal } => (None, principal, None, Some(request)),
+        };
+        if let Some(id) = &id {
+            self.check_operation_id(framework, agent, id).map_err(ResizeError::Invalid)?;
+        }
+        agent.operations().backlog.check(principal, Type::Resize).map_err(ResizeError::Backlog)?;
+        let (agent, role, principal) =
+            (task.agent.clone(), task.role.clone(), principal.map(str::to_owned));
+        if is_on(Bug::MasterShrinksEarly) && growth.is_empty() {
+            self.allocator.recover(
+                now,
+                owner,
+                &agent,
+                &task.resources.without(&resize::resized(task, &size)),
+                None,
+            );
+        }
+        if !growth.is_empty()
+            && let Err(mut conflicts) =
+                self.allocate_directly(now, owner, &role, &[(&agent, &growth)])
+            && let Some((_, conflict)) = conflicts.pop()
+        {
+            return Err(ResizeError::DoesNotFit(conflict));
+        }
+        let resize =
+            Some(Box::new(Resize { framework_id: owner.into(), task_id: task_id.into(), size }));
+        let info = v1::offer::Operation {
+            r#type: Some(Type::Resize as i32),
+            id,
+            resize,
+            ..Default::default()
+        };
+        let recorded =
+            self.record_operation(caller, principal.as_deref(), &agent, info, Vec::new());
+        let (uuid, placement, message) = recorded.ok_or(ResizeError::AgentDisconnected)?;
+        self.hold_for_resize(uuid);
+        if let Some(request) = request {
+            self.resizes.answer_later(uuid, request);
+        }
+        let position = self
+            .output
+            .persist(CommandKind::PutOperations(PutOperations { operations: vec![placement] }));
+        self.send_to_agent(&agent, vec![message], position);
+        Ok(position)
+    }
+
+    /// Shorthand for [`Resizes::hold`].
+    fn hold_for_resize(&mut self, uuid: Uuid16) -> Option<(String, Resources)> {
+        self.resizes.hold(self.operations.get(&uuid)?, &mut self.frameworks, &mut self.output)
     }
 
     /// Delays offers of the agent until `position` is committed.
@@ -101,6 +203,7 @@ impl Master {
                 .operations
                 .count_removed(operation.info.r#type(), operation.latest().state());
             self.agents.work_ended(&operation.agent);
+            self.resizes.forget(uuid, &mut self.output);
             let key: bytes::Bytes = uuid.as_bytes().to_vec().into();
             self.output.view(ViewChange::OperationRemoved(v1::Uuid { value: key.clone() }));
             forgotten.push(key);
@@ -117,8 +220,16 @@ impl Master {
         let Some(operation) = self.operations.get(&uuid) else { return };
         let finished = status.state() == OperationState::OperationFinished;
         let (agent_id, steps) = (operation.agent.clone(), operation.steps.clone());
-        self.record_terminal_status(uuid, status);
+        let task_owner =
+            operation.info.resize.as_ref().map(|resize| FrameworkId::from(&resize.framework_id));
+        let released = self.record_terminal_status(uuid, status);
         self.agents.work_ended(&agent_id);
+        if let Some(owner) = task_owner {
+            if !released.is_empty() {
+                self.allocator.recover(now, &owner, &agent_id, &released, None);
+            }
+            return;
+        }
         let Some(agent) = self.agents.get_mut(&agent_id) else { return };
         if finished {
             agent.confirm_operation(&steps);
@@ -131,13 +242,16 @@ impl Master {
     }
 
     /// Records an operation's terminal status, and removes the operation from its agent's backlog.
-    fn record_terminal_status(&mut self, uuid: Uuid16, status: v1::OperationStatus) {
-        let Some(operation) = self.operations.get_mut(&uuid) else { return };
+    /// Returns the resources that a resized task has released.
+    fn record_terminal_status(&mut self, uuid: Uuid16, status: v1::OperationStatus) -> Resources {
+        let Some(operation) = self.operations.get_mut(&uuid) else { return Resources::new() };
         operation.set_latest(status, &self.statistics.operations);
         if let Some(agent) = self.agents.get_mut(&operation.agent) {
             agent.operations_mut().backlog.remove(&uuid);
         }
+        let released = self.resizes.end(operation, &mut self.frameworks, &mut self.output);
         self.view_operation(uuid);
+        released
     }
 
     /// Returns the total resources that the agent will have if its pending operations succeed. Skips operations that

@@ -2,7 +2,7 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | here | `mezzo explain`, killing a task and tearing down a framework |
+//! | here | `mezzo explain`, killing or resizing a task, and tearing down a framework |
 //! | `command` | the operator commands that change roles, machines, agents and masters |
 //! | `weights`, `quota` | settings of roles |
 //! | `maintenance` | the schedule of machines that will be down |
@@ -14,6 +14,7 @@ mod masters;
 mod quota;
 mod weights;
 
+use mezzo_authorization::Action;
 use mezzo_master_allocator::Subject;
 use mezzo_proto::v1;
 use mezzo_types::{FrameworkId, Now, TaskId};
@@ -25,10 +26,12 @@ pub(crate) use self::masters::Masters;
 pub use self::masters::{FIRST_FORMAT, MASTERS_MAX, NEWEST_FORMAT, TooNew, check_known};
 pub(crate) use self::quota::Quotas;
 pub(crate) use self::weights::Weights;
-use crate::authorization::may_tear_down;
+use crate::authorization::may_manage;
 use crate::effect::{Answer, Refusal};
 use crate::input::RequestId;
 use crate::master::Master;
+use crate::operations::Requester;
+use crate::tasks::Task;
 
 impl Master {
     /// Answers `mezzo explain` without changing state.
@@ -64,15 +67,50 @@ impl Master {
         task: &TaskId,
         policy: Option<v1::KillPolicy>,
     ) -> Result<Answer, Refusal> {
+        let found =
+            self.find_task(Action::TeardownFrameworks, "kill", principal, framework, task)?;
+        let (framework, agent) = (found.framework.clone(), found.agent.clone());
+        self.request_kill(&framework, task, policy);
+        Ok(Answer::Killing { framework, agent })
+    }
+
+    /// Begins a resize for an operator. Unless this fails, `request` is answered when the resize has ended.
+    pub(crate) fn operator_resize(
+        &mut self,
+        now: Now,
+        request: RequestId,
+        principal: Option<&str>,
+        framework: Option<FrameworkId>,
+        task: &TaskId,
+        size: v1::TaskSize,
+    ) -> Result<(), Refusal> {
+        let framework = self
+            .find_task(Action::ResizeTasks, "resize", principal, framework, task)?
+            .framework
+            .clone();
+        self.resize(now, &framework, task, size, Requester::Operator { request, principal })
+            .map(drop)
+    }
+
+    /// Finds a task to which the operator may apply `action`. `verb` names the action in errors.
+    fn find_task(
+        &self,
+        action: Action,
+        verb: &str,
+        principal: Option<&str>,
+        framework: Option<FrameworkId>,
+        task: &TaskId,
+    ) -> Result<&Task, Refusal> {
         let owners: Vec<FrameworkId> = match framework {
             Some(id) => vec![id],
-            // Ignore tasks that this operator may not kill. A denial would reveal the task and its owner, which the
+            // Ignore tasks that this operator may not act on. A denial would reveal the task and its owner, which the
             // ACLs may hide from the operator.
             None => self
                 .frameworks
                 .iter()
                 .filter(|f| {
-                    f.tasks().contains(task) && f.may_be_torn_down(&self.acls, principal).is_ok()
+                    f.tasks().contains(task)
+                        && may_manage(&self.acls, action, principal, Some(f)).is_ok()
                 })
                 .map(|f| f.id().clone())
                 .collect(),
@@ -81,7 +119,7 @@ impl Master {
             [owner] => owner,
             [] => {
                 return Err(Refusal::NotFound(format!(
-                    "no live task that you may kill has the id '{task}': `mezzo ps` lists the tasks"
+                    "no live task that you may {verb} has the id '{task}': `mezzo ps` lists the tasks"
                 )));
             }
             candidates => {
@@ -94,15 +132,13 @@ impl Master {
         };
         let entry = self.frameworks.get(owner);
         // Authorize before looking up the task, so that a denial does not reveal whether the task exists.
-        may_tear_down(&self.acls, principal, entry)?;
+        may_manage(&self.acls, action, principal, entry)?;
         let Some(found) = entry.and_then(|entry| entry.tasks().get(task)) else {
             return Err(Refusal::NotFound(format!(
                 "framework '{owner}' has no live task '{task}': `mezzo ps` lists the tasks"
             )));
         };
-        let agent = found.agent.clone();
-        self.request_kill(owner, task, policy);
-        Ok(Answer::Killing { framework: owner.clone(), agent })
+        Ok(found)
     }
 
     /// Removes a framework. An open stream receives an ERROR event and is closed.
@@ -119,7 +155,9 @@ impl Master {
             ));
             return self.output.reply(request, Err(refusal));
         };
-        if let Err(denied) = may_tear_down(&self.acls, principal, Some(entry)) {
+        if let Err(denied) =
+            may_manage(&self.acls, Action::TeardownFrameworks, principal, Some(entry))
+        {
             return self.output.reply(request, Err(denied.into()));
         }
         if let Some(stream) = entry.stream() {

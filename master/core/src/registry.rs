@@ -149,7 +149,7 @@ impl Registry {
         self.placements.insert((framework, task), placement.clone());
     }
 
-    fn put_operation(&mut self, operation: &OperationPlacement) {
+    pub(crate) fn put_operation(&mut self, operation: &OperationPlacement) {
         self.operations.insert(operation.operation_uuid.clone(), operation.clone());
     }
 

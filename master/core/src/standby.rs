@@ -101,6 +101,18 @@ impl Standby {
             Some(Kind::ForgetTasks(forget)) => {
                 forget.tasks.iter().for_each(|task| self.forget_placement(task));
             }
+            Some(Kind::EndResize(end)) => {
+                if let Some(placement @ Placement { framework_id, task_id, .. }) = &end.placement {
+                    self.forget_placement(&TaskKey {
+                        framework_id: framework_id.clone(),
+                        task_id: task_id.clone(),
+                    });
+                    self.place(placement);
+                }
+                end.operation
+                    .iter()
+                    .for_each(|operation| self.cluster_state.put_operation(operation));
+            }
             Some(Kind::PutWeights(_)) => {
                 self.cluster_state.apply(command);
                 self.master.output.view(ViewChange::Weights(self.cluster_state.weights.clone()));

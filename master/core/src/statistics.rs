@@ -135,6 +135,8 @@ pub struct Statistics {
     pub operation_acknowledgements_invalid: u64,
     /// Resource operations in ACCEPT calls that were rejected.
     pub operations_refused: u64,
+    /// Resizes that the master refused without asking the agent.
+    pub resizes_refused: u64,
     pub calls: u64,
     /// Number of calls from known frameworks, indexed by the enum value of the call type. Rejected calls count too.
     pub calls_by_type: [u64; CALL_TYPES],

@@ -102,9 +102,30 @@ impl Operator for Api {
 
     async fn resize_task(
         &self,
-        _: Request<ResizeTaskRequest>,
+        request: Request<ResizeTaskRequest>,
     ) -> Result<Response<ResizeTaskResponse>, Status> {
-        Err(Status::unimplemented("this master cannot resize tasks"))
+        let caller = Caller::of(request.extensions());
+        let handle = self.context.handle_for(request.get_ref())?;
+        let ResizeTaskRequest { framework_id, task_id, size } = request.into_inner();
+        let task = task_id.ok_or_else(|| {
+            Status::invalid_argument("task_id is missing: name the task to resize")
+        })?;
+        let (framework, size) =
+            (framework_id.as_ref().map(FrameworkId::from), size.unwrap_or_default());
+        let audit = AuditGuard::new(
+            &caller,
+            format!("RESIZE_TASK {} {}", json::to_string(&task), json::to_string(&size)),
+        );
+        let audited = async move {
+            let result =
+                handle.resize_task(caller.principal(), framework, (&task).into(), size).await;
+            result.inspect(|outcome| audit.log_outcome(outcome))
+        };
+        match uninterrupted(audited).await.map_err(unavailable)? {
+            Ok(Answer::Resized(size)) => Ok(Response::new(ResizeTaskResponse { size: Some(size) })),
+            Ok(_) => Ok(Response::new(ResizeTaskResponse::default())),
+            Err(refusal) => Err(status(refusal.http_code(), refusal.to_string())),
+        }
     }
 
     /// Issues a token with which the caller can call an agent. No permission is needed, because the token only

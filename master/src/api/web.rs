@@ -38,6 +38,7 @@ pub(super) fn socket(context: Context, request: Request) -> Response {
             "permission" => reply(std::future::ready(calls::permission(&caller, &parse(params)?))),
             "operator" => reply(calls::operator(context, caller, params)),
             "killTask" => reply(calls::kill_task(context, caller, parse(params)?)),
+            "resizeTask" => reply(calls::resize_task(context, caller, params)),
             "handOver" => reply(calls::hand_over(context, caller, peer, parse(params)?)),
             "explain" => reply(calls::explain(context, caller, parse(params)?)),
             _ => {

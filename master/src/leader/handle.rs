@@ -225,6 +225,18 @@ impl Handle {
         self.request(kill).await
     }
 
+    /// Resizes a task for an operator, and waits for the agent's answer.
+    pub(crate) async fn resize_task(
+        &self,
+        principal: Option<String>,
+        framework: Option<FrameworkId>,
+        task: TaskId,
+        size: v1::TaskSize,
+    ) -> Result<Result<Answer, Refusal>, LeaderGone> {
+        self.request(|request| Input::ResizeTask { request, principal, framework, task, size })
+            .await
+    }
+
     /// Removes a framework for an operator.
     pub(crate) async fn teardown(
         &self,

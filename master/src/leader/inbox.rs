@@ -192,6 +192,7 @@ impl Inbox {
                 stream_caller(stream)
             }
             Input::KillTask { principal, .. }
+            | Input::ResizeTask { principal, .. }
             | Input::Teardown { principal, .. }
             | Input::Operate { principal, .. } => {
                 principal_caller(principal).unwrap_or(Caller::Unattributed)

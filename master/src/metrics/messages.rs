@@ -79,6 +79,7 @@ pub(super) fn read(statistics: &Statistics, readings: &mut Readings) {
         readings.counter(format!("master/messages_{name}"), value);
     }
     for (name, value) in [
+        ("resizes_refused", statistics.resizes_refused),
         ("commits_placed", statistics.commits_placed),
         ("commits_conflicted", statistics.commits_conflicted),
         ("valid_operation_status_updates", statistics.operation_updates_valid),
@@ -122,7 +123,7 @@ fn pre_v1_name(name: &str) -> String {
 /// decrease: for example, when an operation is removed before it reaches a terminal state.
 fn read_operations(statistics: &Statistics, readings: &mut Readings) {
     let mut totals = [0; OPERATION_STATES.len()];
-    for number in (1..).take(OPERATION_TYPES - 1) {
+    for number in (1..).take(OPERATION_TYPES - 1).chain([OperationType::Resize as i32]) {
         let Ok(kind) = OperationType::try_from(number) else { continue };
         // Skip launch operations, which the task metrics already count.
         if matches!(kind, OperationType::Launch | OperationType::LaunchGroup) {

@@ -244,6 +244,7 @@ impl Master {
         agent.ip = register.ip.clone();
         agent.supports_preemption = register.supports_preemption;
         agent.reports_ended_frameworks = register.reports_ended_frameworks;
+        agent.resizes_tasks = register.resizes_tasks;
         agent.owes_completed_tasks &= register.lists_completed_tasks;
         agent.registered_unix_ns = now.unix_ns;
         agent.ping_due_ns = now.plus(self.config.agent_ping_timeout);

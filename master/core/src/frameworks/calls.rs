@@ -12,6 +12,7 @@ use crate::effect::{Answer, Refusal};
 use crate::frameworks::{FrameworkBytes, roles_of};
 use crate::input::{RequestId, StreamId};
 use crate::master::Master;
+use crate::operations::Requester;
 use crate::size;
 use crate::validation;
 
@@ -96,6 +97,16 @@ impl Master {
                     return Err(error.into());
                 }
             }
+            Some(Type::Resize) => {
+                let call::Resize { operation_id, task_id, resources, limits } =
+                    *call.resize.unwrap_or_default();
+                let (size, requester) =
+                    (v1::TaskSize { resources, limits }, Requester::Framework(operation_id));
+                return Ok((
+                    Answer::Accepted,
+                    self.resize(now, id, &(&task_id).into(), size, requester)?,
+                ));
+            }
             Some(Type::Decline) => {
                 let decline = call.decline.unwrap_or_default();
                 self.decline(now, id, &decline.offer_ids, decline.filters.as_ref());
@@ -165,7 +176,7 @@ impl Master {
                         .to_owned(),
                 ));
             }
-            Some(Type::Unknown | Type::Resize) | None => {
+            Some(Type::Unknown) | None => {
                 return Err(Refusal::NotImplemented(format!(
                     "call type {} is unknown",
                     call.r#type.unwrap_or_default()

@@ -162,7 +162,7 @@ impl Master {
         }
         let position = self.output.persist(CommandKind::PlaceTasks(PlaceTasks { placements }));
         for (agent, messages) in messages {
-            self.send_launches(&agent, messages, position);
+            self.send_to_agent(&agent, messages, position);
         }
         position
     }

@@ -21,9 +21,12 @@ impl Master {
             if !self.agents.contains(&operation.agent) {
                 continue;
             }
-            let uuid = operation.uuid;
+            let (uuid, agent) = (operation.uuid, operation.agent.clone());
             self.insert_operation(operation);
             self.view_operation(uuid);
+            if let Some((role, growth)) = self.hold_for_resize(uuid) {
+                self.allocator.charge_awaited(&agent, &role, &growth);
+            }
         }
     }
 
@@ -44,6 +47,9 @@ impl Master {
         let expected: Vec<Uuid16> = agent.operations().iter().copied().collect();
         let mut dropped = Vec::new();
         for uuid in expected {
+            // The master may just have learned of the task again. The allocator needs no update in this loop, because the
+            // registration goes on to recount all resources of the agent.
+            self.hold_for_resize(uuid);
             let Some(operation) = self.operations.get(&uuid) else { continue };
             match reported.get(&uuid) {
                 Some(Some(latest)) if !operation.ended() && is_terminal(latest.state()) => {

@@ -31,18 +31,28 @@ pub(crate) struct Operation {
 }
 
 impl Operation {
-    /// Restores an operation from its registry record. The registry has no outcome, so the operation starts as pending.
+    /// Restores an operation from its registry record. The registry has the outcome only of a resize, so any other
+    /// operation starts as pending.
     pub(crate) fn from_placement(placement: &OperationPlacement) -> Option<Self> {
         let info = placement.info.clone()?;
-        let operation = ResourceOperation::from_proto(&info).ok()?;
+        let steps = match info.resize {
+            Some(_) => Vec::new(),
+            None => ResourceOperation::from_proto(&info).ok()?.unallocated().conversions(),
+        };
+        let outcome = placement.outcome.and_then(|state| OperationState::try_from(state).ok());
         let agent = AgentId::from(placement.agent_id.as_str());
         let framework = placement.framework_id.as_str();
         Some(Self {
             uuid: Uuid16::from_slice(&placement.operation_uuid)?,
             framework: (!framework.is_empty()).then(|| FrameworkId::from(framework)),
-            latest: status(&info, &agent, OperationState::OperationPending, None),
+            latest: status(
+                &info,
+                &agent,
+                outcome.unwrap_or(OperationState::OperationPending),
+                None,
+            ),
             agent,
-            steps: operation.unallocated().conversions(),
+            steps,
             info,
             order: LaunchPosition {
                 term: placement.launch_term,

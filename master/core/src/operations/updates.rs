@@ -31,6 +31,7 @@ impl Master {
         let framework = operation.framework.clone();
         let feedback = self.wants_feedback(operation);
         let ended = operation.ended();
+        let is_resize = operation.info.resize.is_some();
         let terminal = is_terminal(status.state());
         if !ended && terminal {
             self.end_operation(now, uuid, status.clone());
@@ -41,7 +42,9 @@ impl Master {
             {
                 operation.unacknowledged = Some(Box::new(status.clone()));
             }
-            self.send_operation_status(framework, status, Position(0));
+            // The result of a resize confirms the task's new placement.
+            let after = if is_resize { self.output.last_position() } else { Position(0) };
+            self.send_operation_status(framework, status, after);
             return;
         }
         let after = if terminal { self.forget_operations(&[uuid]) } else { Position(0) };

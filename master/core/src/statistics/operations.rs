@@ -14,12 +14,12 @@ pub const OPERATION_STATES: usize = 10;
 /// Numbers of operations by type and state. As in Mesos, each non-terminal state has a gauge and each terminal state
 /// has a counter. All clones of [`Statistics`](super::Statistics) share these numbers.
 #[derive(Debug, Default)]
-pub struct OperationCounts([[AtomicI64; OPERATION_STATES]; OPERATION_TYPES]);
+pub struct OperationCounts([[AtomicI64; OPERATION_STATES]; OPERATION_TYPES + 1]);
 
 impl OperationCounts {
     /// Returns the numbers of operations of this type, indexed by the enum value of their state.
     pub fn by_state(&self, kind: Type) -> [i64; OPERATION_STATES] {
-        let counts = usize::try_from(kind as i32).ok().and_then(|i| self.0.get(i));
+        let counts = self.0.get(row(kind));
         counts.map_or([0; OPERATION_STATES], read)
     }
 
@@ -42,7 +42,7 @@ impl OperationCounts {
     }
 
     fn add(&self, kind: Type, state: OperationState, change: i64) {
-        let counts = usize::try_from(kind as i32).ok().and_then(|i| self.0.get(i));
+        let counts = self.0.get(row(kind));
         let count = usize::try_from(state as i32).ok().and_then(|i| counts?.get(i));
         if let Some(count) = count {
             count.fetch_add(change, Ordering::Relaxed);
@@ -57,6 +57,11 @@ impl PartialEq for OperationCounts {
 }
 
 impl Eq for OperationCounts {}
+
+/// RESIZE has a number far above Mesos' types, so it takes the row after them.
+fn row(kind: Type) -> usize {
+    if kind == Type::Resize { OPERATION_TYPES } else { kind as usize }
+}
 
 fn read(counts: &[AtomicI64; OPERATION_STATES]) -> [i64; OPERATION_STATES] {
     std::array::from_fn(|i| counts[i].load(Ordering::Relaxed))

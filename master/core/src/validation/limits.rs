@@ -1,13 +1,18 @@
 //! Validation of task resource limits, as in Mesos (`validateTaskResources` and the following functions in
 //! `src/master/validation.cpp`).
 
+use std::collections::BTreeMap;
+
 use mezzo_proto::v1;
 use mezzo_types::{Resources, Scalar};
 
 /// Validates `TaskInfo.limits`. Only `cpus` and `mem` can have limits, and each limit must be infinity or at least the
 /// requested amount. The caller prefixes the error text with the task id.
-pub(super) fn of_task(task: &v1::TaskInfo, requested: &Resources) -> Result<(), String> {
-    for (name, limit) in &task.limits {
+pub(crate) fn check(
+    limits: &BTreeMap<String, v1::value::Scalar>,
+    requested: &Resources,
+) -> Result<(), String> {
+    for (name, limit) in limits {
         let request = match name.as_str() {
             "cpus" => requested.cpus(),
             "mem" => requested.mem_mb(),
@@ -50,7 +55,11 @@ mod tests {
         let task =
             v1::TaskInfo { limits: limits.iter().map(scalar).collect(), ..v1::TaskInfo::default() };
         let requested = "cpus:0.5;disk:10".parse::<Resources>().expect("valid");
-        assert_eq!(of_task(&task, &requested), expected.map_err(str::to_owned), "{limits:?}");
+        assert_eq!(
+            super::check(&task.limits, &requested),
+            expected.map_err(str::to_owned),
+            "{limits:?}"
+        );
     }
 
     #[test]

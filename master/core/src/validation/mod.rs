@@ -9,7 +9,7 @@ mod environment;
 mod executor;
 mod framework;
 pub(crate) mod id;
-mod limits;
+pub(crate) mod limits;
 mod maintenance;
 mod offer_preferences;
 pub(crate) mod operation;

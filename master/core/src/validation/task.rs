@@ -62,7 +62,7 @@ fn with_command(
     super::check::of_task(task).map_err(|error| format!("task '{id}' is invalid: {error}"))?;
     let wanted = task_resources(task, context)?;
     network.check_host_ports(&wanted.ports()).map_err(|error| format!("task '{id}': {error}"))?;
-    super::limits::of_task(task, &wanted)
+    super::limits::check(&task.limits, &wanted)
         .map_err(|error| format!("task '{id}' is invalid: {error}"))?;
     Ok(wanted)
 }

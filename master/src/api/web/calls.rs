@@ -76,6 +76,16 @@ pub(super) async fn kill_task(
     Ok(Value::Null)
 }
 
+pub(super) async fn resize_task(
+    context: Context,
+    caller: Caller,
+    resize: Value,
+) -> Result<Value, Failure> {
+    let resize = json::from_slice(resize.to_string().as_bytes()).map_err(Failure::invalid)?;
+    operator_grpc::Api::new(context).resize_task(request(caller, resize)).await?;
+    Ok(Value::Null)
+}
+
 pub(super) async fn hand_over(
     context: Context,
     caller: Caller,

@@ -1,5 +1,6 @@
 //! Adds, updates and completes tasks.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use mezzo_master_core::TaskDelta;
@@ -85,6 +86,32 @@ impl State {
             status: delta.status.clone(),
         };
         self.change_task(change, |before| before.with_delta(delta));
+    }
+
+    /// Replaces the resources and limits of a task. Ignores unknown tasks.
+    pub(super) fn resize_task(
+        &mut self,
+        framework: &FrameworkId,
+        id: &TaskId,
+        resources: Vec<v1::Resource>,
+        limits: BTreeMap<String, v1::value::Scalar>,
+    ) {
+        let Some(old) = self.task(framework.as_str(), id.as_str()) else { return };
+        let new = TaskEntry::new(v1::Task { resources, limits, ..old.decode() }, None);
+        let (state, agent) = (old.state(), AgentId::from(old.agent_id()));
+        let changes = [(old.resources(), Direction::Subtract), (new.resources(), Direction::Add)];
+        self.change_task(TaskChange { framework, id, state, status: None }, |_| new);
+        if !holds_resources(state) {
+            return;
+        }
+        for (resources, direction) in changes {
+            let index = self.framework_index.get(framework);
+            if let Some(entry) = index.and_then(|index| self.frameworks.get_mut(index.position)) {
+                Arc::make_mut(entry).allocated.change(&resources, direction);
+            }
+            self.roles.update_allocated(&resources, direction);
+            self.update_load(&agent, |load| load.allocated.change(&resources, direction));
+        }
     }
 
     /// Replaces a known task with the result of `make`.
@@ -210,7 +237,7 @@ struct TaskChange<'a> {
 }
 
 /// Returns the TASK_UPDATED event for a change. As in Mesos, there is an event only if the task has a new state, or if
-/// the status carries the result of a check or health check.
+/// the status carries the result of a check or health check. A resize causes an event too.
 fn task_updated_event(
     task_index: &TaskIndex,
     framework: &Arc<FrameworkFacts>,
@@ -224,8 +251,9 @@ fn task_updated_event(
             Reason::TaskCheckStatusUpdated | Reason::TaskHealthCheckStatusUpdated
         ) && status.reason.is_some()
     };
-    let is_reportable =
-        |status: &v1::TaskStatus| task_index.status_state != Some(status.state) || is_check(status);
+    let is_reportable = |status: &v1::TaskStatus| {
+        task_index.status_state != Some(status.state) || is_check(status) || status.size.is_some()
+    };
     let status = status.as_ref().filter(|status| is_reportable(status)).cloned();
     if task_index.state == state && status.is_none() {
         return None;

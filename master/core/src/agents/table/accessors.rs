@@ -98,6 +98,11 @@ impl Agent {
         self.supports_preemption
     }
 
+    /// Returns whether the agent can resize tasks. Agents of earlier releases cannot.
+    pub(crate) fn resizes_tasks(&self) -> bool {
+        self.resizes_tasks
+    }
+
     /// Returns whether an operator deactivated the agent.
     pub(crate) fn is_deactivated(&self) -> bool {
         self.deactivated

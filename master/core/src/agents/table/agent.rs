@@ -68,6 +68,7 @@ pub(crate) struct Agent {
     pub(in crate::agents) ending_resources: BTreeMap<FrameworkId, Resources>,
     /// True if the agent reports when the tasks of a removed framework have ended. Agents of earlier releases do not.
     pub(in crate::agents) reports_ended_frameworks: bool,
+    pub(in crate::agents) resizes_tasks: bool,
     /// True if the agent joined under an earlier leader and has not listed its completed tasks yet.
     pub(in crate::agents) owes_completed_tasks: bool,
     pub(in crate::agents) offers: OfferIds,
@@ -126,6 +127,7 @@ impl Agent {
             executors: BTreeMap::new(),
             ending_resources: BTreeMap::new(),
             reports_ended_frameworks: false,
+            resizes_tasks: false,
             owes_completed_tasks: false,
             offers: OfferIds::default(),
             ip: String::new(),

@@ -7,6 +7,8 @@ use mezzo_proto::v1;
 use mezzo_types::{AgentId, Now, OfferId, Resource, ResourceOperation, Resources};
 
 use super::transaction::AcceptTransaction;
+use crate::agents::Agent;
+use crate::frameworks::Framework;
 use crate::master::Master;
 use crate::validation;
 
@@ -62,37 +64,7 @@ impl Master {
         let Some(framework) = self.frameworks.get(&transaction.framework) else { return Ok(()) };
         let Some(agent) = self.agents.get(&transaction.agent) else { return Ok(()) };
         if let Some(id) = &message.id {
-            validation::id::check("operation id", &id.value)?;
-            if framework.operations().len() >= OPERATIONS_MAX {
-                return Err(format!(
-                    "the framework has reached the limit of {OPERATIONS_MAX} unacknowledged \
-                     operations: acknowledge their terminal statuses first"
-                ));
-            }
-            for (owner_kind, bytes, limit) in [
-                ("framework", framework.operations().bytes(), FRAMEWORK_BYTES_MAX),
-                (
-                    "principal",
-                    agent.operations().bytes_of(framework.acl_principal()),
-                    FRAMEWORK_BYTES_MAX,
-                ),
-                ("agent", agent.operations().bytes(), AGENT_BYTES_MAX),
-            ] {
-                if bytes >= limit {
-                    return Err(format!(
-                        "the {owner_kind} has {bytes} bytes of unacknowledged offer operations: the limit is {limit}; \
-                         try again after the terminal statuses of these operations have been acknowledged"
-                    ));
-                }
-            }
-            self.frameworks.check_task_budget(&transaction.framework, [], None)?;
-            if framework.operations().get(&id.value).is_some() {
-                return Err(format!(
-                    "operation id '{}' is in use: the framework already has an operation with this \
-                     id, and has not acknowledged its terminal status",
-                    id.value
-                ));
-            }
+            self.check_operation_id(framework, agent, id)?;
         }
         let operation =
             ResourceOperation::from_proto(message).map_err(|error| error.to_string())?;
@@ -163,6 +135,47 @@ impl Master {
         if let Some((placement, agent_message)) = begun {
             transaction.operations.push(placement);
             transaction.messages.push(agent_message);
+        }
+        Ok(())
+    }
+
+    /// Checks that the framework may begin an operation with this id, which the master keeps until its acknowledgement.
+    pub(crate) fn check_operation_id(
+        &self,
+        framework: &Framework,
+        agent: &Agent,
+        id: &v1::OperationId,
+    ) -> Result<(), String> {
+        validation::id::check("operation id", &id.value)?;
+        if framework.operations().len() >= OPERATIONS_MAX {
+            return Err(format!(
+                "the framework has reached the limit of {OPERATIONS_MAX} unacknowledged \
+                 operations: acknowledge their terminal statuses first"
+            ));
+        }
+        for (owner_kind, bytes, limit) in [
+            ("framework", framework.operations().bytes(), FRAMEWORK_BYTES_MAX),
+            (
+                "principal",
+                agent.operations().bytes_of(framework.acl_principal()),
+                FRAMEWORK_BYTES_MAX,
+            ),
+            ("agent", agent.operations().bytes(), AGENT_BYTES_MAX),
+        ] {
+            if bytes >= limit {
+                return Err(format!(
+                    "the {owner_kind} has {bytes} bytes of unacknowledged offer operations: the limit is {limit}; \
+                     try again after the terminal statuses of these operations have been acknowledged"
+                ));
+            }
+        }
+        self.frameworks.check_task_budget(framework.id(), [], None)?;
+        if framework.operations().get(&id.value).is_some() {
+            return Err(format!(
+                "operation id '{}' is in use: the framework already has an operation with this \
+                 id, and has not acknowledged its terminal status",
+                id.value
+            ));
         }
         Ok(())
     }

@@ -135,7 +135,7 @@ impl Master {
         if is_on(Bug::MasterLaunchesEarly) {
             position = Position(0);
         }
-        self.send_launches(&agent, messages, position);
+        self.send_to_agent(&agent, messages, position);
         if changed {
             self.view_agent(&agent);
         }
@@ -144,7 +144,8 @@ impl Master {
         Leftovers { agent, created, declined }
     }
 
-    pub(super) fn send_launches(
+    /// Sends launches and operations once `position` is committed.
+    pub(crate) fn send_to_agent(
         &mut self,
         agent: &AgentId,
         messages: Vec<master_to_agent::Message>,

@@ -1,5 +1,6 @@
 //! The master's record of a task.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use mezzo_proto::storage::v1::Placement;
@@ -8,7 +9,7 @@ use mezzo_proto::v1::task_status::Reason;
 use mezzo_proto::v1::{TaskState, TaskStatus};
 use mezzo_types::{
     AgentId, ExecutorId, FrameworkId, HasSecrets, Now, Resources, TaskId, Uuid16, is_in_pod,
-    user_of,
+    is_resizable, user_of,
 };
 
 use crate::effect::TaskDelta;
@@ -44,7 +45,11 @@ pub(crate) struct Task {
     pub(crate) id: TaskId,
     pub(crate) agent: AgentId,
     pub(crate) role: String,
+    /// During a resize, the larger of the old and new amounts.
     pub(crate) resources: Resources,
+    /// The limits for `cpus` and `mem`; empty until the task is described.
+    pub(crate) limits: BTreeMap<String, v1::value::Scalar>,
+    pub(crate) is_resizing: bool,
     pub(crate) launch: LaunchPosition,
     pub(crate) executor: Option<ExecutorId>,
     /// True once the master has seen the TaskInfo, at launch or when the agent reregisters. This record does not store
@@ -94,6 +99,8 @@ impl Task {
             resources,
             launch,
             executor: None,
+            limits: BTreeMap::new(),
+            is_resizing: false,
             described: false,
             bytes: 0,
             status_bytes: 0,
@@ -125,6 +132,8 @@ impl Task {
     /// Marks the TaskInfo as seen, and records the size of its stored fields.
     pub(crate) fn describe(&mut self, info: &v1::TaskInfo) {
         self.described = true;
+        let limits = info.limits.iter().filter(|(name, _)| is_resizable(name));
+        self.limits.extend(limits.map(|(name, limit)| (name.clone(), *limit)));
         self.bytes = size::of_task(info) + size::of_held_role(&self.role);
         // Each stored resource holds a copy of the role name, even if the framework did not set the role in `info`.
         self.bytes += info.resources.len() * self.role.len();
