@@ -36,8 +36,8 @@ pub enum ContainerEvent {
     Started { container: ContainerId, pid: i32, start_time_ticks: u64 },
     /// The launch failed before the command was executed. `message` explains the failure to the framework.
     LaunchFailed { container: ContainerId, stage: LaunchStage, message: String },
-    /// Result of a resource update; `resize_seq` is the sequence number of that update. Sent for each update while the
-    /// container lives.
+    /// Result of a resource update; `resize_seq` is the sequence number of that update, or 0 for the resize of a task.
+    /// Sent for each update while the container lives.
     Updated { container: ContainerId, resize_seq: u64, result: Result<(), String> },
     /// Replaces `Updated` if the new limits apply, but a plugin has failed. The container can keep running.
     UpdateRefused { container: ContainerId, resize_seq: u64, message: String },

@@ -10,6 +10,7 @@
 //! - [`ContainerEvent`], [`CommandExit`], [`Limitation`], [`LaunchStage`]: the outcome;
 //! - [`Check`], [`Probe`], [`CheckOutcome`]: health checks;
 //! - [`subcontainer_id`], [`limit_owner`]: nested containers within the limits of their parent;
+//! - [`Resize`], [`Size`]: a change of a running task's resources;
 //! - [`ObservedState`]: the state of a container after a restart of the agent.
 
 mod check;
@@ -19,6 +20,7 @@ mod exit;
 mod id_map;
 mod observed;
 mod process;
+mod resize;
 mod rootfs;
 mod signal;
 mod spec;
@@ -33,6 +35,7 @@ pub use id_map::{
 };
 pub use observed::ObservedState;
 pub use process::{Namespaces, ProcessSpec, ResourceLimit};
+pub use resize::{Resize, Size};
 pub use rootfs::{
     Link, Mount, MountSource, OVERLAY_UPPER, OVERLAY_WORK, Overlay, Rootfs, SANDBOX_IN_IMAGE,
 };

@@ -10,7 +10,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use mezzo_agent_accounting::{Devices, Feature, PortPolicy, Status};
-use mezzo_agent_container::{Check, ContainerEvent, ContainerSpec, LaunchStage, ObservedState};
+use mezzo_agent_container::{
+    Check, ContainerEvent, ContainerSpec, LaunchStage, ObservedState, Resize,
+};
 use mezzo_agent_images::Images;
 use mezzo_proto::storage::v1::ContainerRecord;
 use mezzo_proto::v1::NetworkInfo;
@@ -175,6 +177,11 @@ impl Containerizer {
                 ),
             ),
         }
+    }
+
+    /// Resizes a task's running container. Answered by [`ContainerEvent::Updated`] unless the container ends.
+    pub fn resize(&self, container: &ContainerId, resize: Box<Resize>) {
+        self.shared.mailboxes.send(container.as_str(), Message::Resize(resize));
     }
 
     /// Updates the resources of an executor's container. Answered by [`ContainerEvent::Updated`] unless the container

@@ -6,6 +6,7 @@ mod destroy;
 mod ending;
 mod launching;
 mod output_saver;
+mod resize;
 mod update;
 
 use std::future;
@@ -14,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use mezzo_agent_container::{Check, CheckOutcome, ContainerEvent, LaunchStage, Limitation};
+use mezzo_agent_container::{Check, CheckOutcome, ContainerEvent, LaunchStage, Limitation, Resize};
 use mezzo_plugins::PluginError;
 use mezzo_types::ContainerId;
 use tokio::sync::mpsc;
@@ -140,6 +141,7 @@ impl ContainerTask {
                 self.defer_update(*update)
             }
             (Message::Update(update), Requested | Running(_)) => self.update(*update).await,
+            (Message::Resize(resize), Running(_)) => self.resize(*resize).await,
             (Message::Started(process), Requested) => self.handle_start(process).await,
             (Message::Failed(failure), Requested) => {
                 self.handle_launch_failure(self.request.error(failure)).await;
@@ -222,6 +224,18 @@ impl ContainerTask {
             }
             shared.emit(ContainerEvent::Checked { container, kind, outcome }).await;
         });
+    }
+
+    async fn resize(&mut self, resize: Resize) {
+        let resizing =
+            blocking::run(resize::resize(Arc::clone(&self.shared), self.id.clone(), resize));
+        let result = resizing
+            .await
+            .unwrap_or_else(|panic| Err(panic.into()))
+            .map_err(|error| chain(&*error));
+        self.shared
+            .emit(ContainerEvent::Updated { container: self.id.clone(), resize_seq: 0, result })
+            .await;
     }
 
     async fn update(&mut self, update: Update) {

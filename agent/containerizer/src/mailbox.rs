@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use mezzo_agent_container::{Check, CommandExit};
+use mezzo_agent_container::{Check, CommandExit, Resize};
 use mezzo_agent_launcher::{ClientError, Event, Failure};
 use mezzo_types::{ContainerId, ExecutorId, FrameworkId, Resources};
 use tokio::sync::mpsc;
@@ -17,6 +17,7 @@ pub(crate) enum Message {
     Signal(i32),
     Check(Box<Check>),
     Update(Box<Update>),
+    Resize(Box<Resize>),
     Destroy,
     /// The launcher refused the launch, or did not answer.
     RequestFailed(ClientError),

@@ -235,6 +235,7 @@ impl Checks {
             timestamp: Some(now.unix_secs_f64()),
             healthy: self.healthy,
             ready: self.ready,
+            size: None,
             check_status: self.check_status,
             ..latest.clone()
         })

@@ -97,8 +97,12 @@ impl Core {
                 self.container_launch_failed(now, &container, &message);
             }
             ContainerEvent::Updated { container, resize_seq, result } => {
-                if let Some(ContainerOwner::Executor(key)) = self.live_owner(&container) {
-                    self.executor_resized(&key, resize_seq, result);
+                match self.live_owner(&container) {
+                    Some(ContainerOwner::Executor(key)) => {
+                        self.executor_resized(&key, resize_seq, result)
+                    }
+                    Some(ContainerOwner::Task(key)) => self.task_resized(now, &key, result),
+                    None => {}
                 }
             }
             ContainerEvent::UpdateRefused { container, resize_seq, message } => {

@@ -15,7 +15,7 @@ use crate::history::History;
 use crate::identity::IdentityState;
 use crate::input::Input;
 use crate::link::Link;
-use crate::operations::Operations;
+use crate::operations::{Operations, Resizes};
 use crate::output::Output;
 use crate::revocable::Lending;
 use crate::statistics::Statistics;
@@ -41,6 +41,7 @@ pub struct Core {
     pub(crate) updates: Updates,
     pub(crate) operations: Operations,
     pub(crate) lending: Lending,
+    pub(crate) resizes: Resizes,
     pub(crate) drain: DrainState,
     pub(crate) departure: Departure,
     /// The error message with which the agent rejects launches and operations while its disk is full; otherwise `None`.
@@ -74,6 +75,7 @@ impl Core {
             updates: Updates::new(config.backoff),
             lending: Lending::new(&config.lending, operations.total()),
             operations,
+            resizes: Resizes::default(),
             drain: DrainState::default(),
             departure: Departure::default(),
             disk_shortage: None,
@@ -105,6 +107,7 @@ impl Core {
             Input::Leave => self.leave(now, None),
             Input::EndTasksAndLeave => self.end_tasks_and_leave(now),
         }
+        self.advance_resizes(now);
         self.settle_lending(now);
         self.forward_updates();
     }
@@ -126,6 +129,7 @@ impl Core {
         self.settle_lending(now);
         self.updates.handle_timeout(now);
         self.operations.handle_timeout(now);
+        self.advance_resizes(now);
         self.forward_updates();
     }
 

@@ -75,7 +75,7 @@ struct StoredFramework {
 #[derive(Debug)]
 struct StoredTask {
     /// Size of the stored `TaskInfo`. Comparing sizes is enough to detect a change, because a `TaskInfo` changes only
-    /// when its `data` field is dropped.
+    /// when its `data` field is dropped. A resize removes this entry.
     bytes: usize,
     summary: Bytes,
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use mezzo_agent_container::{Check, ContainerSpec};
+use mezzo_agent_container::{Check, ContainerSpec, Resize};
 use mezzo_proto::internal::v1::{AgentToMaster, LaunchPosition};
 use mezzo_proto::storage::v1::{
     AgentIdentity, CompletedTaskRecord, ContainerRecord, DescriptionRecord, DrainRecord,
@@ -48,6 +48,12 @@ pub enum Effect {
         executor: (FrameworkId, ExecutorId),
         resources: Resources,
         resize_seq: u64,
+        after: Position,
+    },
+    /// Resizes a task's container, or leaves it unchanged. Answered by `Updated`, unless the container exits.
+    Resize {
+        container: ContainerId,
+        resize: Box<Resize>,
         after: Position,
     },
     /// Signals the command through the container's init.
@@ -116,6 +122,7 @@ impl Effect {
             Effect::Send { after, .. }
             | Effect::Launch { after, .. }
             | Effect::Update { after, .. }
+            | Effect::Resize { after, .. }
             | Effect::ExecutorAnswer { after, .. }
             | Effect::ExecutorEvent { after, .. }
             | Effect::CloseExecutor { after, .. }

@@ -1,4 +1,4 @@
-//! Operations on the agent's resources: reservations and volumes.
+//! Operations on the agent's resources: reservations and volumes. Resizes of tasks have their own steps, in `resize`.
 //!
 //! Reservations and volumes outlive tasks, frameworks, reboots and even the agent's membership. The agent applies an operation in
 //! these steps:
@@ -10,20 +10,24 @@
 //!    volume with the same name never finds old data.
 //! 5. Send the update until it is acknowledged.
 
+mod resize;
 mod table;
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use mezzo_proto::internal::v1::{AcknowledgeOperation, ApplyOperation};
+use mezzo_proto::storage::v1::OperationRecord;
 use mezzo_proto::v1;
 use mezzo_proto::v1::OperationState;
 use mezzo_types::{Now, Resource, ResourceOperation, Resources, Uuid16};
 
+pub(crate) use self::resize::Resizes;
 pub(crate) use self::table::Operations;
 use self::table::{Request, ValidatedOperation};
 use crate::core::Core;
-use crate::effect::Effect;
+use crate::effect::{Change, Effect};
+use crate::identity::Startup;
 use crate::input::LinkId;
 
 /// The terminal state and the message of an unsuccessful operation.
@@ -37,11 +41,14 @@ impl Core {
         else {
             return self.skip_malformed(link, "received a malformed operation");
         };
-        if self.operations.contains(uuid) {
+        if self.operations.contains(uuid) || self.resizes.contains(uuid) {
             self.statistics.operations_repeated += 1;
             return self.output.persist(vec![self.identity.last_launch_record()]);
         }
         let request = Request { uuid, framework_id: apply.framework_id, info };
+        if request.info.resize.is_some() {
+            return self.begin_resize(now, request);
+        }
         let validated = match self.validate_operation(&request.info) {
             Ok(validated) => validated,
             Err(failure) => return self.complete_operation(now, request, Err(failure)),
@@ -129,20 +136,57 @@ impl Core {
         request: Request,
         outcome: Result<ValidatedOperation, OperationFailure>,
     ) {
-        let (state, message, validated) = match outcome {
-            Ok(validated) => (OperationState::OperationFinished, None, Some(validated)),
-            Err((state, message)) => (state, Some(message), None),
-        };
+        let status = self.operation_status(&request, outcome.as_ref().err().cloned());
+        self.operations.complete(
+            now,
+            request,
+            status,
+            outcome.ok(),
+            &self.identity,
+            &mut self.output,
+        );
+    }
+
+    /// Returns and counts the terminal status of an operation.
+    fn operation_status(
+        &mut self,
+        request: &Request,
+        failure: Option<OperationFailure>,
+    ) -> v1::OperationStatus {
+        let (state, message) = failure.unzip();
+        let state = state.unwrap_or(OperationState::OperationFinished);
         *self.statistics.operations_ended.entry(state).or_default() += 1;
-        let status = v1::OperationStatus {
+        v1::OperationStatus {
             operation_id: request.info.id.clone(),
             state: state as i32,
             message,
             uuid: Some(v1::Uuid { value: Bytes::copy_from_slice(self.ids.next_uuid().as_bytes()) }),
             agent_id: self.identity.id().cloned(),
             ..v1::OperationStatus::default()
-        };
-        self.operations.complete(now, request, status, validated, &self.identity, &mut self.output);
+        }
+    }
+
+    /// Restores an operation from its checkpoint record.
+    pub(crate) fn recover_operation(
+        &mut self,
+        now: Now,
+        mut record: OperationRecord,
+        startup: Startup,
+    ) {
+        let pending_resize =
+            record.info.take_if(|info| info.resize.is_some() && record.latest.is_none());
+        match pending_resize.zip(Uuid16::from_slice(&record.operation_uuid)) {
+            Some((_, uuid)) if startup == Startup::NewAgent => {
+                self.output.persist(vec![Change::DeleteOperation(uuid)])
+            }
+            Some((info, uuid)) => {
+                self.resizes.insert(Request { uuid, framework_id: record.framework_id, info })
+            }
+            None => {
+                self.statistics.recovery_errors +=
+                    self.operations.recover(now, record, startup, &self.identity, &mut self.output);
+            }
+        }
     }
 
     pub(crate) fn acknowledge_operation(&mut self, now: Now, message: &AcknowledgeOperation) {

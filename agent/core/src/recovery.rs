@@ -88,8 +88,7 @@ impl Core {
         let has_records = checkpoint.resources.is_some() || !checkpoint.operations.is_empty();
         core.operations.recover_total(has_records, &mut core.output);
         for record in checkpoint.operations {
-            core.statistics.recovery_errors +=
-                core.operations.recover(now, record, startup, &core.identity, &mut core.output);
+            core.recover_operation(now, record, startup);
         }
 
         if startup == Startup::Restart {
@@ -123,6 +122,7 @@ impl Core {
             core.recover_drain(now, record, startup);
         }
         core.destroy_orphans(observed);
+        core.advance_resizes(now);
         core.settle_lending(now);
         Ok(core)
     }

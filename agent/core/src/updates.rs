@@ -70,7 +70,7 @@ impl Core {
 
     /// Applies a status to its task, and queues the update to be sent once the next checkpoint write is durable.
     /// Returns whether the task record needs rewriting.
-    fn add_update(
+    pub(crate) fn add_update(
         &mut self,
         now: Now,
         key: &TaskKey,

@@ -130,6 +130,11 @@ impl Machine {
                 Effect::MakeVolumes { operation, .. } => {
                     self.core.handle(now, Input::VolumesMade { operation, outcome: Ok(()) });
                 }
+                Effect::Resize { container, .. } => {
+                    let updated =
+                        ContainerEvent::Updated { container, resize_seq: 0, result: Ok(()) };
+                    self.core.handle(now, Input::Container(updated));
+                }
                 Effect::RemoveVolumes { .. } => {}
                 Effect::View(ViewChange::Registered(term)) => {
                     requests.push(DriverRequest::Registered(term.is_some()));

@@ -74,6 +74,11 @@ impl EventLoop {
                     .containers
                     .update(&container, &framework, &executor, resources, resize_seq);
             }
+            Effect::Resize { container, resize, .. } => {
+                mezzo_fault_points::hit!("agent.resize.recorded");
+                tracing::info!(%container, resources = %resize.to.resources, "resizing a container");
+                self.agent.containers.resize(&container, resize);
+            }
             Effect::ExecutorAnswer { request, result, .. } => {
                 self.executors.answer(request, result);
             }

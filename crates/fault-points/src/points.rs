@@ -38,6 +38,11 @@ pub const POINTS: &[Point] = &[
     point("master.event.sending", "an event is about to go to a framework"),
     point("master.agent.sending", "a message is about to go to an agent"),
     point("master.answer.sending", "a call is about to be answered"),
+    point("master.resize.recording", "a resize is accepted, but not in the replicated log"),
+    point(
+        "master.resize.ending",
+        "the agent's answer to a resize has arrived, but is not in the replicated log",
+    ),
     // The replicated log and the store, in master and agent.
     point("raft.persisting", "new log entries are about to be written to this master's disk"),
     point("raft.persisted", "the entries are on this master's disk; Raft has not been told so yet"),
@@ -88,6 +93,10 @@ pub const POINTS: &[Point] = &[
     point("agent.launch.asking", "the launch request is about to be sent to the launcher"),
     point("agent.launch.asked", "the launch request has been sent to the launcher"),
     point("agent.launch.started", "the launcher has reported that the command runs"),
+    // The agent: a task's resize.
+    point("agent.resize.recorded", "the resize is checkpointed; the cgroups are unchanged"),
+    point("agent.resize.shrunk", "a lower memory limit is set; the other limits are unchanged"),
+    point("agent.resize.applied", "the cgroups have the new size; the result is not checkpointed"),
     // The agent: a task's end.
     point("agent.signal.sending", "a signal is about to go to a task"),
     point(

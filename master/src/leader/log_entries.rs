@@ -78,6 +78,19 @@ impl Entries {
     /// The command contains a record that is too large for the log. An empty command is queued in its place, so that
     /// the positions of later commands stay valid.
     pub(crate) fn push(&mut self, position: Position, command: Command) -> Result<(), TooLarge> {
+        match &command.command {
+            Some(Kind::PutOperations(put))
+                if put
+                    .operations
+                    .iter()
+                    .flat_map(|operation| &operation.info)
+                    .any(|info| info.resize.is_some()) =>
+            {
+                mezzo_fault_points::hit!("master.resize.recording")
+            }
+            Some(Kind::EndResize(_)) => mezzo_fault_points::hit!("master.resize.ending"),
+            _ => {}
+        }
         let bytes = command.encoded_len();
         if bytes <= COMMAND_BYTES_MAX {
             self.add(command, bytes, position);

@@ -139,6 +139,38 @@ impl ContainerCgroup {
         limits::set_memory(&cgroup_dir.dir, cgroup_dir.version, limits)
     }
 
+    /// Sets `limits` if they lower the hard limit.
+    ///
+    /// # Errors
+    /// Returns [`CgroupError::MemoryInUse`] if the kernel cannot reclaim enough. No process is killed then.
+    pub fn shrink_memory(&self, limits: &MemoryLimits) -> Result<(), CgroupError> {
+        let CgroupDir { dir, version, .. } = self.cgroup_dir(Controller::Memory)?;
+        let current = self.memory_limit()?.unwrap_or(u64::MAX);
+        let lowered = limits.hard_bytes.filter(|wanted| *wanted < current);
+        let check_use = |wanted: u64| match self.memory_in_use()? {
+            used if used > wanted => Err(CgroupError::MemoryInUse {
+                used_mb: used.div_ceil(1 << 20),
+                limit_mb: wanted >> 20,
+            }),
+            _ => Ok(()),
+        };
+        if *version == Version::V1 {
+            // The kernel reclaims what it can, and refuses a limit below the remaining use.
+            return lowered.map_or(Ok(()), |wanted| {
+                self.set_memory(limits).or_else(|error| check_use(wanted).and(Err(error)))
+            });
+        }
+        // On v2, such a limit would invoke the OOM killer. `memory.high` only reclaims and throttles.
+        let high = dir.join("memory.high");
+        let result = lowered.map_or(Ok(()), |wanted| {
+            files::write(&high, &wanted.to_string())?;
+            check_use(wanted)?;
+            self.set_memory(limits)
+        });
+        // Reset the file in any case, because the agent may have died during an earlier attempt.
+        result.and(files::write(&high, "max"))
+    }
+
     /// Returns the current hard limit in bytes; `None` if unlimited.
     pub fn memory_limit(&self) -> Result<Option<u64>, CgroupError> {
         let cgroup_dir = self.cgroup_dir(Controller::Memory)?;

@@ -68,6 +68,10 @@ pub enum CgroupError {
          '{found}'"
     )]
     NotApplied { path: PathBuf, wanted: String, found: String },
+    #[error(
+        "the task uses {used_mb} MB of memory, more than the new limit of {limit_mb} MB; request more"
+    )]
+    MemoryInUse { used_mb: u64, limit_mb: u64 },
     #[error("could not open {path} to add processes to the cgroup")]
     OpenProcs {
         path: PathBuf,

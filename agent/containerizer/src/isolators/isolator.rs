@@ -21,7 +21,7 @@ pub type Breach = Pin<Box<dyn Future<Output = Result<Limitation, BoxError>> + Se
 /// An isolator controls one aspect of a container, such as its memory or its devices. All steps are optional.
 ///
 /// ```text
-/// prepare ─▶ isolate ─▶ attach ─▶ watch, update, usage, breached ─▶ cleanup
+/// prepare ─▶ isolate ─▶ attach ─▶ watch, shrink, update, usage, breached ─▶ cleanup
 ///                       recover ─▶
 /// ```
 ///
@@ -76,6 +76,12 @@ pub trait Isolator: fmt::Debug + Send + Sync {
     /// a restart of the agent. Must not block.
     fn breached(&self, _container: &Container) -> Result<Option<Limitation>, BoxError> {
         Ok(None)
+    }
+
+    /// Lowers a limit that the container's current use may exceed, or fails without harming the container. The resize of a
+    /// task runs this step of all isolators before `update`. May block.
+    fn shrink(&self, _container: &Container) -> Result<(), BoxError> {
+        Ok(())
     }
 
     /// Applies the changed [`Container::demand`] of a running container.

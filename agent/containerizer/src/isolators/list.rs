@@ -126,6 +126,10 @@ impl Isolators {
         })
     }
 
+    pub(crate) fn shrink(&self, container: &Container) -> Result<(), BoxError> {
+        self.0.iter().try_for_each(|isolator| isolator.shrink(container))
+    }
+
     pub(crate) async fn update(&self, container: &Container) -> Result<(), IsolatorError> {
         for isolator in self.of(container) {
             isolator.update(container).await.map_err(isolator_error(isolator.name(), "update"))?;

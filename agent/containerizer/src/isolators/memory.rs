@@ -106,6 +106,10 @@ impl Isolator for MemoryIsolator {
         Ok(Some(limitation(&report)))
     }
 
+    fn shrink(&self, container: &Container) -> Result<(), BoxError> {
+        Ok(container.cgroup.shrink_memory(&Self::limits(&container.demand))?)
+    }
+
     /// Applies the container's new memory limits. A lowered hard limit stays above the current usage, because an
     /// executor may not have freed the memory of its last task yet.
     ///

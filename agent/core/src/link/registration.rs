@@ -41,7 +41,8 @@ impl Core {
         // Discard the unreported executor exits, because this registration already omits those executors. The master
         // could mistake a later report for the exit of a new executor with the same id.
         self.link.take_held_exits();
-        let all_operations = self.operations.list();
+        let mut all_operations = self.operations.list();
+        all_operations.extend(self.resizes.list());
         let tasks = self.tasks.iter().map(|(key, task)| Entry::Task(key, task, &self.updates));
         let frameworks = self.frameworks.infos().map(Entry::Framework);
         let mut entries: Vec<_> = match digest {

@@ -99,12 +99,7 @@ impl Operations {
 
     /// Returns the operations for a registration.
     pub(crate) fn list(&self) -> Vec<AgentOperation> {
-        let entry = |Operation { request, latest }: &Operation| AgentOperation {
-            operation_uuid: request.uuid_bytes(),
-            framework_id: request.framework_id.clone(),
-            info: Some(request.info.clone()),
-            latest: Some(latest.clone()),
-        };
+        let entry = |Operation { request, latest }: &Operation| request.report(Some(latest));
         self.by_uuid.values().map(entry).collect()
     }
 
@@ -148,12 +143,7 @@ impl Operations {
             self.total.clone_from(&validated.total);
             changes.push(self.resources_record());
         }
-        let queued = self.enqueue(now, &request, status.clone(), output.position().next());
-        debug_assert!(queued, "an operation must get exactly one terminal status update");
-        let operation = Operation { request, latest: status };
-        changes.extend([identity.last_launch_record(), operation.record()]);
-        output.persist_synced(changes);
-        self.insert(operation, identity, output);
+        self.store_result(now, request, status, changes, identity, output);
         let Some(validated) = validated else { return };
         if let ResourceOperation::Destroy { volumes } = validated.operation
             && !volumes.is_empty()
@@ -163,6 +153,27 @@ impl Operations {
             output.push(Effect::RemoveVolumes { volumes, after });
         }
         output.view(ViewChange::Total(Box::new(validated.total)));
+    }
+
+    /// Syncs the result of an operation together with `changes`, and queues its update.
+    pub(super) fn store_result(
+        &mut self,
+        now: Now,
+        request: Request,
+        status: v1::OperationStatus,
+        mut changes: Vec<Change>,
+        identity: &IdentityState,
+        output: &mut Output,
+    ) {
+        let queued = self.enqueue(now, &request, status.clone(), output.position().next());
+        debug_assert!(queued, "an operation must get exactly one terminal status update");
+        let operation = Operation { request, latest: status };
+        changes.extend([
+            identity.last_launch_record(),
+            operation.request.record(Some(&operation.latest)),
+        ]);
+        output.persist_synced(changes);
+        self.insert(operation, identity, output);
     }
 
     fn insert(&mut self, operation: Operation, identity: &IdentityState, output: &mut Output) {
@@ -264,21 +275,29 @@ impl Request {
     fn uuid_bytes(&self) -> Bytes {
         Bytes::copy_from_slice(self.uuid.as_bytes())
     }
+
+    /// Returns the checkpoint record. Only a resize is stored before it has a status.
+    pub(super) fn record(&self, latest: Option<&v1::OperationStatus>) -> Change {
+        let AgentOperation { operation_uuid, framework_id, info, latest } = self.report(latest);
+        let updates = Vec::from_iter(latest.clone());
+        Change::PutOperation(
+            self.uuid,
+            Box::new(OperationRecord { operation_uuid, framework_id, info, updates, latest }),
+        )
+    }
+
+    /// Returns the entry for a registration.
+    pub(super) fn report(&self, latest: Option<&v1::OperationStatus>) -> AgentOperation {
+        AgentOperation {
+            operation_uuid: self.uuid_bytes(),
+            framework_id: self.framework_id.clone(),
+            info: Some(self.info.clone()),
+            latest: latest.cloned(),
+        }
+    }
 }
 
 impl Operation {
-    fn record(&self) -> Change {
-        let Operation { request, latest } = self;
-        let record = OperationRecord {
-            operation_uuid: request.uuid_bytes(),
-            framework_id: request.framework_id.clone(),
-            info: Some(request.info.clone()),
-            updates: vec![latest.clone()],
-            latest: Some(latest.clone()),
-        };
-        Change::PutOperation(request.uuid, Box::new(record))
-    }
-
     fn view(&self, agent: Option<&v1::AgentId>) -> v1::Operation {
         let Operation { request, latest } = self;
         let framework = &request.framework_id;

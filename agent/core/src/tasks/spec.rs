@@ -63,7 +63,7 @@ impl TaskSpec {
         spec
     }
 
-    fn encode(info: v1::TaskInfo) -> Self {
+    pub(super) fn encode(info: v1::TaskInfo) -> Self {
         let raw = info.encode_to_vec().into();
         let bytes = memory_of_task(&info, &raw);
         TaskSpec { info: Arc::new(info), raw, with_secrets: None, bytes }

@@ -129,7 +129,7 @@ impl Task {
         &self.statuses
     }
 
-    pub(super) fn is_running(&self) -> bool {
+    pub(crate) fn is_running(&self) -> bool {
         self.stage == TaskStage::Running
     }
 
@@ -181,6 +181,11 @@ impl Task {
         if !fits(self.bytes()) {
             self.spec.reduce_to_identification();
         }
+    }
+
+    /// Replaces the description of a running task, which has no data or secrets any more.
+    pub(crate) fn replace_info(&mut self, info: v1::TaskInfo) {
+        self.spec = TaskSpec::encode(info);
     }
 
     pub(crate) fn abandon(&mut self) {

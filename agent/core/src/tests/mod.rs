@@ -392,6 +392,9 @@ fn effect_line(effect: &Effect) -> Option<String> {
         }
         Effect::Left { reason, after } => format!("left {reason:?} after {after}"),
         Effect::Check { check, .. } => format!("check {:?} for {:?}", check.kind, check.timeout),
+        Effect::Resize { resize, after, .. } => {
+            format!("resize to {} after {after}", resize.to.resources.unallocated())
+        }
         Effect::Update { resources, resize_seq, after, .. } => {
             format!("update {resize_seq} to {resources} after {after}")
         }
