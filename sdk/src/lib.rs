@@ -81,6 +81,7 @@ mod endpoint;
 mod error;
 mod executor;
 mod framework;
+mod gangs;
 mod heartbeat;
 mod http_api;
 mod image;
@@ -96,6 +97,7 @@ mod secret;
 pub mod state;
 mod status;
 mod task;
+mod task_size;
 mod transport;
 
 pub use mezzo_access::{Credential, Identity, IdentityError, IdentityFlags, MASTER_NAME};
@@ -109,6 +111,7 @@ pub use crate::executor::{
     task_status,
 };
 pub use crate::framework::Framework;
+pub use crate::gangs::{GangEvent, Gangs};
 pub use crate::image::{Image, Volume};
 pub use crate::network::Port;
 pub use crate::offer_capacity::OfferCapacity;
@@ -121,4 +124,5 @@ pub use crate::scheduler::{Acknowledgement, Calls, Event, Events, Scheduler};
 pub use crate::secret::Secret;
 pub use crate::status::{ProcessExit, state_name, was_evicted};
 pub use crate::task::{Demand, Task};
+pub use crate::task_size::TaskSize;
 pub use crate::transport::Transport;

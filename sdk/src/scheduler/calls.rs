@@ -1,5 +1,6 @@
 //! The sending half of a subscription.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot};
@@ -137,6 +138,35 @@ impl Calls {
             ..Default::default()
         })
         .await
+    }
+
+    /// Changes the CPUs or the memory of a running task; see [`TaskSize`](crate::TaskSize). A `TASK_RUNNING` update with
+    /// `size` reports success. With an `operation_id`, an [`Event::OperationUpdate`](crate::Event::OperationUpdate) reports
+    /// success or failure. The master refuses growth that does not fit with status 409.
+    pub async fn resize(
+        &self,
+        task_id: v1::TaskId,
+        size: impl Into<v1::TaskSize>,
+        operation_id: Option<v1::OperationId>,
+    ) -> Result<(), CallError> {
+        let v1::TaskSize { resources, limits } = size.into();
+        self.call(Call {
+            r#type: Some(call::Type::Resize as i32),
+            resize: Some(Box::new(call::Resize { operation_id, task_id, resources, limits })),
+            ..Default::default()
+        })
+        .await
+    }
+
+    /// Places tasks on their agents atomically and without offers. An [`Event::CommitResult`](crate::Event::CommitResult) with
+    /// this `id` follows. [`Gangs`](crate::Gangs) also chooses the agents and retries.
+    pub async fn commit(
+        &self,
+        id: impl Into<String>,
+        role: impl Into<String>,
+        tasks: Vec<v1::TaskInfo>,
+    ) -> Result<(), CallError> {
+        self.call(commit(id.into(), role.into(), tasks)).await
     }
 
     /// Acknowledges a task status update.
@@ -353,6 +383,23 @@ pub(crate) fn operation_acknowledgement(status: &v1::OperationStatus) -> Option<
         acknowledge_operation_status: Some(acknowledge),
         ..Default::default()
     })
+}
+
+/// Builds the COMMIT call.
+pub(crate) fn commit(id: String, role: String, tasks: Vec<v1::TaskInfo>) -> Call {
+    let mut by_agent = BTreeMap::<String, Vec<v1::TaskInfo>>::new();
+    for task in tasks {
+        by_agent.entry(task.agent_id.value.clone()).or_default().push(task);
+    }
+    let agents = by_agent.into_iter().map(|(value, tasks)| call::commit::Agent {
+        agent_id: v1::AgentId { value },
+        operations: vec![crate::operation::launch(tasks)],
+    });
+    Call {
+        r#type: Some(call::Type::Commit as i32),
+        commit: Some(Box::new(call::Commit { id, role: Some(role), agents: agents.collect() })),
+        ..Default::default()
+    }
 }
 
 /// Builds the RECONCILE call. An empty list means all tasks.

@@ -28,6 +28,10 @@ pub enum Event {
     /// An operation status update. Needs an acknowledgement if it has a `uuid`; see
     /// [`crate::Acknowledgement`].
     OperationUpdate(v1::OperationStatus),
+    /// A change of the unused resources. Needs the capability `OPTIMISTIC_OFFERS`; see [`crate::Gangs`].
+    Availability(scheduler::event::Availability),
+    /// The outcome of [`crate::Calls::commit`].
+    CommitResult(scheduler::event::CommitResult),
     /// Data from an executor of the framework.
     Message {
         /// The executor's agent.
@@ -105,7 +109,9 @@ impl DecodedEvent {
                 executor_id: failure.executor_id,
                 status: failure.status,
             }),
-            Some(Type::Unknown | Type::Availability | Type::CommitResult) | None => None,
+            Some(Type::Availability) => event.availability.map(Event::Availability),
+            Some(Type::CommitResult) => event.commit_result.map(Event::CommitResult),
+            Some(Type::Unknown) | None => None,
         };
         received.map_or(DecodedEvent::Unrecognized, DecodedEvent::Event)
     }

@@ -14,7 +14,7 @@
 //! find out.
 
 mod api;
-mod calls;
+pub(crate) mod calls;
 mod connection;
 mod event;
 mod events;

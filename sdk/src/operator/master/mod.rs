@@ -26,7 +26,7 @@ use crate::transport::Transport;
 use crate::v1;
 use crate::v1::master::operator_client::OperatorClient;
 use crate::v1::master::{
-    Call, KillTaskRequest, KillTaskResponse, Response, SubscribeRequest, call,
+    Call, KillTaskRequest, KillTaskResponse, ResizeTaskRequest, Response, SubscribeRequest, call,
 };
 use mezzo_access::{AuthChannel, Identity};
 
@@ -157,6 +157,34 @@ impl Master {
         answer
             .map(tonic::Response::into_inner)
             .map_err(|status| self.status_error("KillTask", status))
+    }
+
+    /// Changes the CPUs or the memory of a running task, and returns its new size once the agent has applied it. Without
+    /// `framework_id`, the task id must be unique in the cluster. A Mezzo extension that requires gRPC.
+    ///
+    /// # Errors
+    /// Returns an [`OperatorError`] if the growth does not fit, the task uses more memory than its new limit, the master
+    /// refuses the call for another reason, or the connection is lost.
+    pub async fn resize_task(
+        &self,
+        task_id: v1::TaskId,
+        framework_id: Option<v1::FrameworkId>,
+        size: impl Into<v1::TaskSize>,
+    ) -> Result<v1::TaskSize, OperatorError> {
+        let Backend::Grpc(leader) = &self.backend else {
+            return Err(OperatorError::NeedsGrpc { call: "ResizeTask", transport: self.transport });
+        };
+        let request =
+            ResizeTaskRequest { framework_id, task_id: Some(task_id), size: Some(size.into()) };
+        let send = |mut client: OperatorClient<AuthChannel>| {
+            let request = request.clone();
+            async move { client.resize_task(request).await }
+        };
+        let answer = leader
+            .call_operator(send)
+            .await
+            .map_err(|status| self.status_error("ResizeTask", status))?;
+        Ok(answer.into_inner().size.unwrap_or_default())
     }
 
     /// Streams a snapshot of the cluster, followed by every change. The master disconnects slow
