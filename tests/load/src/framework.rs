@@ -9,7 +9,7 @@ use anyhow::{Context, Result, bail};
 use mezzo_sdk::v1::{self, TaskStatus};
 use mezzo_sdk::{
     Acknowledgement, CallError, Calls, Event, Events, Framework, OfferCapacity, Pod, Scheduler,
-    is_terminal, operation,
+    TaskSize, is_terminal, operation,
 };
 
 use crate::journal::{Entry, Journal, Update};
@@ -243,7 +243,7 @@ impl LoadScheduler {
         Some(operation::launch_group(launch.executor, launch.task_group.tasks))
     }
 
-    /// Reconciles all unfinished tasks and retries pending kills.
+    /// Reconciles all unfinished tasks, retries pending kills, and resizes the long-running tasks.
     async fn reconcile_and_retry(&mut self, stopping: bool) -> Result<()> {
         if !self.connected {
             return Ok(());
@@ -270,6 +270,13 @@ impl LoadScheduler {
                 task::number(&id).is_some_and(|number| number < LONG_RUNNING_TASKS);
             if self.kind(&id) == Some(Kind::IsKilled) || (stopping && is_long_running) {
                 self.kill(&id).await?;
+            } else if is_long_running {
+                // The master refuses growth that does not fit, so vary the size around the task's original size.
+                let step = (self.next_number % 3) as f64;
+                let size = TaskSize::new().cpus(0.04 + step / 100.0).mem(32.0 + step);
+                ignore_expected_error(
+                    self.calls.resize(v1::TaskId { value: id }, size, None).await,
+                )?;
             }
         }
         Ok(())
@@ -290,7 +297,7 @@ impl LoadScheduler {
 fn ignore_expected_error(result: Result<(), CallError>) -> Result<()> {
     match result {
         Ok(()) | Err(CallError::Disconnected { .. }) => Ok(()),
-        Err(CallError::Refused { call: "KILL" | "ACKNOWLEDGE", .. }) => Ok(()),
+        Err(CallError::Refused { call: "KILL" | "ACKNOWLEDGE" | "RESIZE", .. }) => Ok(()),
         Err(error) => bail!("a call failed: {error}"),
     }
 }

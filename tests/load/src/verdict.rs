@@ -219,7 +219,11 @@ impl History {
                     if last.is_some_and(has_terminal_state) {
                         return Some(format!("{} arrived after the terminal update", update.state));
                     }
-                    if last.is_some_and(|last| self::rank(&last.state) >= rank) {
+                    let is_resize = |last: &Update| {
+                        last.state == update.state && update.message.starts_with("Resized")
+                    };
+                    if last.is_some_and(|last| self::rank(&last.state) >= rank && !is_resize(last))
+                    {
                         return Some(format!("{} came out of order", update.state));
                     }
                     last = Some(update);

@@ -69,6 +69,8 @@ pub enum Fact<'a> {
     },
     /// A container started or grew. `running` is the sum over all running containers of the host.
     HostLoad { agent: usize, total: &'a [mezzo_proto::v1::Resource], running: &'a Resources },
+    /// A running container has these resources now.
+    ContainerResized { agent: usize, container: &'a ContainerId, resources: &'a Resources },
     /// A container's command ended.
     CommandEnded { agent: usize, container: &'a ContainerId, success: bool },
     /// A container exceeded its memory limit.

@@ -3,6 +3,7 @@
 //! each subscription, periodically, and implicitly at the end of the run.
 
 mod actions;
+mod direct;
 mod invalid_calls;
 mod operations;
 mod pods;
@@ -92,6 +93,10 @@ pub(crate) struct Framework {
     pub(crate) suppressed: bool,
     pub(crate) tasks: BTreeMap<String, KnownTask>,
     pub(crate) offers: BTreeMap<String, v1::Offer>,
+    /// The agents that AVAILABILITY events have listed.
+    agents: BTreeSet<String>,
+    /// The tasks of COMMIT calls that have had no status update.
+    committed: BTreeMap<String, KnownTask>,
     pub(crate) next_task: u64,
     pub(crate) next_operation: u64,
     /// Operations without a terminal status yet.
@@ -136,6 +141,8 @@ impl Framework {
             suppressed: false,
             tasks: BTreeMap::new(),
             offers: BTreeMap::new(),
+            agents: BTreeSet::new(),
+            committed: BTreeMap::new(),
             next_task: 0,
             next_operation: 0,
             pending_operations: BTreeSet::new(),
@@ -172,6 +179,7 @@ impl Framework {
                 .chain(
                     (self.strategy == Strategy::Borrow).then_some(Capability::RevocableResources),
                 )
+                .chain((self.profile != Profile::Slow).then_some(Capability::OptimisticOffers))
                 .map(|kind| v1::framework_info::Capability { r#type: Some(kind as i32) })
                 .collect(),
             ..v1::FrameworkInfo::default()
@@ -182,6 +190,7 @@ impl Framework {
     fn reset(&mut self) {
         self.id = None;
         self.tasks.clear();
+        self.committed.clear();
         self.pending_operations.clear();
         self.offers.clear();
     }
@@ -299,6 +308,9 @@ impl World {
                     self.handle_operation_status(number, update.status);
                 }
             }
+            event::Type::Availability => {
+                self.frameworks[number].update_view(event.availability.unwrap_or_default())
+            }
             event::Type::Error => self.handle_error(number, conn, &event),
             _ => {}
         }
@@ -323,6 +335,7 @@ impl World {
         let framework = &mut self.frameworks[number];
         let state = status.state();
         let id = status.task_id.value.clone();
+        framework.confirm_committed(&id);
         if let Some(task) = framework.tasks.get_mut(&id) {
             // Ignore a rejected launch if the task is already known to exist. The rejection is for a second launch with
             // the same task id, and does not affect the original task.

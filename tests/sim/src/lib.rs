@@ -49,7 +49,8 @@ mod registry {
     pub(crate) mod keys;
     pub(crate) mod store;
 }
-pub mod rng;
+pub mod resizes;
+mod rng;
 mod run;
 mod store;
 mod trace;

@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 
-use mezzo_master_core::Registry;
+use mezzo_master_core::{NEWEST_FORMAT, Registry};
 use mezzo_proto::storage::v1::{Command, Counters, PutFormat};
 
 use crate::rng::Rng;
@@ -31,7 +31,7 @@ impl Log {
         let latency_max_ns = rng.skewed(100_000, 100_000_000);
         // Choose the registry's format version at random, because it decides how agents re-register. With format 1 an
         // agent sends its full task list. With format 2 and later it may send only a hash of that list.
-        let format = PutFormat { format: if rng.chance(50) { 1 } else { 2 } };
+        let format = PutFormat { format: if rng.chance(35) { 1 } else { NEWEST_FORMAT } };
         Log {
             registry: Registry { counters, format, ..Registry::default() },
             leader: None,

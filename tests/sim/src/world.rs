@@ -118,6 +118,12 @@ pub(crate) enum SimEvent {
         container: ContainerId,
         status: i32,
     },
+    ResizeEnds {
+        agent: usize,
+        starts: u64,
+        container: ContainerId,
+        fails: bool,
+    },
     VolumesMade {
         agent: usize,
         starts: u64,
@@ -313,6 +319,9 @@ impl World {
                 if self.agents[agent].boots == boot {
                     self.finish_destroy(agent, starts, &container);
                 }
+            }
+            SimEvent::ResizeEnds { agent, starts, container, fails } => {
+                self.end_resize(agent, starts, container, fails)
             }
             SimEvent::VolumesMade { agent, starts, operation, outcome } => {
                 self.volumes_made(agent, starts, operation, outcome);

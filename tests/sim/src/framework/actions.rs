@@ -46,6 +46,11 @@ impl World {
         if framework.profile == Profile::Lying && framework.rng.chance(60) {
             return self.send_invalid_call(number);
         }
+        match framework.rng.weighted(&[1, 3, 12]) {
+            Some(0) => return self.commit_gang(number),
+            Some(1) => return self.resize_random_task(number),
+            _ => {}
+        }
         let weights = match framework.profile {
             Profile::Greedy => [20, 0, 3, 2, 1, 1, 0],
             Profile::Slow => [10, 8, 3, 2, 2, 1, 0],
@@ -205,6 +210,13 @@ impl World {
             }
             let cpus = framework.rng.between(2, 15) as f64 / 10.0;
             let mem = framework.rng.between(32, 400) as f64;
+            // Borrow nearly all lent memory, so that most regular launches need an eviction.
+            let lent = unused
+                .iter()
+                .find(|resource| resource.name == "mem" && resource.revocable.is_some());
+            let mem = lent
+                .and_then(|resource| resource.scalar)
+                .map_or(mem, |lent| mem.max(lent.value - 64.0));
             let Some(mut resources) = take_resources(&mut unused, cpus, mem) else { continue };
             resources.extend(framework.take_volume(&mut unused));
             framework.next_task += 1;

@@ -3,12 +3,14 @@
 //! The simulation has no kernel that could enforce limits, so it checks only the accounting. The tasks on a host must
 //! never hold more resources than the host has. No task may be reported as terminal, which frees its resources, while
 //! its command still runs. As in Mesos, the resources of a removed framework's tasks count as free immediately.
+//! When a resize has ended, the registry and the container must agree.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use mezzo_master_core::Registry;
 use mezzo_proto::internal::v1::agent_to_master::Message as ToMaster;
 use mezzo_proto::storage::v1::command::Command as Kind;
-use mezzo_proto::storage::v1::framework_record;
+use mezzo_proto::storage::v1::{Command, EndResize, framework_record};
 use mezzo_types::{ContainerId, Resources, is_terminal};
 
 use super::Invariant;
@@ -22,6 +24,25 @@ pub(super) struct LimitsEnforced {
 }
 
 impl LimitsEnforced {
+    fn check_resize(&self, end: &EndResize, registry: &Registry) -> Result<(), String> {
+        let resize =
+            end.operation.as_ref().and_then(|operation| operation.info.as_ref()?.resize.as_ref());
+        let resize = resize.ok_or("an EndResize command has no resize")?;
+        let Some(placement) =
+            registry.placements.get(&((&resize.framework_id).into(), (&resize.task_id).into()))
+        else {
+            return Ok(());
+        };
+        let placed = Resources::from_proto(&placement.resources).unwrap_or_default().quantities();
+        let key = (placement.framework_id.clone(), placement.task_id.clone());
+        match self.running.values().flat_map(BTreeMap::values).find(|(other, _)| *other == key) {
+            Some((_, held)) if held.quantities() != placed => {
+                Err(format!("task {} has {held}, but the registry records {placed}", key.1))
+            }
+            _ => Ok(()),
+        }
+    }
+
     fn check(&self, agent: usize) -> Result<(), String> {
         let mut used = Resources::default();
         for (key, resources) in
@@ -54,6 +75,17 @@ impl Invariant for LimitsEnforced {
                 let info = register.agent_info.clone().unwrap_or_default();
                 let total = Resources::from_proto(&info.resources).unwrap_or_default();
                 self.totals.insert(*agent, total.unallocated());
+            }
+            Fact::Committed {
+                command: Command { command: Some(Kind::EndResize(end)) },
+                registry,
+            } => return self.check_resize(end, registry),
+            Fact::ContainerResized { agent, container, resources } => {
+                if let Some((_, held)) = self.running.entry(*agent).or_default().get_mut(*container)
+                {
+                    held.clone_from(resources);
+                }
+                return self.check(*agent);
             }
             Fact::Committed { command, .. } => {
                 let Some(Kind::PutFramework(put)) = &command.command else { return Ok(()) };

@@ -4,6 +4,7 @@
 //! machines of master and agent. In addition, each state machine's own `check_invariants` runs after every input.
 
 mod bounded;
+mod commit_atomic;
 pub mod deterministic;
 mod eviction_allowed;
 mod limits_enforced;
@@ -63,6 +64,7 @@ impl Default for Monitor {
             Box::<tasks_survive_restarts::TasksSurviveRestarts>::default(),
             Box::<no_volume_lost::NoVolumeLost>::default(),
             Box::<limits_enforced::LimitsEnforced>::default(),
+            Box::<commit_atomic::CommitAtomic>::default(),
             Box::<bounded::Bounded>::default(),
             Box::<eviction_allowed::EvictionAllowed>::default(),
             Box::<memory_fits::MemoryFits>::default(),

@@ -103,6 +103,12 @@ impl Allocations {
                         .insert(key, Claim { agent, resources: unallocated(&task.resources) });
                 }
             }
+            ViewChange::TaskResized { framework, task, resources, .. } => {
+                if let Some(claim) = self.tasks.get_mut(&(framework.to_string(), task.to_string()))
+                {
+                    claim.resources = unallocated(resources);
+                }
+            }
             ViewChange::TaskDelta(delta) if is_terminal(delta.state) => {
                 self.tasks.remove(&(delta.framework.to_string(), delta.task.to_string()));
             }

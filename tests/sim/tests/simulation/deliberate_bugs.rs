@@ -44,6 +44,8 @@ found! {
     master_forgets_kills: MasterForgetsKills,
     master_leaves_orphans: MasterLeavesOrphans,
     master_subscribes_early: MasterSubscribesEarly,
+    master_splits_commits: MasterSplitsCommits,
+    master_shrinks_early: MasterShrinksEarly,
     agent_forgets_updates: AgentForgetsUpdates,
     agent_destroys_orphans: AgentOrphansRunningContainers,
     agent_launches_unwritten: AgentLaunchesBeforeCheckpoint,
