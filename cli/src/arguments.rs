@@ -22,6 +22,7 @@ use crate::log::LogCommand;
 use crate::logs::LogsArguments;
 use crate::output::Format;
 use crate::plugins::PluginsCommand;
+use crate::resize::ResizeArguments;
 use crate::run::RunArguments;
 use crate::session::{AttachArguments, DebugArguments, ExecArguments, PortForwardArguments};
 use crate::usage::{StatsArguments, TopArguments};
@@ -172,6 +173,8 @@ pub(crate) enum Command {
     Top(TopArguments),
     /// Kill a task.
     Kill(KillArguments),
+    /// Change the CPUs or memory of a running task without restarting it.
+    Resize(ResizeArguments),
     /// Check whether the ACLs allow a principal to perform an action, and show the deciding rule.
     CanI(CanIArguments),
     /// Create a TLS certificate, and on first use the cluster's certificate authority.

@@ -10,7 +10,7 @@ use clap::Subcommand;
 use mezzo_sdk::v1::master::agents_verdict::Obstacle;
 use mezzo_sdk::v1::master::claim::Standing;
 use mezzo_sdk::v1::master::explain_request::Subject;
-use mezzo_sdk::v1::master::{AgentsVerdict, Claim, ConsumedQuota, ExplainResponse};
+use mezzo_sdk::v1::master::{AgentsVerdict, Claim, CommitHistory, ConsumedQuota, ExplainResponse};
 use mezzo_types::is_same_or_subrole;
 use serde::Serialize;
 
@@ -171,6 +171,7 @@ fn rows(explanation: &ExplainResponse, about_agent: bool) -> Vec<ExplanationRow>
             policy: PolicyFields::new(explanation, claim),
             preemption: Some(claim.preemption.clone()).filter(|state| !state.is_empty()),
         };
+        rows.extend(claim.commits.as_ref().map(|commits| row(0, describe_commits(commits), None)));
         if claim.agents.is_empty() {
             rows.push(row(0, no_offers_reason(claim, explanation, about_agent), None));
         }
@@ -180,6 +181,15 @@ fn rows(explanation: &ExplainResponse, about_agent: bool) -> Vec<ExplanationRow>
         }));
     }
     rows
+}
+
+fn describe_commits(CommitHistory { placed, conflicted, last_conflict }: &CommitHistory) -> String {
+    let counts = format!("commits: {placed} placed, {conflicted} in conflict");
+    if last_conflict.is_empty() {
+        counts
+    } else {
+        format!("{counts}; last conflict: {last_conflict}")
+    }
 }
 
 /// Returns the reason why a framework gets no offers. Used when the master's explanation lists no agents for the

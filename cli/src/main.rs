@@ -9,7 +9,7 @@
 //! | `list` | `mezzo ps`, `mezzo agents`, `mezzo frameworks` |
 //! | `masters` | listing and removing masters, leadership transfer |
 //! | `log` | inspection, backup and restore of the replicated log |
-//! | `logs`, `files`, `kill` | reading a task's output and files, killing a task |
+//! | `logs`, `files`, `kill`, `resize` | reading a task's output and files, killing or resizing a task |
 //! | `session` | `mezzo exec`, `mezzo debug`, `mezzo attach`, `mezzo port-forward` |
 //! | `images` | listing, pulling and removing images |
 //! | `volumes` | listing and removing volumes |
@@ -57,6 +57,7 @@ mod masters;
 mod output;
 mod plugins;
 mod quantity;
+mod resize;
 mod run;
 mod secret;
 mod session;
@@ -170,6 +171,7 @@ async fn dispatch(arguments: Arguments) -> Result<u8, Failure> {
         Command::Stats(arguments) => usage::stats(&global, &arguments).await,
         Command::Top(arguments) => usage::top(&global, &arguments).await,
         Command::Kill(arguments) => kill::kill(&global, arguments).await,
+        Command::Resize(arguments) => resize::resize(&global, arguments).await,
         Command::CanI(arguments) => return can_i::can_i(&global, arguments).await,
         Command::Certs(arguments) => certs::certs(&arguments),
         Command::HashSecret => secret::hash(),

@@ -103,6 +103,11 @@ pub(crate) struct RunArguments {
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     pub(crate) instances: u32,
 
+    /// Wait until all instances fit, and launch them together; at most 1,000. If an instance fails, the others are
+    /// killed, unless the run has detached.
+    #[arg(long, conflicts_with = "preempt")]
+    pub(crate) gang: bool,
+
     /// Kill the tasks after this time, such as 30s or 5m.
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     pub(crate) timeout: Option<Duration>,

@@ -129,6 +129,21 @@ impl Batch {
         launched
     }
 
+    /// Returns what each task needs, and the rules for choosing agents.
+    pub(crate) fn requirements(&self) -> (Demand, Placement) {
+        (self.demand.clone(), self.placement.clone())
+    }
+
+    /// Marks the waiting tasks as launched by a commit of `tasks`, which are in the same order.
+    pub(crate) fn mark_committed(&mut self, tasks: Vec<v1::TaskInfo>) {
+        for (index, v1::TaskInfo { agent_id, .. }) in self.waiting.drain(..).zip(tasks) {
+            let agent = AgentProfile::of(&v1::Offer { agent_id, ..v1::Offer::default() });
+            self.placement.add(&agent);
+            self.entries[index].phase = Phase::Launched { answered: true };
+            self.entries[index].agent = Some(Arc::new(agent));
+        }
+    }
+
     /// Records that the connection broke before the master answered the launch of these tasks.
     pub(crate) fn mark_launch_unanswered(&mut self, indexes: &[usize]) {
         for index in indexes {

@@ -5,6 +5,7 @@
 //! - `network`: the network flags
 //! - `placement`: the flags that choose agents
 //! - `batch`: the state of each task (no I/O)
+//! - `gang`: launches all instances together
 //! - `ending`: exit codes and failure messages (no I/O)
 //! - `summary`: the result of several instances (no I/O)
 //! - `input`: the task's standard input and terminal
@@ -16,6 +17,7 @@ mod batch;
 mod container;
 mod disk;
 mod ending;
+mod gang;
 mod health;
 mod input;
 mod network;
@@ -67,6 +69,7 @@ pub(crate) async fn run(global: &Global, arguments: RunArguments) -> Result<u8, 
         0 => framework,
         _ => framework.capability(Capability::GpuResources),
     };
+    let framework = gang::declare(framework, &arguments)?;
     let framework = if arguments.detach {
         framework
             .failover_timeout(DETACHED_FAILOVER_TIMEOUT)

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use mezzo_sdk::v1::{Offer, TaskState, TaskStatus};
-use mezzo_sdk::{CallError, Calls, Demand, Event, Events, Framework, SubscriptionEnd};
+use mezzo_sdk::v1::{Offer, TaskInfo, TaskState, TaskStatus};
+use mezzo_sdk::{CallError, Calls, Demand, Event, Events, Framework, GangEvent, Gangs};
 use mezzo_toolkit::{OfferPool, Transition};
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -11,12 +11,12 @@ use crate::arguments::Global;
 use crate::failure::{BROKEN_PIPE, Failure, note, warn};
 use crate::interrupt::Interrupts;
 use crate::output::{self, Format, print_text};
-use crate::run::RunArguments;
 use crate::run::batch::Batch;
 use crate::run::ending::{FAILED, exit_code, failure_message};
 use crate::run::input::Input;
 use crate::run::output::Output;
 use crate::run::summary::{DetachedTask, Summary};
+use crate::run::{RunArguments, gang};
 use crate::waiting::WaitingTasks;
 
 /// Interval at which kill requests are repeated, because a request can be lost when a master or agent fails.
@@ -50,6 +50,7 @@ pub(crate) struct Runner<'r> {
     events: Events,
     interrupts: Interrupts,
     batch: Batch,
+    gangs: Option<Gangs>,
     input: Input<'r>,
     output: Option<Output>,
     /// Exit code to return; set once the run starts to kill its tasks.
@@ -76,6 +77,7 @@ impl<'r> Runner<'r> {
             arguments,
             framework,
             has_waiting_labels: false,
+            gangs: arguments.gang.then(|| gang::submit(&calls, &batch)),
             calls,
             events,
             interrupts,
@@ -129,7 +131,12 @@ impl<'r> Runner<'r> {
             let fallback_deadline = Instant::now() + WARNING_INTERVAL;
             // All arms are cancel-safe: no event or signal is lost when another arm completes first.
             tokio::select! {
-                event = self.events.next() => self.handle(event).await?,
+                event = gang::next_event(&mut self.gangs, &mut self.events) => match event {
+                    Ok(GangEvent::Other(event)) => self.handle(event).await?,
+                    Ok(GangEvent::Placed(tasks)) => self.handle_commit(tasks).await,
+                    Ok(GangEvent::Refused(_, error)) => return Err(Failure::new(error.to_string())),
+                    Err(subscription_end) => return Err(Failure::new(subscription_end.to_string())),
+                },
                 signal = self.interrupts.next() => {
                     if self.stop_code.is_some() {
                         return Ok(RunOutcome::Aborted(128 + signal));
@@ -167,13 +174,17 @@ impl<'r> Runner<'r> {
             demand,
             is_constrained: self.arguments.placement.is_constrained(),
         };
-        let mut text = self.batch.explain_wait();
+        let mut text = match self.gangs {
+            Some(_) => format!("waiting until all {count} instances fit at the same time"),
+            None => self.batch.explain_wait(),
+        };
         // Ignore the error: the user may be allowed to launch tasks but not to list agents.
         if self.arguments.revocable {
             text.push_str(
                 "\n  only agents with --lend have revocable resources; see LENT in `mezzo agents`",
             );
-        } else if let Ok(master) = self.global.connect().await
+        } else if self.gangs.is_none()
+            && let Ok(master) = self.global.connect().await
             && let Ok(agents) = master.agents().await
         {
             text.push_str(&format!("\n  {}", waiting.reason(&agents.agents)));
@@ -197,30 +208,29 @@ impl<'r> Runner<'r> {
         self.batch.task(0).demand()
     }
 
-    async fn handle(&mut self, event: Result<Event, SubscriptionEnd>) -> Result<(), Failure> {
+    async fn handle(&mut self, event: Event) -> Result<(), Failure> {
         match event {
-            Ok(Event::Offers(offers)) => self.handle_offers(&offers).await,
-            Ok(Event::Update(status)) => {
+            Event::Offers(offers) => self.handle_offers(&offers).await,
+            Event::Update(status) => {
                 self.handle_update(&status).await;
                 Ok(())
             }
-            Ok(Event::InverseOffers(offers)) => {
+            Event::InverseOffers(offers) => {
                 // The tasks cannot move, so a graceful drain need not wait. The master asks again if this call is lost.
                 let ids = offers.into_iter().map(|offer| offer.id).collect();
                 let _ = self.calls.decline_inverse_offers(ids, Some(REFUSE_DURATION)).await;
                 Ok(())
             }
-            Ok(Event::Subscribed { .. }) => {
+            Event::Subscribed { .. } => {
                 self.catch_up().await;
                 Ok(())
             }
-            Ok(Event::Disconnected { reason }) => {
+            Event::Disconnected { reason } => {
                 self.batch.forget_offers();
                 warn(&format!("connection to the master lost ({reason}); reconnecting"));
                 Ok(())
             }
-            Ok(_) => Ok(()),
-            Err(subscription_end) => Err(Failure::new(subscription_end.to_string())),
+            _ => Ok(()),
         }
     }
 
@@ -236,6 +246,14 @@ impl<'r> Runner<'r> {
         if self.kill_retry_at.is_some() {
             self.kill_all().await;
         }
+    }
+
+    async fn handle_commit(&mut self, tasks: Vec<TaskInfo>) {
+        self.first_launch = Some(Instant::now());
+        self.batch.mark_committed(tasks);
+        self.framework = gang::retire(self.framework.clone());
+        self.update_labels(self.framework.clone()).await;
+        let _ = self.calls.suppress(Vec::new()).await;
     }
 
     async fn handle_offers(&mut self, offers: &[Offer]) -> Result<(), Failure> {
@@ -292,6 +310,16 @@ impl<'r> Runner<'r> {
             Transition::None => {}
             Transition::Running => self.show_output(index),
             Transition::NeverRan if self.stop_code.is_some() => self.batch.abandon_waiting(),
+            Transition::NeverRan if self.gangs.is_some() => {
+                note(&format!("{} was not launched: {}", status.task_id.value, status.message()));
+                self.stop_tasks(FAILED).await;
+            }
+            // The exit code of a gang is that of its first failure, not that of an instance that was killed for it.
+            Transition::Ended if self.gangs.is_some() && !self.batch.is_finished() => {
+                if self.stop_code.is_none() && exit_code(status) != 0 {
+                    self.stop_tasks(exit_code(status)).await;
+                }
+            }
             Transition::NeverRan => {
                 self.next_warning_at = Instant::now() + self.arguments.patience;
                 let _ = self.calls.revive(Vec::new()).await;
