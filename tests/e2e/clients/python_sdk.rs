@@ -62,7 +62,8 @@ fn installed_package_exports_every_message() {
     for entry in std::fs::read_dir(directory).expect("the directory should be readable") {
         let text = std::fs::read_to_string(entry.expect("the entry should be readable").path())
             .expect("the file should be readable");
-        if !text.contains("\npackage mezzo.v1;") {
+        // The package speaks HTTP, and omits the messages of gRPC services.
+        if !text.contains("\npackage mezzo.v1;") || text.contains("\nservice ") {
             continue;
         }
         let names = text.lines().filter_map(|line| line.strip_prefix("message "));
@@ -96,6 +97,17 @@ fn example_pod_shares_a_volume() {
     let cluster = Cluster::start(Options::default()).expect("the cluster should start");
     let out = python(&["examples/pod.py", cluster.address()]);
     assert!(out.contains("reader: TASK_FINISHED"), "{out}");
+}
+
+#[test]
+fn example_gang_is_resized_and_ends_together() {
+    let _ = &*PYTHON;
+    let cluster = Cluster::start(Options::default()).expect("the cluster should start");
+    let out = python(&["examples/gang.py", cluster.address()]);
+    for n in 0..3 {
+        assert!(out.contains(&format!("worker.{n}: TASK_RUNNING Resized")), "{out}");
+        assert!(out.contains(&format!("worker.{n}: TASK_KILLED")), "{out}");
+    }
 }
 
 #[test]

@@ -23,6 +23,7 @@ from mezzo.errors import (
     Unreachable,
 )
 from mezzo.executor import Executor, ExecutorDriver
+from mezzo.gangs import GangScheduler
 from mezzo.identity import Identity
 from mezzo.networks import on_network, port_mapping, ports
 from mezzo.pods import pod
@@ -51,6 +52,7 @@ __all__ = [
     "Executor",
     "ExecutorDriver",
     "Fenced",
+    "GangScheduler",
     "Identity",
     "IdentityError",
     "Lease",

@@ -2,7 +2,7 @@
 
 import logging
 import threading
-from typing import Iterable, List, Optional, Sequence, Tuple
+from typing import Dict, Iterable, List, Optional, Sequence, Tuple
 
 from mezzo import v1
 from mezzo.addresses import MASTER_PORT, Detector
@@ -13,6 +13,7 @@ from mezzo.errors import Disconnected, Ended, MezzoError
 from mezzo.identity import Identity
 from mezzo.reconciliation import Reconciliation
 from mezzo.state import Lease
+from mezzo.tasks import scalar
 
 _log = logging.getLogger("mezzo")
 
@@ -73,6 +74,12 @@ class Scheduler:
         status: Optional[int],
     ) -> None:
         """Called when an agent was removed or, if `executor_id` is set, an executor ended."""
+
+    def availability(self, driver: "SchedulerDriver", update: Event.Availability) -> None:
+        """Called with changes of the unused resources, if the framework has OPTIMISTIC_OFFERS."""
+
+    def commit_result(self, driver: "SchedulerDriver", result: Event.CommitResult) -> None:
+        """Called with the outcome of a commit. With conflicts, no task was placed."""
 
     def reconciled(self, driver: "SchedulerDriver") -> None:
         """Called when every task passed to `SchedulerDriver.reconcile` has had an update."""
@@ -236,6 +243,37 @@ class SchedulerDriver(Driver):
             call.kill.agent_id.CopyFrom(agent_id)
         if grace is not None:
             call.kill.kill_policy.grace_period.nanoseconds = int(grace * 1e9)
+        self._send(call)
+
+    def resize(
+        self,
+        task_id: v1.TaskID,
+        resources: Dict[str, float],
+        limits: Optional[Dict[str, float]] = None,
+        operation_id: Optional[str] = None,
+    ) -> None:
+        """Sets `cpus` and `mem` of a running task. Omitted values stay as they are.
+
+        With `operation_id`, `Scheduler.operation_update` reports the outcome.
+        """
+        call = Call(type=Call.RESIZE)
+        call.resize.task_id.CopyFrom(task_id)
+        call.resize.resources.extend(scalar(name, amount) for name, amount in resources.items())
+        for name, limit in (limits or {}).items():
+            call.resize.limits[name].value = limit
+        if operation_id is not None:
+            call.resize.operation_id.value = operation_id
+        self._send(call)
+
+    def commit(self, commit_id: str, role: str, tasks: Iterable[v1.TaskInfo]) -> None:
+        """Launches all `tasks` or no task, without offers; see `Scheduler.commit_result`."""
+        call = Call(type=Call.COMMIT, commit=Call.Commit(id=commit_id, role=role))
+        launches: Dict[str, v1.Offer.Operation] = {}
+        for task in tasks:
+            if task.agent_id.value not in launches:
+                agent = call.commit.agents.add(agent_id=task.agent_id)
+                launches[task.agent_id.value] = agent.operations.add(type=v1.Offer.Operation.LAUNCH)
+            launches[task.agent_id.value].launch.task_infos.append(task)
         self._send(call)
 
     def shutdown_executor(self, agent_id: v1.AgentID, executor_id: v1.ExecutorID) -> None:
@@ -403,6 +441,10 @@ class SchedulerDriver(Driver):
             scheduler.operation_update(self, operation)
             if self._acknowledge:
                 self._try_acknowledge(lambda: self.acknowledge_operation(operation))
+        elif kind == Event.AVAILABILITY:
+            scheduler.availability(self, event.availability)
+        elif kind == Event.COMMIT_RESULT:
+            scheduler.commit_result(self, event.commit_result)
         elif kind == Event.MESSAGE:
             message = event.message
             scheduler.message(self, message.agent_id, message.executor_id, message.data)
