@@ -36,9 +36,11 @@ export async function completeWorkflow(user: User) {
     await expectRunning(user, "first");
   });
 
-  await test.step("kill a task", async () => {
+  await test.step("resize and kill a task", async () => {
     await user.follow("Overview");
     await user.openRow("Instances");
+    await user.perform("Resize", { "Memory (MB)": "200" });
+    await expect(user.main).toContainText("· 200 M");
     await user.perform("Kill");
     await expect(user.header).toContainText("Killed");
     await user.openLogs();

@@ -69,6 +69,7 @@ export interface Calls {
    */
   operator: Method<{ type: string; [field: string]: unknown }, Record<string, unknown>>;
   killTask: Method<TaskRef, null>;
+  resizeTask: Method<ResizeRequest, unknown>;
   /** With `nodeId` 0 the leader chooses. The socket may close before the answer arrives. */
   handOver: Method<{ nodeId: number }, null>;
   /** Scans all agents, so call it on demand only. */
@@ -405,6 +406,15 @@ export interface Explanation {
   names: Record<string, string>;
 }
 
+interface ResizeRequest {
+  framework_id: { value: string };
+  task_id: { value: string };
+  size: {
+    resources: { name: string; type: string; scalar: { value: number } }[];
+    limits: Record<string, { value: number }>;
+  };
+}
+
 export interface Claim {
   framework_id: string;
   role: string;
@@ -416,6 +426,7 @@ export interface Claim {
   /** Why the master has not yet evicted tasks for the framework. */
   preemption?: string;
   held?: Amounts;
+  commits?: { placed?: number; conflicted?: number; last_conflict?: string };
   agents?: {
     obstacle: Obstacle;
     agents: number;

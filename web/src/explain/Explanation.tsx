@@ -55,6 +55,12 @@ function ClaimAnswer({ claim, names }: { claim: Claim; names: Response["names"] 
       <Notice tone={claim.standing === "SUPPRESSED" ? "idle" : "busy"}>
         In the role <strong>{claim.role}</strong>, the framework {describeStanding(claim)}.
       </Notice>
+      {claim.commits && (
+        <p>
+          Commits: {claim.commits.placed ?? 0} placed, {claim.commits.conflicted ?? 0} in conflict.
+          {claim.commits.last_conflict && ` Last conflict: ${claim.commits.last_conflict}`}
+        </p>
+      )}
       <Reasons reasons={reasons} />
       {claim.preemption && <p className="muted">Preemption: {claim.preemption}.</p>}
     </div>

@@ -14,6 +14,7 @@ import { usePathSegments } from "../hooks/usePathSegments";
 import { useShortcuts } from "../hooks/useShortcuts";
 import { TaskLogs } from "../logs/TaskLogs";
 import { agentPath, taskPath } from "../paths";
+import { ResizeTask } from "./ResizeTask";
 import { TaskState } from "./TaskState";
 import { TaskSummary } from "./TaskSummary";
 import { TaskList } from "./TaskTable";
@@ -47,7 +48,14 @@ export default function TaskPage() {
       crumbs={[{ label: task.hostname || task.agentId, href: agentPath(task.agentId) }]}
       command={`mezzo ${COMMANDS[tab] ?? "explain task"} ${shellQuote(taskId)}`}
       status={<TaskState task={task} />}
-      actions={task.endedAt === null && <Kill task={task} />}
+      actions={
+        task.endedAt === null && (
+          <>
+            <ResizeTask task={task} />
+            <Kill task={task} />
+          </>
+        )
+      }
       fill={tab !== ""}
       tabs={[
         { label: "Summary", href: path },
