@@ -19,6 +19,7 @@
 //! - `network`: launches with mapped ports, and their throughput.
 //! - `plugins`: the cost of agent plugins and of an allocation policy.
 //! - `rivals`: the same workload on Mezzo, Mesos and Nomad.
+//! - `scheduling`: commits, resizes, lending and preemption.
 //! - `web`: the web interface of a large cluster.
 //! - `baseline`: baselines for `launch`.
 //! - `counters`, `tracepoints`: resource usage and system calls of processes.
@@ -44,6 +45,7 @@ mod network;
 mod plugins;
 mod result;
 mod rivals;
+mod scheduling;
 mod simulators;
 mod tracepoints;
 mod web;
@@ -60,7 +62,7 @@ use self::rivals::mesos;
 type Bench = fn(&Sizes, &mut dyn FnMut(Measurement)) -> Result<()>;
 
 /// All benchmarks. The argument `api` selects every name that starts with `api/`.
-const BENCHES: [(&str, Bench); 22] = [
+const BENCHES: [(&str, Bench); 27] = [
     ("allocator", allocator::run),
     ("api/state", api::state),
     ("api/watchers", api::watchers),
@@ -82,6 +84,11 @@ const BENCHES: [(&str, Bench); 22] = [
     ("network", network::run),
     ("plugins", plugins::run),
     ("rivals", rivals::run),
+    ("scheduling/commit/latency", scheduling::commits::latency),
+    ("scheduling/commit/cost", scheduling::commits::cost),
+    ("scheduling/commit/fairness", scheduling::commits::fairness),
+    ("scheduling/commit/gangs", scheduling::commits::gangs),
+    ("scheduling/resize", scheduling::resize::run),
     ("web", web::run),
 ];
 
