@@ -19,7 +19,7 @@ const PAGE: &str = "docs/development/benchmarks.md";
 
 /// The package of the benchmarks, and the packages of the programs that they start.
 const BENCHES: &str = "mezzo-benches";
-const PROGRAMS: &[&str] = &["mezzo", "mezzo-agent-launcher", "mezzo-agent-simulated"];
+const PROGRAMS: &[&str] = &["mezzo", "mezzo-agent-launcher", "mezzo-agent-simulated", "mezzo-jni"];
 
 /// Benchmarks that need no other binaries.
 const STANDALONE: [&str; 2] = ["allocator", "log"];

@@ -3,7 +3,10 @@
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use mezzo_tests::{Cluster, LIBMESOS_INSTALLER, Options, output, python_with_libmesos};
+use mezzo_tests::{
+    Cluster, JavaProgram, LIBMESOS_INSTALLER, MESOS_JARS_INSTALLER, Options, output,
+    python_with_libmesos,
+};
 
 use crate::conditions::Conditions;
 use crate::launch::{Driver, Sizes};
@@ -33,11 +36,21 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
         python.args(["-c", include_str!("batch.py")]);
         python
     };
-    let contenders = [Contender {
-        name: "drivers/v0",
-        description: "Mesos' original driver, from Python 2",
-        command: &original,
-    }];
+    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/src/drivers/Batch.java");
+    let jars = install_with(MESOS_JARS_INSTALLER, "mesos-jars")?;
+    let java = JavaProgram::compile(source.as_ref(), jars)?;
+    let contenders = [
+        Contender {
+            name: "drivers/v0",
+            description: "Mesos' original driver, from Python 2",
+            command: &original,
+        },
+        Contender {
+            name: "drivers/jni",
+            description: "Mesos' Java driver on our library, in a new JVM",
+            command: &|| java.command("1.11.0"),
+        },
+    ];
     let conditions = Conditions::now()?;
     let (mut grpc, mut samples) = (Vec::new(), vec![Vec::new(); contenders.len()]);
     for _ in 0..rounds {
