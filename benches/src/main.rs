@@ -58,11 +58,12 @@ use anyhow::{Result, bail};
 use self::launch::Sizes;
 use self::result::Measurement;
 use self::rivals::mesos;
+use self::scheduling::lending;
 
 type Bench = fn(&Sizes, &mut dyn FnMut(Measurement)) -> Result<()>;
 
 /// All benchmarks. The argument `api` selects every name that starts with `api/`.
-const BENCHES: [(&str, Bench); 27] = [
+const BENCHES: [(&str, Bench); 30] = [
     ("allocator", allocator::run),
     ("api/state", api::state),
     ("api/watchers", api::watchers),
@@ -89,6 +90,9 @@ const BENCHES: [(&str, Bench); 27] = [
     ("scheduling/commit/fairness", scheduling::commits::fairness),
     ("scheduling/commit/gangs", scheduling::commits::gangs),
     ("scheduling/resize", scheduling::resize::run),
+    ("scheduling/lending", lending::run),
+    ("scheduling/preemption", lending::preemption::run),
+    ("scheduling/quotas", lending::quotas::run),
     ("web", web::run),
 ];
 
@@ -104,6 +108,7 @@ fn main() -> ExitCode {
     let outcome = match arguments.as_slice() {
         [command, name] if command == "baseline" => baseline::serve(name),
         [command, name] if command == "ebpf-work" => ebpf::serve(name),
+        [command, address] if command == lending::service::NAME => lending::service::serve(address),
         [command, rest @ ..] if command == "log-node" => log::serve(rest),
         [command, ..] if command == mesos::containerizer::NAME => mesos::containerizer::run(),
         [command, ..] if command == mesos::executor::NAME => mesos::executor::run(),

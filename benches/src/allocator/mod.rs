@@ -8,7 +8,7 @@ mod baseline;
 pub mod fixture;
 mod growth;
 mod mix;
-mod plot;
+pub mod plot;
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

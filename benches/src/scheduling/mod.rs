@@ -2,10 +2,12 @@
 //!
 //! - `commits`: optimistic offers and gangs, on simulated agents.
 //! - `client`: the framework of those experiments.
+//! - `lending`: revocable resources, preemption and nested quotas.
 //! - `resize`: the effect and the latency of a resize.
 
 mod client;
 pub mod commits;
+pub mod lending;
 pub mod resize;
 
 use anyhow::Result;
