@@ -24,6 +24,7 @@ impl World {
         let event =
             SimEvent::ResizeEnds { agent: number, starts: agent.starts, container: id, fails };
         self.queue.push(self.now_ns + delay, event);
+        self.observe_load(number);
     }
 
     pub(crate) fn end_resize(

@@ -121,11 +121,11 @@ impl Core {
         let from = task_size(task.info());
         let to = task_size(&resized(task.info(), &self.resizes.by_task.get(key)?.size));
         self.resizes.by_task.get_mut(key)?.has_started = true;
-        self.output.when_durable(|after| Effect::Resize {
-            container,
-            resize: Box::new(Resize { from, to }),
-            after,
-        });
+        // Until the result is known, neither size may be lent.
+        let needed = from.resources.clone() + to.resources.without(&from.resources);
+        let (resize, after) = (Box::new(Resize { from, to }), self.output.position());
+        let effect = Effect::Resize { container: container.clone(), resize, after };
+        self.lending.submit(&container, &needed, effect, &mut self.output);
         Some(())
     }
 
@@ -135,6 +135,11 @@ impl Core {
         let changes = result
             .map_err(ResizeError::Container)
             .map(|()| self.record_size(now, key, pending.size));
+        if let Some(task) = self.tasks.get(key)
+            && let Some(container) = task.container()
+        {
+            self.lending.resize(container, &task_size(task.info()).resources);
+        }
         self.report_resize(now, pending.request, changes);
         self.publish_task(key);
     }
