@@ -210,6 +210,11 @@ impl Cluster {
         self.options.agent_flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
     }
 
+    /// Sets the port for the next start of the agent.
+    pub fn set_agent_port(&mut self, port: u16) {
+        self.agent_address = format!("127.0.0.1:{port}");
+    }
+
     /// Starts the agent and waits until it is registered.
     pub fn start_agent(&mut self) -> Result<()> {
         self.start_agent_alone()?;

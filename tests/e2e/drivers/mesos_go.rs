@@ -1,10 +1,11 @@
 //! mesos-go 0.0.6: its v1 examples, and an executor on its v0 driver.
 
+use std::io::{BufRead, BufReader, Write};
 use std::path::PathBuf;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
 use anyhow::Result;
-use mezzo_tests::{Cluster, Options, installed, output};
+use mezzo_tests::{Cluster, Options, end_of, installed, output};
 
 use super::driver::Driver;
 
@@ -52,6 +53,34 @@ fn v0_executor_survives_agent_restart_on_each_network() -> Result<()> {
         driver
             .run(&format!("send('{name}', 'exit')"))?
             .until(&format!("executor lost {name} 256"))?;
+    }
+    Ok(())
+}
+
+#[test]
+fn msh_runs_an_interactive_shell_in_a_task_and_in_a_pod() -> Result<()> {
+    let msh = program("msh")?;
+    let mut cluster = Cluster::prepare(Options::default())?;
+    // msh reaches the agent at its host name, on a fixed port.
+    cluster.set_agent_flags(&["--hostname=127.0.0.1"]);
+    cluster.set_agent_port(5051);
+    cluster.start_master()?;
+    cluster.start_agent()?;
+    for pod in ["-pod=false", "-pod=true"] {
+        let arguments =
+            ["-master", cluster.address(), "-user=nobody", "-cpus=1", "-interactive", pod, "sh"];
+        let mut shell = Command::new(&msh)
+            .args(arguments)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()?;
+        let (mut stdin, stdout) =
+            shell.stdin.take().zip(shell.stdout.take()).expect("both are pipes");
+        writeln!(stdin, "echo $(whoami) $(tty)")?;
+        let mut lines = BufReader::new(stdout).lines().map_while(Result::ok);
+        assert!(lines.any(|line| line.contains("nobody /dev/pts/")), "{pod}");
+        writeln!(stdin, "exit")?;
+        assert!(end_of(&mut shell)?.success(), "{pod}");
     }
     Ok(())
 }
