@@ -67,6 +67,10 @@ struct UpdateFlags {
     #[arg(long, value_name = "N")]
     canary: Option<u32>,
 
+    /// Apply changes of only --cpus and --mem to the running instances, without a restart [default: false]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    resize_in_place: Option<bool>,
+
     /// Promotion of canaries: by `mezzo app promote`, or when they are healthy [default: manual]
     #[arg(long, value_name = "MODE", value_parser = ["manual", "auto"])]
     promote: Option<String>,
@@ -165,6 +169,7 @@ impl ServiceFlags {
 impl UpdateFlags {
     fn write(&self, draft: &mut Draft) {
         draft.set("mezzo/canary", self.canary);
+        draft.set("mezzo/resizeInPlace", self.resize_in_place);
         draft.set("mezzo/promote", &self.promote);
         draft.set("mezzo/minHealthyTime", self.min_healthy_time.map(Seconds));
         draft.set("mezzo/progressDeadline", self.progress_deadline.map(Seconds));

@@ -47,6 +47,11 @@ pub(crate) fn kill(task: &TaskId) -> Call {
     Call { kill: Some(kill), ..of_type(Type::Kill) }
 }
 
+pub(crate) fn resize(task: &TaskId, resources: Vec<v1::Resource>) -> Call {
+    let resize = call::Resize { task_id: task.to_proto(), resources, ..call::Resize::default() };
+    Call { resize: Some(Box::new(resize)), ..of_type(Type::Resize) }
+}
+
 /// Returns `None` if the status needs no acknowledgement.
 pub(crate) fn acknowledge(status: v1::TaskStatus) -> Option<Call> {
     let acknowledge = call::Acknowledge {

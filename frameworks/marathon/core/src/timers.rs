@@ -20,6 +20,7 @@ pub(crate) enum Timer {
 pub(crate) enum AppTimer {
     Backoff,
     ProgressDeadline,
+    Resize,
     Schedule,
 }
 

@@ -185,6 +185,12 @@ impl App {
             || self.mezzo.pre_stop_command() != old.mezzo.pre_stop_command()
     }
 
+    /// Returns whether a task of `old` may become a task of this definition by a resize.
+    pub fn can_resize(&self, old: &App) -> bool {
+        self.mezzo.resize_in_place == Some(true)
+            && !self.needs_restart(&App { cpus: self.cpus, mem: self.mem, ..old.clone() })
+    }
+
     /// Sets `version` and `version_info` of a definition that replaces `old`.
     pub fn set_version(&mut self, version: Timestamp, old: Option<&App>) {
         let kept = old.filter(|old| !self.needs_restart(old));

@@ -27,6 +27,9 @@ pub struct Extensions {
     pub canary: Option<u32>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub promote: Option<Promote>,
+    /// An update of only `cpus` and `mem` resizes the running tasks, and replaces only the tasks for which that fails.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub resize_in_place: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restart: Option<RestartPolicy>,
     #[serde(skip_serializing_if = "Option::is_none")]

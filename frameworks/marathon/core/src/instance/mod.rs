@@ -28,7 +28,7 @@ pub struct Instance {
     pub index: u32,
     /// Number of the job's run.
     pub run: Option<u64>,
-    /// The definition with which the task was launched.
+    /// The definition with which the task was launched, or to which it was resized.
     pub app: Arc<App>,
     pub agent: Arc<AgentProfile>,
     /// Persistence ids, in the order of the definition.

@@ -83,7 +83,9 @@ impl Instances {
         // TASK_STARTING is not worth a write, which would delay its acknowledgement and thus TASK_RUNNING.
         let is_staging = (old.phase(), new.phase()) == (Phase::Staging, Phase::Staging)
             && old.task.live_containers().count() == new.task.live_containers().count();
-        if (&old.task, old.goal) != (&new.task, new.goal) && !is_staging {
+        if (&old.task, old.goal, old.app.version) != (&new.task, new.goal, new.app.version)
+            && !is_staging
+        {
             cx.changed_instances.insert(id.clone());
         }
         let endpoint = |instance: &Instance| {

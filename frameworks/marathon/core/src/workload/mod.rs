@@ -5,6 +5,7 @@ mod failures;
 mod instances;
 mod launch;
 mod report;
+mod resize;
 mod rollout;
 mod runs;
 mod slots;
@@ -77,6 +78,7 @@ pub(crate) struct Workload {
     /// The last definition that is known to work.
     stable: Option<Arc<App>>,
     watch: Option<Watch>,
+    resize: Option<resize::Attempt>,
 }
 
 impl Workload {
@@ -84,7 +86,7 @@ impl Workload {
     pub fn new(app: &Arc<App>) -> Workload {
         let record = WorkloadRecord { id: app.id.clone(), removed: true, ..Default::default() };
         let instances = Instances::new(Target::new(app.clone(), None));
-        Workload { record, instances, stable: None, watch: None }
+        Workload { record, instances, stable: None, watch: None, resize: resize::Attempt::of(app) }
     }
 
     pub fn restore(
@@ -125,6 +127,7 @@ impl Workload {
         let has_canaries = self.is_update(app) && !is_rollback && app.mezzo.canary > Some(0);
         let is_promoted = self.instances.target().matches(app) && self.record.hold.is_none();
         self.record.hold = (has_canaries && !is_promoted).then_some(Hold::Canaries);
+        self.resize = resize::Attempt::of(app);
         self.record.failures.reset();
         if let Some(job) = &app.mezzo.job {
             self.record.runs.define(job, is_new, &mut self.instances, cx);
@@ -187,6 +190,11 @@ impl Workload {
         if self.awaits_promotion() && self.app().mezzo.promote == Some(Promote::Auto) {
             self.set_hold(None, cx);
         }
+        if self.record.hold.is_none()
+            && self.resize.take_if(|attempt| !attempt.advance(&self.instances, cx)).is_some()
+        {
+            self.aim_at(self.app().clone(), cx);
+        }
         if self.kind() != Kind::Job {
             let capacity = self.capacity();
             rollout::converge(&mut self.instances, capacity, cx);
@@ -215,10 +223,17 @@ impl Workload {
     pub fn handle_timer(&mut self, timer: AppTimer, cx: &mut Context) {
         match timer {
             AppTimer::Backoff => {}
+            AppTimer::Resize => {
+                if self.resize.take_if(|attempt| *attempt == resize::Attempt::Sent).is_some() {
+                    self.aim_at(self.app().clone(), cx);
+                    self.restart_deadline(cx);
+                }
+            }
             AppTimer::ProgressDeadline => {
                 // The new version is not to blame while it waits for a user, a master, or the end of old tasks.
                 let is_excused = self.awaits_promotion()
                     || !cx.is_subscribed()
+                    || self.resize == Some(resize::Attempt::Sent)
                     || self.instances.counts().unconfirmed > 0
                     || self.instances.count(Mark::Done)
                         >= self.capacity().desired.max(self.app().instances.min(1));
@@ -267,6 +282,7 @@ impl Workload {
             if self.is_update(&app) { wanted } else { wanted.min(FIRST_HEALTHY_TIME_MAX) };
         let fallback =
             self.record.hold.as_ref().map(|_| self.stable.as_ref().unwrap_or(&app).clone());
+        let fallback = fallback.or_else(|| self.resize.map(|_| app.clone()));
         self.instances.set_target(Target::new(app, fallback), min_healthy_time);
         self.set_schedule_timer(cx);
     }

@@ -63,7 +63,7 @@ enum Tier {
 pub(super) struct Target {
     pub app: Arc<App>,
     pub kind: Kind,
-    /// Set while an update waits for its promotion. Outdated instances then stay, and this definition replaces the
+    /// Set while an update waits for its promotion or for resizes. Outdated instances then stay, and this definition replaces the
     /// instances that fail.
     pub fallback: Option<Arc<App>>,
 }

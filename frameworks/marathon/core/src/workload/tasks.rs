@@ -5,7 +5,7 @@ use mezzo_proto::v1::{TaskState, TaskStatus};
 
 use super::instances::{ask_master, is_agent_lost};
 use super::target::Kind;
-use super::{Workload, rollout};
+use super::{Workload, resize, rollout};
 use crate::context::Context;
 use crate::instance::{Phase, message_of};
 use crate::{Error, Event, Goal, Instance, InstanceId};
@@ -32,6 +32,9 @@ impl Workload {
                 self.agent_lost(id, cx);
             }
             return false;
+        }
+        if let Some(size) = &status.size {
+            resize::observe(&mut self.instances, id, size, cx);
         }
         let Some(instance) = self.instances.update(id, status, cx) else { return true };
         let (healthy, message) = match instance.task.main_container() {

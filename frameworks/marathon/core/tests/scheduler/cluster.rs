@@ -173,6 +173,8 @@ impl Cluster {
             self.accept(&decline.offer_ids[0], &[], decline.filters);
         } else if let Some(kill) = call.kill {
             self.kill(&kill.task_id);
+        } else if let Some(resize) = call.resize {
+            self.resize(&resize.task_id.value, resize.resources);
         } else if let Some(acknowledge) = call.acknowledge {
             let id = acknowledge.task_id.value;
             let Some(task) = self.tasks.get_mut(&id) else { return };
@@ -193,6 +195,16 @@ impl Cluster {
         } else {
             self.is_suppressed = call.suppress.is_some();
             self.agents.iter_mut().for_each(|agent| agent.refused_until_ms = 0);
+        }
+    }
+
+    /// Resizes a task, unless its command is `rigid`. The agent's free resources are not adjusted.
+    fn resize(&mut self, id: &str, resources: Vec<v1::Resource>) {
+        if let Some(task) =
+            self.tasks.get_mut(id).filter(|task| task.is_live() && task.command != "rigid")
+        {
+            task.status.size = Some(Box::new(v1::TaskSize { resources, ..Default::default() }));
+            self.report(id, TaskState::TaskRunning);
         }
     }
 

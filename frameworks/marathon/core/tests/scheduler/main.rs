@@ -6,6 +6,7 @@ mod definitions;
 mod deployments;
 mod instances;
 mod jobs;
+mod resize;
 mod simulation;
 mod task;
 mod volumes;

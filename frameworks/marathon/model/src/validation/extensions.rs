@@ -51,6 +51,12 @@ fn routes(app: &App, errors: &mut Invalid) {
 fn deployment(app: &App, errors: &mut Invalid) {
     let mezzo = &app.mezzo;
     in_range(errors, "/canary", mezzo.canary.unwrap_or(0), 0.0..=INSTANCES_MAX);
+    let is_resizable = !app.is_resident() && !app.is_pod() && mezzo.job.is_none();
+    errors.require(
+        is_resizable || mezzo.resize_in_place != Some(true),
+        "/resizeInPlace",
+        "is not supported for jobs, pods or persistent volumes",
+    );
     errors.require(mezzo.max_failures != Some(0), "/maxFailures", "must be at least 1");
     let healthy_time = mezzo.min_healthy_time.unwrap_or_default();
     in_range(errors, "/minHealthyTime", healthy_time.0.as_secs_f64(), 0.0..=86_400.0);

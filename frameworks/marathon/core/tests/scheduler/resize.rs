@@ -1,0 +1,38 @@
+//! Updates with `resizeInPlace`.
+
+use mezzo_marathon_model::api::DeploymentState::Succeeded;
+use serde_json::json;
+
+use crate::world::{World, app};
+
+#[test]
+fn tasks_are_kept_only_if_a_resize_is_wanted_sufficient_and_successful() {
+    for (is_wanted, old, new, is_kept) in [
+        (true, "v1", "v1", true),
+        (false, "v1", "v1", false),
+        (true, "v1", "v2", false),
+        (true, "rigid", "rigid", false),
+    ] {
+        let mut world = World::running(
+            2,
+            &[app("/web", 3, json!({"cmd": old, "mezzo": {"resizeInPlace": is_wanted}}))],
+        );
+        let before = world.ids("/web");
+        let plan = world.put(&[json!({"id": "/web", "cpus": 2, "cmd": new})]);
+        world.run(30.0);
+        assert_eq!(world.state(&plan), Succeeded);
+        world.fail_over();
+        world.run(30.0);
+        assert_eq!(world.ids("/web") == before, is_kept, "{is_wanted} {old} {new}");
+    }
+}
+
+#[test]
+fn new_scheduler_finishes_the_resize() {
+    let mut world = World::running(2, &[app("/web", 3, json!({"mezzo": {"resizeInPlace": true}}))]);
+    let before = world.ids("/web");
+    let plan = world.put(&[json!({"id": "/web", "mem": 256})]);
+    world.fail_over();
+    world.run(5.0);
+    assert_eq!((world.state(&plan), world.ids("/web")), (Succeeded, before));
+}
