@@ -1,11 +1,13 @@
 //! Tasks and the resources that they use.
 
 mod dns;
+mod gangs;
 mod gpus;
 mod guards;
 mod health;
 mod lifecycle;
 mod placement;
+mod resize;
 pub mod sandbox;
 mod usage;
 pub mod volumes;

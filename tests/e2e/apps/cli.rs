@@ -187,3 +187,15 @@ fn scheduler_with_another_name_needs_its_address() {
     assert_failed(&cluster.mezzo(&["app", "ls"]).unwrap(), "start it with `mezzo marathon`");
     succeeded(&cluster.mezzo(&["app", "ls", "--scheduler", marathon.address()]).unwrap());
 }
+
+#[test]
+fn instances_are_resized_in_place() {
+    let fixture = Fixture::start();
+    fixture.cli("app create web --instances 2 --mem 32 --wait -- exec sleep 1000");
+    let tasks = fixture.task_ids("/web");
+    fixture.cli("app update web --resize-in-place --mem 64 --wait");
+    assert_eq!(fixture.task_ids("/web"), tasks);
+    wait("the new size", || {
+        fixture.cluster.master_metric("master/mem_used").ok().filter(|used| *used == 128.0)
+    });
+}

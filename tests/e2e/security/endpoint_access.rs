@@ -413,6 +413,12 @@ fn master_table(fixture: &Fixture) -> Vec<String> {
         v1::master::Call { r#type: Some(Type::GetFlags as i32), ..v1::master::Call::default() };
     let task_id = Some(v1::TaskId { value: fixture.task.clone() });
     let framework_id = Some(v1::FrameworkId { value: fixture.task_framework.clone() });
+    let size = Some(mezzo_sdk::TaskSize::new().cpus(0.2).into());
+    let resize = v1::master::ResizeTaskRequest {
+        framework_id: framework_id.clone(),
+        task_id: task_id.clone(),
+        size,
+    };
     let kill = v1::master::KillTaskRequest { framework_id, task_id, kill_policy: None };
     let role = v1::master::explain_request::Subject::Role(MARK.to_owned());
     let explain = v1::master::ExplainRequest { subject: Some(role) };
@@ -483,6 +489,7 @@ fn master_table(fixture: &Fixture) -> Vec<String> {
         let asks_for_file = matches!(kind, Type::ListFiles | Type::ReadFile);
         rows.push(call(kind, asks_for_file.then_some(&path)));
     }
+    rows.push(unary_grpc_row("mezzo.v1.master.Operator/ResizeTask", &framed(&resize)));
     rows.push(unary_grpc_row("mezzo.v1.master.Operator/KillTask", &framed(&kill)));
     rows.extend(legacy_requests(fixture, &mutations).iter().map(|(method, path, body)| {
         fixture.master_row(

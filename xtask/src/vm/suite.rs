@@ -54,6 +54,7 @@ const SELECTIONS: &[TestSelection] = &[
         binary_id: "mezzo-tests::e2e",
         names: &[
             "tasks::gpus::",
+            "tasks::resize::cgroups_",
             "exec::commands::command_has_the_context",
             "images::cgroups::",
             "pods::exceeded_memory_limit",

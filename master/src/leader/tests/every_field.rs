@@ -536,6 +536,23 @@ fn leader_survives_oversized_scheduler_calls() {
 }
 
 #[test]
+fn leader_survives_oversized_commits() {
+    use scheduler::call::Type::{Commit, UpdateFramework};
+    let update = r#""update_framework":{"framework_info":{"id":{"value":"FRAMEWORK"},"user":"nobody","name":"n",
+        "roles":["r"],"capabilities":[{"type":"MULTI_ROLE"},{"type":"OPTIMISTIC_OFFERS"}]}}"#;
+    let commit = r#""commit":{"id":"c","agents":[{"agent_id":{"value":"AGENT"},"operations":[{"type":"LAUNCH",
+        "launch":{"task_infos":[{"name":"t","task_id":{"value":"t"},"agent_id":{"value":"AGENT"},
+            "command":{"value":"true"},"resources":[{"name":"cpus","type":"SCALAR","scalar":{"value":0.01}}]}]}}]}]}"#;
+    let template = World::new().scheduler_call(Commit, commit).encode_to_vec();
+    Schema::new().enlarge(".mezzo.v1.scheduler.Call", &[template], &mut |path, bytes| {
+        let mut world = World::new();
+        world.send_scheduler_call(world.scheduler_call(UpdateFramework, update).encode_to_vec());
+        world.send_scheduler_call(bytes);
+        world.check(&format!("COMMIT with a huge {path}"));
+    });
+}
+
+#[test]
 fn leader_survives_oversized_operator_calls() {
     let schema = Schema::new();
     for kind in (1..200).filter_map(|number| master::call::Type::try_from(number).ok()) {
