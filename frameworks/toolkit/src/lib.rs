@@ -8,7 +8,8 @@
 //! | Explain why an instance waits | [`Mismatch`], [`Rejections`] |
 //! | Follow an instance, also through a failover | [`Phase`] |
 //! | Delay launches after failures | [`Backoff`] |
-//! | Repeat kills and reconciliation until they are answered | [`Retries`] |
+//! | Repeat kills and reconciliation until they are answered | [`Retries`], [`calls`] |
+//! | Follow a schedule | [`next_cron_time`] |
 //!
 //! A scheduler wraps each offer in an [`OfferPool`], lets a [`Placement`] distribute the waiting instances over the
 //! pools, and answers each offer with [`OfferPool::into_operations`]. `mezzo run` is a short example
@@ -16,7 +17,9 @@
 
 mod agent_profile;
 mod backoff;
+pub mod calls;
 mod constraint;
+mod cron;
 mod demand;
 mod mismatch;
 mod offer_pool;
@@ -31,6 +34,7 @@ mod selection;
 pub use agent_profile::AgentProfile;
 pub use backoff::{Backoff, BackoffPolicy};
 pub use constraint::{Constraint, ConstraintError, Operator};
+pub use cron::next_cron_time;
 pub use demand::{AcceptedResources, Allocation, Demand, DiskType, PortDemand, VolumeDemand};
 pub use mismatch::Mismatch;
 pub use offer_pool::OfferPool;

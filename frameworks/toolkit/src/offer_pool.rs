@@ -143,7 +143,14 @@ impl OfferPool {
     pub fn release(&mut self, owner: &Owner) {
         let volumes = self.remaining.filter(|resource| owner.owns(resource)).persistent_volumes();
         self.apply(&ResourceOperation::Destroy { volumes });
-        let resources = self.remaining.filter(|resource| owner.owns(resource));
+        self.unreserve(owner);
+    }
+
+    /// Gives up the reservation of `owner`, except for its volumes.
+    pub fn unreserve(&mut self, owner: &Owner) {
+        let resources = self
+            .remaining
+            .filter(|resource| owner.owns(resource) && resource.persistence_id().is_none());
         self.apply(&ResourceOperation::Unreserve { resources });
     }
 

@@ -17,7 +17,6 @@
 //! | `store` | Changed records |
 
 mod agents;
-mod calls;
 mod catalog;
 mod config;
 mod context;
@@ -37,6 +36,8 @@ mod store;
 mod timers;
 mod workload;
 mod workloads;
+
+use mezzo_toolkit::calls;
 
 pub use catalog::{Catalog, Group, GroupSettings};
 pub use config::Config;

@@ -1,13 +1,10 @@
 //! Jobs and their schedules.
 
-use croner::Cron;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
+use mezzo_toolkit::next_cron_time;
 use serde::{Deserialize, Serialize};
 
 use crate::{Seconds, Timestamp};
-
-/// The longest time until February 29 falls on the same weekday again.
-const SEARCHED_YEARS: i16 = 40;
 
 /// The key `mezzo.job`. A run starts on request or by the schedule. A job without a schedule also runs when it is
 /// created.
@@ -59,22 +56,8 @@ impl Default for Schedule {
 impl Schedule {
     /// Returns the first scheduled time after `time`, or `None` if the schedule is suspended or has ended.
     pub fn next_after(&self, time: Timestamp) -> Option<Timestamp> {
-        let second = Timestamp::from_unix_ms(time.unix_ms() / 1000 * 1000);
-        let start = second.to_jiff().to_zoned_datetime(self.zone()?);
-        let cron = self.cron_from(start.year()).parse::<Cron>().ok().filter(|_| !self.suspended)?;
-        let next = cron.find_next_occurrence(&start, false).ok()?;
-        Some(Timestamp::from_unix_ms(next.timestamp().as_millisecond()))
-    }
-
-    /// Adds a range of years to the expression. The search would otherwise try each second that daylight saving time
-    /// skips, until the year 5000.
-    fn cron_from(&self, year: i16) -> String {
-        let seconds = match self.cron.split_whitespace().count() {
-            1 => return self.cron.clone(),
-            5 => "0 ",
-            _ => "",
-        };
-        format!("{seconds}{} {year}-{}", self.cron, year + SEARCHED_YEARS)
+        let next = next_cron_time(&self.cron, &self.time_zone, time.unix_ms());
+        next.filter(|_| !self.suspended).map(Timestamp::from_unix_ms)
     }
 
     /// Looks the zone up in the built-in database, so that all copies of the scheduler agree.

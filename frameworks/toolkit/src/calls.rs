@@ -1,4 +1,4 @@
-//! Calls to the master.
+//! Calls to the master, without the framework id.
 
 use std::time::Duration;
 
@@ -12,11 +12,7 @@ fn of_type(kind: Type) -> Call {
 }
 
 /// Returns ACCEPT, or DECLINE if there are no operations.
-pub(crate) fn answer(
-    id: v1::OfferId,
-    operations: Vec<v1::offer::Operation>,
-    refuse: Duration,
-) -> Call {
+pub fn answer(id: v1::OfferId, operations: Vec<v1::offer::Operation>, refuse: Duration) -> Call {
     let offer_ids = vec![id];
     let filters = Some(v1::Filters { refuse_seconds: Some(refuse.as_secs_f64()) });
     if operations.is_empty() {
@@ -28,32 +24,38 @@ pub(crate) fn answer(
     Call { accept: Some(call::Accept { offer_ids, operations, filters }), ..of_type(Type::Accept) }
 }
 
-pub(crate) fn decline_inverse_offer(id: &OfferId) -> Call {
+pub fn decline_inverse_offer(id: &OfferId) -> Call {
     let decline =
         call::DeclineInverseOffers { inverse_offer_ids: vec![id.to_proto()], filters: None };
     Call { decline_inverse_offers: Some(decline), ..of_type(Type::DeclineInverseOffers) }
 }
 
-pub(crate) fn revive(roles: Vec<String>) -> Call {
+pub fn accept_inverse_offer(id: &OfferId) -> Call {
+    let accept =
+        call::AcceptInverseOffers { inverse_offer_ids: vec![id.to_proto()], filters: None };
+    Call { accept_inverse_offers: Some(accept), ..of_type(Type::AcceptInverseOffers) }
+}
+
+pub fn revive(roles: Vec<String>) -> Call {
     Call { revive: Some(call::Revive { roles }), ..of_type(Type::Revive) }
 }
 
-pub(crate) fn suppress(roles: Vec<String>) -> Call {
+pub fn suppress(roles: Vec<String>) -> Call {
     Call { suppress: Some(call::Suppress { roles }), ..of_type(Type::Suppress) }
 }
 
-pub(crate) fn kill(task: &TaskId) -> Call {
+pub fn kill(task: &TaskId) -> Call {
     let kill = call::Kill { task_id: task.to_proto(), ..call::Kill::default() };
     Call { kill: Some(kill), ..of_type(Type::Kill) }
 }
 
-pub(crate) fn resize(task: &TaskId, resources: Vec<v1::Resource>) -> Call {
+pub fn resize(task: &TaskId, resources: Vec<v1::Resource>) -> Call {
     let resize = call::Resize { task_id: task.to_proto(), resources, ..call::Resize::default() };
     Call { resize: Some(Box::new(resize)), ..of_type(Type::Resize) }
 }
 
 /// Returns `None` if the status needs no acknowledgement.
-pub(crate) fn acknowledge(status: v1::TaskStatus) -> Option<Call> {
+pub fn acknowledge(status: v1::TaskStatus) -> Option<Call> {
     let acknowledge = call::Acknowledge {
         agent_id: status.agent_id?,
         task_id: status.task_id,
@@ -63,10 +65,34 @@ pub(crate) fn acknowledge(status: v1::TaskStatus) -> Option<Call> {
 }
 
 /// Without tasks, the master reports all tasks that it knows.
-pub(crate) fn reconcile(tasks: &[(TaskId, AgentId)]) -> Call {
+pub fn reconcile(tasks: &[(TaskId, AgentId)]) -> Call {
     let tasks = tasks.iter().map(|(task, agent)| call::reconcile::Task {
         task_id: task.to_proto(),
         agent_id: Some(agent.to_proto()),
     });
     Call { reconcile: Some(call::Reconcile { tasks: tasks.collect() }), ..of_type(Type::Reconcile) }
+}
+
+/// Returns `None` if the status needs no acknowledgement.
+pub fn acknowledge_operation(status: v1::OperationStatus) -> Option<Call> {
+    let acknowledge = call::AcknowledgeOperationStatus {
+        agent_id: status.agent_id,
+        resource_provider_id: status.resource_provider_id,
+        uuid: status.uuid?.value,
+        operation_id: status.operation_id?,
+    };
+    Some(Call {
+        acknowledge_operation_status: Some(acknowledge),
+        ..of_type(Type::AcknowledgeOperationStatus)
+    })
+}
+
+pub fn reconcile_operation(operation_id: v1::OperationId, agent: &AgentId) -> Call {
+    let operation = call::reconcile_operations::Operation {
+        operation_id,
+        agent_id: Some(agent.to_proto()),
+        resource_provider_id: None,
+    };
+    let reconcile = call::ReconcileOperations { operations: vec![operation] };
+    Call { reconcile_operations: Some(reconcile), ..of_type(Type::ReconcileOperations) }
 }
