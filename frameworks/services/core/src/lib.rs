@@ -1,1 +1,36 @@
-//! The service scheduler's sans-IO engine: packages, nodes and plans.
+//! The service scheduler as a state machine without I/O. It names no system: packages describe the systems.
+//!
+//! | Module | Contents |
+//! |---|---|
+//! | `package` | the format of packages: parsing, parameters and templates |
+//! | `definition`, `launch` | a package with values for its parameters, and its translation into tasks |
+//! | `node`, `pod` | a node's identity and volume, and its tasks |
+//! | `plan` | plans, phases, steps, and the actions of each operation |
+//! | `service` | one service: derives plans, runs their steps, and uses offers |
+//! | `scheduler`, `draft` | all services: inputs, storage, and requests |
+//! | [`api`] | the bodies of requests and responses |
+//!
+//! Each input changes a service's state. The service then *settles*: it carries out actions until each step waits.
+//! The state is stored before any resulting call is sent, so a new scheduler continues at the same action.
+
+pub mod api;
+mod context;
+mod definition;
+mod draft;
+mod error;
+mod io;
+mod launch;
+mod node;
+mod package;
+mod plan;
+mod pod;
+mod scheduler;
+mod service;
+
+pub use draft::Draft;
+pub use error::{Error, PackageError, RestoreError, ValueError};
+pub use io::{Command, Config, Effect, Input};
+pub use package::{Files, Package, Parameter, ParameterType, Values};
+pub use plan::{Operation, StepState};
+pub use scheduler::Scheduler;
+pub use service::Service;

@@ -2,6 +2,7 @@
 set -euo pipefail
 cd "$MESOS_SANDBOX"
 export DATA=$PWD/data CONF=$PWD/conf PACKAGE=$PWD/package USES=$PWD/uses SOFTWARE=$PWD/pod/software
+PATH=${PATH_PREFIX:+$PATH_PREFIX:}$PATH
 # The agent sends this file to the scheduler when the task ends.
 _report=$PWD/.termination-log
 

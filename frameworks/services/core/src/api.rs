@@ -1,0 +1,195 @@
+//! The bodies of requests and responses; see `docs/services/api.md`.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Files, Parameter, StepState, Values};
+
+/// The name of a built-in package, or the files of a package.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum PackageSource {
+    BuiltIn(String),
+    Files(Files),
+}
+
+/// A new service, or changes of a service. Parameters that are left out keep their values.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Changes {
+    pub package: Option<PackageSource>,
+    pub profile: Option<String>,
+    pub parameters: Values,
+}
+
+/// Nodes to add.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct NewNodes {
+    pub r#type: String,
+    /// The first and the last index. The default is one node with the next index.
+    pub indexes: Option<(u32, u32)>,
+    pub parameters: Values,
+}
+
+/// The nodes for a [`NodeAction`].
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct NodeSelection {
+    /// Names of nodes or of node types.
+    pub nodes: Vec<String>,
+    /// The nodes' own settings, for `update`. `null` removes a setting.
+    #[serde(default)]
+    pub parameters: Values,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum NodeAction {
+    Update,
+    Remove,
+    Start,
+    Stop,
+    Restart,
+    Replace,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum PlanAction {
+    Pause,
+    Resume,
+    Retry,
+    Cancel,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ServiceStatus {
+    pub name: String,
+    pub package: String,
+    pub version: String,
+    pub role: String,
+    pub state: ServiceState,
+    /// Sentences that explain any other state than `ready`.
+    pub reasons: Vec<String>,
+    /// Passwords are masked.
+    pub parameters: Values,
+    pub nodes: Vec<NodeStatus>,
+    /// The plans that have not ended, followed by the latest ended plans.
+    pub plans: Vec<PlanStatus>,
+    /// Unix time in seconds at which each of the package's plans last succeeded.
+    pub last_success: BTreeMap<String, i64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ServiceState {
+    Ready,
+    /// A plan or a deletion has not ended.
+    Busy,
+    /// A node is neither ready nor stopped on request.
+    Degraded,
+    /// A step has failed.
+    Failed,
+    /// Only the volumes are left.
+    Deleted,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct NodeStatus {
+    pub name: String,
+    pub r#type: String,
+    pub state: NodeState,
+    pub leader: bool,
+    pub host: String,
+    /// The id of the volume.
+    pub id: Option<String>,
+    /// The host name of the agent.
+    pub agent: Option<String>,
+    pub address: Option<String>,
+    pub ports: BTreeMap<String, u16>,
+    /// The id of the server's task.
+    pub task: Option<String>,
+    pub settings: Values,
+    pub outputs: Values,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum NodeState {
+    Pending,
+    Starting,
+    Ready,
+    Unready,
+    Stopping,
+    Stopped,
+    Maintenance,
+    Unreachable,
+    Lost,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PlanStatus {
+    pub id: u64,
+    pub name: String,
+    pub state: PlanState,
+    /// Empty once the plan has ended.
+    pub phases: Vec<PhaseStatus>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum PlanState {
+    Waiting,
+    Running,
+    Paused,
+    Failed,
+    Complete,
+    Cancelled,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PhaseStatus {
+    pub name: String,
+    pub steps: Vec<StepStatus>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct StepStatus {
+    /// A node, or a node type for a task that may run on any node.
+    pub node: String,
+    pub state: StepState,
+    pub message: String,
+}
+
+/// The values and files that clients need.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Endpoints {
+    pub endpoints: BTreeMap<String, String>,
+    pub files: Files,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PackageSummary {
+    pub name: String,
+    pub version: String,
+    pub description: String,
+    pub parameters: BTreeMap<String, Parameter>,
+    /// Descriptions by name.
+    pub plans: BTreeMap<String, String>,
+}
+
+/// Displays the variants of enums by their names in JSON.
+macro_rules! display_as_json {
+    ($($kind:ty),*) => {$(
+        impl std::fmt::Display for $kind {
+            fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                self.serialize(formatter)
+            }
+        }
+    )*};
+}
+
+display_as_json!(NodeAction, PlanAction, ServiceState, NodeState, PlanState, StepState);
+display_as_json!(crate::Operation, crate::ParameterType, crate::node::Mode, crate::package::Hook);

@@ -1,0 +1,96 @@
+//! The surroundings of a service while it handles an input.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use mezzo_proto::v1;
+use mezzo_toolkit::Owner;
+use mezzo_types::{AgentId, FrameworkId, Now, OfferId};
+
+use crate::node::Node;
+use crate::{Config, Effect, Service};
+
+pub(crate) type Services = BTreeMap<String, Service>;
+
+pub(crate) struct Context {
+    pub config: Config,
+    pub now: Now,
+    /// The framework's first id and its current id, which differ after a teardown. Reservations carry the first id.
+    pub framework_ids: Option<[FrameworkId; 2]>,
+    /// All services, except the service that is being changed.
+    pub services: Services,
+    /// The unanswered inverse offers.
+    pub drains: BTreeMap<AgentId, Drain>,
+    pub effects: VecDeque<Effect>,
+    /// The earliest deadline that the service waits for, or `u64::MAX`. Not a `Cell`, because readers share the scheduler.
+    pub wake_at_ns: AtomicU64,
+}
+
+pub(crate) struct Drain {
+    pub offer: OfferId,
+    window_unix_ns: Range<i64>,
+}
+
+impl From<&v1::InverseOffer> for Drain {
+    fn from(offer: &v1::InverseOffer) -> Drain {
+        let start = offer.unavailability.start.nanoseconds;
+        let end = offer
+            .unavailability
+            .duration
+            .map_or(i64::MAX, |length| start.saturating_add(length.nanoseconds));
+        // The window of a graceful drain begins at its deadline, which is too late.
+        Drain {
+            offer: (&offer.id).into(),
+            window_unix_ns: if offer.draining() { 0..end } else { start..end },
+        }
+    }
+}
+
+impl Context {
+    pub fn call(&mut self, call: v1::scheduler::Call) {
+        self.effects.push_back(Effect::Call(call));
+    }
+
+    /// Returns whether a monotonic deadline has passed. If not, the service settles again at that time.
+    pub fn is_due(&self, deadline_ns: u64) -> bool {
+        let is_due = self.now.reached(deadline_ns);
+        if !is_due {
+            self.wake_at(deadline_ns);
+        }
+        is_due
+    }
+
+    pub fn wake_at(&self, deadline_ns: u64) {
+        self.wake_at_ns.fetch_min(deadline_ns, Ordering::Relaxed);
+    }
+
+    pub fn take_deadline(&mut self) -> Option<u64> {
+        Some(std::mem::replace(self.wake_at_ns.get_mut(), u64::MAX))
+            .filter(|deadline| *deadline < u64::MAX)
+    }
+
+    /// Converts a time of the wall clock to a monotonic deadline.
+    pub fn deadline(&self, unix_ns: i64) -> u64 {
+        self.now.plus(Duration::from_nanos(
+            unix_ns.saturating_sub(self.now.unix_ns).try_into().unwrap_or(0),
+        ))
+    }
+
+    /// Returns whether a node must leave its agent now.
+    pub fn is_draining(&self, node: &Node) -> bool {
+        let window = node
+            .agent()
+            .and_then(|agent| self.drains.get(agent))
+            .map(|drain| &drain.window_unix_ns);
+        window.is_some_and(|window| {
+            self.is_due(self.deadline(window.start)) && !self.is_due(self.deadline(window.end))
+        })
+    }
+
+    pub fn owner(&self, volume: &str) -> Owner {
+        let framework = self.framework_ids.as_ref().map_or("".into(), |[first, _]| first.clone());
+        Owner { framework, instance: volume.to_owned(), principal: self.config.principal.clone() }
+    }
+}

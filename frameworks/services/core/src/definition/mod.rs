@@ -1,0 +1,182 @@
+//! A package with values for its parameters.
+
+mod rehearsal;
+mod rendering;
+
+use std::sync::Arc;
+
+use mezzo_toolkit::Constraint;
+use mezzo_types::validate_role;
+use minijinja::context;
+use minijinja::value::Serde;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+pub(crate) use self::rendering::{Setup, Sizes};
+use crate::node::Node;
+use crate::package::{NodeType, Scope, accept_all, complete};
+use crate::{Error, Package, ParameterType, ValueError, Values};
+
+/// The replacement of a password in responses.
+pub(crate) const MASK: &str = "********";
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Definition {
+    pub name: String,
+    /// A random UUID.
+    pub id: String,
+    /// Has a value for each parameter of the package.
+    pub parameters: Values,
+    /// Has its own record, because it rarely changes.
+    #[serde(skip)]
+    pub package: Arc<Package>,
+}
+
+impl Definition {
+    /// Changes parameters. Those that the package does not declare any more are dropped.
+    pub fn set(&mut self, changes: &Values) -> Result<(), Error> {
+        let declared = &self.package.spec.parameters;
+        self.parameters.retain(|name, _| declared.contains_key(name));
+        for (name, value) in accept_all(declared, changes)? {
+            let old = self.parameters.insert(name.clone(), value.clone());
+            if declared[&name].is_fixed() && old.is_some_and(|old| old != value) {
+                return Err(Error::Parameter(name, ValueError::Fixed));
+            }
+        }
+        self.parameters = complete(declared, &self.parameters)?;
+        validate_role(&self.role())
+            .map_err(|error| Error::Parameter("role".to_owned(), error.into()))
+    }
+
+    /// Converts and checks a node's own settings.
+    pub fn accept_settings(&self, settings: &Values) -> Result<Values, Error> {
+        let spec = &self.package.spec;
+        let settings = accept_all(&spec.parameters, settings)?;
+        let is_shared = |name: &&String| {
+            let parameter = &spec.parameters[*name];
+            parameter.is_fixed()
+                || parameter.r#type == ParameterType::Service
+                || spec.nodes.values().any(|kind| kind.count == **name)
+        };
+        match settings.keys().find(is_shared) {
+            Some(name) => Err(Error::Parameter(name.clone(), ValueError::NotPerNode)),
+            None => Ok(settings),
+        }
+    }
+
+    /// Returns the value of a parameter that is a string.
+    pub fn text<'a>(&'a self, name: &str, node: Option<&'a Node>) -> &'a str {
+        let value = node.and_then(|node| node.settings.get(name)).or(self.parameters.get(name));
+        value.and_then(Value::as_str).unwrap_or_default()
+    }
+
+    pub fn role(&self) -> String {
+        format!("{}/{}", self.text("role", None), self.name)
+    }
+
+    pub fn domain(&self) -> String {
+        format!("{}.services.mesos", self.name)
+    }
+
+    pub fn type_of(&self, node: &Node) -> &NodeType {
+        &self.package.spec.nodes[&node.kind]
+    }
+
+    pub fn count(&self, kind: &NodeType) -> usize {
+        let parameter = || self.parameters.get(&kind.count)?.as_u64()?.try_into().ok();
+        kind.count.parse().ok().or_else(parameter).unwrap_or(0)
+    }
+
+    pub fn constraints(&self, node: &Node) -> Result<Vec<Constraint>, Error> {
+        let texts = self.text("placement", Some(node)).split_terminator(';');
+        let constraints: Result<Vec<Constraint>, _> =
+            texts.map(|text| text.trim().parse()).collect();
+        constraints.map_err(|error| Error::Parameter("placement".to_owned(), error.into()))
+    }
+
+    /// Returns the parameters that name a service, each with that name.
+    pub fn uses(&self) -> impl Iterator<Item = (&String, &str)> {
+        let all = self
+            .package
+            .parameters_of(ParameterType::Service)
+            .map(|(name, _)| (name, self.text(name, None)));
+        all.filter(|(_, service)| !service.is_empty())
+    }
+
+    pub fn masked(&self) -> Definition {
+        let mut masked = self.clone();
+        let passwords = self.package.parameters_of(ParameterType::Password);
+        masked.parameters.extend(passwords.map(|(name, _)| (name.clone(), MASK.into())));
+        masked
+    }
+
+    /// Masks the passwords in the output of a task.
+    pub fn redact(&self, text: &str) -> String {
+        let passwords = self
+            .package
+            .parameters_of(ParameterType::Password)
+            .map(|(name, _)| self.text(name, None));
+        passwords
+            .filter(|password| !password.is_empty())
+            .fold(text.to_owned(), |text, password| text.replace(password, MASK))
+    }
+
+    /// Returns the variables that do not depend on a node. `endpoint` looks up an endpoint of a used service.
+    pub fn scope<'a>(
+        &self,
+        nodes: impl Iterator<Item = &'a Node>,
+        endpoint: impl Fn(&str, &str) -> Option<String>,
+    ) -> Scope {
+        let mut nodes = Vec::from_iter(nodes.filter(|node| node.location().is_some()));
+        nodes.sort_by_key(|node| node.index);
+        let of_type = |kind| {
+            Value::from_iter(
+                nodes.iter().filter(|node| node.kind == kind).map(|node| self.view(node)),
+            )
+        };
+        let uses = self.package.parameters_of(ParameterType::Service).map(|(name, parameter)| {
+            let service = self.text(name, None);
+            let endpoints =
+                parameter.endpoints.iter().map(|key| (key.as_str(), endpoint(service, key)));
+            let fields = [("name", Some(service.to_owned()))].into_iter().chain(endpoints);
+            (name, (!service.is_empty()).then(|| Value::from_iter(fields)))
+        });
+        context! {
+            service => context! { name => self.name.clone(), id => self.id.clone(), domain => self.domain() },
+            parameters => Serde(&self.parameters),
+            nodes => Serde(Value::from_iter(self.package.types.iter().map(|kind| (kind, of_type(kind.as_str()))))),
+            uses => Serde(Value::from_iter(uses)),
+        }
+    }
+
+    /// Adds a node and its settings to `scope`.
+    pub fn focus(&self, scope: &Scope, node: &Node) -> Scope {
+        let mut parameters = self.parameters.clone();
+        parameters.extend(node.settings.clone());
+        context! { node => Serde(self.view(node)), parameters => Serde(parameters), ..scope.clone() }
+    }
+
+    /// Returns a node as templates see it.
+    pub fn view(&self, node: &Node) -> Value {
+        let agent = node.location().map(|volume| &volume.agent);
+        let outputs = self.package.spec.tasks().flat_map(|task| &task.output);
+        json!({
+            "name": node.name,
+            "type": node.kind,
+            "index": node.index,
+            "ports": node.ports,
+            "host": format!("{}.{}", node.name, self.domain()),
+            "address": node.location().map(|volume| volume.address()),
+            "id": node.location().map(|volume| &volume.id),
+            "rack": agent.and_then(|agent| agent.field("rack").or(agent.field("@zone"))).unwrap_or("default"),
+            "attributes": agent.map(|agent| &agent.attributes),
+            "mode": node.mode,
+            "previous": node.previous.as_ref().map(|volume| json!({ "address": volume.address(), "id": volume.id })),
+            "running": node.is_running(),
+            "ready": node.is_ready(),
+            "leader": node.is_leader(),
+            "operation": node.operation().map(|operation| operation.to_string()).unwrap_or_default(),
+            "outputs": Value::from_iter(outputs.map(|name| (name, node.outputs.get(name).cloned()))),
+        })
+    }
+}

@@ -1,0 +1,153 @@
+//! Renders a definition for made-up nodes. This finds mistakes before anything changes. It also shows which nodes an
+//! update affects, regardless of their real peers and agents.
+
+use std::sync::Arc;
+
+use mezzo_proto::v1;
+use mezzo_toolkit::{AgentProfile, next_cron_time};
+use serde_json::json;
+
+use super::Definition;
+use crate::node::{Mode, Node, Stage, Volume};
+use crate::package::{Scope, Texts};
+use crate::{Error, Package, Values};
+
+const SAMPLE_ID: &str = "00000000-0000-4000-8000-000000000000";
+const SAMPLE_COUNT: u32 = 3;
+
+impl Package {
+    /// Renders all templates with the defaults and with each profile.
+    pub fn check(self) -> Result<(), Error> {
+        let package = Arc::new(self);
+        let required =
+            package.spec.parameters.iter().filter(|(_, parameter)| parameter.default.is_none());
+        let samples =
+            Values::from_iter(required.map(|(name, parameter)| (name.clone(), parameter.sample())));
+        for profile in [&Values::new()].into_iter().chain(package.spec.profiles.values()) {
+            let (name, id) = ("sample".to_owned(), SAMPLE_ID.to_owned());
+            let parameters = Values::from([("insecure".to_owned(), true.into())]);
+            let mut definition = Definition { name, id, parameters, package: Arc::clone(&package) };
+            definition.set(&samples.clone().into_iter().chain(profile.clone()).collect())?;
+            definition.rehearse()?;
+        }
+        Ok(())
+    }
+}
+
+impl Definition {
+    /// Checks the service as a whole. Returns the cron expressions of its scheduled plans.
+    pub fn rehearse(&self) -> Result<Texts, Error> {
+        let (package, scope) = (&self.package, self.sample_scope(None));
+        self.check_rules(&scope)?;
+        self.endpoints(&scope)?;
+        for (name, kind) in &package.spec.nodes {
+            for mode in [Mode::Bootstrap, Mode::Join, Mode::Replace, Mode::Restart] {
+                let node = self.sample_node(name, kind.first_index, mode);
+                let scope = self.focus(&scope, &node);
+                self.sizes(&node, &scope)?;
+                self.setup(&node, &scope)?;
+            }
+        }
+        let mut schedules = Texts::new();
+        for (name, plan) in &package.spec.plans {
+            let path = ["plans", name, "schedule"];
+            match package.render(&path, &plan.schedule, &scope)?.trim() {
+                "" => {}
+                cron if next_cron_time(cron, "UTC", 0).is_some() => {
+                    _ = schedules.insert(name.clone(), cron.to_owned())
+                }
+                cron => {
+                    return Err(package
+                        .error(&path, format!("'{cron}' is not a cron expression"))
+                        .into());
+                }
+            }
+        }
+        Ok(schedules)
+    }
+
+    /// Checks a node with its own settings, and returns its fingerprint.
+    pub fn rehearse_node(&self, node: &Node) -> Result<u64, Error> {
+        let sample = Node {
+            settings: node.settings.clone(),
+            ..self.sample_node(&node.kind, node.index, Mode::Restart)
+        };
+        let (kind, scope) =
+            (self.type_of(node), self.focus(&self.sample_scope(Some(node)), &sample));
+        self.check_rules(&scope)?;
+        self.constraints(node)?;
+        let sizes = self.sizes(&sample, &scope)?;
+        let is_kept = |(name, wanted): (&String, &Option<u16>)| {
+            node.ports.get(name).is_some_and(|port| wanted.unwrap_or(*port) == *port)
+        };
+        if (node.volume.is_some() || !node.ports.is_empty()) && !sizes.ports.iter().all(is_kept) {
+            return Err(Error::Ports(node.name.clone()));
+        }
+        let amounts = Vec::from_iter(
+            [&sizes.cpus, &sizes.mem_mb]
+                .into_iter()
+                .chain(sizes.sidecar_mem_mb.values())
+                .map(|amount| amount.thousandths()),
+        );
+        let sidecars = Vec::from_iter(kind.sidecars.values().map(|sidecar| &sidecar.run));
+        let settings = json!([
+            self.setup(&sample, &scope)?,
+            amounts,
+            kind.run,
+            kind.ready,
+            kind.grace,
+            sidecars
+        ]);
+        Ok(fingerprint(settings.to_string().as_bytes()))
+    }
+
+    fn check_rules(&self, scope: &Scope) -> Result<(), Error> {
+        let package = &self.package;
+        for rule in &package.spec.rules {
+            if !package.holds(&rule.require, scope)? {
+                return Err(package.error(&[&rule.require], &rule.message).into());
+            }
+        }
+        match &package.spec.insecure {
+            Some(source)
+                if package.holds(source, scope)? && self.parameters["insecure"] != true =>
+            {
+                Err(Error::Insecure(package.spec.name.clone()))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns a scope in which `first` is the first node of its type.
+    fn sample_scope(&self, first: Option<&Node>) -> Scope {
+        let nodes = Vec::from_iter(self.package.spec.nodes.iter().flat_map(|(name, kind)| {
+            let start =
+                first.filter(|node| node.kind == *name).map_or(kind.first_index, |node| node.index);
+            let indexes = start..start.saturating_add(kind.count.parse().unwrap_or(SAMPLE_COUNT));
+            indexes.map(|index| self.sample_node(name, index, Mode::Restart))
+        }));
+        self.scope(nodes.iter(), |service, _| Some(format!("{service}:1")))
+    }
+
+    fn sample_node(&self, kind: &str, index: u32, mode: Mode) -> Node {
+        let agent = AgentProfile {
+            ip: Some([192, 0, 2, 1].into()),
+            ..AgentProfile::of(&v1::Offer::default())
+        };
+        let volume =
+            Volume { id: SAMPLE_ID.to_owned(), agent, stage: Stage::Initialized, is_lost: false };
+        Node {
+            ports: self.package.spec.nodes[kind].ports.keys().cloned().zip(1..=u16::MAX).collect(),
+            previous: (mode == Mode::Replace).then(|| volume.clone()),
+            volume: Some(volume),
+            ..Node::new(kind, index, mode, Values::new())
+        }
+    }
+}
+
+/// Returns the FNV-1a hash. Unlike the standard library's hash, it is the same in every version.
+fn fingerprint(bytes: &[u8]) -> u64 {
+    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
+        (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3)
+    })
+}

@@ -1,0 +1,221 @@
+//! The result of a command, before it takes effect.
+
+use std::sync::Arc;
+
+use crate::api::{Changes, PackageSource};
+use crate::context::Context;
+use crate::definition::Definition;
+use crate::plan::Origin;
+use crate::{Command, Error, Package, ParameterType, Service, ValueError, Values};
+
+/// Maximum number of services. With the limit of a package's size, their records fit the masters' store.
+const SERVICES_MAX: usize = 256;
+
+/// Maximum length of a chain of services that use each other. Rendering follows the chain recursively.
+const USES_DEPTH_MAX: usize = 4;
+
+/// Maximum length of a service's name, which shares a DNS label with the name of a node.
+const NAME_BYTES_MAX: usize = 40;
+
+/// Services as they would be after a command. The shell checks the caller's permissions for them.
+pub struct Draft {
+    pub service: Service,
+    /// The services that the profile `dev` creates, each after the services that it uses.
+    pub dependencies: Vec<Service>,
+}
+
+struct Drafter<'a> {
+    cx: &'a Context,
+    is_local: bool,
+    /// The name in the command, with which the names of dependencies begin.
+    root: &'a str,
+    random: &'a mut dyn FnMut() -> u128,
+    dependencies: Vec<Service>,
+}
+
+impl Draft {
+    pub(crate) fn new(
+        cx: &Context,
+        is_local: bool,
+        name: &str,
+        command: Command,
+        random: &mut dyn FnMut() -> u128,
+    ) -> Result<Draft, Error> {
+        let mut drafter = Drafter { cx, is_local, root: name, random, dependencies: Vec::new() };
+        let mut service = match command {
+            Command::Create(_) => drafter.blank(name)?,
+            _ => cx
+                .services
+                .get(name)
+                .cloned()
+                .ok_or_else(|| Error::UnknownService(name.to_owned()))?,
+        };
+        match command {
+            Command::Delete { data, force } => {
+                let mut users =
+                    cx.services.values().filter(|other| other.uses().any(|used| used == name));
+                if let Some(user) = users.find(|user| data || !user.is_deleted()) {
+                    return Err(Error::InUse(user.name().to_owned()));
+                }
+                service.delete(data, force);
+            }
+            _ if service.is_deleted() => return Err(Error::Deleted(name.to_owned())),
+            Command::Create(changes) | Command::Update(changes) => {
+                drafter.configure(&mut service, changes)?
+            }
+            Command::AddNodes(new) => {
+                service.add_nodes(&new).and_then(|()| service.configure(&Values::new()))?
+            }
+            Command::Nodes { action, selection, force } => {
+                service.act_on_nodes(action, &selection, force)?
+            }
+            Command::Run { plan, arguments } => {
+                service.run_plan(&plan, Origin::Manual, &arguments)?
+            }
+            Command::Plan { action, plan, force } => {
+                service.act_on_plans(action, plan.as_deref(), force)?
+            }
+        }
+        Ok(Draft { service, dependencies: drafter.dependencies })
+    }
+}
+
+impl Drafter<'_> {
+    fn find(&self, name: &str) -> Option<&Service> {
+        let mut services = self.dependencies.iter().chain(self.cx.services.get(name));
+        services.find(|service| service.name() == name && !service.is_deleted())
+    }
+
+    /// Returns a service without a package, or the deleted service whose data was kept.
+    fn blank(&mut self, name: &str) -> Result<Service, Error> {
+        if let Some(mut service) = self.cx.services.get(name).cloned() {
+            return service.revive().map(|()| service);
+        }
+        if name.len() > NAME_BYTES_MAX
+            || !name.starts_with(char::is_lowercase)
+            || mezzo_types::dns_label(name) != name
+        {
+            return Err(Error::Name(name.to_owned()));
+        }
+        Error::check_limit(
+            "services",
+            self.cx.services.len() + self.dependencies.len() + 1,
+            SERVICES_MAX,
+        )?;
+        let mut id = format!("{:032x}", (self.random)());
+        [20, 16, 12, 8].into_iter().for_each(|position| id.insert(position, '-'));
+        Ok(Service::new(Definition { name: name.to_owned(), id, ..Definition::default() }))
+    }
+
+    fn configure(&mut self, service: &mut Service, changes: Changes) -> Result<(), Error> {
+        let package = self.package(&service.definition().package, changes.package)?;
+        service.definition_mut().package = Arc::clone(&package);
+        let profiles = &package.spec.profiles;
+        let mut values = match &changes.profile {
+            Some(name) => profiles
+                .get(name)
+                .cloned()
+                .ok_or_else(|| Error::unknown("profile", name, profiles.keys()))?,
+            None => Values::new(),
+        };
+        // A profile only supplies defaults. It must not shrink a service that already has data.
+        let stored = &service.definition().parameters;
+        values.retain(|name, _| !stored.contains_key(name));
+        values.extend(changes.parameters);
+        for (name, parameter) in package.parameters_of(ParameterType::Password) {
+            if parameter.default.is_none() && !stored.contains_key(name) {
+                values
+                    .entry(name.clone())
+                    .or_insert_with(|| format!("{:032x}", (self.random)()).into());
+            }
+        }
+        if changes.profile.as_deref() == Some("dev") {
+            if self.is_local {
+                values.entry("insecure".to_owned()).or_insert(true.into());
+            }
+            self.create_dependencies(service.definition(), &mut values)?;
+        }
+        service.configure(&values)?;
+        self.check_uses(service.definition(), 0)
+    }
+
+    fn package(
+        &self,
+        current: &Arc<Package>,
+        source: Option<PackageSource>,
+    ) -> Result<Arc<Package>, Error> {
+        let built_in = &self.cx.config.packages;
+        let is_new = current.types.is_empty();
+        let package = Package::try_from(match source {
+            None if is_new => return Err(Error::unknown("package", "", built_in.keys())),
+            None => return Ok(Arc::clone(current)),
+            Some(PackageSource::Files(files)) => files,
+            Some(PackageSource::BuiltIn(name)) => built_in
+                .get(&name)
+                .cloned()
+                .ok_or_else(|| Error::unknown("package", &name, built_in.keys()))?,
+        })?;
+        let is_successor = package.spec.name == current.spec.name
+            && current.types.iter().all(|kind| package.types.contains(kind));
+        if is_new || is_successor {
+            Ok(Arc::new(package))
+        } else {
+            Err(Error::OtherPackage(current.spec.name.clone()))
+        }
+    }
+
+    /// Creates the required services that `values` does not name, from built-in packages.
+    fn create_dependencies(
+        &mut self,
+        definition: &Definition,
+        values: &mut Values,
+    ) -> Result<(), Error> {
+        let mut inherited = values.clone();
+        inherited.retain(|name, _| {
+            ["runtime", "path", "mirror", "placement", "role", "insecure"].contains(&name.as_str())
+        });
+        for (key, parameter) in definition.package.parameters_of(ParameterType::Service) {
+            let name = format!("{}-{}", self.root, parameter.package);
+            let is_named = values.contains_key(key)
+                || definition.parameters.get(key).is_some_and(|stored| *stored != name);
+            if parameter.default.is_some() || is_named {
+                continue;
+            }
+            if self.find(&name).is_none() {
+                let mut service = self.blank(&name)?;
+                let package = Some(PackageSource::BuiltIn(parameter.package.clone()));
+                self.configure(
+                    &mut service,
+                    Changes {
+                        package,
+                        profile: Some("dev".to_owned()),
+                        parameters: inherited.clone(),
+                    },
+                )?;
+                self.dependencies.push(service);
+            }
+            values.insert(key.clone(), name.into());
+        }
+        Ok(())
+    }
+
+    fn check_uses(&self, definition: &Definition, depth: usize) -> Result<(), Error> {
+        Error::check_limit("levels of services that use each other", depth, USES_DEPTH_MAX)?;
+        definition.uses().try_for_each(|(key, name)| {
+            let wanted = &definition.package.spec.parameters[key];
+            let used = self.find(name).map(Service::definition).filter(|used| {
+                let spec = &used.package.spec;
+                name != self.root
+                    && spec.name == wanted.package
+                    && wanted.endpoints.iter().all(|key| spec.endpoints.contains_key(key))
+            });
+            let unsuitable = || {
+                Error::Parameter(
+                    key.clone(),
+                    ValueError::Service(name.to_owned(), wanted.package.clone()),
+                )
+            };
+            self.check_uses(used.ok_or_else(unsuitable)?, depth + 1)
+        })
+    }
+}

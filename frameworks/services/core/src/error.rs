@@ -1,0 +1,120 @@
+//! Reasons to refuse a package or a request.
+
+use mezzo_toolkit::ConstraintError;
+use mezzo_types::RoleError;
+use serde_json::Value;
+
+use crate::ParameterType;
+
+/// The reason why a request changed nothing.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error(transparent)]
+    Package(#[from] PackageError),
+    #[error("invalid parameter '{0}': {1}")]
+    Parameter(String, ValueError),
+    #[error("unknown {kind} '{name}'; available: {known}")]
+    Unknown { kind: &'static str, name: String, known: String },
+    #[error("the service '{0}' does not exist")]
+    UnknownService(String),
+    #[error(
+        "invalid name '{0}': use up to 40 lower-case letters, digits and inner dashes, and begin with a letter"
+    )]
+    Name(String),
+    #[error(
+        "the service '{0}' already exists; change it with `mezzo service update`, or choose another --name"
+    )]
+    Exists(String),
+    #[error(
+        "the service '{0}' was deleted; `create` starts it with its data, and `delete --data` deletes the data"
+    )]
+    Deleted(String),
+    #[error("the service '{0}' uses this service; delete or change it first")]
+    InUse(String),
+    #[error("{0} accepts clients without a password; pass --insecure if you trust the network")]
+    Insecure(String),
+    #[error(
+        "a service must keep its package '{0}' and the types of its nodes; create a new service instead"
+    )]
+    OtherPackage(String),
+    #[error("the ports of {0} cannot change, because its peers and clients rely on them")]
+    Ports(String),
+    #[error("the package fixes the number of nodes of the type '{0}'")]
+    FixedCount(String),
+    #[error(
+        "invalid indexes: must ascend from {0} or higher to at most 999999, because indexes are never reused"
+    )]
+    Indexes(u32),
+    #[error("the plan '{0}' has not ended; wait, or use `mezzo service plan cancel`")]
+    PlanExists(String),
+    #[error("none of these nodes is stopped; `mezzo service status` shows their states")]
+    NotStopped,
+    #[error("too many {0}: the limit is {1}")]
+    Limit(&'static str, usize),
+}
+
+impl Error {
+    pub(crate) fn unknown<'a>(
+        kind: &'static str,
+        name: &str,
+        known: impl IntoIterator<Item = &'a String>,
+    ) -> Self {
+        let known = Vec::from_iter(known.into_iter().map(String::as_str));
+        let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
+        Error::Unknown { kind, name: name.to_owned(), known }
+    }
+
+    pub(crate) fn check_limit(what: &'static str, count: usize, max: usize) -> Result<(), Self> {
+        if count > max { Err(Error::Limit(what, max)) } else { Ok(()) }
+    }
+}
+
+/// The reason why a parameter cannot have a value.
+#[derive(Debug, thiserror::Error)]
+pub enum ValueError {
+    #[error("{0} is not of the type {1}")]
+    Type(Value, ParameterType),
+    #[error("{0} is below the minimum of {1}")]
+    Below(f64, f64),
+    #[error("{0} is above the maximum of {1}")]
+    Above(f64, f64),
+    #[error("{0} is not one of {1}")]
+    Choice(Value, Box<Value>),
+    #[error("it has no default; pass a value with --set")]
+    Missing,
+    #[error("it cannot change after the service is created")]
+    Fixed,
+    #[error("it must be the same for all nodes")]
+    NotPerNode,
+    #[error(
+        "'{0}' is not a service of the package {1} with the needed endpoints; create that service first"
+    )]
+    Service(String, String),
+    #[error(transparent)]
+    Placement(#[from] ConstraintError),
+    #[error(transparent)]
+    Role(#[from] RoleError),
+}
+
+/// A mistake in a file of a package. Lines count from 1.
+#[derive(Debug, thiserror::Error)]
+#[error("{file}:{line}: {message}")]
+pub struct PackageError {
+    pub file: String,
+    pub line: usize,
+    pub message: String,
+}
+
+impl PackageError {
+    pub(crate) fn new(file: &str, line: usize, message: impl ToString) -> Self {
+        Self { file: file.to_owned(), line, message: message.to_string() }
+    }
+}
+
+/// A stored record that this version cannot read.
+#[derive(Debug, thiserror::Error)]
+#[error("could not read the record '{key}'; a newer version may have written it")]
+pub struct RestoreError {
+    pub(crate) key: String,
+    pub(crate) source: serde_json::Error,
+}

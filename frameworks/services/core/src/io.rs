@@ -1,0 +1,76 @@
+//! Settings, inputs and effects of the scheduler.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use mezzo_proto::v1;
+use mezzo_types::{FrameworkId, OfferId};
+
+use crate::Files;
+use crate::api::{Changes, NewNodes, NodeAction, NodeSelection, PlanAction};
+
+/// Settings of the scheduler.
+#[derive(Clone, Debug, Default)]
+pub struct Config {
+    /// The framework's principal, which reservations must name.
+    pub principal: Option<String>,
+    /// The built-in packages by name.
+    pub packages: BTreeMap<String, Files>,
+}
+
+/// An event of the subscription. The scheduler acknowledges updates itself.
+#[derive(Clone, Debug)]
+pub enum Input {
+    /// `is_local` is true if the master listens on loopback.
+    Subscribed {
+        id: FrameworkId,
+        is_local: bool,
+    },
+    Disconnected,
+    Offers(Vec<v1::Offer>),
+    InverseOffers(Vec<v1::InverseOffer>),
+    InverseRescinded(OfferId),
+    Update(v1::TaskStatus),
+    OperationUpdate(v1::OperationStatus),
+}
+
+/// A request about one service; see [`Scheduler::draft`](crate::Scheduler::draft).
+#[derive(Clone, Debug)]
+pub enum Command {
+    Create(Changes),
+    Update(Changes),
+    /// Stops all nodes. `data` also deletes the volumes. `force` stops waiting for an earlier deletion of the volumes.
+    Delete {
+        data: bool,
+        force: bool,
+    },
+    AddNodes(NewNodes),
+    Nodes {
+        action: NodeAction,
+        selection: NodeSelection,
+        force: bool,
+    },
+    Run {
+        plan: String,
+        arguments: crate::Values,
+    },
+    /// Acts on the plans with this name or id, or else on all plans.
+    Plan {
+        action: PlanAction,
+        plan: Option<String>,
+        force: bool,
+    },
+}
+
+/// I/O for the shell. The shell finishes each `Persist` before it continues, and before it answers requests.
+#[derive(Clone, Debug)]
+pub enum Effect {
+    /// Writes or deletes keys atomically. If that fails, the shell must restore a new scheduler from the store.
+    Persist(Vec<(String, Option<Vec<u8>>)>),
+    /// Sends a call. The scheduler recovers from lost calls by itself.
+    Call(v1::scheduler::Call),
+    /// Sends UPDATE_FRAMEWORK.
+    Roles { roles: Vec<String>, suppressed: Vec<String> },
+    /// Publishes or removes a DNS name, such as `broker-2.events`.
+    Name(String, Option<IpAddr>),
+}

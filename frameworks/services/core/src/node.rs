@@ -1,0 +1,217 @@
+//! One member of a service, which outlives its tasks and even its volume.
+
+use std::collections::BTreeMap;
+
+use mezzo_toolkit::{AgentProfile, Backoff, Rejections};
+use mezzo_types::AgentId;
+use serde::{Deserialize, Serialize};
+
+use crate::api::NodeState;
+use crate::pod::{Pod, Readiness, Task};
+use crate::{Operation, Values};
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Node {
+    pub name: String,
+    pub kind: String,
+    pub index: u32,
+    /// Parameters that differ from those of the service.
+    pub settings: Values,
+    /// Hash of the settings whose change needs a restart.
+    pub fingerprint: u64,
+    pub ports: BTreeMap<String, u16>,
+    pub mode: Mode,
+    pub goal: Goal,
+    pub volume: Option<Volume>,
+    /// The volume before the latest replacement.
+    pub previous: Option<Volume>,
+    /// Replaced volumes, which are kept until the node has caught up.
+    pub retired: Vec<Volume>,
+    pub pod: Option<Pod>,
+    /// The plan whose step has passed its gate and acts on the node.
+    pub claim: Option<Claim>,
+    /// True if the node's removal was requested.
+    pub is_leaving: bool,
+    pub outputs: Values,
+    /// The progress of a download.
+    #[serde(skip)]
+    pub download: String,
+    /// The cause of the latest failure.
+    #[serde(skip)]
+    pub message: String,
+    #[serde(skip)]
+    pub backoff: Backoff,
+    #[serde(skip)]
+    pub rejections: Rejections,
+}
+
+/// The way in which a server must find its cluster.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Mode {
+    Bootstrap,
+    #[default]
+    Join,
+    Replace,
+    Restart,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Goal {
+    /// The server stays down until a plan starts it.
+    #[default]
+    Held,
+    Running,
+    /// The server stays down until the user starts it.
+    Stopped,
+    /// The server stays down until its volume is offered again.
+    Maintenance,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Claim {
+    pub plan: u64,
+    pub operation: Operation,
+    /// True while hooks prepare a stop, which may make the server exit by itself.
+    pub expects_exit: bool,
+}
+
+/// A reservation with its persistent volume.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Volume {
+    pub id: String,
+    pub agent: AgentProfile,
+    pub stage: Stage,
+    /// True if the agent is gone, or has not created the volume.
+    pub is_lost: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Stage {
+    Requested,
+    Created,
+    /// The hook `init` has succeeded, so the volume may hold data.
+    Initialized,
+}
+
+impl Volume {
+    pub fn address(&self) -> String {
+        self.agent.ip.map_or_else(|| self.agent.hostname.clone(), |ip| ip.to_string())
+    }
+}
+
+impl Node {
+    pub fn new(kind: &str, index: u32, mode: Mode, settings: Values) -> Node {
+        Node {
+            name: format!("{kind}-{index}"),
+            kind: kind.to_owned(),
+            index,
+            mode,
+            settings,
+            ..Node::default()
+        }
+    }
+
+    pub fn created_volume(&self) -> Option<&Volume> {
+        self.volume.as_ref().filter(|volume| volume.stage != Stage::Requested)
+    }
+
+    /// Returns the volume that gives the node its address. A node stays visible to its peers during a replacement.
+    pub fn location(&self) -> Option<&Volume> {
+        self.created_volume().or(self.previous.as_ref())
+    }
+
+    pub fn agent(&self) -> Option<&AgentId> {
+        Some(&self.volume.as_ref()?.agent.id)
+    }
+
+    pub fn is_initialized(&self) -> bool {
+        self.volume.as_ref().is_some_and(|volume| volume.stage == Stage::Initialized)
+    }
+
+    /// Returns whether the node has never run a server, so that it has no data and its peers have never seen it.
+    pub fn is_blank(&self) -> bool {
+        !self.is_initialized() && self.mode != Mode::Replace
+    }
+
+    pub fn is_lost(&self) -> bool {
+        self.volume.as_ref().is_some_and(|volume| volume.is_lost)
+    }
+
+    pub fn tasks(&self) -> impl Iterator<Item = (&String, &Task)> {
+        self.pod.iter().flat_map(|pod| &pod.tasks)
+    }
+
+    pub fn server(&self) -> Option<(&String, &Task)> {
+        self.pod.as_ref()?.server()
+    }
+
+    pub fn is_unreachable(&self) -> bool {
+        self.tasks().any(|(_, task)| task.is_unreachable)
+    }
+
+    /// Returns whether the server's state is current, and not just remembered from before a failover.
+    pub fn is_confirmed(&self) -> bool {
+        self.server().is_none_or(|(_, task)| task.is_confirmed)
+    }
+
+    /// Returns `None` unless the server runs.
+    pub fn readiness(&self) -> Option<Readiness> {
+        let is_running = self.goal == Goal::Running && self.server()?.1.is_running();
+        is_running.then_some(self.pod.as_ref()?.readiness)
+    }
+
+    pub fn is_running(&self) -> bool {
+        self.readiness().is_some()
+    }
+
+    /// Returns whether the cluster may depend on the server, so that a stop needs a gate.
+    pub fn is_serving(&self) -> bool {
+        self.readiness() > Some(Readiness::Starting)
+    }
+
+    pub fn is_ready(&self) -> bool {
+        self.readiness() >= Some(Readiness::Ready)
+    }
+
+    pub fn is_leader(&self) -> bool {
+        self.readiness() > Some(Readiness::Ready)
+    }
+
+    pub fn is_outdated(&self) -> bool {
+        self.pod
+            .as_ref()
+            .is_some_and(|pod| pod.server().is_some() && pod.fingerprint != self.fingerprint)
+    }
+
+    /// Returns the operation that acts on the node or keeps it stopped.
+    pub fn operation(&self) -> Option<Operation> {
+        self.claim.map(|claim| claim.operation).or(match self.goal {
+            Goal::Stopped => Some(Operation::Stop),
+            Goal::Maintenance => Some(Operation::Drain),
+            Goal::Held | Goal::Running => None,
+        })
+    }
+
+    /// Gives up the volume for a replacement, but keeps its data.
+    pub fn retire_volume(&mut self) {
+        if !self.is_blank() && self.mode != Mode::Replace {
+            (self.mode, self.previous) = (Mode::Replace, self.volume.clone());
+        }
+        self.retired.extend(self.volume.take());
+    }
+
+    pub fn state(&self) -> NodeState {
+        match self.goal {
+            _ if self.is_lost() => NodeState::Lost,
+            _ if self.is_unreachable() => NodeState::Unreachable,
+            Goal::Running if self.is_ready() => NodeState::Ready,
+            Goal::Running if self.is_serving() => NodeState::Unready,
+            Goal::Running => NodeState::Starting,
+            _ if self.server().is_some() => NodeState::Stopping,
+            Goal::Held => NodeState::Pending,
+            Goal::Stopped => NodeState::Stopped,
+            Goal::Maintenance => NodeState::Maintenance,
+        }
+    }
+}

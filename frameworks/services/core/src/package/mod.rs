@@ -1,0 +1,227 @@
+//! A parsed package, and its templates.
+
+mod parameter;
+mod software;
+mod spec;
+mod validation;
+
+use std::collections::BTreeMap;
+use std::error::Error as _;
+use std::fmt::Display;
+
+use minijinja::syntax::SyntaxConfig;
+use minijinja::value::ValueKind;
+use minijinja::{AutoEscape, Environment, UndefinedBehavior, escape_formatter};
+use serde::Deserialize;
+
+pub use self::parameter::{Parameter, ParameterType, Values};
+pub(crate) use self::parameter::{accept_all, complete, text_of};
+pub(crate) use self::software::Software;
+pub(crate) use self::spec::{Hook, NodeType, Spec, TaskSpec, Texts};
+use crate::api::PackageSummary;
+use crate::{Error, PackageError};
+
+const MANIFEST: &str = "package.yaml";
+
+/// Limits of a package. Each task gets the package as secret files, for which agents have a limit of 512 KiB.
+const BYTES_MAX: usize = 256 << 10;
+const FILES_MAX: usize = 64;
+
+/// Maximum number of instructions for one template, so that a mistake does not stall the scheduler.
+const FUEL: u64 = 1_000_000;
+
+/// Texts by file name.
+pub type Files = BTreeMap<String, String>;
+
+/// The variables of a template.
+pub(crate) type Scope = minijinja::Value;
+
+/// The description of a system.
+#[derive(Debug, Default, Deserialize)]
+#[serde(try_from = "Files")]
+pub struct Package {
+    pub(crate) files: Files,
+    pub(crate) spec: Spec,
+    /// The node types in the order of the file.
+    pub(crate) types: Vec<String>,
+    templates: Environment<'static>,
+}
+
+#[derive(Deserialize)]
+struct TypeOrder {
+    nodes: serde_norway::Mapping,
+}
+
+impl TryFrom<Files> for Package {
+    type Error = Error;
+
+    fn try_from(files: Files) -> Result<Package, Error> {
+        Error::check_limit("files in the package", files.len(), FILES_MAX)?;
+        Error::check_limit(
+            "bytes in the package",
+            files.values().map(String::len).sum(),
+            BYTES_MAX,
+        )?;
+        let manifest = files
+            .get(MANIFEST)
+            .ok_or_else(|| PackageError::new(MANIFEST, 1, "the file is missing"))?;
+        let mut spec: Spec = parse_yaml(manifest)?;
+        let order: TypeOrder = parse_yaml(manifest)?;
+        let mut types = Vec::from_iter(spec.nodes.keys().cloned());
+        types.sort_by_key(|kind| order.nodes.keys().position(|key| key == kind));
+
+        let common: BTreeMap<String, Parameter> = parse_yaml(include_str!("common.yaml"))?;
+        let redefined = common.keys().find(|name| spec.parameters.contains_key(*name)).cloned();
+        spec.parameters.extend(common);
+        spec.profiles
+            .entry("dev".to_owned())
+            .or_default()
+            .entry("placement".to_owned())
+            .or_insert("".into());
+        let templates = compile(&files).map_err(|error| in_file(&error))?;
+        let package = Package { files, spec, types, templates };
+        if let Some(name) = redefined {
+            return Err(package
+                .error(&["parameters", &name], "every package already has this parameter")
+                .into());
+        }
+        validation::validate(&package)?;
+        Ok(package)
+    }
+}
+
+impl Package {
+    pub fn summary(&self) -> PackageSummary {
+        let Spec { name, version, description, parameters, plans, .. } = &self.spec;
+        PackageSummary {
+            name: name.clone(),
+            version: version.clone(),
+            description: description.clone(),
+            parameters: parameters.clone(),
+            plans: plans
+                .iter()
+                .map(|(name, plan)| (name.clone(), plan.description.clone()))
+                .collect(),
+        }
+    }
+
+    pub(crate) fn parameters_of(
+        &self,
+        kind: ParameterType,
+    ) -> impl Iterator<Item = (&String, &Parameter)> {
+        self.spec.parameters.iter().filter(move |(_, parameter)| parameter.r#type == kind)
+    }
+
+    /// Returns the files that tasks need.
+    pub(crate) fn scripts(&self) -> impl Iterator<Item = (&String, &String)> {
+        let is_for_scheduler =
+            |name: &str| name == MANIFEST || name.ends_with(".j2") || name.ends_with(".lock");
+        self.files.iter().filter(move |(name, _)| !is_for_scheduler(name))
+    }
+
+    /// Renders the value at `path` in the manifest.
+    pub(crate) fn render(
+        &self,
+        path: &[&str],
+        source: &str,
+        scope: &Scope,
+    ) -> Result<String, PackageError> {
+        if !source.contains('{') {
+            return Ok(source.to_owned());
+        }
+        self.templates
+            .render_str(source, scope.clone())
+            .map_err(|error| self.error(path, describe(&error)))
+    }
+
+    pub(crate) fn render_all(
+        &self,
+        path: &[&str],
+        sources: &Texts,
+        scope: &Scope,
+    ) -> Result<Texts, PackageError> {
+        let render = |name, source| self.render(&[path, &[name]].concat(), source, scope);
+        sources.iter().map(|(name, source)| Ok((name.clone(), render(name, source)?))).collect()
+    }
+
+    pub(crate) fn render_files(
+        &self,
+        sources: &Texts,
+        scope: &Scope,
+    ) -> Result<Files, PackageError> {
+        let render = |file: &String| match self.files.get(file) {
+            Some(text) if !file.ends_with(".j2") => Ok(text.clone()),
+            _ => self.templates.get_template(file)?.render(scope.clone()),
+        };
+        sources
+            .iter()
+            .map(|(name, file)| Ok((name.clone(), render(file).map_err(|error| in_file(&error))?)))
+            .collect()
+    }
+
+    /// Evaluates an expression of the manifest.
+    pub(crate) fn holds(&self, source: &str, scope: &Scope) -> Result<bool, PackageError> {
+        match self
+            .templates
+            .compile_expression(source)
+            .and_then(|expression| expression.eval(scope.clone()))
+        {
+            Ok(value) if value.is_undefined() => Err(self.error(&[source], "undefined value")),
+            Ok(value) => Ok(value.is_true()),
+            Err(error) => Err(self.error(&[source], describe(&error))),
+        }
+    }
+
+    /// Returns an error in the manifest. The YAML parser keeps no positions, so this searches for each key or value
+    /// of `path` after the previous one.
+    pub(crate) fn error(&self, path: &[&str], message: impl Display) -> PackageError {
+        let text = format!("\n{}", self.files[MANIFEST]);
+        let offset = path.iter().fold(0, |offset, part| {
+            let patterns = [format!("\n{part}:"), format!(" {part}:"), (*part).to_owned()];
+            let mut patterns = patterns.iter().skip(usize::from(offset > 0));
+            offset + patterns.find_map(|pattern| text[offset..].find(pattern)).unwrap_or(0)
+        });
+        let line = text.bytes().take(offset + 1).filter(|byte| *byte == b'\n').count();
+        PackageError::new(MANIFEST, line, format!("{}: {message}", path.join(".")))
+    }
+}
+
+fn parse_yaml<'a, T: Deserialize<'a>>(text: &'a str) -> Result<T, PackageError> {
+    serde_norway::from_str(text).map_err(|error| {
+        PackageError::new(MANIFEST, error.location().map_or(1, |at| at.line()), error)
+    })
+}
+
+fn compile(files: &Files) -> Result<Environment<'static>, minijinja::Error> {
+    let mut templates = Environment::new();
+    templates.set_syntax(SyntaxConfig::builder().keep_trailing_newline(true).build()?);
+    templates.set_undefined_behavior(UndefinedBehavior::Strict);
+    templates.set_auto_escape_callback(|_| AutoEscape::None);
+    templates.set_fuel(Some(FUEL));
+    templates.set_debug(true);
+    // Configuration files expect `true`, not Python's `True`.
+    templates.set_formatter(|out, state, value| match value.kind() {
+        ValueKind::Bool => Ok(write!(out, "{}", value.is_true())?),
+        _ => escape_formatter(out, state, value),
+    });
+    for (name, text) in files.iter().filter(|(name, _)| name.ends_with(".j2")) {
+        templates.add_template_owned(name.clone(), text.clone())?;
+    }
+    Ok(templates)
+}
+
+fn in_file(error: &minijinja::Error) -> PackageError {
+    match error.source().and_then(|source| source.downcast_ref()) {
+        Some(included) => in_file(included),
+        None => PackageError::new(
+            error.name().unwrap_or(MANIFEST),
+            error.line().unwrap_or(1),
+            describe(error),
+        ),
+    }
+}
+
+fn describe(error: &minijinja::Error) -> String {
+    let quote = || error.template_source()?.get(error.range()?);
+    format!("{}: {}", error.kind(), error.detail().or_else(quote).unwrap_or_default())
+}

@@ -1,0 +1,208 @@
+//! The checks of a package that need no values for its parameters.
+
+use std::collections::BTreeSet;
+
+use super::spec::PlanSpec;
+use super::{NodeType, Package, ParameterType, TaskSpec, Texts, accept_all, complete, describe};
+use crate::{PackageError, Values};
+
+/// Limits that bound the size of a service's record.
+const OUTPUTS_MAX: usize = 4;
+const TASKS_MAX: usize = 128;
+
+const VARIABLES: [&str; 9] = [
+    "service",
+    "parameters",
+    "nodes",
+    "node",
+    "subject",
+    "operation",
+    "arguments",
+    "uses",
+    "output",
+];
+
+type Outcome = Result<(), PackageError>;
+
+/// A place in the manifest.
+struct Place<'a> {
+    package: &'a Package,
+    path: Vec<&'a str>,
+}
+
+pub(super) fn validate(package: &Package) -> Outcome {
+    let (root, spec) = (Place { package, path: Vec::new() }, &package.spec);
+    if let Some(name) = package.files.keys().find(|name| !is_name(name, "-_.")) {
+        return Err(PackageError::new(
+            name,
+            1,
+            "a file's name needs letters, digits, dashes, underscores or dots",
+        ));
+    }
+    root.at("name").require(is_name(&spec.name, "-"), "needs letters, digits or dashes")?;
+    root.at("nodes").require(!spec.nodes.is_empty(), "needs a node type")?;
+    let outputs = BTreeSet::from_iter(spec.tasks().flat_map(|task| &task.output));
+    root.at("output")
+        .require(outputs.len() <= OUTPUTS_MAX, "a package may store at most 4 outputs")?;
+    root.at("plans")
+        .require(spec.tasks().count() <= TASKS_MAX, "a package may have at most 128 tasks")?;
+    root.at("env").names(spec.env.keys(), "_")?;
+    root.at("plans").names(spec.plans.keys(), "-_")?;
+    root.at("files").files(&spec.files)?;
+    root.at("client_files").files(&spec.client_files)?;
+    for (name, parameter) in &spec.parameters {
+        let place = root.at("parameters").at(name);
+        let is_service = parameter.r#type == ParameterType::Service;
+        place.require(is_name(name, "_"), "a name needs letters, digits or underscores")?;
+        place.require(
+            is_service != parameter.package.is_empty(),
+            "`package` and the type service go together",
+        )?;
+        parameter
+            .default
+            .iter()
+            .try_for_each(|default| place.succeed(parameter.accept(default)))?;
+    }
+    for (name, values) in &spec.profiles {
+        root.at("profiles").at(name).succeed(accept_all(&spec.parameters, values))?;
+    }
+    spec.nodes
+        .iter()
+        .try_for_each(|(name, kind)| root.at("nodes").at(name).node_type(name, kind))?;
+    spec.plans.iter().try_for_each(|(name, plan)| root.at("plans").at(name).plan(plan))
+}
+
+impl<'a> Place<'a> {
+    fn at(&self, key: &'a str) -> Self {
+        Place { package: self.package, path: [&self.path[..], &[key]].concat() }
+    }
+
+    fn succeed<T>(&self, result: Result<T, impl std::fmt::Display>) -> Outcome {
+        result.map(drop).map_err(|error| self.package.error(&self.path, error))
+    }
+
+    fn require(&self, condition: bool, message: &str) -> Outcome {
+        self.succeed(condition.then_some(()).ok_or(message))
+    }
+
+    fn has_parameter(&self, name: &str, kind: ParameterType) -> bool {
+        self.package.parameters_of(kind).any(|(other, _)| other == name)
+    }
+
+    fn names(&self, mut names: impl Iterator<Item = &'a String>, marks: &str) -> Outcome {
+        let message = format!("a name needs letters, digits or the characters {marks}");
+        names.try_for_each(|name| self.at(name).require(is_name(name, marks), &message))
+    }
+
+    fn files(&self, files: &'a Texts) -> Outcome {
+        self.names(files.keys(), "-_.")?;
+        files.iter().try_for_each(|(name, file)| {
+            self.at(name).require(
+                self.package.files.contains_key(file),
+                &format!("the package has no file '{file}'"),
+            )
+        })
+    }
+
+    fn node_type(&self, name: &str, kind: &'a NodeType) -> Outcome {
+        // DNS treats dots like dashes, so a dash would let two services claim the same name.
+        let is_word = |word: &str| {
+            (1..=15).contains(&word.len()) && word.bytes().all(|byte| byte.is_ascii_lowercase())
+        };
+        self.require(is_word(name), "a type's name needs 1 to 15 lower-case letters")?;
+        self.at("leader").require(
+            kind.leader.as_deref().is_none_or(is_word),
+            "needs 1 to 15 lower-case letters",
+        )?;
+        self.require(!kind.run.is_empty(), "`run` is missing")?;
+        let is_count = kind.count.parse::<u8>().is_ok()
+            || self.has_parameter(&kind.count, ParameterType::Integer);
+        self.at("count")
+            .require(is_count, "must be a number, or the name of an integer parameter")?;
+        self.at("env").names(kind.env.keys(), "_")?;
+        self.at("ports").names(kind.ports.keys(), "_")?;
+        self.at("sidecars").names(kind.sidecars.keys(), "-_")?;
+        self.at("files").files(&kind.files)?;
+        for (hook, tasks) in &kind.hooks {
+            let hook = hook.to_string();
+            let place = self.at("hooks").at(&hook);
+            place.require(
+                tasks.0.iter().all(|task| task.add.is_none()),
+                "only a plan can add nodes",
+            )?;
+            tasks.0.iter().try_for_each(|task| place.task(task))?;
+        }
+        Ok(())
+    }
+
+    fn plan(&self, plan: &'a PlanSpec) -> Outcome {
+        self.at("parameters").names(plan.parameters.keys(), "_")?;
+        if plan.recover.is_some() || !plan.after.is_empty() || !plan.schedule.is_empty() {
+            self.at("parameters").succeed(complete(&plan.parameters, &Values::new()))?;
+        }
+        plan.recover.iter().try_for_each(|source| self.at("recover").expression(source))?;
+        let has_types = plan.phases.iter().all(|task| task.types().next().is_some());
+        self.at("phases").require(has_types, "each phase needs `each`, `any` or `add`")?;
+        plan.phases.iter().try_for_each(|task| self.task(task))
+    }
+
+    fn task(&self, task: &'a TaskSpec) -> Outcome {
+        self.require(task.types().count() <= 1, "`each`, `any` and `add` exclude each other")?;
+        self.require(
+            task.run.is_empty() == task.add.is_some(),
+            "a task needs either `run` or `add`",
+        )?;
+        for kind in task.types() {
+            self.at(kind).require(self.package.types.contains(kind), "unknown node type")?;
+        }
+        let is_service = |name| self.has_parameter(name, ParameterType::Service);
+        self.at("software").require(
+            task.software.as_deref().is_none_or(is_service),
+            "must name a parameter of the type service",
+        )?;
+        self.names(task.env.keys(), "_")?;
+        for (name, source) in &task.env {
+            let template = self.package.templates.template_from_str(source);
+            self.at(name)
+                .variables(template.map(|template| template.undeclared_variables(true)))?;
+        }
+        [&task.when, &task.r#where, &task.expect]
+            .into_iter()
+            .flatten()
+            .try_for_each(|source| self.at(source).expression(source))
+    }
+
+    fn expression(&self, source: &str) -> Outcome {
+        let expression = self.package.templates.compile_expression(source);
+        self.variables(expression.map(|expression| expression.undeclared_variables(true)))
+    }
+
+    /// Checks the names in a template that cannot be rendered in advance, because it may depend on outputs.
+    fn variables(
+        &self,
+        names: Result<impl IntoIterator<Item = String>, minijinja::Error>,
+    ) -> Outcome {
+        let Package { spec, templates, .. } = self.package;
+        self.succeed(names.as_ref().map_err(describe))?;
+        BTreeSet::from_iter(names.into_iter().flatten()).iter().try_for_each(|name| {
+            let is_known = match Vec::from_iter(name.split('.'))[..] {
+                ["parameters" | "uses", key, ..] => spec.parameters.contains_key(key),
+                ["nodes", key, ..] => spec.nodes.contains_key(key),
+                [root, ..] => {
+                    VARIABLES.contains(&root)
+                        || templates.globals().any(|(global, _)| global == root)
+                }
+                [] => false,
+            };
+            self.require(is_known, &format!("undefined value: {name}"))
+        })
+    }
+}
+
+fn is_name(name: &str, marks: &str) -> bool {
+    name.len() <= 64
+        && name.starts_with(|first: char| first.is_ascii_alphanumeric())
+        && name
+            .chars()
+            .all(|character| character.is_ascii_alphanumeric() || marks.contains(character))
+}

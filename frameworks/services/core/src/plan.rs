@@ -1,0 +1,294 @@
+//! A plan consists of phases, a phase of steps, and a step of actions.
+
+use std::collections::{BTreeSet, VecDeque};
+
+use serde::{Deserialize, Serialize};
+
+use crate::Values;
+use crate::node::{Goal, Mode, Node};
+use crate::package::{Hook, TaskSpec};
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Plan {
+    pub header: Header,
+    pub phases: Vec<Phase>,
+    /// The operations that have finished, which select the plans that follow.
+    pub operations: BTreeSet<Operation>,
+    pub is_paused: bool,
+    pub is_cancelled: bool,
+}
+
+/// The part of a plan that its steps read.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Header {
+    pub id: u64,
+    pub name: String,
+    pub origin: Origin,
+    pub force: bool,
+    pub arguments: Values,
+}
+
+/// The cause of a plan, in the order of priority.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Origin {
+    Recovery,
+    Maintenance,
+    /// An operation on chosen nodes.
+    #[default]
+    Nodes,
+    Configuration,
+    /// A plan of the package that follows an operation.
+    Sequel,
+    /// A plan of the package that the user has started.
+    Manual,
+    Schedule,
+}
+
+impl Origin {
+    pub fn is_package(self) -> bool {
+        !matches!(self, Origin::Maintenance | Origin::Nodes | Origin::Configuration)
+    }
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Phase {
+    pub name: String,
+    pub work: Work,
+    pub is_parallel: bool,
+    pub steps: Vec<Step>,
+}
+
+/// The work of each step of a phase.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Work {
+    Reserve,
+    /// A restart, if the node is still outdated.
+    Update,
+    Operation(Operation),
+    Task(TaskSpec),
+}
+
+/// A change of one node, as packages see it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Operation {
+    Deploy,
+    Add,
+    Start,
+    Restart,
+    Stop,
+    Drain,
+    Replace,
+    Remove,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Step {
+    /// A node, or the node type of a task with `any` or `add`.
+    pub node: String,
+    pub state: StepState,
+    pub operation: Option<Operation>,
+    /// True once the step has passed its gate. Until then, the step can start over without harm.
+    pub is_committed: bool,
+    pub actions: VecDeque<Action>,
+    /// The id of the task that carries out the first action.
+    pub attempt: Option<String>,
+    /// The reason why the step waits or has failed.
+    pub message: String,
+    /// The node on which the first action waits to be launched.
+    #[serde(skip)]
+    pub host: Option<String>,
+    #[serde(skip)]
+    pub retry_at_ns: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum StepState {
+    #[default]
+    Pending,
+    Running,
+    Failed,
+    Complete,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Action {
+    /// Waits until no other planned stop is in effect.
+    Guard,
+    Commit,
+    /// Becomes one `Prepare` for each task of the hook.
+    Hook(Hook),
+    /// Evaluates `when` and `each`, and becomes `Run`.
+    Prepare(Invocation),
+    Run(Invocation),
+    Stop(Goal),
+    RetireVolume,
+    Reserve,
+    MarkInitialized,
+    Start,
+    AwaitReady,
+    DeleteRetiredVolumes,
+    DeleteNode,
+}
+
+/// A task of a package in a step.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Invocation {
+    /// `None` in a plan of the package.
+    pub hook: Option<Hook>,
+    pub task: TaskSpec,
+    /// The nodes on which a task with `each` has yet to run.
+    pub remaining: VecDeque<String>,
+}
+
+impl Operation {
+    pub(crate) fn stops(self) -> bool {
+        !matches!(self, Operation::Deploy | Operation::Add | Operation::Start)
+    }
+
+    pub(crate) fn actions(self, node: &Node) -> Vec<Action> {
+        use Action::{
+            Commit, DeleteNode, DeleteRetiredVolumes, Guard, Reserve, RetireVolume, Stop,
+        };
+        let hook = Action::Hook;
+        // The situation can change while the gate runs, so the guard is repeated.
+        let stop = |preparation, goal| {
+            vec![Guard, hook(Hook::Gate), Guard, Commit, hook(preparation), Stop(goal)]
+        };
+        match self {
+            Operation::Deploy | Operation::Add | Operation::Start => {
+                [vec![Commit], start(node.is_initialized(), node.mode)].concat()
+            }
+            Operation::Restart => {
+                [stop(Hook::BeforeStop, Goal::Held), start(true, node.mode)].concat()
+            }
+            Operation::Stop => stop(Hook::BeforeStop, Goal::Stopped),
+            Operation::Drain => stop(Hook::BeforeStop, Goal::Maintenance),
+            Operation::Remove => {
+                [stop(Hook::Decommission, Goal::Held), vec![hook(Hook::Removed), DeleteNode]]
+                    .concat()
+            }
+            // The interrupted deployment starts the node.
+            Operation::Replace if node.is_blank() => {
+                vec![Commit, Stop(Goal::Held), RetireVolume, Reserve, DeleteRetiredVolumes]
+            }
+            Operation::Replace => {
+                let forget = vec![hook(Hook::Forget), RetireVolume];
+                [stop(Hook::BeforeStop, Goal::Held), forget, start(false, Mode::Replace)].concat()
+            }
+        }
+    }
+}
+
+fn start(is_initialized: bool, mode: Mode) -> Vec<Action> {
+    let mut actions = Vec::new();
+    if !is_initialized {
+        actions.extend([Action::Reserve, Action::Hook(Hook::Init), Action::MarkInitialized]);
+    }
+    actions.extend([Action::Hook(Hook::BeforeStart), Action::Start]);
+    actions.extend((mode != Mode::Restart).then_some(Action::Hook(Hook::Join)));
+    actions.extend([Action::AwaitReady, Action::Hook(Hook::AfterStart)]);
+    actions.extend((mode == Mode::Replace).then_some(Action::DeleteRetiredVolumes));
+    actions
+}
+
+impl Work {
+    pub fn operation(&self) -> Option<Operation> {
+        match self {
+            Work::Update => Some(Operation::Restart),
+            Work::Operation(operation) => Some(*operation),
+            Work::Reserve | Work::Task(_) => None,
+        }
+    }
+}
+
+impl Phase {
+    pub fn new<'a>(
+        name: String,
+        work: Work,
+        is_parallel: bool,
+        nodes: impl IntoIterator<Item = &'a String>,
+    ) -> Phase {
+        let step = |node: &String| Step {
+            node: node.clone(),
+            operation: work.operation(),
+            ..Step::default()
+        };
+        Phase { name, steps: nodes.into_iter().map(step).collect(), work, is_parallel }
+    }
+}
+
+impl Plan {
+    pub fn steps(&self) -> impl Iterator<Item = &Step> {
+        self.phases.iter().flat_map(|phase| &phase.steps)
+    }
+
+    pub fn steps_mut(&mut self) -> impl Iterator<Item = &mut Step> {
+        self.phases.iter_mut().flat_map(|phase| &mut phase.steps)
+    }
+
+    pub fn has(&self, state: StepState) -> bool {
+        self.steps().any(|step| step.state == state)
+    }
+
+    /// Returns whether other plans must wait. A plan that waits at a gate or for resources lets them go ahead.
+    pub fn holds_turn(&self) -> bool {
+        self.steps().any(|step| step.is_committed || step.attempt.is_some() || step.host.is_some())
+    }
+
+    /// Drops all steps except those that must be finished.
+    pub fn keep_committed_steps(&mut self) {
+        self.phases.iter_mut().for_each(|phase| phase.steps.retain(|step| step.is_committed));
+        self.phases.retain(|phase| !phase.steps.is_empty());
+    }
+
+    pub fn retry(&mut self) {
+        for step in self.steps_mut() {
+            step.retry_at_ns = 0;
+            match step.state {
+                StepState::Failed if step.is_committed => step.state = StepState::Running,
+                StepState::Failed => step.reset(StepState::Pending),
+                _ => {}
+            }
+        }
+    }
+}
+
+impl Step {
+    pub fn is_open(&self) -> bool {
+        self.state != StepState::Complete
+    }
+
+    /// Forgets the step's progress. Its task is then killed, and its claim on the node ends.
+    pub fn reset(&mut self, state: StepState) {
+        (self.state, self.is_committed, self.attempt, self.host) = (state, false, None, None);
+        self.actions.clear();
+        if !self.is_open() {
+            (self.message, self.retry_at_ns) = (String::new(), 0);
+        }
+    }
+
+    /// Records why the step cannot continue. Before its commit, the step gives up its turn and starts over.
+    pub fn wait(&mut self, reason: String) {
+        self.message = reason;
+        if !self.is_committed {
+            self.reset(StepState::Pending);
+        }
+    }
+
+    pub fn fail(&mut self, reason: String) {
+        (self.state, self.message, self.host) = (StepState::Failed, reason, None);
+    }
+
+    pub fn gives_up_volume(&self) -> bool {
+        matches!(self.operation, Some(Operation::Replace | Operation::Remove))
+    }
+
+    pub fn invocation(&self) -> Option<&Invocation> {
+        match self.actions.front()? {
+            Action::Run(invocation) => Some(invocation),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,96 @@
+//! The tasks of a node.
+
+use std::collections::BTreeMap;
+
+use mezzo_proto::{json, v1};
+use mezzo_toolkit::Phase;
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+
+/// The exit code with which `ready` reports a leader.
+const EXIT_LEADER: i32 = 10;
+
+/// A pod holds its node's volume until its last task ends. Its first group is the server with its sidecars, or a
+/// hook of a stopped node. Hooks join the pod of a running server.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Pod {
+    #[serde(serialize_with = "serialize_executor", deserialize_with = "deserialize_executor")]
+    pub executor: v1::ExecutorInfo,
+    /// The node's fingerprint at the launch.
+    pub fingerprint: u64,
+    pub readiness: Readiness,
+    /// True if all tasks must end, to make way for a new pod.
+    pub is_broken: bool,
+    /// The tasks that have not ended, by id.
+    pub tasks: BTreeMap<String, Task>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Readiness {
+    /// The server has not been ready since its start.
+    #[default]
+    Starting,
+    Unready,
+    Ready,
+    /// A leader that is cut off cannot withdraw its claim, so the latest claim counts.
+    Leader {
+        since_unix_ns: i64,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum TaskRole {
+    Server,
+    Sidecar,
+    Hook,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Task {
+    pub role: TaskRole,
+    pub phase: Phase,
+    pub is_unreachable: bool,
+    pub is_killed: bool,
+    /// True once the master has reported the task in the current subscription.
+    #[serde(skip)]
+    pub is_confirmed: bool,
+}
+
+impl Task {
+    pub fn launched(role: TaskRole) -> Self {
+        let phase = Phase::Launched { answered: false };
+        Task { role, phase, is_unreachable: false, is_killed: false, is_confirmed: false }
+    }
+
+    pub fn is_running(&self) -> bool {
+        self.phase == Phase::Running && !self.is_unreachable && !self.is_killed
+    }
+}
+
+impl Pod {
+    pub fn server(&self) -> Option<(&String, &Task)> {
+        self.tasks.iter().find(|(_, task)| task.role == TaskRole::Server)
+    }
+
+    /// Applies a result of the command `ready`.
+    pub fn checked(&mut self, exit_code: Option<i32>, unix_ns: i64) {
+        self.readiness = match (exit_code, self.readiness) {
+            (Some(0), _) => Readiness::Ready,
+            (Some(EXIT_LEADER), leader @ Readiness::Leader { .. }) => leader,
+            (Some(EXIT_LEADER), _) => Readiness::Leader { since_unix_ns: unix_ns },
+            (_, before) => before.min(Readiness::Unready),
+        };
+    }
+}
+
+fn serialize_executor<S: Serializer>(
+    executor: &v1::ExecutorInfo,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(&json::to_string(executor))
+}
+
+fn deserialize_executor<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<v1::ExecutorInfo, D::Error> {
+    json::from_slice(String::deserialize(deserializer)?.as_bytes()).map_err(de::Error::custom)
+}

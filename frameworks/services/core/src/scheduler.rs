@@ -1,0 +1,305 @@
+//! Passes inputs to the services, and stores their state.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use mezzo_proto::v1::{self, TaskState};
+use mezzo_toolkit::{OfferPool, calls};
+use mezzo_types::{AgentId, FrameworkId, Now, is_terminal};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::api::{Endpoints, ServiceStatus};
+use crate::context::Context;
+use crate::service::REFUSAL;
+use crate::{Command, Config, Draft, Effect, Error, Input, Package, RestoreError, Service};
+
+/// The keys of the records. The name of a service follows each prefix.
+const FRAMEWORK_KEY: &str = "framework";
+const SERVICE_PREFIX: &str = "service/";
+const PACKAGE_PREFIX: &str = "package/";
+
+/// The state of the leading scheduler.
+pub struct Scheduler {
+    cx: Context,
+    is_subscribed: bool,
+    /// True if the master listens on loopback.
+    is_local: bool,
+    /// The next deadline of each service.
+    deadlines: BTreeMap<String, u64>,
+    /// The services that may differ from their records.
+    changed: BTreeSet<String>,
+    /// The stored record and package of each service.
+    stored: BTreeMap<String, (Vec<u8>, Arc<Package>)>,
+}
+
+impl Scheduler {
+    /// Continues from the stored records, which are empty at the first start.
+    pub fn restore(
+        config: Config,
+        now: Now,
+        records: &BTreeMap<String, Vec<u8>>,
+    ) -> Result<Scheduler, RestoreError> {
+        let ids: Option<[String; 2]> = read(records, FRAMEWORK_KEY)?;
+        let mut cx = Context {
+            config,
+            now,
+            framework_ids: ids.map(|ids| ids.map(FrameworkId::from)),
+            services: [].into(),
+            drains: [].into(),
+            effects: [].into(),
+            wake_at_ns: u64::MAX.into(),
+        };
+        let mut stored = BTreeMap::new();
+        for (key, record) in records {
+            let Some(name) = key.strip_prefix(SERVICE_PREFIX) else { continue };
+            let package = Arc::new(read(records, &format!("{PACKAGE_PREFIX}{name}"))?);
+            let mut service: Service = read(records, key)?;
+            service.definition_mut().package = Arc::clone(&package);
+            cx.services.insert(name.to_owned(), service);
+            stored.insert(name.to_owned(), (record.clone(), package));
+        }
+        Ok(Scheduler {
+            cx,
+            is_subscribed: false,
+            is_local: false,
+            deadlines: [].into(),
+            changed: [].into(),
+            stored,
+        })
+    }
+
+    /// Returns the id with which to subscribe.
+    pub fn framework_id(&self) -> Option<&FrameworkId> {
+        self.cx.framework_ids.as_ref().map(|[_, current]| current)
+    }
+
+    pub fn is_subscribed(&self) -> bool {
+        self.is_subscribed
+    }
+
+    pub fn services(&self) -> impl Iterator<Item = &Service> {
+        self.cx.services.values()
+    }
+
+    pub fn service(&self, name: &str) -> Result<&Service, Error> {
+        self.cx.services.get(name).ok_or_else(|| Error::UnknownService(name.to_owned()))
+    }
+
+    /// Describes an existing service, or a service of a [`Draft`].
+    pub fn status(&self, service: &Service) -> ServiceStatus {
+        service.status(&self.cx.services)
+    }
+
+    /// Renders the values and files for clients. Passwords are masked unless `with_secrets` is true.
+    pub fn endpoints(&self, service: &Service, with_secrets: bool) -> Result<Endpoints, Error> {
+        Ok(service.endpoints(with_secrets.then_some(&self.cx.services))?)
+    }
+
+    /// Validates a command for the service `name`, and changes nothing. `random` returns secret random numbers.
+    pub fn draft(
+        &self,
+        name: &str,
+        command: Command,
+        random: &mut dyn FnMut() -> u128,
+    ) -> Result<Draft, Error> {
+        Draft::new(&self.cx, self.is_local, name, command, random)
+    }
+
+    /// Applies a draft. No other input may come between [`draft`](Self::draft) and this call.
+    pub fn commit(&mut self, now: Now, draft: Draft) {
+        self.cx.now = now;
+        for service in draft.dependencies.into_iter().chain([draft.service]) {
+            let name = service.name().to_owned();
+            if self.cx.services.insert(name.clone(), service).is_none() {
+                self.update_roles();
+            }
+            self.settle(&name);
+        }
+    }
+
+    /// Handles an event of the subscription.
+    pub fn handle(&mut self, now: Now, input: Input) {
+        self.cx.now = now;
+        match input {
+            Input::Subscribed { id, is_local } => self.subscribed(id, is_local),
+            Input::Disconnected => self.is_subscribed = false,
+            Input::Offers(offers) => self.use_offers(&offers),
+            Input::InverseOffers(offers) => {
+                let drains = offers.iter().filter_map(|offer| {
+                    Some((AgentId::from(offer.agent_id.as_ref()?), offer.into()))
+                });
+                self.cx.drains.extend(drains);
+                self.settle_where(|_| true);
+            }
+            Input::InverseRescinded(id) => {
+                self.cx.drains.retain(|_, drain| drain.offer != id);
+                self.settle_where(|_| true);
+            }
+            Input::Update(status) => self.task_updated(status),
+            Input::OperationUpdate(status) => self.operation_updated(status),
+        }
+        self.accept_drains();
+    }
+
+    /// Fires the timers that are due.
+    pub fn handle_timeout(&mut self, now: Now) {
+        self.cx.now = now;
+        let due = self
+            .deadlines
+            .extract_if(.., |_, deadline| self.is_subscribed && now.reached(*deadline));
+        Vec::from_iter(due).iter().for_each(|(name, _)| self.settle(name));
+    }
+
+    /// Returns the next deadline in monotonic nanoseconds.
+    pub fn poll_timeout(&self) -> Option<u64> {
+        self.deadlines.values().copied().min().filter(|_| self.is_subscribed)
+    }
+
+    /// Returns the next effect. The writes come first.
+    pub fn poll_effect(&mut self) -> Option<Effect> {
+        while let Some(name) = self.changed.pop_first() {
+            let service = self.cx.services.get(&name);
+            let new =
+                service.map(|service| (encode(service), Arc::clone(&service.definition().package)));
+            let (old_record, old_package) = self.stored.remove(&name).unzip();
+            let (record, package) = new.clone().unzip();
+            let mut batch = Vec::from_iter(
+                (record != old_record).then(|| (format!("{SERVICE_PREFIX}{name}"), record)),
+            );
+            if package.as_ref().map(Arc::as_ptr) != old_package.as_ref().map(Arc::as_ptr) {
+                batch.push((
+                    format!("{PACKAGE_PREFIX}{name}"),
+                    package.map(|package| encode(&package.files)),
+                ));
+            }
+            self.stored.extend(new.map(|new| (name, new)));
+            if !batch.is_empty() {
+                return Some(Effect::Persist(batch));
+            }
+        }
+        self.cx.effects.pop_front()
+    }
+
+    /// Changes a service if it exists, and lets it settle.
+    fn change<T>(
+        &mut self,
+        name: &str,
+        change: impl FnOnce(&mut Service, &mut Context) -> T,
+    ) -> Option<T> {
+        let (name, mut service) = self.cx.services.remove_entry(name)?;
+        let was_deployed = service.is_deployed();
+        let result = change(&mut service, &mut self.cx);
+        service.settle(&mut self.cx);
+        self.deadlines.remove(&name);
+        self.deadlines.extend(self.cx.take_deadline().map(|deadline| (name.clone(), deadline)));
+        self.changed.insert(name.clone());
+        if service.is_gone() {
+            self.update_roles();
+        } else if self.cx.services.entry(name.clone()).or_insert(service).is_deployed()
+            != was_deployed
+        {
+            self.settle_where(|other| other.uses().any(|used| used == name));
+        }
+        Some(result)
+    }
+
+    fn settle(&mut self, name: &str) {
+        self.change(name, |_, _| ());
+    }
+
+    fn settle_where(&mut self, is_affected: impl Fn(&Service) -> bool) {
+        let affected = self.services().filter(|service| is_affected(service));
+        Vec::from_iter(affected.map(|service| service.name().to_owned()))
+            .iter()
+            .for_each(|name| self.settle(name));
+    }
+
+    fn subscribed(&mut self, id: FrameworkId, is_local: bool) {
+        (self.is_subscribed, self.is_local) = (true, is_local);
+        if self.framework_id() != Some(&id) {
+            let first = self.cx.framework_ids.take().map_or(id.clone(), |[first, _]| first);
+            let record = (FRAMEWORK_KEY.to_owned(), Some(encode(&[first.as_str(), id.as_str()])));
+            self.cx.effects.push_front(Effect::Persist(vec![record]));
+            self.cx.framework_ids = Some([first, id]);
+        }
+        // The master repeats its inverse offers in each subscription.
+        self.cx.drains.clear();
+        self.update_roles();
+        self.cx.call(calls::reconcile(&[]));
+        self.cx.services.values_mut().for_each(Service::subscribed);
+        self.settle_where(|_| true);
+    }
+
+    fn update_roles(&mut self) {
+        let roles = self.services().map(Service::role).collect();
+        let suppressed =
+            self.services().filter(|service| !service.needs_offers()).map(Service::role).collect();
+        self.cx.effects.push_back(Effect::Roles { roles, suppressed });
+    }
+
+    fn use_offers(&mut self, offers: &[v1::Offer]) {
+        let mut by_service: BTreeMap<String, Vec<OfferPool>> = BTreeMap::new();
+        for pool in offers.iter().map(OfferPool::new) {
+            match pool
+                .role()
+                .rsplit_once('/')
+                .filter(|(_, name)| self.cx.services.contains_key(*name))
+            {
+                Some((_, name)) => by_service.entry(name.to_owned()).or_default().push(pool),
+                None => self.cx.call(calls::answer(pool.id().to_proto(), Vec::new(), REFUSAL)),
+            }
+        }
+        for (name, pools) in by_service {
+            self.change(&name, |service, cx| service.use_offers(pools, cx));
+        }
+    }
+
+    fn task_updated(&mut self, status: v1::TaskStatus) {
+        let [name, node, _] = parts(&status.task_id.value);
+        let is_known = self
+            .change(name, |service, cx| service.task_updated(node, &status, cx))
+            .flatten()
+            .is_some();
+        // The master answers a kill in these states with the same state.
+        let is_beyond_kill =
+            matches!(status.state(), TaskState::TaskUnknown | TaskState::TaskUnreachable);
+        if !is_known && !is_beyond_kill && !is_terminal(status.state()) {
+            self.cx.call(calls::kill(&(&status.task_id).into()));
+        }
+        self.cx.effects.extend(calls::acknowledge(status).map(Effect::Call));
+    }
+
+    fn operation_updated(&mut self, status: v1::OperationStatus) {
+        let [name, verb, volume] = parts(status.operation_id.as_ref().map_or("", |id| &id.value));
+        self.change(name, |service, cx| service.operation_updated(verb, volume, &status, cx));
+        self.cx.effects.extend(calls::acknowledge_operation(status).map(Effect::Call));
+    }
+
+    fn accept_drains(&mut self) {
+        let Context { drains, services, effects, .. } = &mut self.cx;
+        let vacated = drains
+            .extract_if(.., |agent, _| !services.values().any(|service| service.runs_on(agent)));
+        effects.extend(
+            vacated.map(|(_, drain)| Effect::Call(calls::accept_inverse_offer(&drain.offer))),
+        );
+    }
+}
+
+/// Returns the first parts of the id of a task or operation. The first part names the service.
+fn parts(id: &str) -> [&str; 3] {
+    let mut parts = id.split('.');
+    std::array::from_fn(|_| parts.next().unwrap_or_default())
+}
+
+fn read<T: DeserializeOwned>(
+    records: &BTreeMap<String, Vec<u8>>,
+    key: &str,
+) -> Result<T, RestoreError> {
+    serde_json::from_slice(records.get(key).map_or(b"null", |record| &record[..]))
+        .map_err(|source| RestoreError { key: key.to_owned(), source })
+}
+
+fn encode(record: &impl Serialize) -> Vec<u8> {
+    serde_json::to_vec(record).expect("the maps of a record should have strings as keys")
+}

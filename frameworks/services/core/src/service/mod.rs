@@ -1,0 +1,233 @@
+//! One service: its definition, nodes and plans.
+//!
+//! | Module | Contents |
+//! |---|---|
+//! | `commands`, `planning` | turn requests, drains and schedules into plans |
+//! | `turns` | decides which step may begin |
+//! | `steps`, `hooks` | carry out the actions of a step |
+//! | `offers` | reserves volumes and launches tasks |
+//! | `supervision` | follows and kills tasks, and follows volumes |
+//! | `status` | describes the service |
+
+mod commands;
+mod hooks;
+mod offers;
+mod planning;
+mod status;
+mod steps;
+mod supervision;
+mod turns;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::net::IpAddr;
+
+use mezzo_types::AgentId;
+use serde::{Deserialize, Serialize};
+
+use self::offers::Need;
+pub(crate) use self::offers::REFUSAL;
+use crate::api::{Endpoints, PlanStatus};
+use crate::context::{Context, Services};
+use crate::definition::{Definition, MASK};
+use crate::node::{Node, Volume};
+use crate::package::Scope;
+use crate::plan::{Plan, Step};
+use crate::{Effect, PackageError};
+
+/// The state of a service, which is stored as one record.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Service {
+    definition: Definition,
+    nodes: BTreeMap<String, Node>,
+    /// The lowest unused index of each node type.
+    next_indexes: BTreeMap<String, u32>,
+    /// The plans that have not ended, oldest first.
+    plans: Vec<Plan>,
+    /// The latest ended plans, newest first.
+    history: VecDeque<PlanStatus>,
+    schedules: BTreeMap<String, Schedule>,
+    last_success: BTreeMap<String, i64>,
+    /// Volumes to destroy when they are offered. No other volume is ever destroyed.
+    doomed: Vec<Volume>,
+    /// True once the first deployment and the plans that follow it have ended.
+    is_deployed: bool,
+    deletion: Option<Deletion>,
+    /// Counts the ids of plans, volumes and tasks.
+    serial: u64,
+    #[serde(skip)]
+    session: Session,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct Schedule {
+    cron: String,
+    next_unix_ms: Option<i64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+enum Deletion {
+    KeepData,
+    DeleteData,
+}
+
+/// The state that a new scheduler rebuilds.
+#[derive(Clone, Debug, Default)]
+struct Session {
+    needs: BTreeSet<Need>,
+    names: BTreeMap<String, IpAddr>,
+    /// The start time of each recovery plan whose condition holds.
+    recoveries: BTreeMap<String, u64>,
+    /// The time at which unanswered calls are repeated.
+    audit_at_ns: Option<u64>,
+    /// True if a step has added a node, which needs a plan.
+    has_grown: bool,
+}
+
+impl Service {
+    pub(crate) fn new(definition: Definition) -> Service {
+        Service { definition, ..Service::default() }
+    }
+
+    pub fn name(&self) -> &str {
+        &self.definition.name
+    }
+
+    /// Returns the role of the service's reservations and tasks.
+    pub fn role(&self) -> String {
+        self.definition.role()
+    }
+
+    /// Returns the names of the services whose endpoints this service reads.
+    pub fn uses(&self) -> impl Iterator<Item = &str> {
+        self.definition.uses().map(|(_, service)| service)
+    }
+
+    pub(crate) fn definition(&self) -> &Definition {
+        &self.definition
+    }
+
+    pub(crate) fn definition_mut(&mut self) -> &mut Definition {
+        &mut self.definition
+    }
+
+    pub(crate) fn is_deployed(&self) -> bool {
+        self.is_deployed
+    }
+
+    pub(crate) fn is_deleted(&self) -> bool {
+        self.deletion.is_some()
+    }
+
+    pub(crate) fn is_gone(&self) -> bool {
+        self.deletion == Some(Deletion::DeleteData)
+            && self.nodes.is_empty()
+            && self.doomed.is_empty()
+    }
+
+    pub(crate) fn needs_offers(&self) -> bool {
+        !self.session.needs.is_empty()
+    }
+
+    pub(crate) fn runs_on(&self, agent: &AgentId) -> bool {
+        self.nodes.values().any(|node| node.pod.is_some() && node.agent() == Some(agent))
+    }
+
+    /// Does everything that needs no further input.
+    pub(crate) fn settle(&mut self, cx: &mut Context) {
+        self.sweep();
+        if !self.is_deleted() {
+            self.trigger_plans(cx);
+            // This ends: each repetition advances a step, and a plan cannot be triggered twice at the same time.
+            while self.advance_plans(cx) {
+                self.trigger_plans(cx);
+            }
+            self.sweep();
+        }
+        self.kill_unwanted_tasks(cx);
+        self.request_offers(cx);
+        self.audit(cx);
+        self.publish_names(cx);
+    }
+
+    fn publish_names(&mut self, cx: &mut Context) {
+        // The latest claim of the leadership comes last, and so replaces earlier claims.
+        let mut leaders = Vec::from_iter(self.nodes.values().filter(|node| node.is_leader()));
+        leaders.sort_by_key(|node| node.readiness());
+        let leaders = leaders
+            .into_iter()
+            .filter_map(|node| Some((self.definition.type_of(node).leader.as_ref()?, node)));
+        let mut names = BTreeMap::new();
+        names.extend(self.nodes.iter().chain(leaders).filter_map(|(label, node)| {
+            Some((format!("{label}.{}", self.name()), node.location()?.agent.ip?))
+        }));
+        let old = std::mem::replace(&mut self.session.names, names);
+        let new = &self.session.names;
+        let changed = BTreeSet::from_iter(
+            old.keys().chain(new.keys()).filter(|name| old.get(*name) != new.get(*name)),
+        );
+        cx.effects.extend(
+            changed.into_iter().map(|name| Effect::Name(name.clone(), new.get(name).copied())),
+        );
+    }
+
+    /// Renders the endpoints. Unless `services` is given, passwords and the endpoints of used services are masked.
+    pub(crate) fn endpoints(&self, services: Option<&Services>) -> Result<Endpoints, PackageError> {
+        self.definition.endpoints(&match services {
+            Some(services) => self.scope(services),
+            None => {
+                self.definition.masked().scope(self.nodes.values(), |_, _| Some(MASK.to_owned()))
+            }
+        })
+    }
+
+    fn scope(&self, services: &Services) -> Scope {
+        self.definition.scope(self.nodes.values(), |service, key| {
+            let used = services.get(service)?;
+            let package = &used.definition.package;
+            package
+                .render(
+                    &["endpoints", key],
+                    package.spec.endpoints.get(key)?,
+                    &used.scope(services),
+                )
+                .ok()
+        })
+    }
+
+    /// Returns the nodes of a type by index.
+    fn of_type(&self, kind: &str) -> impl DoubleEndedIterator<Item = &Node> + use<'_> {
+        let mut nodes = Vec::from_iter(self.nodes.values().filter(|node| node.kind == kind));
+        nodes.sort_by_key(|node| node.index);
+        nodes.into_iter()
+    }
+
+    fn steps(&self) -> impl Iterator<Item = &Step> {
+        self.plans.iter().flat_map(Plan::steps)
+    }
+
+    fn next_serial(&mut self) -> u64 {
+        self.serial += 1;
+        self.serial
+    }
+
+    /// Forgets a node, and destroys its volumes.
+    fn delete_node(&mut self, name: &str) {
+        if let Some(node) = self.nodes.remove(name) {
+            self.doomed.extend(node.retired.into_iter().chain(node.volume));
+        }
+    }
+
+    /// Forgets the nodes and volumes that need no further action.
+    fn sweep(&mut self) {
+        let deletes_data = self.deletion == Some(Deletion::DeleteData);
+        let is_obsolete = |node: &&Node| {
+            (deletes_data && node.pod.is_none()) || (node.is_leaving && node.is_blank())
+        };
+        for name in
+            Vec::from_iter(self.nodes.values().filter(is_obsolete).map(|node| node.name.clone()))
+        {
+            self.delete_node(&name);
+        }
+        self.doomed.retain(|volume| !volume.is_lost);
+    }
+}

@@ -1,0 +1,180 @@
+//! Describes a service, and explains why it waits.
+
+use super::turns::blocker;
+use super::{Deletion, Service};
+use crate::StepState;
+use crate::api::{
+    NodeState, NodeStatus, PhaseStatus, PlanState, PlanStatus, ServiceState, ServiceStatus,
+    StepStatus,
+};
+use crate::context::Services;
+use crate::node::{Node, Volume};
+use crate::plan::{Action, Invocation, Plan, Step};
+
+impl Service {
+    pub(crate) fn status(&self, services: &Services) -> ServiceStatus {
+        let package = &self.definition.package;
+        let nodes = package.types.iter().flat_map(|kind| self.of_type(kind));
+        ServiceStatus {
+            name: self.name().to_owned(),
+            package: package.spec.name.clone(),
+            version: package.spec.version.clone(),
+            role: self.role(),
+            state: self.state(),
+            reasons: self.reasons(services),
+            parameters: self.definition.masked().parameters,
+            nodes: nodes.map(|node| self.node_status(node)).collect(),
+            plans: self.plans.iter().map(plan_status).chain(self.history.iter().cloned()).collect(),
+            last_success: self.last_success.clone(),
+        }
+    }
+
+    /// Returns the used service that must be deployed before this service.
+    pub(super) fn awaited_service(&self, services: &Services) -> Option<&str> {
+        self.uses().find(|name| {
+            !self.is_deployed && !services.get(*name).is_some_and(Service::is_deployed)
+        })
+    }
+
+    fn state(&self) -> ServiceState {
+        let mut nodes = self.nodes.values();
+        match self.deletion {
+            Some(Deletion::KeepData) if nodes.all(|node| node.pod.is_none()) => {
+                ServiceState::Deleted
+            }
+            Some(_) => ServiceState::Busy,
+            None if self.plans.iter().any(|plan| plan.has(StepState::Failed)) => {
+                ServiceState::Failed
+            }
+            None if !self.plans.is_empty() => ServiceState::Busy,
+            None if nodes
+                .all(|node| matches!(node.state(), NodeState::Ready | NodeState::Stopped)) =>
+            {
+                ServiceState::Ready
+            }
+            None => ServiceState::Degraded,
+        }
+    }
+
+    fn reasons(&self, services: &Services) -> Vec<String> {
+        if let Some(name) = self.awaited_service(services).filter(|_| !self.is_deleted()) {
+            return vec![format!(
+                "waiting for the service {name}; `mezzo service explain {name}` shows its progress"
+            )];
+        }
+        let volumes = self
+            .doomed
+            .iter()
+            .map(|volume| format!("deleting a volume on {}", volume.agent.hostname));
+        let nodes = self.nodes.values().filter_map(|node| self.node_reason(node));
+        self.plans
+            .iter()
+            .flat_map(|plan| self.plan_reasons(plan))
+            .chain(nodes)
+            .chain(volumes)
+            .collect()
+    }
+
+    fn plan_reasons(&self, plan: &Plan) -> Vec<String> {
+        let name = &plan.header.name;
+        let messages = plan
+            .steps()
+            .map(|step| (&step.node, step_message(step)))
+            .filter(|(_, message)| !message.is_empty());
+        let mut reasons =
+            Vec::from_iter(messages.map(|(node, message)| format!("{name} {node}: {message}")));
+        if plan.is_paused {
+            reasons.push(format!(
+                "{name} is paused; `mezzo service plan resume {}` continues",
+                self.name()
+            ));
+        } else if let Some(other) = blocker(&self.plans, plan).filter(|_| reasons.is_empty()) {
+            reasons.push(format!("{name} waits for the plan {}", other.header.name));
+        }
+        reasons
+    }
+
+    fn node_reason(&self, node: &Node) -> Option<String> {
+        let details = [
+            node.rejections.summary().unwrap_or_default(),
+            node.download.clone(),
+            node.message.clone(),
+        ];
+        let is_unplanned = self.plans.is_empty() && !self.is_deleted();
+        let reason = match (node.state(), details.iter().find(|text| !text.is_empty())) {
+            (NodeState::Lost, _) => "its agent is gone, so the node needs a replacement",
+            (NodeState::Unreachable, _) => {
+                "its agent is unreachable; if the agent is lost, use `mezzo mark-agent-gone`"
+            }
+            (NodeState::Maintenance, _) => "waiting for its agent to return",
+            (NodeState::Stopped, _) => return None,
+            (_, Some(details)) => details,
+            _ if node.claim.is_some() => return None,
+            (NodeState::Starting, _) if node.pod.is_none() => "waiting for an offer of its volume",
+            (NodeState::Starting | NodeState::Unready, _) => "the server is not ready",
+            (NodeState::Stopping, _) => "stopping",
+            (state, _) if is_unplanned && (state == NodeState::Pending || node.is_outdated()) => {
+                "its plan was cancelled; `mezzo service update` continues"
+            }
+            _ => return None,
+        };
+        Some(format!("{}: {reason}", node.name))
+    }
+
+    fn node_status(&self, node: &Node) -> NodeStatus {
+        NodeStatus {
+            name: node.name.clone(),
+            r#type: node.kind.clone(),
+            state: node.state(),
+            leader: node.is_leader(),
+            host: format!("{}.{}", node.name, self.definition.domain()),
+            id: node.location().map(|volume| volume.id.clone()),
+            agent: node.location().map(|volume| volume.agent.hostname.clone()),
+            address: node.location().map(Volume::address),
+            ports: node.ports.clone(),
+            task: node.server().map(|(id, _)| id.clone()),
+            settings: node.settings.clone(),
+            outputs: node.outputs.clone(),
+        }
+    }
+}
+
+fn plan_status(plan: &Plan) -> PlanStatus {
+    let state = match (plan.has(StepState::Failed), plan.is_paused, plan.has(StepState::Running)) {
+        (true, ..) => PlanState::Failed,
+        (_, true, _) => PlanState::Paused,
+        (.., true) => PlanState::Running,
+        _ => PlanState::Waiting,
+    };
+    let step = |step: &Step| StepStatus {
+        node: step.node.clone(),
+        state: step.state,
+        message: step_message(step),
+    };
+    let phases = plan.phases.iter().map(|phase| PhaseStatus {
+        name: phase.name.clone(),
+        steps: phase.steps.iter().map(step).collect(),
+    });
+    PlanStatus {
+        id: plan.header.id,
+        name: plan.header.name.clone(),
+        state,
+        phases: phases.collect(),
+    }
+}
+
+fn step_message(step: &Step) -> String {
+    match step.actions.front() {
+        _ if step.state == StepState::Failed => format!("failed: {}", step.message),
+        _ if !step.message.is_empty() => format!("waiting: {}", step.message),
+        Some(Action::Run(Invocation { hook, .. })) => {
+            let verb =
+                if step.attempt.is_some() { "running" } else { "waiting for an offer to run" };
+            format!("{verb} {}", hook.map_or("the task".to_owned(), |hook| hook.to_string()))
+        }
+        Some(Action::Reserve) => "reserving resources".to_owned(),
+        Some(Action::Stop(_)) => "stopping".to_owned(),
+        Some(Action::AwaitReady) => "waiting until the server is ready".to_owned(),
+        _ => String::new(),
+    }
+}

@@ -1,0 +1,206 @@
+//! Carries out the actions of a step.
+
+use super::Service;
+use crate::context::Context;
+use crate::node::{Claim, Goal, Mode, Node, Stage};
+use crate::package::Hook;
+use crate::plan::{Action, Header, Invocation, Step};
+use crate::{Error, Operation, StepState};
+
+/// The result of an attempt to carry out an action.
+pub(super) enum Progress {
+    Done,
+    /// The action consists of these actions.
+    Becomes(Vec<Action>),
+    /// The action is under way.
+    Underway,
+    /// The action is unsafe or impossible at the moment.
+    Blocked(Obstacle),
+}
+
+/// The reason why a step waits.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Obstacle {
+    #[error("{0} is down for maintenance")]
+    Maintenance(String),
+    #[error("the operation '{1}' on {0} has not ended")]
+    Busy(String, Operation),
+    #[error("the master has not yet reported the state of {0}")]
+    Unconfirmed(String),
+    #[error(
+        "{0} may still be running on its unreachable agent; if the agent is lost, use `mezzo mark-agent-gone`"
+    )]
+    Unreachable(String),
+    #[error("{0} is not ready")]
+    Unready(String),
+    #[error("{0} is down, or its agent is draining")]
+    Down(String),
+    #[error("no other suitable node of the type {0} is running")]
+    NoPeer(String),
+}
+
+impl From<Option<Obstacle>> for Progress {
+    fn from(obstacle: Option<Obstacle>) -> Progress {
+        obstacle.map_or(Progress::Done, Progress::Blocked)
+    }
+}
+
+impl Service {
+    /// Carries out actions until the step ends or has to wait.
+    pub(super) fn drive(&mut self, plan: &Header, step: &mut Step, cx: &Context) {
+        while step.state == StepState::Running {
+            step.host = None;
+            let Some(action) = step.actions.pop_front() else {
+                return step.reset(StepState::Complete);
+            };
+            match self.attempt(&action, plan, step, cx) {
+                Ok(Progress::Done) if step.is_committed => step.message.clear(),
+                Ok(Progress::Done) => {}
+                Ok(Progress::Becomes(actions)) => {
+                    actions.into_iter().rev().for_each(|action| step.actions.push_front(action))
+                }
+                Ok(Progress::Underway) => return step.actions.push_front(action),
+                Ok(Progress::Blocked(obstacle)) => {
+                    step.actions.push_front(action);
+                    return step.wait(obstacle.to_string());
+                }
+                Err(error) => {
+                    step.actions.push_front(action);
+                    return step.fail(error.to_string());
+                }
+            }
+        }
+    }
+
+    fn attempt(
+        &mut self,
+        action: &Action,
+        plan: &Header,
+        step: &mut Step,
+        cx: &Context,
+    ) -> Result<Progress, Error> {
+        Ok(match (action, self.nodes.get(&step.node)) {
+            (_, None) if step.operation.is_some() => Progress::Done,
+            (Action::Prepare(invocation), _) => self.prepare(invocation, plan, step, cx)?,
+            (Action::Run(invocation), _) => self.choose_host(invocation, plan, step, cx)?,
+            (Action::Guard, Some(node)) if !plan.force => self.guard(node).into(),
+            (Action::Hook(hook), Some(node)) => self.expand(*hook, node, plan, step),
+            _ => self.change_node(action, plan, step),
+        })
+    }
+
+    fn change_node(&mut self, action: &Action, plan: &Header, step: &mut Step) -> Progress {
+        let Some(node) = self.nodes.get_mut(&step.node) else { return Progress::Done };
+        match action {
+            Action::Commit => return commit(node, plan, step),
+            Action::Stop(goal) => return stop(node, *goal, plan.force && step.gives_up_volume()),
+            Action::Reserve if node.created_volume().is_none() => return Progress::Underway,
+            // A new node that cannot start must not block its own removal.
+            Action::AwaitReady
+                if !node.is_ready()
+                    && node.is_leaving
+                    && matches!(node.mode, Mode::Bootstrap | Mode::Join) =>
+            {
+                step.actions.clear()
+            }
+            Action::AwaitReady if !node.is_ready() => return Progress::Underway,
+            Action::RetireVolume => node.retire_volume(),
+            Action::MarkInitialized => {
+                node.volume.iter_mut().for_each(|volume| volume.stage = Stage::Initialized)
+            }
+            Action::Start => {
+                node.goal = Goal::Running;
+                node.backoff.reset();
+                node.claim.iter_mut().for_each(|claim| claim.expects_exit = false);
+            }
+            Action::DeleteRetiredVolumes => self.doomed.append(&mut node.retired),
+            Action::DeleteNode => self.delete_node(&step.node),
+            _ => {}
+        }
+        Progress::Done
+    }
+
+    /// Allows one planned stop at a time. The nodes of one agent count as one stop during its maintenance.
+    fn guard(&self, node: &Node) -> Option<Obstacle> {
+        if node.is_unreachable() {
+            return Some(Obstacle::Unreachable(node.name.clone()));
+        }
+        if !node.is_confirmed() {
+            return Some(Obstacle::Unconfirmed(node.name.clone()));
+        }
+        let mut others =
+            self.nodes.values().filter(|other| node.is_serving() && other.name != node.name);
+        others.find_map(|other| match other.claim {
+            Some(claim) => Some(Obstacle::Busy(other.name.clone(), claim.operation)),
+            None if other.goal == Goal::Maintenance && other.agent() != node.agent() => {
+                Some(Obstacle::Maintenance(other.name.clone()))
+            }
+            // The step that has stopped the other node was interrupted, for example by a second replacement.
+            None if other.mode == Mode::Replace
+                || (other.goal == Goal::Held && !other.is_blank()) =>
+            {
+                Some(Obstacle::Unready(other.name.clone()))
+            }
+            None => None,
+        })
+    }
+
+    fn expand(&self, hook: Hook, node: &Node, plan: &Header, step: &Step) -> Progress {
+        let is_skipped = match hook {
+            Hook::Gate => plan.force || !(node.is_serving() || step.gives_up_volume()),
+            Hook::BeforeStop => plan.force || !node.is_serving(),
+            _ => false,
+        };
+        match self.definition.type_of(node).hooks.get(&hook) {
+            _ if is_skipped => Progress::Done,
+            Some(tasks) => {
+                let invocations = tasks.0.iter().map(|task| Invocation {
+                    hook: Some(hook),
+                    task: task.clone(),
+                    remaining: [].into(),
+                });
+                Progress::Becomes(invocations.map(Action::Prepare).collect())
+            }
+            None if hook == Hook::Gate => self.default_gate(node, step).into(),
+            None => Progress::Done,
+        }
+    }
+
+    fn default_gate(&self, node: &Node, step: &Step) -> Option<Obstacle> {
+        let mut peers = self
+            .of_type(&node.kind)
+            .filter(|peer| peer.name != node.name && !peer.is_blank())
+            .peekable();
+        if peers.peek().is_none() && step.operation == Some(Operation::Replace) {
+            return Some(Obstacle::NoPeer(node.kind.clone()));
+        }
+        peers
+            .find(|peer| !peer.is_ready() || !peer.is_confirmed())
+            .map(|peer| Obstacle::Unready(peer.name.clone()))
+    }
+}
+
+fn commit(node: &mut Node, plan: &Header, step: &mut Step) -> Progress {
+    if let Some(claim) = node.claim.filter(|_| step.operation != Some(Operation::Replace)) {
+        return Progress::Blocked(Obstacle::Busy(node.name.clone(), claim.operation));
+    }
+    node.claim = step.operation.map(|operation| Claim {
+        plan: plan.id,
+        operation,
+        expects_exit: operation.stops(),
+    });
+    (step.is_committed, step.retry_at_ns) = (true, 0);
+    Progress::Done
+}
+
+/// Tasks that are abandoned on an unreachable agent are killed if the agent returns.
+fn stop(node: &mut Node, goal: Goal, may_abandon: bool) -> Progress {
+    node.goal = goal;
+    if node.is_unreachable() {
+        if !may_abandon {
+            return Progress::Blocked(Obstacle::Unreachable(node.name.clone()));
+        }
+        node.pod = None;
+    }
+    if node.pod.is_some() { Progress::Underway } else { Progress::Done }
+}

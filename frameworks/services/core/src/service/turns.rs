@@ -1,0 +1,188 @@
+//! Decides which step may begin.
+//!
+//! One plan has the turn at a time, and gives it up between steps. Steps that stop nothing which serves need no turn,
+//! because the plan that has the turn may be waiting for them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::Service;
+use crate::api::{PlanState, PlanStatus};
+use crate::context::Context;
+use crate::node::{Goal, Mode, Node};
+use crate::plan::{Action, Header, Invocation, Origin, Plan, Step, Work};
+use crate::{Operation, StepState};
+
+/// Number of ended plans in the status.
+const HISTORY_MAX: usize = 20;
+
+impl Service {
+    /// Returns true if a step or a plan has changed its state, so that another call may get further.
+    pub(super) fn advance_plans(&mut self, cx: &Context) -> bool {
+        self.match_claims();
+        let mut plans = std::mem::take(&mut self.plans);
+        let has_changed = plans.iter_mut().any(|plan| self.continue_steps(plan, cx));
+        let has_ended = plans
+            .iter()
+            .position(|plan| !plan.steps().any(Step::is_open))
+            .map(|index| plans.remove(index));
+        let has_changed = has_changed || has_ended.is_some() || self.give_turn(&mut plans, cx);
+        self.plans = plans;
+        if let Some(plan) = has_ended {
+            self.finish(plan, cx);
+        }
+        let is_deploying =
+            |plan: &Plan| matches!(plan.header.origin, Origin::Configuration | Origin::Sequel);
+        self.is_deployed |= !self.plans.iter().any(is_deploying)
+            && self.nodes.values().all(|node| node.mode != Mode::Bootstrap);
+        has_changed
+    }
+
+    /// Restarts the steps whose nodes a replacement has taken over, and ends the claims of steps that are over.
+    fn match_claims(&mut self) {
+        let mut claimed = BTreeSet::new();
+        for plan in &mut self.plans {
+            let id = plan.header.id;
+            for step in plan.steps_mut().filter(|step| step.is_committed) {
+                match self.nodes.get(&step.node).and_then(|node| node.claim) {
+                    Some(claim) if claim.plan == id => _ = claimed.insert(step.node.clone()),
+                    _ => step.reset(StepState::Pending),
+                }
+            }
+        }
+        self.nodes
+            .values_mut()
+            .filter(|node| !claimed.contains(&node.name))
+            .for_each(|node| node.claim = None);
+    }
+
+    fn continue_steps(&mut self, plan: &mut Plan, cx: &Context) -> bool {
+        for phase in &mut plan.phases {
+            for step in phase.steps.iter_mut().filter(|step| step.state == StepState::Running) {
+                let was_committed = step.is_committed;
+                // A gate's result is outdated after a pause, and the reason for a stop can vanish while its gate runs.
+                let is_at_gate = !was_committed && step.operation.is_some_and(Operation::stops);
+                if is_at_gate && (plan.is_paused || self.actions(&phase.work, step, cx).is_empty())
+                {
+                    step.reset(StepState::Pending);
+                }
+                self.drive(&plan.header, step, cx);
+                plan.operations.extend(step.operation.filter(|_| !step.is_open()));
+                if (step.state, step.is_committed) != (StepState::Running, was_committed) {
+                    return true;
+                }
+            }
+        }
+        false
+    }
+
+    fn give_turn(&mut self, plans: &mut [Plan], cx: &Context) -> bool {
+        if self.awaited_service(&cx.services).is_some() {
+            return false;
+        }
+        // Plans whose gates keep failing alternate.
+        let mut order = Vec::from_iter(0..plans.len());
+        order.sort_by_key(|index| {
+            (plans[*index].steps().map(|step| step.retry_at_ns).max(), plans[*index].header.origin)
+        });
+        order.into_iter().any(|index| {
+            let has_turn = blocker(plans, &plans[index]).is_none();
+            self.begin_step(&mut plans[index], has_turn, cx)
+        })
+    }
+
+    fn begin_step(&mut self, plan: &mut Plan, has_turn: bool, cx: &Context) -> bool {
+        if plan.is_paused || plan.has(StepState::Failed) {
+            return false;
+        }
+        let Some(phase) =
+            plan.phases.iter_mut().find(|phase| phase.steps.iter().any(Step::is_open))
+        else {
+            return false;
+        };
+        if !phase.is_parallel && phase.steps.iter().any(|step| step.state == StepState::Running) {
+            return false;
+        }
+        let mut steps =
+            Vec::from_iter(phase.steps.iter_mut().filter(|step| step.state == StepState::Pending));
+        if phase.work.operation().is_some_and(Operation::stops) {
+            // Broken nodes go first, because they block the gates of the other nodes. The leader goes last.
+            steps.sort_by_key(|step| self.nodes.get(&step.node).and_then(Node::readiness));
+        }
+        steps.into_iter().take(if phase.is_parallel { usize::MAX } else { 1 }).any(|step| {
+            let actions = self.actions(&phase.work, step, cx);
+            if actions.is_empty()
+                || (self.may_begin(&plan.header, step, has_turn) && cx.is_due(step.retry_at_ns))
+            {
+                (step.state, step.actions) = (StepState::Running, actions.into());
+                self.drive(&plan.header, step, cx);
+            }
+            step.state != StepState::Pending
+        })
+    }
+
+    fn may_begin(&self, plan: &Header, step: &Step, has_turn: bool) -> bool {
+        match step.operation.zip(self.nodes.get(&step.node)) {
+            Some((Operation::Start, _)) => true,
+            Some((Operation::Replace, node)) => {
+                has_turn || !node.is_serving() || node.claim.is_some()
+            }
+            _ => has_turn || plan.origin == Origin::Recovery,
+        }
+    }
+
+    /// Returns no actions if the step has become unnecessary.
+    fn actions(&self, work: &Work, step: &Step, cx: &Context) -> Vec<Action> {
+        let (operation, node) = match (work, self.nodes.get(&step.node)) {
+            (Work::Task(task), _) => {
+                return vec![Action::Prepare(Invocation {
+                    hook: None,
+                    task: task.clone(),
+                    remaining: [].into(),
+                })];
+            }
+            (Work::Reserve, Some(_)) => return vec![Action::Reserve],
+            (Work::Update, Some(node)) if node.is_outdated() => (Operation::Restart, node),
+            (Work::Operation(operation), Some(node)) => (*operation, node),
+            _ => return Vec::new(),
+        };
+        let is_needed = match operation {
+            Operation::Replace => true,
+            Operation::Remove => node.is_leaving,
+            Operation::Drain => node.goal == Goal::Running && cx.is_draining(node),
+            // The outcome of the other operation decides.
+            _ if node.claim.is_some() => true,
+            Operation::Deploy | Operation::Add => node.goal == Goal::Held,
+            Operation::Start => node.goal != Goal::Running && !node.is_blank(),
+            Operation::Restart => node.goal == Goal::Running,
+            Operation::Stop => node.goal != Goal::Stopped && !node.is_blank(),
+        };
+        if is_needed { operation.actions(node) } else { Vec::new() }
+    }
+
+    fn finish(&mut self, plan: Plan, cx: &Context) {
+        let Header { id, name, origin, .. } = plan.header;
+        if !plan.is_cancelled {
+            self.last_success.extend(
+                origin.is_package().then(|| (name.clone(), cx.now.unix_ns / 1_000_000_000)),
+            );
+            for (sequel, spec) in &Arc::clone(&self.definition.package).spec.plans {
+                if spec.after.iter().any(|operation| plan.operations.contains(operation)) {
+                    self.trigger(sequel, Origin::Sequel);
+                }
+            }
+        }
+        let state = if plan.is_cancelled { PlanState::Cancelled } else { PlanState::Complete };
+        self.history.push_front(PlanStatus { id, name, state, phases: Vec::new() });
+        self.history.truncate(HISTORY_MAX);
+    }
+}
+
+/// Returns the plan for which `plan` must wait. Plans that start by themselves also wait for all planned changes.
+pub(super) fn blocker<'a>(plans: &'a [Plan], plan: &Plan) -> Option<&'a Plan> {
+    let yields = matches!(plan.header.origin, Origin::Sequel | Origin::Schedule);
+    let mut others = plans.iter().filter(|other| other.header.id != plan.header.id);
+    others.find(|other| {
+        other.holds_turn() || (yields && other.header.origin == Origin::Configuration)
+    })
+}
