@@ -314,6 +314,7 @@ impl EventLoop {
             ContainerEvent::Destroyed { container } => self.agent.launch_times.forget(container),
             ContainerEvent::Pulling { .. }
             | ContainerEvent::Pulled { .. }
+            | ContainerEvent::Reported { .. }
             | ContainerEvent::Attached { .. }
             | ContainerEvent::Labelled { .. }
             | ContainerEvent::UpdateRefused { .. }

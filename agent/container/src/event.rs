@@ -15,13 +15,13 @@ use crate::{CheckKind, CheckOutcome, CommandExit, Limitation};
 ///    then `Labelled`, if plugins set labels.
 /// 2. `Started` or `LaunchFailed`.
 /// 3. `Limited`, if the container exceeded a limit.
-/// 4. `Exited`, if the command started.
+/// 4. `Reported`, if the command left a termination message; then `Exited`, if the command started.
 /// 5. `Destroyed`, in response to each destroy request.
 ///
 /// A container is destroyed only on request, even after an exit, a failed launch or an exceeded limit.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ContainerEvent {
-    /// The launch is waiting for an image to be pulled. `progress` describes the pull's progress to the framework. This
+    /// The launch is waiting for an image or for a task's files. `progress` describes the download to the framework. This
     /// event is repeated at growing intervals.
     Pulling { container: ContainerId, progress: String },
     /// All images are available. `image` is the image of the root file system; `None` if only volumes use images.
@@ -46,6 +46,8 @@ pub enum ContainerEvent {
     /// The result of a health check or a general check. Sent once for each requested check, unless the container ends
     /// first.
     Checked { container: ContainerId, kind: CheckKind, outcome: CheckOutcome },
+    /// The termination message of a task in a pod, for the `data` of its last status update.
+    Reported { container: ContainerId, data: Vec<u8> },
     /// The command ended. Its child processes may still be running.
     Exited { container: ContainerId, exit: CommandExit },
     /// The container's processes and cgroups are gone. Its sandbox and the file with its command's exit status are
@@ -58,6 +60,7 @@ impl ContainerEvent {
         match self {
             Self::Pulling { container, .. }
             | Self::Pulled { container, .. }
+            | Self::Reported { container, .. }
             | Self::Attached { container, .. }
             | Self::Labelled { container, .. }
             | Self::UpdateRefused { container, .. }

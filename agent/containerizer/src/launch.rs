@@ -116,7 +116,7 @@ pub(crate) async fn launch(
         let _fetch_slot = unless_cancelled(&cancellation, acquire_slot).await?;
         let prepare = {
             let (shared, spec, launch, cancellation) = context();
-            move || prepare::prepare(&preparing(&shared), &spec, &launch, &cancellation)
+            move || prepare::prepare(&preparing(&shared, &spec), &spec, &launch, &cancellation)
         };
         prepared = Some(watching_disk(&shared, &spec, task::spawn_blocking(prepare)).await??);
     }
@@ -136,7 +136,9 @@ pub(crate) async fn launch(
         let isolated = async {
             let prepared = match prepared {
                 Some(prepared) => prepared,
-                None => prepare::prepare(&preparing(&shared), &spec, &launch, &cancellation)?,
+                None => {
+                    prepare::prepare(&preparing(&shared, &spec), &spec, &launch, &cancellation)?
+                }
             };
             let cgroup = provisioning.cgroup().await?;
             unless_cancelled(&cancellation, start::isolate(&services, &spec, prepared, cgroup))
@@ -193,10 +195,20 @@ async fn watching_disk<T>(
     step.await
 }
 
-fn preparing(shared: &Shared) -> prepare::Services<'_> {
+fn preparing<'a>(shared: &'a Shared, spec: &ContainerSpec) -> prepare::Services<'a> {
     let Shared { config, isolators, sandboxes, disks, provisioner, proc_mounts, fetcher, .. } =
         shared;
-    prepare::Services { config, isolators, sandboxes, disks, provisioner, proc_mounts, fetcher }
+    let events = shared.events.sender(&spec.container_id);
+    prepare::Services {
+        config,
+        isolators,
+        sandboxes,
+        disks,
+        provisioner,
+        proc_mounts,
+        fetcher,
+        events,
+    }
 }
 
 fn starting<'a>(shared: &'a Shared, spec: &ContainerSpec) -> start::Services<'a> {

@@ -118,6 +118,9 @@ impl Core {
                     self.check_finished(now, &key, kind, &outcome);
                 }
             }
+            ContainerEvent::Reported { container, data } => {
+                self.containers.set_report(&container, data)
+            }
             ContainerEvent::Exited { container, exit } => {
                 self.container_exited(now, &container, exit)
             }

@@ -152,9 +152,9 @@ impl Fetcher {
     ///
     /// # Errors
     /// Returns the error of the first URI that fails. Files fetched earlier stay in the sandbox.
-    pub fn fetch(
+    pub fn fetch<'a>(
         &self,
-        uris: &[Uri],
+        uris: impl IntoIterator<Item = &'a Uri>,
         sandbox: &Path,
         user: Option<FileAccess<'_>>,
         principal: Option<&str>,
@@ -175,7 +175,7 @@ impl Fetcher {
             });
             fetched.map_err(|fault| FetchError { uri: source::redacted(&uri.value), fault })
         };
-        let fetched: Result<Vec<PathBuf>, FetchError> = uris.iter().map(fetch).collect();
+        let fetched: Result<Vec<PathBuf>, FetchError> = uris.into_iter().map(fetch).collect();
         match &fetched {
             Ok(files) if files.is_empty() => {}
             Ok(_) => self.fetches.succeeded.inc(),

@@ -5,16 +5,20 @@ use std::collections::BTreeMap;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::Path;
 
-use mezzo_agent_container::{ContainerSpec, LaunchStage, SANDBOX_IN_IMAGE, short_principal};
+use mezzo_agent_container::{
+    ContainerEvent, ContainerSpec, LaunchStage, SANDBOX_IN_IMAGE, short_principal,
+};
 use mezzo_agent_images::Image;
 use mezzo_agent_sys::FileAccess;
 use mezzo_types::{ContainerRequest, NetworkMode, SeccompRequest};
+use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::environment::{add_library_directory, environment, image_variables};
 use super::inheritance::Inheritance;
 use super::mounts::Sources;
 use super::parent::Parent;
+use super::pull::reporting_progress;
 use super::settings::{self, Policy};
 use super::{CommandLine, LaunchError, User, logs, network, rootfs, secret_files};
 use crate::disks::Disks;
@@ -36,6 +40,7 @@ pub(super) struct Services<'a> {
     pub(super) provisioner: &'a Provisioner,
     pub(super) proc_mounts: &'a ProcMounts,
     pub(super) fetcher: &'a Fetcher,
+    pub(super) events: mpsc::Sender<ContainerEvent>,
 }
 
 /// A validated launch whose images are in the store.
@@ -163,7 +168,13 @@ pub(super) fn prepare(
         let principal = spec.framework.principal.as_deref();
         services
             .fetcher
-            .fetch(spec.uris(), &sandbox.path, Some(access), principal, cancellation)
+            .fetch(
+                reporting_progress(spec, &services.events),
+                &sandbox.path,
+                Some(access),
+                principal,
+                cancellation,
+            )
             .map_err(|e| LaunchError { stage: LaunchStage::Fetch, message: e.to_string() })?;
         mezzo_fault_points::hit!("agent.launch.fetched");
     }
@@ -259,7 +270,10 @@ fn add_file_systems(
             .map_err(LaunchError::at_stage(LaunchStage::Network))?;
     match (image, &mut plan.process.confinement) {
         (Some(image), _) => {
-            sandbox.open_to_container().map_err(sandbox_error)?;
+            // Without confinement, the parent or a sibling may need the directory that this step closes.
+            if launch.parent.is_none() || services.isolators.names().contains(&"confinement") {
+                sandbox.open_to_container().map_err(sandbox_error)?;
+            }
             rootfs::add(provisioner, id, request, image, network_files, plan);
         }
         (None, confinement) => {

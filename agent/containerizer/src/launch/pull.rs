@@ -2,11 +2,12 @@
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures::future::try_join_all;
 use mezzo_agent_container::{ContainerEvent, ContainerSpec, LaunchStage};
 use mezzo_agent_images::{Image, Images, Progress, PullRequest, Reference};
+use mezzo_proto::v1::command_info::Uri;
 use mezzo_proto::v1::container_status::ResolvedImage;
 use mezzo_types::{ContainerRequest, ImageRequest};
 use tokio::sync::{mpsc, watch};
@@ -122,6 +123,26 @@ async fn report_progress(
         sleep(pause).await;
         pause = (pause * 2).min(PAUSE_MAX);
     }
+}
+
+/// Yields the container's URIs. Between the files of a slow download for a task in a pod, reports the progress.
+pub(super) fn reporting_progress<'a>(
+    spec: &'a ContainerSpec,
+    events: &'a mpsc::Sender<ContainerEvent>,
+) -> impl Iterator<Item = &'a Uri> {
+    let (mut reported, mut pause) = (Instant::now(), PAUSE_MIN);
+    spec.uris().iter().enumerate().map(move |(done, uri)| {
+        if spec.container_id.parent().is_some() && reported.elapsed() >= pause {
+            let progress = format!("Fetching files: {done} of {} done", spec.uris().len());
+            // A busy agent can do without this report.
+            let _ = events.try_send(ContainerEvent::Pulling {
+                container: spec.container_id.clone(),
+                progress,
+            });
+            (reported, pause) = (Instant::now(), (pause * 2).min(PAUSE_MAX));
+        }
+        uri
+    })
 }
 
 /// Describes the progress of a pull in one sentence.

@@ -1,5 +1,7 @@
 //! Supervision of a container whose command exits or is killed.
 
+use std::fs::File;
+use std::io::Read;
 use std::sync::Arc;
 
 use mezzo_agent_container::{CommandExit, ContainerEvent};
@@ -9,7 +11,12 @@ use tokio::task;
 use super::output_saver::OutputSaver;
 use super::{ContainerTask, Message, State, destroy};
 use crate::process::{ExitWatch, recorded_exit};
+use crate::sandbox::beneath::open_beneath;
 use crate::{Process, chain};
+
+/// The file in which a task of a pod can leave a message for its framework, and the size limit, as in Kubernetes.
+const TERMINATION_LOG: &str = ".termination-log";
+const TERMINATION_LOG_BYTES_MAX: u64 = 4096;
 
 impl ContainerTask {
     pub(super) fn recorded_exit(&self) -> CommandExit {
@@ -55,7 +62,20 @@ impl ContainerTask {
         }
         // Free the mapped ports first, because the master offers them again as soon as it learns of the exit.
         self.shared.networks.detach(&self.id).await;
+        if let Some(data) = self.termination_message().await {
+            self.shared.emit(ContainerEvent::Reported { container: self.id.clone(), data }).await;
+        }
         self.shared.emit(ContainerEvent::Exited { container: self.id.clone(), exit }).await;
+    }
+
+    async fn termination_message(&mut self) -> Option<Vec<u8>> {
+        let sandbox = self.id.parent().map(|_| self.sandbox.clone())?;
+        let read = move || {
+            let file = open_beneath(File::open(sandbox).ok()?, TERMINATION_LOG).ok()?;
+            let mut data = Vec::new();
+            file.take(TERMINATION_LOG_BYTES_MAX).read_to_end(&mut data).ok().map(|_| data)
+        };
+        task::spawn_blocking(read).await.ok()?
     }
 
     async fn exit_seen_by_ebpf(&mut self) -> CommandExit {

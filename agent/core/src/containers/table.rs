@@ -43,6 +43,8 @@ struct Container {
     plugin_labels: Option<v1::Labels>,
     image: Option<ResolvedImage>,
     limitation: Option<Limitation>,
+    /// The termination message.
+    report: Option<Vec<u8>>,
 }
 
 impl Containers {
@@ -134,6 +136,16 @@ impl Containers {
         }
     }
 
+    pub(crate) fn report(&self, id: &ContainerId) -> Option<Vec<u8>> {
+        self.by_id.get(id)?.report.clone()
+    }
+
+    pub(super) fn set_report(&mut self, id: &ContainerId, data: Vec<u8>) {
+        if let Some(container) = self.by_id.get_mut(id) {
+            container.report = Some(data);
+        }
+    }
+
     /// Adds a container, unless it is known already.
     pub(crate) fn add(&mut self, id: ContainerId, owner: ContainerOwner) {
         self.by_id.entry(id).or_insert(Container {
@@ -144,6 +156,7 @@ impl Containers {
             plugin_labels: None,
             image: None,
             limitation: None,
+            report: None,
         });
     }
 
@@ -164,6 +177,7 @@ impl Containers {
                 plugin_labels: None,
                 image: record.image,
                 limitation,
+                report: None,
             },
         );
     }

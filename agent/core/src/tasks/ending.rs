@@ -63,6 +63,7 @@ impl Core {
             Some(limitation) => self.limitation_status(now, key, limitation),
             None => self.exit_status(now, key, exit),
         };
+        status.data = container.and_then(|id| self.containers.report(id)).map(Into::into);
         let oom = limitation.is_some_and(|limit| limit.reason == Reason::ContainerLimitationMemory);
         let (exit_code, signal) = match exit {
             Some(Exit::Code(code)) => (Some(code), None),
