@@ -5,10 +5,7 @@ use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use mezzo_access::{
-    DirectoryError, SCHEDULER_CERTIFICATE_NAME, SCHEDULER_NAME, create_and_check,
-    create_owner_writable,
-};
+use mezzo_access::{DirectoryError, SchedulerKind, create_and_check, create_owner_writable};
 use mezzo_sdk::{IdentityFlags, MASTER_NAME};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
@@ -124,9 +121,11 @@ pub(crate) fn issue(
     let mut names = host.to_vec();
     if principal == MASTER_PRINCIPAL {
         names.push(MASTER_NAME.to_owned());
-    } else if principal == SCHEDULER_NAME {
-        names.push(SCHEDULER_CERTIFICATE_NAME.to_owned());
     }
+    let scheduler = [SchedulerKind::APPS, SchedulerKind::SERVICES]
+        .into_iter()
+        .find(|kind| kind.name == principal);
+    names.extend(scheduler.map(|kind| kind.certificate_name.to_owned()));
     let mut params = CertificateParams::new(names).map_err(certificate_error)?;
     params.distinguished_name.push(DnType::CommonName, principal);
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];

@@ -59,6 +59,7 @@ mod plugins;
 mod quantity;
 mod resize;
 mod run;
+mod scheduler;
 mod secret;
 mod session;
 mod terminal;

@@ -23,6 +23,7 @@ impl Detector {
             ServerKind::Master => election::MASTER_PORT,
             ServerKind::Agent => 5051,
             ServerKind::Scheduler => 8080,
+            ServerKind::ServiceScheduler => 8090,
         };
         let settings = DetectorSettings { default_port, ..DetectorSettings::default() };
         let inner = election::Detector::with_settings(text, settings)

@@ -7,7 +7,6 @@ mod file;
 mod flags;
 mod job;
 mod list;
-mod location;
 mod logs;
 mod progress;
 mod show;
@@ -18,11 +17,10 @@ use std::path::PathBuf;
 use mezzo_marathon_model::api::ApplyMode;
 use mezzo_marathon_model::{PathId, Timestamp};
 
-use self::client::Client;
+use self::client::{Client, SchedulerFlag};
 use self::deploy::{DeployFlags, WaitFlags};
 use self::flags::{Draft, ServiceFlags, TaskFlags};
 pub(crate) use self::job::{JobArguments, job};
-use self::location::SchedulerFlag;
 use crate::arguments::Global;
 use crate::failure::Failure;
 use crate::logs::LogOptions;
@@ -180,7 +178,7 @@ impl<F: clap::Args> Definition<F> {
 }
 
 pub(crate) async fn app(global: &Global, arguments: AppArguments) -> Result<(), Failure> {
-    let client = &Client::new(global, arguments.scheduler).await?;
+    let client = &Client::for_apps(global, arguments.scheduler).await?;
     match arguments.command {
         AppCommand::Create(flags) => {
             flags.apply(client, ApplyMode::Create, ServiceFlags::write).await

@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use clap::Parser;
 use mezzo_access::{create_owner_writable, protected_directory};
 use mezzo_agent::Shutdown;
-use mezzo_marathon::{PortChoice, Server};
+use mezzo_marathon::Server;
+use mezzo_scheduler_shell::PortChoice;
 use mezzo_sdk::IdentityFlags;
 use mezzo_telemetry::{Heartbeat, init_logging};
 use tokio::sync::oneshot;
@@ -341,8 +342,11 @@ async fn bind_scheduler(
     let defaults = SchedulerFlags::try_parse_from(["marathon", "--lease-timeout=2secs"])
         .map_err(|error| Failure::from_error("invalid flags for the app scheduler", &error))?;
     let flags = mezzo_marathon::Flags {
-        master: master.to_string(),
-        identity,
+        shell: mezzo_scheduler_shell::Flags {
+            master: master.to_string(),
+            identity,
+            ..defaults.flags.shell
+        },
         port: flags.app_port,
         router_port: flags.router_port,
         ..defaults.flags

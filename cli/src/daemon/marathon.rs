@@ -1,6 +1,7 @@
 //! `mezzo marathon`.
 
-use mezzo_marathon::{PortChoice, Server};
+use mezzo_marathon::Server;
+use mezzo_scheduler_shell::PortChoice;
 use mezzo_telemetry::{ServiceManager, init_logging};
 
 use super::variables::add_variable_of;
@@ -35,7 +36,8 @@ pub(crate) async fn run(global: &Global, flags: Flags) -> Result<(), Failure> {
     let manager = ServiceManager::from_environment().map_err(|error| Failure::of(&error))?;
     let mut interrupts = Interrupts::listen()?;
     let (master, identity) = (global.master.clone(), global.identity.clone());
-    let flags = mezzo_marathon::Flags { master, identity, ..flags.scheduler };
+    let shell = mezzo_scheduler_shell::Flags { master, identity, ..flags.scheduler.shell };
+    let flags = mezzo_marathon::Flags { shell, ..flags.scheduler };
     let server =
         Server::bind(flags, PortChoice::Exact).await.map_err(|error| Failure::of(&error))?;
     // Do not make systemd wait for the masters, which may start much later.

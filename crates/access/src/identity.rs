@@ -21,10 +21,6 @@ use crate::{AuthChannel, AuthHeader, Credential};
 
 /// The name that `mezzo certs master` adds to a certificate's host names.
 pub const MASTER_NAME: &str = "master.mezzo";
-/// Default name of the app scheduler's framework, and the principal of its certificate.
-pub const SCHEDULER_NAME: &str = "marathon";
-/// The name that `mezzo certs marathon` adds to a certificate's host names.
-pub const SCHEDULER_CERTIFICATE_NAME: &str = "marathon.mezzo";
 
 /// Authentication and TLS flags, shared by all programs.
 #[derive(Debug, Clone, Default, PartialEq, Eq, clap::Args)]
@@ -96,6 +92,8 @@ pub enum ServerKind {
     Agent,
     /// The app scheduler. Its certificate must contain the host that the client connects to.
     Scheduler,
+    /// The service scheduler, with the same rule.
+    ServiceScheduler,
 }
 
 impl Display for ServerKind {
@@ -104,6 +102,7 @@ impl Display for ServerKind {
             ServerKind::Master => "master",
             ServerKind::Agent => "agent",
             ServerKind::Scheduler => "app scheduler",
+            ServerKind::ServiceScheduler => "service scheduler",
         })
     }
 }

@@ -66,6 +66,7 @@ mod protected_directory;
 mod refusal_limit;
 #[cfg(feature = "server")]
 mod restricted_callers;
+mod scheduler_kind;
 #[cfg(feature = "server")]
 mod scheduler_leader;
 mod secret_file;
@@ -105,8 +106,7 @@ pub use executor_tokens::{ExecutorClaims, ExecutorTokens};
 #[cfg(feature = "server")]
 pub use flag::{AclsFlag, acls_flag, json_or_file, path_flag, plugin_socket};
 pub use identity::{
-    Identity, IdentityError, IdentityFlags, MASTER_NAME, SCHEDULER_CERTIFICATE_NAME,
-    SCHEDULER_NAME, ServerKind, connect_to_peer,
+    Identity, IdentityError, IdentityFlags, MASTER_NAME, ServerKind, connect_to_peer,
 };
 pub use local_address::is_local_address;
 pub use local_server::{check as check_local_server, is_untrusted_peer};
@@ -120,6 +120,7 @@ pub use protected_directory::{
 pub use refusal_limit::may_log_refusal;
 #[cfg(feature = "server")]
 pub use restricted_callers::{mark_if_restricted, refuse_restricted};
+pub use scheduler_kind::SchedulerKind;
 #[cfg(feature = "server")]
 pub use scheduler_leader::{SchedulerLeader, Sender};
 pub use secret_file::{SecretFileError, warn_unless_private};

@@ -153,7 +153,9 @@ impl Tls {
     fn expected_name<'a>(&'a self, server: ServerKind, address: &'a str) -> &'a str {
         match server {
             ServerKind::Master => &self.files.master_name,
-            ServerKind::Agent | ServerKind::Scheduler => host(address),
+            ServerKind::Agent | ServerKind::Scheduler | ServerKind::ServiceScheduler => {
+                host(address)
+            }
         }
     }
 

@@ -23,20 +23,49 @@ mod tasks;
 use std::net::IpAddr;
 
 use axum::extract::Request;
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use mezzo_access::{AuditGuard, Caller};
 use mezzo_authorization::Action;
+use mezzo_scheduler_shell::{Api, DispatchError};
+use mezzo_telemetry::Metrics;
 
 use self::call::Call;
 pub(crate) use self::error::ApiError;
 pub(crate) use self::permissions::Permissions;
 use self::table::Handler;
-use crate::leader::Handle;
+use crate::leader::{Handle, State};
 use crate::server::Node;
 
 pub(crate) type Reply = Result<Response, ApiError>;
 
-pub(crate) async fn answer(
+impl Api for Node {
+    type State = State;
+
+    async fn answer(
+        &self,
+        leader: &Handle,
+        caller: Caller,
+        ip: Option<IpAddr>,
+        request: Request,
+    ) -> Response {
+        let reply = answer(self, leader, caller, ip, request).await;
+        ([("x-marathon-leader", self.replica.url())], reply).into_response()
+    }
+
+    fn metrics(&self) -> &Metrics {
+        &self.metrics.registry
+    }
+
+    fn metrics_json(&self) -> String {
+        self.metrics.to_json().to_string()
+    }
+
+    fn observe(&self, state: Option<&State>) {
+        self.metrics.observe(state.map(|state| &state.core));
+    }
+}
+
+async fn answer(
     node: &Node,
     leader: &Handle,
     caller: Caller,
@@ -48,7 +77,7 @@ pub(crate) async fn answer(
     let mut call = Call::new(caller, ip, &head, captures);
     match handler {
         Handler::Read(read) => leader.read(move |state| read(state, &call)).await?,
-        Handler::Stream(open) => leader.write(move |state| open(state, &call)).await,
+        Handler::Stream(open) => leader.write(move |state| open(state, &call)).await?,
         Handler::Explain => explain::explain(leader, call).await,
         Handler::Write(change) => {
             let audit = AuditGuard::new(&call.caller, format!("{} {}", head.method, head.uri));
@@ -61,14 +90,14 @@ pub(crate) async fn answer(
                         if state.master.is_some() {
                             change(state, &mut call)
                         } else {
-                            Err(ApiError::NoMaster)
+                            Err(DispatchError::NoMaster.into())
                         }
                     })
-                    .await
+                    .await?
             };
             let reply = writing.await;
             // Dropping the guard logs that the outcome is unknown.
-            if !matches!(reply, Err(ApiError::Interrupted)) {
+            if !matches!(reply, Err(ApiError::Dispatch(DispatchError::Interrupted))) {
                 audit.log_outcome(&reply);
             }
             reply

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 
 use mezzo_marathon_core::{Instance, Scheduler};
 use mezzo_marathon_model::PathId;
+use mezzo_scheduler_shell::join_host_port;
 use serde::{Deserialize, Serialize};
 
 /// Path of the stream of [`Update`]s.
@@ -99,9 +100,4 @@ pub(crate) fn addresses(instance: &Instance) -> Vec<Option<String>> {
             (None, _) => own_ip.map(|ip| SocketAddr::new(*ip, port.container_port).to_string()),
         });
     ports.collect()
-}
-
-/// Returns `host:port`, with brackets around an IPv6 address.
-pub(crate) fn join_host_port(host: &str, port: u16) -> String {
-    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }

@@ -1,146 +1,103 @@
-//! The leader's loop around the core.
-//!
-//! A round passes a batch of inputs and requests to the core, and stores the resulting changes. The state stays locked
-//! until then, and responses, events and calls to the master are held back, so an unstored change is never visible.
+//! Connects the core to the masters, the router and the subscribers.
 
-mod connection;
-mod handle;
-mod names;
 mod state;
 mod subscribers;
 
+use std::convert::Infallible;
+use std::io;
 use std::sync::Arc;
 
-use futures::FutureExt;
 use mezzo_access::SchedulerLeader;
-use mezzo_marathon_core::{Effect, InstanceId};
+use mezzo_marathon_core::{Effect, InstanceId, Scheduler};
 use mezzo_marathon_model::PathId;
-use mezzo_sdk::state::{Batch, Lease};
+use mezzo_scheduler_shell::{Framework, ShellError, Term};
+use mezzo_sdk::state::{Entry, StateError};
+use mezzo_sdk::v1::framework_info::capability::Type as Capability;
 use mezzo_sdk::v1::scheduler::Call;
-use mezzo_sdk::{Event, Master};
-use tokio::sync::{RwLock, mpsc};
-use tokio::time::{Instant, sleep_until};
+use mezzo_sdk::v1::state::Name;
+use mezzo_sdk::{Event, v1};
+use tokio::time::Instant;
 
-use self::connection::Connection;
-pub(crate) use self::handle::Handle;
-use self::handle::Job;
-use self::names::Names;
 pub(crate) use self::state::State;
 pub(crate) use self::subscribers::{KEEP_ALIVE, Topic};
 use crate::endpoints::{self, Update};
 use crate::routes::Routes;
 use crate::server::Node;
-use crate::{MarathonError, view};
+use crate::{standby, view};
 
-/// Maximum number of the master's events in one round. A large round shares a write, but delays its first input.
-const EVENTS_PER_ROUND: usize = 1024;
+pub(crate) type Handle = mezzo_scheduler_shell::Handle<State>;
 
-/// Capacity of the queue of requests, and their maximum number in one round.
-const JOBS_PER_ROUND: usize = 64;
-
-pub(crate) struct Leader<'a> {
-    state: Arc<RwLock<State>>,
-    jobs: mpsc::Receiver<Job>,
-    lease: Lease,
-    connection: Connection,
-    names: Names,
-    routes: &'a mut Routes,
+pub(crate) struct Apps {
+    pub(crate) node: Arc<Node>,
+    /// Outlives leaders, so that the router keeps serving between them.
+    pub(crate) routes: Routes,
 }
 
-impl<'a> Leader<'a> {
-    /// Loads the state, subscribes to the master and runs the first round.
-    pub(crate) async fn start(
-        node: &Arc<Node>,
-        master: Master,
-        lease: Lease,
-        routes: &'a mut Routes,
-    ) -> Result<(Self, Handle), MarathonError> {
-        let peer = SchedulerLeader::new(node.address(), uuid::Uuid::new_v4().to_string());
-        lease
-            .write(Batch::new().put(SchedulerLeader::KEY, serde_json::json!(peer).to_string()))
-            .await?;
-        let state = State::restore(Arc::clone(node), lease.list("").await?)?;
-        let connection = Connection::open(node, &lease, state.core.framework_id()).await?;
-        let names = Names::load(node, &lease, connection.framework_id()).await?;
-        routes.retain(|id| state.core.catalog().app(id).is_some());
+impl Framework for Apps {
+    type State = State;
 
-        let state = Arc::new(RwLock::new(state));
-        let (sender, jobs) = mpsc::channel(JOBS_PER_ROUND);
-        let handle = Handle::new(peer, master, Arc::clone(&state), sender);
-        let mut leader = Leader { state, jobs, lease, connection, names, routes };
-        let subscribed = leader.connection.events.next().await?;
-        leader.round(Some(subscribed), None).await?;
-        Ok((leader, handle))
+    fn restore(&mut self, entries: Vec<Entry>) -> Result<(State, v1::FrameworkInfo), ShellError> {
+        let state = State::restore(Arc::clone(&self.node), entries)
+            .map_err(|error| ShellError::Restore(error.into()))?;
+        self.routes.retain(|id| state.core.catalog().app(id).is_some());
+        let flags = &self.node.flags;
+        let framework = mezzo_sdk::Framework::new(&flags.framework_name, &flags.mesos_user)
+            .roles([&flags.mesos_role])
+            .capability(Capability::GpuResources)
+            .capability(Capability::RegionAware);
+        let id = state.core.framework_id().map(Into::into);
+        Ok((state, v1::FrameworkInfo { id, ..framework.into() }))
     }
 
-    /// Runs until a caller asks this leader to abdicate.
-    pub(crate) async fn run(mut self) -> Result<(), MarathonError> {
-        loop {
-            let deadline = match &*self.state.read().await {
-                state if state.abdicates => return Ok(()),
-                state => state.deadline(),
-            };
-            // All arms are cancel-safe.
-            let (event, job) = tokio::select! {
-                event = self.connection.events.next() => (Some(event?), None),
-                Some(job) = self.jobs.recv() => (None, Some(job)),
-                () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => (None, None),
-            };
-            self.round(event, job).await?;
-        }
+    fn handle(state: &mut State, event: Event) {
+        state.handle(event);
     }
 
-    async fn round(&mut self, event: Option<Event>, job: Option<Job>) -> Result<(), MarathonError> {
-        let mut state = Arc::clone(&self.state).write_owned().await;
-        state.is_stored = false;
-        // The next call of `next` repeats an error.
-        let more_events = std::iter::from_fn(|| self.connection.events.next().now_or_never()?.ok());
-        event
-            .into_iter()
-            .chain(more_events)
-            .take(EVENTS_PER_ROUND)
-            .for_each(|event| state.handle(event));
-        let jobs = job.into_iter().chain(std::iter::from_fn(|| self.jobs.try_recv().ok()));
-        let replies =
-            Vec::from_iter(jobs.take(JOBS_PER_ROUND).filter_map(|job| job.run(&mut state)));
-        let now = state.now();
-        state.core.handle_timeout(now);
-
+    async fn finish_round(&mut self, state: &mut State, term: &mut Term) -> Result<(), StateError> {
+        state.core.handle_timeout(state.now());
         while let Some(effect) = state.core.poll_effect() {
-            self.carry_out(&mut state, effect).await?;
+            self.carry_out(state, effect, term).await?;
         }
-        state.is_stored = true;
         state.finish_round();
-        drop(state);
-
-        for (sender, reply) in replies {
-            // The client may have disconnected.
-            let _ = sender.send(reply);
-        }
-        // An instance leaves DNS before it is killed.
-        self.names.flush(&self.lease).await;
-        self.connection.flush().await;
         Ok(())
     }
 
+    fn deadline(state: &State) -> Option<Instant> {
+        state.deadline()
+    }
+
+    fn abdicates(state: &State) -> bool {
+        state.abdicates
+    }
+
+    async fn follow(
+        &mut self,
+        leader: &SchedulerLeader,
+        synced: &(dyn Fn() + Sync),
+    ) -> io::Result<Infallible> {
+        standby::mirror(&self.node.replica, leader, synced, &mut self.routes).await
+    }
+}
+
+impl Apps {
     /// The core returns all writes of a round before its other effects.
-    async fn carry_out(&mut self, state: &mut State, effect: Effect) -> Result<(), MarathonError> {
+    async fn carry_out(
+        &mut self,
+        state: &mut State,
+        effect: Effect,
+        term: &mut Term,
+    ) -> Result<(), StateError> {
         match effect {
             Effect::Persist(changes) => {
-                let batch =
-                    changes.into_iter().fold(Batch::new(), |batch, (key, value)| match value {
-                        Some(value) => batch.put(key, value),
-                        None => batch.delete(key),
-                    });
                 let _timing = state.node.metrics.writes.start();
-                self.lease.write(batch).await?;
+                term.persist(changes).await?;
             }
-            Effect::Call(call) => self.push_call(state, call),
+            Effect::Call(call) => self.push_call(state, call, term),
             Effect::Roles { roles, suppressed, offer_filters } => {
-                self.connection.set_offer_filters(offer_filters);
-                self.connection.push_roles(roles, suppressed);
+                term.connection.set_offer_filters(offer_filters);
+                term.connection.push_roles(roles, suppressed);
             }
-            Effect::EndpointsChanged(id) => self.publish_endpoints(state, &id),
+            Effect::EndpointsChanged(id) => self.publish_endpoints(state, &id, term),
             Effect::Event(event) => {
                 state.node.metrics.count(&event);
                 if state.subscribers.want_events() {
@@ -152,20 +109,28 @@ impl<'a> Leader<'a> {
     }
 
     /// Queues a call. A kill first waits for the requests that the router has sent to the instance.
-    fn push_call(&mut self, state: &State, call: Call) {
+    fn push_call(&mut self, state: &State, call: Call, term: &mut Term) {
         let requests = call.kill.as_ref().and_then(|kill| {
             let instance = state.core.instance(&InstanceId::parse(&kill.task_id.value)?)?;
             self.routes.requests_to(endpoints::addresses(instance).into_iter().flatten())
         });
         match requests {
-            Some(requests) => self.connection.kill_after(requests, call),
-            None => self.connection.push_call(call),
+            Some(requests) => term.connection.kill_after(requests, call),
+            None => term.connection.push_call(call),
         }
     }
 
-    fn publish_endpoints(&mut self, state: &mut State, id: &PathId) {
+    fn publish_endpoints(&mut self, state: &mut State, id: &PathId, term: &mut Term) {
         self.routes.set(id, &endpoints::backends(&state.core, id));
-        self.names.update(&state.core, id);
+        term.names.set(&id.discovery_name(), dns_records(&state.core, id));
         state.subscribers.send_endpoints(id, || Update::of(&state.core, id));
     }
+}
+
+fn dns_records(core: &Scheduler, id: &PathId) -> Option<Name> {
+    // Keep an empty name while a removed app has tasks, because DNS would otherwise list those tasks again.
+    let exists = core.catalog().app(id).is_some() || core.instances(id).next().is_some();
+    let ready = core.instances(id).filter(|instance| instance.is_ready());
+    let task_ids = ready.map(|instance| instance.task_id().to_string()).collect();
+    exists.then(|| Name { task_ids, ..Name::default() })
 }

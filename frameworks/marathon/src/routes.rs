@@ -20,10 +20,6 @@ impl Routes {
         Self { router, hosts: BTreeMap::new(), backends: BTreeMap::new() }
     }
 
-    pub(crate) fn is_empty(&self) -> bool {
-        self.hosts.is_empty()
-    }
-
     /// Replaces the routes of an app.
     pub(crate) fn set(&mut self, app: &PathId, routes: &Backends) {
         for host in self.hosts.remove(app).unwrap_or_default() {

@@ -1,1 +1,37 @@
-//! The I/O that the app and service schedulers share: election, storage, authentication and forwarding.
+//! The I/O that the app scheduler and the service scheduler share.
+//!
+//! Any number of copies of a scheduler may run, and no copy has local state. The copy that holds the masters' lease
+//! runs the core. The other copies are standbys, and forward requests to the leader. A scheduler implements
+//! [`Framework`] and [`Api`], and passes both to [`Server::run`].
+//!
+//! | Module | Contents |
+//! |---|---|
+//! | `flags`, `server` | settings, ports and startup |
+//! | `election` | alternation between standby and leader |
+//! | `leader`, `handle` | the loop around the core, and the access of requests to its state |
+//! | `connection`, `names` | calls to the master, and DNS names |
+//! | `dispatcher`, `peer` | authentication, and the choice between answering and forwarding a request |
+
+mod clock;
+mod connection;
+mod dispatcher;
+mod election;
+mod error;
+mod flags;
+mod framework;
+mod handle;
+mod leader;
+mod names;
+mod peer;
+mod server;
+
+pub use clock::Clock;
+pub use connection::Connection;
+pub use error::{DispatchError, ShellError, refusal};
+pub use flags::Flags;
+pub use framework::{Api, Framework};
+pub use handle::Handle;
+pub use leader::Term;
+pub use names::Names;
+pub use peer::get_from_leader;
+pub use server::{PortChoice, Replica, Server, join_host_port, listen};

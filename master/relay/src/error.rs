@@ -5,7 +5,7 @@ use std::error::Error;
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use http::header::CONTENT_TYPE;
-use mezzo_access::ServerKind;
+use mezzo_access::{SchedulerKind, ServerKind};
 use mezzo_telemetry::chain;
 use tonic::{Code, Status};
 
@@ -32,17 +32,16 @@ pub enum RelayError {
     AgentDisconnected(String),
     #[error("{}", .0.message())]
     Agent(#[from] Status),
-    #[error("no app scheduler is registered with the master; start it with `mezzo marathon`")]
-    NoScheduler,
+    #[error("no {0} is registered with the master; start it with `mezzo {command}`", command = .0.command)]
+    NoScheduler(&'static SchedulerKind),
     #[error(
-        "the master cannot verify that {0} is the app scheduler; give the scheduler a certificate \
-         (`mezzo certs marathon`), or a credential for the principal 'marathon'"
+        "the master cannot verify that {1} is the {0}; give the scheduler a certificate \
+         (`mezzo certs {name}`), or a credential for the principal '{name}'",
+        name = .0.name
     )]
-    UntrustedScheduler(String),
-    #[error(
-        "the server at {0} is not the leading app scheduler; try again after the scheduler has started"
-    )]
-    NotScheduler(String),
+    UntrustedScheduler(&'static SchedulerKind, String),
+    #[error("the server at {1} is not the leading {0}; try again after the scheduler has started")]
+    NotScheduler(&'static SchedulerKind, String),
     #[error("the master could not reach the {server} at {address}: {}", chain(&**.cause))]
     Unreachable { server: ServerKind, address: String, cause: Cause },
     #[error("no master leads; try again, or check that a majority of the masters is running")]
@@ -57,7 +56,7 @@ pub enum RelayError {
     UnknownTask,
     #[error("{message}")]
     Scheduler { status: StatusCode, message: String },
-    #[error("the master lost its connection to the app scheduler: {0}")]
+    #[error("the master lost its connection to the scheduler: {0}")]
     SchedulerLost(std::io::Error),
     #[error("the master could not read the response: {0}")]
     Unreadable(Cause),

@@ -1,4 +1,4 @@
-//! Finds and calls the app scheduler.
+//! Finds and calls the app scheduler or the service scheduler.
 //!
 //! Any framework can call itself `marathon` and announce any `webui_url`. The server at that URL gets a caller's request
 //! only if it passes two checks:
@@ -17,8 +17,8 @@ use http::header::HOST;
 use http::{HeaderMap, Uri};
 use hyper::client::conn::http1::SendRequest;
 use mezzo_access::{
-    Caller, Identity, SCHEDULER_CERTIFICATE_NAME, SCHEDULER_NAME, SchedulerLeader, Sender,
-    ServerKind, dial, is_local_address, mark_if_restricted,
+    Caller, Identity, SchedulerKind, SchedulerLeader, Sender, dial, is_local_address,
+    mark_if_restricted,
 };
 use mezzo_authorization::Action;
 use mezzo_proto::v1::state::{Call, Get, call};
@@ -32,16 +32,50 @@ const CANDIDATES_MAX: usize = 4;
 /// Timeout for the head of a response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The permissions that the scheduler checks for relayed requests.
-const ACTIONS: [Action; 7] = [
-    Action::ViewApps,
-    Action::ManageApps,
+/// The API of a scheduler.
+pub(crate) struct Api {
+    kind: &'static SchedulerKind,
+    prefixes: &'static [&'static str],
+    /// The path of the stream that has an event for each change.
+    pub(crate) changes: &'static str,
+    /// The permissions that the scheduler checks for relayed requests, besides [`LAUNCH_ACTIONS`].
+    actions: &'static [Action],
+}
+
+const LAUNCH_ACTIONS: &[Action] = &[
     Action::RunTasks,
     Action::RegisterFrameworks,
     Action::ReserveResources,
     Action::CreateVolumes,
-    Action::ViewFlags,
 ];
+
+const APIS: [Api; 2] = [
+    Api {
+        kind: SchedulerKind::APPS,
+        prefixes: &["/v2/", "/mezzo/v1/"],
+        changes: "/mezzo/v1/changes",
+        actions: &[Action::ViewApps, Action::ManageApps, Action::ViewFlags],
+    },
+    Api {
+        kind: SchedulerKind::SERVICES,
+        prefixes: &["/v1/"],
+        changes: "/v1/changes",
+        actions: &[
+            Action::ViewServices,
+            Action::ViewServiceSecrets,
+            Action::ManageServices,
+            Action::ForceServices,
+            Action::UploadServicePackages,
+        ],
+    },
+];
+
+impl Api {
+    pub(crate) fn of(path: &str) -> Result<Api, RelayError> {
+        let has_path = |api: &Api| api.prefixes.iter().any(|prefix| path.starts_with(prefix));
+        APIS.into_iter().find(has_path).ok_or(RelayError::UnknownEndpoint)
+    }
+}
 
 /// A connection to a verified scheduler.
 struct Connection {
@@ -52,79 +86,85 @@ struct Connection {
 }
 
 impl Relay {
-    /// Sends a request to the app scheduler with the permissions of `caller`. The response is safe to pass to a browser.
+    /// Sends a request to a scheduler with the permissions of `caller`. The response is safe to pass to a browser.
     ///
     /// # Errors
-    /// The path is not below `/v2` or `/mezzo/v1`, or no trusted scheduler answers.
+    /// The path belongs to no scheduler, or no trusted scheduler answers.
     pub(crate) async fn scheduler(
         &self,
         caller: &Caller,
         request: Request,
     ) -> Result<Response, RelayError> {
-        if !["/v2/", "/mezzo/v1/"].iter().any(|prefix| request.uri().path().starts_with(prefix)) {
-            return Err(RelayError::UnknownEndpoint);
-        }
+        let Api { kind, actions, .. } = Api::of(request.uri().path())?;
         let slot = self.slots.take(caller.principal())?;
-        let Connection { mut client, address, headers } = self.find_scheduler(caller).await?;
+        let Connection { mut client, address, headers } = self.find_scheduler(kind, caller).await?;
         let mut request =
             upstream::stripped(request, &["accept", "content-length", "content-type"]);
         request.headers_mut().extend(headers);
-        mark_if_restricted(request.headers_mut(), caller, &ACTIONS);
+        mark_if_restricted(request.headers_mut(), caller, &[actions, LAUNCH_ACTIONS].concat());
         let sending = async {
             Ok::<_, Cause>(timeout(RESPONSE_TIMEOUT, client.send_request(request)).await??)
         };
-        let response = sending
-            .await
-            .map_err(|cause| RelayError::unreachable(ServerKind::Scheduler, &address, cause))?;
+        let response =
+            sending.await.map_err(|cause| RelayError::unreachable(kind.server, &address, cause))?;
         Ok(upstream::inert(response.map(|body| upstream::holding(Body::new(body), slot))))
     }
 
-    async fn find_scheduler(&self, caller: &Caller) -> Result<Connection, RelayError> {
-        let mut candidates = self.cluster.frameworks(SCHEDULER_NAME);
+    async fn find_scheduler(
+        &self,
+        kind: &'static SchedulerKind,
+        caller: &Caller,
+    ) -> Result<Connection, RelayError> {
+        let mut candidates = self.cluster.frameworks(kind.name);
         // The sort is stable, so a framework cannot displace an older scheduler unless it has the scheduler's principal.
-        candidates.sort_by_key(|framework| framework.principal.as_deref() != Some(SCHEDULER_NAME));
+        candidates.sort_by_key(|framework| framework.principal.as_deref() != Some(kind.name));
         candidates.truncate(CANDIDATES_MAX);
         let mut first_error = None;
         for framework in candidates {
-            match self.connect_to_scheduler(caller, &framework).await {
+            match self.connect_to_scheduler(kind, caller, &framework).await {
                 Ok(connection) => return Ok(connection),
                 Err(error) => first_error = first_error.or(Some(error)),
             }
         }
-        Err(first_error.unwrap_or(RelayError::NoScheduler))
+        Err(first_error.unwrap_or(RelayError::NoScheduler(kind)))
     }
 
     async fn connect_to_scheduler(
         &self,
+        kind: &'static SchedulerKind,
         caller: &Caller,
         framework: &Registration,
     ) -> Result<Connection, RelayError> {
-        let url: Uri = framework.webui_url.parse().map_err(|_| RelayError::NoScheduler)?;
-        let address = url.authority().ok_or(RelayError::NoScheduler)?.to_string();
+        let url: Uri = framework.webui_url.parse().map_err(|_| RelayError::NoScheduler(kind))?;
+        let address = url.authority().ok_or(RelayError::NoScheduler(kind))?.to_string();
         // The token lets its holder act as any principal, so it goes only to the address that is stored with it. The URL
         // may be that of an impostor, or of a dead leader whose port a task has taken.
-        let stored =
-            self.stored_leader(framework).await?.filter(|(_, leader)| leader.address == address);
-        let (owner, leader) = stored.ok_or_else(|| RelayError::NotScheduler(address.clone()))?;
+        let stored = self
+            .stored_leader(kind, framework)
+            .await?
+            .filter(|(_, leader)| leader.address == address);
+        let (owner, leader) =
+            stored.ok_or_else(|| RelayError::NotScheduler(kind, address.clone()))?;
         let mut headers = leader.vouch_for(Sender::Relayed { principal: caller.principal() })?;
         headers.insert(HOST, address.parse().map_err(http::Error::from)?);
-        let may_be_remote = owner == Some(SCHEDULER_NAME) || caller.name().is_none();
-        let attempt = |identity| verify(identity, &address, &headers, may_be_remote);
+        let may_be_remote = owner == Some(kind.name) || caller.name().is_none();
+        let attempt = |identity| verify(kind, identity, &address, &headers, may_be_remote);
         match upstream::connect(&self.anonymous, attempt).await {
             Ok(verified) => Ok(Connection { client: verified?, address, headers }),
-            Err(cause) => Err(RelayError::unreachable(ServerKind::Scheduler, &address, cause)),
+            Err(cause) => Err(RelayError::unreachable(kind.server, &address, cause)),
         }
     }
 
     /// Returns the framework's record of its leader, and the authenticated principal that stored it.
     async fn stored_leader<'a>(
         &self,
+        kind: &SchedulerKind,
         framework: &'a Registration,
     ) -> Result<Option<(Option<&'a str>, SchedulerLeader)>, RelayError> {
         // A framework that does not authenticate stores its state anonymously, whatever principal it claims.
         for owner in [framework.principal.as_deref(), None] {
             let get = call::Call::Get(Get { key: SchedulerLeader::KEY.to_owned() });
-            let call = Call { namespace: SCHEDULER_NAME.to_owned(), epoch: 0, call: Some(get) };
+            let call = Call { namespace: kind.name.to_owned(), epoch: 0, call: Some(get) };
             if let Some(entry) = self.cluster.state(owner, call).await?.entries.pop() {
                 return Ok(SchedulerLeader::parse(&entry.value).map(|leader| (owner, leader)));
             }
@@ -135,6 +175,7 @@ impl Relay {
 
 /// Connects and makes both checks. The outer error is a failure of the connection.
 async fn verify(
+    kind: &'static SchedulerKind,
     identity: Identity,
     address: &str,
     headers: &HeaderMap,
@@ -142,15 +183,13 @@ async fn verify(
 ) -> Result<Result<SendRequest<Body>, RelayError>, Cause> {
     let stream = dial(address).await?;
     if !(identity.is_encrypted() || may_be_remote || is_local_address(stream.peer_addr()?.ip())?) {
-        return Ok(Err(RelayError::UntrustedScheduler(address.to_owned())));
+        return Ok(Err(RelayError::UntrustedScheduler(kind, address.to_owned())));
     }
-    let mut client =
-        upstream::http1(&identity, ServerKind::Scheduler, SCHEDULER_CERTIFICATE_NAME, stream)
-            .await?;
+    let mut client = upstream::http1(&identity, kind.server, kind.certificate_name, stream).await?;
     let mut probe = Request::head("/ping").body(Body::empty())?;
     *probe.headers_mut() = headers.clone();
     if !client.send_request(probe).await?.headers().contains_key(SchedulerLeader::ACCEPTED_HEADER) {
-        return Ok(Err(RelayError::NotScheduler(address.to_owned())));
+        return Ok(Err(RelayError::NotScheduler(kind, address.to_owned())));
     }
     client.ready().await?;
     Ok(Ok(client))

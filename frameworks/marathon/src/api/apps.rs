@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use http::Method;
 use mezzo_marathon_core::{Change, Error};
 use mezzo_marathon_model::{App, Definitions, Invalid, PathId, requested_version};
+use mezzo_scheduler_shell::DispatchError;
 use serde_json::{Value, json};
 
 use super::selector::LabelSelector;
@@ -68,7 +69,7 @@ pub(super) fn create(state: &mut State, call: &mut Call) -> Reply {
     }
     let plan = changes::deploy(state, call, define(vec![app]))?;
     announce(state, call, &id);
-    let app = state.core.catalog().app(&id).ok_or(ApiError::Internal)?;
+    let app = state.core.catalog().app(&id).ok_or(DispatchError::Internal)?;
     let mut body = view::app(state, app, Embeds::SUMMARY.and(&call.parameters("embed")));
     // The deployment of an app without instances has already ended.
     body["deployments"] = json!([{ "id": plan.id.to_string() }]);
@@ -157,7 +158,7 @@ pub(super) fn define(apps: Vec<App>) -> Change {
 }
 
 fn location(state: &State, id: &PathId) -> String {
-    format!("{}/v2/apps{id}", state.node.url())
+    format!("{}/v2/apps{id}", state.node.replica.url())
 }
 
 /// Sends `api_post_event`, which makes load balancers read the app again.

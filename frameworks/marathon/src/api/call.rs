@@ -67,8 +67,10 @@ impl Call {
         headers: &HeaderMap,
         body: Body,
     ) -> Result<(), BodyError> {
-        let body = read_body(headers, body, BODY_BYTES_MAX, &node.limits, &node.budget).await?;
-        let budget = node.budget.clone();
+        let body =
+            read_body(headers, body, BODY_BYTES_MAX, &node.replica.limits, &node.replica.budget)
+                .await?;
+        let budget = node.replica.budget.clone();
         let parsing = body.parse(move |bytes| {
             let values = bytes.iter().filter(|byte| matches!(byte, b',' | b'[' | b'{')).count();
             budget

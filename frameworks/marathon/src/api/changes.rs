@@ -58,8 +58,8 @@ pub(super) fn plan(state: &State, call: &Call, change: Change) -> Result<Plan, A
 pub(super) fn check_run(state: &State, call: &Call, app: &App) -> Result<(), ApiError> {
     let node = &state.node;
     call.caller.check_run(app, &node.flags.mesos_user)?;
-    if node.principal.is_some() {
-        Caller::new(node.principal.clone(), node.acls.snapshot())
+    if node.replica.principal.is_some() {
+        Caller::new(node.replica.principal.clone(), node.replica.acls.snapshot())
             .check_run(app, &node.flags.mesos_user)?;
     }
     Ok(())

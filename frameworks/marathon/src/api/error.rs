@@ -7,6 +7,7 @@ use mezzo_authorization::AccessDenied;
 use mezzo_http_server::BodyError;
 use mezzo_marathon_core::Error;
 use mezzo_marathon_model::{Invalid, PathId, TimestampError};
+use mezzo_scheduler_shell::DispatchError;
 use serde_json::json;
 
 use super::response;
@@ -41,10 +42,6 @@ pub(crate) enum ApiError {
     UnknownDeployment(String),
     #[error("the app scheduler has no such endpoint; /v2/apps lists the apps")]
     UnknownEndpoint,
-    #[error(
-        "the app scheduler does not know this caller; log in as a principal of its --http-credentials"
-    )]
-    UnknownCaller,
     #[error("Pod '{0}' does not exist")]
     UnknownPod(PathId),
     #[error("the path names '{path}', but the definition has the id '{body}'")]
@@ -53,18 +50,8 @@ pub(crate) enum ApiError {
     Method { allowed: String },
     #[error("this principal has too many open event streams; close a stream first")]
     TooManyStreams,
-    #[error("no copy of the app scheduler leads; try again, or check that a master leads")]
-    NoLeader,
-    #[error("the app scheduler cannot reach a leading master; apps keep running, try again later")]
-    NoMaster,
-    #[error(
-        "the scheduler or its master lost the leadership; check whether the request took effect"
-    )]
-    Interrupted,
-    #[error("could not forward the request to the leading app scheduler: {0}")]
-    Forward(std::io::Error),
-    #[error("could not build the response; see the scheduler's log")]
-    Internal,
+    #[error(transparent)]
+    Dispatch(#[from] DispatchError),
 }
 
 impl From<Invalid> for ApiError {
@@ -78,7 +65,7 @@ impl ApiError {
         match self {
             Self::Core(error) => core_status(error),
             Self::Body(error) => error.status(),
-            Self::Denied(_) | Self::UnknownCaller => StatusCode::FORBIDDEN,
+            Self::Denied(_) => StatusCode::FORBIDDEN,
             Self::Json(_)
             | Self::Version(_)
             | Self::ScaleAndWipe
@@ -92,9 +79,7 @@ impl ApiError {
             | Self::UnknownPod(_) => StatusCode::NOT_FOUND,
             Self::Method { .. } => StatusCode::METHOD_NOT_ALLOWED,
             Self::TooManyStreams => StatusCode::TOO_MANY_REQUESTS,
-            Self::NoLeader | Self::NoMaster | Self::Interrupted => StatusCode::SERVICE_UNAVAILABLE,
-            Self::Forward(_) => StatusCode::BAD_GATEWAY,
-            Self::Internal => StatusCode::INTERNAL_SERVER_ERROR,
+            Self::Dispatch(error) => error.status(),
         }
     }
 }

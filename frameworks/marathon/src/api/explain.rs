@@ -1,6 +1,7 @@
 //! `/mezzo/v1/explain`. The core explains the offers that it declined; only the master knows why it makes no offer.
 
 use mezzo_marathon_model::api::Explanation;
+use mezzo_scheduler_shell::DispatchError;
 use mezzo_sdk::v1::master::ExplainResponse;
 use mezzo_sdk::v1::master::agents_verdict::Obstacle;
 use mezzo_sdk::v1::master::explain_request::Subject;
@@ -16,7 +17,7 @@ pub(super) async fn explain(leader: &Handle, call: Call) -> Reply {
         let (core, now, app) = (&state.core, state.now(), call.visible_app(state)?);
         let explanation = core
             .explain(now, &app.id, |other| call.caller.may_view(other))
-            .ok_or(ApiError::Internal)?;
+            .ok_or(DispatchError::Internal)?;
         let wants_offers =
             core.queue(now).any(|entry| entry.app.id == app.id && entry.delay.is_zero());
         let total = app.instance_resources();

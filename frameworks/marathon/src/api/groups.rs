@@ -71,7 +71,7 @@ pub(super) fn create(state: &mut State, call: &mut Call) -> Reply {
     }
     let plan = changes::deploy(state, call, Change::Define(definitions))?;
     Ok(response::created(
-        format!("{}/v2/groups{id}", state.node.url()),
+        format!("{}/v2/groups{id}", state.node.replica.url()),
         response::deployment(&plan),
     ))
 }

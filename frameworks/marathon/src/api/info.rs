@@ -16,39 +16,39 @@ pub(super) fn info(state: &State, call: &Call) -> Reply {
         "checkpoint": true,
         "default_network_name": flags.default_network_name,
         "executor": "//cmd",
-        "failover_timeout": flags.failover_timeout.as_secs(),
+        "failover_timeout": flags.shell.failover_timeout.as_secs(),
         "features": ["external_volumes", "gpu_resources", "secrets", "task_killing"],
         "framework_name": flags.framework_name,
         "ha": true,
-        "hostname": flags.host(),
+        "hostname": flags.shell.host(),
         "local_port_max": flags.local_port_max,
         "local_port_min": flags.local_port_min,
         "maintenance_mode": true,
         // `--master` may contain the password of ZooKeeper.
         "master": state.master,
-        "mesos_leader_ui_url": state.master.as_ref().map(|master| format!("{}://{master}/", node.scheme())),
+        "mesos_leader_ui_url": state.master.as_ref().map(|master| format!("{}://{master}/", node.replica.scheme())),
         "mesos_role": flags.mesos_role,
         "mesos_user": flags.mesos_user,
         "new_group_enforce_role": flags.new_group_enforce_role,
         "task_launch_timeout": flags.task_launch_timeout.as_millis() as u64,
-        "webui_url": node.url(),
+        "webui_url": node.replica.url(),
     });
     Ok(response::json(&json!({
         "name": "marathon",
         "version": API_VERSION,
         "buildref": concat!("mezzo-", env!("CARGO_PKG_VERSION")),
         "elected": true,
-        "leader": node.address(),
+        "leader": node.replica.address(),
         "frameworkId": state.core.framework_id().map(ToString::to_string),
         "marathon_config": if call.caller.may(Action::ViewFlags, None) { config } else { json!({}) },
         "zookeeper_config": { "zk_max_versions": Config::default().versions_max },
-        "http_config": { format!("{}_port", node.scheme()): flags.port },
+        "http_config": { format!("{}_port", node.replica.scheme()): node.replica.port },
     })))
 }
 
 /// Needs no permission, because every response names the leader in a header.
 pub(super) fn leader(state: &State, _: &Call) -> Reply {
-    Ok(response::json(&json!({ "leader": state.node.address() })))
+    Ok(response::json(&json!({ "leader": state.node.replica.address() })))
 }
 
 pub(super) fn abdicate(state: &mut State, call: &mut Call) -> Reply {

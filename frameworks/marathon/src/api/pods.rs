@@ -7,6 +7,7 @@ use axum::response::IntoResponse;
 use http::StatusCode;
 use mezzo_marathon_core::{Change, Command, Error, InstanceId};
 use mezzo_marathon_model::{App, Invalid, PathId};
+use mezzo_scheduler_shell::DispatchError;
 use serde_json::{Value, json};
 
 use super::{ApiError, Call, Permissions, Reply, apps, changes, response};
@@ -47,7 +48,7 @@ pub(super) fn create(state: &mut State, call: &mut Call) -> Reply {
     if state.core.catalog().app(&pod.id).is_some() {
         return Err(ApiError::AppExists(pod.id));
     }
-    let location = format!("{}/v2/pods{}", state.node.url(), pod.id);
+    let location = format!("{}/v2/pods{}", state.node.replica.url(), pod.id);
     Ok(response::created(location, deploy(state, call, pod, "pod_created_event")?))
 }
 
@@ -102,7 +103,7 @@ fn deploy(state: &mut State, call: &Call, pod: App, event: &'static str) -> Repl
     let id = pod.id.clone();
     let plan = changes::deploy(state, call, apps::define(vec![pod]))?;
     announce(state, call, &id, event);
-    let stored = state.core.catalog().app(&id).ok_or(ApiError::Internal)?;
+    let stored = state.core.catalog().app(&id).ok_or(DispatchError::Internal)?;
     Ok(response::with_deployment(&plan, &definition(call, stored)))
 }
 

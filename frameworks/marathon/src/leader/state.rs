@@ -1,10 +1,10 @@
 //! The state that the leader's loop shares with request handlers.
 
 use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
 
 use mezzo_marathon_core::{Config, Input, RestoreError, Scheduler};
 use mezzo_marathon_model::Settings;
+use mezzo_scheduler_shell::{Clock, join_host_port};
 use mezzo_sdk::state::Entry;
 use mezzo_sdk::{Event, v1};
 use mezzo_types::Now;
@@ -12,7 +12,6 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use super::subscribers::Subscribers;
-use crate::endpoints::join_host_port;
 use crate::server::Node;
 use crate::view::Notification;
 
@@ -27,10 +26,7 @@ pub(crate) struct State {
     pub(crate) events: Vec<Notification>,
     /// True if the leadership ends after the current round.
     pub(crate) abdicates: bool,
-    /// False during a round, and therefore after a round that failed or was cancelled.
-    pub(super) is_stored: bool,
-    /// Origin of the core's monotonic time.
-    start: Instant,
+    clock: Clock,
 }
 
 impl State {
@@ -39,7 +35,7 @@ impl State {
         let config = Config {
             default_role: flags.mesos_role.clone(),
             new_group_enforce_role: flags.new_group_enforce_role == "top",
-            principal: node.principal.as_ref().map(ToString::to_string),
+            principal: node.replica.principal.as_ref().map(ToString::to_string),
             preempt: flags.preempt,
             service_ports: flags.local_port_min..=flags.local_port_max,
             deployments_max: flags.max_running_deployments,
@@ -51,27 +47,26 @@ impl State {
             default_network_name: flags.default_network_name.clone(),
             new_group_enforce_role: config.new_group_enforce_role,
         };
-        let (start, seed) = (Instant::now(), uuid::Uuid::new_v4().as_u64_pair().into());
+        let (clock, seed) = (Clock::start(), uuid::Uuid::new_v4().as_u64_pair().into());
         let records = entries.into_iter().map(|entry| (entry.key, entry.value.into()));
         Ok(Self {
-            core: Scheduler::restore(config, now(start), seed, records)?,
+            core: Scheduler::restore(config, clock.now(), seed, records)?,
             node,
             settings,
             master: None,
             subscribers: Subscribers::new(),
             events: Vec::new(),
             abdicates: false,
-            is_stored: true,
-            start,
+            clock,
         })
     }
 
     pub(crate) fn now(&self) -> Now {
-        now(self.start)
+        self.clock.now()
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        Some(self.start + Duration::from_nanos(self.core.poll_timeout()?))
+        Some(self.clock.instant(self.core.poll_timeout()?))
     }
 
     /// Passes an event of the master to the core.
@@ -118,13 +113,6 @@ impl State {
             self.subscribers.send_event(event, time);
         }
         self.subscribers.send_change();
-    }
-}
-
-fn now(start: Instant) -> Now {
-    Now {
-        mono_ns: start.elapsed().as_nanos().try_into().unwrap_or(u64::MAX),
-        unix_ns: UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos().try_into().unwrap_or(i64::MAX),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Requests and watches of the app scheduler.
+//! Requests and watches of the schedulers.
 
 use std::io;
 use std::time::Duration;
@@ -18,6 +18,7 @@ use tokio_util::io::StreamReader;
 
 use super::{Client, Reply};
 use crate::RelayError;
+use crate::scheduler::Api;
 
 /// Maximum size of a response or an event; enough for the status of several thousand apps.
 const BYTES_MAX: usize = 16 << 20;
@@ -61,7 +62,7 @@ pub(super) async fn watch(
     Watch { path }: Watch,
 ) -> Result<impl Stream<Item = Reply>, RelayError> {
     // Subscribe before the first request, so that no change is missed.
-    let changes = subscribe(client.clone()).await?;
+    let changes = subscribe(client.clone(), Api::of(&path)?).await?;
     let merged = changes.ready_chunks(CHANGES_MAX).then(|changes| async {
         sleep(WATCH_PAUSE).await;
         Result::<(), _>::from_iter(changes)
@@ -75,8 +76,9 @@ pub(super) async fn watch(
 /// Returns one item per change in the scheduler. The stream always ends with an error, so that the page subscribes again.
 async fn subscribe(
     client: Client,
+    api: Api,
 ) -> Result<impl Stream<Item = Result<(), RelayError>>, RelayError> {
-    let request = Request::get("/mezzo/v1/changes").body(Body::empty())?;
+    let request = Request::get(api.changes).body(Body::empty())?;
     let response = client.relay.scheduler(&client.caller, request).await?;
     let status = response.status();
     if !status.is_success() {

@@ -8,16 +8,36 @@ use axum::extract::Request;
 use axum::response::Response;
 use http::header::{ACCEPT, CONNECTION, CONTENT_LENGTH, HOST, TRANSFER_ENCODING};
 use hyper_util::rt::TokioIo;
-use mezzo_access::{Identity, SchedulerLeader, Sender, ServerKind, dial};
+use mezzo_access::{SchedulerLeader, Sender, dial};
 use tokio::time::timeout;
+
+use crate::Replica;
 
 /// Timeout for the TCP and TLS handshakes together.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Timeout for the head of a response to a standby's own request.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Gets `path` from the leader with all permissions. Fails unless the leader is ready.
+pub async fn get_from_leader(
+    leader: &SchedulerLeader,
+    replica: &Replica,
+    path: &str,
+) -> io::Result<Body> {
+    let request = Request::get(path).body(Body::empty()).map_err(io::Error::other)?;
+    let response =
+        timeout(RESPONSE_TIMEOUT, forward(leader, replica, Sender::Standby, request)).await??;
+    if !response.status().is_success() {
+        return Err(io::Error::other(format!("the leader responded with {}", response.status())));
+    }
+    Ok(response.into_body())
+}
+
 /// Sends a request to the leader on a new connection. Both bodies are streamed.
 pub(crate) async fn forward(
     leader: &SchedulerLeader,
-    identity: &Identity,
+    replica: &Replica,
     sender: Sender,
     request: Request,
 ) -> io::Result<Response> {
@@ -34,7 +54,10 @@ pub(crate) async fn forward(
     outgoing.headers_mut().extend(leader.vouch_for(sender).map_err(io::Error::other)?);
 
     let connecting = async {
-        identity.secure(ServerKind::Scheduler, &leader.address, dial(&leader.address).await?).await
+        replica
+            .identity
+            .secure(replica.kind.server, &leader.address, dial(&leader.address).await?)
+            .await
     };
     let stream = TokioIo::new(timeout(CONNECT_TIMEOUT, connecting).await??);
     let (mut client, connection) =

@@ -12,17 +12,14 @@ use futures::StreamExt;
 use http::header::{ACCEPT, CONTENT_TYPE};
 use mezzo_access::{
     Authenticator, Caller, ConnectionPrincipal, Principal, Realm, SchedulerLeader, Sender,
-    ServerKind, SocketAddresses, Verifiers, refuse_restricted,
+    SocketAddresses, Verifiers, refuse_restricted,
 };
 use mezzo_authorization::Action;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use crate::api::{self, ApiError, Reply, response};
 use crate::election::Role;
-use crate::leader::Handle;
-use crate::peer;
-use crate::server::Node;
+use crate::{Api, DispatchError, Handle, Replica, peer};
 
 /// Maximum time for which a request waits for a leader. It covers a failover with the default `--lease-timeout`.
 const ELECTION_WAIT: Duration = Duration::from_secs(8);
@@ -33,54 +30,66 @@ const HANDOVER_WAIT: Duration = Duration::from_secs(1);
 /// Maximum time for which a scrape waits for the leader's state. After that, it reports the previous gauges.
 const SCRAPE_WAIT: Duration = Duration::from_secs(1);
 
+const JSON: &str = "application/json";
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 /// Name under which the HTTP server accounts for the connections of standbys. It grants no permission.
 const STANDBY: &str = "(standby)";
 
-#[derive(Clone)]
-struct Dispatcher {
-    node: Arc<Node>,
-    role: watch::Receiver<Role>,
+type Reply = Result<Response, DispatchError>;
+
+struct Dispatcher<A: Api> {
+    replica: Arc<Replica>,
+    api: Arc<A>,
+    role: watch::Receiver<Role<A::State>>,
     verifiers: Verifiers,
 }
 
-pub(crate) fn router(node: Arc<Node>, verifiers: Verifiers, role: watch::Receiver<Role>) -> Router {
-    let realm = if node.flags.authenticates() { Realm::Closed("marathon") } else { Realm::Open };
+pub(crate) fn router<A: Api>(
+    replica: Arc<Replica>,
+    api: Arc<A>,
+    verifiers: Verifiers,
+    role: watch::Receiver<Role<A::State>>,
+) -> Router {
+    let kind = replica.kind;
+    let realm = if replica.flags.authenticates() { Realm::Closed(kind.name) } else { Realm::Open };
     let realm_of = move |path: &str| if path == "/ping" { Realm::Open } else { realm };
-    let has_acls = node.flags.acls.is_some();
-    let for_clients = Dispatcher { node, role, verifiers: verifiers.clone() };
+    let has_acls = replica.flags.acls.is_some();
+    let for_clients = Arc::new(Dispatcher { replica, api, role, verifiers: verifiers.clone() });
     let for_standbys = for_clients.clone();
     let router = Router::new().fallback(move |request| for_clients.clone().answer_client(request));
     let router = Authenticator::new(verifiers, None, realm_of).wrap(router);
     let router = router
         .layer(from_fn(move |request, next| for_standbys.clone().answer_standby(request, next)));
-    if has_acls { router } else { refuse_restricted(router, ServerKind::Scheduler) }
+    if has_acls { router } else { refuse_restricted(router, kind.server) }
 }
 
-impl Dispatcher {
-    async fn answer_client(mut self, request: Request) -> Reply {
+impl<A: Api> Dispatcher<A> {
+    async fn answer_client(self: Arc<Self>, request: Request) -> Reply {
         let principal = request.extensions().get::<Principal>();
-        let metrics = &self.node.metrics;
         match request.uri().path() {
             "/ping" => return Ok(ping(&request)),
             "/metrics" => {
                 self.prepare_scrape(principal).await?;
-                return Ok(response::json(&metrics.to_json()));
+                return Ok(([(CONTENT_TYPE, JSON)], self.api.metrics_json()).into_response());
             }
             "/metrics/prometheus" => {
                 self.prepare_scrape(principal).await?;
-                return Ok(([(CONTENT_TYPE, OPEN_METRICS)], metrics.registry.render_prometheus())
+                return Ok((
+                    [(CONTENT_TYPE, OPEN_METRICS)],
+                    self.api.metrics().render_prometheus(),
+                )
                     .into_response());
             }
             _ => {}
         }
         let ip = request.extensions().get::<SocketAddresses>().map(|addresses| addresses.peer.ip());
         let sender = Sender::Client { principal: principal.map(Principal::to_string), ip };
-        let _ = timeout(ELECTION_WAIT, self.role.wait_for(Role::is_known)).await;
-        let role = self.role.borrow_and_update().clone();
+        let mut roles = self.role.clone();
+        let _ = timeout(ELECTION_WAIT, roles.wait_for(Role::is_known)).await;
+        let role = roles.borrow_and_update().clone();
         let peer = match role {
-            Role::Unknown => return Err(ApiError::NoLeader),
+            Role::Unknown => return Err(DispatchError::NoLeader),
             Role::Leader(leader) => {
                 return Ok(self.answer_as_leader(&leader, sender, request).await);
             }
@@ -88,48 +97,48 @@ impl Dispatcher {
         };
         // A frozen leader closes no connection, so end the request or its stream when that leader is replaced.
         let mut replaced = Box::pin(async move {
-            let _ = self.role.changed().await;
+            let _ = roles.changed().await;
             sleep(HANDOVER_WAIT).await;
         });
         let response = tokio::select! {
             biased;
-            response = peer::forward(&peer, &self.node.identity, sender, request) => response.map_err(ApiError::Forward)?,
-            () = &mut replaced => return Err(ApiError::Interrupted),
+            response = peer::forward(&peer, &self.replica, sender, request) => response.map_err(DispatchError::Forward)?,
+            () = &mut replaced => return Err(DispatchError::Interrupted),
         };
-        if response.headers().get(CONTENT_TYPE).is_none_or(|kind| kind != response::EVENT_STREAM) {
+        if response.headers().get(CONTENT_TYPE).is_none_or(|kind| kind != "text/event-stream") {
             return Ok(response);
         }
         Ok(response.map(|body| Body::from_stream(body.into_data_stream().take_until(replaced))))
     }
 
     /// Answers a forwarded request, which a standby or a master has authenticated. Passes other requests to `next`.
-    async fn answer_standby(self, request: Request, next: Next) -> Reply {
+    async fn answer_standby(self: Arc<Self>, request: Request, next: Next) -> Reply {
         if !request.headers().contains_key(SchedulerLeader::HEADER) {
             return Ok(next.run(request).await);
         }
         let Role::Leader(leader) = self.role.borrow().clone() else {
-            return Err(ApiError::NoLeader);
+            return Err(DispatchError::NoLeader);
         };
-        let sender = leader.peer.verify(request.headers()).ok_or(ApiError::NoLeader)?;
+        let sender = leader.peer.verify(request.headers()).ok_or(DispatchError::NoLeader)?;
         let response = self.answer_as_leader(&leader, sender, request).await;
         Ok(([(SchedulerLeader::ACCEPTED_HEADER, "true")], response).into_response())
     }
 
     /// Returns whether this scheduler accepts a caller that the masters have accepted.
     fn accepts(&self, principal: Option<&str>) -> bool {
-        principal.map_or(!self.node.flags.authenticates(), |name| {
+        principal.map_or(!self.replica.flags.authenticates(), |name| {
             self.verifiers.accepts(&Principal::new(name))
         })
     }
 
     async fn answer_as_leader(
         &self,
-        leader: &Handle,
+        leader: &Handle<A::State>,
         sender: Sender,
         request: Request,
     ) -> Response {
         let caller_named = |name: Option<String>| {
-            Caller::with_current(name.as_deref().map(Principal::new), self.node.acls.clone())
+            Caller::with_current(name.as_deref().map(Principal::new), self.replica.acls.clone())
         };
         let (caller, ip) = match sender {
             Sender::Standby => (Caller::new(Some(Principal::new(STANDBY)), Arc::default()), None),
@@ -137,37 +146,34 @@ impl Dispatcher {
             Sender::Relayed { principal } if self.accepts(principal.as_deref()) => {
                 (caller_named(principal), None)
             }
-            Sender::Relayed { .. } => return ApiError::UnknownCaller.into_response(),
+            Sender::Relayed { .. } => return DispatchError::UnknownCaller.into_response(),
         };
         if let Some(principal) = caller.name() {
             ConnectionPrincipal::record(request.extensions(), principal);
         }
-        let reply = api::answer(&self.node, leader, caller, ip, request).await;
-        ([("x-marathon-leader", self.node.url())], reply).into_response()
+        self.api.answer(leader, caller, ip, request).await
     }
 
     /// Authorizes a request for this copy's metrics, and updates the gauges.
-    async fn prepare_scrape(&self, principal: Option<&Principal>) -> Result<(), ApiError> {
-        Caller::with_current(principal.cloned(), self.node.acls.clone())
+    async fn prepare_scrape(&self, principal: Option<&Principal>) -> Result<(), DispatchError> {
+        Caller::with_current(principal.cloned(), self.replica.acls.clone())
             .check(Action::GetEndpoints, Some("/metrics"))?;
         let role = self.role.borrow().clone();
         match role {
             Role::Leader(leader) => {
-                let _ = timeout(
-                    SCRAPE_WAIT,
-                    leader.read(|state| state.node.metrics.observe(Some(&state.core))),
-                )
-                .await;
+                let api = Arc::clone(&self.api);
+                let _ =
+                    timeout(SCRAPE_WAIT, leader.read(move |state| api.observe(Some(state)))).await;
             }
-            Role::Unknown | Role::Standby(_) => self.node.metrics.observe(None),
+            Role::Unknown | Role::Standby(_) => self.api.observe(None),
         }
         Ok(())
     }
 }
 
 fn ping(request: &Request) -> Response {
-    match request.headers().get(ACCEPT).is_some_and(|kind| kind == "application/json") {
-        true => response::json(&"pong"),
+    match request.headers().get(ACCEPT).is_some_and(|kind| kind == JSON) {
+        true => ([(CONTENT_TYPE, JSON)], r#""pong""#).into_response(),
         false => "pong".into_response(),
     }
 }

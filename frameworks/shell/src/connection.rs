@@ -5,15 +5,11 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use mezzo_sdk::state::Lease;
-use mezzo_sdk::v1::framework_info::capability::Type as Capability;
 use mezzo_sdk::v1::scheduler::Call;
-use mezzo_sdk::{
-    Acknowledgement, CallError, Calls, ConnectError, Events, Framework, Scheduler, v1,
-};
-use mezzo_types::FrameworkId;
+use mezzo_sdk::{Acknowledgement, CallError, Calls, ConnectError, Events, Scheduler, v1};
 use tokio::task::JoinSet;
 
-use crate::server::Node;
+use crate::Replica;
 
 /// Time for which a new leader tries to subscribe before it lets another copy try.
 const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -34,11 +30,12 @@ enum Outgoing {
     Roles { roles: Vec<String>, suppressed: Vec<String> },
 }
 
-pub(super) struct Connection {
-    pub(super) events: Events,
+/// Collects the calls of a round.
+pub struct Connection {
+    pub(crate) events: Events,
     calls: Calls,
     info: v1::FrameworkInfo,
-    /// Roles of apps that the masters' ACLs deny the scheduler.
+    /// Roles that the masters' ACLs deny the scheduler.
     denied_roles: BTreeSet<String>,
     /// Calls of the current round.
     outbox: Vec<Outgoing>,
@@ -46,30 +43,30 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    pub(super) async fn open(
-        node: &Node,
+    pub(crate) async fn open(
+        replica: &Replica,
         lease: &Lease,
-        id: Option<&FrameworkId>,
+        mut info: v1::FrameworkInfo,
     ) -> Result<Self, ConnectError> {
-        let info = framework_info(node);
-        let subscribe = |id: Option<&FrameworkId>| {
-            Scheduler::new(
-                &node.flags.master,
-                v1::FrameworkInfo { id: id.map(Into::into), ..info.clone() },
-            )
-            .identity(node.identity.clone())
-            .lease(lease)
-            .acknowledgement(Acknowledgement::Manual)
-            .suppressed_roles(&info.roles)
-            .backoff(PAUSE_MIN, PAUSE_MAX)
-            .start_timeout(SUBSCRIBE_TIMEOUT)
-            .start()
+        let id = info.id.take();
+        (info.hostname, info.webui_url) = (Some(replica.flags.host()), Some(replica.url()));
+        info.principal = replica.principal.as_ref().map(ToString::to_string);
+        info.failover_timeout = Some(replica.flags.failover_timeout.as_secs_f64());
+        let subscribe = |id| {
+            Scheduler::new(&replica.flags.master, v1::FrameworkInfo { id, ..info.clone() })
+                .identity(replica.identity.clone())
+                .lease(lease)
+                .acknowledgement(Acknowledgement::Manual)
+                .suppressed_roles(&info.roles)
+                .backoff(PAUSE_MIN, PAUSE_MAX)
+                .start_timeout(SUBSCRIBE_TIMEOUT)
+                .start()
         };
         let (calls, events) = match subscribe(id).await {
             Err(ConnectError::Refused { message, .. }) if message.contains(REMOVED) => {
                 tracing::warn!(
                     reason = message,
-                    "subscribing as a new framework to start all apps again"
+                    "subscribing as a new framework to start all tasks again"
                 );
                 subscribe(None).await?
             }
@@ -85,16 +82,16 @@ impl Connection {
         })
     }
 
-    pub(super) fn framework_id(&self) -> &v1::FrameworkId {
+    pub(crate) fn framework_id(&self) -> &v1::FrameworkId {
         self.calls.framework_id()
     }
 
-    pub(super) fn push_call(&mut self, call: Call) {
+    pub fn push_call(&mut self, call: Call) {
         self.outbox.push(Outgoing::Call(call));
     }
 
-    /// Sends `kill` when `requests` have ended, or after [`KILL_DELAY_MAX`].
-    pub(super) fn kill_after(&mut self, requests: BoxFuture<'static, ()>, kill: Call) {
+    /// Sends `kill` when `requests` have ended, or after 20 seconds.
+    pub fn kill_after(&mut self, requests: BoxFuture<'static, ()>, kill: Call) {
         while self.delayed_kills.try_join_next().is_some() {}
         let calls = self.calls.clone();
         self.delayed_kills.spawn(async move {
@@ -104,16 +101,16 @@ impl Connection {
     }
 
     /// Sets the filters that accompany the next roles.
-    pub(super) fn set_offer_filters(&mut self, filters: BTreeMap<String, v1::OfferFilters>) {
+    pub fn set_offer_filters(&mut self, filters: BTreeMap<String, v1::OfferFilters>) {
         self.info.offer_filters = filters;
     }
 
-    pub(super) fn push_roles(&mut self, roles: Vec<String>, suppressed: Vec<String>) {
+    pub fn push_roles(&mut self, roles: Vec<String>, suppressed: Vec<String>) {
         self.outbox.push(Outgoing::Roles { roles, suppressed });
     }
 
     /// Sends the calls of a round in order. The core repeats the calls that get lost.
-    pub(super) async fn flush(&mut self) {
+    pub(crate) async fn flush(&mut self) {
         for outgoing in std::mem::take(&mut self.outbox) {
             match outgoing {
                 Outgoing::Call(call) => self.send(call).await,
@@ -135,7 +132,7 @@ impl Connection {
         self.calls.queue(call).await;
     }
 
-    /// Subscribes to as many of `roles` as the master allows, so that a denied role does not stop other apps.
+    /// Subscribes to as many of `roles` as the master allows, so that a denied role does not stop other roles.
     async fn set_roles(&mut self, roles: Vec<String>, suppressed: &[String]) {
         self.denied_roles.clear();
         let Err(CallError::Refused { .. }) = self.update(roles.clone(), suppressed).await else {
@@ -145,7 +142,7 @@ impl Connection {
         for role in roles {
             allowed.push(role);
             if let Err(error) = self.update(allowed.clone(), suppressed).await {
-                tracing::error!(role = allowed.last(), %error, "the apps of a role cannot start");
+                tracing::error!(role = allowed.last(), %error, "the tasks of a role cannot start");
                 self.denied_roles.extend(allowed.pop());
             }
         }
@@ -156,20 +153,5 @@ impl Connection {
         self.calls
             .update_framework(v1::FrameworkInfo { roles, ..self.info.clone() }, suppressed, None)
             .await
-    }
-}
-
-fn framework_info(node: &Node) -> v1::FrameworkInfo {
-    let flags = &node.flags;
-    let framework = Framework::new(&flags.framework_name, &flags.mesos_user)
-        .roles([&flags.mesos_role])
-        .hostname(flags.host())
-        .failover_timeout(flags.failover_timeout)
-        .capability(Capability::GpuResources)
-        .capability(Capability::RegionAware);
-    v1::FrameworkInfo {
-        webui_url: Some(node.url()),
-        principal: node.principal.as_ref().map(ToString::to_string),
-        ..framework.into()
     }
 }

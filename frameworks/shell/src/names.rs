@@ -1,17 +1,16 @@
-//! Publishes the ready instances of each app in the agents' DNS.
+//! Publishes a framework's names in the agents' DNS.
 
 use std::collections::BTreeMap;
 
-use mezzo_marathon_core::Scheduler;
-use mezzo_marathon_model::PathId;
 use mezzo_sdk::state::{Lease, StateError};
 use mezzo_sdk::v1::{self, state::Name};
 use mezzo_telemetry::chain;
 use mezzo_types::dns_label;
 
-use crate::server::Node;
+use crate::Replica;
 
-pub(super) struct Names {
+/// Collects the changed DNS names of a round.
+pub struct Names {
     framework_id: v1::FrameworkId,
     /// The names that the masters have, by DNS label.
     published: BTreeMap<String, Name>,
@@ -20,9 +19,9 @@ pub(super) struct Names {
 }
 
 impl Names {
-    /// Marks all published names for removal. The first round then updates the names of the apps that still exist.
-    pub(super) async fn load(
-        node: &Node,
+    /// Marks all published names for removal. The first round then updates the names that still exist.
+    pub(crate) async fn load(
+        replica: &Replica,
         lease: &Lease,
         framework_id: &v1::FrameworkId,
     ) -> Result<Self, StateError> {
@@ -30,25 +29,21 @@ impl Names {
         let published =
             BTreeMap::from_iter(names.into_iter().map(|name| (name.name.clone(), name)));
         let mut pending = BTreeMap::from_iter(published.keys().map(|label| (label.clone(), None)));
-        // The empty name is `marathon.mesos`.
-        let ip = node.flags.host().parse().unwrap_or(node.flags.ip);
+        // The empty name is `FRAMEWORK.mesos`.
+        let ip = replica.flags.host().parse().unwrap_or(replica.flags.ip);
         let own = Name { addresses: vec![ip.to_string()], ..Name::default() };
         pending.insert(String::new(), (!ip.is_unspecified()).then_some(own));
         Ok(Self { framework_id: framework_id.clone(), published, pending })
     }
 
-    pub(super) fn update(&mut self, core: &Scheduler, id: &PathId) {
-        let label = dns_label(&id.discovery_name());
-        // Keep an empty name while a removed app has tasks, because DNS would otherwise list those tasks again.
-        let exists = core.catalog().app(id).is_some() || core.instances(id).next().is_some();
-        let ready = core.instances(id).filter(|instance| instance.is_ready());
-        let task_ids = ready.map(|instance| instance.task_id().to_string()).collect();
-        let name = Name { name: label.clone(), task_ids, ..Name::default() };
-        self.pending.insert(label, exists.then_some(name));
+    /// Publishes the records under `name`, or removes the name.
+    pub fn set(&mut self, name: &str, records: Option<Name>) {
+        let label = dns_label(name);
+        self.pending.insert(label.clone(), records.map(|records| Name { name: label, ..records }));
     }
 
     /// Sends the changes. After an error, a name is sent again with its next change.
-    pub(super) async fn flush(&mut self, lease: &Lease) {
+    pub(crate) async fn flush(&mut self, lease: &Lease) {
         let mut changes = std::mem::take(&mut self.pending);
         changes.retain(|label, name| self.published.get(label) != name.as_ref());
         if changes.is_empty() {
@@ -61,7 +56,7 @@ impl Names {
             .map(|(label, _)| label.clone())
             .collect();
         if let Err(error) = lease.publish(&self.framework_id, names, removed).await {
-            return tracing::warn!(error = %chain(&error), "could not publish the DNS names of apps");
+            return tracing::warn!(error = %chain(&error), "could not publish DNS names");
         }
         for (label, name) in changes {
             match name {

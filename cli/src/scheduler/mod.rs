@@ -1,0 +1,6 @@
+//! The HTTP client for the app scheduler and the service scheduler.
+
+mod client;
+mod location;
+
+pub(crate) use client::{Client, RequestError};

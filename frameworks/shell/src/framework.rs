@@ -1,0 +1,76 @@
+//! The parts in which schedulers differ.
+
+use std::convert::Infallible;
+use std::io;
+use std::net::IpAddr;
+
+use axum::extract::Request;
+use axum::response::Response;
+use mezzo_access::{Caller, SchedulerLeader};
+use mezzo_sdk::state::{Entry, StateError};
+use mezzo_sdk::{Event, v1};
+use mezzo_telemetry::Metrics;
+use tokio::time::Instant;
+
+use crate::{Handle, ShellError, Term};
+
+/// Connects a core to the masters. The value outlives terms of leadership.
+pub trait Framework: Send {
+    /// The state of one term, which request handlers share.
+    type State: Send + Sync + 'static;
+
+    /// Builds the state from the stored entries. Also returns the framework's description, with its stored id.
+    fn restore(
+        &mut self,
+        entries: Vec<Entry>,
+    ) -> Result<(Self::State, v1::FrameworkInfo), ShellError>;
+
+    /// Passes an event of the master to the core.
+    fn handle(state: &mut Self::State, event: Event);
+
+    /// Fires the core's timers, and carries out its effects.
+    fn finish_round(
+        &mut self,
+        state: &mut Self::State,
+        term: &mut Term,
+    ) -> impl Future<Output = Result<(), StateError>> + Send;
+
+    /// Returns the time of the core's next timer.
+    fn deadline(state: &Self::State) -> Option<Instant>;
+
+    /// Returns whether the term should end.
+    fn abdicates(_state: &Self::State) -> bool {
+        false
+    }
+
+    /// Does a standby's work until the connection to `leader` fails. Calls `synced` once requests may be forwarded.
+    fn follow(
+        &mut self,
+        leader: &SchedulerLeader,
+        synced: &(dyn Fn() + Sync),
+    ) -> impl Future<Output = io::Result<Infallible>> + Send;
+}
+
+/// Answers authenticated requests.
+pub trait Api: Send + Sync + 'static {
+    type State: Send + Sync + 'static;
+
+    /// Answers a request on the leader. `ip` is the client's address, unless a master has relayed the request.
+    fn answer(
+        &self,
+        leader: &Handle<Self::State>,
+        caller: Caller,
+        ip: Option<IpAddr>,
+        request: Request,
+    ) -> impl Future<Output = Response> + Send;
+
+    fn metrics(&self) -> &Metrics;
+
+    /// Returns the body of `/metrics`.
+    fn metrics_json(&self) -> String {
+        self.metrics().render_snapshot()
+    }
+
+    /// Updates the gauges before a scrape. Only the leader has a state.
+    fn observe(&self, state: Option<&Self::State>);
+}

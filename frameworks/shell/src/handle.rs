@@ -1,0 +1,74 @@
+//! Access to the leader's state for request handlers.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use mezzo_access::SchedulerLeader;
+use mezzo_http_server::HeavyWork;
+use mezzo_sdk::Master;
+use tokio::sync::{RwLock, mpsc, oneshot};
+use tokio::time::timeout;
+
+use crate::DispatchError;
+
+/// Maximum time for a request. Requests wait while a write waits for a leading master.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Shares the threads that build responses among the callers.
+static READS: HeavyWork = HeavyWork::new();
+
+/// A request that changes the state. It returns the function that sends its reply.
+pub(crate) type Job<S> = Box<dyn FnOnce(&mut S) -> Option<Box<dyn FnOnce() + Send>> + Send>;
+
+pub(crate) struct Shared<S> {
+    pub(crate) state: S,
+    /// False during a round, and therefore after a round that failed or was cancelled.
+    pub(crate) is_stored: bool,
+}
+
+/// Access to the leader's state `S`.
+pub struct Handle<S> {
+    pub master: Master,
+    pub(crate) peer: SchedulerLeader,
+    pub(crate) shared: Arc<RwLock<Shared<S>>>,
+    pub(crate) jobs: mpsc::Sender<Job<S>>,
+}
+
+impl<S: Send + Sync + 'static> Handle<S> {
+    /// Calls `read` on a blocking thread, between two rounds.
+    pub async fn read<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&S) -> T + Send + 'static,
+    ) -> Result<T, DispatchError> {
+        let shared = Arc::clone(&self.shared);
+        // Lock only after getting a thread, so that the loop never waits for queued readers.
+        let reading = READS.run(move || {
+            let shared = shared.blocking_read();
+            shared.is_stored.then(|| read(&shared.state))
+        });
+        timeout(TIMEOUT, reading)
+            .await
+            .map_err(|_| DispatchError::NoMaster)?
+            .map_err(|_| DispatchError::Internal)?
+            .ok_or(DispatchError::NoLeader)
+    }
+
+    /// Calls `change` in the next round, and returns its reply once that round is stored.
+    pub async fn write<T: Send + 'static>(
+        &self,
+        change: impl FnOnce(&mut S) -> T + Send + 'static,
+    ) -> Result<T, DispatchError> {
+        let (sender, reply) = oneshot::channel();
+        let job: Job<S> = Box::new(move |state| {
+            // Skip a request that has timed out, so that it does not take effect long after its error.
+            let reply = (!sender.is_closed()).then(|| change(state))?;
+            // The client may have disconnected.
+            Some(Box::new(move || drop(sender.send(reply))))
+        });
+        let writing = async {
+            self.jobs.send(job).await.map_err(|_| DispatchError::NoLeader)?;
+            reply.await.map_err(|_| DispatchError::Interrupted)
+        };
+        timeout(TIMEOUT, writing).await.map_err(|_| DispatchError::Interrupted)?
+    }
+}

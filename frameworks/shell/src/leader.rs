@@ -1,0 +1,122 @@
+//! The leader's loop around the core.
+//!
+//! A round passes a batch of inputs and requests to the core, and stores the resulting changes. The state stays locked
+//! until then, and responses and calls to the master are held back, so an unstored change is never visible.
+
+use std::sync::Arc;
+
+use futures::FutureExt;
+use mezzo_access::SchedulerLeader;
+use mezzo_sdk::state::{Batch, Lease, StateError};
+use mezzo_sdk::{Event, Master};
+use tokio::sync::{RwLock, mpsc};
+use tokio::time::{Instant, sleep_until};
+
+use crate::handle::{Job, Shared};
+use crate::{Connection, Framework, Handle, Names, Replica, ShellError};
+
+/// Maximum number of the master's events in one round. A large round shares a write, but delays its first input.
+const EVENTS_PER_ROUND: usize = 1024;
+
+/// Capacity of the queue of requests, and their maximum number in one round.
+const JOBS_PER_ROUND: usize = 64;
+
+/// The means to carry out a core's effects. Calls and names are sent at the end of the round.
+pub struct Term {
+    lease: Lease,
+    pub connection: Connection,
+    pub names: Names,
+}
+
+impl Term {
+    /// Writes keys atomically, and deletes the keys whose value is `None`.
+    pub async fn persist(
+        &mut self,
+        changes: Vec<(String, Option<Vec<u8>>)>,
+    ) -> Result<(), StateError> {
+        let batch = changes.into_iter().fold(Batch::new(), |batch, (key, value)| match value {
+            Some(value) => batch.put(key, value),
+            None => batch.delete(key),
+        });
+        self.lease.write(batch).await.map(drop)
+    }
+}
+
+pub(crate) struct Leader<'a, F: Framework> {
+    framework: &'a mut F,
+    shared: Arc<RwLock<Shared<F::State>>>,
+    jobs: mpsc::Receiver<Job<F::State>>,
+    term: Term,
+}
+
+impl<'a, F: Framework> Leader<'a, F> {
+    /// Loads the state, subscribes to the master and runs the first round.
+    pub(crate) async fn start(
+        replica: &Replica,
+        master: Master,
+        lease: Lease,
+        framework: &'a mut F,
+    ) -> Result<(Self, Handle<F::State>), ShellError> {
+        let peer = SchedulerLeader::new(replica.address(), uuid::Uuid::new_v4().to_string());
+        lease
+            .write(Batch::new().put(SchedulerLeader::KEY, serde_json::json!(peer).to_string()))
+            .await?;
+        let (state, info) = framework.restore(lease.list("").await?)?;
+        let connection = Connection::open(replica, &lease, info).await?;
+        let names = Names::load(replica, &lease, connection.framework_id()).await?;
+
+        let shared = Arc::new(RwLock::new(Shared { state, is_stored: true }));
+        let (sender, jobs) = mpsc::channel(JOBS_PER_ROUND);
+        let handle = Handle { peer, master, shared: Arc::clone(&shared), jobs: sender };
+        let mut leader =
+            Leader { framework, shared, jobs, term: Term { lease, connection, names } };
+        let subscribed = leader.term.connection.events.next().await?;
+        leader.round(Some(subscribed), None).await?;
+        Ok((leader, handle))
+    }
+
+    /// Runs until a caller asks this leader to abdicate.
+    pub(crate) async fn run(mut self) -> Result<(), ShellError> {
+        loop {
+            let deadline = match &self.shared.read().await.state {
+                state if F::abdicates(state) => return Ok(()),
+                state => F::deadline(state),
+            };
+            // All arms are cancel-safe.
+            let (event, job) = tokio::select! {
+                event = self.term.connection.events.next() => (Some(event?), None),
+                Some(job) = self.jobs.recv() => (None, Some(job)),
+                () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => (None, None),
+            };
+            self.round(event, job).await?;
+        }
+    }
+
+    async fn round(
+        &mut self,
+        event: Option<Event>,
+        job: Option<Job<F::State>>,
+    ) -> Result<(), ShellError> {
+        let (mut shared, term) = (self.shared.write().await, &mut self.term);
+        shared.is_stored = false;
+        let state = &mut shared.state;
+        // The next call of `next` repeats an error.
+        let more_events = std::iter::from_fn(|| term.connection.events.next().now_or_never()?.ok());
+        event
+            .into_iter()
+            .chain(more_events)
+            .take(EVENTS_PER_ROUND)
+            .for_each(|event| F::handle(state, event));
+        let jobs = job.into_iter().chain(std::iter::from_fn(|| self.jobs.try_recv().ok()));
+        let replies = Vec::from_iter(jobs.take(JOBS_PER_ROUND).filter_map(|job| job(state)));
+        self.framework.finish_round(state, term).await?;
+        shared.is_stored = true;
+        drop(shared);
+
+        replies.into_iter().for_each(|send| send());
+        // A task leaves DNS before it is killed.
+        term.names.flush(&term.lease).await;
+        term.connection.flush().await;
+        Ok(())
+    }
+}

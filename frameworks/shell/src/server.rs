@@ -1,0 +1,193 @@
+//! Starts one copy of the scheduler: [`Server`].
+
+use std::io::ErrorKind;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use mezzo_access::{
+    Acceptor, CurrentAcls, Identity, Plaintext, Principal, SchedulerKind, Verifiers,
+};
+use mezzo_http_server::{
+    Budget, ConnectionLimiter, Limits, MEMORY_BYTES, Share, connection_limit_for, raise_open_files,
+    serve,
+};
+use mezzo_telemetry::Heartbeat;
+use mezzo_types::dns_label;
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use crate::election::{Candidate, Role};
+use crate::{Api, Flags, Framework, ShellError, dispatcher};
+
+/// The reaction to a port that is in use.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PortChoice {
+    /// Fail.
+    Exact,
+    /// Try the following ports.
+    NextFree,
+}
+
+/// The settings and handles that last as long as the process.
+pub struct Replica {
+    pub kind: &'static SchedulerKind,
+    /// The name of the framework, and of its namespace in the masters' store.
+    pub name: String,
+    /// The bound port of the API.
+    pub port: u16,
+    pub flags: Flags,
+    pub identity: Identity,
+    /// The scheduler's own principal; `None` if it is anonymous or uses a token.
+    pub principal: Option<Principal>,
+    pub acls: CurrentAcls,
+    pub limits: Limits,
+    pub budget: Budget,
+}
+
+impl Replica {
+    /// Returns the announced `host:port` of the API.
+    pub fn address(&self) -> String {
+        join_host_port(&self.flags.host(), self.port)
+    }
+
+    /// Returns the address on which the API listens.
+    pub fn socket_address(&self) -> SocketAddr {
+        SocketAddr::new(self.flags.ip, self.port)
+    }
+
+    pub fn scheme(&self) -> &'static str {
+        if self.identity.is_encrypted() { "https" } else { "http" }
+    }
+
+    pub fn url(&self) -> String {
+        format!("{}://{}", self.scheme(), self.address())
+    }
+}
+
+/// A copy of the scheduler that has bound its port.
+pub struct Server {
+    replica: Arc<Replica>,
+    verifiers: Verifiers,
+    acceptor: Option<Acceptor>,
+    listener: TcpListener,
+}
+
+impl Server {
+    /// Validates the flags, reads their files and binds the port.
+    ///
+    /// # Errors
+    /// The flags are unsafe or inconsistent, a file is invalid, or a port cannot be bound.
+    pub async fn bind(
+        kind: &'static SchedulerKind,
+        name: &str,
+        flags: Flags,
+        mut port: u16,
+        choice: PortChoice,
+    ) -> Result<Server, ShellError> {
+        flags.validate()?;
+        let identity = Identity::read(&flags.identity)?;
+        let acceptor = Acceptor::for_daemon(&identity, Plaintext::Rejected)?;
+        let verifiers =
+            Verifiers::read(flags.http_credentials.as_deref(), flags.jwt_keys.as_deref())?;
+        let listener = listen(flags.ip, &mut port, choice, "--port").await?;
+        // A forwarded request needs two descriptors. The other half of the descriptors is left to a router.
+        let connections = connection_limit_for(raise_open_files(), Share::Half) / 2;
+        let replica = Replica {
+            principal: identity.principal(true).filter(|_| flags.identity.token.is_none()),
+            acls: mezzo_plugins::current_acls(flags.acls.as_ref()),
+            limits: Limits::new(connections),
+            budget: Budget::new(MEMORY_BYTES),
+            kind,
+            name: name.to_owned(),
+            port,
+            identity,
+            flags,
+        };
+        Ok(Server { replica: Arc::new(replica), verifiers, acceptor, listener })
+    }
+
+    pub fn replica(&self) -> &Arc<Replica> {
+        &self.replica
+    }
+
+    /// Serves until `shutdown` resolves, and then hands the leadership over. Tasks keep running. Calls `ready` when this
+    /// copy first leads or follows a leader.
+    ///
+    /// # Errors
+    /// The masters refuse the scheduler, or its stored state is unreadable. Outages of the masters are not errors.
+    pub async fn run<F: Framework>(
+        self,
+        framework: F,
+        api: Arc<impl Api<State = F::State>>,
+        mut heartbeat: Heartbeat,
+        ready: impl FnOnce(SocketAddr),
+        shutdown: impl Future<Output = ()>,
+    ) -> Result<(), ShellError> {
+        let address = self.replica.socket_address();
+        let Server { replica, verifiers, acceptor, listener } = self;
+        let (role, mut roles) = watch::channel(Role::Unknown);
+
+        // Dropping the set closes the port.
+        let mut ports = JoinSet::new();
+        let api = dispatcher::router(Arc::clone(&replica), api, verifiers, roles.clone());
+        let limiter =
+            ConnectionLimiter::new(replica.limits.connections, replica.flags.authenticates());
+        let dns_name = format!("{}.mesos", dns_label(&replica.name));
+        let pages =
+            replica.flags.pages.rules(replica.flags.ip, [&*replica.flags.host(), &dns_name]);
+        ports.spawn(serve(
+            listener,
+            api,
+            replica.limits,
+            limiter,
+            replica.budget.clone(),
+            acceptor,
+            pages,
+        ));
+
+        let mut candidate = Candidate::new(replica, role, framework);
+        let running = async {
+            if roles.wait_for(Role::is_known).await.is_ok() {
+                ready(address);
+            }
+            std::future::pending().await
+        };
+        // Cancelling the candidate is as safe as a crash.
+        let outcome = tokio::select! {
+            Err(error) = Box::pin(candidate.run()) => Err(error),
+            () = shutdown => Ok(()),
+            never = running => never,
+            never = async { loop { heartbeat.due().await } } => never,
+        };
+        candidate.resign().await;
+        outcome
+    }
+}
+
+/// Binds a port, and updates `port` to the number that was bound.
+pub async fn listen(
+    ip: IpAddr,
+    port: &mut u16,
+    choice: PortChoice,
+    flag: &'static str,
+) -> Result<TcpListener, ShellError> {
+    loop {
+        let address = SocketAddr::new(ip, *port);
+        let failed = |source| ShellError::Listen { address, flag, source };
+        let may_retry = choice == PortChoice::NextFree && *port < u16::MAX;
+        match TcpListener::bind(address).await {
+            Err(error) if may_retry && error.kind() == ErrorKind::AddrInUse => *port += 1,
+            Err(error) => return Err(failed(error)),
+            Ok(listener) => {
+                *port = listener.local_addr().map_err(failed)?.port();
+                return Ok(listener);
+            }
+        }
+    }
+}
+
+/// Returns `host:port`, with brackets around an IPv6 address.
+pub fn join_host_port(host: &str, port: u16) -> String {
+    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+}
