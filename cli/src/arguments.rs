@@ -24,6 +24,7 @@ use crate::output::Format;
 use crate::plugins::PluginsCommand;
 use crate::resize::ResizeArguments;
 use crate::run::RunArguments;
+use crate::service::ServiceArguments;
 use crate::session::{AttachArguments, DebugArguments, ExecArguments, PortForwardArguments};
 use crate::usage::{StatsArguments, TopArguments};
 use crate::volumes::VolumesArguments;
@@ -94,14 +95,18 @@ pub(crate) enum Command {
     /// Start an agent on this machine.
     Agent(Box<daemon::agent::Flags>),
     /// Start the app scheduler, which keeps apps running and serves Marathon's API.
-    Marathon(Box<daemon::marathon::Flags>),
-    /// Start a master, an agent and the app scheduler in one process, to try things out.
+    Marathon(Box<daemon::schedulers::AppFlags>),
+    /// Start the service scheduler, which operates stateful services.
+    ServiceScheduler(Box<daemon::schedulers::ServiceFlags>),
+    /// Start a master, an agent and the schedulers in one process, to try things out.
     #[command(args(hidden_global_flags()))]
     Dev(DevFlags),
-    /// Run services: keep them alive, route requests to them, and update them without downtime.
+    /// Run apps: keep them alive, route requests to them, and update them without downtime.
     App(AppArguments),
     /// Run tasks to completion, once or on a schedule.
     Job(JobArguments),
+    /// Operate stateful services, such as Kafka, Cassandra and MySQL.
+    Service(ServiceArguments),
     /// Run a command on the cluster, show its output and exit with its exit code.
     Run(RunArguments),
     /// Print a link that logs in to the web interface once, within five minutes.

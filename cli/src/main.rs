@@ -3,8 +3,10 @@
 //! | module | purpose |
 //! |---|---|
 //! | `arguments` | definition of the command line |
-//! | `daemon` | `mezzo master`, `mezzo agent`, `mezzo marathon`, `mezzo dev` |
+//! | `daemon` | `mezzo master`, `mezzo agent`, `mezzo marathon`, `mezzo service-scheduler`, `mezzo dev` |
 //! | `app` | `mezzo app`, `mezzo job` |
+//! | `service` | `mezzo service` |
+//! | `scheduler` | the HTTP client of `app` and `service` |
 //! | `run` | `mezzo run`, a small framework |
 //! | `list` | `mezzo ps`, `mezzo agents`, `mezzo frameworks` |
 //! | `masters` | listing and removing masters, leadership transfer |
@@ -61,6 +63,7 @@ mod resize;
 mod run;
 mod scheduler;
 mod secret;
+mod service;
 mod session;
 mod terminal;
 mod ui;
@@ -140,10 +143,12 @@ async fn dispatch(arguments: Arguments) -> Result<u8, Failure> {
     let result = match command {
         Command::Master(flags) => daemon::master::run(&global, *flags).await,
         Command::Agent(flags) => daemon::agent::run(&global, *flags).await,
-        Command::Marathon(flags) => daemon::marathon::run(&global, *flags).await,
+        Command::Marathon(flags) => daemon::schedulers::run_apps(&global, *flags).await,
+        Command::ServiceScheduler(flags) => daemon::schedulers::run_services(&global, *flags).await,
         Command::Dev(flags) => daemon::dev::run(flags).await,
         Command::App(arguments) => app::app(&global, arguments).await,
         Command::Job(arguments) => app::job(&global, arguments).await,
+        Command::Service(arguments) => service::service(&global, arguments).await,
         Command::Run(arguments) => return run::run(&global, arguments).await,
         Command::Ps(arguments) => list::tasks(&global, &arguments).await,
         Command::Ui => ui::print_link(&global).await,

@@ -26,7 +26,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use self::metrics::{AGENT, Catalog, MARATHON, MASTER};
+use self::metrics::{AGENT, Catalog, MARATHON, MASTER, SERVICES};
 use crate::{cargo, host, prebuilt};
 
 const SUMMARY: &str = "docs/SUMMARY.md";
@@ -96,8 +96,9 @@ pub fn build(binaries: &Path) -> Result<()> {
 fn generate(binaries: &Path, listed: &[&Path]) -> Result<BTreeMap<PathBuf, String>> {
     let (master, agent) = (Catalog::read(MASTER)?, Catalog::read(AGENT)?);
     let scheduler = Catalog::parse(&read_source(MARATHON)?)?.table();
+    let services = Catalog::parse(&read_source(SERVICES)?)?.table();
     let metrics = format!(
-        "\n## Master\n{}\n## Agent\n{}\n## App scheduler\n{scheduler}",
+        "\n## Master\n{}\n## Agent\n{}\n## App scheduler\n{scheduler}\n## Service scheduler\n{services}",
         master.table(),
         agent.table()
     );

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use clap::Parser;
+use futures::future::select_all;
 use mezzo_access::{create_owner_writable, protected_directory};
 use mezzo_agent::Shutdown;
 use mezzo_marathon::Server;
@@ -25,7 +26,7 @@ use crate::output::print_text;
 When the cluster is ready, it prints `ready HOST:PORT` with the master's address on stdout.
 
 Ctrl-C stops the tasks, then the agent and the master; a second Ctrl-C exits immediately. The \
-data is kept for the next `mezzo dev`, which starts the apps again.")]
+data is kept for the next `mezzo dev`, which starts the apps and services again.")]
 pub(crate) struct DevFlags {
     /// Data directory. Tasks of other users need access to it, so avoid home directories.
     #[arg(long, value_name = "DIR", default_value = "/var/lib/mezzo/dev")]
@@ -46,6 +47,10 @@ pub(crate) struct DevFlags {
     /// Port of the HTTP router in front of apps. If it is in use, the next free port is taken.
     #[arg(long, default_value_t = 8088)]
     router_port: u16,
+
+    /// Port of the service scheduler's API; 0 picks a free port.
+    #[arg(long, default_value_t = 0)]
+    service_port: u16,
 
     /// Encrypt all connections and require client certificates. Creates certificates for the daemons
     /// and you in the data directory, and prints how to use yours.
@@ -69,6 +74,7 @@ struct Identities {
     master: IdentityFlags,
     agent: IdentityFlags,
     scheduler: IdentityFlags,
+    services: IdentityFlags,
     user: IdentityFlags,
 }
 
@@ -89,6 +95,7 @@ impl Identities {
             master: issue("master", &local_hosts)?,
             agent: issue("agent", &local_hosts)?,
             scheduler: issue("marathon", &local_hosts)?,
+            services: issue("services", &local_hosts)?,
             user: issue("you", &[])?,
         })
     }
@@ -114,6 +121,12 @@ struct AgentFlags {
 struct SchedulerFlags {
     #[command(flatten)]
     flags: mezzo_marathon::Flags,
+}
+
+#[derive(Debug, Parser)]
+struct ServiceFlags {
+    #[command(flatten)]
+    flags: mezzo_services::Flags,
 }
 
 /// Runs until it is interrupted.
@@ -158,6 +171,7 @@ pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
         let stop = async { stop.await.unwrap_or(()) };
         server.run(Heartbeat::default(), ready, stop).await.map_err(|error| Failure::of(&error))
     });
+    let mut services = start_services(&flags, master_address, identities.services).await?;
 
     let agent_flags = mezzo_agent::Flags {
         identity: identities.agent,
@@ -171,7 +185,7 @@ pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
     });
     let started = tokio::select! {
         // Both arms are cancel-safe: cancelling either wait loses neither the agent's address nor a signal.
-        address = async { scheduler.ready().await?; agent.ready().await } => address.map(Some),
+        address = async { scheduler.ready().await?; services.ready().await?; agent.ready().await } => address.map(Some),
         _ = interrupts.next() => Ok(None),
     };
     match started {
@@ -197,7 +211,7 @@ pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
                 agent.stop(Shutdown::Stop).await?;
                 return result;
             }
-            result = scheduler.wait() => {
+            (result, ..) = select_all([scheduler.wait(), services.wait()].map(Box::pin)) => {
                 agent.stop(Shutdown::Stop).await?;
                 master.stop(()).await?;
                 return result;
@@ -210,8 +224,8 @@ pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
     }
     note("stopping the tasks, the agent and the master; press Ctrl-C again to exit now");
     let graceful_shutdown = async {
-        // Stop the scheduler first, so that it does not replace the tasks that the agent ends.
-        let scheduler = scheduler.stop(()).await;
+        // Stop the schedulers first, so that they do not replace the tasks that the agent ends.
+        let scheduler = scheduler.stop(()).await.and(services.stop(()).await);
         let agent = agent.stop(Shutdown::EndTasksAndLeave).await;
         let master = master.stop(()).await;
         scheduler.and(agent).and(master)
@@ -352,6 +366,26 @@ async fn bind_scheduler(
         ..defaults.flags
     };
     Server::bind(flags, PortChoice::NextFree).await.map_err(|error| Failure::of(&error))
+}
+
+async fn start_services(
+    flags: &DevFlags,
+    master: SocketAddr,
+    identity: IdentityFlags,
+) -> Result<Daemon<()>, Failure> {
+    let defaults = ServiceFlags::try_parse_from(["service-scheduler", "--lease-timeout=2secs"])
+        .map_err(|error| Failure::from_error("invalid flags for the service scheduler", &error))?;
+    let shell = mezzo_scheduler_shell::Flags {
+        master: master.to_string(),
+        identity,
+        ..defaults.flags.shell
+    };
+    let flags = mezzo_services::Flags { shell, port: flags.service_port, ..defaults.flags };
+    let server = mezzo_services::Server::bind(flags).await.map_err(|error| Failure::of(&error))?;
+    Ok(Daemon::start(|ready, stop| async move {
+        let stop = async { stop.await.unwrap_or(()) };
+        server.run(Heartbeat::default(), ready, stop).await.map_err(|error| Failure::of(&error))
+    }))
 }
 
 fn path_flag(name: &str, path: &Path) -> OsString {

@@ -1,11 +1,11 @@
-//! The daemons: `mezzo master`, `mezzo agent`, `mezzo marathon`, and all at once as `mezzo dev`.
+//! The daemons: `mezzo master`, `mezzo agent`, the schedulers, and all at once as `mezzo dev`.
 
 pub(crate) mod agent;
 pub(crate) mod dev;
 mod dev_ports;
-pub(crate) mod marathon;
 pub(crate) mod master;
 mod repair;
+pub(crate) mod schedulers;
 mod variables;
 
 use nix::sys::stat::{Mode, umask};
@@ -22,7 +22,11 @@ const UMASK: Mode = Mode::S_IWGRP.union(Mode::S_IWOTH);
 fn is_daemon(command: &Command) -> bool {
     matches!(
         command,
-        Command::Master(_) | Command::Agent(_) | Command::Marathon(_) | Command::Dev(_)
+        Command::Master(_)
+            | Command::Agent(_)
+            | Command::Marathon(_)
+            | Command::ServiceScheduler(_)
+            | Command::Dev(_)
     )
 }
 

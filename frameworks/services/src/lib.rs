@@ -1,1 +1,19 @@
-//! The service scheduler's shell: REST API, permissions, metrics and the built-in packages.
+//! The service scheduler, `mezzo service-scheduler`: the I/O shell around `mezzo-services-core`.
+//!
+//! `mezzo-scheduler-shell` elects the leading copy, and runs the loop around the core.
+//!
+//! | Module | Contents |
+//! |---|---|
+//! | `server` | settings and startup |
+//! | `leader` | the core's inputs and effects |
+//! | `api` | the REST API and its permissions |
+//! | `metrics` | gauges of each service |
+//! | `packages` | the built-in packages |
+
+mod api;
+mod leader;
+mod metrics;
+mod packages;
+mod server;
+
+pub use server::{Flags, Server};

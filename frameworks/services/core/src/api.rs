@@ -129,6 +129,20 @@ pub enum NodeState {
     Lost,
 }
 
+impl NodeState {
+    pub const ALL: [Self; 9] = [
+        Self::Pending,
+        Self::Starting,
+        Self::Ready,
+        Self::Unready,
+        Self::Stopping,
+        Self::Stopped,
+        Self::Maintenance,
+        Self::Unreachable,
+        Self::Lost,
+    ];
+}
+
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PlanStatus {
     pub id: u64,

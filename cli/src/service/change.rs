@@ -1,0 +1,132 @@
+//! Sends a change, and follows its plans.
+
+use std::fmt::Display;
+use std::time::Duration;
+
+use futures::FutureExt;
+use hyper::{Method, StatusCode};
+use mezzo_services_core::api::{PlanState, ServiceState, ServiceStatus};
+use serde_json::Value;
+use tokio::time::sleep;
+
+use super::flags::Target;
+use super::show;
+use crate::failure::{Failure, note, warn};
+use crate::output::{Format, print_text};
+use crate::scheduler::{Client, RequestError};
+
+/// Pause before the next attempt to reach a scheduler.
+const RECONNECT_PAUSE: Duration = Duration::from_secs(2);
+
+/// Pause after a change, so that a burst of changes causes one request.
+const MERGE_PAUSE: Duration = Duration::from_millis(100);
+
+pub(super) struct Change {
+    target: Target,
+    method: Method,
+    uri: String,
+    body: Value,
+}
+
+impl Change {
+    pub(super) fn new(target: Target, method: Method, path: &str, body: Value) -> Change {
+        let uri =
+            format!("/v1/services/{}{path}?dry_run={}", target.name.service, target.mode.dry_run);
+        Change { target, method, uri, body }
+    }
+
+    /// Adds a query parameter.
+    pub(super) fn with(self, name: &str, value: impl Display) -> Change {
+        Change { uri: format!("{}&{name}={value}", self.uri), ..self }
+    }
+
+    pub(super) async fn send(self, client: &Client) -> Result<(), Failure> {
+        let (name, mode) = (&self.target.name.service, &self.target.mode);
+        let is_deletion = self.method == Method::DELETE;
+        let mut status: ServiceStatus =
+            client.call(self.method, &self.uri, Some(self.body)).await?;
+        if mode.wait {
+            wait(client, &mut status, is_deletion).await?;
+        }
+        match client.global.output {
+            Format::Json => return show::print_json(&status),
+            Format::Table if mode.wait => note(&format!("{name} is {}", status.state)),
+            Format::Table if mode.dry_run => {
+                print_text(&show::steps(&status))?;
+                note("the request is valid; nothing was changed");
+            }
+            Format::Table => {
+                note(&format!("accepted; `mezzo service status {name}` shows the progress"))
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Updates `status` until its plans have ended. Plans that had failed or were paused before do not count.
+async fn wait(
+    client: &Client,
+    status: &mut ServiceStatus,
+    is_deletion: bool,
+) -> Result<(), Failure> {
+    let ignored = status
+        .plans
+        .iter()
+        .filter(|plan| matches!(plan.state, PlanState::Failed | PlanState::Paused));
+    let ignored = Vec::from_iter(ignored.map(|plan| plan.id));
+    let has = |status: &ServiceStatus, states: &[PlanState]| {
+        status.plans.iter().any(|plan| !ignored.contains(&plan.id) && states.contains(&plan.state))
+    };
+    let is_over = |status: &ServiceStatus| match is_deletion {
+        true => status.state != ServiceState::Busy,
+        false => {
+            has(status, &[PlanState::Failed])
+                || !has(status, &[PlanState::Waiting, PlanState::Running, PlanState::Paused])
+        }
+    };
+    status.reasons.clear();
+    while let Err(error) = follow(client, status, is_over).await {
+        if is_deletion && matches!(error, RequestError::Refused(StatusCode::NOT_FOUND, _)) {
+            status.state = ServiceState::Deleted;
+            break;
+        }
+        if !error.is_temporary() {
+            return Err(error.into());
+        }
+        warn(&format!("{}; trying again", Failure::from(error)));
+        sleep(RECONNECT_PAUSE).await;
+        client.relocate().await;
+    }
+    if has(status, &[PlanState::Failed]) {
+        let hint =
+            format!("remove the cause, and then run `mezzo service plan retry {}`", status.name);
+        return Err(Failure::new(format!("a step of {} has failed", status.name)).hint(hint));
+    }
+    Ok(())
+}
+
+async fn follow(
+    client: &Client,
+    status: &mut ServiceStatus,
+    is_over: impl Fn(&ServiceStatus) -> bool,
+) -> Result<(), RequestError> {
+    // Subscribe first, so that no change is missed.
+    let mut changes = client.events("/v1/changes").await?;
+    loop {
+        let latest = show::fetch(client, &status.name).await?;
+        latest
+            .reasons
+            .iter()
+            .filter(|reason| !status.reasons.contains(reason))
+            .for_each(|reason| note(reason));
+        *status = latest;
+        if is_over(status) {
+            return Ok(());
+        }
+        changes.next().await?;
+        sleep(MERGE_PAUSE).await;
+        while let Some(queued) = changes.next().now_or_never() {
+            queued?;
+        }
+    }
+}

@@ -1,0 +1,260 @@
+//! The command line of `mezzo service`.
+
+use std::num::ParseIntError;
+use std::path::PathBuf;
+
+use hyper::Uri;
+use mezzo_services_core::Values;
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  mezzo service create kafka --name events --profile dev --wait
+  mezzo service endpoints events --secrets
+  mezzo service update events --set brokers=5 --wait")]
+pub(crate) struct ServiceArguments {
+    #[command(subcommand)]
+    pub(super) command: ServiceCommand,
+
+    /// Address of the service scheduler [default: ask the master]
+    #[arg(
+        long,
+        value_name = "HOST:PORT",
+        global = true,
+        env = "MEZZO_SERVICE_SCHEDULER",
+        help_heading = "Connection"
+    )]
+    pub(super) scheduler: Option<Uri>,
+}
+
+#[derive(Debug, clap::Subcommand)]
+pub(super) enum ServiceCommand {
+    /// List the built-in packages, or the parameters and plans of one package.
+    Packages {
+        /// Name of a built-in package, or a path with a slash.
+        package: Option<String>,
+    },
+    /// Create a service, or start a deleted service with its data.
+    Create(Create),
+    /// Change parameters or the package, and restart the affected nodes one at a time.
+    Update {
+        #[command(flatten)]
+        target: Target,
+        /// New version of the package: the name of a built-in package, or a path with a slash.
+        #[arg(long)]
+        package: Option<String>,
+        #[command(flatten)]
+        settings: Settings,
+    },
+    /// List services.
+    #[command(alias = "list")]
+    Ls,
+    /// Show the nodes of a service, and the progress of its plans.
+    Status(Name),
+    /// Show why a service is not ready, or why its plans wait.
+    Explain(Name),
+    /// Show the addresses and files that clients need.
+    Endpoints {
+        #[command(flatten)]
+        name: Name,
+        /// Endpoint or client file to print alone.
+        item: Option<String>,
+        /// Show passwords.
+        #[arg(long)]
+        secrets: bool,
+    },
+    /// Stop all nodes of a service. Volumes and reservations are kept unless you pass --data.
+    Delete {
+        #[command(flatten)]
+        target: Target,
+        /// Also delete the volumes with all data. This cannot be undone.
+        #[arg(long)]
+        data: bool,
+        /// Forget a service whose deletion waits for an agent. Its remaining volumes stay on their agents.
+        #[arg(long, requires = "data")]
+        force: bool,
+    },
+    /// Start a plan of the package, such as a backup.
+    Run {
+        #[command(flatten)]
+        target: Target,
+        /// Plan from `mezzo service packages PACKAGE`.
+        #[arg(value_parser = parse_name)]
+        plan: String,
+        #[command(flatten)]
+        settings: Settings,
+    },
+    /// Pause, resume, retry or cancel plans.
+    #[command(subcommand)]
+    Plan(PlanCommand),
+    /// Add, change, remove, start, stop, restart or replace nodes.
+    #[command(subcommand)]
+    Node(NodeCommand),
+    /// Check a package without a cluster.
+    Check {
+        /// Directory of the package.
+        directory: PathBuf,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Create {
+    /// Name of a built-in package, or a path with a slash.
+    pub(super) package: String,
+    /// Name of the service [default: the name of the package]
+    #[arg(long, value_parser = parse_name)]
+    pub(super) name: Option<String>,
+    /// Set of defaults. `dev` fits one small machine, and creates the services that the package needs.
+    #[arg(long)]
+    pub(super) profile: Option<String>,
+    /// Allow a system that accepts clients without a password.
+    #[arg(long)]
+    pub(super) insecure: bool,
+    #[command(flatten)]
+    pub(super) settings: Settings,
+    #[command(flatten)]
+    pub(super) mode: Mode,
+}
+
+#[derive(Debug, clap::Subcommand)]
+pub(super) enum PlanCommand {
+    /// Begin no further steps.
+    Pause(Plans),
+    /// Continue paused plans.
+    Resume(Plans),
+    /// Repeat failed steps.
+    Retry {
+        #[command(flatten)]
+        plans: Plans,
+        /// Skip the gates of all remaining steps. This can lose data.
+        #[arg(long)]
+        force: bool,
+    },
+    /// Drop the steps that have not passed their gates. Nothing is rolled back.
+    Cancel {
+        #[command(flatten)]
+        plans: Plans,
+        /// Also abort the current step, and start its node again.
+        #[arg(long)]
+        force: bool,
+    },
+}
+
+#[derive(Debug, clap::Subcommand)]
+pub(super) enum NodeCommand {
+    /// Add nodes.
+    Add {
+        #[command(flatten)]
+        target: Target,
+        /// Node type, such as broker.
+        #[arg(value_name = "TYPE")]
+        kind: String,
+        /// Index, or an inclusive range such as 1000..1019 [default: the next index]
+        #[arg(value_parser = parse_range)]
+        indexes: Option<(u32, u32)>,
+        #[command(flatten)]
+        settings: Settings,
+    },
+    /// Give nodes their own values of parameters.
+    Update {
+        #[command(flatten)]
+        nodes: Nodes,
+        #[command(flatten)]
+        settings: Settings,
+        /// Parameter that returns to the service's value. May be repeated.
+        #[arg(long, value_name = "NAME")]
+        unset: Vec<String>,
+    },
+    /// Move the data of nodes to their peers, and delete their volumes.
+    Remove(Stop),
+    /// Start stopped nodes.
+    Start(Nodes),
+    /// Stop nodes, and keep their data.
+    Stop(Stop),
+    /// Restart nodes one at a time, the leader last.
+    Restart(Stop),
+    /// Give nodes empty volumes, which they fill from their peers. Then delete the old volumes.
+    Replace(Stop),
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Name {
+    /// Name of the service.
+    #[arg(value_parser = parse_name)]
+    pub(super) service: String,
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Mode {
+    /// Show the progress until the service's plans have ended.
+    #[arg(long)]
+    pub(super) wait: bool,
+    /// Check the request and show its steps, but change nothing.
+    #[arg(long, conflicts_with = "wait")]
+    pub(super) dry_run: bool,
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Target {
+    #[command(flatten)]
+    pub(super) name: Name,
+    #[command(flatten)]
+    pub(super) mode: Mode,
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Plans {
+    #[command(flatten)]
+    pub(super) target: Target,
+    /// Name or id of a plan [default: all plans]
+    #[arg(value_parser = parse_name)]
+    pub(super) plan: Option<String>,
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Nodes {
+    #[command(flatten)]
+    pub(super) target: Target,
+    /// Node such as broker-2, or a type for all its nodes.
+    #[arg(value_name = "NODE", required = true)]
+    pub(super) names: Vec<String>,
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Stop {
+    #[command(flatten)]
+    pub(super) nodes: Nodes,
+    /// Skip the gates. This can lose data.
+    #[arg(long)]
+    pub(super) force: bool,
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Settings {
+    /// Value of a parameter. May be repeated.
+    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_setting)]
+    set: Vec<(String, String)>,
+}
+
+impl Settings {
+    pub(super) fn values(self) -> Values {
+        self.set.into_iter().map(|(name, value)| (name, value.into())).collect()
+    }
+}
+
+/// Keeps a name from changing the meaning of a URL. The scheduler checks the exact rules.
+fn parse_name(text: &str) -> Result<String, &'static str> {
+    let is_plain = !text.is_empty()
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+    is_plain.then(|| text.to_owned()).ok_or("use lower-case letters, digits and dashes")
+}
+
+fn parse_setting(text: &str) -> Result<(String, String), &'static str> {
+    let (name, value) = text.split_once('=').ok_or("use NAME=VALUE, for example brokers=3")?;
+    Ok((name.to_owned(), value.to_owned()))
+}
+
+fn parse_range(text: &str) -> Result<(u32, u32), ParseIntError> {
+    let (first, last) = text.split_once("..").unwrap_or((text, text));
+    Ok((first.parse()?, last.parse()?))
+}

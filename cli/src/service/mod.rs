@@ -1,0 +1,113 @@
+//! `mezzo service`, the client of the service scheduler.
+
+mod change;
+mod flags;
+mod package;
+mod show;
+
+use hyper::Method;
+use mezzo_access::SchedulerKind;
+use mezzo_services_core::Values;
+use mezzo_services_core::api::{
+    Changes, NewNodes, NodeAction, NodeSelection, PackageSource, PlanAction,
+};
+use serde_json::{Value, json};
+
+use self::change::Change;
+pub(crate) use self::flags::ServiceArguments;
+use self::flags::{Create, Name, NodeCommand, PlanCommand, ServiceCommand, Stop, Target};
+use crate::arguments::Global;
+use crate::failure::Failure;
+use crate::output::Format;
+use crate::scheduler::Client;
+
+pub(crate) async fn service(global: &Global, arguments: ServiceArguments) -> Result<(), Failure> {
+    let client = Client::new(global, SchedulerKind::SERVICES, arguments.scheduler);
+    let change = match arguments.command {
+        ServiceCommand::Check { directory } => return package::check(&directory),
+        ServiceCommand::Packages { package } => {
+            return package::show(&client.await?, package).await;
+        }
+        ServiceCommand::Ls => return show::list(&client.await?).await,
+        ServiceCommand::Status(name) => return show::status(&client.await?, &name.service).await,
+        ServiceCommand::Explain(name) => return show::explain(&client.await?, &name.service).await,
+        ServiceCommand::Endpoints { name, item, secrets } => {
+            return show::endpoints(&client.await?, &name.service, item, secrets).await;
+        }
+        ServiceCommand::Create(flags) => return create(&client.await?, flags).await,
+        ServiceCommand::Update { target, package, settings } => {
+            let package = package.map(package::source).transpose()?;
+            let changes = Changes { package, profile: None, parameters: settings.values() };
+            Change::new(target, Method::PATCH, "", json!(changes))
+        }
+        ServiceCommand::Delete { target, data, force } => {
+            Change::new(target, Method::DELETE, "", json!({}))
+                .with("data", data)
+                .with("force", force)
+        }
+        ServiceCommand::Run { target, plan, settings } => {
+            Change::new(target, Method::POST, &format!("/run/{plan}"), json!(settings.values()))
+        }
+        ServiceCommand::Plan(command) => change_plans(command),
+        ServiceCommand::Node(command) => change_nodes(command),
+    };
+    change.send(&client.await?).await
+}
+
+async fn create(client: &Client, flags: Create) -> Result<(), Failure> {
+    let source = package::source(flags.package)?;
+    let service = match (flags.name, &source) {
+        (Some(name), _) => name,
+        (None, PackageSource::BuiltIn(name)) => name.clone(),
+        (None, PackageSource::Files(files)) => package::parse(files.clone())?.summary().name,
+    };
+    let mut parameters = flags.settings.values();
+    parameters.extend(flags.insecure.then(|| ("insecure".to_owned(), true.into())));
+    let changes = Changes { package: Some(source), profile: flags.profile, parameters };
+    let shows_endpoints = flags.mode.wait && client.global.output == Format::Table;
+    let target = Target { name: Name { service: service.clone() }, mode: flags.mode };
+    Change::new(target, Method::POST, "", json!(changes)).send(client).await?;
+    // The creator may lack the permission to read passwords.
+    if shows_endpoints && show::endpoints(client, &service, None, true).await.is_err() {
+        show::endpoints(client, &service, None, false).await?;
+    }
+    Ok(())
+}
+
+fn change_plans(command: PlanCommand) -> Change {
+    let (action, plans, force) = match command {
+        PlanCommand::Pause(plans) => (PlanAction::Pause, plans, false),
+        PlanCommand::Resume(plans) => (PlanAction::Resume, plans, false),
+        PlanCommand::Retry { plans, force } => (PlanAction::Retry, plans, force),
+        PlanCommand::Cancel { plans, force } => (PlanAction::Cancel, plans, force),
+    };
+    let change = Change::new(plans.target, Method::POST, &format!("/plans/{action}"), json!({}))
+        .with("force", force);
+    match plans.plan {
+        Some(plan) => change.with("plan", plan),
+        None => change,
+    }
+}
+
+fn change_nodes(command: NodeCommand) -> Change {
+    let mut parameters = Values::new();
+    let (action, Stop { nodes, force }) = match command {
+        NodeCommand::Add { target, kind, indexes, settings } => {
+            let nodes = NewNodes { r#type: kind, indexes, parameters: settings.values() };
+            return Change::new(target, Method::POST, "/nodes/add", json!(nodes));
+        }
+        NodeCommand::Update { nodes, settings, unset } => {
+            parameters
+                .extend(unset.into_iter().map(|name| (name, Value::Null)).chain(settings.values()));
+            (NodeAction::Update, Stop { nodes, force: false })
+        }
+        NodeCommand::Start(nodes) => (NodeAction::Start, Stop { nodes, force: false }),
+        NodeCommand::Remove(stop) => (NodeAction::Remove, stop),
+        NodeCommand::Stop(stop) => (NodeAction::Stop, stop),
+        NodeCommand::Restart(stop) => (NodeAction::Restart, stop),
+        NodeCommand::Replace(stop) => (NodeAction::Replace, stop),
+    };
+    let selection = NodeSelection { nodes: nodes.names, parameters };
+    Change::new(nodes.target, Method::POST, &format!("/nodes/{action}"), json!(selection))
+        .with("force", force)
+}

@@ -1,0 +1,143 @@
+//! Prints services, their plans and their endpoints.
+
+use mezzo_services_core::api::{Endpoints, NodeState, NodeStatus, ServiceState, ServiceStatus};
+use serde::Serialize;
+
+use crate::failure::{Failure, note};
+use crate::output::{self, Format, Row, print_text, table};
+use crate::scheduler::{Client, RequestError};
+
+#[derive(Serialize)]
+struct ServiceRow {
+    name: String,
+    package: String,
+    version: String,
+    state: ServiceState,
+    ready_nodes: usize,
+    nodes: usize,
+}
+
+impl Row for ServiceRow {
+    const HEADINGS: &'static [&'static str] = &["NAME", "PACKAGE", "VERSION", "STATE", "READY"];
+
+    fn cells(&self) -> Vec<String> {
+        let ready = format!("{}/{}", self.ready_nodes, self.nodes);
+        vec![
+            self.name.clone(),
+            self.package.clone(),
+            self.version.clone(),
+            self.state.to_string(),
+            ready,
+        ]
+    }
+}
+
+impl Row for NodeStatus {
+    const HEADINGS: &'static [&'static str] = &["NODE", "STATE", "AGENT", "PORTS", "TASK"];
+
+    fn cells(&self) -> Vec<String> {
+        let state = format!("{}{}", self.state, if self.leader { ", leader" } else { "" });
+        let ports = Vec::from_iter(self.ports.iter().map(|(name, port)| format!("{name}={port}")))
+            .join(" ");
+        vec![
+            self.name.clone(),
+            state,
+            self.agent.clone().unwrap_or_default(),
+            ports,
+            self.task.clone().unwrap_or_default(),
+        ]
+    }
+}
+
+#[derive(Serialize)]
+struct StepRow([String; 4]);
+
+impl Row for StepRow {
+    const HEADINGS: &'static [&'static str] = &["PLAN", "PHASE", "NODE", "STEP"];
+
+    fn cells(&self) -> Vec<String> {
+        self.0.to_vec()
+    }
+}
+
+pub(super) async fn fetch(client: &Client, name: &str) -> Result<ServiceStatus, RequestError> {
+    client.get(&format!("/v1/services/{name}")).await
+}
+
+pub(super) fn print_json(value: &impl Serialize) -> Result<(), Failure> {
+    print_text(&format!("{:#}\n", serde_json::json!(value)))
+}
+
+pub(super) async fn list(client: &Client) -> Result<(), Failure> {
+    let statuses: Vec<ServiceStatus> = client.get("/v1/services").await?;
+    let rows = statuses.into_iter().map(
+        |ServiceStatus { name, package, version, state, nodes, .. }| {
+            let ready_nodes = nodes.iter().filter(|node| node.state == NodeState::Ready).count();
+            ServiceRow { name, package, version, state, ready_nodes, nodes: nodes.len() }
+        },
+    );
+    output::print(client.global.output, &Vec::from_iter(rows))
+}
+
+pub(super) async fn status(client: &Client, name: &str) -> Result<(), Failure> {
+    let status = fetch(client, name).await?;
+    if client.global.output == Format::Json {
+        return print_json(&status);
+    }
+    let sections = [explanation(&status), table(&status.nodes), steps(&status)];
+    print_text(&format!("{}\n", sections.join("\n").trim_end()))
+}
+
+pub(super) async fn explain(client: &Client, name: &str) -> Result<(), Failure> {
+    let status = fetch(client, name).await?;
+    match client.global.output {
+        Format::Json => print_json(&status.reasons),
+        Format::Table => print_text(&explanation(&status)),
+    }
+}
+
+fn explanation(
+    ServiceStatus { name, package, version, state, reasons, .. }: &ServiceStatus,
+) -> String {
+    let reasons = String::from_iter(reasons.iter().map(|reason| format!("  {reason}\n")));
+    format!("{name} ({package} {version}): {state}\n{reasons}")
+}
+
+/// Returns a table of the steps of all unfinished plans, or nothing.
+pub(super) fn steps(status: &ServiceStatus) -> String {
+    let phases =
+        status.plans.iter().flat_map(|plan| plan.phases.iter().map(move |phase| (plan, phase)));
+    let rows = Vec::from_iter(phases.flat_map(|(plan, phase)| {
+        let plan = format!("{} ({})", plan.name, plan.id);
+        phase.steps.iter().map(move |step| {
+            StepRow([plan.clone(), phase.name.clone(), step.node.clone(), step.state.to_string()])
+        })
+    }));
+    if rows.is_empty() { String::new() } else { table(&rows) }
+}
+
+pub(super) async fn endpoints(
+    client: &Client,
+    name: &str,
+    item: Option<String>,
+    secrets: bool,
+) -> Result<(), Failure> {
+    let all: Endpoints =
+        client.get(&format!("/v1/services/{name}/endpoints?secrets={secrets}")).await?;
+    if let Some(item) = item {
+        let missing = || {
+            Failure::new(format!("{name} has no endpoint or file '{item}'"))
+                .hint("leave the name out to list them")
+        };
+        let text = all.endpoints.get(&item).or(all.files.get(&item)).ok_or_else(missing)?;
+        return print_text(&format!("{}\n", text.trim_end()));
+    }
+    if client.global.output == Format::Json {
+        return print_json(&all);
+    }
+    all.endpoints.iter().try_for_each(|(key, value)| print_text(&format!("{key}: {value}\n")))?;
+    all.files.keys().for_each(|file| {
+        note(&format!("`mezzo service endpoints {name} {file}` prints a file for clients"))
+    });
+    Ok(())
+}

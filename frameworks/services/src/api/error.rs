@@ -1,0 +1,49 @@
+//! Refusals of requests.
+
+use axum::response::{IntoResponse, Response};
+use http::StatusCode;
+use mezzo_authorization::AccessDenied;
+use mezzo_http_server::BodyError;
+use mezzo_scheduler_shell::{DispatchError, refusal};
+use mezzo_services_core::Error;
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ApiError {
+    #[error(transparent)]
+    Core(#[from] Error),
+    #[error(transparent)]
+    Denied(#[from] AccessDenied),
+    #[error(transparent)]
+    Body(#[from] BodyError),
+    #[error(transparent)]
+    Dispatch(#[from] DispatchError),
+    #[error("invalid request: {0}")]
+    Json(#[from] serde_json::Error),
+    #[error("invalid query parameter '{0}': must be true or false")]
+    Flag(&'static str),
+    #[error(
+        "the service scheduler has no such method and path; GET /v1/services lists the services"
+    )]
+    UnknownEndpoint,
+}
+
+impl IntoResponse for ApiError {
+    fn into_response(self) -> Response {
+        let status = match &self {
+            Self::Core(Error::UnknownService(_)) | Self::UnknownEndpoint => StatusCode::NOT_FOUND,
+            Self::Core(
+                Error::Exists(_)
+                | Error::Deleted(_)
+                | Error::InUse(_)
+                | Error::PlanExists(_)
+                | Error::NotStopped,
+            ) => StatusCode::CONFLICT,
+            Self::Core(_) => StatusCode::UNPROCESSABLE_ENTITY,
+            Self::Denied(_) => StatusCode::FORBIDDEN,
+            Self::Body(error) => error.status(),
+            Self::Dispatch(error) => error.status(),
+            Self::Json(_) | Self::Flag(_) => StatusCode::BAD_REQUEST,
+        };
+        refusal(status, &self)
+    }
+}

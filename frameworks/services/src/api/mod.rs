@@ -1,0 +1,72 @@
+//! The leader's REST API; see `docs/services/api.md`.
+
+mod error;
+mod reads;
+mod writes;
+
+use std::net::IpAddr;
+
+use axum::extract::Request;
+use axum::response::{IntoResponse, Response};
+use http::header::CONTENT_TYPE;
+use http::{Method, Uri};
+use mezzo_access::{AuditGuard, Caller};
+use mezzo_http_server::query_value;
+use mezzo_scheduler_shell::{Api, DispatchError, Handle};
+use mezzo_telemetry::Metrics;
+use serde::Serialize;
+
+use self::error::ApiError;
+use crate::leader::State;
+use crate::server::Daemon;
+
+type Reply = Result<Response, ApiError>;
+
+impl Api for Daemon {
+    type State = State;
+
+    async fn answer(
+        &self,
+        leader: &Handle<State>,
+        caller: Caller,
+        _: Option<IpAddr>,
+        request: Request,
+    ) -> Response {
+        let uri = request.uri().clone();
+        if matches!(*request.method(), Method::GET | Method::HEAD) {
+            return leader
+                .read(move |state| reads::answer(state, &caller, &uri))
+                .await
+                .into_response();
+        }
+        let audit = AuditGuard::new(&caller, format!("{} {uri}", request.method()));
+        let reply = writes::answer(self, leader, caller, request).await;
+        // Dropping the guard logs that the outcome is unknown.
+        if !matches!(reply, Err(ApiError::Dispatch(DispatchError::Interrupted))) {
+            audit.log_outcome(&reply);
+        }
+        reply.into_response()
+    }
+
+    fn metrics(&self) -> &Metrics {
+        &self.metrics.registry
+    }
+
+    fn observe(&self, state: Option<&State>) {
+        self.metrics.observe(state.map(|state| &state.core));
+    }
+}
+
+fn segments(uri: &Uri) -> Vec<&str> {
+    uri.path().trim_matches('/').split('/').collect()
+}
+
+/// Refuses unclear values, because a mistyped `dry_run` must not change anything.
+fn flag(uri: &Uri, name: &'static str) -> Result<bool, ApiError> {
+    query_value(uri.query(), name)
+        .map_or(Ok(false), |value| value.parse().map_err(|_| ApiError::Flag(name)))
+}
+
+fn json(value: &impl Serialize) -> Reply {
+    Ok(([(CONTENT_TYPE, "application/json")], serde_json::to_vec(value)?).into_response())
+}

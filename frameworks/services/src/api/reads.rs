@@ -1,0 +1,71 @@
+//! Requests that change nothing.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::response::{IntoResponse, Response};
+use futures::stream;
+use http::Uri;
+use http::header::CONTENT_TYPE;
+use mezzo_access::{AuditGuard, Caller};
+use mezzo_authorization::Action;
+use mezzo_services_core::{Error, Package};
+use tokio::time::timeout;
+
+use super::{ApiError, Reply, flag, json, segments};
+use crate::leader::State;
+use crate::packages;
+
+/// Interval of the empty lines that keep proxies from closing a quiet stream.
+const KEEP_ALIVE: Duration = Duration::from_secs(10);
+
+pub(super) fn answer(state: &State, caller: &Caller, uri: &Uri) -> Reply {
+    let core = &state.core;
+    let may_view = |name: &str| caller.may(Action::ViewServices, Some(name));
+    // A service that the caller may not view is reported as missing.
+    let visible = |name: &str| {
+        if may_view(name) {
+            core.service(name)
+        } else {
+            Err(Error::UnknownService(name.to_owned()))
+        }
+    };
+    match segments(uri)[..] {
+        ["v1", "packages"] => {
+            let packages = packages::built_in().into_values().flat_map(Package::try_from);
+            json(&Vec::from_iter(packages.map(|package| package.summary())))
+        }
+        ["v1", "changes"] => {
+            caller.acls().check_each(caller.name(), Action::ViewServices, [])?;
+            Ok(changes(state))
+        }
+        ["v1", "services"] => {
+            let services = core.services().filter(|service| may_view(service.name()));
+            json(&Vec::from_iter(services.map(|service| core.status(service))))
+        }
+        ["v1", "services", name] => json(&core.status(visible(name)?)),
+        ["v1", "services", name, "endpoints"] => {
+            let (service, with_secrets) = (visible(name)?, flag(uri, "secrets")?);
+            if with_secrets {
+                let permission = caller.check(Action::ViewServiceSecrets, Some(name));
+                AuditGuard::new(caller, format!("GET {uri}")).log_outcome(&permission);
+                permission?;
+            }
+            json(&core.endpoints(service, with_secrets)?)
+        }
+        _ => Err(ApiError::UnknownEndpoint),
+    }
+}
+
+/// Returns a stream with an empty event after each round. It queues nothing, and ends with the leadership.
+fn changes(state: &State) -> Response {
+    let frames = stream::unfold(state.rounds.subscribe(), |mut rounds| async move {
+        let frame = match timeout(KEEP_ALIVE, rounds.changed()).await {
+            Ok(change) => change.map(|()| "data: {}\n\n").ok()?,
+            Err(_) => "\n",
+        };
+        Some((Ok::<_, Infallible>(frame), rounds))
+    });
+    ([(CONTENT_TYPE, "text/event-stream")], Body::from_stream(frames)).into_response()
+}

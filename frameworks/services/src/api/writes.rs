@@ -1,0 +1,139 @@
+//! Requests that change a service, and their permissions.
+
+use axum::extract::Request;
+use http::{Method, Uri};
+use mezzo_access::Caller;
+use mezzo_authorization::{AccessDenied, Action};
+use mezzo_http_server::{BodyError, query_value, read_body};
+use mezzo_scheduler_shell::{DispatchError, Handle};
+use mezzo_services_core::api::{Changes, PackageSource};
+use mezzo_services_core::{Command, Draft};
+use serde_json::{from_slice, from_value};
+use uuid::Uuid;
+
+use super::{ApiError, Reply, flag, json, segments};
+use crate::leader::State;
+use crate::server::Daemon;
+
+/// Maximum size of a request's body; enough for the largest package.
+const BODY_BYTES_MAX: usize = 512 << 10;
+
+/// Estimated memory of parsed JSON, for each byte of its text.
+const MEMORY_PER_BYTE: usize = 64;
+
+pub(super) async fn answer(
+    daemon: &Daemon,
+    leader: &Handle<State>,
+    caller: Caller,
+    request: Request,
+) -> Reply {
+    let (head, body) = request.into_parts();
+    let ["v1", "services", name, ..] = segments(&head.uri)[..] else {
+        return Err(ApiError::UnknownEndpoint);
+    };
+    // Spend no memory on the body of a caller that may not change the service.
+    caller.check(Action::ManageServices, Some(name))?;
+    let (name, is_dry_run, budget) =
+        (name.to_owned(), flag(&head.uri, "dry_run")?, daemon.replica.budget.clone());
+    let body =
+        read_body(&head.headers, body, BODY_BYTES_MAX, &daemon.replica.limits, &budget).await?;
+    let parsing = body.parse(move |bytes| {
+        budget
+            .charge(bytes.len() * MEMORY_PER_BYTE)
+            .map(|memory| (memory, parse(&head.method, &head.uri, &bytes)))
+    });
+    let (_memory, command) = parsing.await.map_err(BodyError::from)?;
+    let (command, caller) = (command?, caller.refreshed());
+    check_command(&caller, &name, &command)?;
+    leader.write(move |state| apply(state, &caller, &name, command, is_dry_run)).await?
+}
+
+fn parse(method: &Method, uri: &Uri, body: &[u8]) -> Result<Command, ApiError> {
+    let (body, force) = (if body.is_empty() { b"{}" } else { body }, flag(uri, "force")?);
+    Ok(match (method.as_str(), &segments(uri)[3..]) {
+        ("POST", []) => Command::Create(from_slice(body)?),
+        ("PATCH", []) => Command::Update(from_slice(body)?),
+        ("DELETE", []) => Command::Delete { data: flag(uri, "data")?, force },
+        ("POST", ["nodes", "add"]) => Command::AddNodes(from_slice(body)?),
+        ("POST", &["nodes", action]) => Command::Nodes {
+            action: from_value(action.into())?,
+            selection: from_slice(body)?,
+            force,
+        },
+        ("POST", &["run", plan]) => {
+            Command::Run { plan: plan.to_owned(), arguments: from_slice(body)? }
+        }
+        ("POST", &["plans", action]) => Command::Plan {
+            action: from_value(action.into())?,
+            plan: query_value(uri.query(), "plan"),
+            force,
+        },
+        _ => return Err(ApiError::UnknownEndpoint),
+    })
+}
+
+fn apply(
+    state: &mut State,
+    caller: &Caller,
+    name: &str,
+    command: Command,
+    is_dry_run: bool,
+) -> Reply {
+    let State { core, daemon, clock, .. } = state;
+    if !core.is_subscribed() {
+        return Err(DispatchError::NoMaster.into());
+    }
+    let is_deletion = matches!(command, Command::Delete { .. });
+    let draft = core.draft(name, command, &mut || Uuid::new_v4().as_u128())?;
+    if !is_deletion {
+        check_draft(daemon, caller, &draft)?;
+    }
+    let status = core.status(&draft.service);
+    if !is_dry_run {
+        core.commit(clock.now(), draft);
+    }
+    json(&status)
+}
+
+fn check_command(caller: &Caller, name: &str, command: &Command) -> Result<(), AccessDenied> {
+    caller.check(Action::ManageServices, Some(name))?;
+    match command {
+        // The scheduler itself evaluates a package's templates, and cannot limit their memory.
+        Command::Create(Changes { package, .. }) | Command::Update(Changes { package, .. })
+            if matches!(package, Some(PackageSource::Files(_))) =>
+        {
+            caller.check(Action::UploadServicePackages, Some(name))
+        }
+        Command::Delete { force, .. }
+        | Command::Nodes { force, .. }
+        | Command::Plan { force, .. }
+            if *force =>
+        {
+            caller.check(Action::ForceServices, Some(name))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Applies the checks that the master would apply if the caller ran the services with its own framework. The
+/// scheduler's principal must pass them too, because the services could otherwise never start.
+fn check_draft(daemon: &Daemon, caller: &Caller, draft: &Draft) -> Result<(), AccessDenied> {
+    let replica = &daemon.replica;
+    let scheduler = replica
+        .principal
+        .clone()
+        .map(|principal| Caller::new(Some(principal), replica.acls.snapshot()));
+    for service in draft.dependencies.iter().chain([&draft.service]) {
+        caller.check(Action::ManageServices, Some(service.name()))?;
+        service.uses().try_for_each(|used| caller.check(Action::ViewServiceSecrets, Some(used)))?;
+        for launcher in scheduler.iter().chain([caller]) {
+            launcher.check(Action::RunTasks, Some(&daemon.user))?;
+            for action in
+                [Action::RegisterFrameworks, Action::ReserveResources, Action::CreateVolumes]
+            {
+                launcher.check(action, Some(&service.role()))?;
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,115 @@
+//! Connects the core to the masters.
+
+use std::convert::Infallible;
+use std::io;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use futures::TryStreamExt;
+use mezzo_access::SchedulerLeader;
+use mezzo_scheduler_shell::{Clock, Framework, ShellError, Term, get_from_leader};
+use mezzo_sdk::state::{Entry, StateError};
+use mezzo_sdk::v1::state::Name;
+use mezzo_sdk::{Event, v1};
+use mezzo_services_core::{Config, Effect, Input, Scheduler};
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use crate::packages;
+use crate::server::Daemon;
+
+/// The state that the leader's loop shares with request handlers.
+pub(crate) struct State {
+    pub(crate) daemon: Arc<Daemon>,
+    pub(crate) core: Scheduler,
+    pub(crate) clock: Clock,
+    /// Signals the end of each round.
+    pub(crate) rounds: watch::Sender<()>,
+}
+
+pub(crate) struct Services(pub(crate) Arc<Daemon>);
+
+impl Framework for Services {
+    type State = State;
+
+    fn restore(&mut self, entries: Vec<Entry>) -> Result<(State, v1::FrameworkInfo), ShellError> {
+        let (daemon, clock) = (Arc::clone(&self.0), Clock::start());
+        let principal = daemon.replica.principal.as_ref().map(ToString::to_string);
+        let config = Config { principal, packages: packages::built_in() };
+        let records = entries.into_iter().map(|entry| (entry.key, entry.value.into())).collect();
+        let core = Scheduler::restore(config, clock.now(), &records)
+            .map_err(|error| ShellError::Restore(error.into()))?;
+        // The core adds its roles afterwards, so that a denied role cannot prevent the subscription.
+        let framework = mezzo_sdk::Framework::new(&daemon.replica.name, &daemon.user);
+        let info = v1::FrameworkInfo {
+            id: core.framework_id().map(Into::into),
+            roles: Vec::new(),
+            ..framework.into()
+        };
+        Ok((State { daemon, core, clock, rounds: watch::Sender::new(()) }, info))
+    }
+
+    fn handle(state: &mut State, event: Event) {
+        let input = match event {
+            Event::Subscribed { framework_id, master } => {
+                let ip: Option<IpAddr> = master.and_then(|master| master.address?.ip?.parse().ok());
+                Input::Subscribed {
+                    id: framework_id.into(),
+                    is_local: ip.is_some_and(|ip| ip.is_loopback()),
+                }
+            }
+            Event::Disconnected { reason } => {
+                tracing::warn!(reason, "the service scheduler lost its connection to the master");
+                Input::Disconnected
+            }
+            Event::Offers(offers) => Input::Offers(offers),
+            Event::InverseOffers(offers) => Input::InverseOffers(offers),
+            Event::InverseRescinded(id) => Input::InverseRescinded(id.into()),
+            Event::OperationUpdate(status) => Input::OperationUpdate(status),
+            Event::Update(status) => {
+                if mezzo_types::is_terminal(status.state()) {
+                    tracing::info!(task = status.task_id.value, state = ?status.state(), cause = status.message(), "a task ended");
+                }
+                Input::Update(status)
+            }
+            _ => return,
+        };
+        state.core.handle(state.clock.now(), input);
+    }
+
+    async fn finish_round(&mut self, state: &mut State, term: &mut Term) -> Result<(), StateError> {
+        state.core.handle_timeout(state.clock.now());
+        while let Some(effect) = state.core.poll_effect() {
+            match effect {
+                Effect::Persist(changes) => term.persist(changes).await?,
+                Effect::Call(call) => term.connection.push_call(call),
+                Effect::Roles { roles, suppressed } => {
+                    term.connection.push_roles(roles, suppressed)
+                }
+                Effect::Name(name, ip) => term.names.set(
+                    &name,
+                    ip.map(|ip| Name { addresses: vec![ip.to_string()], ..Name::default() }),
+                ),
+            }
+        }
+        state.rounds.send_replace(());
+        Ok(())
+    }
+
+    fn deadline(state: &State) -> Option<Instant> {
+        Some(state.clock.instant(state.core.poll_timeout()?))
+    }
+
+    /// Keeps a stream open, only to notice when the leader ends.
+    async fn follow(
+        &mut self,
+        leader: &SchedulerLeader,
+        synced: &(dyn Fn() + Sync),
+    ) -> io::Result<Infallible> {
+        let mut changes =
+            get_from_leader(leader, &self.0.replica, "/v1/changes").await?.into_data_stream();
+        synced();
+        while changes.try_next().await.map_err(io::Error::other)?.is_some() {}
+        Err(io::ErrorKind::UnexpectedEof.into())
+    }
+}
