@@ -52,6 +52,8 @@ enum Suite {
     Drivers,
     /// Use the web interface by keyboard and at 360 px, and check its screens with axe
     Accessibility,
+    /// Simulate the engine of stateful services with 1,000 seeds
+    ServiceSimulation,
     /// Operate ZooKeeper as a service, with faults
     Zookeeper,
     /// Operate Kafka as a service, with faults
@@ -72,6 +74,7 @@ impl Suite {
     fn run(self, steps: &mut Steps) {
         match self {
             Suite::Kills => steps.run("kills", || {
+                nextest::run(["--profile=kills"])?;
                 kills::run(&kills::Options { kills: kills::DEFAULT_COUNT, ..Default::default() })
             }),
             Suite::Outages => steps.run("outages", || {
@@ -79,6 +82,9 @@ impl Suite {
                 outages::run(&outages::Options { count, ..Default::default() })
             }),
             Suite::Package => steps.run("package", || nextest::run(["--profile=package"])),
+            Suite::ServiceSimulation => {
+                steps.run("service-simulation", || nextest::run(["--profile=service-simulation"]))
+            }
             Suite::Zookeeper => service_suite(steps, "zookeeper"),
             Suite::Kafka => service_suite(steps, "kafka"),
             Suite::Cassandra => service_suite(steps, "cassandra"),

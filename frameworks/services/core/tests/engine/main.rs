@@ -1,0 +1,8 @@
+//! Tests of the engine against a model of a cluster.
+
+mod checker;
+mod cluster;
+mod packages;
+mod plans;
+mod simulation;
+mod world;

@@ -1,0 +1,79 @@
+//! Refusals of packages and parameters, and services that use other services.
+
+use mezzo_services_core::api::Changes;
+use mezzo_services_core::{Command, Files, Package};
+
+use crate::world::{MANIFEST, World, creation, files};
+
+fn refusal(files: Files) -> String {
+    Package::try_from(files).and_then(Package::check).unwrap_err().to_string()
+}
+
+#[test]
+fn mistakes_are_reported_with_name_and_line() {
+    let mistakes = [
+        ("parallel:", "paralel:", "unknown field `paralel`"),
+        ("count: nodes", "count: knots", "nodes.data.count"),
+        ("nodes.data | length", "parameters.typo", "undefined value"),
+        ("client: auto", "client: 70000", "'70000' is neither a port"),
+        ("forget: forget", "forgot: forget", "unknown variant `forgot`"),
+        ("each: data", "each: date", "unknown node type"),
+        ("parameters.nodes <", "parameters.knots <", "parameters.knots"),
+        ("default: 3", "default: 9", "above the maximum of 5"),
+    ];
+    for (right, wrong, expected) in mistakes {
+        let line = 1 + MANIFEST.lines().position(|line| line.contains(right)).unwrap();
+        let message = refusal(files(&MANIFEST.replace(right, wrong)));
+        assert!(
+            message.starts_with(&format!("package.yaml:{line}: ")) && message.contains(expected),
+            "{line}: {message}"
+        );
+    }
+    let mut package = files(&format!("{MANIFEST}files: {{a: a.j2}}"));
+    package.insert("a.j2".to_owned(), "\n{{ node.typo }}".to_owned());
+    assert!(refusal(package).starts_with("a.j2:2: undefined value"));
+}
+
+#[test]
+fn invalid_parameters_change_nothing() {
+    let mut world = World::new(0, MANIFEST);
+    let before = world.status().parameters;
+    for (name, value) in [
+        ("nodes", "1"),
+        ("nodes", "x"),
+        ("typo", "1"),
+        ("password", "x"),
+        ("placement", "rack"),
+        ("runtime", "vm"),
+    ] {
+        let message = world.set(name, value).unwrap_err().to_string();
+        assert!(message.contains(&format!("parameter '{name}'")), "{message}");
+    }
+    assert_eq!(world.status().parameters, before);
+}
+
+#[test]
+fn dev_profile_creates_the_used_service() {
+    let World { mut scheduler, now, .. } = World::new(0, MANIFEST);
+    let parameter = "insecure: true\nparameters:\n  store: {type: service, package: model, endpoints: [password]}";
+    let changes = creation(
+        &MANIFEST
+            .replace("parameters:", parameter)
+            .replace("parameters.password", "uses.store.password"),
+    );
+    assert!(scheduler.draft("app", Command::Create(changes.clone()), &mut || 7).is_err());
+    let dev = Command::Create(Changes { profile: Some("dev".to_owned()), ..changes });
+    scheduler.commit(now, scheduler.draft("app", dev, &mut || 7).unwrap());
+
+    let app = scheduler.service("app").unwrap();
+    assert!(scheduler.status(app).reasons[0].starts_with("waiting for the service app-model"));
+    let password = |with_secrets| {
+        scheduler.endpoints(app, with_secrets).unwrap().endpoints["password"].clone()
+    };
+    assert_eq!([password(true), password(false)], [format!("{:032}", 7), "*".repeat(8)]);
+    assert!(
+        scheduler
+            .draft("app-model", Command::Delete { data: true, force: false }, &mut || 0)
+            .is_err()
+    );
+}

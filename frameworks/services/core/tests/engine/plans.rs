@@ -1,0 +1,164 @@
+//! The order of steps, and the ways in which plans wait, fail and interrupt each other.
+
+use std::time::Duration;
+
+use mezzo_proto::v1;
+use mezzo_services_core::api::{NewNodes, NodeAction, NodeSelection, PlanAction, ServiceState};
+use mezzo_services_core::{Command, Input, Values};
+
+use crate::cluster::Condition;
+use crate::world::{BROKEN, MANIFEST, World, creation};
+
+const RESTART: &str =
+    "gate data-1, before_stop data-1, stop data-1, restart data-1, after_start data-1";
+
+fn stops(history: &str) -> Vec<&str> {
+    history.split(", ").filter_map(|line| line.strip_prefix("stop ")).collect()
+}
+
+#[test]
+fn update_restarts_the_leader_last_and_then_rests() {
+    let mut world = World::deployed();
+    world.set("version", 2).unwrap();
+    assert_eq!(stops(&world.finish()), ["meta-0", "meta-1", "data-1", "data-2", "data-0"]);
+    assert_eq!(world.names["primary.db"], world.names["data-0.db"]);
+    assert!(world.cluster.is_suppressed && world.scheduler.poll_timeout().is_none());
+}
+
+#[test]
+fn own_setting_restarts_only_its_node() {
+    let mut world = World::deployed();
+    let selection = NodeSelection {
+        nodes: vec!["data-1".to_owned()],
+        parameters: [("version".to_owned(), "2".into())].into(),
+    };
+    world.command(Command::Nodes { action: NodeAction::Update, selection, force: false }).unwrap();
+    assert_eq!(world.finish(), RESTART);
+}
+
+#[test]
+fn scaling_restarts_no_peer_and_reuses_no_index() {
+    let mut world = World::deployed();
+    world.set("nodes", 2).unwrap();
+    assert_eq!(
+        world.finish(),
+        "gate data-2, decommission data-2, stop data-2, removed data-2, destroy data-2"
+    );
+    assert_eq!(world.names["data-2.db"], None);
+    let add = |index| {
+        Command::AddNodes(NewNodes {
+            r#type: "data".to_owned(),
+            indexes: Some((index, index)),
+            parameters: Values::new(),
+        })
+    };
+    assert!(world.command(add(2)).is_err());
+    world.command(add(9)).unwrap();
+    assert_eq!(
+        world.finish(),
+        "init data-9, join data-9, after_start data-9, cleanup data-0, cleanup data-1, cleanup data-9"
+    );
+    assert_eq!(world.status().parameters["nodes"], 3);
+}
+
+#[test]
+fn new_configuration_supersedes_a_stuck_update() {
+    let mut world = World::deployed();
+    world.set("version", BROKEN).unwrap();
+    (0..100).for_each(|_| world.tick());
+    world.set("version", 1).unwrap();
+    assert_eq!(stops(&world.finish()), ["meta-0"]);
+}
+
+#[test]
+fn started_decommission_finishes_before_scaling_up() {
+    let mut world = World::deployed();
+    world.exit_codes.insert("decommission", 75);
+    world.set("nodes", 2).unwrap();
+    world.wait_because("decommission on data-2: not now");
+    world.set("nodes", 3).unwrap();
+    world.exit_codes.clear();
+    assert!(world.finish().contains("removed data-2, destroy data-2, init data-3"));
+}
+
+#[test]
+fn failover_repeats_the_gate() {
+    let mut world = World::deployed();
+    world.act(NodeAction::Restart, "data-1").unwrap();
+    world.wait_because("running gate");
+    let gate = world.cluster.tasks.keys().find(|id| id.contains("gate")).unwrap().clone();
+    world.cluster.exit(&gate, 0, "");
+    world.fail_over();
+    assert_eq!(world.finish(), format!("gate data-1, {RESTART}"));
+}
+
+#[test]
+fn cancelling_a_failed_step_runs_after_start() {
+    let mut world = World::deployed();
+    world.exit_codes.insert("before_stop", 1);
+    world.act(NodeAction::Restart, "data").unwrap();
+    world.run_until(|world| world.status().state == ServiceState::Failed);
+    world.plans(PlanAction::Cancel);
+    assert_eq!(world.finish(), "gate data-1, after_start data-1");
+}
+
+#[test]
+fn node_is_replaced_only_when_its_agent_is_gone() {
+    let mut world = World::deployed();
+    let (agent, ports) = (world.agent_of("data-1"), world.status().nodes[3].ports.clone());
+    world.set_condition(agent, Condition::Unreachable);
+    (0..100).for_each(|_| world.tick());
+    world.act(NodeAction::Restart, "data-1").unwrap();
+    world.wait_because("may still be running");
+    assert!(world.checker.history.is_empty());
+    world.set_condition(agent, Condition::Gone);
+    assert!(world.finish().starts_with(
+        "gate data-1, forget data-1, init data-1, replace data-1, after_start data-1"
+    ));
+    assert_eq!(world.status().nodes[3].ports, ports);
+}
+
+#[test]
+fn maintenance_stops_a_node_when_its_window_begins() {
+    let mut world = World::deployed();
+    let start = v1::TimeInfo { nanoseconds: world.now.advanced(Duration::from_secs(100)).unix_ns };
+    let agent_id = Some(v1::AgentId { value: world.agent_of("data-1").to_string() });
+    let offer = v1::InverseOffer {
+        agent_id,
+        unavailability: v1::Unavailability { start, duration: None },
+        ..Default::default()
+    };
+    world.cluster.events.push_back(Input::InverseOffers(vec![offer]));
+    world.run_until(|world| world.cluster.accepted_drains == 1);
+    assert!(world.now.unix_ns > start.nanoseconds);
+    assert_eq!(world.finish(), RESTART);
+}
+
+#[test]
+fn missed_runs_collapse_and_a_plan_can_add_a_node() {
+    let mut world = World::deployed();
+    world.set("schedule", "0 * * * *").unwrap();
+    world.now = world.now.advanced(Duration::from_secs(5 * 3600));
+    world.fail_over();
+    assert!(world.finish().starts_with("measure data-1, init data-3"));
+    assert!(world.status().last_success["grow"] > 5 * 3600);
+}
+
+#[test]
+fn recovery_runs_beside_a_stuck_plan() {
+    let recovery = "plans:\n  recover: {recover: 'not nodes.meta[0].ready', phases: [{any: data, run: recover}]}";
+    let mut world = World::new(0, &MANIFEST.replace("plans:", recovery));
+    assert!(!world.finish().contains("recover"));
+    world.set("version", BROKEN).unwrap();
+    world.run_until(|world| world.status().last_success.contains_key("recover"));
+}
+
+#[test]
+fn deleted_service_returns_with_its_data() {
+    let mut world = World::deployed();
+    world.checker.allows_stops = true;
+    world.command(Command::Delete { data: false, force: false }).unwrap();
+    world.run_until(|world| world.status().state == ServiceState::Deleted);
+    world.command(Command::Create(creation(MANIFEST))).unwrap();
+    assert_eq!(world.finish().matches("restart").count(), 5);
+}

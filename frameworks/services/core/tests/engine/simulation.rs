@@ -1,0 +1,137 @@
+//! Random requests and faults.
+
+use mezzo_services_core::Command;
+use mezzo_services_core::api::{NodeAction, PlanAction};
+
+use crate::cluster::{AGENTS, Condition, agent_resources};
+use crate::world::{MANIFEST, World};
+
+const DISTURBANCES: usize = 10;
+
+/// Seeds that have found bugs.
+const REGRESSIONS: [u64; 3] = [68, 236, 396];
+
+#[test]
+fn invariants_hold_and_service_converges() {
+    run_all((0..25).chain(REGRESSIONS));
+}
+
+/// The suite `service-simulation`.
+mod thousand_seeds {
+    #[test]
+    fn invariants_hold_and_service_converges() {
+        super::run_all(0..1000);
+    }
+}
+
+fn run_all(seeds: impl Iterator<Item = u64>) {
+    let failed =
+        Vec::from_iter(seeds.filter(|seed| std::panic::catch_unwind(|| run(*seed)).is_err()));
+    assert!(failed.is_empty(), "failed seeds: {failed:?}");
+}
+
+fn run(seed: u64) {
+    let mut world = World::new(seed, MANIFEST);
+    world.failover_percent = world.random(8);
+    // Half of the seeds disturb the first deployment.
+    if seed.is_multiple_of(2) {
+        world.finish();
+    }
+    for _ in 0..DISTURBANCES {
+        (0..world.random(12)).for_each(|_| world.tick());
+        match world.random(2) {
+            0 => request(&mut world),
+            _ => fault(&mut world),
+        }
+    }
+    converge(&mut world);
+    delete(&mut world);
+}
+
+fn request(world: &mut World) {
+    let (node, number) = (format!("data-{}", world.random(5)), world.random(3));
+    // Some requests are invalid, and must then change nothing.
+    let _ = match world.random(7) {
+        0 | 1 => world.set("version", number),
+        2 => world.set("nodes", 3 + number),
+        3 => world.act(NodeAction::Restart, &node),
+        4 => world.act(NodeAction::Remove, &node),
+        5 => world.act(NodeAction::Replace, &node),
+        _ => {
+            return world.plans(
+                [PlanAction::Pause, PlanAction::Resume, PlanAction::Retry][number as usize],
+            );
+        }
+    };
+}
+
+fn fault(world: &mut World) {
+    let (agent, pick) = (world.random(AGENTS as u64) as usize, world.random(6) as usize);
+    let is_gone = |agent: usize| world.cluster.agents[agent].condition == Condition::Gone;
+    let (exists, may_vanish) = (!is_gone(agent), !(0..AGENTS).any(is_gone) && has_copies(world));
+    match world.random(8) {
+        0 | 1 if exists => world.set_condition(agent, Condition::Draining),
+        2 if exists => world.set_condition(agent, Condition::Unreachable),
+        3 if may_vanish => world.set_condition(agent, Condition::Gone),
+        4 => heal(world),
+        5 => {
+            let hook =
+                ["gate", "init", "before_stop", "after_start", "decommission", "removed"][pick];
+            world.exit_codes.insert(hook, [1, 75][agent % 2]);
+        }
+        _ => {
+            let task = world
+                .cluster
+                .tasks
+                .iter()
+                .filter(|(_, task)| world.cluster.is_reachable(task))
+                .nth(pick);
+            if let Some(id) = task.map(|(id, _)| id.clone()) {
+                world.cluster.exit(&id, 1, "crashed");
+            }
+        }
+    }
+}
+
+/// Returns whether a lost node will find a peer. Without a peer, the engine rightly waits for the user.
+fn has_copies(world: &World) -> bool {
+    world.cluster.tasks.values().filter(|task| task.status.check_status.is_some()).count() >= 5
+}
+
+fn heal(world: &mut World) {
+    world.exit_codes.clear();
+    for agent in 0..AGENTS {
+        if matches!(
+            world.cluster.agents[agent].condition,
+            Condition::Draining | Condition::Unreachable
+        ) {
+            world.set_condition(agent, Condition::Up);
+        }
+    }
+}
+
+fn converge(world: &mut World) {
+    heal(world);
+    world.failover_percent = 0;
+    world.tick();
+    let version = world.status().parameters["version"].as_u64().unwrap().max(1);
+    world.set("version", version).unwrap();
+    world.plans(PlanAction::Retry);
+    world.finish();
+    let servers = world
+        .cluster
+        .tasks
+        .values()
+        .filter(|task| task.command == "server" && task.env["VERSION"] == version.to_string());
+    assert_eq!(world.status().parameters["nodes"], servers.count() - 2);
+}
+
+fn delete(world: &mut World) {
+    (world.checker.allows_stops, world.checker.allows_deletion, world.failover_percent) =
+        (true, true, 5);
+    world.command(Command::Delete { data: true, force: false }).unwrap();
+    world.run_until(|world| world.scheduler.services().next().is_none());
+    for agent in world.cluster.agents.iter().filter(|agent| agent.condition == Condition::Up) {
+        assert_eq!(agent.free, agent_resources(), "a reservation is left");
+    }
+}

@@ -1,0 +1,230 @@
+//! The scheduler with its store, a cluster and a clock.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use mezzo_proto::v1::TaskState::*;
+use mezzo_services_core::api::{
+    Changes, NodeAction, NodeSelection, PackageSource, PlanAction, ServiceState, ServiceStatus,
+};
+use mezzo_services_core::{Command, Config, Effect, Error, Files, Input, Scheduler};
+use mezzo_types::Now;
+use serde_json::Value;
+
+use crate::checker::Checker;
+use crate::cluster::{Cluster, Condition};
+
+pub const MANIFEST: &str = include_str!("package.yaml");
+
+/// The version whose servers never become ready.
+pub const BROKEN: u64 = 0;
+
+pub struct World {
+    pub scheduler: Scheduler,
+    pub cluster: Cluster,
+    pub checker: Checker,
+    pub names: BTreeMap<String, Option<IpAddr>>,
+    /// The exit codes of hooks that do not succeed.
+    pub exit_codes: BTreeMap<&'static str, i32>,
+    /// Probability with which the scheduler crashes between a write and its calls.
+    pub failover_percent: u64,
+    pub now: Now,
+    store: BTreeMap<String, Vec<u8>>,
+    seed: u64,
+}
+
+pub fn files(manifest: &str) -> Files {
+    [("package.yaml", manifest), ("software.lock", "")]
+        .map(|(name, text)| (name.to_owned(), text.to_owned()))
+        .into()
+}
+
+pub fn creation(manifest: &str) -> Changes {
+    Changes { package: Some(PackageSource::Files(files(manifest))), ..Changes::default() }
+}
+
+impl World {
+    /// Creates the service `db`.
+    pub fn new(seed: u64, manifest: &str) -> World {
+        let (now, store) = (Now { mono_ns: 1, unix_ns: 1 }, BTreeMap::new());
+        let config =
+            Config { principal: None, packages: [("model".to_owned(), files(MANIFEST))].into() };
+        let scheduler = Scheduler::restore(config, now, &store).unwrap();
+        let (cluster, checker) = (Cluster::new(), Checker::default());
+        let mut world = World {
+            scheduler,
+            cluster,
+            checker,
+            names: [].into(),
+            exit_codes: [].into(),
+            failover_percent: 0,
+            now,
+            store,
+            seed,
+        };
+        world.cluster.subscribe();
+        world.tick();
+        world.command(Command::Create(creation(manifest))).unwrap();
+        world
+    }
+
+    pub fn deployed() -> World {
+        let mut world = World::new(0, MANIFEST);
+        world.finish();
+        world
+    }
+
+    /// Returns a pseudo-random number below `bound`.
+    pub fn random(&mut self, bound: u64) -> u64 {
+        self.seed = self
+            .seed
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1_442_695_040_888_963_407);
+        (self.seed >> 33) % bound
+    }
+
+    pub fn command(&mut self, command: Command) -> Result<(), Error> {
+        let draft = self.scheduler.draft("db", command, &mut || u128::MAX / 7)?;
+        self.scheduler.commit(self.now, draft);
+        self.flush();
+        Ok(())
+    }
+
+    pub fn set(&mut self, name: &str, value: impl Into<Value>) -> Result<(), Error> {
+        self.command(Command::Update(Changes {
+            parameters: [(name.to_owned(), value.into())].into(),
+            ..Changes::default()
+        }))
+    }
+
+    pub fn act(&mut self, action: NodeAction, node: &str) -> Result<(), Error> {
+        let selection = NodeSelection { nodes: vec![node.to_owned()], ..NodeSelection::default() };
+        self.command(Command::Nodes { action, selection, force: false })
+    }
+
+    pub fn plans(&mut self, action: PlanAction) {
+        self.command(Command::Plan { action, plan: None, force: false }).unwrap();
+    }
+
+    pub fn set_condition(&mut self, agent: usize, condition: Condition) {
+        self.checker.drained.extend((condition == Condition::Draining).then_some(agent));
+        self.cluster.set_condition(agent, condition);
+    }
+
+    pub fn status(&self) -> ServiceStatus {
+        self.scheduler.status(self.scheduler.service("db").unwrap())
+    }
+
+    pub fn agent_of(&self, name: &str) -> usize {
+        self.status()
+            .nodes
+            .into_iter()
+            .find(|node| node.name == name)
+            .unwrap()
+            .agent
+            .unwrap()
+            .parse()
+            .unwrap()
+    }
+
+    pub fn fail_over(&mut self) {
+        self.scheduler = Scheduler::restore(Config::default(), self.now, &self.store).unwrap();
+        self.cluster.subscribe();
+        self.scheduler.handle(self.now, self.cluster.events.pop_front().unwrap());
+        self.flush();
+    }
+
+    /// Lets a second pass. Events arrive after the tasks have moved on, so the scheduler acts on old news.
+    pub fn tick(&mut self) {
+        self.now = self.now.advanced(Duration::from_secs(1));
+        self.scheduler.handle_timeout(self.now);
+        self.flush();
+        self.cluster.allocate();
+        Vec::from_iter(self.cluster.tasks.keys().cloned())
+            .iter()
+            .for_each(|id| self.advance_task(id));
+        for _ in 0..self.cluster.events.len() {
+            let Some(input) = self.cluster.events.pop_front() else { break };
+            if let Input::Update(status) = &input {
+                self.checker.update(status);
+            }
+            self.scheduler.handle(self.now, input);
+            self.flush();
+        }
+    }
+
+    #[track_caller]
+    pub fn run_until(&mut self, condition: impl Fn(&World) -> bool) {
+        for _ in 0..3000 {
+            self.tick();
+            if condition(self) {
+                return;
+            }
+        }
+        panic!("stuck: {:?}", self.status().reasons);
+    }
+
+    #[track_caller]
+    pub fn wait_because(&mut self, text: &str) {
+        self.run_until(|world| world.status().reasons.iter().any(|reason| reason.contains(text)));
+    }
+
+    /// Runs until nothing is left to do, and returns the history since the last call.
+    #[track_caller]
+    pub fn finish(&mut self) -> String {
+        let is_done = |status: ServiceStatus| {
+            status.state == ServiceState::Ready && status.reasons.is_empty()
+        };
+        self.run_until(|world| world.cluster.events.is_empty() && is_done(world.status()));
+        std::mem::take(&mut self.checker.history).join(", ")
+    }
+
+    fn advance_task(&mut self, id: &str) {
+        let is_slow = self.random(4) == 0;
+        let task = &self.cluster.tasks[id];
+        match (task.status.state(), task.command.as_str()) {
+            _ if is_slow || !self.cluster.is_reachable(task) => {}
+            (TaskKilling, _) => self.cluster.report(id, TaskKilled),
+            (TaskStaging, "server") => self.cluster.report(id, TaskRunning),
+            (_, "server")
+                if task.status.check_status.is_some()
+                    || task.env["VERSION"] == BROKEN.to_string() => {}
+            (_, "server") => {
+                self.cluster.check(id, if task.env["NODE_NAME"] == "data-0" { 10 } else { 0 })
+            }
+            (_, hook) => match self.exit_codes.get(hook) {
+                Some(code) => self.cluster.exit(id, *code, "not now"),
+                None => self.cluster.exit(id, 0, r#"{"percent": 90}"#),
+            },
+        }
+    }
+
+    fn flush(&mut self) {
+        let mut has_crashed = false;
+        while let Some(effect) = self.scheduler.poll_effect() {
+            match effect {
+                Effect::Persist(batch) => {
+                    has_crashed |= self.random(100) < self.failover_percent;
+                    for (key, value) in batch {
+                        self.store.remove(&key);
+                        self.store.extend(value.map(|value| (key, value)));
+                    }
+                }
+                Effect::Call(call) => {
+                    self.checker.call(&call);
+                    if !has_crashed {
+                        self.cluster.call(call);
+                    }
+                }
+                Effect::Roles { suppressed, .. } => {
+                    self.cluster.is_suppressed = !suppressed.is_empty()
+                }
+                Effect::Name(name, ip) => _ = self.names.insert(name, ip),
+            }
+        }
+        if has_crashed {
+            self.fail_over();
+        }
+    }
+}
