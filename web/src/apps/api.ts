@@ -1,4 +1,4 @@
-/** Requests to the app scheduler, which the master relays. */
+/** Requests to the schedulers, which the master relays. */
 
 import { connection } from "../api/connection";
 import { type Reloadable, type Remote, useCall, useWatch } from "../api/hooks";
@@ -22,10 +22,8 @@ export class Refusal extends RequestError {
   readonly fields: { path: string; message: string }[];
 
   constructor({ status, body }: SchedulerResponse) {
-    const {
-      message = `The app scheduler answered with status ${status}.`,
-      details = [],
-    }: RefusalBody = body ?? {};
+    const { message = `The scheduler answered with status ${status}.`, details = [] }: RefusalBody =
+      body ?? {};
     const fields = details.map(({ path, errors }) => ({ path, message: errors.join(", and ") }));
     super({
       status,

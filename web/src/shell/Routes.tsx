@@ -15,6 +15,8 @@ import { TasksPage } from "../tasks/TasksPage";
 import { VolumesPage } from "../volumes/VolumesPage";
 
 const AppRoutes = lazy(() => import("../apps/AppRoutes"));
+const ServicesPage = lazy(() => import("../services/ServicesPage"));
+const ServicePage = lazy(() => import("../services/ServicePage"));
 const TaskPage = lazy(() => import("../tasks/TaskPage"));
 
 export function Routes() {
@@ -23,6 +25,8 @@ export function Routes() {
       <Switch>
         <Route path="/" component={OverviewPage} />
         <Route path={/^\/(apps|jobs)(\/.*)?$/} component={AppRoutes} />
+        <Route path="/services" component={ServicesPage} />
+        <Route path="/services/:name" component={ServicePage} />
         <Route path="/tasks" component={TasksPage} />
         <Route path="/tasks/:framework/:task/:tab?" component={TaskPage} />
         <Route path="/agents" component={AgentsPage} />

@@ -2,6 +2,7 @@ import {
   Box,
   CalendarClock,
   Crown,
+  Database,
   Gauge,
   HardDrive,
   Layers,
@@ -18,6 +19,7 @@ export const NAVIGATION = [
     screens: [
       { label: "Apps", href: "/apps", icon: Layers, keys: "g s" },
       { label: "Jobs", href: "/jobs", icon: CalendarClock, keys: "g j" },
+      { label: "Services", href: "/services", icon: Database, keys: "g d" },
       { label: "Tasks", href: "/tasks", icon: Box, keys: "g t" },
       { label: "Frameworks", href: "/frameworks", icon: Workflow, keys: "g f" },
     ],

@@ -1,0 +1,96 @@
+import { useScheduler } from "../apps/api";
+import { Card } from "../components/Card";
+import { Fact, Facts } from "../components/Facts";
+import { Loaded } from "../components/Loaded";
+import { Notice } from "../components/Notice";
+import { Page } from "../components/Page";
+import { type Column, Table } from "../components/Table";
+import { hasEnded, type Plan, type Service, type ServiceNode, TONES } from "./model";
+import { PlanProgress } from "./PlanProgress";
+import { StateBadge } from "./StateBadge";
+
+const NODE_COLUMNS: Column<ServiceNode>[] = [
+  { title: "Node", cell: ({ name, leader }) => (leader ? `${name} (leader)` : name) },
+  { title: "State", width: 140, cell: ({ state }) => <StateBadge state={state} /> },
+  { title: "Agent", from: "medium", cell: ({ agent }) => agent },
+  {
+    title: "Ports",
+    from: "wide",
+    cell: ({ ports }) =>
+      Object.entries(ports)
+        .map((port) => port.join(" "))
+        .join(", "),
+  },
+];
+
+const PLAN_COLUMNS: Column<Plan>[] = [
+  { title: "Plan", cell: ({ name }) => name },
+  { title: "State", width: 140, cell: ({ state }) => <StateBadge state={state} /> },
+];
+
+export default function ServicePage({ params: { name } }: { params: { name: string } }) {
+  const remote = useScheduler<Service>(`/v1/services/${encodeURIComponent(name)}`);
+  return (
+    <Page
+      title={name}
+      crumbs={[{ label: "Services", href: "/services" }]}
+      command={remote.data && `mezzo service status ${remote.data.name}`}
+      status={remote.data && <StateBadge state={remote.data.state} />}
+    >
+      <Loaded remote={remote}>{(service) => <Details {...service} />}</Loaded>
+    </Page>
+  );
+}
+
+function Details({ name, state, reasons, plans, nodes, parameters }: Service) {
+  const clients = useScheduler<{ endpoints: Record<string, string> }>(
+    `/v1/services/${name}/endpoints`,
+  );
+  return (
+    <>
+      {reasons.length > 0 && (
+        <Notice tone={TONES[state]}>
+          {reasons.map((reason, index) => (
+            <p key={index}>{reason}</p>
+          ))}
+        </Notice>
+      )}
+      {plans.map(
+        (plan) => !hasEnded(plan) && <PlanProgress key={plan.id} service={name} plan={plan} />,
+      )}
+      <Card title="Nodes" flush>
+        <Table
+          label="Nodes"
+          rows={nodes}
+          rowKey={(node) => node.name}
+          columns={NODE_COLUMNS}
+          href={(node) => `/tasks?q=${name}.${node.name}.`}
+        />
+      </Card>
+      {clients.data && <Values title="Endpoints" values={clients.data.endpoints} />}
+      <Values title="Parameters" values={parameters} />
+      <Card title="Ended plans" flush>
+        <Table
+          label="Ended plans"
+          rows={plans.filter(hasEnded)}
+          rowKey={({ id }) => String(id)}
+          columns={PLAN_COLUMNS}
+        />
+      </Card>
+    </>
+  );
+}
+
+function Values({ title, values }: { title: string; values: Service["parameters"] }) {
+  return (
+    <Card title={title}>
+      <Facts>
+        {Object.entries(values).map(([label, value]) => (
+          <Fact key={label} label={label}>
+            {String(value)}
+          </Fact>
+        ))}
+      </Facts>
+    </Card>
+  );
+}
