@@ -1,10 +1,15 @@
 //! Stateful services. The tests in a module `suite` belong to the named suite of their system.
 
+mod access;
 mod faults;
 mod ledger;
+mod packages;
 mod zookeeper;
 
 use serde_json::Value;
+
+pub const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../frameworks/services/example");
+const PROBE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/services/probe");
 
 /// Returns the nodes of a type from the status of a service.
 fn nodes(status: &Value, kind: &str) -> Vec<Value> {

@@ -30,7 +30,8 @@ pub struct ServiceOptions {
 /// A master, agents, the service scheduler and a mirror. Dropping the cluster kills all their processes.
 pub struct ServiceCluster {
     options: ServiceOptions,
-    scheduler: Option<Child>,
+    schedulers: Vec<Child>,
+    scheduler_address: String,
     agents: Vec<Option<Cluster>>,
     pub master: Cluster,
     pub mirror: Mirror,
@@ -66,8 +67,16 @@ impl ServiceCluster {
             on_host(&network, number + 1, || agent.start_agent_alone())?;
             agents.push(Some(agent));
         }
-        let mut cluster = Self { options, scheduler: None, agents, master, mirror, network };
-        cluster.start_scheduler()?;
+        let mut cluster = Self {
+            options,
+            schedulers: Vec::new(),
+            scheduler_address: String::new(),
+            agents,
+            master,
+            mirror,
+            network,
+        };
+        cluster.scheduler_address = cluster.start_scheduler()?;
         let expected = Some(cluster.agents.len() as f64);
         on_host(&cluster.network, 0, || {
             cluster.master.wait("the agents", |master| {
@@ -82,7 +91,7 @@ impl ServiceCluster {
         on_host(&self.network, 0, action)
     }
 
-    /// Starts the scheduler, and returns its `host:port`.
+    /// Starts a copy of the scheduler, and returns its `host:port`.
     pub fn start_scheduler(&mut self) -> Result<String> {
         let log = File::options()
             .create(true)
@@ -92,14 +101,19 @@ impl ServiceCluster {
         command.args(["service-scheduler", "--port=0", "--master", self.master.address()]);
         command.args(&self.options.scheduler_flags).stdout(Stdio::piped()).stderr(log);
         let child = self.as_client(|| command.spawn())?;
-        let line = first_line(self.scheduler.insert(child))?;
+        let line = first_line(self.schedulers.push_mut(child))?;
         let address = line.trim().strip_prefix("ready ").map(str::to_owned);
         address.with_context(|| format!("the scheduler did not start: {}", self.logs()))
     }
 
-    /// Kills the scheduler with SIGKILL.
+    /// Returns `host:port` of the first copy of the scheduler.
+    pub fn scheduler_address(&self) -> &str {
+        &self.scheduler_address
+    }
+
+    /// Kills all copies of the scheduler with SIGKILL.
     pub fn kill_scheduler(&mut self) {
-        if let Some(mut child) = self.scheduler.take() {
+        for mut child in self.schedulers.drain(..) {
             // The process may have exited already.
             let _ = child.kill().and_then(|()| child.wait());
         }

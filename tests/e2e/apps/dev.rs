@@ -1,4 +1,4 @@
-//! Apps in `mezzo dev`.
+//! Apps and services in `mezzo dev`.
 
 use std::mem::ManuallyDrop;
 use std::net::TcpListener;
@@ -12,6 +12,7 @@ use nix::unistd::Pid;
 use super::instances::resident_app;
 use super::{routed, wait};
 use crate::images::{assert_failed, succeeded};
+use crate::services::EXAMPLE;
 
 const ROUTER: &str = "127.0.0.1:8088";
 
@@ -95,4 +96,21 @@ fn apps_return_with_their_volumes_after_interrupt_and_crash() {
     drop(other_program);
     let _dev = Dev::start(&data);
     assert_eq!(wait("the route", || routed(ROUTER, "db.localhost")), "xx");
+}
+
+#[test]
+fn services_return_with_their_volumes_after_interrupt() {
+    let directory = tempfile::tempdir().expect("a temporary directory should be created");
+    let run = |line: &str| {
+        succeeded(&output(&mut mezzo(&Vec::from_iter(line.split(' ')))).expect("mezzo should run"))
+    };
+    let dev = Dev::start(&directory.path().join("data"));
+    run(&format!("service create {EXAMPLE} --set servers=1 --set runtime=host --wait"));
+    run("service run notes write --set text=kept --wait");
+    drop(dev);
+
+    let _dev = Dev::start(&directory.path().join("data"));
+    run("service run notes write --set text=added --wait");
+    let address = run("service endpoints notes urls").replace("http://", "");
+    assert_eq!(wait("the server", || http_get(address.trim(), "/note.txt").ok()), "kept\nadded\n");
 }

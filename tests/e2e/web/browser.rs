@@ -1,7 +1,7 @@
 //! The clusters and faults for the browser tests. The files in `web/e2e` contain the steps and expectations.
 
 use anyhow::Result;
-use mezzo_tests::{Cluster, Marathon, Masters, Options};
+use mezzo_tests::{Cluster, Marathon, Masters, Options, ServiceCluster, ServiceOptions};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
@@ -60,6 +60,14 @@ fn user_deploys_reads_logs_rolls_back_and_kills() -> Result<()> {
 #[test]
 fn user_manages_apps_groups_and_jobs() -> Result<()> {
     run_on_open_cluster("apps")
+}
+
+#[test]
+fn user_follows_and_controls_the_plans_of_a_service() -> Result<()> {
+    let cluster = ServiceCluster::start(ServiceOptions { agents: 1, ..Default::default() })?;
+    cluster.create(crate::services::EXAMPLE, "notes", "")?;
+    Playwright::start("services", cluster.master.address()).expect_success();
+    Ok(())
 }
 
 #[test]

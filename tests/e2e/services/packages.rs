@@ -1,0 +1,96 @@
+//! Packages that users write.
+
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use mezzo_tests::{Registry, ServiceCluster, ServiceOptions, http_get, output};
+use serde_json::json;
+
+use super::{EXAMPLE, PROBE, nodes, waits_because};
+
+/// Adds the host's Bash and getent to an image.
+const COPY_PROGRAMS: &str = r"programs='/bin/bash /usr/bin/getent'
+    cp --parents --dereference $programs $(ldd $programs | grep -o '/lib[^ ]*' | sort -u) .
+    echo nobody:x:65534:65534::/:/bin/sh >> etc/passwd";
+
+fn start() -> Result<ServiceCluster> {
+    ServiceCluster::start(ServiceOptions { agents: 1, ..Default::default() })
+}
+
+fn volume_count(cluster: &ServiceCluster) -> usize {
+    let volumes =
+        |agent: &Path| std::fs::read_dir(agent.join("agent/volumes/roles/services notes"));
+    cluster.agent_directories().flat_map(volumes).flatten().count()
+}
+
+/// Follows `docs/services/write-a-package.md`, and then deletes the service in both ways.
+#[test]
+fn example_keeps_its_data_until_asked() -> Result<()> {
+    let cluster = start()?;
+    cluster.mezzo(&format!("service check {EXAMPLE}"))?;
+    let create = format!("service create {EXAMPLE} --profile dev --set runtime=host --wait");
+    let printed = cluster.mezzo(&create)?;
+    let address = printed
+        .split_whitespace()
+        .find_map(|url| url.strip_prefix("http://"))
+        .context("no endpoint")?;
+    cluster.mezzo("service run notes write --set text=$(hello) --wait")?;
+
+    assert!(
+        cluster.mezzo("service update notes --set title=Ideas --dry-run")?.contains("restart web")
+    );
+    assert_eq!(cluster.status("notes")?["parameters"]["title"], "Notes");
+    cluster.mezzo("service update notes --set title=Ideas --set servers=3 --wait")?;
+    assert!(http_get(address, "/")?.contains("Ideas on web-0"));
+    cluster.mezzo("service node remove notes web-1 web-2 --wait")?;
+    cluster.wait_for("notes", |_| volume_count(&cluster) == 1)?;
+
+    cluster.mezzo("service delete notes --wait")?;
+    assert!(http_get(address, "/").is_err());
+    cluster.mezzo(&create)?;
+    assert_eq!(http_get(address, "/note.txt")?.trim(), "$(hello)");
+    cluster.mezzo("service delete notes --data --wait")?;
+    assert_eq!(volume_count(&cluster), 0);
+    Ok(())
+}
+
+#[test]
+fn hooks_in_an_image_share_software_and_report_their_output() -> Result<()> {
+    let (cluster, registry) = (start()?, Registry::start()?);
+    let image = registry.push_busybox(
+        "bash",
+        COPY_PROGRAMS,
+        &["--config.entrypoint=false", "--config.workingdir=/etc"],
+    )?;
+    let (directory, pack) = (
+        cluster.master.directory(),
+        "umask 022; mkdir tool; echo 7 > tool/version; tar cf tool.tar tool",
+    );
+    ensure!(output(Command::new("sh").args(["-c", pack]).current_dir(directory))?.status.success());
+    cluster.create(
+        PROBE,
+        "probe",
+        &format!(
+            "--set runtime=image --set image={image} --set archive={}/tool.tar",
+            directory.display()
+        ),
+    )?;
+
+    cluster.mezzo("service run probe inspect")?;
+    let node = nodes(&cluster.wait_until_ready("probe")?, "main").remove(0);
+    assert_eq!(node["outputs"]["versions"], json!([7, 7]));
+    assert!(node["outputs"]["leader"].to_string().contains("127.0.0.1"));
+
+    let error = cluster.mezzo("service run probe broken --wait").unwrap_err().to_string();
+    assert!(error.contains("No such file") && error.contains("plan retry"), "{error}");
+    cluster.mezzo("service plan cancel probe broken")?;
+
+    cluster.mezzo("service node restart probe main")?;
+    let status =
+        cluster.wait_for("probe", |status| waits_because(status, "closed, password=********"))?;
+    assert_eq!(nodes(&status, "main")[0]["task"], node["task"]);
+    cluster.mezzo("service plan retry probe --force")?;
+    assert_ne!(nodes(&cluster.wait_until_ready("probe")?, "main")[0]["task"], node["task"]);
+    Ok(())
+}
