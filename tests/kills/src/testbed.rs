@@ -58,6 +58,13 @@ impl mezzo_tests_load::Testbed for Testbed {
         };
         testbed.load.start()?;
         testbed.until_another_task_ends()?;
+        // Only the long-running tasks are resized, and the first kills may end them all.
+        testbed.wait("the first resize", |_| {
+            let reached = std::fs::read_to_string(&seen).unwrap_or_default();
+            fault_points()
+                .filter(|name| name.contains(".resize."))
+                .all(|name| reached.contains(name))
+        })?;
         Ok(testbed)
     }
 
