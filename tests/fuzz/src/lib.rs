@@ -13,6 +13,7 @@ mod master;
 mod master_world;
 mod messages;
 mod mutate;
+mod packages;
 mod plausible;
 mod seeds;
 mod text;
@@ -47,6 +48,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "label_selectors", body: text::label_selectors, seeds: seeds::label_selectors },
     Target { name: "attributes", body: text::attributes, seeds: seeds::attributes },
     Target { name: "app_definitions", body: apps::definitions, seeds: apps::seeds },
+    Target { name: "service_packages", body: packages::manifests, seeds: packages::seeds },
     Target { name: "agent_records", body: agent::records, seeds: seeds::agent_records },
     Target { name: "agent_messages", body: agent::messages, seeds: seeds::agent_messages },
     Target { name: "master_records", body: master::records, seeds: seeds::master_records },
