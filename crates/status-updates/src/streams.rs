@@ -108,6 +108,15 @@ impl<K: Ord + Clone + Debug, B: Clone> UpdateStreams<K, B> {
         Ok(PushOutcome::Queued)
     }
 
+    /// Repeats the stream's unacknowledged update now, if a later update waits behind it.
+    pub fn retry_now(&mut self, now: Now, key: &K) {
+        let stream = self.streams.get_mut(key).filter(|stream| stream.queue.len() > 1);
+        if let Some(due) = stream.and_then(|stream| stream.due_ns.take()) {
+            self.timers.remove(&(due, key.clone()));
+            self.send_first(now, key);
+        }
+    }
+
     fn retry_soon(&mut self, now: Now, key: K) {
         let Some(stream) = self.streams.get_mut(&key) else { return };
         let soon = now.plus(self.backoff.first);

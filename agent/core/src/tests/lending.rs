@@ -95,7 +95,12 @@ fn regular_launch_evicts_newest_borrower_and_waits_for_its_end() {
     assert!(!world.transcript().contains("launch web"));
     world.exited(&new, 0);
     world.destroyed(&new);
-    assert!(world.transcript().contains("launch web"));
+    let effects = world.transcript();
+    assert!(effects.contains("launch web"), "{effects}");
+    assert!(
+        effects.contains("batch-new STARTING (GONE)"),
+        "the end should not wait for an acknowledgement: {effects}"
+    );
     let status = world.latest("batch-new");
     assert_eq!(
         (status.state(), status.reason()),

@@ -127,7 +127,13 @@ impl Updates {
             number,
             status: Some(status.clone()),
         });
+        let was_evicted = status.reason() == v1::task_status::Reason::ContainerPreempted;
         let queued = self.enqueue(now, key, principal, status, after, number);
+        if was_evicted {
+            // Each update carries the task's latest state. Without this retry, a framework could delay a preemption by not
+            // acknowledging an earlier update.
+            self.streams.retry_now(now, key);
+        }
         debug_assert!(
             queued,
             "a status update must have a unique uuid and must not follow a terminal update"
