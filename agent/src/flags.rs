@@ -562,6 +562,7 @@ impl Flags {
             // An agent that listens on all addresses does not know which address to advertise.
             ip: (!self.ip.is_unspecified()).then_some(self.ip),
             tokens,
+            allow_v0: self.access.allow_v0,
         }
     }
 

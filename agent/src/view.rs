@@ -233,14 +233,11 @@ impl View {
         Some(self.read().executors.get(key)?.container.clone())
     }
 
-    /// Returns the container and UPID of each v0 executor.
-    pub(crate) fn upids(&self) -> Vec<(ContainerId, String)> {
+    /// Returns the executors that use the v0 protocol.
+    pub(crate) fn v0_executors(&self) -> Vec<ExecutorView> {
         let state = self.read();
-        state
-            .executors
-            .values()
-            .filter_map(|executor| Some((executor.container.clone(), executor.upid.clone()?)))
-            .collect()
+        let executors = state.executors.values().filter(|executor| executor.upid.is_some());
+        executors.map(|executor| (**executor).clone()).collect()
     }
 
     pub(crate) fn agent(&self) -> Option<v1::AgentInfo> {

@@ -186,8 +186,10 @@ fn flags(context: &Context) -> String {
 
 /// Returns the endpoint for a path. As in libprocess, the prefix `/slave(1)` is optional.
 pub(crate) fn endpoint(path: &str) -> &str {
-    let path = match path.strip_prefix("/slave(1)") {
-        Some(rest) if rest.is_empty() || rest.starts_with('/') => rest,
+    let path = match path.strip_prefix("/slave(").and_then(|rest| rest.split_once(')')) {
+        Some(("1", rest)) if rest.is_empty() || rest.starts_with('/') => rest,
+        // Mesos' v1 executor library takes the prefix from `MESOS_SLAVE_PID`, which has a token under `--allow-v0`.
+        Some((_, rest @ "/api/v1/executor")) => rest,
         _ => path,
     };
     known_endpoint(&READ_ONLY_ENDPOINTS, path).unwrap_or(path)

@@ -8,13 +8,14 @@ use axum::Router;
 use axum::extract::Request;
 use axum::middleware::{Next, from_fn};
 use futures::stream::{self, BoxStream, StreamExt};
-use mezzo_agent_core::{ExecutorEvent, ExecutorRefusal, validate_call};
+use mezzo_access::ExecutorClaims;
+use mezzo_agent_core::{ExecutorEvent, ExecutorRefusal, ExecutorView, validate_call};
 use mezzo_agent_network::Namespace;
 use mezzo_proto::v1::AgentId;
 use mezzo_proto::v1::executor::Call;
 use mezzo_types::ContainerId;
-use mezzo_v0::executor::{Agent, Config, Event, Executors};
-use mezzo_v0::{Error, Upid, is_message};
+use mezzo_v0::executor::{Agent, Config, Driver, Event, Executors};
+use mezzo_v0::{Error, is_message};
 
 use super::{Context, MAX_EXECUTOR_BYTES, executor};
 use crate::event_loop::executors::{DispatchError, ExecutorHandle};
@@ -36,6 +37,8 @@ impl Drivers {
         if !context.serves_v0 {
             return Drivers(None);
         }
+        // A container's own network already identifies the caller.
+        let tokens = context.tokens.clone().filter(|_| own_network.is_none());
         let (container, namespace) = own_network.unzip();
         let api = Api {
             executors: context.executors.clone(),
@@ -46,17 +49,18 @@ impl Drivers {
         let (limits, budget) = (context.limits, context.budget.clone());
         let executors = Executors::new(
             api,
-            Config { limits, budget, message_bytes_max: MAX_EXECUTOR_BYTES, address },
+            Config { limits, budget, message_bytes_max: MAX_EXECUTOR_BYTES, address, tokens },
         );
-        let recovered =
-            context.view.upids().into_iter().filter(|(container, _)| in_network(container));
-        for upid in recovered.filter_map(|(_, upid)| upid.parse().ok()) {
-            tokio::spawn(Arc::clone(&executors).reconnect(upid));
+        let recovered = context.view.v0_executors().into_iter();
+        for driver in
+            recovered.filter(|executor| in_network(&executor.container)).filter_map(driver_of)
+        {
+            tokio::spawn(Arc::clone(&executors).reconnect(driver));
         }
         Drivers(Some(executors))
     }
 
-    /// Adds the middleware that takes all v0 messages. It must run before the authentication, which v0 executors lack.
+    /// Adds the middleware that takes all v0 messages. It must run before the authentication, which v0 does differently.
     pub(crate) fn wrap(self, router: Router) -> Router {
         router.layer(from_fn(move |request: Request, next: Next| {
             let drivers = is_message(request.method(), request.headers()).then(|| self.clone());
@@ -80,11 +84,22 @@ struct Api {
     namespace: Option<Namespace>,
 }
 
+impl Api {
+    /// Returns the only container for which `driver` may act, or `None` if it may act for any container.
+    fn container_of(&self, driver: &Driver) -> Option<ContainerId> {
+        self.container.clone().or_else(|| Some(driver.claims.as_ref()?.cid.as_str().into()))
+    }
+}
+
 impl Agent for Api {
-    async fn subscribe(&self, call: Call, from: &Upid) -> Result<BoxStream<'static, Event>, Error> {
+    async fn subscribe(
+        &self,
+        call: Call,
+        from: &Driver,
+    ) -> Result<BoxStream<'static, Event>, Error> {
         validate(&call)?;
-        let handle = self.executors.for_upid(from.to_string());
-        let subscription = outcome(handle.subscribe(call, self.container.clone()).await)?;
+        let handle = self.executors.for_upid(from.upid.to_string());
+        let subscription = outcome(handle.subscribe(call, self.container_of(from)).await)?;
         let events = executor::events(subscription).flat_map(|event| {
             stream::iter(match event {
                 ExecutorEvent::Launch(task) => vec![Event::Launch(task.raw)],
@@ -98,10 +113,10 @@ impl Agent for Api {
         Ok(events.boxed())
     }
 
-    async fn call(&self, call: Call, from: &Upid) -> Result<(), Error> {
+    async fn call(&self, call: Call, from: &Driver) -> Result<(), Error> {
         validate(&call)?;
-        let handle = self.executors.for_upid(from.to_string());
-        outcome(handle.call(call, self.container.clone()).await).map(drop)
+        let handle = self.executors.for_upid(from.upid.to_string());
+        outcome(handle.call(call, self.container_of(from)).await).map(drop)
     }
 
     fn id(&self) -> Option<AgentId> {
@@ -119,6 +134,15 @@ impl Agent for Api {
             None => work(),
         }
     }
+}
+
+fn driver_of(executor: ExecutorView) -> Option<Driver> {
+    let claims = ExecutorClaims {
+        fid: executor.framework_id.to_string(),
+        eid: executor.executor_id.to_string(),
+        cid: executor.container.to_string(),
+    };
+    Some(Driver { upid: executor.upid?.parse().ok()?, claims: Some(claims) })
 }
 
 fn validate(call: &Call) -> Result<(), Error> {

@@ -62,7 +62,7 @@ pub struct AccessFlags {
     pub allow_plaintext: bool,
 
     /// Accept Mesos' native executor driver (the v0 protocol) although TLS or authentication is required. That driver
-    /// sends no token, so any process on the host's network can pose as a starting executor or as a v0 executor.
+    /// does not authenticate the agent, so any process that reaches its port can control its executor.
     #[arg(long, env = "MEZZO_ALLOW_V0")]
     #[arg(help_heading = "Security")]
     pub allow_v0: bool,
@@ -251,6 +251,7 @@ mod tests {
             ("/logging/toggle", readwrite),
             ("/api/v1", readwrite),
             ("/slave(1)/api/v1/executor/", Realm::CheckedByHandler),
+            ("/slave(a.b.c)/api/v1/executor", Realm::CheckedByHandler),
             ("/api/v1/executors", readwrite),
             ("//state", readwrite),
             ("/mezzo.v1.agent.Operator/ReadFile", readwrite),

@@ -50,7 +50,11 @@ impl ExecutorTokens {
     /// Returns the claims of the token in an `Authorization` header, or `None` unless it is signed with this
     /// secret.
     pub fn verify(&self, authorization: &HeaderValue) -> Option<ExecutorClaims> {
-        let token = authorization.to_str().ok()?.strip_prefix("Bearer ")?;
+        self.claims(authorization.to_str().ok()?.strip_prefix("Bearer ")?)
+    }
+
+    /// Returns the claims of a token, or `None` unless it is signed with this secret.
+    pub fn claims(&self, token: &str) -> Option<ExecutorClaims> {
         let mut validation = Validation::new(Algorithm::HS256);
         // Tokens have no expiry time: they last as long as the executor.
         validation.required_spec_claims.clear();

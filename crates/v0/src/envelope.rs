@@ -30,24 +30,28 @@ pub(crate) struct Envelope {
     /// The source address of the connection.
     pub(crate) peer: IpAddr,
     pub(crate) local: SocketAddr,
+    /// The id of the process that the message is addressed to.
+    pub(crate) receiver: String,
     /// The full protobuf name of the message.
     pub(crate) name: String,
 }
 
 impl Envelope {
-    /// Reads the head of a message for the process with the id `receiver`.
-    pub(crate) fn parse(head: &Parts, receiver: &str) -> Result<Self, Error> {
+    pub(crate) fn parse(head: &Parts) -> Result<Self, Error> {
         let addresses = head.extensions.get::<SocketAddresses>();
         let addresses =
             addresses.filter(|_| head.version <= Version::HTTP_11).ok_or(Error::Transport)?;
         let from = String::from_utf8_lossy(sender(&head.headers).unwrap_or_default()).parse()?;
         let path = percent_decoded(head.uri.path().trim_start_matches('/'));
         let (id, name) = path.split_once('/').unwrap_or((&path, ""));
-        if id != receiver {
-            return Err(Error::Receiver(id.to_owned()));
-        }
         let peer = addresses.peer.ip().to_canonical();
-        Ok(Envelope { from, peer, local: addresses.local, name: name.to_owned() })
+        Ok(Envelope {
+            from,
+            peer,
+            local: addresses.local,
+            receiver: id.to_owned(),
+            name: name.to_owned(),
+        })
     }
 }
 

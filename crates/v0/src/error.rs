@@ -68,6 +68,8 @@ pub enum Error {
     NotSubscribed,
     #[error("the agent does not run the executor that the message names")]
     UnknownExecutor,
+    #[error("missing or invalid executor token; send to the executor's own MESOS_SLAVE_PID")]
+    Token,
     /// The master or agent refused the translated call.
     #[error("{0}")]
     Refused(BoxError),
@@ -81,7 +83,7 @@ impl Error {
     pub fn respond(self, extensions: &Extensions) -> Response {
         self.log(extensions.get::<SocketAddresses>().map(|addresses| addresses.peer.ip()));
         let status = match &self {
-            Error::Disabled | Error::ForeignAddress(_) => StatusCode::FORBIDDEN,
+            Error::Disabled | Error::ForeignAddress(_) | Error::Token => StatusCode::FORBIDDEN,
             Error::Transport | Error::Upid(_) | Error::Malformed(_) => StatusCode::BAD_REQUEST,
             Error::Receiver(_) => StatusCode::NOT_FOUND,
             Error::Body(error) => error.status(),

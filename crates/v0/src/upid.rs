@@ -18,7 +18,6 @@ pub struct Upid {
 
 impl Upid {
     pub(crate) const MASTER: &str = "master";
-    pub(crate) const AGENT: &str = "slave(1)";
 
     pub(crate) fn new(id: &str, address: SocketAddr) -> Self {
         let address = SocketAddr::new(address.ip().to_canonical(), address.port());

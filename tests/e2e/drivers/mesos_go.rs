@@ -34,10 +34,19 @@ fn v1_examples_finish_their_tasks() -> Result<()> {
 
 #[test]
 fn v0_executor_survives_agent_restart_on_each_network() -> Result<()> {
+    restart_agent_of_v0_executors(&[])
+}
+
+#[test]
+fn v0_executor_authenticates_across_agent_restart() -> Result<()> {
+    restart_agent_of_v0_executors(&["--authenticate-http-executors", "--allow-v0"])
+}
+
+fn restart_agent_of_v0_executors(access_flags: &[&str]) -> Result<()> {
     let executor = program("v0-executor")?;
     let flags = ["--executor-reregistration-timeout=15secs", "--bridge-subnet=10.88.0.0/24"];
     let mut cluster = Cluster::start(Options {
-        agent_flags: flags.map(String::from).into(),
+        agent_flags: flags.iter().chain(access_flags).copied().map(String::from).collect(),
         ..Options::default()
     })?;
     let mut driver = Driver::start(cluster.address(), "")?;

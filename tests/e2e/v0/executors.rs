@@ -25,8 +25,8 @@ fn update(framework: &str, state: TaskState) -> Vec<u8> {
     .concat()
 }
 
-fn register(cluster: &Cluster, framework: &str) -> Result<Peer> {
-    let mut executor = Peer::connect("slave(1)", cluster.agent_address())?;
+fn register(cluster: &Cluster, receiver: &str, framework: &str) -> Result<Peer> {
+    let mut executor = Peer::connect(receiver, cluster.agent_address())?;
     executor.send("internal.RegisterExecutorMessage", &[id(1, framework), id(2, EXECUTOR)])?;
     Ok(executor)
 }
@@ -55,17 +55,26 @@ fn executor_runs_task_across_agent_restart() -> Result<()> {
         task.executor = Some(v1::ExecutorInfo {
             executor_id: v1::ExecutorId { value: EXECUTOR.to_owned() },
             command: task.command.take().map(|command| v1::CommandInfo {
-                value: Some(format!("touch {}/started; sleep 600", cluster.directory().display())),
+                value: Some(format!(
+                    "printenv MESOS_SLAVE_PID > {}/pid; sleep 600",
+                    cluster.directory().display()
+                )),
                 ..command
             }),
             resources: task.resources.clone(),
             ..Default::default()
         });
     })?;
-    cluster.wait("the executor", |cluster| {
-        cluster.directory().join("started").exists().then_some(())
+    let receiver = cluster.wait("the executor", |cluster| {
+        let pid = std::fs::read_to_string(cluster.directory().join("pid")).ok()?;
+        Some(pid.split_once('@')?.0.to_owned())
     })?;
-    let mut executor = register(&cluster, &framework)?;
+    let _without_token = register(&cluster, "slave(1)", &framework)?;
+    let _with_foreign_token = register(&cluster, &receiver, "another-framework")?;
+    cluster.wait("two refusals", |cluster| {
+        (cluster.count_log_lines(Daemon::Agent, "invalid executor token") == 2).then_some(())
+    })?;
+    let mut executor = register(&cluster, &receiver, &framework)?;
     assert_eq!(executor.receive("ExecutorRegistered")?.field(5)?.text(1)?, agent);
     assert_eq!(executor.receive("RunTask")?.decode::<v1::TaskInfo>(4)?.task_id.value, "task");
     executor.send(
@@ -77,7 +86,7 @@ fn executor_runs_task_across_agent_restart() -> Result<()> {
 
     executor.close_links();
     reregister(&mut executor, &framework, Vec::new())?;
-    let _impostor = register(&cluster, &framework)?;
+    let _impostor = register(&cluster, &receiver, &framework)?;
     until_logged(&mut cluster, Daemon::Agent, "another process has registered")?;
     let message = |data| [id(1, &agent), id(2, &framework), id(3, EXECUTOR), field(4, data)];
     scheduler.peer.send("internal.FrameworkToExecutorMessage", &message("ping"))?;

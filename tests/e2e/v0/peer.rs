@@ -11,7 +11,7 @@ use prost::encoding::{self, DecodeContext};
 
 pub(super) struct Peer {
     pub(super) upid: String,
-    receiver: &'static str,
+    receiver: String,
     connection: TcpStream,
     /// The connections that the daemon has opened.
     links: Receiver<TcpStream>,
@@ -22,7 +22,7 @@ pub(super) struct Peer {
 
 impl Peer {
     /// Listens, and connects to the process `receiver` at `address`.
-    pub(super) fn connect(receiver: &'static str, address: &str) -> Result<Peer> {
+    pub(super) fn connect(receiver: &str, address: &str) -> Result<Peer> {
         let listener = TcpListener::bind("127.0.0.1:0")?;
         let upid = format!("driver(1)@{}", listener.local_addr()?);
         let ((opened, links), (received, messages)) = (channel(), channel());
@@ -36,7 +36,14 @@ impl Peer {
             }
         });
         let connection = TcpStream::connect(address)?;
-        Ok(Peer { upid, receiver, connection, links, messages, skipped: Vec::new() })
+        Ok(Peer {
+            upid,
+            receiver: receiver.to_owned(),
+            connection,
+            links,
+            messages,
+            skipped: Vec::new(),
+        })
     }
 
     pub(super) fn reconnect(&mut self, address: &str) -> Result<()> {

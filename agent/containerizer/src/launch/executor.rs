@@ -23,6 +23,8 @@ pub struct ExecutorSettings {
     pub ip: Option<IpAddr>,
     /// Issues the executors' tokens, if they must authenticate.
     pub tokens: Option<ExecutorTokens>,
+    /// True to put the token into `MESOS_SLAVE_PID` too, which makes a v0 driver send it with every message.
+    pub allow_v0: bool,
 }
 
 impl Default for ExecutorSettings {
@@ -35,6 +37,7 @@ impl Default for ExecutorSettings {
             backoff_max: Duration::from_secs(2),
             ip: None,
             tokens: None,
+            allow_v0: false,
         }
     }
 }
@@ -62,14 +65,19 @@ impl ExecutorSettings {
             ("MESOS_SUBSCRIPTION_BACKOFF_MAX", format_duration(self.backoff_max)),
             ("LIBPROCESS_PORT", "0".to_owned()),
         ];
+        let token = self.tokens.as_ref().map(|tokens| token_variable(spec, tokens));
         if !agent_endpoint.is_empty() {
-            variables.push(("MESOS_SLAVE_PID", format!("slave(1)@{agent_endpoint}")));
+            let id = match &token {
+                Some((_, token)) if self.allow_v0 => token.as_str(),
+                _ => "1",
+            };
+            variables.push(("MESOS_SLAVE_PID", format!("slave({id})@{agent_endpoint}")));
         }
         if let Some(ip) = self.ip {
             variables.push(("MESOS_CONTAINER_IP", ip.to_string()));
             variables.push(("LIBPROCESS_IP", ip.to_string()));
         }
-        variables.extend(self.tokens.as_ref().map(|tokens| token_variable(spec, tokens)));
+        variables.extend(token);
         variables
     }
 }

@@ -202,7 +202,7 @@ impl Executor {
         !self.has_received_task && self.tasks.is_empty()
     }
 
-    /// Returns whether a v0 caller may act as this executor. v0 has no tokens, so the first UPID to register is trusted.
+    /// Returns whether a v0 caller may act as this executor. The executor is bound to the first UPID that registers.
     pub(super) fn accepts_upid(&self, upid: &str) -> bool {
         self.phase == ExecutorPhase::Registering || self.upid.as_deref() == Some(upid)
     }

@@ -12,7 +12,7 @@ use futures::StreamExt;
 use futures::stream::BoxStream;
 use http::StatusCode;
 use http::request::Parts;
-use mezzo_access::{ConnectionPrincipal, is_local_address};
+use mezzo_access::{ConnectionPrincipal, ExecutorClaims, ExecutorTokens, is_local_address};
 use mezzo_http_server::{Budget, KeepOpen, Limits, read_body};
 use mezzo_proto::v1::AgentId;
 use mezzo_proto::v1::executor::{Call, call};
@@ -30,17 +30,25 @@ const LINKS_PER_EXECUTOR: usize = 4;
 /// Pause before an executor is asked to return, so that an executor that closes every link cannot cause a busy loop.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 
+/// The driver of an executor.
+#[derive(Debug)]
+pub struct Driver {
+    pub upid: Upid,
+    /// The claims of the executor's token, if it has one.
+    pub claims: Option<ExecutorClaims>,
+}
+
 /// The executor API of an agent.
 pub trait Agent: Send + Sync + 'static {
     /// Validates a SUBSCRIBE call and opens its subscription. Dropping the events ends the subscription.
     fn subscribe(
         &self,
         call: Call,
-        from: &Upid,
+        from: &Driver,
     ) -> impl Future<Output = Result<BoxStream<'static, Event>, Error>> + Send;
 
     /// Validates and carries out any other call.
-    fn call(&self, call: Call, from: &Upid) -> impl Future<Output = Result<(), Error>> + Send;
+    fn call(&self, call: Call, from: &Driver) -> impl Future<Output = Result<(), Error>> + Send;
 
     /// Returns the agent's id, once the agent has registered.
     fn id(&self) -> Option<AgentId>;
@@ -64,6 +72,8 @@ pub struct Config {
     pub message_bytes_max: usize,
     /// The address in the executors' `MESOS_SLAVE_PID`.
     pub address: SocketAddr,
+    /// Verifies the executors' tokens. `None` if executors need no token.
+    pub tokens: Option<ExecutorTokens>,
 }
 
 /// The v0 executors in one network namespace.
@@ -92,10 +102,10 @@ impl<A: Agent> Executors<A> {
     }
 
     /// Asks an executor to register again.
-    pub async fn reconnect(self: Arc<Self>, executor: Upid) {
+    pub async fn reconnect(self: Arc<Self>, executor: Driver) {
         let Some(agent) = self.agent.id() else { return };
         let ask = async {
-            let mut link = self.open(executor).await?;
+            let mut link = self.open(&executor).await?;
             link.send(&events::reconnect(&agent)).await?;
             link.close().await;
             Ok::<_, Error>(())
@@ -107,26 +117,44 @@ impl<A: Agent> Executors<A> {
     }
 
     async fn handle(self: Arc<Self>, head: &Parts, body: Body) -> Result<(), Error> {
-        let Envelope { from, peer, name, .. } = Envelope::parse(head, Upid::AGENT)?;
+        let Envelope { from, peer, receiver, name, .. } = Envelope::parse(head)?;
         if !is_local_address(peer).unwrap_or(false) {
             return Err(Error::ForeignAddress(peer));
         }
+        // Authenticate first, so that a sender without a token cannot use the memory budget.
+        let from = Driver { upid: from, claims: self.authenticate(&receiver)? };
         let Config { limits, budget, message_bytes_max, .. } = &self.config;
         let body = read_body(&head.headers, body, *message_bytes_max, limits, budget).await?;
         let (is_return, budget) = (name == REREGISTER, budget.clone());
         let DecodedCall { call, charge: _charge } =
             body.parse(move |body| parse(&name, &body, &budget)).await?;
+        if let Some(ExecutorClaims { fid, eid, .. }) = &from.claims
+            && (fid, eid) != (&call.framework_id.value, &call.executor_id.value)
+        {
+            return Err(Error::Token);
+        }
         match call.r#type() {
             call::Type::Subscribe => self.subscribe(head, call, from, is_return).await,
             _ => self.agent.call(call, &from).await,
         }
     }
 
+    /// Verifies the token in the id that a message is addressed to.
+    fn authenticate(&self, receiver: &str) -> Result<Option<ExecutorClaims>, Error> {
+        let token = receiver.strip_prefix("slave(").and_then(|rest| rest.strip_suffix(')'));
+        let token = token.ok_or_else(|| Error::Receiver(receiver.to_owned()))?;
+        self.config
+            .tokens
+            .as_ref()
+            .map(|tokens| tokens.claims(token).ok_or(Error::Token))
+            .transpose()
+    }
+
     async fn subscribe(
         self: Arc<Self>,
         head: &Parts,
         call: Call,
-        from: Upid,
+        from: Driver,
         is_return: bool,
     ) -> Result<(), Error> {
         if !self.agent.runs(&call.framework_id.value, &call.executor_id.value) {
@@ -135,7 +163,7 @@ impl<A: Agent> Executors<A> {
         let key = (call.framework_id.value.clone(), call.executor_id.value.clone());
         let permit = self.links.take(key.clone())?;
         // Connect first, so that an unreachable executor runs into its registration timeout.
-        let link = self.open(from.clone()).await?;
+        let link = self.open(&from).await?;
         let events = self.agent.subscribe(call, &from).await?;
         // The native driver takes the end of its own connection for the end of the agent.
         ConnectionPrincipal::record(&head.extensions, &key.0);
@@ -154,13 +182,19 @@ impl<A: Agent> Executors<A> {
     }
 
     /// Connects to an executor. Refuses addresses of other machines.
-    async fn open(&self, to: Upid) -> Result<Link, Error> {
-        let address = to.address;
+    async fn open(&self, to: &Driver) -> Result<Link, Error> {
+        let address = to.upid.address;
         let socket = self.agent.in_network(|| match is_local_address(address.ip())? {
             true => TcpSocket::new_v4(),
             false => Err(io::Error::other("the address is not local")),
         });
-        let route = Route { from: Upid::new(Upid::AGENT, self.config.address), to, address };
+        // A driver that is asked to reconnect addresses all later messages to the sender of that request.
+        let id = match (&self.config.tokens, &to.claims) {
+            (Some(tokens), Some(claims)) => format!("slave({})", tokens.issue(claims)),
+            _ => "slave(1)".to_owned(),
+        };
+        let route =
+            Route { from: Upid::new(&id, self.config.address), to: to.upid.clone(), address };
         Link::open(socket, route, self.config.limits.peer).await
     }
 }

@@ -92,7 +92,10 @@ impl<M: Master> Schedulers<M> {
     }
 
     async fn handle(self: &Arc<Self>, head: &Parts, body: Body) -> Result<(), Error> {
-        let envelope = Envelope::parse(head, Upid::MASTER)?;
+        let envelope = Envelope::parse(head)?;
+        if envelope.receiver != Upid::MASTER {
+            return Err(Error::Receiver(envelope.receiver));
+        }
         let session = lock(&self.sessions).get(&envelope.from).cloned();
         let principal = match &session {
             Some(session) if session.route.address.ip() == envelope.peer => {
