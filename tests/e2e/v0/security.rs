@@ -1,11 +1,12 @@
 //! Authentication, forged senders and malformed messages.
 
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use mezzo_tests::{Cluster, Daemon, Options, output};
 
-use super::peer::field;
+use super::peer::{Peer, field};
 use super::scheduler::Scheduler;
 use super::until_logged;
 use crate::security::access::{Certificates, Keys};
@@ -96,6 +97,25 @@ fn authentication_turns_v0_off() -> Result<()> {
         let response = post(address, CALL, SENDER)?;
         assert!(response.contains("--allow-v0") && response.ends_with("403"), "{response}");
     }
+    Ok(())
+}
+
+#[test]
+fn master_limits_rate_of_parallel_guesses() -> Result<()> {
+    let keys = Keys::new();
+    let cluster = start_master(vec![keys.flag("credentials", "known"), "--allow-v0".to_owned()])?;
+    let start = Instant::now();
+    let mut peers = Vec::new();
+    for _ in 0..11 {
+        let mut peer = Peer::connect("master", cluster.address())?;
+        peer.send("internal.AuthenticateMessage", &[field(1, &*peer.upid)])?;
+        peer.send("internal.AuthenticationStepMessage", &[field(1, "bob guess")])?;
+        peers.push(peer);
+    }
+    for peer in &mut peers {
+        peer.receive("AuthenticationFailed")?;
+    }
+    assert!(start.elapsed() >= Duration::from_secs(1));
     Ok(())
 }
 

@@ -8,6 +8,7 @@ use hmac::{Hmac, KeyInit, Mac};
 use md5::Md5;
 use mezzo_access::{Credentials, Principal};
 use subtle::ConstantTimeEq;
+use tokio::sync::Mutex;
 use uuid::Uuid;
 
 use crate::envelope::Envelope;
@@ -17,6 +18,8 @@ use crate::{Error, Upid};
 const ENTRIES_MAX: usize = 1024;
 /// Lifetime of a challenge or login. It covers several attempts to subscribe, which are up to a minute apart.
 const LIFETIME: Duration = Duration::from_secs(600);
+/// Time after a wrong response in which no response is checked.
+const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(100);
 
 /// The error for the driver. Only the log names the cause, so that callers cannot find out which principals exist.
 pub(super) const FAILURE: &str = "Master refused authentication: the principal or secret is wrong, or the secret is \
@@ -47,6 +50,26 @@ impl<V> Recent<V> {
         self.0.iter().position(|(peer, upid, since, _)| {
             *peer == envelope.peer && *upid == envelope.from && since.elapsed() < LIFETIME
         })
+    }
+}
+
+/// Limits the rate of wrong guesses. Correct responses wait too, or a guesser could take any delay for a refusal.
+pub(super) struct Throttle {
+    next_check: Mutex<Instant>,
+}
+
+impl Throttle {
+    pub(super) fn new() -> Self {
+        Throttle { next_check: Mutex::new(Instant::now()) }
+    }
+
+    pub(super) async fn run(
+        &self,
+        check: impl FnOnce() -> Result<Principal, Error>,
+    ) -> Result<Principal, Error> {
+        let mut next_check = self.next_check.lock().await;
+        tokio::time::sleep_until((*next_check).into()).await;
+        check().inspect_err(|_| *next_check = Instant::now() + PAUSE_AFTER_FAILURE)
     }
 }
 

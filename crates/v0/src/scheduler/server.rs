@@ -15,7 +15,7 @@ use mezzo_http_server::{Budget, FREE_BYTES, KeepOpen, Limits, read_body};
 use mezzo_proto::v1::scheduler::Call;
 use tokio::net::TcpSocket;
 
-use super::authentication::{Challenge, FAILURE, Recent};
+use super::authentication::{Challenge, FAILURE, Recent, Throttle};
 use super::session::{Session, Subscribe};
 use super::{FrameworkState, Master, Message, events, parse};
 use crate::envelope::Envelope;
@@ -48,6 +48,7 @@ pub struct Schedulers<M> {
     config: Config,
     sessions: Mutex<HashMap<Upid, Arc<Session<M>>>>,
     challenges: Mutex<Recent<Challenge>>,
+    throttle: Throttle,
     logins: Mutex<Recent<Principal>>,
     links: LinkBudget<Option<Principal>>,
 }
@@ -67,6 +68,7 @@ impl<M: Master> Schedulers<M> {
             config,
             sessions: Mutex::default(),
             challenges: Mutex::new(Recent::new()),
+            throttle: Throttle::new(),
             logins: Mutex::new(Recent::new()),
             links: LinkBudget::new(mezzo_limits::Budget::shared(links, links)),
         })
@@ -195,8 +197,10 @@ impl<M: Master> Schedulers<M> {
 
     async fn log_in(&self, envelope: &Envelope, response: &[u8]) -> Result<(), Error> {
         let challenge = lock(&self.challenges).remove(envelope).ok_or(Error::NoChallenge)?;
-        let verified =
-            self.config.credentials.as_ref().map(|known| challenge.verify(response, known));
+        let verified = match &self.config.credentials {
+            Some(known) => Some(self.throttle.run(|| challenge.verify(response, known)).await),
+            None => None,
+        };
         let verdict = match verified {
             Some(Ok(principal)) => {
                 lock(&self.logins).insert(envelope.peer, challenge.scheduler, principal);
