@@ -131,12 +131,14 @@ impl PageRules {
     /// Returns whether `host` is an IP address or a name of this server, and so cannot be the name of an attacker's
     /// site.
     fn is_known_host(&self, host: &str) -> bool {
+        // Go clients use `http://:PORT` for their own machine. Browsers reject that URL, but accept `http://.:PORT`.
+        if host.is_empty() {
+            return true;
+        }
         let host = host.strip_suffix('.').unwrap_or(host);
         let address = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
         address.unwrap_or(host).parse::<IpAddr>().is_ok()
             || host.eq_ignore_ascii_case("localhost")
-            // Go clients use `http://:PORT` for their own machine. Browsers reject such URLs.
-            || host.is_empty()
             || self.names.iter().any(|name| host.eq_ignore_ascii_case(name))
     }
 }
@@ -225,6 +227,7 @@ mod tests {
     fn accepts_port_without_host() {
         let request = Request::post("/").header(header::HOST, ":5050").body(()).unwrap();
         assert_eq!(PageRules::default().check(&request, false), Ok(()));
+        assert_eq!(decide("GET /state\nHost: .:5050", false, false), unknown("."));
     }
 
     #[test]
