@@ -8,6 +8,7 @@ use axum::middleware::map_request;
 use http::StatusCode;
 use mezzo_authorization::{AccessDenied, Acls, Action};
 
+use crate::restricted_callers::WithoutContainerApi;
 use crate::{CurrentAcls, Principal};
 
 /// The sender of a request. Stored in the extensions of every request.
@@ -55,7 +56,10 @@ impl Caller {
     ) -> Router {
         let attach_caller = move |mut request: Request| {
             let principal = request.extensions_mut().remove::<Principal>();
-            let caller = Caller::with_current(principal, current_acls.clone());
+            let caller = match request.extensions().get::<WithoutContainerApi>() {
+                Some(_) => Caller::new(principal, Arc::new(Acls::without_container_api())),
+                None => Caller::with_current(principal, current_acls.clone()),
+            };
             let path = endpoint(request.uri().path().trim_end_matches('/'));
             let checked = match guarded.contains(&path) {
                 true => caller.check(Action::GetEndpoints, Some(path)),

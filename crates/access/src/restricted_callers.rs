@@ -2,7 +2,7 @@
 //!
 //! A server without ACLs allows everything, and may rely on a firewall or on loopback to keep users away. The relay
 //! passes that barrier. The master therefore marks the requests of callers that its own ACLs restrict, and a server
-//! without ACLs refuses marked requests.
+//! without ACLs refuses marked requests. Most callers lack only the container API, so that has a mark of its own.
 
 use axum::Router;
 use axum::extract::Request;
@@ -15,18 +15,27 @@ use tonic::Status;
 use crate::{Caller, ServerKind, is_grpc};
 
 const HEADER: &str = "mezzo-restricted";
+const CONTAINER_API_HEADER: &str = "mezzo-restricted-containers";
+
+/// A request extension that makes [`Caller::add_middleware`] deny the container API.
+#[derive(Clone, Copy)]
+pub(crate) struct WithoutContainerApi;
 
 /// Marks a relayed request, unless `caller` may perform all `actions` on all objects.
 pub fn mark_if_restricted(headers: &mut HeaderMap, caller: &Caller, actions: &[Action]) {
     let caller = caller.refreshed();
-    if !actions.iter().all(|action| caller.may_all(*action)) {
-        headers.insert(HEADER, HeaderValue::from_static("true"));
+    for action in actions.iter().filter(|action| !caller.may_all(**action)) {
+        let name = if action.is_container_api() { CONTAINER_API_HEADER } else { HEADER };
+        headers.insert(name, HeaderValue::from_static("true"));
     }
 }
 
 /// Adds middleware that refuses marked requests, for a `server` that has no ACLs.
 pub fn refuse_restricted(router: Router, server: ServerKind) -> Router {
-    router.layer(map_request(move |request: Request| async move {
+    router.layer(map_request(move |mut request: Request| async move {
+        if request.headers().contains_key(CONTAINER_API_HEADER) {
+            request.extensions_mut().insert(WithoutContainerApi);
+        }
         if !request.headers().contains_key(HEADER) {
             return Ok(request);
         }

@@ -126,7 +126,7 @@ pub enum Reason {
     Administrator,
     /// The rule with this number in the action's list, counted from 1.
     Rule(usize),
-    /// No rule matched, so `permissive` decided.
+    /// No rule matched.
     Default,
 }
 
@@ -137,6 +137,9 @@ impl fmt::Display for AclDecision {
         match reason {
             Reason::Administrator => write!(f, "{verdict}: administrators may do everything"),
             Reason::Rule(rule) => write!(f, "{verdict}: rule {rule} of {action} matches"),
+            Reason::Default if action.is_container_api() && !*is_allowed => {
+                write!(f, "{verdict}: no rule of {action} matches, and this action needs a rule")
+            }
             Reason::Default => {
                 write!(f, "{verdict}: no rule of {action} matches, and permissive is {is_allowed}")
             }
@@ -185,6 +188,12 @@ impl Acls {
         Acls { permissive: false, json, ..Acls::default() }
     }
 
+    /// Returns ACLs that deny only the [container API](Action::is_container_api).
+    pub fn without_container_api() -> Self {
+        let json = serde_json::json!({ "run_tasks": [] });
+        Acls { lists: BTreeMap::from([(Action::RunTasks, Vec::new())]), json, ..Acls::default() }
+    }
+
     /// Like [`allow`](Self::allow), but explains a denial.
     ///
     /// # Errors
@@ -229,7 +238,14 @@ impl Acls {
             Some((index, rule)) => {
                 AclDecision { is_allowed: rule.allows(), action, reason: Reason::Rule(index + 1) }
             }
-            None => AclDecision { is_allowed: self.permissive, action, reason: Reason::Default },
+            None => {
+                let needs_rule = action.is_container_api() && !self.lists.is_empty();
+                AclDecision {
+                    is_allowed: self.permissive && !needs_rule,
+                    action,
+                    reason: Reason::Default,
+                }
+            }
         }
     }
 

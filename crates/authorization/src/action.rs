@@ -100,6 +100,28 @@ impl Action {
     pub const fn objects(self) -> &'static str {
         self.names().1
     }
+
+    /// Returns whether the action belongs to the agent's container API, which `permissive` does not cover. A command
+    /// in another principal's task would bypass most other rules, such as those of `run_tasks` and `access_sandboxes`.
+    pub const fn is_container_api(self) -> bool {
+        matches!(
+            self,
+            Action::LaunchNestedContainersAsUser
+                | Action::LaunchNestedContainersUnderParentWithUser
+                | Action::LaunchNestedContainerSessionsAsUser
+                | Action::LaunchNestedContainerSessionsUnderParentWithUser
+                | Action::KillNestedContainers
+                | Action::WaitNestedContainers
+                | Action::RemoveNestedContainers
+                | Action::AttachContainersInput
+                | Action::AttachContainersOutput
+                | Action::LaunchStandaloneContainers
+                | Action::KillStandaloneContainers
+                | Action::WaitStandaloneContainers
+                | Action::RemoveStandaloneContainers
+                | Action::ViewStandaloneContainers
+        )
+    }
 }
 
 impl fmt::Display for Action {

@@ -1,7 +1,7 @@
 //! Authorization with Mesos' access control lists (`include/mesos/authorizer/acls.proto`).
 //!
 //! Each list controls one [`Action`]. The first rule that matches both the principal and the object decides. If
-//! no rule matches, `permissive` decides.
+//! no rule matches, `permissive` decides, except for the [container API](Action::is_container_api).
 //!
 //! ```
 //! use mezzo_authorization::{Acls, Action};

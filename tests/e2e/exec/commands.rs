@@ -95,15 +95,25 @@ fn debug_brings_tools_to_an_image_without_a_shell() {
 
 #[test]
 fn sessions_need_their_own_permission_and_are_logged() {
+    check_permissions(true);
+}
+
+#[test]
+fn acls_of_the_master_protect_the_tasks_of_an_agent_without_acls() {
+    check_permissions(false);
+}
+
+fn check_permissions(agent_has_acls: bool) {
     let keys = Keys::new();
     keys.write("bob", r#"{"principal": "bob", "secret": "hunter2"}"#);
-    let rule = r#"[{"principals": {"values": ["bob"]}, "users": {"type": "NONE"}}]"#;
-    let acls = format!(
-        r#"--acls={{"launch_nested_container_sessions_under_parent_with_user": {rule}, "attach_containers_input": {rule}}}"#
-    );
+    // The ACLs are permissive, and mention neither bob nor the container API.
+    let rule = r#"[{"principals": {"type": "NONE"}, "users": {"values": ["daemon"]}}]"#;
+    let acls =
+        format!(r#"--acls={{"administrators": {{"values": ["ops"]}}, "run_tasks": {rule}}}"#);
     let known = keys.flag("credentials", "known");
     let master_flags = vec![known, acls.clone()];
-    let agent_flags = vec![keys.flag("credential", "agent"), acls];
+    let access = if agent_has_acls { acls } else { keys.flag("http-credentials", "known") };
+    let agent_flags = vec![keys.flag("credential", "agent"), access];
     let mut cluster = Cluster::prepare(Options { master_flags, agent_flags, ..Options::default() })
         .expect("the cluster should be set up");
     cluster
