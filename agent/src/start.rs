@@ -564,6 +564,7 @@ impl RecoveredAgent {
             nested,
             files: files.clone(),
             allow_standalone: flags.images.allow_standalone_containers,
+            scope: None,
         };
         let context = Context {
             containers: Some(container_api),
@@ -588,7 +589,7 @@ impl RecoveredAgent {
         let endpoint = SocketAddr::new(advertised::local_ip(address.ip()), address.port());
         let drivers =
             api::Drivers::start(&context, endpoint, None, |id| containers.networks(id).is_none());
-        let router = api::router(context).await.map_err(AgentError::Api)?;
+        let router = api::router(context.clone()).await.map_err(AgentError::Api)?;
         let acls = monitored_acls(flags.access.acls.as_ref(), &prepared.plugin_monitor);
         let router = Caller::add_middleware(router, acls, api::endpoint, api::GUARDED_ENDPOINTS);
         let router = match flags.access.acls {
@@ -599,7 +600,7 @@ impl RecoveredAgent {
             Some(authenticator) => authenticator.wrap(router),
             None => router,
         };
-        let router = drivers.wrap(router);
+        let router = drivers.wrap(api::accept_executor_tokens(router, context));
 
         let (link_events, links) = mpsc::channel(LINK_EVENTS_MAX);
         let master_user = flags.master_user.as_ref().map(|user| user.uid);

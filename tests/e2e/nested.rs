@@ -1,6 +1,7 @@
 //! Nested and standalone containers, through Mesos' agent API.
 
 mod confinement;
+mod executors;
 mod lifecycle;
 mod sessions;
 

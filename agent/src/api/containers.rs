@@ -1,10 +1,12 @@
 //! The API for nested and standalone containers, and for sessions in tasks (`docs/reference/containers-api.md`).
 //!
 //! - `calls`, `listing`: Mesos' calls that have a single response;
+//! - `executor_access`: the calls that an executor makes with its token;
 //! - `launch`: authorizes and validates a new container;
 //! - `session`: connects a caller to a command; `process_io` serves it over HTTP, and `grpc` over gRPC.
 
 mod calls;
+mod executor_access;
 mod grpc;
 mod launch;
 mod listing;
@@ -22,6 +24,7 @@ use mezzo_types::{ContainerId, validate_id};
 use tokio::sync::watch;
 
 pub(super) use self::calls::ContainerCall;
+pub(crate) use self::executor_access::accept_executor_tokens;
 pub(super) use self::listing::list;
 pub(super) use self::process_io::is_input_stream;
 use super::Files;
@@ -38,6 +41,8 @@ pub(crate) struct ContainerApi {
     pub(crate) nested: Arc<NestedContainers>,
     pub(crate) files: Files,
     pub(crate) allow_standalone: bool,
+    /// The container of the executor that makes the call; `None` for other callers.
+    pub(crate) scope: Option<ContainerId>,
 }
 
 /// The container that a call refers to.
@@ -82,6 +87,7 @@ impl Target {
 
 impl ContainerApi {
     fn find(&self, name: &ContainerId) -> Result<Target, HttpError> {
+        self.check_in_scope(name)?;
         if let Some((owner, stage)) = self.files.view.owner_of(name) {
             let stage = stage.unwrap_or_else(|| self.follow_container(name.clone()));
             return Ok(Target { id: name.clone(), owner, stage, entry: None });

@@ -36,7 +36,7 @@ use mezzo_telemetry::Metrics;
 use tokio::sync::watch;
 
 pub use browse::mode_text;
-pub(crate) use containers::ContainerApi;
+pub(crate) use containers::{ContainerApi, accept_executor_tokens};
 pub(crate) use files::Files;
 pub(crate) use namespaces::NamespaceServices;
 pub(crate) use open_files::OpenFiles;

@@ -1,8 +1,10 @@
 //! The servers that a container reaches from its own network namespace: DNS and the executor API.
 //!
 //! The executor API listens on the namespace's loopback interface, so it works on every network, and on an agent that
-//! listens only on the host's loopback. Its callers look local but are not trusted: they always need a token, and no
-//! other endpoint exists. A v0 executor has no token, and can act only for the container that owns the namespace.
+//! listens only on the host's loopback. Its callers look local but are not trusted: they always need a token, and the
+//! only other calls are those for nested containers.
+//!
+//! A v0 executor has no token, and can act only for the container that owns the namespace.
 
 use futures::future::BoxFuture;
 use mezzo_agent_containerizer::NamespaceKey;

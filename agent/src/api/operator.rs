@@ -46,6 +46,9 @@ async fn answer(context: Context, request: Request) -> Result<Response, HttpErro
     if let Some(error) = not_implemented(&call) {
         return Err(error);
     }
+    if let Some(containers) = &context.containers {
+        containers.check_call_in_scope(call.r#type())?;
+    }
     let caller = Caller::of(&parts.extensions);
     if matches!(call.r#type(), Type::LaunchNestedContainerSession | Type::AttachContainerOutput) {
         return context.containers()?.send_output(&caller, &parts.headers, call).await;

@@ -20,8 +20,8 @@ use super::executor_service::ExecutorService;
 use super::metrics::scrape;
 use super::statistics::run_blocking;
 use super::{
-    Context, MAX_MESSAGE_BYTES, browse, executor_grpc, executor_http, images_grpc, logging,
-    operator, operator_grpc, state, statistics,
+    Context, MAX_MESSAGE_BYTES, accept_executor_tokens, browse, executor_grpc, executor_http,
+    images_grpc, logging, operator, operator_grpc, state, statistics,
 };
 
 /// Endpoints that need the `get_endpoints` permission: the same as in Mesos, plus the Prometheus metrics.
@@ -84,11 +84,12 @@ pub(crate) async fn router(context: Context) -> Result<axum::Router, RoutesError
     Ok(grpc_router(routes).fallback_service(axum::routing::any(dispatch).with_state(context)))
 }
 
-/// Builds a router that has only the executor API.
+/// Builds a router that has only the executor API and the calls for nested containers.
 pub(super) fn executor_router(context: Context) -> axum::Router {
     let executor = ExecutorService::new(executor_grpc::Api::new(context.clone()));
-    grpc_router(tonic::service::Routes::new(executor))
-        .fallback_service(axum::routing::any(dispatch_executor).with_state(context))
+    let router = grpc_router(tonic::service::Routes::new(executor))
+        .fallback_service(axum::routing::any(dispatch_executor).with_state(context.clone()));
+    accept_executor_tokens(router, context)
 }
 
 fn grpc_router(routes: tonic::service::Routes) -> axum::Router {
@@ -102,7 +103,7 @@ fn grpc_router(routes: tonic::service::Routes) -> axum::Router {
 
 async fn dispatch_executor(State(context): State<Context>, request: Request) -> Response {
     if !is_under(endpoint(request.uri().path()), "/api/v1/executor") {
-        let message = "a container with its own network can use only /api/v1/executor\n";
+        let message = "a container with its own network can use only /api/v1/executor, and /api/v1 with its token\n";
         return (StatusCode::NOT_FOUND, message).into_response();
     }
     match request.method() {

@@ -52,8 +52,12 @@ assert post(SUBSCRIBE | {"executor_id": {"value": "other"}}).status == 403
 # UNAUTHENTICATED without the token; with it, INVALID_ARGUMENT for the empty stream.
 assert "grpc-status: 16" in grpc_headers("")
 assert "grpc-status: 3" in grpc_headers(TOKEN["Authorization"])
-for path in ["/state", "/api/v1", "/files/debug"]:
-    assert post({"type": "GET_STATE"}, path=path).status == 404
+for path, code in [("/state", 404), ("/api/v1", 403), ("/files/debug", 404)]:
+    assert post({"type": "GET_STATE"}, path=path).status == code
+child = {"value": "child", "parent": {"value": os.environ["MESOS_CONTAINER_ID"]}}
+REMOVE = {"type": "REMOVE_CONTAINER", "remove_container": {"container_id": child}}
+assert post(REMOVE, path="/api/v1").status == 200
+assert post(REMOVE, headers={}, path="/api/v1").status == 404
 
 events = subscribe()
 while json.loads(events.read(int(events.readline())))["type"] != "LAUNCH":

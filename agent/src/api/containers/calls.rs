@@ -157,6 +157,7 @@ impl ContainerApi {
 
     /// As in Mesos, removing an unknown container succeeds, so that the call can be repeated.
     fn remove(&self, caller: &Caller, name: &ContainerId) -> Result<(), HttpError> {
+        self.check_in_scope(name)?;
         let Ok(target) = self.find(name) else { return Ok(()) };
         target.check_either(
             caller,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use http::StatusCode;
 use mezzo_access::Caller;
 use mezzo_agent_container::{ContainerSpec, Workload};
+use mezzo_agent_core::TaskStage;
 use mezzo_authorization::Action;
 use mezzo_proto::v1;
 use mezzo_proto::v1::agent::call::LaunchContainer;
@@ -151,7 +152,9 @@ impl ContainerApi {
         let as_user =
             if parent.owner.is_standalone { Action::LaunchStandaloneContainers } else { as_user };
         caller.check(as_user, Some(launch.user().unwrap_or(&parent.owner.user)))?;
-        let message = match self.nested.containerizer.container(&parent.id) {
+        // The container of an ended task exists until it has been destroyed.
+        let has_ended = *parent.stage.borrow() == TaskStage::Ended;
+        let message = match self.nested.containerizer.container(&parent.id).filter(|_| !has_ended) {
             Some(container) if container.process.is_some() => return Ok(()),
             Some(container) if container.demand.is_pod => {
                 "a pod has no process; use one of its tasks as the parent"
@@ -168,6 +171,10 @@ impl ContainerApi {
             launch.user().unwrap_or(STANDALONE_USER)
         };
         caller.check(Action::LaunchStandaloneContainers, Some(user))?;
+        if self.scope.is_some() {
+            let message = "an executor can launch only nested containers; set container_id.parent";
+            return Err(HttpError::new(StatusCode::FORBIDDEN, message));
+        }
         if !self.allow_standalone {
             let message =
                 "standalone containers are off; start the agent with --allow-standalone-containers";
