@@ -83,6 +83,9 @@ impl Supervisor {
             tracing::warn!(container = %id, %error, "could not store how a nested container ended");
         }
         containerizer.forget(&id);
+        if !record.is_session {
+            containerizer.keep_sandbox(&id, record.container.sandbox.as_ref()).await;
+        }
         self.entry.end(termination);
     }
 }

@@ -46,6 +46,16 @@ async fn sandboxes_share_the_disk_of_the_task_until_they_are_removed() {
 }
 
 #[tokio::test]
+async fn ended_containers_count_towards_the_disk_of_an_idle_task_after_a_restart() {
+    let mut f = Fixture::start(parent().disk(8.0), &[]).await;
+    let fill = || shell("head -c 5M /dev/zero >file");
+    f.run("first", fill());
+    f.restart_agent();
+    f.launch("P.second", fill());
+    assert_eq!(f.probe.until_ended("parent").await.reason(), Reason::ContainerLimitationDisk);
+}
+
+#[tokio::test]
 async fn nested_container_gets_no_more_than_its_parent() {
     let registry = Registry::start().unwrap();
     let image = registry.push_busybox("busybox", "", &[]).unwrap();

@@ -228,6 +228,28 @@ impl Account {
         Ok(())
     }
 
+    /// Counts the sandbox of the destroyed subcontainer `id` towards this account, and signals a breach. Blocks.
+    pub(super) fn charge(&self, id: &ContainerId, sandbox: &Tree, pace: &Pace) -> io::Result<()> {
+        let state = State { layers: None, ..self.snapshot() };
+        let (Some(limit), Some((own, _)), Some(marker)) =
+            (state.limit(), &state.sandbox, Marker::read(&sandbox.path))
+        else {
+            return Ok(());
+        };
+        let measurement = state.measure_trees(sandbox, &marker.logs, &mut pace.throttle())?;
+        let mut current = lock(&self.state);
+        current.subcontainers.insert(id.clone(), measurement.total());
+        if current.used().exceeds(own.tolerated(limit)) {
+            self.breach.exceeded(
+                "the task",
+                current.used(),
+                limit,
+                "remove the nested containers that have ended",
+            );
+        }
+        Ok(())
+    }
+
     fn record(&self, sandbox: &Tree, measurement: Measurement) {
         let mut state = lock(&self.state);
         (state.latest, state.needs_repair) = (Some(measurement), false);

@@ -210,6 +210,19 @@ impl Disks {
         self.accounts.send_modify(|accounts| drop(accounts.remove(id)));
     }
 
+    /// Measures the files that a destroyed subcontainer has left, and counts them towards its ancestor's limit.
+    pub(crate) async fn charge(&self, id: &ContainerId, sandbox: &Path) {
+        let Some(owner) = self.owner_of(id) else { return };
+        let sandbox = Tree::walked(self.file_systems.of(sandbox), sandbox);
+        let (id, pace) = (id.clone(), Arc::clone(&self.pace));
+        let charge = move || {
+            if let Err(error) = owner.charge(&id, &sandbox, &pace) {
+                tracing::warn!(container = %id, %error, "could not measure the sandbox of an ended container");
+            }
+        };
+        run_delayable(charge).await;
+    }
+
     /// Stops counting the files of an ended subcontainer towards its ancestor's limit.
     pub(crate) fn discharge(&self, id: &ContainerId) {
         if let Some(owner) = self.owner_of(id) {

@@ -46,6 +46,11 @@ impl Containerizer {
         }
     }
 
+    /// Charges the sandbox of a destroyed container to the parent. A restarted agent must call this again.
+    pub async fn keep_sandbox(&self, container: &ContainerId, sandbox: &Path) {
+        self.shared.disks.charge(container, sandbox).await;
+    }
+
     /// Deletes the sandbox of a destroyed container in the background, and stops charging it to the parent.
     pub fn remove_sandbox(&self, container: &ContainerId, sandbox: &Path) {
         self.shared.sandboxes.expire(sandbox);
