@@ -154,6 +154,26 @@ async fn persistent_volume_is_shared_and_outlives_the_pod() {
 }
 
 #[tokio::test]
+async fn persistent_volume_is_open_only_to_the_users_of_the_tasks() {
+    let cluster = start();
+    let disk = reserved(scalar("disk", 64.0), "db", None);
+    let data = volume(disk.clone(), "data", "files");
+    let mut probe = Probe::connect_in_role(&cluster, "db").await;
+    probe.apply([operation::reserve([disk]), operation::create([data.clone()])]);
+    let alone = member("alone", "test $(stat -c %a shared) = 700");
+    probe.launch_pod(Pod::new("first").resource(data.clone()).task(alone));
+    ends_as(&mut probe, "alone", TaskFinished).await;
+
+    let script = "touch shared/$MESOS_TASK_ID && until test -e shared/daemon -a -e shared/bin; do sleep 0.1; done \
+                  && test $(stat -c %a shared) = 770";
+    let [daemon, bin] = ["daemon", "bin"].map(|user| member(user, script).user(user));
+    probe.launch_pod(Pod::new("second").resource(data).task(daemon).task(bin));
+    for id in ["daemon", "bin"] {
+        ends_as(&mut probe, id, TaskFinished).await;
+    }
+}
+
+#[tokio::test]
 async fn shared_volume_has_the_disk_limit_of_the_pod() {
     let cluster = start();
     let mut probe = Probe::connect(&cluster).await;

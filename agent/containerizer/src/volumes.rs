@@ -16,7 +16,7 @@
 //!
 //! - `disks`: the check that other users cannot redirect these paths;
 //! - `link`: a task's volumes in its sandbox;
-//! - `parent`: the directories that the tasks of a pod share;
+//! - `parent`, `posix_acl`: the directories that the tasks of a pod share;
 //! - `named`, `host_paths`: volumes that are not resources;
 //! - `visible`: the volumes that a container sees; `live_mount`: mounts a volume into a running container.
 
@@ -26,6 +26,7 @@ mod link;
 mod live_mount;
 mod named;
 mod parent;
+mod posix_acl;
 mod remover;
 mod visible;
 

@@ -149,9 +149,7 @@ impl Sources<'_> {
             return Ok(mount(sandbox.join(path), read_only));
         };
         let read_only = read_only || volume.read_only;
-        if !read_only {
-            volumes::share_volume(volume, self.owner)?;
-        }
+        volumes::share_volume(volume, self.owner, read_only)?;
         let source_inode = volume.look_up(rest, self.user(), self.request.has_user_namespace())?;
         let source = volume.path.canonicalize()?.join(rest).components().collect();
         Ok(Mount { source_inode, ..mount(source, read_only) })
