@@ -228,6 +228,7 @@ impl Acls {
         action: Action,
         object: Option<&str>,
     ) -> AclDecision {
+        let action = self.deciding_action(action);
         if self.is_administrator(principal) {
             return AclDecision { is_allowed: true, action, reason: Reason::Administrator };
         }
@@ -259,6 +260,7 @@ impl Acls {
     /// # Errors
     /// A rule could deny the action for some object, or no rule allows it for all objects and the default is to deny.
     pub fn check_all(&self, principal: Option<&str>, action: Action) -> Result<(), AccessDenied> {
+        let action = self.deciding_action(action);
         // Stop at the first rule that denies or that matches all objects. Rules after a rule for all objects never
         // apply, because the first match decides.
         let denial = (self.rules(action).iter().enumerate())
@@ -311,6 +313,17 @@ impl Acls {
     /// Returns whether the ACLs list the principal under `administrators`.
     pub fn is_administrator(&self, principal: Option<&str>) -> bool {
         self.administrators.matches(principal) && self.administrators.allows()
+    }
+
+    /// Returns the action whose rules decide `action`. Shrinking a task harms it as much as killing it, so permissive
+    /// ACLs that do not mention resizes, such as those written for Mesos, must not open them to everyone.
+    fn deciding_action(&self, action: Action) -> Action {
+        match action {
+            Action::ResizeTasks if self.permissive && !self.lists.contains_key(&action) => {
+                Action::TeardownFrameworks
+            }
+            action => action,
+        }
     }
 
     fn rules(&self, action: Action) -> &[Rule] {
@@ -489,6 +502,17 @@ mod tests {
     fn every_action_is_found_by_its_name() {
         for action in Action::ALL {
             assert_eq!(action.name().parse::<Action>().as_ref(), Ok(action));
+        }
+    }
+
+    #[test]
+    fn rules_for_teardowns_cover_resizes_that_have_no_list() {
+        let teardowns = r#""teardown_frameworks": [{"principals": {"type": "NONE"}, "framework_principals": {"values": ["web"]}}]"#;
+        for (resizes, is_allowed) in [("", false), (r#", "resize_tasks": []"#, true)] {
+            let acls: Acls = format!("{{{teardowns}{resizes}}}").parse().unwrap();
+            assert_eq!(acls.allow(Some("eve"), Action::ResizeTasks, Some("web")), is_allowed);
+            assert_eq!(acls.allow_all(Some("eve"), Action::ResizeTasks), is_allowed);
+            assert!(acls.allow(Some("eve"), Action::ResizeTasks, Some("batch")));
         }
     }
 }
