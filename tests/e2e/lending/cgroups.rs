@@ -69,6 +69,15 @@ fn restart_during_eviction_resets_priority_and_ends_borrower() {
         .expect("mezzo should start");
     cluster.wait_for_agent_exit().expect("the agent should die");
     assert_ne!(settings(&cluster), before);
+    let quota = cluster.container_cgroups().iter().find_map(|cgroup| {
+        ["cpu.max", "cpu.cfs_quota_us"]
+            .iter()
+            .find_map(|name| fs::read_to_string(cgroup.join(name)).ok())
+    });
+    assert!(
+        matches!(quota.as_deref(), Some("max 100000\n" | "-1\n")),
+        "the borrower's limit slows its end: {quota:?}"
+    );
 
     cluster.start_agent().expect("the agent should restart");
     wait_for_text(&mut cluster, "explain task batch", "container preempted");
@@ -86,17 +95,17 @@ fn restart_during_throttle_releases_borrowers() {
     // A borrower that gets no CPU time on a busy host is not suspected.
     raise_priority(&cluster);
     mezzo(&cluster, "run --detach --name batch --revocable --cpus 0.1 -- md5sum /dev/zero");
+    // Pause the borrower, because the agent must not die before `mezzo run` has seen the next task run.
+    let freeze = root_file(&cluster, "cgroup.freeze").expect("cgroup v2 should be mounted");
+    fs::write(&freeze, "1").expect("the borrower should pause");
     // Two loops on one CPU delay each other.
-    let script = "until [ -e go ]; do sleep 1; done; cpu=$(cut -d' ' -f39 /proc/self/stat); for n in 1 2; do taskset -c $cpu md5sum /dev/zero & done; wait";
+    let script = "cpu=$(cut -d' ' -f39 /proc/self/stat); for n in 1 2; do taskset -c $cpu md5sum /dev/zero & done; wait";
     succeeded(
         &cluster
             .mezzo(&["run", "--detach", "--name=web", "--", "sh", "-c", script])
             .expect("mezzo should run"),
     );
-    // Start the loops only now, because `mezzo run` would wait forever for an agent that dies too early.
-    for sandbox in cluster.sandboxes() {
-        fs::write(sandbox.join("go"), "").expect("the file should be created");
-    }
+    fs::write(&freeze, "0").expect("the borrower should continue");
     cluster.wait_for_agent_exit().expect("the agent should die");
     assert_ne!(settings(&cluster)[3..], before[3..]);
 

@@ -10,14 +10,19 @@ use std::time::Duration;
 
 use super::tree::CgroupDir;
 use super::{
-    CPU_PERIOD_US, CgroupError, Controller, CpuLimits, MIN_CPU_QUOTA_US, Version, files, limits,
+    CPU_PERIOD_US, CgroupError, ContainerCgroup, Controller, CpuLimits, MIN_CPU_QUOTA_US, Version,
+    files, limits,
 };
 
 /// The name of the root is the name of the agent's root with this suffix.
 pub const REVOCABLE_SUFFIX: &str = "-revocable";
 
-/// Maximum time for which one kill gives the revocable containers a normal priority.
-const BOOST_MAX: Duration = Duration::from_millis(100);
+/// Maximum time for which one kill gives the revocable containers a normal priority. Most kills take milliseconds, but
+/// freeing many gigabytes takes seconds of CPU time.
+const BOOST_MAX: Duration = Duration::from_secs(10);
+
+/// CPU request of a container that is being killed, in thousandths. It gives the highest weight.
+const VICTIM_MILLIS: u64 = 256_000;
 
 /// The root cgroup of revocable containers.
 #[derive(Debug)]
@@ -55,9 +60,15 @@ impl RevocableRoot {
         }
     }
 
-    /// Runs `kill` with a normal priority for the revocable containers. A process needs CPU time to die, and a regular
-    /// launch may be waiting for that.
-    pub(crate) async fn boosted<T>(&self, kill: impl Future<Output = T>) -> T {
+    /// Runs `kill` with a normal priority for the revocable containers, and with `victim` ahead of the others and
+    /// free of its CPU limit. A process needs CPU time to die, and a regular launch may be waiting for that.
+    pub(crate) async fn boosted<T>(
+        &self,
+        victim: &ContainerCgroup,
+        kill: impl Future<Output = T>,
+    ) -> T {
+        // After a failure, the kill only takes longer.
+        let _ = victim.set_cpu(&CpuLimits::from_millis(VICTIM_MILLIS, None));
         let mut kill = std::pin::pin!(kill);
         self.change(|state| state.boosts += 1);
         let boost = Boost(self);

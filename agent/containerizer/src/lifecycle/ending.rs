@@ -92,10 +92,11 @@ impl ContainerTask {
         self.shared.pods.remove(&self.id);
         self.checks.shutdown().await;
         let cgroups = self.shared.cgroups.clone();
-        let may_starve = self.may_be_running()
-            && self.container().is_some_and(|container| container.cgroup.is_revocable());
-        match cgroups.revocable_root().filter(|_| may_starve) {
-            Some(root) => Box::pin(root.boosted(self.kill())).await,
+        let borrower = self
+            .container()
+            .filter(|container| self.may_be_running() && container.cgroup.is_revocable());
+        match cgroups.revocable_root().zip(borrower) {
+            Some((root, borrower)) => Box::pin(root.boosted(&borrower.cgroup, self.kill())).await,
             None => self.kill().await,
         }
         self.shared.config.plugins.mark_ended(self.id.as_str());
