@@ -4,7 +4,7 @@ mod access;
 mod cli;
 mod clients;
 mod dashboard;
-mod dev;
+pub mod dev;
 mod failover;
 mod instances;
 mod pods;

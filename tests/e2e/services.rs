@@ -1,7 +1,9 @@
 //! Stateful services. The tests in a module `suite` belong to the named suite of their system.
 
 mod access;
+mod elasticsearch;
 mod faults;
+mod kafka;
 mod ledger;
 mod packages;
 mod zookeeper;

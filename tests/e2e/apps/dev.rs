@@ -17,10 +17,10 @@ use crate::services::EXAMPLE;
 const ROUTER: &str = "127.0.0.1:8088";
 
 /// `mezzo dev` on its default ports. Dropping it presses Ctrl-C.
-struct Dev(Child);
+pub struct Dev(Child);
 
 impl Dev {
-    fn start(directory: &Path) -> Dev {
+    pub fn start(directory: &Path) -> Dev {
         let mut command = mezzo(&["dev", "--resources=cpus:8;mem:4096;disk:4096", "--data-dir"]);
         command.arg(directory).env("MEZZO_IMAGE_DISK_HEADROOM", "0").stdout(Stdio::piped());
         let mut dev = Dev(command.spawn().expect("the process should start"));
@@ -45,7 +45,7 @@ impl Drop for Dev {
     }
 }
 
-fn mezzo(arguments: &[&str]) -> Command {
+pub fn mezzo(arguments: &[&str]) -> Command {
     let mut command = Command::new(binary("mezzo").expect("the binary should be built"));
     command.args(arguments);
     command

@@ -1,0 +1,42 @@
+"""Stores each record in several indices with one replica, so that a write involves every node."""
+
+from unittest import TestCase
+
+from elasticsearch import AuthenticationException, Elasticsearch, helpers
+
+import ledger
+
+INDICES = ["records-0", "records-1", "records-2"]
+SETTINGS = {"number_of_replicas": 1, "refresh_interval": -1, "unassigned.node_left.delayed_timeout": "20s"}
+TIMEOUT_SECONDS = 20
+
+
+class Client:
+    def __init__(self, endpoints, files):
+        anonymous = Elasticsearch(endpoints["addresses"].split(","), request_timeout=TIMEOUT_SECONDS)
+        with TestCase().assertRaises(AuthenticationException):
+            anonymous.info()
+        self.session = anonymous.options(basic_auth=(endpoints["user"], endpoints["password"]))
+        for index in INDICES:
+            if not self.session.indices.exists(index=index):
+                self.session.indices.create(index=index, settings=SETTINGS)
+
+    def write(self, number):
+        # The helper checks the status of each item.
+        helpers.bulk(self.session, [{"_index": index, "_id": str(number), "number": number} for index in INDICES])
+
+    def numbers(self, index):
+        self.session.indices.refresh(index=index)
+        return {hit["_source"]["number"] for hit in helpers.scan(self.session, index=index)}
+
+    def read(self):
+        return set.intersection(*map(self.numbers, INDICES))
+
+    def delete(self, number):
+        self.session.delete(index=INDICES[0], id=str(number))
+
+    def close(self):
+        self.session.close()
+
+
+ledger.run(Client, pause=1)
