@@ -20,6 +20,7 @@
 //! - `plugins`: the cost of agent plugins and of an allocation policy.
 //! - `rivals`: the same workload on Mezzo, Mesos and Nomad.
 //! - `scheduling`: commits, resizes, lending and preemption.
+//! - `services`: the start and the throughput of Kafka.
 //! - `web`: the web interface of a large cluster.
 //! - `baseline`: baselines for `launch`.
 //! - `counters`, `tracepoints`: resource usage and system calls of processes.
@@ -46,6 +47,7 @@ mod plugins;
 mod result;
 mod rivals;
 mod scheduling;
+mod services;
 mod simulators;
 mod tracepoints;
 mod web;
@@ -63,7 +65,7 @@ use self::scheduling::lending;
 type Bench = fn(&Sizes, &mut dyn FnMut(Measurement)) -> Result<()>;
 
 /// All benchmarks. The argument `api` selects every name that starts with `api/`.
-const BENCHES: [(&str, Bench); 30] = [
+const BENCHES: [(&str, Bench); 31] = [
     ("allocator", allocator::run),
     ("api/state", api::state),
     ("api/watchers", api::watchers),
@@ -93,6 +95,7 @@ const BENCHES: [(&str, Bench); 30] = [
     ("scheduling/lending", lending::run),
     ("scheduling/preemption", lending::preemption::run),
     ("scheduling/quotas", lending::quotas::run),
+    ("services", services::run),
     ("web", web::run),
 ];
 

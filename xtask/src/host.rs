@@ -234,6 +234,7 @@ const SAMPLES: &[Package] = &[
 ];
 
 const TO_BENCH: &[Package] = &[
+    Package { package: "curl", reason: "downloads jars", is_present: || on_path("curl") },
     Package {
         package: "default-jdk-headless",
         reason: "compiles Java frameworks",

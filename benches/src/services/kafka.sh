@@ -1,0 +1,70 @@
+#!/bin/bash
+# Runs Kafka without Mezzo in the working directory, with the jars and settings of the package's profile `dev`.
+set -euo pipefail
+
+CLASSPATH=$PACKAGE$(sed -n "s|^file .* maven:|:$MIRROR/|p" "$PACKAGE/software.lock" | tr -d '\n')
+JAVA=(java -cp "$CLASSPATH" -XX:-UsePerfData -XX:+UseSerialGC -XX:TieredStopAtLevel=1)
+LOGIN='org.apache.kafka.common.security.plain.PlainLoginModule required username=admin password=benchmark user_admin=benchmark;'
+# A server's id is its port.
+CONTROLLER=19090
+BROKERS=(19091 19092 19093)
+
+settings() {
+  local role=$1 port=$2
+  cat <<END
+node.id=$port
+process.roles=$role
+log.dirs=$port
+listeners=${role^^}://127.0.0.1:$port
+controller.listener.names=CONTROLLER
+controller.quorum.bootstrap.servers=127.0.0.1:$CONTROLLER
+inter.broker.listener.name=BROKER
+listener.security.protocol.map=BROKER:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT
+listener.name.broker.plain.sasl.jaas.config=$LOGIN
+listener.name.controller.plain.sasl.jaas.config=$LOGIN
+sasl.enabled.mechanisms=PLAIN
+sasl.mechanism.controller.protocol=PLAIN
+sasl.mechanism.inter.broker.protocol=PLAIN
+default.replication.factor=3
+min.insync.replicas=2
+num.partitions=3
+log.cleaner.dedupe.buffer.size=16777216
+END
+}
+
+serve() {
+  local role=$1 port=$2 heap=$3 quorum=$4
+  settings "$role" "$port" >"$port.properties"
+  exec >"$port.log"
+  "${JAVA[@]}" -Xmx96m kafka.tools.StorageTool format --config "$port.properties" --cluster-id benchmark "$quorum"
+  exec "${JAVA[@]}" "-Xmx$heap" kafka.Kafka "$port.properties"
+}
+
+# Writes $1 records to the brokers $2, and prints the records per second.
+produce() {
+  "${JAVA[@]}" -Xmx256m org.apache.kafka.tools.ProducerPerformance --bootstrap-server "$2" --topic records \
+    --num-records "$1" --record-size 1000 --throughput -1 --command-property acks=all batch.size=131072 \
+    security.protocol=SASL_PLAINTEXT sasl.mechanism=PLAIN "sasl.jaas.config=$LOGIN" |
+    sed -n "s|^$1 records sent, \([0-9.]*\) records/sec.*99th.*|\1|p"
+}
+
+# Prints the milliseconds until all brokers are ready, and their rate for $1 records.
+baseline() {
+  local port begin
+  begin=$(date +%s%3N)
+  trap 'kill -KILL $(jobs -p); wait' EXIT
+  serve controller "$CONTROLLER" 96m --standalone &
+  for port in "${BROKERS[@]}"; do
+    serve broker "$port" 256m --no-initial-controllers &
+  done
+  for port in "${BROKERS[@]}"; do
+    until : 2>/dev/null <>"/dev/tcp/127.0.0.1/$port"; do
+      ((SECONDS < 200)) || { tail ./*.log >&2 && exit 1; }
+      sleep 0.1
+    done
+  done
+  echo $(($(date +%s%3N) - begin))
+  produce "$1" "127.0.0.1:${BROKERS[0]}"
+}
+
+"$@"
