@@ -6,8 +6,8 @@
 use crate::protocol::input::{DATA, END, PACKET_SIZE, RESIZE, SIGNAL};
 use crate::syscall::{self, EAGAIN, PollFd};
 
-/// Ctrl-D, which a terminal turns into an end of file.
-const END_OF_TRANSMISSION: &[u8] = b"\x04";
+/// Ctrl-D, which a terminal turns into an end of file. After an incomplete line, the first Ctrl-D only submits that line.
+const END_OF_TRANSMISSION: &[u8] = b"\x04\x04";
 
 static mut PACKET: [u8; PACKET_SIZE] = [0; PACKET_SIZE];
 

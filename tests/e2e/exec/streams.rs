@@ -64,3 +64,10 @@ fn heap_kib(pid: i32) -> Option<u64> {
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
     status.split_once("RssAnon:")?.1.split_whitespace().next()?.parse().ok()
 }
+
+#[test]
+fn input_of_a_terminal_can_end_within_a_line() {
+    let fixture = Fixture::start("-- sleep 1000");
+    let output = fixture.pipe(b"abc", &["exec", "-it", "box", "grep", "-q", "abc"]);
+    assert!(output.status.success(), "{output:?}");
+}
