@@ -17,6 +17,11 @@ function usesArgs(definition: unknown): boolean {
   return Array.isArray(valueAt(definition, ["args"])) && !valueAt(definition, ["cmd"]);
 }
 
+/** The containers of a pod are edited as JSON. */
+function isPod(definition: unknown): boolean {
+  return Array.isArray(valueAt(definition, ["containers"]));
+}
+
 export const NAME: Input = {
   label: "Name",
   binding: bind.text("id"),
@@ -25,13 +30,18 @@ export const NAME: Input = {
 
 const PROGRAM: Input[] = [
   NAME,
-  { label: "Image", binding: bind.image, hint: "Optional, for example nginx:alpine" },
+  {
+    label: "Image",
+    binding: bind.image,
+    hint: "Optional, for example nginx:alpine",
+    isHidden: isPod,
+  },
   {
     label: "Command",
     binding: bind.text("cmd"),
     hint: "Runs in a shell. Optional with an image",
     isMultiline: true,
-    isHidden: usesArgs,
+    isHidden: (definition) => usesArgs(definition) || isPod(definition),
   },
   {
     label: "Command",
@@ -49,8 +59,8 @@ const PROGRAM: Input[] = [
 ];
 
 const RESOURCES: Input[] = [
-  { label: "CPUs", binding: bind.number("cpus") },
-  { label: "Memory (MiB)", binding: bind.number("mem") },
+  { label: "CPUs", binding: bind.number("cpus"), isHidden: isPod },
+  { label: "Memory (MiB)", binding: bind.number("mem"), isHidden: isPod },
 ];
 
 const PERMISSIONS: Input[] = [
@@ -64,9 +74,19 @@ export const SECTIONS: Record<Kind, Record<string, Input[]>> = {
     Program: PROGRAM,
     Resources: [{ label: "Instances", binding: bind.number("instances") }, ...RESOURCES],
     Network: [
-      { label: "Container port", binding: bind.containerPort, hint: "Or listen on $PORT0" },
+      {
+        label: "Container port",
+        binding: bind.containerPort,
+        hint: "Or listen on $PORT0",
+        isHidden: isPod,
+      },
       { label: "Routes", binding: bind.routes, hint: "Such as web.localhost" },
-      { label: "Health check path", binding: bind.healthPath, hint: "Such as /health" },
+      {
+        label: "Health check path",
+        binding: bind.healthPath,
+        hint: "Such as /health",
+        isHidden: isPod,
+      },
     ],
     Updates: [
       {
