@@ -80,4 +80,8 @@ test("the terminal runs a shell in a task", async ({ page, user }) => {
   await page.keyboard.type("printf %300000s; echo; echo $WORD; exit 3\n");
   await expect(terminal).toContainText("inside");
   await expect(user.main).toContainText("exited with the code 3");
+
+  await page.getByRole("textbox", { name: "Program" }).fill('echo "$WORD again" | cat');
+  await user.button("Restart").click();
+  await expect(terminal).toContainText("inside again");
 });

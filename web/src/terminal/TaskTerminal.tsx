@@ -30,7 +30,7 @@ export default function TaskTerminal({ frameworkId, taskId }: TaskRef) {
 
   function start() {
     setEnding(undefined);
-    setCommand([...(line.match(/\S+/g) ?? SHELL)]);
+    setCommand(commandOf(line));
   }
 
   return (
@@ -63,6 +63,12 @@ export default function TaskTerminal({ frameworkId, taskId }: TaskRef) {
       <div className="terminal-screen" ref={screen} role="group" aria-label="Terminal" />
     </>
   );
+}
+
+/** Only a line with shell syntax runs in a shell, because the image may have no shell. */
+function commandOf(line: string): string[] {
+  if (/[^\w\s./:,=-]/.test(line)) return ["sh", "-c", line];
+  return [...(line.match(/\S+/g) ?? SHELL)];
 }
 
 /** Fills `parent` with a terminal. Also returns the function that removes the terminal. */
