@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use mezzo_sdk::v1::{FileInfo, Task};
-use mezzo_sdk::{Agent, FileRequest};
+use mezzo_sdk::{Agent, FileRequest, is_terminal};
 use serde::Serialize;
 use tempfile::NamedTempFile;
 use tokio::fs::File;
@@ -79,21 +79,40 @@ pub(crate) async fn fs(global: &Global, arguments: &FsArguments) -> Result<(), F
 /// Copies a file or directory from or to a task.
 pub(crate) async fn cp(global: &Global, arguments: &CpArguments) -> Result<(), Failure> {
     let CpArguments { from, to, framework } = arguments;
-    if is_remote(to) && (!is_remote(from) || Path::new(from).exists()) {
-        let (agent, task, path) = open_file(global, to, framework.as_deref()).await?;
+    // As in scp, `TASK:` means the default directory.
+    let to = if to.ends_with(':') && !to.contains('/') { format!("{to}.") } else { to.clone() };
+    if is_remote(&to) {
+        if is_remote(from) && !Path::new(from).exists() {
+            return Err(Failure::new("cannot copy from one task to another")
+                .hint(format!("copy to a local file first; for a local name, write ./{to}")));
+        }
+        let (agent, task, path) = open_file(global, &to, framework.as_deref()).await?;
         return archive::upload(&agent, &task, Path::new(from), path).await;
     }
     let (agent, task, path) = open_file(global, from, framework.as_deref()).await?;
-    // Reading a file of the sandbox needs neither a running task nor the permission to run commands in it.
-    let is_sandbox_file =
-        !path.starts_with('/') && agent.list_files(virtual_path(&task, path)).await.is_err();
-    let local = destination(Path::new(to), path);
-    match (is_sandbox_file, to.as_str()) {
-        (true, "-") => print(&agent, request(&task, path)).await,
-        (true, _) => save(&agent, request(&task, path), &local).await,
-        (false, "-") => archive::print(&agent, &task, path).await,
-        (false, _) => archive::download(&agent, &task, path, &local).await,
+    let local = destination(Path::new(&to), path);
+    let is_stdout = to == "-" || to == "/dev/stdout";
+    // The finished copy is renamed, which would replace a device such as /dev/null.
+    if !is_stdout && local.metadata().is_ok_and(|old| !old.is_file() && !old.is_dir()) {
+        return Err(Failure::new(format!("{} is not a regular file", local.display()))
+            .hint("copy to -, and redirect the output"));
     }
+    match (is_sandbox_file(&agent, &task, path).await, is_stdout) {
+        (true, true) => print(&agent, request(&task, path)).await,
+        (true, false) => save(&agent, request(&task, path), &local).await,
+        (false, true) => archive::print(&agent, &task, path).await,
+        (false, false) => archive::download(&agent, &task, path, &local).await,
+    }
+}
+
+/// Returns whether to use the agent's file API, which needs neither a running task nor the permission to run commands.
+/// A file that the agent does not find may be in a volume, which only the running task sees.
+async fn is_sandbox_file(agent: &Agent, task: &Task, path: &str) -> bool {
+    if path.starts_with('/') {
+        return false;
+    }
+    let listing = agent.list_files(virtual_path(task, path)).await;
+    listing.is_err_and(|error| !error.is_not_found() || is_terminal(task.state()))
 }
 
 /// Returns whether an argument can mean `TASK:PATH`. Task ids contain no slash.
@@ -155,7 +174,7 @@ fn splits(from: &str) -> impl Iterator<Item = (&str, &str)> {
 }
 
 fn destination(to: &Path, path: &str) -> PathBuf {
-    match Path::new(path).file_name() {
+    match archive::name_of_copy(Path::new(path)) {
         Some(name) if to.is_dir() => to.join(name),
         _ => to.to_owned(),
     }

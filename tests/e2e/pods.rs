@@ -198,6 +198,8 @@ async fn command_line_and_web_interface_show_each_task_of_a_pod() {
         wait("the log", || (mezzo(&cluster, &["logs", id]) == id).then_some(()));
         assert!(mezzo(&cluster, &["fs", id]).contains(&format!("{id}.txt")));
     }
+    mezzo(&cluster, &["exec", "left", "--", "sh", "-c", "echo left > shared/file"]);
+    assert_eq!(mezzo(&cluster, &["cp", "right:shared/file", "-"]), "left");
     assert!(mezzo(&cluster, &["stats", "left"]).contains("left"));
     assert!(mezzo(&cluster, &["ps"]).contains(" POD "));
     let rows: Vec<Value> =

@@ -8,6 +8,9 @@ use std::path::Path;
 use crate::failed;
 use crate::header::{BLOCK_BYTES, DIRECTORY, FILE, Header, SYMLINK};
 
+/// Files up to this size are read before their header is written, because /proc and /sys report wrong sizes.
+const READ_AHEAD_BYTES: u64 = 1 << 20;
+
 /// Writes an archive whose top-level entry is named `data`. Follows a symbolic link only at `path` itself.
 pub(crate) fn pack(path: &Path, archive: &mut impl Write) -> io::Result<()> {
     let metadata = fs::metadata(path).map_err(failed("read", path.display()))?;
@@ -50,10 +53,17 @@ fn append(
     } else if metadata.is_symlink() {
         Header { kind: SYMLINK, target: fs::read_link(path)?, ..header }.write(archive)?;
     } else if metadata.is_file() {
-        let (file, header) =
-            (File::open(path)?, Header { kind: FILE, size: metadata.len(), ..header });
+        let (file, mut start) = (File::open(path)?, Vec::new());
+        let size = match (&file).take(READ_AHEAD_BYTES).read_to_end(&mut start)? as u64 {
+            READ_AHEAD_BYTES => file.metadata()?.len(),
+            whole => whole,
+        };
+        if size < start.len() as u64 {
+            return Err(io::Error::other("the file's size is unknown; use `mezzo exec` with cat"));
+        }
+        let header = Header { kind: FILE, size, ..header };
         header.write(archive)?;
-        if io::copy(&mut file.take(header.size), archive)? < header.size {
+        if io::copy(&mut start.as_slice().chain(file).take(size), archive)? < size {
             return Err(io::Error::other("the file was truncated during the copy"));
         }
         archive.write_all(&[0; BLOCK_BYTES][..header.padding()])?;

@@ -11,10 +11,15 @@ use crate::header::{BLOCK_BYTES, DIRECTORY, FILE, Header, SYMLINK};
 
 /// Works like `cp -r`: creates the top-level entry in `destination` if that is a directory, and else as `destination`.
 pub(crate) fn unpack(archive: &mut impl Read, destination: &Path) -> io::Result<()> {
-    let skipped_components = usize::from(!destination.is_dir());
+    let mut skipped_components = usize::from(!destination.is_dir());
     while let Some(header) = Header::read(archive).map_err(failed("read", "the archive"))? {
         let mut path = destination.to_owned();
-        path.extend(header.path.components().skip(skipped_components));
+        if header.path == Path::new(".") {
+            // The archive has the contents of a directory, without its name.
+            skipped_components = 0;
+        } else {
+            path.extend(header.path.components().skip(skipped_components));
+        }
         create(&path, &header, archive).map_err(failed("write", path.display()))?;
     }
     Ok(())

@@ -3,6 +3,7 @@
 //! The task controls the archives that it sends. They are therefore unpacked into an empty directory, which `tar` does
 //! not let them leave. The result is then moved into place without following symbolic links.
 
+use std::ffi::OsStr;
 use std::fs;
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
@@ -23,6 +24,11 @@ const TOP_LEVEL: &str = "data";
 /// Permissions that a task cannot give to a downloaded file: writing by other users.
 const MODE_MASK: u32 = 0o022;
 
+/// Returns the name that `source` gets in a directory. As in `cp -r`, `site/.` has no name: only its contents are copied.
+pub(crate) fn name_of_copy(source: &Path) -> Option<&OsStr> {
+    source.file_name().filter(|_| !source.to_string_lossy().ends_with("/."))
+}
+
 /// Copies `from` into the task's directory `path`, or to `path` if that is not a directory.
 pub(crate) async fn upload(
     agent: &Agent,
@@ -34,7 +40,7 @@ pub(crate) async fn upload(
         Failure::from_error(format!("could not read {}", from.display()), &error)
     };
     let source = from.canonicalize().map_err(unreadable)?;
-    let name = PathBuf::from(from.file_name().or(source.file_name()).unwrap_or_default());
+    let name = PathBuf::from(name_of_copy(from).unwrap_or(OsStr::new(".")));
     let kind = Kind::Upload(Archive { path: path.to_owned() });
     match exchange(agent, task, kind, move |pipe| pack(&source, &name, pipe)).await? {
         (_, Err(error)) if error.kind() != io::ErrorKind::BrokenPipe => Err(unreadable(error)),

@@ -57,6 +57,26 @@ fn cp_needs_no_tools_and_has_the_permissions_of_the_task() -> Result<()> {
 }
 
 #[test]
+fn cp_handles_directory_contents_and_special_files() -> Result<()> {
+    let fixture = Fixture::start("-- sleep 1000");
+    let local = |name: &str| fixture.cluster.directory().join(name).display().to_string();
+    fs::create_dir_all(local("tree/sub"))?;
+    fs::write(local("tree/sub/file"), "text")?;
+    for (to, copy) in [("box:", "box:sub/file"), ("box:new", "box:new/sub/file")] {
+        fixture.mezzo(&["cp", &local("tree/."), to]);
+        assert_eq!(fixture.mezzo(&["cp", copy, "-"]), "text");
+    }
+    fixture.mezzo(&["cp", "box:sub/.", &local("tree")]);
+    assert_eq!(fs::read_to_string(local("tree/file"))?, "text");
+
+    assert!(fixture.mezzo(&["cp", "box:/proc/meminfo", "-"]).contains("MemTotal"));
+    symlink("/dev/null", local("null"))?;
+    assert_failed(&fixture.try_mezzo(&["cp", "box:stdout", &local("null")]), "not a regular file");
+    assert_failed(&fixture.try_mezzo(&["cp", "box:stdout", "box:copy"]), "one task to another");
+    Ok(())
+}
+
+#[test]
 fn port_forward_reaches_an_unpublished_port_until_the_task_ends() -> Result<()> {
     let fixture = Fixture::start("--network=none -- busybox nc -ll -p 8000 -e cat");
     wait("the server", || {
