@@ -178,6 +178,7 @@ fn describe(change: &AppChange) -> String {
     let action = match change.kind {
         ChangeKind::Create => "create",
         ChangeKind::Restart => "replace all instances",
+        ChangeKind::Resize => "resize all instances in place",
         ChangeKind::Scale => "scale",
         ChangeKind::Configure => "change settings, without a restart",
         ChangeKind::Unchanged => "unchanged",

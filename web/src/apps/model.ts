@@ -112,7 +112,7 @@ export interface Apply {
 
 export interface AppChange {
   id: string;
-  kind: "create" | "restart" | "scale" | "configure" | "unchanged";
+  kind: "create" | "restart" | "resize" | "scale" | "configure" | "unchanged";
   fields: FieldChange[];
 }
 

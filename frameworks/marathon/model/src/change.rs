@@ -20,6 +20,8 @@ pub struct AppChange {
 pub enum ChangeKind {
     Create,
     Restart,
+    /// The instances get new amounts of `cpus` and `mem` while they run.
+    Resize,
     Scale,
     /// Only settings change that leave running instances alone.
     Configure,
@@ -46,6 +48,7 @@ impl AppChange {
         let kind = match old {
             None => ChangeKind::Create,
             Some(_) if fields.is_empty() => ChangeKind::Unchanged,
+            Some(old) if new.can_resize(old) && new.needs_restart(old) => ChangeKind::Resize,
             Some(old) if new.mezzo.job.is_none() && new.needs_restart(old) => ChangeKind::Restart,
             Some(old)
                 if (new.instances, new.mezzo.instances) != (old.instances, old.mezzo.instances) =>
