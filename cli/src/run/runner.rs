@@ -175,7 +175,9 @@ impl<'r> Runner<'r> {
             is_constrained: self.arguments.placement.is_constrained(),
         };
         let mut text = match self.gangs {
-            Some(_) => format!("waiting until all {count} instances fit at the same time"),
+            Some(_) => format!(
+                "waiting until all {count} instances fit at the same time; `mezzo agents` shows the free resources"
+            ),
             None => self.batch.explain_wait(),
         };
         // Ignore the error: the user may be allowed to launch tasks but not to list agents.
@@ -189,6 +191,10 @@ impl<'r> Runner<'r> {
         {
             text.push_str(&format!("\n  {}", waiting.reason(&agents.agents)));
         }
+        let role = &self.arguments.role;
+        text.push_str(&format!(
+            "\n  `mezzo explain role '{role}'` shows other causes, such as a quota"
+        ));
         warn(&text);
         self.update_labels(waiting.add_labels(self.framework.clone())).await;
         self.has_waiting_labels = true;

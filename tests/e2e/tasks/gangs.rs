@@ -29,8 +29,14 @@ fn gang_holds_nothing_while_it_waits() {
         "{explanation}"
     );
     assert_eq!(cluster.sandboxes().len(), 0);
+    // The run lists its tasks as waiting after it has printed its warning.
+    cluster
+        .wait("the warning", |cluster| mezzo(cluster, "ps").contains("waiting").then_some(()))
+        .unwrap();
     mezzo(&cluster, "quota set small --limit cpus:3");
-    succeeded(&output_of(gang).unwrap());
+    let output = output_of(gang).unwrap();
+    succeeded(&output);
+    assert!(String::from_utf8_lossy(&output.stderr).contains("explain role 'small'"), "{output:?}");
 }
 
 #[tokio::test]
