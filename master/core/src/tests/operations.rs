@@ -172,7 +172,7 @@ fn reserved(text: &str) -> Vec<v1::Resource> {
     resources
 }
 
-fn volume(id: &str, mb: u32) -> v1::Resource {
+pub(super) fn volume(id: &str, mb: u32) -> v1::Resource {
     let mut volume = reserved(&format!("disk:{mb}")).remove(0);
     volume.disk = Some(Box::new(v1::resource::DiskInfo {
         persistence: Some(v1::resource::disk_info::Persistence {

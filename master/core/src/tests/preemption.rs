@@ -5,6 +5,7 @@ use std::time::Duration;
 use mezzo_proto::internal::v1::master_to_agent::Message as ToAgent;
 use mezzo_proto::internal::v1::preempt::Container;
 use mezzo_proto::v1;
+use mezzo_proto::v1::offer::{Operation, operation};
 use mezzo_proto::v1::offer_filters::{MinAllocatableResources, ResourceQuantities};
 use mezzo_proto::v1::quota::QuotaConfig;
 use mezzo_proto::v1::scheduler::call;
@@ -27,6 +28,15 @@ impl Fixture {
     fn new(agents: usize, batch_quota: QuotaConfig, web_guarantee: f64) -> Self {
         let mut cluster = Cluster::new();
         super::formats::raise_format(&mut cluster);
+        Self::fill(cluster, agents, batch_quota, web_guarantee)
+    }
+
+    fn fill(
+        mut cluster: Cluster,
+        agents: usize,
+        batch_quota: QuotaConfig,
+        web_guarantee: f64,
+    ) -> Self {
         let (stream, batch) = cluster.framework(in_role("batch"));
         let mut links = Vec::new();
         for number in 0..agents {
@@ -141,4 +151,52 @@ fn unused_offer_doubles_the_wait() {
     fixture.run(&web, PREEMPT_AFTER * 3 / 2);
     assert_eq!(fixture.victims.len(), 1);
     assert!(fixture.run(&web, PREEMPT_AFTER) > 0);
+}
+
+#[test]
+fn new_leader_preempts_only_after_all_agents_have_returned() {
+    let mut cluster = Cluster::new();
+    super::formats::raise_format(&mut cluster);
+    let (_, awaited) = cluster.agent("mem:1");
+    let mut fixture = Fixture::fill(cluster.fail_over(), 1, preemptible(NONE), 1.0);
+    let web = fixture.cluster.framework(demanding(1.0));
+    fixture.run(&web, 2 * PREEMPT_AFTER);
+    assert!(fixture.victims.is_empty());
+    fixture.cluster.register(Some(&awaited), "mem:1", Default::default(), Vec::new(), "boot-1");
+    fixture.run(&web, 2 * PREEMPT_AFTER);
+    assert_eq!(fixture.victims, ["0.3"]);
+}
+
+#[test]
+fn spares_task_with_persistent_volume() {
+    let mut cluster = Cluster::new();
+    super::formats::raise_format(&mut cluster);
+    let (stream, batch) = cluster.framework(in_role("batch"));
+    let (link, agent) = cluster.agent("cpus:2;disk(batch):1");
+    cluster.advance(STEP);
+    let offer = cluster.take_offers(stream).remove(0);
+    let disk = offer.resources.iter().find(|resource| resource.name == "disk").unwrap();
+    let volume = v1::Resource { disk: super::operations::volume("v", 1).disk, ..disk.clone() };
+    let mut database = task("database", &agent, "cpus:1");
+    database.resources.push(volume.clone());
+    let create = Operation {
+        r#type: Some(operation::Type::Create as i32),
+        create: Some(operation::Create { volumes: vec![volume] }),
+        ..Operation::default()
+    };
+    let launch = Operation {
+        r#type: Some(operation::Type::Launch as i32),
+        launch: Some(operation::Launch {
+            task_infos: vec![task("plain", &agent, "cpus:1"), database],
+        }),
+        ..Operation::default()
+    };
+    cluster.accept(stream, &batch, &[&offer], vec![create, launch]);
+    let quotas = vec![preemptible(NONE), quota("web", 2.0, NONE)];
+    assert_done(&mut cluster, OperatorCommand::UpdateQuotas { quotas, force: true });
+
+    let mut fixture = Fixture { cluster, links: vec![link], batch, victims: Vec::new() };
+    let web = fixture.cluster.framework(demanding(1.0));
+    assert_eq!(fixture.run(&web, 4 * PREEMPT_AFTER), 1);
+    assert_eq!(fixture.victims, ["plain"]);
 }
