@@ -594,7 +594,10 @@ impl RecoveredAgent {
         let router = Caller::add_middleware(router, acls, api::endpoint, api::GUARDED_ENDPOINTS);
         let router = match flags.access.acls {
             Some(_) => router,
-            None => mezzo_access::refuse_restricted(router, mezzo_access::ServerKind::Agent),
+            None => mezzo_access::refuse_restricted(
+                mezzo_access::require_relay_for_containers(router, agent_key.clone()),
+                mezzo_access::ServerKind::Agent,
+            ),
         };
         let router = match authenticator {
             Some(authenticator) => authenticator.wrap(router),

@@ -27,6 +27,8 @@ struct Claims {
     sub: String,
     aud: String,
     exp: u64,
+    #[serde(default)]
+    relayed: bool,
 }
 
 /// Key that a master shares with one agent.
@@ -50,10 +52,20 @@ impl AgentKey {
 
     /// Issues a token with which `principal` can authenticate to this key's agent.
     pub fn issue(&self, principal: &str) -> String {
+        self.sign(principal, false)
+    }
+
+    /// Issues a token that also proves that a request comes from the master's relay. The caller must never see it.
+    pub fn issue_for_relay(&self, principal: &str) -> String {
+        self.sign(principal, true)
+    }
+
+    fn sign(&self, principal: &str, relayed: bool) -> String {
         let claims = Claims {
             sub: principal.to_owned(),
             aud: self.agent_id.clone(),
             exp: get_current_timestamp() + LIFETIME_SECS,
+            relayed,
         };
         let encoding_key = EncodingKey::from_secret(&self.secret);
         // Encoding cannot fail: these claims always serialize to JSON, and HMAC accepts a key of any length.
@@ -61,6 +73,10 @@ impl AgentKey {
     }
 
     fn principal(&self, authorization: &HeaderValue) -> Option<Principal> {
+        Some(Principal(self.claims(authorization)?.sub.into()))
+    }
+
+    fn claims(&self, authorization: &HeaderValue) -> Option<Claims> {
         let token = authorization.to_str().ok()?.strip_prefix("Bearer ")?;
         // Allow twice the limit for external tokens. The principal may come from an external token of the
         // maximum size, and this token adds a few claims.
@@ -71,8 +87,7 @@ impl AgentKey {
         validation.set_audience(&[&self.agent_id]);
         validation.set_required_spec_claims(&["exp", "aud"]);
         let decoding_key = DecodingKey::from_secret(&self.secret);
-        let Claims { sub, .. } = decode(token, &decoding_key, &validation).ok()?.claims;
-        Some(Principal(sub.into()))
+        Some(decode(token, &decoding_key, &validation).ok()?.claims)
     }
 }
 
@@ -90,6 +105,12 @@ impl OwnAgentKey {
     pub(crate) fn principal(&self, authorization: &HeaderValue) -> Option<Principal> {
         let key = self.0.read().unwrap_or_else(PoisonError::into_inner);
         key.as_ref()?.principal(authorization)
+    }
+
+    /// Returns whether the header has a valid token of [`AgentKey::issue_for_relay`].
+    pub(crate) fn is_relayed(&self, authorization: &HeaderValue) -> bool {
+        let key = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        key.as_ref().and_then(|key| key.claims(authorization)).is_some_and(|claims| claims.relayed)
     }
 }
 
@@ -109,6 +130,8 @@ mod tests {
         assert_eq!(own_key.principal(&token), None, "not registered yet");
         own_key.replace(Some(key("a", 1)));
         assert_eq!(own_key.principal(&token), Some(Principal("ops".into())));
+        assert!(!own_key.is_relayed(&token));
+        assert!(own_key.is_relayed(&bearer_header(&key("a", 1).issue_for_relay("ops"))));
         for other in [key("b", 1), key("a", 2)] {
             assert_eq!(own_key.principal(&bearer_header(&other.issue("ops"))), None, "{other:?}");
         }
@@ -120,7 +143,7 @@ mod tests {
     fn rejects_expired_tokens() {
         let key = AgentKey::new("a", &[1; KEY_BYTES]).expect("a key");
         let sign = |exp| {
-            let claims = Claims { sub: "ops".to_owned(), aud: "a".to_owned(), exp };
+            let claims = Claims { sub: "ops".to_owned(), aud: "a".to_owned(), exp, relayed: false };
             let encoding_key = EncodingKey::from_secret(&key.secret);
             bearer_header(
                 &encode(&Header::new(Algorithm::HS256), &claims, &encoding_key).expect("a token"),

@@ -119,7 +119,7 @@ pub use protected_directory::{
 #[cfg(feature = "server")]
 pub use refusal_limit::may_log_refusal;
 #[cfg(feature = "server")]
-pub use restricted_callers::{mark_if_restricted, refuse_restricted};
+pub use restricted_callers::{mark_if_restricted, refuse_restricted, require_relay_for_containers};
 pub use scheduler_kind::SchedulerKind;
 #[cfg(feature = "server")]
 pub use scheduler_leader::{SchedulerLeader, Sender};

@@ -8,11 +8,11 @@ use axum::Router;
 use axum::extract::Request;
 use axum::middleware::map_request;
 use axum::response::IntoResponse;
-use http::{HeaderMap, HeaderValue, StatusCode};
+use http::{HeaderMap, HeaderValue, StatusCode, header};
 use mezzo_authorization::Action;
 use tonic::Status;
 
-use crate::{Caller, ServerKind, is_grpc};
+use crate::{Caller, OwnAgentKey, Principal, ServerKind, is_grpc};
 
 const HEADER: &str = "mezzo-restricted";
 const CONTAINER_API_HEADER: &str = "mezzo-restricted-containers";
@@ -47,5 +47,19 @@ pub fn refuse_restricted(router: Router, server: ServerKind) -> Router {
             true => Status::permission_denied(message).into_http(),
             false => (StatusCode::FORBIDDEN, message).into_response(),
         })
+    }))
+}
+
+/// Adds middleware that denies the container API to principals that bypass the relay, for an agent that has no ACLs.
+/// Every principal of the cluster can authenticate to such an agent, and only the masters know its permissions.
+pub fn require_relay_for_containers(router: Router, key: OwnAgentKey) -> Router {
+    router.layer(map_request(move |mut request: Request| {
+        let token = request.headers().get(header::AUTHORIZATION);
+        if request.extensions().get::<Principal>().is_some()
+            && !token.is_some_and(|token| key.is_relayed(token))
+        {
+            request.extensions_mut().insert(WithoutContainerApi);
+        }
+        std::future::ready(request)
     }))
 }

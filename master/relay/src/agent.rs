@@ -105,8 +105,9 @@ impl Relay {
         let route = self.cluster.agent(id);
         let AgentRoute { address, key } =
             route.ok_or_else(|| RelayError::AgentDisconnected(id.to_owned()))?;
-        let token =
-            caller.name().map(|name| HeaderValue::try_from(format!("Bearer {}", key.issue(name))));
+        let token = caller
+            .name()
+            .map(|name| HeaderValue::try_from(format!("Bearer {}", key.issue_for_relay(name))));
         let identity =
             self.anonymous.with_auth_header(token.transpose().map_err(http::Error::from)?.into());
         let mut request = upstream::stripped(request, &["content-type", "te"]);

@@ -5,6 +5,7 @@ use std::io::Seek;
 use mezzo_tests::{Cluster, Options, Registry, first_line};
 
 use super::Fixture;
+use crate::api::http::{JSON, request_to};
 use crate::apps::wait;
 use crate::images::{assert_failed, succeeded};
 use crate::security::access::Keys;
@@ -131,6 +132,12 @@ fn check_permissions(agent_has_acls: bool) {
     {
         assert_failed(&mezzo("bob", line), "bob");
     }
+    // Bypassing the master does not help bob.
+    let headers = [JSON, ("Authorization", "Basic Ym9iOmh1bnRlcjI=")];
+    let call =
+        br#"{"type": "LAUNCH_CONTAINER", "launch_container": {"container_id": {"value": "a"}}}"#;
+    let refusal = request_to(cluster.agent_address(), "POST", "/api/v1", &headers, call).body();
+    assert!(refusal.contains("may not launch_standalone_containers"), "{refusal}");
     succeeded(&mezzo("ops", "exec box echo allowed"));
     for (principal, command) in [("bob", "echo denied"), ("ops", "echo allowed")] {
         wait("the audit log", || {
