@@ -3,9 +3,11 @@
 mod access;
 mod elasticsearch;
 mod faults;
+mod hdfs;
 mod kafka;
 mod ledger;
 mod packages;
+mod yarn;
 mod zookeeper;
 
 use serde_json::Value;

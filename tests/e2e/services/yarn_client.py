@@ -1,0 +1,69 @@
+"""Submits a job for each record. The job writes the square of the record's number to HDFS.
+
+The job is a shell command, which is far cheaper than a JVM. It never registers as an ApplicationMaster, so YARN uses all
+its attempts and then reports a failure. Only its output counts.
+"""
+
+import base64
+import contextlib
+import json
+import time
+import urllib.request
+
+import ledger
+
+JOB = """square=$(({number} * {number}))
+until [ "$(curl -sfLm 20 "{url}?op=OPEN")" = $square ]; do
+  curl -sfLm 20 -X PUT -H Content-Type:application/octet-stream -d $square "{url}?op=CREATE&overwrite=true" || sleep 1
+done"""
+UNSAVED_STATES = ["NEW", "NEW_SAVING", "SUBMITTED"]
+
+
+def request(method, url, body=None):
+    headers = {"Accept": "application/json", "Content-Type": "application/json"}
+    message = urllib.request.Request(url, body and json.dumps(body).encode(), headers, method=method)
+    with urllib.request.urlopen(message, timeout=15) as response:
+        return json.loads(response.read() or "null")
+
+
+def find_active(urls):
+    for url in urls.split(","):
+        with contextlib.suppress(OSError), urllib.request.urlopen(f"{url}/isActive", timeout=5):
+            return url
+    raise ConnectionError(f"none of {urls} is active")
+
+
+class Client:
+    def __init__(self, endpoints, files):
+        self.apps = find_active(endpoints["http"]) + "/ws/v1/cluster/apps"
+        self.records = find_active(endpoints["hdfs_http"]) + "/webhdfs/v1/records"
+
+    def write(self, number):
+        app = request("POST", f"{self.apps}/new-application?user.name=test")["application-id"]
+        # YARN puts the command in double quotes without escaping it.
+        script = base64.b64encode(JOB.format(number=number, url=f"{self.records}/{number}").encode()).decode()
+        job = {
+            "application-id": app,
+            "am-container-spec": {"commands": {"command": f"echo {script} | base64 -d | bash"}},
+            "max-app-attempts": 3,
+            "resource": {"memory": 128, "vCores": 1},
+        }
+        request("POST", f"{self.apps}?user.name=test", job)
+        while request("GET", f"{self.apps}/{app}/state")["state"] in UNSAVED_STATES:
+            time.sleep(0.5)
+
+    def read(self):
+        while request("GET", f"{self.apps}?states=ACCEPTED,RUNNING")["apps"]:
+            time.sleep(2)
+        listing = request("GET", f"{self.records}?op=LISTSTATUS")["FileStatuses"]["FileStatus"]
+        numbers = (int(status["pathSuffix"]) for status in listing)
+        return [number for number in numbers if request("GET", f"{self.records}/{number}?op=OPEN") == number**2]
+
+    def delete(self, number):
+        request("DELETE", f"{self.records}/{number}?op=DELETE")
+
+    def close(self):
+        pass
+
+
+ledger.run(Client, pause=6)
