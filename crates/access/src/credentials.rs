@@ -128,7 +128,7 @@ impl Credentials {
     }
 
     /// Verifies a secret from a caller at `address`. A previously verified secret is accepted immediately. Any other
-    /// secret waits in a queue for a slow Argon2 check, which limits how fast an attacker can guess secrets.
+    /// secret waits in a queue for a slow Argon2 check, which limits the CPU time that guesses cost.
     ///
     /// # Errors
     /// The principal is unknown, the secret is wrong, or the queue is full.
