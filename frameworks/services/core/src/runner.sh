@@ -67,7 +67,9 @@ _run() {
   for _file in "$USES"/.package/*.sh "$PACKAGE"/*.sh; do
     [[ ! -e $_file ]] || source "$_file"
   done
-  eval "$_command"
+  # Bash 5.2 prints an internal error if `set -e` ends the shell inside `eval`.
+  eval "_main() { $_command"$'\n}'
+  _main
 }
 
 # Copies its input to its output, and keeps the last line in the file $1.
