@@ -83,7 +83,9 @@ mod suite {
             partitions(&run("service endpoints events --secrets --output json")?)?[0].len(),
             3
         );
-        Ok(())
+
+        // Brokers whose controller has stopped before them would exceed the command's timeout.
+        run("service delete events --data --wait").map(drop)
     }
 
     #[test]

@@ -173,8 +173,18 @@ impl Service {
         }
     }
 
+    /// Returns the types that a deletion does not stop yet, because a later type may need them for a clean shutdown.
+    fn lingering_types(&self) -> Vec<String> {
+        let types = &self.definition.package.types;
+        let is_up = |node: &Node| node.pod.is_some() && !node.is_unreachable();
+        let last =
+            types.iter().rposition(|kind| self.is_deleted() && self.of_type(kind).any(is_up));
+        types[..last.unwrap_or(0)].to_vec()
+    }
+
     pub(super) fn kill_unwanted_tasks(&mut self, cx: &mut Context) {
         let attempts = BTreeSet::from_iter(self.steps().filter_map(|step| step.attempt.clone()));
+        let lingering = self.lingering_types();
         for node in self.nodes.values_mut() {
             // A step that waits for a server with a bad configuration can only continue with the new configuration.
             let is_awaited =
@@ -188,7 +198,7 @@ impl Service {
                 let is_wanted = if task.role == TaskRole::Hook {
                     attempts.contains(id)
                 } else {
-                    node.goal == Goal::Running
+                    node.goal == Goal::Running || lingering.contains(&node.kind)
                 };
                 if pod.is_broken || !is_wanted {
                     task.is_killed = true;
