@@ -178,11 +178,15 @@ impl AgentPlugins {
     /// the previous resources undoes the change.
     ///
     /// # Errors
-    /// Returns the first failure of a plugin.
+    /// A plugin failed, or could not learn of the new resources.
     pub async fn update(&self, id: &str, resources: &Resources) -> Result<(), PluginError> {
         let before = self.table.container(id).filter(|_| !self.is_empty());
         let Some(before) = before else { return Ok(()) };
         let container = Container { resources: amounts(resources), ..before.clone() };
+        if let Some(plugin) = self.plugins.iter().find(|plugin| plugin.misses(&before, &container))
+        {
+            return Err(PluginError::LateResources(plugin.flag.name.clone()));
+        }
         self.table.with(id, |record| record.container.resources = container.resources.clone());
         let mut result = self.save(id);
         for plugin in &self.plugins {

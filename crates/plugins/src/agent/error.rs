@@ -15,6 +15,8 @@ pub enum PluginError {
     Rejected { plugin: String, message: String },
     #[error("plugins '{first}' and '{second}' both set the {kind} '{key}'; change one of them")]
     Conflict { first: String, second: String, kind: &'static str, key: String },
+    #[error("plugin '{0}' cannot add its resources to a running container; start a new executor")]
+    LateResources(String),
     #[error("could not store the plugins' settings of the container")]
     Store(#[source] io::Error),
 }

@@ -86,6 +86,16 @@ impl Plugin {
             || self.provides_for(container)
     }
 
+    /// Returns whether an update would give a container the plugin's resources without any call, and so bypass the
+    /// plugin's part of a launch.
+    pub(super) fn misses(&self, before: &Container, after: &Container) -> bool {
+        let launch_calls = [Call::Prepare, Call::Isolate, Call::Attach];
+        !self.applies_to(before)
+            && self.applies_to(after)
+            && !self.implements(Call::Update)
+            && launch_calls.into_iter().any(|call| self.implements(call))
+    }
+
     /// Opens a connection and calls `Describe`. The task ends when the connection closes.
     pub(super) async fn connect(
         &self,

@@ -189,3 +189,23 @@ async fn refuses_duplicate_names_and_a_ninth_plugin() {
     let error = fixture.plugins.extend(&mut info, "*").unwrap_err().to_string();
     assert!(error.starts_with("plugin 'p' adds the resource 'fpgas'"), "{error}");
 }
+
+#[tokio::test]
+async fn running_container_cannot_gain_resources_without_a_call() {
+    let (directory, flag) = (TempDir::new().unwrap(), "p=unix:///run/p/s".parse().unwrap());
+    let mut plugins = AgentPlugins::new(&[flag], directory.path(), &Monitor::default()).unwrap();
+    let fpga: Resources = "fpgas:1".parse().unwrap();
+    let description = wire::DescribeResponse {
+        calls: vec![Call::Prepare.into()],
+        resources: amounts(&fpga),
+        only_with_resources: true,
+        ..Default::default()
+    };
+    plugins.plugins[0].set_calls(&description);
+    plugins.plugins[0].description = Some(description);
+    plugins.recover(vec![container("a", "fpgas:1"), container("b", "cpus:1")]);
+    plugins.update("a", &fpga).await.unwrap();
+    for _ in 0..2 {
+        assert!(matches!(plugins.update("b", &fpga).await, Err(PluginError::LateResources(_))));
+    }
+}
