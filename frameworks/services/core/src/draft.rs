@@ -108,7 +108,8 @@ impl Drafter<'_> {
     }
 
     fn configure(&mut self, service: &mut Service, changes: Changes) -> Result<(), Error> {
-        let package = self.package(&service.definition().package, changes.package)?;
+        let before = service.definition().clone();
+        let package = self.package(&before.package, changes.package)?;
         service.definition_mut().package = Arc::clone(&package);
         let profiles = &package.spec.profiles;
         let mut values = match &changes.profile {
@@ -121,7 +122,7 @@ impl Drafter<'_> {
         // A profile only supplies defaults. It must not shrink a service that already has data.
         let stored = &service.definition().parameters;
         values.retain(|name, _| !stored.contains_key(name));
-        values.extend(changes.parameters);
+        values.extend(changes.parameters.clone());
         for (name, parameter) in package.parameters_of(ParameterType::Password) {
             if parameter.default.is_none() && !stored.contains_key(name) {
                 values
@@ -136,6 +137,7 @@ impl Drafter<'_> {
             self.create_dependencies(service.definition(), &mut values)?;
         }
         service.configure(&values)?;
+        check_counts(&before, service.definition(), &changes.parameters)?;
         self.check_uses(service.definition(), 0)
     }
 
@@ -155,7 +157,12 @@ impl Drafter<'_> {
                 .cloned()
                 .ok_or_else(|| Error::unknown("package", &name, built_in.keys()))?,
         })?;
-        let is_successor = package.spec.name == current.spec.name
+        // Under another type, the status would show a password. A dropped password would be lost for a rollback.
+        let keeps_passwords = current.parameters_of(ParameterType::Password).all(|(name, _)| {
+            package.parameters_of(ParameterType::Password).any(|(other, _)| other == name)
+        });
+        let is_successor = keeps_passwords
+            && package.spec.name == current.spec.name
             && current.types.iter().all(|kind| package.types.contains(kind));
         if is_new || is_successor {
             Ok(Arc::new(package))
@@ -218,4 +225,15 @@ impl Drafter<'_> {
             self.check_uses(used.ok_or_else(unsuitable)?, depth + 1)
         })
     }
+}
+
+/// Refuses a new package that lowers a node count by itself, because removing a node deletes its volume.
+fn check_counts(before: &Definition, after: &Definition, given: &Values) -> Result<(), Error> {
+    for (name, kind) in &after.package.spec.nodes {
+        let count = before.package.spec.nodes.get(name).map_or(0, |kind| before.count(kind));
+        if after.count(kind) < count && !given.contains_key(&kind.count) {
+            return Err(Error::FewerNodes(name.clone()));
+        }
+    }
+    Ok(())
 }

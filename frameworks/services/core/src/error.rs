@@ -34,9 +34,13 @@ pub enum Error {
     #[error("{0} accepts clients without a password; pass --insecure if you trust the network")]
     Insecure(String),
     #[error(
-        "a service must keep its package '{0}' and the types of its nodes; create a new service instead"
+        "a service must keep its package '{0}', its passwords and the types of its nodes; create a new service instead"
     )]
     OtherPackage(String),
+    #[error(
+        "the new package would delete nodes of the type '{0}'; make their count a parameter, and pass it with --set"
+    )]
+    FewerNodes(String),
     #[error("the ports of {0} cannot change, because its peers and clients rely on them")]
     Ports(String),
     #[error("the package fixes the number of nodes of the type '{0}'")]

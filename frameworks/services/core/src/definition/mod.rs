@@ -44,6 +44,12 @@ impl Definition {
             }
         }
         self.parameters = complete(declared, &self.parameters)?;
+        for kind in self.package.spec.nodes.values() {
+            let count = self.parameters.get(&kind.count).and_then(Value::as_f64).unwrap_or(0.0);
+            if count < 0.0 {
+                return Err(Error::Parameter(kind.count.clone(), ValueError::Below(count, 0.0)));
+            }
+        }
         validate_role(&self.role())
             .map_err(|error| Error::Parameter("role".to_owned(), error.into()))
     }

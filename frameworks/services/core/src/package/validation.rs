@@ -119,6 +119,10 @@ impl<'a> Place<'a> {
             || self.has_parameter(&kind.count, ParameterType::Integer);
         self.at("count")
             .require(is_count, "must be a number, or the name of an integer parameter")?;
+        // Removing a node lowers the parameter, which would also remove a node of the other type.
+        let users = self.package.spec.nodes.values().filter(|other| other.count == kind.count);
+        let is_own = kind.count.parse::<u8>().is_ok() || users.count() == 1;
+        self.at("count").require(is_own, "each node type needs its own parameter")?;
         self.at("env").names(kind.env.keys(), "_")?;
         self.at("ports").names(kind.ports.keys(), "_")?;
         self.at("sidecars").names(kind.sidecars.keys(), "-_")?;

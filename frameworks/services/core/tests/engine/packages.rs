@@ -77,3 +77,19 @@ fn dev_profile_creates_the_used_service() {
             .is_err()
     );
 }
+
+#[test]
+fn update_loses_no_node_and_no_password_unasked() {
+    let mut world = World::new(0, &MANIFEST.replace("min: 2, ", ""));
+    assert!(world.set("nodes", -1).unwrap_err().to_string().contains("minimum of 0"));
+    for (old, new, expected) in [
+        ("count: nodes", "count: version", "would delete nodes of the type 'data'"),
+        ("count: 2", "count: 1", "would delete nodes of the type 'meta'"),
+        ("count: 2", "count: nodes", "its own parameter"),
+        ("type: password", "type: string", "its passwords"),
+    ] {
+        let update = Command::Update(creation(&MANIFEST.replace(old, new)));
+        let message = world.command(update).unwrap_err().to_string();
+        assert!(message.contains(expected), "{message}");
+    }
+}
