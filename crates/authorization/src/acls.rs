@@ -317,10 +317,14 @@ impl Acls {
 
     /// Returns the action whose rules decide `action`. Shrinking a task harms it as much as killing it, so permissive
     /// ACLs that do not mention resizes, such as those written for Mesos, must not open them to everyone.
+    /// The same holds for the passwords of a service, which give full access to its data.
     fn deciding_action(&self, action: Action) -> Action {
         match action {
             Action::ResizeTasks if self.permissive && !self.lists.contains_key(&action) => {
                 Action::TeardownFrameworks
+            }
+            Action::ViewServiceSecrets if self.permissive && !self.lists.contains_key(&action) => {
+                Action::ManageServices
             }
             action => action,
         }
@@ -514,5 +518,14 @@ mod tests {
             assert_eq!(acls.allow_all(Some("eve"), Action::ResizeTasks), is_allowed);
             assert!(acls.allow(Some("eve"), Action::ResizeTasks, Some("batch")));
         }
+    }
+
+    #[test]
+    fn permissive_acls_show_passwords_only_to_those_who_manage_the_service() {
+        let acls = acls(
+            r#"{"manage_services": [{"principals": {"type": "NONE"}, "services": {"values": ["bank"]}}]}"#,
+        );
+        assert!(!acls.allow(Some("eve"), Action::ViewServiceSecrets, Some("bank")));
+        assert!(acls.allow(Some("eve"), Action::ViewServiceSecrets, Some("shop")));
     }
 }

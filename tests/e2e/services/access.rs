@@ -72,6 +72,10 @@ fn passwords_force_and_own_packages_need_their_own_permissions() -> Result<()> {
         ("ops", "GET", "/shop/endpoints?secrets=true", &none, 200, "sesame"),
         ("ann", "POST", "/shop/nodes/restart?force=true", &nodes, 403, "force_services"),
         ("ann", "POST", "/shop/nodes/restart", &nodes, 200, "restart main"),
+        ("ann", "DELETE", "/shop?data=true&dryRun=true", &none, 400, "dryRun"),
+        ("ann", "DELETE", "/shop?data=true&dry_run=true", &none, 200, "shop"),
+        ("ops", "POST", "/zk", &zookeeper, 200, "server-1"),
+        ("ann", "DELETE", "/zk?data=true", &none, 403, "register_frameworks"),
     ] {
         let reply = send(&standby, caller, method, &format!("/v1/services{path}"), body)?;
         assert!(

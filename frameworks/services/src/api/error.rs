@@ -21,6 +21,8 @@ pub(super) enum ApiError {
     Json(#[from] serde_json::Error),
     #[error("invalid query parameter '{0}': must be true or false")]
     Flag(&'static str),
+    #[error("unknown query parameter '{0}'; available: data, dry_run, force, plan")]
+    UnknownQuery(String),
     #[error(
         "the service scheduler has no such method and path; GET /v1/services lists the services"
     )]
@@ -42,7 +44,7 @@ impl IntoResponse for ApiError {
             Self::Denied(_) => StatusCode::FORBIDDEN,
             Self::Body(error) => error.status(),
             Self::Dispatch(error) => error.status(),
-            Self::Json(_) | Self::Flag(_) => StatusCode::BAD_REQUEST,
+            Self::Json(_) | Self::Flag(_) | Self::UnknownQuery(_) => StatusCode::BAD_REQUEST,
         };
         refusal(status, &self)
     }

@@ -33,6 +33,7 @@ pub(super) async fn answer(
     };
     // Spend no memory on the body of a caller that may not change the service.
     caller.check(Action::ManageServices, Some(name))?;
+    check_query(&head.uri)?;
     let (name, is_dry_run, budget) =
         (name.to_owned(), flag(&head.uri, "dry_run")?, daemon.replica.budget.clone());
     let body =
@@ -46,6 +47,14 @@ pub(super) async fn answer(
     let (command, caller) = (command?, caller.refreshed());
     check_command(&caller, &name, &command)?;
     leader.write(move |state| apply(state, &caller, &name, command, is_dry_run)).await?
+}
+
+/// Refuses unknown names, so that `dryRun`, as the app scheduler spells it, does not make a real change.
+fn check_query(uri: &Uri) -> Result<(), ApiError> {
+    let pairs = uri.query().unwrap_or_default().split('&');
+    let mut names = pairs.filter_map(|pair| pair.split('=').next());
+    let unknown = names.find(|name| !matches!(*name, "" | "data" | "dry_run" | "force" | "plan"));
+    unknown.map_or(Ok(()), |name| Err(ApiError::UnknownQuery(name.to_owned())))
 }
 
 fn parse(method: &Method, uri: &Uri, body: &[u8]) -> Result<Command, ApiError> {
@@ -85,7 +94,9 @@ fn apply(
     }
     let is_deletion = matches!(command, Command::Delete { .. });
     let draft = core.draft(name, command, &mut || Uuid::new_v4().as_u128())?;
-    if !is_deletion {
+    if is_deletion {
+        caller.check(Action::RegisterFrameworks, Some(&draft.service.role()))?;
+    } else {
         check_draft(daemon, caller, &draft)?;
     }
     let status = core.status(&draft.service);
