@@ -1,0 +1,44 @@
+# A backup is a directory with `data.tar.gz` and `manifest`. The manifest is uploaded last, and has the format of
+# sha256sum. Its comment lists GTIDs that the backup is sure to contain.
+
+# Prints the snapshot's name.
+take_snapshot() {
+  local datadir gtids
+  rm -rf "$DATA/snapshot"
+  mkdir "$DATA/snapshot"
+  # The server sees the volume at another path.
+  datadir=$(sql "$SELF" 'SELECT @@datadir')
+  gtids=$(sql "$SELF" 'SELECT @@global.gtid_executed')
+  sql "$SELF" "CLONE LOCAL DATA DIRECTORY '$(dirname "$datadir")/snapshot/mysql'" 24h
+  echo "# gtid_executed=${gtids//\\n/}" >"$DATA/snapshot/header"
+  date --utc +%Y%m%dT%H%M%SZ
+}
+
+upload_snapshot() {
+  if ! hdfs -test -e "$URL/manifest"; then
+    (cd "$DATA/snapshot" && cat header && find mysql -type f -exec sha256sum {} +) >manifest
+    tar -cC "$DATA/snapshot" mysql | gzip --fast | hdfs -put -f - "$URL/data.tar.gz"
+    hdfs -put - "$URL/manifest" <manifest
+  fi
+  rm -rf "$DATA/snapshot"
+  echo "$URL"
+}
+
+download_backup() {
+  rm -rf "$DATA/mysql"
+  hdfs -cat "$URL/manifest" >"$DATA/manifest" || fail "could not read $URL/manifest; is the backup complete?"
+  hdfs -cat "$URL/data.tar.gz" | tar -xzC "$DATA" mysql
+  (cd "$DATA" && sha256sum --check --strict --quiet manifest) || fail "the files of $URL do not match their checksums"
+}
+
+verify_restored_transactions() {
+  local gtids
+  [[ -e $DATA/manifest ]] || return 0
+  IFS='=' read -r _ gtids <"$DATA/manifest"
+  [[ $gtids =~ ^[[:alnum:]_:,-]+$ ]] || fail "the backup's manifest has no valid GTID set"
+  is_subset "$gtids" "$(transactions_of "$SELF")" || fail "the restored data lacks some of the transactions $gtids"
+}
+
+hdfs() {
+  hdfs_dfs "$USES/hdfs" "$@"
+}
