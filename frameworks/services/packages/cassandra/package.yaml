@@ -1,0 +1,97 @@
+name: cassandra
+version: 5.0.9
+description: Apache Cassandra, with scheduled repairs
+
+parameters:
+  nodes: {type: integer, default: 3, min: 1, description: Number of nodes}
+  cpus: {type: number, default: 2, min: 0.01, description: CPUs of each node}
+  heap: {type: integer, default: 4096, min: 256, description: Java heap in MiB}
+  disk: {type: integer, default: 51200, min: 1024, description: Size of each volume in MiB}
+  cql_port: {type: integer, default: 9042, min: 0, max: 65535, fixed: true, description: "Port for clients, or 0 for any free ports"}
+  gossip_port: {type: integer, default: 7000, min: 0, max: 65535, fixed: true, description: "Port for peers, or 0 for any free ports"}
+  datacenter: {default: datacenter1, fixed: true, description: Name of the data center}
+  seeds: {type: integer, default: 3, min: 1, description: Number of seed nodes}
+  tokens: {type: integer, default: 32, min: 1, max: 256, fixed: true, description: Number of random tokens of each node}
+  password: {type: password, description: Password of the superuser cassandra}
+  jmx_password: {type: password, description: Password for nodetool}
+  repair_schedule: {default: "0 2 * * SUN", description: "Cron expression for repairs in UTC, or empty"}
+  cleanup_schedule: {default: "", description: "Cron expression for further cleanups in UTC, or empty"}
+  settings: {default: "", description: "Further entries of cassandra.yaml, as NAME=VALUE;NAME=VALUE"}
+  java_options: {default: "", description: Further options for Java}
+
+rules:
+  - require: parameters.settings | split(';') | select | map('split', '=') | map('list') | map('length') | select('lt', 2) | list == []
+    message: settings must have the form NAME=VALUE;NAME=VALUE
+
+profiles:
+  dev:
+    nodes: 1
+    cpus: 0.05
+    heap: 256
+    disk: 1024
+    cql_port: 0
+    gossip_port: 0
+    tokens: 4
+    java_options: >-
+      -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Dcassandra.ring_delay_ms=10000
+      -Dcassandra.broadcast_interval_ms=5000 -Dcassandra.skip_wait_for_gossip_to_settle=0
+
+nodes:
+  server:
+    count: nodes
+    resources:
+      cpus: "{{ parameters.cpus }}"
+      mem: "{{ parameters.heap * 3 // 2 + 384 }}"
+      volume: "{{ parameters.disk }}"
+    ports:
+      cql: "{{ parameters.cql_port or 'auto' }}"
+      gossip: "{{ parameters.gossip_port or 'auto' }}"
+      jmx: auto
+    env:
+      JAVA_OPTIONS: >-
+        -Xms{{ parameters.heap }}m -Xmx{{ parameters.heap }}m {{ parameters.java_options }}
+        {% if node.mode == 'replace' %}-Dcassandra.replace_address_first_boot={{ node.previous.address }}:{{ node.ports.gossip }}{% endif %}
+      # The nodes that have joined the ring.
+      RING: "{% for peer in nodes.server if peer.mode == 'restart' %}{{ peer.name }},{{ peer.address }}:{{ peer.ports.gossip }} {% endfor %}"
+    files:
+      cassandra.yaml: cassandra.yaml.j2
+      cassandra-rackdc.properties: rackdc.properties.j2
+      jmx.password: jmx.password.j2
+    run: run_server
+    ready: accepts_clients
+    # SIGTERM has the effect of `nodetool drain`.
+    grace: 10mins
+    hooks:
+      # A replacement keeps the rack, because another rack would change the owners of data without moving the data.
+      init: [{run: echo "$RACK", env: {RACK: "{{ (node.outputs.rack or node.rack) | string | tojson }}"}, output: rack}]
+      gate:
+        - {each: server, run: peers_are_up}
+        - {run: schema_allows_operation}
+      after_start:
+        - run: secure_logins
+          when: operation in ['deploy', 'add'] and nodes.server | selectattr('mode', 'eq', 'restart') | list | length <= 3
+          env: {PASSWORD: "{{ parameters.password }}", DATACENTER: "{{ parameters.datacenter }}"}
+        # The replacement has copied each range from only one replica.
+        - {run: repair, when: operation == 'replace', timeout: 7days}
+      decommission: [{run: decommission, timeout: 7days}]
+      removed: subject_has_left
+
+plans:
+  repair:
+    description: Make the replicas of all data equal
+    schedule: "{{ parameters.repair_schedule }}"
+    phases:
+      - {each: server, run: repair --partitioner-range, timeout: 7days}
+  cleanup:
+    description: Delete the data that has moved to new nodes
+    after: [add]
+    schedule: "{{ parameters.cleanup_schedule }}"
+    phases:
+      - {each: server, run: nodetool cleanup, timeout: 7days}
+
+endpoints:
+  contact_points: "{% for peer in nodes.server %}{{ peer.host }}:{{ peer.ports.cql }}{{ '' if loop.last else ',' }}{% endfor %}"
+  addresses: "{% for peer in nodes.server %}{{ peer.address }}:{{ peer.ports.cql }}{{ '' if loop.last else ',' }}{% endfor %}"
+  datacenter: "{{ parameters.datacenter }}"
+  user: cassandra
+  password: "{{ parameters.password }}"

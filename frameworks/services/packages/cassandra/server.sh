@@ -1,0 +1,21 @@
+JAVA_FLAGS=("@$PACKAGE/modules.options" "-Dlogback.configurationFile=$PACKAGE/logback.xml" "-Duser.home=$PWD")
+
+# JMX listens only on loopback, but other tasks share that interface.
+run_server() {
+  local jmx=-Dcom.sun.management.jmxremote
+  java_server "${JAVA_FLAGS[@]}" "-javaagent:$(echo "$SOFTWARE"/jamm-*.jar)" -Dlog.level=INFO "-Djava.io.tmpdir=$PWD" \
+    -Dcassandra-foreground=yes "-Dcassandra.storagedir=$DATA" -Dcassandra.superuser_setup_delay_ms=1000 \
+    "-Dcassandra.jmx.local.port=$NODE_PORT_JMX" "$jmx.rmi.port=$NODE_PORT_JMX" "$jmx.authenticate=true" \
+    "$jmx.password.file=$CONF/jmx.password" "$jmx.access.file=$PACKAGE/jmx.access" \
+    org.apache.cassandra.service.CassandraDaemon
+}
+
+nodetool() {
+  java_tool "${JAVA_FLAGS[@]}" org.apache.cassandra.tools.NodeTool \
+    --port "$NODE_PORT_JMX" --username mezzo --password-file "$CONF/jmx.password" --print-port "$@"
+}
+
+# A node opens this port after it has joined the ring. `nodetool statusbinary` says the same, but needs a JVM.
+accepts_clients() {
+  : 2>/dev/null <>"/dev/tcp/$NODE_ADDRESS/$NODE_PORT_CQL"
+}
