@@ -1,11 +1,13 @@
 //! Stateful services. The tests in a module `suite` belong to the named suite of their system.
 
 mod access;
+mod cassandra;
 mod elasticsearch;
 mod faults;
 mod hdfs;
 mod kafka;
 mod ledger;
+mod mysql;
 mod packages;
 mod yarn;
 mod zookeeper;

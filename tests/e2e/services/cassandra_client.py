@@ -1,0 +1,44 @@
+"""Stores each record as a row with three replicas. Reads and writes need a quorum."""
+
+from cassandra import ConsistencyLevel
+from cassandra.auth import PlainTextAuthProvider
+from cassandra.cluster import EXEC_PROFILE_DEFAULT, Cluster, ExecutionProfile
+from cassandra.policies import DCAwareRoundRobinPolicy
+
+import ledger
+
+
+class Client:
+    def __init__(self, endpoints, files):
+        nodes = (node.split(":") for node in endpoints["addresses"].split(","))
+        policy = DCAwareRoundRobinPolicy(endpoints["datacenter"])
+        self.session = Cluster(
+            [(host, int(port)) for host, port in nodes],
+            auth_provider=PlainTextAuthProvider(endpoints["user"], endpoints["password"]),
+            execution_profiles={EXEC_PROFILE_DEFAULT: ExecutionProfile(policy, consistency_level=ConsistencyLevel.QUORUM)},
+            protocol_version=5,
+            schema_metadata_enabled=False,
+            control_connection_timeout=10,
+        ).connect()
+        try:
+            replication = {"class": "NetworkTopologyStrategy", endpoints["datacenter"]: 3}
+            self.session.execute(f"CREATE KEYSPACE IF NOT EXISTS ledger WITH replication = {replication}")
+            self.session.execute("CREATE TABLE IF NOT EXISTS ledger.records (number int PRIMARY KEY)", timeout=60)
+        except Exception:
+            self.close()
+            raise
+
+    def write(self, number):
+        self.session.execute("INSERT INTO ledger.records (number) VALUES (%s)", [number])
+
+    def read(self):
+        return [row.number for row in self.session.execute("SELECT number FROM ledger.records")]
+
+    def delete(self, number):
+        self.session.execute("DELETE FROM ledger.records WHERE number = %s", [number])
+
+    def close(self):
+        self.session.cluster.shutdown()
+
+
+ledger.run(Client, pause=1)

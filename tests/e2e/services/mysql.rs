@@ -1,0 +1,107 @@
+//! The package `mysql`, with PyMySQL as the client.
+
+mod suite {
+    use std::path::{Path, PathBuf};
+    use std::process::Command;
+
+    use anyhow::{Context, Result, ensure};
+    use mezzo_tests::{ServiceCluster, ServiceOptions, installed, output};
+
+    use crate::services::ledger::Ledger;
+    use crate::services::{faults, nodes, waits_because};
+
+    const RECORDS: &str = "SELECT number FROM app.records ORDER BY number";
+
+    fn software(path: &str) -> Result<PathBuf> {
+        let install = Path::new(env!("CARGO_MANIFEST_DIR")).join("e2e/services/mysql_install.sh");
+        Ok(installed("mysql", &install)?.join(path))
+    }
+
+    fn start(agents: usize, packages: Vec<&'static str>) -> Result<ServiceCluster> {
+        let options = ServiceOptions { agents, packages, ..Default::default() };
+        ServiceCluster::start(ServiceOptions { separate_hosts: true, ..options })
+    }
+
+    fn create(cluster: &ServiceCluster, name: &str, flags: &str) -> Result<()> {
+        let path = software("server/bin")?;
+        cluster.create("mysql", name, &format!("--set path={} {flags}", path.display())).map(drop)
+    }
+
+    fn create_and_write(cluster: &ServiceCluster, flags: &str) -> Result<Ledger> {
+        create(cluster, "db", flags)?;
+        Ledger::start(cluster, "db", &software("bin/python")?, "mysql_client.py")
+    }
+
+    fn endpoint(cluster: &ServiceCluster, service: &str, name: &str) -> Result<String> {
+        let all = cluster.endpoints(service)?;
+        Ok(all["endpoints"][name].as_str().context("no such endpoint")?.to_owned())
+    }
+
+    /// Runs `sql` as root on the newest member.
+    fn query(cluster: &ServiceCluster, service: &str, sql: &str) -> Result<String> {
+        let addresses = endpoint(cluster, service, "addresses")?;
+        let newest = addresses.rsplit(',').next().and_then(|member| member.split_once(':'));
+        let (host, port) = newest.context("no member")?;
+        let mut command = Command::new(software("server/bin/mysql")?);
+        command.args(["--no-defaults", "-N", "-u", "root", "-h", host, "-P", port, "-e", sql]);
+        command.env("MYSQL_PWD", endpoint(cluster, service, "root_password")?);
+        let result = cluster.as_client(|| output(&mut command))?;
+        ensure!(result.status.success(), "{sql}: {result:?}");
+        Ok(String::from_utf8(result.stdout)?)
+    }
+
+    #[test]
+    fn operations_keep_commits() -> Result<()> {
+        let mut cluster = start(5, Vec::new())?;
+        let mut ledger = create_and_write(&cluster, "--set servers=1")?;
+        ledger.operate(&cluster, "node restart db server")?;
+        ledger.operate(&cluster, "update db --set servers=3")?;
+
+        ledger.operate(&cluster, "node stop db server-1")?;
+        cluster.mezzo("service node remove db server-0")?;
+        cluster.wait_for("db", |status| waits_because(status, "server-1 is not online"))?;
+        ledger.operate(&cluster, "node start db server-1")?;
+        let servers = nodes(&cluster.status("db")?, "server");
+        assert_eq!(servers.len(), 2);
+
+        // One of two members is no majority, so only the operator can make the survivor continue.
+        let lost = servers.iter().find(|node| node["leader"] != true).context("no secondary")?;
+        let name = lost["name"].as_str().context("no name")?;
+        cluster.destroy_agent(lost)?;
+        cluster
+            .wait_for("db", |status| waits_because(status, &format!("{name} does not answer")))?;
+        ledger.operate(&cluster, &format!("node replace db {name} --force"))?;
+        ledger.verify(&cluster)
+    }
+
+    #[test]
+    fn faults_keep_commits() -> Result<()> {
+        let mut cluster = start(5, Vec::new())?;
+        let mut ledger = create_and_write(&cluster, "--set servers=3")?;
+        faults::survive_all(&mut cluster, &mut ledger, "server", "max_connections=60")?;
+        ledger.verify(&cluster)
+    }
+
+    #[test]
+    fn restores_a_backup_from_hdfs() -> Result<()> {
+        let cluster = start(2, vec!["zookeeper", "hdfs"])?;
+        let small = "--set journalnodes=1 --set datanodes=1 --set replication=1";
+        cluster.create("hdfs", "files", small)?;
+        let flags = "--set servers=2 --set hdfs=files";
+        let mut ledger = create_and_write(&cluster, flags)?;
+        cluster.wait_for("db", |_| {
+            query(&cluster, "db", RECORDS).is_ok_and(|rows| !rows.is_empty())
+        })?;
+        let saved = query(&cluster, "db", RECORDS)?;
+        ledger.operate(&cluster, "run db backup")?;
+        let url = endpoint(&cluster, "db", "last_backup")?;
+        ledger.verify(&cluster)?;
+        cluster.mezzo("service delete db --data")?;
+
+        // A backup has no binary logs, so the second member must clone the first member.
+        create(&cluster, "copy", &format!("{flags} --set restore={url}"))?;
+        let restored = query(&cluster, "copy", RECORDS)?;
+        assert!(restored.starts_with(&saved), "saved {saved:?}, restored {restored:?}");
+        Ok(())
+    }
+}
