@@ -8,6 +8,10 @@ use crate::schema::{Cardinality, Field, Kind, Message, Schema};
 /// protobuf, where Mesos clients skip them, but not in JSON, where strict clients reject unknown fields.
 const MESOS_FIELDS_MAX: i32 = 10_000;
 
+/// Messages whose extensions are written to JSON too. These are the payloads of Mezzo's own calls and events, which
+/// Mesos clients never receive.
+const WITH_EXTENSIONS: [&str; 2] = ["mezzo.v1.scheduler.Call", "mezzo.v1.scheduler.Event"];
+
 /// Messages whose lists are written to JSON even if they are empty. This matches the Mesos agent, which has handwritten
 /// JSON code for these three messages, and omits empty lists in all other messages.
 const WITH_EMPTY_LISTS: [&str; 3] = [
@@ -53,7 +57,9 @@ fn implement(out: &mut String, schema: &Schema, message: &Message) {
         message.rust_path
     );
     let has_empty_lists = WITH_EMPTY_LISTS.contains(&message.name.as_str());
-    for field in message.fields.iter().filter(|field| field.number <= MESOS_FIELDS_MAX) {
+    let has_extensions = WITH_EXTENSIONS.contains(&message.name.as_str());
+    let is_written = |field: &&Field| has_extensions || field.number <= MESOS_FIELDS_MAX;
+    for field in message.fields.iter().filter(is_written) {
         if has_empty_lists && field.label == Cardinality::Repeated {
             let _ = writeln!(out, "out.list({:?}, &self.{});", field.name, field.ident);
         } else {

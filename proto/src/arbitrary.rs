@@ -86,7 +86,10 @@ impl Descriptors {
         }
         self.messages.get(name)?.field.iter().find_map(|field| {
             let value = json.get(field.name())?;
-            if field.number() > MESOS_FIELDS_MAX {
+            // Mesos clients never receive the payloads of Mezzo's own calls and events.
+            let is_payload =
+                matches!(name.strip_prefix(".mezzo.v1.scheduler."), Some("Call" | "Event"));
+            if field.number() > MESOS_FIELDS_MAX && !is_payload {
                 return Some(format!("{name}.{}", field.name()));
             }
             self.extension_field_in(field.type_name(), value)
