@@ -12,6 +12,11 @@ const MESOS_FIELDS_MAX: i32 = 10_000;
 /// Mesos clients never receive.
 const WITH_EXTENSIONS: [&str; 2] = ["mezzo.v1.scheduler.Call", "mezzo.v1.scheduler.Event"];
 
+/// Messages whose `type` is omitted from JSON if its value is an extension. Mesos clients receive these messages from
+/// the operator API, and strict clients reject unknown names.
+const WITH_HIDDEN_TYPES: [&str; 2] =
+    ["mezzo.v1.FrameworkInfo.Capability", "mezzo.v1.Offer.Operation"];
+
 /// Messages whose lists are written to JSON even if they are empty. This matches the Mesos agent, which has handwritten
 /// JSON code for these three messages, and omits empty lists in all other messages.
 const WITH_EMPTY_LISTS: [&str; 3] = [
@@ -50,7 +55,7 @@ fn implement(out: &mut String, schema: &Schema, message: &Message) {
         .collect();
     let _ = write!(
         out,
-        "#[allow(deprecated, unused_variables)]
+        "#[allow(deprecated, unused_variables, clippy::collapsible_if)]
         impl JsonMessage for {} {{
             const REQUIRED: &'static [&'static str] = &{required:?};
             fn write_fields(&self, out: &mut Fields<'_>) {{\n",
@@ -62,6 +67,10 @@ fn implement(out: &mut String, schema: &Schema, message: &Message) {
     for field in message.fields.iter().filter(is_written) {
         if has_empty_lists && field.label == Cardinality::Repeated {
             let _ = writeln!(out, "out.list({:?}, &self.{});", field.name, field.ident);
+        } else if WITH_HIDDEN_TYPES.contains(&message.name.as_str()) && field.name == "type" {
+            let _ = writeln!(out, "if self.r#type <= Some({MESOS_FIELDS_MAX}) {{");
+            write_field(out, schema, field);
+            out.push_str("}\n");
         } else {
             write_field(out, schema, field);
         }

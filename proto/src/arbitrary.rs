@@ -209,7 +209,8 @@ impl Generator<'_> {
             Type::Enum => {
                 let values = &self.descriptors.enums[field.type_name()].value;
                 let value = values[usize::from(self.tape.next()) % values.len()].number();
-                varint(value as u64);
+                let is_included = self.options.extension_fields || value <= MESOS_FIELDS_MAX;
+                varint(if is_included { value } else { values[0].number() } as u64);
             }
             Type::Bool => varint(u64::from(self.tape.next() % 2)),
             Type::Int32 => varint(self.tape.next_u64() as i32 as u64),

@@ -475,3 +475,11 @@ fn counts_single_list_values_and_boxed_fields() {
         assert_eq!(from_slice::<Call>(text.as_bytes()).err(), Some(JsonError::TooLarge { limit }));
     }
 }
+
+#[test]
+fn reads_but_does_not_write_types_that_mesos_lacks() {
+    let capability: v1::framework_info::Capability = read(r#"{"type":"OPTIMISTIC_OFFERS"}"#);
+    let operation: v1::offer::Operation = read(r#"{"type":"RESIZE"}"#);
+    assert!(capability.r#type.is_some() && operation.r#type.is_some());
+    assert_eq!([to_string(&capability), to_string(&operation)], ["{}", "{}"]);
+}

@@ -36,6 +36,7 @@ use crate::scheduler::subscription::Subscription;
 use crate::state::Lease;
 use crate::transport::Transport;
 use crate::v1;
+use crate::v1::framework_info::capability::Type::OptimisticOffers;
 use crate::v1::scheduler::OfferConstraints;
 
 pub use crate::scheduler::calls::Calls;
@@ -195,8 +196,11 @@ impl Scheduler {
     /// [`start_timeout`](Self::start_timeout).
     pub async fn start(self) -> Result<(Calls, Events), ConnectError> {
         let detector = Detector::parse(ServerKind::Master, &self.master)?;
+        // The JSON encoder omits Mezzo's extensions.
+        let has_extensions = self.fence.is_some()
+            || self.framework.capabilities.iter().any(|known| known.r#type() == OptimisticOffers);
         let transport = match self.transport {
-            Transport::HttpJson if self.fence.is_some() => Transport::Http,
+            Transport::HttpJson if has_extensions => Transport::Http,
             transport => transport,
         };
         let mut finder = Finder::new(detector.with_identity(self.identity), transport);
