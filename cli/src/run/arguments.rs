@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use mezzo_sdk::v1::command_info::Uri;
 use mezzo_sdk::{Secret, Task};
+use mezzo_types::{ResourceName, Scalar};
 
 use crate::failure::Failure;
 use crate::quantity::{parse_amount, parse_duration, parse_megabytes};
@@ -58,6 +59,10 @@ pub(crate) struct RunArguments {
     /// Number of dedicated GPUs per instance.
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub(crate) gpus: u32,
+
+    /// Custom resource per instance, such as fpgas:1; can be repeated.
+    #[arg(long = "resource", value_name = "NAME:AMOUNT", value_parser = parse_custom_resource)]
+    pub(crate) resources: Vec<(ResourceName, Scalar)>,
 
     /// Name and id of the task [default: derived from the image or the command]
     #[arg(long, value_parser = parse_name)]
@@ -265,6 +270,18 @@ pub(crate) fn parse_variable(text: &str) -> Result<(String, String), String> {
         Some(("", _)) => Err("the name before the = is missing".to_owned()),
         Some((name, value)) => Ok((name.to_owned(), value.to_owned())),
         None => Err("not of the form NAME=VALUE".to_owned()),
+    }
+}
+
+fn parse_custom_resource(text: &str) -> Result<(ResourceName, Scalar), String> {
+    match text.split_once(':') {
+        None | Some(("", _)) => Err("expected NAME:AMOUNT, such as fpgas:1".to_owned()),
+        Some((name @ ("cpus" | "mem" | "disk" | "gpus" | "ports"), _)) => {
+            Err(format!("'{name}' is not a custom resource; use --{name}"))
+        }
+        Some((name, amount)) => {
+            Ok((name.into(), Scalar::from_f64(parse_amount(amount)?).unwrap_or(Scalar::MAX)))
+        }
     }
 }
 

@@ -12,7 +12,7 @@ use mezzo_toolkit::{
     AcceptedResources, AgentProfile, Constraint, Demand, OfferPool, Phase, Placement, PortDemand,
     Rejections, Transition,
 };
-use mezzo_types::Scalar;
+use mezzo_types::{ResourceName, Scalar};
 
 #[derive(Debug)]
 struct Entry {
@@ -175,13 +175,20 @@ impl Batch {
         Some((index, transition))
     }
 
+    /// Adds these resources to every task.
+    pub(crate) fn with_custom_resources(mut self, resources: &[(ResourceName, Scalar)]) -> Self {
+        self.demand.custom = resources.to_vec();
+        self
+    }
+
     /// Describes the resources that the waiting tasks need, and why the offers so far did not fit.
     pub(crate) fn explain_wait(&self) -> String {
-        let Demand { cpus, mem_mb, disk_mb, gpus, ports, .. } = &self.demand;
+        let Demand { cpus, mem_mb, disk_mb, gpus, ports, custom, .. } = &self.demand;
         let ports = &Scalar::from_units(ports.len() as u32);
         let amounts: String =
             [("cpus", cpus), ("mem", mem_mb), ("disk", disk_mb), ("gpus", gpus), ("ports", ports)]
-                .iter()
+                .into_iter()
+                .chain(custom.iter().map(|(name, amount)| (name.as_str(), amount)))
                 .filter(|(_, amount)| !amount.is_zero())
                 .map(|(name, amount)| format!("{name}:{amount}; "))
                 .collect();

@@ -81,7 +81,8 @@ pub(crate) async fn run(global: &Global, arguments: RunArguments) -> Result<u8, 
     };
     let constraints = arguments.placement.constraints(global).await?;
     arguments.placement.warn_about_volumes(global, &arguments.container.volume_names()).await?;
-    let batch = Batch::new(arguments.tasks(), &arguments.role, constraints);
+    let batch = Batch::new(arguments.tasks(), &arguments.role, constraints)
+        .with_custom_resources(&arguments.resources);
     if arguments.name.is_some() {
         check_names(global, &batch).await?;
     }

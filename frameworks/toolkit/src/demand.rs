@@ -18,6 +18,8 @@ pub struct Demand {
     /// Space for the sandbox, without the volumes.
     pub disk_mb: Scalar,
     pub gpus: Scalar,
+    /// Other scalar resources, such as those of a plugin.
+    pub custom: Vec<(ResourceName, Scalar)>,
     /// Ports on the host.
     pub ports: Vec<PortDemand>,
     pub volumes: Vec<VolumeDemand>,
@@ -97,6 +99,7 @@ impl Demand {
                 |(name, amount)| (name.to_owned(), v1::value::Scalar { value: amount.to_f64() }),
             ));
         let fits_anywhere = self.accepted == AcceptedResources::Any
+            && self.custom.is_empty()
             && self.volumes.is_empty()
             && self.ports.iter().all(|port| *port == PortDemand::Any);
         (fits_anywhere && !quantities.is_empty()).then_some(ResourceQuantities { quantities })

@@ -18,7 +18,7 @@ pub enum Mismatch {
         /// Number of placed instances with that value.
         instances: u32,
     },
-    /// The offer has too little of `cpus`, `mem`, `disk` or `gpus`.
+    /// The offer has too little of a scalar resource, such as `cpus`.
     Scalar { name: ResourceName, needed: Scalar, offered: Scalar },
     /// The offer has too few ports.
     Ports { needed: u64, offered: u64 },

@@ -55,6 +55,9 @@ impl Selection {
         self.take_scalar(ResourceName::MEM, demand.mem_mb);
         self.take_scalar(ResourceName::DISK, demand.disk_mb);
         self.take_scalar(ResourceName::GPUS, demand.gpus);
+        for (name, amount) in &demand.custom {
+            self.take_scalar(name.clone(), *amount);
+        }
         let ports = self.take_ports(&demand.ports);
         if !self.mismatches.is_empty() {
             return Err(self.mismatches);

@@ -17,6 +17,7 @@ async fn isolator_gives_each_device_to_one_task() {
     let mut plugin = Plugin::example(&cluster, "devices", &[&firmware, &first, &second]);
     assert_eq!(plugin.check(&cluster).matches(" ok ").count(), 6);
     start_agent(&mut cluster, &[&plugin.flag()]);
+    mezzo(&cluster, &["run", "--resource=fpgas:1", "--", "ls", "firmware/a.bin"]);
     let mut probe = Probe::connect(&cluster).await;
     let with_device = |id: &str| task(id).resource(scalar("fpgas", 1.0));
     let (has_first, has_second) = (may_open(&first), may_open(&second));

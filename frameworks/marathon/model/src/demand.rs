@@ -21,6 +21,7 @@ impl App {
             mem_mb: scalar(total.mem),
             disk_mb: scalar(total.disk),
             gpus: Scalar::from_units(total.gpus),
+            custom: Vec::new(),
             ports: self.ports().filter_map(|port| port.host_port).map(port).collect(),
             volumes: self.persistent_volumes().map(volume_demand).collect(),
         }
