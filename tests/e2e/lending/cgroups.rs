@@ -63,7 +63,16 @@ fn borrower_runs_in_idle_root_and_is_first_oom_victim() {
 fn restart_during_eviction_resets_priority_and_ends_borrower() {
     let mut cluster = cluster_dying_at("agent.revocable.boosted");
     let before = settings(&cluster);
+    // With the lowest priority, the launch could starve on a busy host.
+    let priority = ["cpu.idle", "cpu.shares", "cpu.weight"]
+        .into_iter()
+        .find_map(|name| root_file(&cluster, name))
+        .expect("the root should have a priority");
+    let lowest = fs::read(&priority).expect("the priority should be readable");
+    raise_priority(&cluster);
     start_sleepers(&cluster, "--name batch --revocable");
+    fs::write(priority, lowest).expect("the priority should change");
+    assert_eq!(settings(&cluster), before);
     let mut web = cluster
         .mezzo_in_background(&["run", "--cpus=4", "--", "true"])
         .expect("mezzo should start");

@@ -47,8 +47,9 @@ async fn guard_suspends_idle_timeout() {
         stream.write_all(REQUEST).unwrap();
         timeout(TEST_TIMEOUT, handled.recv()).await.expect("the connection should be open")
     };
-    let [kept, mut other] = [(); 2].map(|()| TcpStream::connect(address).unwrap());
+    let kept = TcpStream::connect(address).unwrap();
     let _guard = send(&kept).await;
+    let mut other = TcpStream::connect(address).unwrap();
     drop(send(&other).await);
     other.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
     let closed =
