@@ -10,6 +10,8 @@ use nix::unistd::Pid;
 use super::*;
 use crate::framework::task;
 
+const LASTING: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/plugins/lasting_policy.py");
+
 /// Number of tasks that fit on the agent.
 const SLOTS: usize = 8;
 
@@ -74,8 +76,11 @@ async fn shares_follow_the_policy_even_while_the_plugin_hangs() {
     let mut cluster = Cluster::prepare(Options { resources, ..Options::default() }).unwrap();
     let weights = cluster.directory().join("weights.json");
     replace(&weights, &json!({"a": 1, "b": 1}));
-    let plugin = Plugin::example(&cluster, "policy", &[&weights]);
-    assert!(plugin.check(&cluster).contains("PolicyPlugin.Watch"));
+    let table = Plugin::example(&cluster, "policy", &[&weights]).check(&cluster);
+    assert!(table.contains("PolicyPlugin.Watch"));
+    let mut plugin = Plugin::new(&cluster, "lasting", LASTING.as_ref());
+    plugin.command.arg(&weights).arg(Path::new(EXAMPLES).join("policy.py"));
+    plugin.restart();
     cluster.options().master_flags = vec![format!("--allocation-policy={}", plugin.address())];
     cluster.start_master().and_then(|()| cluster.start_agent()).unwrap();
     let mut rivals = Rivals::connect(&cluster).await;
