@@ -188,7 +188,8 @@ impl Node {
     /// Stops the node's thread and closes all its sockets at once.
     pub fn kill(mut self) {
         if let Some(runtime) = self.runtime.take() {
-            runtime.shutdown_background();
+            // A handler may hold the store. A thread that closes RocksDB while the process exits would abort it.
+            runtime.shutdown_timeout(TEST_TIMEOUT);
         }
         self.log.lock().expect("the mutex should not be poisoned").take();
         self.consumer.take().expect("the consumer thread should exist").join().expect("ends");
