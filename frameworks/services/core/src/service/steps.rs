@@ -83,7 +83,7 @@ impl Service {
             (_, None) if step.operation.is_some() => Progress::Done,
             (Action::Prepare(invocation), _) => self.prepare(invocation, plan, step, cx)?,
             (Action::Run(invocation), _) => self.choose_host(invocation, plan, step, cx)?,
-            (Action::Guard, Some(node)) if !plan.force => self.guard(node).into(),
+            (Action::Guard, Some(node)) if !plan.force => self.guard(node, step).into(),
             (Action::Hook(hook), Some(node)) => self.expand(*hook, node, plan, step),
             _ => self.change_node(action, plan, step),
         })
@@ -121,15 +121,18 @@ impl Service {
     }
 
     /// Allows one planned stop at a time. The nodes of one agent count as one stop during its maintenance.
-    fn guard(&self, node: &Node) -> Option<Obstacle> {
+    fn guard(&self, node: &Node, step: &Step) -> Option<Obstacle> {
         if node.is_unreachable() {
             return Some(Obstacle::Unreachable(node.name.clone()));
         }
         if !node.is_confirmed() {
             return Some(Obstacle::Unconfirmed(node.name.clone()));
         }
+        // A node that is down restarts for its decommission, and so serves again by the time of its stop.
+        let is_disruptive = node.is_serving()
+            || (step.operation == Some(Operation::Remove) && node.goal == Goal::Running);
         let mut others =
-            self.nodes.values().filter(|other| node.is_serving() && other.name != node.name);
+            self.nodes.values().filter(|other| is_disruptive && other.name != node.name);
         others.find_map(|other| match other.claim {
             Some(claim) => Some(Obstacle::Busy(other.name.clone(), claim.operation)),
             None if other.goal == Goal::Maintenance && other.agent() != node.agent() => {
