@@ -2,6 +2,7 @@
 
 mod rehearsal;
 mod rendering;
+mod secrets;
 
 use std::sync::Arc;
 
@@ -13,12 +14,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 pub(crate) use self::rendering::{Setup, Sizes};
+pub(crate) use self::secrets::{MASK, mask_urls, passwords, redact};
 use crate::node::Node;
 use crate::package::{NodeType, Scope, accept_all, complete};
 use crate::{Error, Package, ParameterType, ValueError, Values};
-
-/// The replacement of a password in responses.
-pub(crate) const MASK: &str = "********";
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Definition {
@@ -107,24 +106,6 @@ impl Definition {
             .parameters_of(ParameterType::Service)
             .map(|(name, _)| (name, self.text(name, None)));
         all.filter(|(_, service)| !service.is_empty())
-    }
-
-    pub fn masked(&self) -> Definition {
-        let mut masked = self.clone();
-        let passwords = self.package.parameters_of(ParameterType::Password);
-        masked.parameters.extend(passwords.map(|(name, _)| (name.clone(), MASK.into())));
-        masked
-    }
-
-    /// Masks the passwords in the output of a task.
-    pub fn redact(&self, text: &str) -> String {
-        let passwords = self
-            .package
-            .parameters_of(ParameterType::Password)
-            .map(|(name, _)| self.text(name, None));
-        passwords
-            .filter(|password| !password.is_empty())
-            .fold(text.to_owned(), |text, password| text.replace(password, MASK))
     }
 
     /// Returns the variables that do not depend on a node. `endpoint` looks up an endpoint of a used service.

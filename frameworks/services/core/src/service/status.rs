@@ -8,6 +8,7 @@ use crate::api::{
     StepStatus,
 };
 use crate::context::Services;
+use crate::definition::mask_urls;
 use crate::node::{Node, Volume};
 use crate::plan::{Action, Invocation, Plan, Step};
 
@@ -133,7 +134,7 @@ impl Service {
             address: node.location().map(Volume::address),
             ports: node.ports.clone(),
             task: node.server().map(|(id, _)| id.clone()),
-            settings: node.settings.clone(),
+            settings: mask_urls(&node.settings),
             outputs: node.outputs.clone(),
         }
     }

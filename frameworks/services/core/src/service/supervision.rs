@@ -10,6 +10,7 @@ use mezzo_toolkit::{BackoffPolicy, Transition, calls};
 use super::Service;
 use super::hooks::Outcome;
 use crate::context::Context;
+use crate::definition::{passwords, redact};
 use crate::node::{Goal, Mode, Node, Stage, Volume};
 use crate::plan::Plan;
 use crate::pod::{Readiness, TaskRole};
@@ -50,7 +51,7 @@ impl Service {
         status: &v1::TaskStatus,
         cx: &Context,
     ) -> Option<()> {
-        let message = self.line(status.message().as_bytes());
+        let message = self.line(status.message().as_bytes(), cx);
         let node = self.nodes.get_mut(name)?;
         let pod = node.pod.as_mut()?;
         let task = pod.tasks.get_mut(&status.task_id.value)?;
@@ -78,9 +79,9 @@ impl Service {
     }
 
     fn task_ended(&mut self, name: &str, status: &v1::TaskStatus, cx: &Context) -> Option<()> {
-        let output = status.data.as_ref().map(|data| self.line(data));
+        let output = status.data.as_ref().map(|data| self.line(data, cx));
         let cause = output.clone().filter(|line| !line.is_empty() && status.reason.is_none());
-        let cause = cause.unwrap_or_else(|| self.line(status.message().as_bytes()));
+        let cause = cause.unwrap_or_else(|| self.line(status.message().as_bytes(), cx));
         let node = self.nodes.get_mut(name)?;
         let task = node.pod.as_mut()?.tasks.remove(&status.task_id.value)?;
         node.pod.take_if(|pod| pod.tasks.is_empty());
@@ -114,12 +115,23 @@ impl Service {
     }
 
     /// Makes the text of a task safe to store and to show.
-    fn line(&self, bytes: &[u8]) -> String {
-        let text = self
-            .definition
-            .redact(String::from_utf8_lossy(bytes).trim())
+    fn line(&self, bytes: &[u8], cx: &Context) -> String {
+        let text = redact(String::from_utf8_lossy(bytes).trim(), self.passwords(cx))
             .replace(char::is_control, " ");
         text[..text.floor_char_boundary(LINE_BYTES_MAX)].to_owned()
+    }
+
+    /// Returns the passwords that tasks may know: those of the service, its plans and the services that it uses.
+    fn passwords<'a>(&'a self, cx: &'a Context) -> Vec<&'a str> {
+        let spec = &self.definition.package.spec;
+        let of_plans = self.plans.iter().filter_map(|Plan { header, .. }| {
+            Some(passwords(&spec.plans.get(&header.name)?.parameters, &header.arguments))
+        });
+        let used = self.uses().filter_map(|name| cx.services.get(name));
+        passwords(&spec.parameters, &self.definition.parameters)
+            .chain(of_plans.flatten())
+            .chain(used.flat_map(|service| service.passwords(cx)))
+            .collect()
     }
 
     fn volume_mut(&mut self, id: &str) -> Option<&mut Volume> {

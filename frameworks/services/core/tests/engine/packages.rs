@@ -93,3 +93,26 @@ fn update_loses_no_node_and_no_password_unasked() {
         assert!(message.contains(expected), "{message}");
     }
 }
+
+#[test]
+fn status_hides_credentials_in_urls() {
+    let mut world = World::new(0, MANIFEST);
+    world.set("mirror", "https://me:p@ss@host/a@b").unwrap();
+    world.set("archive", "https://host/a.tgz?token=1#sha256=00").unwrap();
+    let parameters = world.status().parameters;
+    assert_eq!(parameters["mirror"], "https://********@host/a@b");
+    assert_eq!(parameters["archive"], "https://host/a.tgz?********#sha256=00");
+}
+
+#[test]
+fn output_hides_password_arguments() {
+    let plan =
+        "plans:\n  save: {parameters: {key: {type: password}}, phases: [{any: data, run: save}]}";
+    let mut world = World::new(0, &MANIFEST.replace("plans:", plan));
+    world.finish();
+    // A failing hook prints "not now".
+    world.exit_codes.insert("save", 1);
+    let arguments = [("key".to_owned(), "now".into())].into();
+    world.command(Command::Run { plan: "save".to_owned(), arguments }).unwrap();
+    world.wait_because("not ********");
+}
