@@ -16,7 +16,7 @@ fn invariants_hold_and_service_converges() {
     run_all((0..25).chain(REGRESSIONS));
 }
 
-/// The suite `service-simulation`.
+/// The suite `seeds`.
 mod thousand_seeds {
     #[test]
     fn invariants_hold_and_service_converges() {
