@@ -11,7 +11,7 @@ use mezzo_proto::v1::executor::{
 use mezzo_sdk::v1::offer::{self, operation};
 use mezzo_sdk::v1::task_status::Reason;
 use mezzo_sdk::v1::{self, TaskState};
-use mezzo_sdk::{Calls, Event, Events, Framework, Scheduler, is_terminal};
+use mezzo_sdk::{Calls, Event, Events, Framework, OfferCapacity, Scheduler, is_terminal};
 use mezzo_tests::{Cluster, Options, python, scaled_timeout};
 use prost::Message;
 
@@ -132,12 +132,14 @@ impl TestFramework {
                     Event::Offers(offers) => {
                         for offer in offers {
                             self.agent = Some(offer.agent_id.clone());
-                            let operations = self.waiting.pop_front();
+                            // An offer may hold only the resources of the tasks that have just ended.
+                            let has_room = OfferCapacity::of(&offer).scalar("mem") >= 256.0;
+                            let operations = self.waiting.pop_front_if(|_| has_room);
                             let operations = operations.map(|build| build(&offer.agent_id));
                             let operations: Vec<_> = operations.into_iter().collect();
                             // If there is nothing to launch, decline the offer for an hour. The next launch sends
                             // REVIVE to get offers again.
-                            let idle = operations.is_empty();
+                            let idle = operations.is_empty() && self.waiting.is_empty();
                             let refuse = Duration::from_secs(if idle { 3600 } else { 0 });
                             let refuse = Some(refuse);
                             let ids = vec![offer.id];
