@@ -47,7 +47,12 @@ fn check_arguments(reference: &str, arguments: &[&str]) -> Result<()> {
         let subcommand = format!("{command} {word}");
         if word.starts_with('-') && word != "-" {
             let flag = word.split_once('=').map_or(word, |(flag, _)| flag);
-            ensure!(has_flag(help, flag), "`{command}` has no flag `{flag}`");
+            let is_known = match flag.starts_with("--") {
+                true => has_flag(help, flag),
+                // Short flags can be combined, as in `-it`.
+                false => flag.chars().skip(1).all(|short| has_flag(help, &format!("-{short}"))),
+            };
+            ensure!(is_known, "`{command}` has no flag `{flag}`");
         } else if let Some(found) = help_of(reference, &subcommand) {
             (command, help) = (subcommand, found);
         } else if !may_be_value && word.starts_with(|c: char| c.is_ascii_lowercase()) {
@@ -92,6 +97,7 @@ mod tests {
     #[test]
     fn rejects_unknown_subcommands_and_flags() {
         check_arguments(REFERENCE, &["log"]).unwrap_err();
+        check_arguments(REFERENCE, &["logs", "-fx"]).unwrap_err();
         check_arguments(REFERENCE, &["logs", "--fol"]).unwrap_err();
         check_arguments(REFERENCE, &["logs", "--other"]).unwrap_err();
     }
