@@ -1,0 +1,110 @@
+//! A secure cluster that is built with `mezzo cluster init`, `mezzo cluster join` and `mezzo login`.
+
+mod machine;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail, ensure};
+
+pub use self::machine::Machine;
+use crate::network::Network;
+use crate::timeouts::scaled_timeout;
+
+const MACHINES_MAX: usize = 10;
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const TIMEOUT_S: u64 = 120;
+
+/// A network of machines. The test owns the machines that it adds, and dropping a machine switches it off.
+pub struct JoinedCluster {
+    /// The machine that ran `init`. Its commands act as an administrator.
+    pub first: Machine,
+    /// The output of `init`.
+    pub instructions: String,
+    network: Arc<Network>,
+    machine_count: usize,
+}
+
+impl JoinedCluster {
+    /// Starts the first master and its schedulers. `flags` are added to `mezzo cluster init`.
+    pub fn init(flags: &[&str]) -> Result<Self> {
+        Self::init_with(flags, &[])
+    }
+
+    /// Like [`init`](Self::init), with environment variables for the first machine and its daemons.
+    pub fn init_with(flags: &[&str], environment: &[(&str, &str)]) -> Result<Self> {
+        let network = Arc::new(Network::new(MACHINES_MAX)?);
+        let mut first = Machine::new(network.clone(), 0)?;
+        environment.iter().for_each(|(name, value)| first.set_variable(name, value));
+        let instructions = first.start(&[&["cluster", "init"], flags].concat())?;
+        Ok(Self { first, instructions, network, machine_count: 1 })
+    }
+
+    /// Returns a new machine that is not part of the cluster.
+    pub fn machine(&mut self) -> Result<Machine> {
+        ensure!(self.machine_count < MACHINES_MAX, "the network has only {MACHINES_MAX} hosts");
+        self.machine_count += 1;
+        Machine::new(self.network.clone(), self.machine_count - 1)
+    }
+
+    /// Creates a token. `arguments` follow `mezzo cluster token create`, such as `["agent", "--ttl", "1s"]`.
+    pub fn token(&self, arguments: &[&str]) -> Result<String> {
+        self.token_of(&[&["cluster", "token", "create"], arguments].concat())
+    }
+
+    /// Adds a user, and returns the token for `mezzo login`. `flags` follow `mezzo users add NAME`.
+    pub fn user_token(&self, name: &str, flags: &[&str]) -> Result<String> {
+        self.token_of(&[&["users", "add", name], flags].concat())
+    }
+
+    /// Joins a new machine with `token`. Returns when its agent has registered, or its master can vote.
+    pub fn join(&mut self, token: &str) -> Result<Machine> {
+        let mut machine = self.machine()?;
+        machine.start(&["cluster", "join", token])?;
+        let ip = machine.ip().to_string();
+        let has_row = |list, field: &str, value: &str, state| {
+            let rows = self.first.rows(&[list]).unwrap_or_default();
+            rows.iter().any(|row| row[field] == value && row["state"] == state)
+        };
+        eventually("the machine to join", || {
+            let has_joined = has_row("agents", "hostname", &ip, "active")
+                || has_row("masters", "address", &machine.master_address(), "following");
+            has_joined.then_some(())
+        })
+        .with_context(|| machine.log())?;
+        Ok(machine)
+    }
+
+    pub fn add_agent(&mut self) -> Result<Machine> {
+        self.join(&self.token(&["agent"])?)
+    }
+
+    pub fn add_master(&mut self) -> Result<Machine> {
+        self.join(&self.token(&["master"])?)
+    }
+
+    /// Adds a user, and returns a laptop on which that user is logged in.
+    pub fn add_user(&mut self, name: &str, flags: &[&str]) -> Result<Machine> {
+        let laptop = self.machine()?;
+        laptop.run(&["login", &self.user_token(name, flags)?])?;
+        Ok(laptop)
+    }
+
+    fn token_of(&self, arguments: &[&str]) -> Result<String> {
+        let rows = self.first.rows(arguments)?;
+        let token = rows.first().and_then(|row| row["token"].as_str());
+        Ok(token.context("the command printed no token")?.to_owned())
+    }
+}
+
+/// Calls `poll` until it returns a value. Fails after two minutes.
+pub fn eventually<T>(description: &str, mut poll: impl FnMut() -> Option<T>) -> Result<T> {
+    let deadline = Instant::now() + scaled_timeout(TIMEOUT_S);
+    while Instant::now() < deadline {
+        if let Some(value) = poll() {
+            return Ok(value);
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    }
+    bail!("waited {} s for {description}", scaled_timeout(TIMEOUT_S).as_secs())
+}

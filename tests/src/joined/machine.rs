@@ -1,0 +1,217 @@
+//! A simulated server or laptop: a network namespace with its own directories.
+
+use std::ffi::OsString;
+use std::fs::{self, File, Permissions};
+use std::net::Ipv4Addr;
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Output, Stdio};
+use std::sync::Arc;
+
+use anyhow::{Context, Result, ensure};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use serde_json::Value;
+use tempfile::TempDir;
+
+use super::eventually;
+use crate::cluster::{Options, binary};
+use crate::leftovers::Leftovers;
+use crate::network::Network;
+use crate::timeouts::{end_of, output_of};
+use crate::wire::{Host, ip};
+
+/// A machine of a [`JoinedCluster`](super::JoinedCluster). Dropping it kills its processes and removes its files.
+pub struct Machine {
+    network: Arc<Network>,
+    number: usize,
+    directory: TempDir,
+    environment: Vec<(String, OsString)>,
+    leftovers: Leftovers,
+    /// The process of `init` or `join`, which is the parent of the daemons.
+    supervisor: Option<Child>,
+}
+
+impl Machine {
+    pub(super) fn new(network: Arc<Network>, number: usize) -> Result<Self> {
+        network.host(number).run(|| ip("route add default dev wire"))?;
+        let directory = tempfile::Builder::new().prefix("mezzo-e2e-").tempdir()?;
+        let root = directory.path();
+        // Tasks of other users must be able to reach their sandboxes.
+        fs::set_permissions(root, Permissions::from_mode(0o755))?;
+        let cgroup = root.file_name().context("the directory has no name")?;
+        let environment: [(&str, OsString); 9] = [
+            ("HOME", root.into()),
+            ("XDG_CONFIG_HOME", root.join(".config").into()),
+            ("MEZZO_CONFIG_DIR", root.join("etc").into()),
+            ("MEZZO_MASTER_WORK_DIR", root.join("master").into()),
+            ("MEZZO_WORK_DIR", root.join("agent").into()),
+            ("MEZZO_RUNTIME_DIR", root.join("run").into()),
+            ("MEZZO_CGROUPS_ROOT", cgroup.into()),
+            ("MEZZO_RESOURCES", Options::default().resources.into()),
+            ("MEZZO_IMAGE_DISK_HEADROOM", "0".into()),
+        ];
+        let environment = environment.map(|(name, value)| (name.to_owned(), value)).into();
+        let cgroup = cgroup.to_string_lossy().into_owned();
+        let leftovers = Leftovers { directory: root.to_owned(), cgroup };
+        Ok(Self { network, number, directory, environment, leftovers, supervisor: None })
+    }
+
+    pub fn ip(&self) -> Ipv4Addr {
+        Network::address(self.number)
+    }
+
+    /// Returns the `host:port` of this machine's master.
+    pub fn master_address(&self) -> String {
+        format!("{}:5050", self.ip())
+    }
+
+    /// Returns the network namespace. A test reaches the cluster only from inside [`Host::run`].
+    pub fn host(&self) -> &Host {
+        self.network.host(self.number)
+    }
+
+    /// Returns the home directory, which also contains all other files of this machine.
+    pub fn directory(&self) -> &Path {
+        self.directory.path()
+    }
+
+    /// Returns this machine's `/etc/mezzo`.
+    pub fn config_dir(&self) -> PathBuf {
+        self.directory().join("etc")
+    }
+
+    /// Sets an environment variable for all later commands, and for the daemons that they start.
+    pub fn set_variable(&mut self, name: &str, value: &str) {
+        self.environment.push((name.to_owned(), value.into()));
+    }
+
+    /// Starts `mezzo` with piped output.
+    pub fn spawn(&self, arguments: &[&str]) -> Result<Child> {
+        self.spawn_with(arguments, Stdio::piped(), Stdio::piped())
+    }
+
+    /// Runs `mezzo` and waits for it to exit.
+    pub fn mezzo(&self, arguments: &[&str]) -> Result<Output> {
+        output_of(self.spawn(arguments)?)
+    }
+
+    /// Runs a `mezzo` command that must succeed, and returns its stdout.
+    pub fn run(&self, arguments: &[&str]) -> Result<String> {
+        let output = self.mezzo(arguments)?;
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.success(), "mezzo {arguments:?} failed: {stderr}");
+        Ok(String::from_utf8(output.stdout)?)
+    }
+
+    /// Runs a `mezzo` command that must fail, and returns its stderr.
+    pub fn error_of(&self, arguments: &[&str]) -> Result<String> {
+        let output = self.mezzo(arguments)?;
+        ensure!(!output.status.success(), "mezzo {arguments:?} succeeded: {output:?}");
+        Ok(String::from_utf8(output.stderr)?)
+    }
+
+    /// Runs a `mezzo` command with `--output json`, and returns the list.
+    pub fn rows(&self, arguments: &[&str]) -> Result<Vec<Value>> {
+        Ok(serde_json::from_str(&self.run(&[arguments, &["--output", "json"]].concat())?)?)
+    }
+
+    /// Runs `mezzo cluster init` or `mezzo cluster join` with `--foreground`, and waits until the daemons are ready.
+    /// Returns the stdout. An error contains the log.
+    pub fn start(&mut self, arguments: &[&str]) -> Result<String> {
+        self.launch(arguments)?;
+        self.wait_until_ready()
+    }
+
+    /// Like [`start`](Self::start), but does not wait.
+    pub fn launch(&mut self, arguments: &[&str]) -> Result<()> {
+        ensure!(self.supervisor.is_none(), "the daemons are already running");
+        let stdout = File::create(self.directory().join("stdout"))?;
+        let log = File::create(self.directory().join("log"))?;
+        let arguments = [arguments, &["--foreground"]].concat();
+        self.supervisor = Some(self.spawn_with(&arguments, stdout.into(), log.into())?);
+        Ok(())
+    }
+
+    /// Waits for the daemons after [`launch`](Self::launch), and returns the stdout.
+    pub fn wait_until_ready(&mut self) -> Result<String> {
+        let stdout = eventually("the daemons to start", || {
+            self.supervisor.take_if(|child| !matches!(child.try_wait(), Ok(None)));
+            let stdout = fs::read_to_string(self.directory().join("stdout")).ok()?;
+            (self.supervisor.is_none() || stdout.ends_with("ready\n")).then_some(stdout)
+        });
+        ensure!(self.supervisor.is_some(), "the daemons did not start: {}", self.log());
+        stdout.with_context(|| self.log())
+    }
+
+    /// Stops the daemons with SIGTERM. Tasks keep running.
+    pub fn stop(&mut self) -> Result<()> {
+        self.signal(Signal::SIGTERM)?;
+        let status = self.supervisor.take().as_mut().map(end_of).transpose()?;
+        ensure!(status.is_some_and(|status| status.success()), "{status:?}: {}", self.log());
+        Ok(())
+    }
+
+    /// Kills the daemons with SIGKILL. Tasks keep running.
+    pub fn kill(&mut self) {
+        // Ignore errors, because any process may have exited. A stopped supervisor restarts no daemon.
+        let _ = self.signal(Signal::SIGSTOP);
+        let _ = eventually("the daemons to end", || {
+            let daemons = self.daemons();
+            for (pid, _) in &daemons {
+                let _ = kill(*pid, Signal::SIGKILL);
+            }
+            daemons.is_empty().then_some(())
+        });
+        if let Some(mut supervisor) = self.supervisor.take() {
+            let _ = supervisor.kill();
+            let _ = supervisor.wait();
+        }
+    }
+
+    /// Sends a signal to `init` or `join`, which passes SIGHUP on to the daemons.
+    pub fn signal(&self, signal: Signal) -> Result<()> {
+        let supervisor = self.supervisor.as_ref().context("the daemons are not running")?;
+        Ok(kill(Pid::from_raw(i32::try_from(supervisor.id())?), signal)?)
+    }
+
+    /// Returns the process of a daemon: `master`, `agent`, `marathon` or `service-scheduler`.
+    pub fn pid(&self, daemon: &str) -> Option<Pid> {
+        self.daemons().into_iter().find(|(_, name)| name == daemon).map(|(pid, _)| pid)
+    }
+
+    /// Returns the log of all daemons since the last start.
+    pub fn log(&self) -> String {
+        fs::read_to_string(self.directory().join("log")).unwrap_or_default()
+    }
+
+    /// Returns the living children of the supervisor, with their subcommands.
+    fn daemons(&self) -> Vec<(Pid, String)> {
+        let Some(supervisor) = &self.supervisor else { return Vec::new() };
+        let parent = format!("PPid:\t{}\n", supervisor.id());
+        let daemon = |entry: fs::DirEntry| {
+            let pid = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?);
+            let read = |name| fs::read_to_string(entry.path().join(name)).ok();
+            read("status").filter(|status| status.contains(&parent))?;
+            Some((pid, read("cmdline")?.split('\0').nth(1)?.to_owned()))
+        };
+        fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(daemon).collect()
+    }
+
+    fn spawn_with(&self, arguments: &[&str], stdout: Stdio, stderr: Stdio) -> Result<Child> {
+        let mut command = Command::new(binary("mezzo")?);
+        command.args(arguments).env_remove("MEZZO_MASTER").envs(self.environment.clone());
+        command.stdin(Stdio::null()).stdout(stdout).stderr(stderr);
+        self.host().run(|| command.spawn()).context("cannot run mezzo")
+    }
+}
+
+impl Drop for Machine {
+    fn drop(&mut self) {
+        self.kill();
+        self.leftovers.remove();
+        if std::thread::panicking() {
+            eprintln!("log of {}:\n{}", self.ip(), self.log());
+        }
+    }
+}
