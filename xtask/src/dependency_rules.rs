@@ -74,8 +74,12 @@ const ONE_IMPORTER: &[(&str, &str)] = &[
     ("nvml-wrapper", "mezzo-agent-containerizer"),
     ("libseccomp", "mezzo-agent-containerizer"),
     ("aya", "mezzo-agent-accounting"),
+    ("libbpf-rs", "mezzo-agent-accounting"),
     ("tracing-subscriber", "mezzo-telemetry"),
 ];
+
+/// Exceptions from [`ONE_IMPORTER`]. The benches read the run times of the eBPF programs.
+const OTHER_IMPORTERS: &[(&str, &str)] = &[("libbpf-rs", "mezzo-benches")];
 
 /// Each crate of the agent, and the agent crates that it may depend on (without the prefix `mezzo-agent-`). `core` and
 /// `containerizer` share only the types in `container`, and only `containerizer` may use `launcher`. A new crate must
@@ -262,7 +266,7 @@ impl Workspace {
             ));
         }
         let owner = ONE_IMPORTER.iter().find(|(reserved, _)| *reserved == dependency)?.1;
-        (name != owner)
+        (name != owner && !OTHER_IMPORTERS.contains(&(dependency, name)))
             .then(|| format!("only {owner} may depend on {dependency}, but {name} depends on it"))
     }
 }

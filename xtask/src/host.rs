@@ -28,11 +28,7 @@ const TO_BUILD: &[Package] = &[
         reason: "reads RocksDB's C header for its Rust bindings",
         is_present: has_libclang,
     },
-    Package {
-        package: "make",
-        reason: "compiles libbpf for tests",
-        is_present: || on_path("make"),
-    },
+    Package { package: "make", reason: "compiles libbpf", is_present: || on_path("make") },
     Package {
         package: "libjemalloc-dev",
         reason: "provides a prebuilt memory allocator",
