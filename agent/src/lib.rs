@@ -31,7 +31,7 @@ mod offline;
 mod start;
 mod view;
 
-pub use api::{RoutesError, mode_text};
+pub use api::RoutesError;
 pub use checkpoint::CheckpointError;
 pub use checkpoint::marker::MarkerError;
 pub use event_loop::Shutdown;

@@ -9,8 +9,10 @@ use mezzo_sdk::{Identity, IdentityFlags, Master, Transport};
 use crate::admin::{DrainArguments, MaintenanceCommand, QuotaCommand, WeightsCommand};
 use crate::app::{AppArguments, JobArguments};
 use crate::can_i::CanIArguments;
+#[cfg(feature = "daemons")]
 use crate::certs::CertsArguments;
 use crate::completion::CompletionArguments;
+#[cfg(feature = "daemons")]
 use crate::daemon::{self, dev::DevFlags};
 use crate::explain::ExplainCommand;
 use crate::failure::Failure;
@@ -18,6 +20,7 @@ use crate::files::{CpArguments, FsArguments};
 use crate::images::ImagesArguments;
 use crate::kill::KillArguments;
 use crate::list::{FrameworksArguments, PsArguments};
+#[cfg(feature = "daemons")]
 use crate::log::LogCommand;
 use crate::logs::LogsArguments;
 use crate::output::Format;
@@ -84,6 +87,7 @@ pub(crate) fn hidden_global_flags() -> Vec<Arg> {
 }
 
 /// Like [`hidden_global_flags`], but leaves `--output` visible.
+#[cfg(feature = "daemons")]
 pub(crate) fn hidden_connection_flags() -> impl Iterator<Item = Arg> {
     hidden_global_flags().into_iter().filter(|flag| flag.get_id() != "output")
 }
@@ -91,15 +95,24 @@ pub(crate) fn hidden_connection_flags() -> impl Iterator<Item = Arg> {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Start a master.
+    #[cfg(feature = "daemons")]
     Master(Box<daemon::master::Flags>),
+    /// Remove a master, or transfer the leadership.
+    #[cfg(not(feature = "daemons"))]
+    #[command(subcommand)]
+    Master(crate::masters::MembershipCommand),
     /// Start an agent on this machine.
+    #[cfg(feature = "daemons")]
     Agent(Box<daemon::agent::Flags>),
     /// Start the app scheduler, which keeps apps running and serves Marathon's API.
+    #[cfg(feature = "daemons")]
     Marathon(Box<daemon::schedulers::AppFlags>),
     /// Start the service scheduler, which operates stateful services.
+    #[cfg(feature = "daemons")]
     ServiceScheduler(Box<daemon::schedulers::ServiceFlags>),
     /// Start a master, an agent and the schedulers in one process, to try things out.
     #[command(args(hidden_global_flags()))]
+    #[cfg(feature = "daemons")]
     Dev(DevFlags),
     /// Run apps: keep them alive, route requests to them, and update them without downtime.
     App(AppArguments),
@@ -119,6 +132,7 @@ pub(crate) enum Command {
     Masters,
     /// Inspect, verify, back up or restore the masters' replicated log. For task output, see `logs`.
     #[command(subcommand)]
+    #[cfg(feature = "daemons")]
     Log(LogCommand),
     /// Mark an agent and its tasks as permanently gone, and ban its id from registering again.
     MarkAgentGone {
@@ -184,9 +198,11 @@ pub(crate) enum Command {
     CanI(CanIArguments),
     /// Create a TLS certificate, and on first use the cluster's certificate authority.
     #[command(args(hidden_global_flags()))]
+    #[cfg(feature = "daemons")]
     Certs(CertsArguments),
     /// Read a secret from stdin and print its hash, for the masters' --credentials file.
     #[command(args(hidden_global_flags()))]
+    #[cfg(feature = "daemons")]
     HashSecret,
     /// Print a shell completion script.
     #[command(args(hidden_global_flags()))]

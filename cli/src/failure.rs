@@ -22,6 +22,7 @@ pub(crate) struct Failure {
     causes: Vec<String>,
     hint: Option<String>,
     code: u8,
+    #[cfg(feature = "daemons")]
     needs_restart: bool,
     is_master_unavailable: bool,
 }
@@ -33,6 +34,7 @@ impl Failure {
             causes: Vec::new(),
             hint: None,
             code: FAILED,
+            #[cfg(feature = "daemons")]
             needs_restart: false,
             is_master_unavailable: false,
         }
@@ -75,12 +77,14 @@ impl Failure {
     }
 
     /// Marks the failure as one that a restart resolves. The program then re-executes itself with the same arguments.
+    #[cfg(feature = "daemons")]
     pub(crate) fn with_restart(mut self) -> Self {
         self.needs_restart = true;
         self
     }
 
     /// Returns whether the program should restart.
+    #[cfg(feature = "daemons")]
     pub(crate) fn needs_restart(&self) -> bool {
         self.needs_restart
     }

@@ -1,8 +1,6 @@
 //! `mezzo fs TASK [PATH]` and `mezzo cp SOURCE [DESTINATION]`.
 
-use std::fs::Permissions;
-use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf, is_separator};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use mezzo_sdk::v1::{FileInfo, Task};
@@ -16,7 +14,7 @@ use crate::arguments::Global;
 use crate::failure::{Failure, note};
 use crate::output::{self, Row};
 use crate::session::archive;
-use crate::{find, follow, quantity};
+use crate::{find, platform, quantity};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct FsArguments {
@@ -80,7 +78,8 @@ pub(crate) async fn fs(global: &Global, arguments: &FsArguments) -> Result<(), F
 pub(crate) async fn cp(global: &Global, arguments: &CpArguments) -> Result<(), Failure> {
     let CpArguments { from, to, framework } = arguments;
     // As in scp, `TASK:` means the default directory.
-    let to = if to.ends_with(':') && !to.contains('/') { format!("{to}.") } else { to.clone() };
+    let to =
+        if to.ends_with(':') && !to.contains(is_separator) { format!("{to}.") } else { to.clone() };
     if is_remote(&to) {
         if is_remote(from) && !Path::new(from).exists() {
             return Err(Failure::new("cannot copy from one task to another")
@@ -115,9 +114,10 @@ async fn is_sandbox_file(agent: &Agent, task: &Task, path: &str) -> bool {
     listing.is_err_and(|error| !error.is_not_found() || is_terminal(task.state()))
 }
 
-/// Returns whether an argument can mean `TASK:PATH`. Task ids contain no slash.
+/// Returns whether an argument can mean `TASK:PATH`. Task ids contain no slash. On Windows, `C:` is a drive.
 fn is_remote(argument: &str) -> bool {
-    splits(argument).next().is_some_and(|(task, _)| !task.contains('/'))
+    let has_drive = matches!(Path::new(argument).components().next(), Some(Component::Prefix(_)));
+    !has_drive && splits(argument).next().is_some_and(|(task, _)| !task.contains(is_separator))
 }
 
 async fn save(agent: &Agent, request: FileRequest, to: &Path) -> Result<(), Failure> {
@@ -184,10 +184,10 @@ fn destination(to: &Path, path: &str) -> PathBuf {
 /// directory (as with `/tmp`), so the name is random and an existing file is never reused.
 fn temporary_next_to(to: &Path) -> std::io::Result<NamedTempFile> {
     let directory = to.parent().filter(|parent| !parent.as_os_str().is_empty());
-    tempfile::Builder::new()
-        .prefix(".mezzo-cp-")
-        .permissions(Permissions::from_mode(0o666))
-        .tempfile_in(directory.unwrap_or(Path::new(".")))
+    let mut builder = tempfile::Builder::new();
+    #[cfg(unix)]
+    builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o666));
+    builder.prefix(".mezzo-cp-").tempfile_in(directory.unwrap_or(Path::new(".")))
 }
 
 /// Returns the path under which the agent's file API serves a file in the task's sandbox. The sandbox belongs to the
@@ -215,7 +215,7 @@ fn request(task: &Task, path: &str) -> FileRequest {
 }
 
 async fn print(agent: &Agent, request: FileRequest) -> Result<(), Failure> {
-    copy(agent, request, follow::stdout()?, Failure::from).await.map(drop)
+    copy(agent, request, platform::stdout()?, Failure::from).await.map(drop)
 }
 
 /// Copies a sandbox file to `sink` and returns the number of bytes. `write_failure` describes an error of `sink`.
@@ -254,7 +254,7 @@ impl FileRow {
         FileRow {
             name: info.path.rsplit('/').next().unwrap_or_default().to_owned(),
             size_bytes: info.size.unwrap_or_default(),
-            mode: mezzo_agent::mode_text(info.mode.unwrap_or_default()),
+            mode: mezzo_legacy_json::mode_text(info.mode.unwrap_or_default()),
             user: info.uid.clone().unwrap_or_default(),
             group: info.gid.clone().unwrap_or_default(),
             modified_unix_seconds: info.mtime.map_or(0, |time| time.nanoseconds / 1_000_000_000),

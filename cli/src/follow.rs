@@ -1,11 +1,9 @@
 //! Copying a file of a sandbox as it grows, across restarts of the agent.
 
-use std::os::fd::AsFd;
 use std::time::Duration;
 
 use mezzo_sdk::v1::master::response::get_agents;
 use mezzo_sdk::{Agent, FileRequest, Master, OperatorError};
-use tokio::fs::File;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
@@ -25,21 +23,6 @@ const TOKEN_ATTEMPTS_MAX: u32 = 10;
 /// Time that an agent must be unavailable before a warning is printed. A normal agent restart is shorter, so it causes
 /// no warning.
 const WARN_AFTER: Duration = Duration::from_secs(10);
-
-/// Returns this process's stdout as an async file, so that writes do not block a runtime thread.
-pub(crate) fn stdout() -> std::io::Result<File> {
-    Ok(File::from_std(std::io::stdout().as_fd().try_clone_to_owned()?.into()))
-}
-
-/// Like [`stdout`], for stderr.
-pub(crate) fn stderr() -> std::io::Result<File> {
-    Ok(File::from_std(std::io::stderr().as_fd().try_clone_to_owned()?.into()))
-}
-
-/// Like [`stdout`], for stdin.
-pub(crate) fn stdin() -> std::io::Result<File> {
-    Ok(File::from_std(std::io::stdin().as_fd().try_clone_to_owned()?.into()))
-}
 
 /// The reason why copying a file from a task's sandbox stopped before the end.
 #[derive(Debug)]

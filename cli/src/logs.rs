@@ -1,6 +1,6 @@
 //! `mezzo logs TASK`.
 
-use std::io::Write;
+use std::io;
 
 use futures::{StreamExt, stream};
 use mezzo_sdk::v1::master::response::get_agents;
@@ -12,6 +12,7 @@ use tokio::sync::watch;
 use crate::arguments::Global;
 use crate::failure::{BROKEN_PIPE, Failure, note};
 use crate::follow::{self, CopyError, Source};
+use crate::platform;
 use crate::run::failure_message;
 use crate::{find, instances};
 
@@ -209,12 +210,12 @@ async fn copy(
 ) -> Result<(), Failure> {
     let FileRequest { task_id, path, follow, .. } = source.request.clone();
     let (_ended_sender, ended) = watch::channel(!follow || has_ended);
-    let sink = if to_stderr { follow::stderr()? } else { follow::stdout()? };
     let copied = match prefix {
-        None => follow::copy(source, sink, ended).await,
+        None if to_stderr => follow::copy(source, platform::stderr()?, ended).await,
+        None => follow::copy(source, platform::stdout()?, ended).await,
         Some(prefix) => {
             let (writer, reader) = tokio::io::duplex(LINE_BYTES_MAX);
-            let lines = prefix_lines(prefix, reader, sink.into_std().await);
+            let lines = prefix_lines(prefix, reader, to_stderr);
             tokio::try_join!(follow::copy(source, writer, ended), lines).map(drop)
         }
     };
@@ -233,7 +234,7 @@ async fn copy(
 async fn prefix_lines(
     prefix: &str,
     reader: DuplexStream,
-    mut sink: impl Write,
+    to_stderr: bool,
 ) -> Result<(), CopyError> {
     let mut reader = BufReader::new(reader);
     loop {
@@ -244,7 +245,10 @@ async fn prefix_lines(
         if !line.ends_with(b"\n") {
             line.push(b'\n');
         }
-        sink.write_all(&line)?;
+        match to_stderr {
+            true => platform::write_line(io::stderr(), &line)?,
+            false => platform::write_line(io::stdout(), &line)?,
+        }
     }
 }
 

@@ -27,8 +27,11 @@
 //! | `certs`, `secret` | certificates, and hashes of secrets |
 //! | `output` | tables and JSON on stdout |
 //! | `terminal` | escaping of untrusted text |
+//! | `platform` | differences between Unix and Windows |
 //! | `failure` | error messages and exit codes |
 //! | `diagnosis` | probes that explain why the masters are unavailable |
+//!
+//! Without the feature `daemons`, the program is a client that also builds for macOS and Windows.
 //!
 //! Results go to stdout, diagnostics to stderr. Exit codes: 0 for success, 1 for failure, 2 for a usage error.
 //! `mezzo run` exits with the code of its task, and `mezzo exec` with the code of its command.
@@ -38,8 +41,10 @@ mod agent_calls;
 mod app;
 mod arguments;
 mod can_i;
+#[cfg(feature = "daemons")]
 mod certs;
 mod completion;
+#[cfg(feature = "daemons")]
 mod daemon;
 mod diagnosis;
 mod explain;
@@ -53,15 +58,18 @@ mod instances;
 mod interrupt;
 mod kill;
 mod list;
+#[cfg(feature = "daemons")]
 mod log;
 mod logs;
 mod masters;
 mod output;
+mod platform;
 mod plugins;
 mod quantity;
 mod resize;
 mod run;
 mod scheduler;
+#[cfg(feature = "daemons")]
 mod secret;
 mod service;
 mod session;
@@ -72,7 +80,6 @@ mod volumes;
 mod waiting;
 
 use std::io::Write;
-use std::os::unix::process::CommandExt;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser};
@@ -82,21 +89,21 @@ use crate::failure::Failure;
 
 /// Uses jemalloc instead of glibc's malloc, also for RocksDB. Daemons run for months and allocate from many threads, so
 /// glibc's heap would fragment and stay at its peak size.
+#[cfg(feature = "daemons")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
+    platform::start(run)
+}
+
+fn run() -> ExitCode {
     let argv = Vec::from_iter(std::env::args_os());
     // clap's `exit` prints the help or the version and exits with 0, or prints a usage error and exits with 2.
     let arguments = Arguments::try_parse_from(&argv)
         .unwrap_or_else(|error| arguments::add_tip(error, &argv).exit());
-    if let Err(problem) = mezzo_fault_points::arm() {
-        return Failure::new(problem).report();
-    }
-    daemon::set_umask(&arguments.command);
-    daemon::lower_oom_score(&arguments.command);
-    // Drop privileges before any thread starts, because existing threads would keep theirs.
-    if let Err(failure) = daemon::give_up_privileges(&arguments.command) {
+    #[cfg(feature = "daemons")]
+    if let Err(failure) = daemon::prepare_process(&arguments.command) {
         return failure.report();
     }
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
@@ -116,8 +123,9 @@ fn main() -> ExitCode {
         Ok(code) => code,
         Err(failure) => {
             failure.report();
+            #[cfg(feature = "daemons")]
             if failure.needs_restart() {
-                reexec().report();
+                daemon::reexec().report();
             }
             failure.code()
         }
@@ -126,25 +134,26 @@ fn main() -> ExitCode {
     let _ = std::io::stdout().flush();
     // RocksDB threads may still be running. A normal exit would destroy the statics they use, and the process
     // would abort. All acknowledged writes are already on disk.
-    mezzo_agent_sys::exit_at_once(code)
-}
-
-/// Re-executes this program with the same arguments. Returns only on failure.
-fn reexec() -> Failure {
-    let error = match std::env::current_exe() {
-        Ok(program) => std::process::Command::new(program).args(std::env::args_os().skip(1)).exec(),
-        Err(error) => error,
-    };
-    Failure::from_error("could not re-execute mezzo to restart it", &error)
+    #[cfg(feature = "daemons")]
+    mezzo_agent_sys::exit_at_once(code);
+    #[cfg(not(feature = "daemons"))]
+    ExitCode::from(code)
 }
 
 async fn dispatch(arguments: Arguments) -> Result<u8, Failure> {
     let Arguments { global, command } = arguments;
     let result = match command {
+        #[cfg(feature = "daemons")]
         Command::Master(flags) => daemon::master::run(&global, *flags).await,
+        #[cfg(not(feature = "daemons"))]
+        Command::Master(command) => command.run(&global).await,
+        #[cfg(feature = "daemons")]
         Command::Agent(flags) => daemon::agent::run(&global, *flags).await,
+        #[cfg(feature = "daemons")]
         Command::Marathon(flags) => daemon::schedulers::run_apps(&global, *flags).await,
+        #[cfg(feature = "daemons")]
         Command::ServiceScheduler(flags) => daemon::schedulers::run_services(&global, *flags).await,
+        #[cfg(feature = "daemons")]
         Command::Dev(flags) => daemon::dev::run(flags).await,
         Command::App(arguments) => app::app(&global, arguments).await,
         Command::Job(arguments) => app::job(&global, arguments).await,
@@ -154,6 +163,7 @@ async fn dispatch(arguments: Arguments) -> Result<u8, Failure> {
         Command::Ui => ui::print_link(&global).await,
         Command::Agents => list::agents(&global).await,
         Command::Masters => masters::list(&global).await,
+        #[cfg(feature = "daemons")]
         Command::Log(command) => log::run(&global, command).await,
         Command::MarkAgentGone { agent } => gone::mark(&global, &agent).await,
         Command::Drain(arguments) => admin::drain(&global, arguments).await,
@@ -179,7 +189,9 @@ async fn dispatch(arguments: Arguments) -> Result<u8, Failure> {
         Command::Kill(arguments) => kill::kill(&global, arguments).await,
         Command::Resize(arguments) => resize::resize(&global, arguments).await,
         Command::CanI(arguments) => return can_i::can_i(&global, arguments).await,
+        #[cfg(feature = "daemons")]
         Command::Certs(arguments) => certs::certs(&arguments),
+        #[cfg(feature = "daemons")]
         Command::HashSecret => secret::hash(),
         Command::Version => output::print_raw(&Arguments::command().render_version()),
         Command::Completion(arguments) => completion::print(&arguments),

@@ -10,6 +10,34 @@ use crate::arguments::Global;
 use crate::failure::{Failure, note};
 use crate::output::{self, Row};
 
+// The subcommands of `mezzo master` that call the leader. clap would show a doc comment as the help of `mezzo master`.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum MembershipCommand {
+    /// Remove a master from the cluster permanently. A leader transfers its leadership first.
+    Leave {
+        /// Number or address of the master, as `mezzo masters` shows them.
+        // The id is "member" because the global `--master` already has the id "master".
+        #[arg(id = "member", value_name = "MASTER")]
+        master: String,
+    },
+
+    /// Transfer the leadership to another master, for example before maintenance.
+    HandOver {
+        /// Number or address of the new leader [default: the most up-to-date follower]
+        #[arg(long, value_name = "MASTER")]
+        to: Option<String>,
+    },
+}
+
+impl MembershipCommand {
+    pub(crate) async fn run(self, global: &Global) -> Result<(), Failure> {
+        match self {
+            Self::Leave { master } => leave(global, &master).await,
+            Self::HandOver { to } => hand_over(global, to.as_deref()).await,
+        }
+    }
+}
+
 /// Time to wait for a new leader after `mezzo master hand-over`. Long enough for a few Raft election rounds.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -1,9 +1,8 @@
 //! `mezzo plugins`: lists the plugins of the cluster, and tests a plugin.
 
-use std::path::PathBuf;
-use std::time::Duration;
+#[cfg(feature = "daemons")]
+mod check;
 
-use mezzo_plugins::{CheckOptions, CheckResult, Verdict, socket_flag};
 use mezzo_sdk::Agent;
 use mezzo_sdk::v1::{AgentInfo, PluginStatus};
 use serde::Serialize;
@@ -23,28 +22,15 @@ pub(crate) enum PluginsCommand {
         agent: Option<String>,
     },
     /// Make each call of a local plugin twice with sample data, and validate the responses.
-    Check(CheckArguments),
-}
-
-#[derive(Debug, clap::Args)]
-pub(crate) struct CheckArguments {
-    /// Socket of the plugin, such as unix:///run/plugins/fpga.sock.
-    #[arg(value_parser = socket_flag)]
-    socket: PathBuf,
-
-    /// Time limit of each call.
-    #[arg(long, default_value = "2s", value_name = "DURATION", value_parser = quantity::parse_duration)]
-    call_timeout: Duration,
-
-    /// Also call Synchronize. The plugin then removes the state of all containers, so no agent may be using it.
-    #[arg(long)]
-    synchronize: bool,
+    #[cfg(feature = "daemons")]
+    Check(check::CheckArguments),
 }
 
 pub(crate) async fn plugins(global: &Global, command: PluginsCommand) -> Result<(), Failure> {
     match command {
         PluginsCommand::List { agent } => list(global, agent.as_deref()).await,
-        PluginsCommand::Check(arguments) => check(global, arguments).await,
+        #[cfg(feature = "daemons")]
+        PluginsCommand::Check(arguments) => check::check(global, arguments).await,
     }
 }
 
@@ -66,28 +52,6 @@ async fn list(global: &Global, agent_filter: Option<&str>) -> Result<(), Failure
     rows.sort_by(|a, b| a.agent.cmp(&b.agent));
     output::print(global.output, &rows)?;
     outcomes.check()
-}
-
-async fn check(global: &Global, arguments: CheckArguments) -> Result<(), Failure> {
-    let CheckArguments { socket, call_timeout: timeout, synchronize } = arguments;
-    let sandbox = tempfile::tempdir()
-        .map_err(|error| Failure::from_error("could not create a sample sandbox", &error))?;
-    let options = CheckOptions { timeout, sandbox: sandbox.path(), synchronize };
-    let results = mezzo_plugins::check(&socket, options, mezzo_master::validate_policy).await;
-    let results = results.map_err(|error| {
-        Failure::from_error(format!("could not connect to {}", socket.display()), &error)
-            .hint("start the plugin as root or as your user")
-    })?;
-    if results.is_empty() {
-        return Err(Failure::new(format!(
-            "{} has no service of mezzo.plugin.v1",
-            socket.display()
-        ))
-        .hint("an agent plugin must implement Describe"));
-    }
-    let has_failed = results.iter().any(|result| matches!(result.verdict, Verdict::Failed(_)));
-    output::print(global.output, &Vec::from_iter(results.into_iter().map(CheckRow::from)))?;
-    if has_failed { Err(Failure::new("the plugin failed the check")) } else { Ok(()) }
 }
 
 #[derive(Debug, Serialize)]
@@ -138,34 +102,6 @@ impl Row for PluginRow {
                 None => "-".to_owned(),
             },
         ]
-    }
-}
-
-#[derive(Debug, Serialize)]
-struct CheckRow {
-    call: &'static str,
-    result: &'static str,
-    duration_seconds: Option<f64>,
-    reason: Option<String>,
-}
-
-impl From<CheckResult> for CheckRow {
-    fn from(CheckResult { call, verdict }: CheckResult) -> Self {
-        let (result, duration_seconds, reason) = match verdict {
-            Verdict::Passed(duration) => ("ok", Some(duration.as_secs_f64()), None),
-            Verdict::Failed(reason) => ("failed", None, Some(reason)),
-            Verdict::Skipped(reason) => ("skipped", None, Some(reason.to_owned())),
-        };
-        CheckRow { call, result, duration_seconds, reason }
-    }
-}
-
-impl Row for CheckRow {
-    const HEADINGS: &'static [&'static str] = &["CALL", "RESULT", "TIME", "REASON"];
-
-    fn cells(&self) -> Vec<String> {
-        let (time, reason) = (milliseconds(self.duration_seconds), self.reason.clone());
-        vec![self.call.to_owned(), self.result.to_owned(), time, reason.unwrap_or_default()]
     }
 }
 

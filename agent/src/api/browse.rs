@@ -12,8 +12,8 @@ use http::{StatusCode, header};
 use mezzo_access::Caller;
 use mezzo_agent_containerizer::sandbox::beneath::{Entry, SandboxPathError, list_beneath};
 use mezzo_http_server::{HeavyWork, query_value};
+use mezzo_legacy_json::mode_text;
 use mezzo_proto::v1::{FileInfo, TimeInfo};
-use nix::sys::stat::SFlag;
 use nix::unistd::{Gid, Group, Uid, User};
 use serde_json::{Value, json};
 use tokio::task::JoinError;
@@ -330,41 +330,6 @@ fn file_info(
     }
 }
 
-/// A file's mode as `ls -l` shows it: `-rw-r--r--`.
-pub fn mode_text(mode: u32) -> String {
-    let kind = match SFlag::from_bits_truncate(mode & SFlag::S_IFMT.bits()) {
-        SFlag::S_IFDIR => 'd',
-        SFlag::S_IFLNK => 'l',
-        SFlag::S_IFIFO => 'p',
-        SFlag::S_IFSOCK => 's',
-        SFlag::S_IFBLK => 'b',
-        SFlag::S_IFCHR => 'c',
-        _ => '-',
-    };
-    let flag = |bit: u32, letter: char| if mode & bit != 0 { letter } else { '-' };
-    let execute =
-        |bit: u32, special: u32, letter: char| match (mode & bit != 0, mode & special != 0) {
-            (true, true) => letter,
-            (false, true) => letter.to_ascii_uppercase(),
-            (true, false) => 'x',
-            (false, false) => '-',
-        };
-    [
-        kind,
-        flag(0o400, 'r'),
-        flag(0o200, 'w'),
-        execute(0o100, 0o4000, 's'),
-        flag(0o040, 'r'),
-        flag(0o020, 'w'),
-        execute(0o010, 0o2000, 's'),
-        flag(0o004, 'r'),
-        flag(0o002, 'w'),
-        execute(0o001, 0o1000, 't'),
-    ]
-    .into_iter()
-    .collect()
-}
-
 #[cfg(test)]
 mod tests {
     use std::time::Duration;
@@ -544,20 +509,6 @@ mod tests {
         let answered = runtime.block_on(async { tokio::time::timeout(timeout, flood()).await });
         runtime.shutdown_background();
         answered.expect("stalled downloads occupy all threads");
-    }
-
-    #[test]
-    fn modes_are_shown_as_ls_does() {
-        for (mode, text) in [
-            (0o100_644, "-rw-r--r--"),
-            (0o040_750, "drwxr-x---"),
-            (0o120_777, "lrwxrwxrwx"),
-            (0o041_777, "drwxrwxrwt"),
-            (0o104_711, "-rws--x--x"),
-            (0o102_644, "-rw-r-Sr--"),
-        ] {
-            assert_eq!(mode_text(mode), text);
-        }
     }
 
     #[test]

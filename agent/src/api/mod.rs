@@ -35,7 +35,6 @@ use mezzo_store::Store;
 use mezzo_telemetry::Metrics;
 use tokio::sync::watch;
 
-pub use browse::mode_text;
 pub(crate) use containers::{ContainerApi, accept_executor_tokens};
 pub(crate) use files::Files;
 pub(crate) use namespaces::NamespaceServices;

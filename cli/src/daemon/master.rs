@@ -10,7 +10,7 @@ use super::variables::add_variable;
 use crate::arguments::{Global, hidden_global_flags};
 use crate::failure::Failure;
 use crate::interrupt::Interrupts;
-use crate::masters;
+use crate::masters::MembershipCommand;
 use crate::output::print_text;
 
 #[derive(Debug, clap::Args)]
@@ -67,20 +67,8 @@ Accepts all flags of `mezzo master` except --initial-cluster."
         log_level: Option<String>,
     },
 
-    /// Remove a master from the cluster permanently. A leader transfers its leadership first.
-    Leave {
-        /// Number or address of the master, as `mezzo masters` shows them.
-        // The id is "member" because the global `--master` already has the id "master".
-        #[arg(id = "member", value_name = "MASTER")]
-        master: String,
-    },
-
-    /// Transfer the leadership to another master, for example before maintenance.
-    HandOver {
-        /// Number or address of the new leader [default: the most up-to-date follower]
-        #[arg(long, value_name = "MASTER")]
-        to: Option<String>,
-    },
+    #[command(flatten)]
+    Membership(MembershipCommand),
 
     /// Check and repair the store of a master that no longer starts.
     #[command(long_about = "\
@@ -141,8 +129,7 @@ pub(crate) async fn run(global: &Global, flags: Flags) -> Result<(), Failure> {
             let join = masters;
             serve(mezzo_master::Flags { identity, join, ..*master }, log_level).await
         }
-        Some(MasterCommand::Leave { master }) => masters::leave(global, &master).await,
-        Some(MasterCommand::HandOver { to }) => masters::hand_over(global, to.as_deref()).await,
+        Some(MasterCommand::Membership(command)) => command.run(global).await,
         Some(MasterCommand::Repair { work_dir, yes }) => {
             let report =
                 mezzo_master::repair(&work_dir, yes).map_err(|error| Failure::of(&error))?;

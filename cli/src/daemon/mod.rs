@@ -8,6 +8,8 @@ mod repair;
 pub(crate) mod schedulers;
 mod variables;
 
+use std::os::unix::process::CommandExt;
+
 use nix::sys::stat::{Mode, umask};
 
 use crate::arguments::Command;
@@ -18,6 +20,24 @@ const DAEMON_OOM_SCORE: &str = "-900";
 
 /// Permissions that a daemon removes from new files. Private files and directories are created with stricter modes.
 const UMASK: Mode = Mode::S_IWGRP.union(Mode::S_IWOTH);
+
+/// Prepares this process for `command`. Call it before any thread starts, because existing threads would keep their
+/// privileges.
+pub(crate) fn prepare_process(command: &Command) -> Result<(), Failure> {
+    mezzo_fault_points::arm().map_err(Failure::new)?;
+    set_umask(command);
+    lower_oom_score(command);
+    give_up_privileges(command)
+}
+
+/// Re-executes this program with the same arguments. Returns only on failure.
+pub(crate) fn reexec() -> Failure {
+    let error = match std::env::current_exe() {
+        Ok(program) => std::process::Command::new(program).args(std::env::args_os().skip(1)).exec(),
+        Err(error) => error,
+    };
+    Failure::from_error("could not re-execute mezzo to restart it", &error)
+}
 
 fn is_daemon(command: &Command) -> bool {
     matches!(
@@ -32,7 +52,7 @@ fn is_daemon(command: &Command) -> bool {
 
 /// Replaces the inherited umask if this process is a daemon. A looser umask would let other users write to its files
 /// and cgroups, and a stricter umask would lock tasks out of their sandboxes and volumes.
-pub(crate) fn set_umask(command: &Command) {
+fn set_umask(command: &Command) {
     if is_daemon(command) {
         umask(UMASK);
     }
@@ -41,7 +61,7 @@ pub(crate) fn set_umask(command: &Command) {
 /// Lowers `oom_score_adj` if this process is a daemon, so that the OOM killer picks other processes first. This matters
 /// because tasks can exhaust the host's memory with allocations that their cgroup limit does not cover, such as netlink
 /// socket queues. Does nothing if an operator has already set a score.
-pub(crate) fn lower_oom_score(command: &Command) {
+fn lower_oom_score(command: &Command) {
     if !is_daemon(command) {
         return;
     }
@@ -53,7 +73,7 @@ pub(crate) fn lower_oom_score(command: &Command) {
 }
 
 /// Drops the privileges that an agent does not need, if this process will run an agent.
-pub(crate) fn give_up_privileges(command: &Command) -> Result<(), Failure> {
+fn give_up_privileges(command: &Command) -> Result<(), Failure> {
     match command {
         Command::Agent(_) | Command::Dev(_) => {
             mezzo_agent::give_up_privileges().map_err(|error| Failure::of(&error))

@@ -163,7 +163,7 @@ impl RunArguments {
         if let Some(user) = &self.user {
             return Ok(user.clone());
         }
-        current_user()
+        crate::platform::default_user()
     }
 
     /// Returns `--name`, else the image's name, else the command's file name.
@@ -241,18 +241,6 @@ impl RunArguments {
             task = task.fetch(Uri { value, executable, ..Uri::default() });
         }
         task
-    }
-}
-
-/// Returns the name of the user who runs this program.
-pub(crate) fn current_user() -> Result<String, Failure> {
-    let uid = nix::unistd::geteuid();
-    match nix::unistd::User::from_uid(uid) {
-        Ok(Some(user)) => Ok(user.name),
-        Ok(None) | Err(_) => {
-            Err(Failure::new(format!("uid {uid} has no user name on this machine"))
-                .hint("choose a user with --user NAME"))
-        }
     }
 }
 

@@ -33,14 +33,12 @@ use mezzo_sdk::{Framework, Scheduler, is_terminal};
 
 use crate::arguments::Global;
 use crate::failure::Failure;
-use crate::instances;
 use crate::interrupt::Interrupts;
 use crate::run::batch::Batch;
 use crate::run::runner::Runner;
+use crate::{instances, platform};
 
-pub(crate) use crate::run::arguments::{
-    DEFAULT_CPUS, RunArguments, current_user, parse_memory, parse_variable,
-};
+pub(crate) use crate::run::arguments::{DEFAULT_CPUS, RunArguments, parse_memory, parse_variable};
 pub(crate) use crate::run::container::parse_option as parse_docker_option;
 pub(crate) use crate::run::ending::failure_message;
 pub(crate) use crate::run::health::{HealthArguments, parse_duration_or_zero};
@@ -62,7 +60,7 @@ pub(crate) async fn run(global: &Global, arguments: RunArguments) -> Result<u8, 
     let framework = Framework::new(format!("mezzo run {name}"), user)
         .roles([arguments.role.clone()])
         .label(instances::COUNT_LABEL, arguments.instances.to_string())
-        .hostname(hostname());
+        .hostname(platform::hostname().unwrap_or_else(|| "localhost".to_owned()));
     // The master offers agents that have GPUs only to frameworks with the GPU_RESOURCES capability. Declare it only if
     // the tasks need GPUs.
     let framework = match arguments.gpus {
@@ -112,11 +110,4 @@ async fn check_names(global: &Global, batch: &Batch) -> Result<(), Failure> {
         Some(id) => Err(Failure::new(format!("a task with the id {id:?} is already running"))
             .hint(format!("choose another --name, or stop that task with `mezzo kill {id}`"))),
     }
-}
-
-fn hostname() -> String {
-    nix::unistd::gethostname()
-        .ok()
-        .and_then(|name| name.into_string().ok())
-        .unwrap_or_else(|| "localhost".to_owned())
 }

@@ -11,6 +11,7 @@ use crate::arguments::Global;
 use crate::failure::{Failure, warn};
 use crate::find;
 use crate::follow::{self, CopyError, Source};
+use crate::platform;
 
 /// Time to wait for the remaining output after the task has ended.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(15);
@@ -106,7 +107,7 @@ async fn copy(
         Ok::<_, Failure>((master, agent))
     };
     let (master, agent) = lookup.await.map_err(|failure| CopyError::Read(failure.to_string()))?;
-    let sink = if request.path == "stderr" { follow::stderr() } else { follow::stdout() };
+    let sink = if request.path == "stderr" { platform::stderr() } else { platform::stdout() };
     let sink = sink.map_err(CopyError::Write)?;
     follow::copy(Source { master, agent, request }, sink, ended).await
 }

@@ -6,7 +6,7 @@
 use std::ffi::OsStr;
 use std::fs;
 use std::io::{self, Read, Write};
-use std::path::{Path, PathBuf};
+use std::path::{Path, PathBuf, is_separator};
 
 use mezzo_sdk::Agent;
 use mezzo_sdk::v1::Task;
@@ -16,7 +16,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::runtime::Handle;
 
 use super::streams::{self, CHUNK_BYTES};
-use crate::failure::Failure;
+use crate::failure::{Failure, warn};
 use crate::interrupt::Interrupts;
 
 /// Name of the top-level entry of a downloaded archive.
@@ -26,7 +26,7 @@ const MODE_MASK: u32 = 0o022;
 
 /// Returns the name that `source` gets in a directory. As in `cp -r`, `site/.` has no name: only its contents are copied.
 pub(crate) fn name_of_copy(source: &Path) -> Option<&OsStr> {
-    source.file_name().filter(|_| !source.to_string_lossy().ends_with("/."))
+    source.file_name().filter(|_| source.to_string_lossy().rsplit(is_separator).next() != Some("."))
 }
 
 /// Copies `from` into the task's directory `path`, or to `path` if that is not a directory.
@@ -115,13 +115,44 @@ fn pack(source: &Path, name: &Path, pipe: Pipe) -> io::Result<()> {
 fn unpack(archive: impl Read, directory: &Path) -> io::Result<PathBuf> {
     let mut archive = tar::Archive::new(archive);
     archive.set_mask(MODE_MASK);
-    archive.unpack(directory)?;
+    if cfg!(windows) {
+        unpack_for_windows(archive, directory)?;
+    } else {
+        archive.unpack(directory)?;
+    }
     let path = directory.join(TOP_LEVEL);
     // A link would redirect the next download to the same destination.
     match path.symlink_metadata() {
         Ok(metadata) if !metadata.is_symlink() => Ok(path),
         _ => Err(io::Error::other("the source is neither a regular file nor a directory")),
     }
+}
+
+/// Skips links, which need a privilege and could point to a network share, and names with a special meaning.
+fn unpack_for_windows(mut archive: tar::Archive<impl Read>, directory: &Path) -> io::Result<()> {
+    for entry in archive.entries()? {
+        let mut entry = entry?;
+        let path = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
+        let (kind, shown) =
+            (entry.header().entry_type(), path.split_once('/').unwrap_or_default().1);
+        if !kind.is_file() && !kind.is_dir() {
+            warn(&format!("skipped {shown:?}: only files and directories are copied to Windows"));
+        } else if !path.split('/').all(is_windows_name) {
+            warn(&format!("skipped {shown:?}: Windows does not allow this name"));
+        } else {
+            entry.unpack_in(directory)?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether Windows takes `name` as an ordinary file, and not as a path, drive, data stream or device.
+fn is_windows_name(name: &str) -> bool {
+    let stem = name.split('.').next().unwrap_or_default().trim_end().to_ascii_uppercase();
+    let is_device = matches!(&*stem, "CON" | "CONIN$" | "CONOUT$" | "PRN" | "AUX" | "NUL")
+        || matches!(stem.strip_suffix(char::is_numeric), Some("COM" | "LPT"));
+    let is_forbidden = |c: char| c.is_control() || "<>:\"\\|?*\u{fffd}".contains(c);
+    !is_device && !name.contains(is_forbidden) && !name.ends_with(['.', ' '])
 }
 
 /// Moves `from` to `to`. A directory that exists on both sides keeps its other files.
@@ -160,6 +191,14 @@ impl Write for Pipe {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn recognises_names_that_are_special_on_windows() {
+        for name in ["C:x", r"..\x", "..", ".. ", "nul", "Con .txt", "COM1", "lpt².log", "a?"] {
+            assert!(!is_windows_name(name), "{name}");
+        }
+        assert!([".git", "com", "console.log", "é 中"].into_iter().all(is_windows_name));
+    }
 
     #[test]
     fn hostile_archives_cannot_write_through_links() {

@@ -10,8 +10,8 @@ use super::target::TaskArguments;
 use super::{Console, TERM, window_size};
 use crate::arguments::Global;
 use crate::failure::{Failure, note};
-use crate::follow;
 use crate::interrupt::Interrupts;
+use crate::platform;
 use crate::run::parse_variable;
 
 #[derive(Debug, clap::Args)]
@@ -126,7 +126,7 @@ async fn run(console: Console, session: (SessionInput, SessionOutput)) -> Result
     let mut interrupts = Interrupts::listen()?;
     // Cancelling the console restores the terminal, which the default action of a signal would not do.
     let exited = tokio::select! {
-        ended = console.run(session, follow::stdout()?, follow::stderr()?) => ended.map(|(exited, _raw_mode)| exited)?,
+        ended = console.run(session, platform::stdout()?, platform::stderr()?) => ended.map(|(exited, _raw_mode)| exited)?,
         signal = interrupts.next() => return Ok(128 + signal),
     };
     if !exited.message.is_empty() {

@@ -10,7 +10,7 @@ use tokio::io::{AsyncReadExt, AsyncWrite};
 
 use super::streams::{self, CHUNK_BYTES};
 use crate::failure::Failure;
-use crate::follow;
+use crate::platform::{self, RawMode};
 
 /// The terminal type of remote commands, as in Docker. Images rarely describe the user's own type.
 pub(crate) const TERM: &str = "xterm";
@@ -65,7 +65,7 @@ impl Console {
         match self {
             Console::ReadOnly => {}
             Console::Detachable if is_raw => return send_until_detached(input).await,
-            _ => streams::send(follow::stdin()?, input).await?,
+            _ => streams::send(platform::stdin()?, input).await?,
         }
         pending().await
     }
@@ -87,7 +87,7 @@ async fn print(
 }
 
 async fn send_until_detached(input: &SessionInput) -> io::Result<()> {
-    let (mut stdin, mut keys) = (follow::stdin()?, Vec::with_capacity(CHUNK_BYTES));
+    let (mut stdin, mut keys) = (platform::stdin()?, Vec::with_capacity(CHUNK_BYTES));
     while stdin.read_buf(&mut keys).await? > 0 {
         if let Some(end) = keys.windows(DETACH_KEYS.len()).position(|pair| pair == DETACH_KEYS) {
             input.write(&keys[..end]).await;
@@ -108,26 +108,9 @@ pub(crate) fn window_size() -> WindowSize {
 }
 
 async fn follow_window(input: &SessionInput) -> io::Result<()> {
-    use tokio::signal::unix::{SignalKind, signal};
-    let mut changes = signal(SignalKind::window_change())?;
+    let mut changes = platform::window_changes()?;
     loop {
         input.resize(window_size()).await;
         changes.recv().await;
-    }
-}
-
-/// Makes the terminal pass on every key unchanged, including Ctrl-C, until the value is dropped.
-pub(crate) struct RawMode;
-
-impl RawMode {
-    fn enter() -> io::Result<RawMode> {
-        crossterm::terminal::enable_raw_mode().map(|()| RawMode)
-    }
-}
-
-impl Drop for RawMode {
-    fn drop(&mut self) {
-        // This fails only if the terminal is gone.
-        let _ = crossterm::terminal::disable_raw_mode();
     }
 }

@@ -58,7 +58,9 @@ mod executor_tokens;
 #[cfg(feature = "server")]
 mod flag;
 mod identity;
+#[cfg(target_os = "linux")]
 mod local_address;
+#[cfg_attr(not(target_os = "linux"), path = "local_server_unchecked.rs")]
 mod local_server;
 #[cfg(feature = "server")]
 mod protected_directory;
@@ -70,7 +72,9 @@ mod scheduler_kind;
 #[cfg(feature = "server")]
 mod scheduler_leader;
 mod secret_file;
+#[cfg(target_os = "linux")]
 mod socket_owner;
+#[cfg(target_os = "linux")]
 mod socket_table;
 mod tls;
 #[cfg(feature = "server")]
@@ -108,6 +112,7 @@ pub use flag::{AclsFlag, acls_flag, json_or_file, path_flag, plugin_socket};
 pub use identity::{
     Identity, IdentityError, IdentityFlags, MASTER_NAME, ServerKind, connect_to_peer,
 };
+#[cfg(target_os = "linux")]
 pub use local_address::is_local_address;
 pub use local_server::{check as check_local_server, is_untrusted_peer};
 #[cfg(feature = "server")]
@@ -124,6 +129,7 @@ pub use scheduler_kind::SchedulerKind;
 #[cfg(feature = "server")]
 pub use scheduler_leader::{SchedulerLeader, Sender};
 pub use secret_file::{SecretFileError, warn_unless_private};
+#[cfg(target_os = "linux")]
 pub use socket_owner::{SocketAddresses, SocketOwner, TrustedUsers};
 pub use tls::TlsError;
 #[cfg(feature = "server")]

@@ -1,7 +1,6 @@
 //! Reading files that contain secrets.
 
 use std::io;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use http::HeaderValue;
@@ -63,10 +62,22 @@ pub(crate) fn read_secret(path: &Path) -> io::Result<Vec<u8>> {
 
 /// Logs a warning if other users have access to a file that contains secrets.
 pub fn warn_unless_private(path: &Path) {
-    if std::fs::metadata(path).is_ok_and(|file| file.permissions().mode() & 0o077 != 0) {
+    if is_shared(path) {
         let path = path.display();
         tracing::warn!("other users can read the secrets in {path}; run: chmod 600 {path}");
     }
+}
+
+#[cfg(unix)]
+fn is_shared(path: &Path) -> bool {
+    use std::os::unix::fs::PermissionsExt;
+    std::fs::metadata(path).is_ok_and(|file| file.permissions().mode() & 0o077 != 0)
+}
+
+/// The access control lists of Windows are not inspected.
+#[cfg(windows)]
+fn is_shared(_: &Path) -> bool {
+    false
 }
 
 /// Reads a JSON file; errors show `example` as the expected format. Accepts `file:///path`, as Mesos does.

@@ -1,7 +1,7 @@
 //! Parses the value of `--master`.
 
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use crate::address::{Address, BadAddress};
 use crate::zookeeper_url::{BadZooKeeperUrl, ZooKeeperUrl};
@@ -52,7 +52,7 @@ impl Locator {
                 .map_err(|source| LocatorError::ZooKeeper { source });
         }
         if let Some(path) = text.strip_prefix("file://") {
-            return match path.starts_with('/') {
+            return match Path::new(path).has_root() {
                 true => Ok(Locator::File(PathBuf::from(path))),
                 false => Err(LocatorError::RelativePath),
             };

@@ -10,8 +10,10 @@
 //! | `resources` | resources and attributes |
 //! | `task` | tasks and their statuses |
 //! | `entities` | executors, offers, and parts of agents and frameworks |
+//! | `file_mode` | the modes of files in sandboxes |
 
 mod entities;
+mod file_mode;
 mod object;
 mod resources;
 mod task;
@@ -22,6 +24,7 @@ pub use entities::{
     AGENT_CAPABILITIES, agent_info, capabilities, command, executor, is_multi_role, offer, seconds,
     time,
 };
+pub use file_mode::mode_text;
 pub use object::{Object, list, number, object, text};
 pub use resources::{
     amounts, attributes, by_role, endpoint_resource, full_resources, proto_resources, quantities,

@@ -11,6 +11,7 @@ mod families;
 mod logging;
 mod metrics;
 mod readings;
+#[cfg(target_os = "linux")]
 mod service;
 mod system;
 mod timer;
@@ -21,6 +22,7 @@ pub use families::{Families, Labels};
 pub use logging::{LogError, init_logging, needs_escaping};
 pub use metrics::{Counter, Gauge, Metrics};
 pub use readings::Readings;
+#[cfg(target_os = "linux")]
 pub use service::{Heartbeat, ServiceError, ServiceManager};
 pub use timer::{Timer, Timing};
 pub use verbosity::Verbosity;

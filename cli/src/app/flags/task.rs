@@ -9,7 +9,7 @@ use super::container::ContainerFlags;
 use super::{Draft, whole_seconds};
 use crate::failure::Failure;
 use crate::quantity::{parse_amount, parse_duration, parse_megabytes};
-use crate::run::{DEFAULT_CPUS, current_user, parse_memory, parse_variable};
+use crate::run::{DEFAULT_CPUS, parse_memory, parse_variable};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct TaskFlags {
@@ -82,7 +82,8 @@ impl TaskFlags {
                 Failure::new("nothing to run").hint("pass --image IMAGE, or a command after --")
             );
         }
-        let user = (!has_image && self.user.is_none()).then(current_user).transpose()?;
+        let user =
+            (!has_image && self.user.is_none()).then(crate::platform::default_user).transpose()?;
         let limits = json!({ "cpus": "unlimited" });
         let changes = json!({ "id": id, "user": user, "cpus": DEFAULT_CPUS, "resourceLimits": limits, "portDefinitions": [] });
         Ok(Draft { stored: Value::Null, changes })
