@@ -12,6 +12,7 @@ use crate::can_i::CanIArguments;
 #[cfg(feature = "daemons")]
 use crate::certs::CertsArguments;
 use crate::completion::CompletionArguments;
+use crate::context::{ContextCommand, ContextName};
 #[cfg(feature = "daemons")]
 use crate::daemon::{self, dev::DevFlags};
 use crate::explain::ExplainCommand;
@@ -47,6 +48,11 @@ pub(crate) struct Arguments {
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Connection")]
 pub(crate) struct Global {
+    /// Context with the masters, identity and default role; daemons ignore it [default: the current context, unless
+    /// --master is set]
+    #[arg(long, value_name = "NAME", global = true, env = "MEZZO_CONTEXT")]
+    pub(crate) context: Option<ContextName>,
+
     /// Addresses of the masters: HOST:PORT[,HOST:PORT...], zk://HOST:PORT,.../PATH, srv://NAME, or file:///PATH
     /// of a file that contains one of these. Requests go to the leader.
     #[arg(
@@ -65,12 +71,25 @@ pub(crate) struct Global {
     #[arg(long, value_enum, value_name = "FORMAT", global = true, default_value_t = Format::Table)]
     #[arg(help_heading = "Output")]
     pub(crate) output: Format,
+
+    /// The role of the context.
+    #[arg(skip)]
+    pub(crate) default_role: Option<String>,
+
+    /// The Unix user of the context.
+    #[arg(skip)]
+    pub(crate) default_user: Option<String>,
 }
 
 impl Global {
     /// Loads the certificates and credentials to present to the masters.
     pub(crate) fn identity(&self) -> Result<Identity, Failure> {
         Identity::read(&self.identity).map_err(|error| Failure::of(&error))
+    }
+
+    /// Returns the user of a task that has neither an image nor `--user`.
+    pub(crate) fn task_user(&self) -> Result<String, Failure> {
+        self.default_user.clone().map_or_else(crate::platform::default_user, Ok)
     }
 
     /// Connects to the masters.
@@ -87,7 +106,6 @@ pub(crate) fn hidden_global_flags() -> Vec<Arg> {
 }
 
 /// Like [`hidden_global_flags`], but leaves `--output` visible.
-#[cfg(feature = "daemons")]
 pub(crate) fn hidden_connection_flags() -> impl Iterator<Item = Arg> {
     hidden_global_flags().into_iter().filter(|flag| flag.get_id() != "output")
 }
@@ -124,6 +142,9 @@ pub(crate) enum Command {
     Run(RunArguments),
     /// Print a link that logs in to the web interface once, within five minutes.
     Ui,
+    /// List, choose and edit the named settings for clusters.
+    #[command(subcommand)]
+    Context(ContextCommand),
     /// List tasks.
     Ps(PsArguments),
     /// List agents.
@@ -210,6 +231,27 @@ pub(crate) enum Command {
     /// Print the version of this program.
     #[command(args(hidden_global_flags()))]
     Version,
+}
+
+impl Command {
+    /// Returns whether the command takes its settings from a context. A daemon must never act as the user who starts it.
+    pub(crate) fn uses_context(&self) -> bool {
+        match self {
+            #[cfg(feature = "daemons")]
+            Self::Master(flags) => flags.calls_leader(),
+            #[cfg(feature = "daemons")]
+            Self::Log(command) => matches!(command, LogCommand::Backup { work_dir: None, .. }),
+            #[cfg(feature = "daemons")]
+            Self::Agent(_)
+            | Self::Marathon(_)
+            | Self::ServiceScheduler(_)
+            | Self::Dev(_)
+            | Self::Certs(_)
+            | Self::HashSecret => false,
+            Self::Context(_) | Self::Completion(_) | Self::Version => false,
+            _ => true,
+        }
+    }
 }
 
 /// Adds the corrected command to two common usage errors: `mezzo run echo` and `mezzo log TASK`. `line` is the command

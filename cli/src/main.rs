@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `arguments` | definition of the command line |
 //! | `daemon` | `mezzo master`, `mezzo agent`, `mezzo marathon`, `mezzo service-scheduler`, `mezzo dev` |
+//! | `context` | named contexts, and `mezzo context` |
 //! | `app` | `mezzo app`, `mezzo job` |
 //! | `service` | `mezzo service` |
 //! | `scheduler` | the HTTP client of `app` and `service` |
@@ -44,6 +45,7 @@ mod can_i;
 #[cfg(feature = "daemons")]
 mod certs;
 mod completion;
+mod context;
 #[cfg(feature = "daemons")]
 mod daemon;
 mod diagnosis;
@@ -82,7 +84,7 @@ mod waiting;
 use std::io::Write;
 use std::process::ExitCode;
 
-use clap::{CommandFactory, Parser};
+use clap::{ArgMatches, CommandFactory, FromArgMatches};
 
 use crate::arguments::{Arguments, Command};
 use crate::failure::Failure;
@@ -100,8 +102,15 @@ fn main() -> ExitCode {
 fn run() -> ExitCode {
     let argv = Vec::from_iter(std::env::args_os());
     // clap's `exit` prints the help or the version and exits with 0, or prints a usage error and exits with 2.
-    let arguments = Arguments::try_parse_from(&argv)
+    let matches = Arguments::command()
+        .try_get_matches_from(&argv)
         .unwrap_or_else(|error| arguments::add_tip(error, &argv).exit());
+    let mut arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
+    if arguments.command.uses_context()
+        && let Err(failure) = context::select(&mut arguments.global, &matches)
+    {
+        return failure.report();
+    }
     #[cfg(feature = "daemons")]
     if let Err(failure) = daemon::prepare_process(&arguments.command) {
         return failure.report();
@@ -114,7 +123,7 @@ fn run() -> ExitCode {
     };
     let global = arguments.global.clone();
     let outcome = runtime
-        .block_on(dispatch(arguments))
+        .block_on(dispatch(arguments, &matches))
         .map_err(|failure| runtime.block_on(diagnosis::diagnose(&global, failure)));
     // Do not wait for the runtime's blocking threads. They may hang, for example in a write to a terminal paused with
     // Ctrl-S.
@@ -140,7 +149,7 @@ fn run() -> ExitCode {
     ExitCode::from(code)
 }
 
-async fn dispatch(arguments: Arguments) -> Result<u8, Failure> {
+async fn dispatch(arguments: Arguments, matches: &ArgMatches) -> Result<u8, Failure> {
     let Arguments { global, command } = arguments;
     let result = match command {
         #[cfg(feature = "daemons")]
@@ -159,6 +168,7 @@ async fn dispatch(arguments: Arguments) -> Result<u8, Failure> {
         Command::Job(arguments) => app::job(&global, arguments).await,
         Command::Service(arguments) => service::service(&global, arguments).await,
         Command::Run(arguments) => return run::run(&global, arguments).await,
+        Command::Context(command) => context::context(&global, command, matches),
         Command::Ps(arguments) => list::tasks(&global, &arguments).await,
         Command::Ui => ui::print_link(&global).await,
         Command::Agents => list::agents(&global).await,

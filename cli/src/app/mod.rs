@@ -169,7 +169,7 @@ impl<F: clap::Args> Definition<F> {
     ) -> Result<(), Failure> {
         let mut draft = match mode {
             ApplyMode::Update => Draft::update(&client.status(&self.app.id).await?.app),
-            _ => self.task.defaults(&self.app.id)?,
+            _ => self.task.defaults(&self.app.id, &client.global)?,
         };
         self.task.write(&mut draft)?;
         write(&self.specific, &mut draft);

@@ -40,6 +40,13 @@ pub(crate) struct Flags {
     task: Option<MasterCommand>,
 }
 
+impl Flags {
+    /// Returns whether the command is a client of a running cluster.
+    pub(crate) fn calls_leader(&self) -> bool {
+        matches!(self.task, Some(MasterCommand::Membership(_)))
+    }
+}
+
 #[derive(Debug, clap::Subcommand)]
 enum MasterCommand {
     /// Start a master that joins or rejoins an existing cluster.

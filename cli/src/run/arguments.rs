@@ -7,6 +7,7 @@ use mezzo_sdk::v1::command_info::Uri;
 use mezzo_sdk::{Secret, Task};
 use mezzo_types::{ResourceName, Scalar};
 
+use crate::arguments::Global;
 use crate::failure::Failure;
 use crate::quantity::{parse_amount, parse_duration, parse_megabytes};
 use crate::run::container::ContainerArguments;
@@ -68,13 +69,13 @@ pub(crate) struct RunArguments {
     #[arg(long, value_parser = parse_name)]
     pub(crate) name: Option<String>,
 
-    /// User to run the task as [default: the current user; with --image, the image's user or root]
+    /// User to run the task as [default: the context's user, or the current user; with --image, the image's user or root]
     #[arg(long)]
     pub(crate) user: Option<String>,
 
-    /// Role whose resources are used.
-    #[arg(long, default_value = "*")]
-    pub(crate) role: String,
+    /// Role whose resources are used [default: the context's role, or *]
+    #[arg(long)]
+    role: Option<String>,
 
     /// Borrow CPUs and memory from agents with --lend. They count against no quota, but the task can be evicted at any
     /// time.
@@ -156,14 +157,18 @@ pub(crate) struct RunArguments {
 impl RunArguments {
     /// Returns the user for the `FrameworkInfo`. Tasks run as this user unless `--user` or their image names a user.
     /// With `--image` the result is root, so that an image without a user runs as root.
-    pub(crate) fn user(&self) -> Result<String, Failure> {
+    pub(crate) fn user(&self, global: &Global) -> Result<String, Failure> {
         if self.container.image.is_some() {
             return Ok("root".to_owned());
         }
         if let Some(user) = &self.user {
             return Ok(user.clone());
         }
-        crate::platform::default_user()
+        global.task_user()
+    }
+
+    pub(crate) fn role<'a>(&'a self, global: &'a Global) -> &'a str {
+        self.role.as_deref().or(global.default_role.as_deref()).unwrap_or("*")
     }
 
     /// Returns `--name`, else the image's name, else the command's file name.

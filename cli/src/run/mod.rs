@@ -54,11 +54,11 @@ const DETACHED_FAILOVER_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3600)
 pub(crate) async fn run(global: &Global, arguments: RunArguments) -> Result<u8, Failure> {
     // Install the handlers first, so that Ctrl-C during startup cannot leave a framework behind.
     let interrupts = Interrupts::listen()?;
-    let user = arguments.user()?;
+    let (user, role) = (arguments.user(global)?, arguments.role(global));
     arguments.network.check_host_ports(global).await?;
     let name = arguments.name();
     let framework = Framework::new(format!("mezzo run {name}"), user)
-        .roles([arguments.role.clone()])
+        .roles([role])
         .label(instances::COUNT_LABEL, arguments.instances.to_string())
         .hostname(platform::hostname().unwrap_or_else(|| "localhost".to_owned()));
     // The master offers agents that have GPUs only to frameworks with the GPU_RESOURCES capability. Declare it only if
@@ -79,7 +79,7 @@ pub(crate) async fn run(global: &Global, arguments: RunArguments) -> Result<u8, 
     };
     let constraints = arguments.placement.constraints(global).await?;
     arguments.placement.warn_about_volumes(global, &arguments.container.volume_names()).await?;
-    let batch = Batch::new(arguments.tasks(), &arguments.role, constraints)
+    let batch = Batch::new(arguments.tasks(), role, constraints)
         .with_custom_resources(&arguments.resources);
     if arguments.name.is_some() {
         check_names(global, &batch).await?;
@@ -87,7 +87,7 @@ pub(crate) async fn run(global: &Global, arguments: RunArguments) -> Result<u8, 
     let framework = if arguments.revocable {
         framework.capability(Capability::RevocableResources)
     } else if arguments.preempt {
-        framework.min_offer(&arguments.role, batch.task(0).demand())
+        framework.min_offer(role, batch.task(0).demand())
     } else {
         framework
     };

@@ -191,7 +191,7 @@ impl<'r> Runner<'r> {
         {
             text.push_str(&format!("\n  {}", waiting.reason(&agents.agents)));
         }
-        let role = &self.arguments.role;
+        let role = self.arguments.role(self.global);
         text.push_str(&format!(
             "\n  `mezzo explain role '{role}'` shows other causes, such as a quota"
         ));
@@ -206,7 +206,9 @@ impl<'r> Runner<'r> {
     }
 
     fn suppressed_roles(&self) -> Vec<String> {
-        Vec::from_iter((!self.batch.is_waiting()).then(|| self.arguments.role.clone()))
+        Vec::from_iter(
+            (!self.batch.is_waiting()).then(|| self.arguments.role(self.global).to_owned()),
+        )
     }
 
     /// Returns the resources of one task; all tasks of a run need the same.

@@ -158,7 +158,7 @@ pub(super) fn command(binaries: &Path, program: &str) -> Command {
     path.push(":");
     path.push(std::env::var_os("PATH").unwrap_or_default());
     let mut command = Command::new(program);
-    command.env_clear().env("PATH", path).stdin(Stdio::null());
+    command.env_clear().env("PATH", path).env("MEZZO_CONTEXTS_FILE", "").stdin(Stdio::null());
     command
 }
 

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::container::ContainerFlags;
 use super::{Draft, whole_seconds};
+use crate::arguments::Global;
 use crate::failure::Failure;
 use crate::quantity::{parse_amount, parse_duration, parse_megabytes};
 use crate::run::{DEFAULT_CPUS, parse_memory, parse_variable};
@@ -29,7 +30,7 @@ pub(crate) struct TaskFlags {
     #[arg(long, value_name = "N")]
     gpus: Option<u32>,
 
-    /// User to run the tasks as [default: the current user; with --image, the image's user]
+    /// User to run the tasks as [default: the context's user, or the current user; with --image, the image's user]
     #[arg(long)]
     user: Option<String>,
 
@@ -75,15 +76,14 @@ pub(crate) struct TaskFlags {
 
 impl TaskFlags {
     /// Begins a new definition. Marathon's defaults of a whole CPU and a port do not suit a quick command.
-    pub(in crate::app) fn defaults(&self, id: &PathId) -> Result<Draft, Failure> {
+    pub(in crate::app) fn defaults(&self, id: &PathId, global: &Global) -> Result<Draft, Failure> {
         let has_image = self.container.image.is_some();
         if !has_image && self.command.is_empty() {
             return Err(
                 Failure::new("nothing to run").hint("pass --image IMAGE, or a command after --")
             );
         }
-        let user =
-            (!has_image && self.user.is_none()).then(crate::platform::default_user).transpose()?;
+        let user = (!has_image && self.user.is_none()).then(|| global.task_user()).transpose()?;
         let limits = json!({ "cpus": "unlimited" });
         let changes = json!({ "id": id, "user": user, "cpus": DEFAULT_CPUS, "resourceLimits": limits, "portDefinitions": [] });
         Ok(Draft { stored: Value::Null, changes })

@@ -1,0 +1,16 @@
+//! Named contexts: the clusters that a user works with, and the identity and defaults for each cluster.
+//!
+//! - `settings`: the contents of a context
+//! - `file`: the file that holds all contexts
+//! - `selection`: the precedence of flags, variables and contexts
+//! - `commands`: `mezzo context`
+
+mod commands;
+mod file;
+mod selection;
+mod settings;
+
+pub(crate) use self::commands::{ContextCommand, context};
+pub(crate) use self::file::ContextsFile;
+pub(crate) use self::selection::select;
+pub(crate) use self::settings::{Context, ContextName};
