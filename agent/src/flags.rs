@@ -357,6 +357,10 @@ pub struct Flags {
     #[arg(help_heading = "Security")]
     pub insecure: bool,
 
+    /// Serve only root and the user of this process. Set by `mezzo dev` when it runs without root.
+    #[arg(skip)]
+    pub single_user: bool,
+
     /// User that runs the master on this machine, if not root.
     ///
     /// Without certificates the agent trusts a local master only if it runs as root or as this user. No task may run as

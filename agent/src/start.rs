@@ -238,7 +238,7 @@ struct PreparedAgent {
 
 impl PreparedAgent {
     async fn new(flags: &Flags) -> Result<PreparedAgent, AgentError> {
-        if !nix::unistd::geteuid().is_root() {
+        if mezzo_agent_sys::is_rootless() && !flags.single_user {
             return Err(AgentError::NotRoot);
         }
         let is_authenticated = flags.access.authenticates_all_apis(&flags.identity);
@@ -536,6 +536,7 @@ impl RecoveredAgent {
         let limits = Limits {
             peer: flags.peer_timeout,
             is_one_way: mezzo_v0::is_message,
+            single_user: flags.single_user,
             ..Limits::new(connection_limit)
         };
         let limiter = ConnectionLimiter::new(

@@ -126,6 +126,10 @@ pub struct Flags {
     #[arg(help_heading = "Security")]
     pub insecure: bool,
 
+    /// Serve only root and the user of this process. Set by `mezzo dev` when it runs without root.
+    #[arg(skip)]
+    pub single_user: bool,
+
     /// Time after which an unanswered offer is rescinded, such as 30secs [default: never]
     #[arg(long, alias = "offer_timeout", value_parser = positive_duration)]
     #[arg(help_heading = "Allocation")]

@@ -210,6 +210,7 @@ pub async fn run(
     let limits = Limits {
         peer: flags.peer_timeout,
         is_one_way: mezzo_v0::is_message,
+        single_user: flags.single_user,
         ..Limits::new(connection_limit)
     };
     let budget = Budget::new(MEMORY_BYTES);

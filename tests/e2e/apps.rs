@@ -9,6 +9,7 @@ mod failover;
 mod instances;
 mod pods;
 mod rest;
+mod rootless;
 mod slow_requests;
 mod traffic;
 

@@ -10,3 +10,4 @@ pub(crate) mod path_lookup;
 pub(crate) mod proc_mounts;
 pub(crate) mod real_path;
 pub(crate) mod user_namespace;
+pub(crate) mod xattr;

@@ -24,6 +24,7 @@ mod prepare;
 mod provision;
 mod pull;
 mod rootfs;
+mod rootless;
 mod secret_files;
 mod settings;
 mod start;
@@ -71,6 +72,9 @@ pub(crate) async fn launch(
 ) -> Result<SentRequest, LaunchError> {
     let spec = Arc::new(spec);
     let mut request = ContainerRequest::parse(spec.container()).map_err(invalid_task)?;
+    if mezzo_agent_sys::is_rootless() {
+        rootless::check(&spec, &request).map_err(invalid_task)?;
+    }
     settings::check_privileged(&request, shared.config.allow_privileged).map_err(invalid_task)?;
     let services = pull::Services {
         images: shared.provisioner.images(),

@@ -9,8 +9,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use mezzo_agent_container::{CommandExit, Namespaces};
-use mezzo_agent_launcher::{LastOutput, read_exit_file};
-use mezzo_agent_sys::PidFd;
+use mezzo_agent_launcher::{KILL_REQUEST, LastOutput, read_exit_file};
+use mezzo_agent_sys::{PidFd, is_rootless};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 
@@ -95,6 +95,8 @@ impl Process {
     /// Sends a signal, which the container's init forwards to the command. Does nothing if the process has ended.
     pub(crate) fn signal(self, signal: i32) -> io::Result<()> {
         let Some(pidfd) = self.open()? else { return Ok(()) };
+        let signal =
+            if signal == nix::libc::SIGKILL && is_rootless() { KILL_REQUEST } else { signal };
         match pidfd.signal(signal) {
             Err(e) if e.raw_os_error() != Some(nix::libc::ESRCH) => Err(e),
             _ => Ok(()),

@@ -108,10 +108,13 @@ impl Shared {
         }
         let isolators = Isolators::parse(&config.isolation, &config.isolation_options)
             .map_err(StartError::Isolation)?;
-        let mounts = CgroupMounts::probe().map_err(StartError::DetectCgroups)?;
-        let cgroups = Cgroups::open(&mounts, &config.cgroups_root, &isolators.controllers())
-            .map(Arc::new)
-            .map_err(StartError::Cgroups)?;
+        let mounts = (!mezzo_agent_sys::is_rootless()).then(CgroupMounts::probe);
+        let mounts = mounts.transpose().map_err(StartError::DetectCgroups)?;
+        let cgroups = match &mounts {
+            Some(mounts) => Cgroups::open(mounts, &config.cgroups_root, &isolators.controllers()),
+            None => Ok(Cgroups::none()),
+        };
+        let cgroups = Arc::new(cgroups.map_err(StartError::Cgroups)?);
         cgroups.open_revocable_root(config.lends).map_err(StartError::Cgroups)?;
         let exits = config.runtime_dir.join(EXITS);
         for dir in [&config.work_dir, &exits] {
@@ -145,7 +148,7 @@ impl Shared {
         let link = LauncherLink::new(&config, &launcher_group, mailboxes.clone());
         link.client().map_err(StartError::Launcher)?;
         tracing::info!(
-            layout = ?mounts.layout(),
+            layout = mounts.map(|mounts| tracing::field::debug(mounts.layout())),
             isolation = isolators.names().join(","),
             root = config.cgroups_root,
             "the containerizer is ready"

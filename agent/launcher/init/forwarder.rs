@@ -4,6 +4,7 @@
 //! image the command's process group gets the signal, because tasks that were written for Mesos expect that.
 
 use crate::options::Options;
+use crate::protocol::KILL_REQUEST;
 use crate::{processes, syscall};
 
 const SIGINT: i32 = 2;
@@ -33,7 +34,11 @@ impl Forwarder {
         if self.has_command_ended {
             return;
         }
-        let signal = if received == SIGTERM { self.options.stop_signal.into() } else { received };
+        let signal = match received {
+            SIGTERM => self.options.stop_signal.into(),
+            KILL_REQUEST if self.options.rootless => processes::SIGKILL,
+            other => other,
+        };
         let to_group = !self.options.signal_command_only || self.would_be_lost_in_shell(signal);
         if received == SIGTERM && self.owns_namespace {
             self.last_signalled_pid = Some(if to_group { processes::last_pid().unwrap_or(i32::MAX) } else { 0 });

@@ -60,7 +60,7 @@ const EXIT_NOT_EXECUTED: i32 = 127;
 /// `stack` must be the initial stack pointer that the kernel gave this process. Call this function only once.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
-    syscall::forbid_tracing();
+    syscall::set_dumpable(false);
     // SAFETY: the kernel's ABI guarantees that the initial stack holds argc, argv, 0, envp, 0, in this order.
     let (argc, argv, environment) = unsafe {
         let argc = *stack;
@@ -78,6 +78,10 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
     syscall::block_all_signals();
     // SAFETY: argv[0] and argv[1] are C strings.
     let (name, options) = unsafe { (command::bytes(*argv), Options::parse(command::bytes(*argv.add(1)))) };
+    if options.rootless {
+        // An agent without root could not otherwise open this process's pipes.
+        syscall::set_dumpable(true);
+    }
     let is_check = name == CHECK_NAME.to_bytes();
     syscall::set_name(if is_check { CHECK_NAME } else { INIT_NAME });
     if syscall::own_pid() != 1 {
@@ -159,6 +163,9 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
         {
             output.copy_rest();
             write_exit_status(record, status);
+            if options.rootless {
+                processes::kill_descendants(command);
+            }
             exit_like(status);
         }
     }

@@ -13,6 +13,7 @@ pub struct Options {
     pub input: bool,
     pub output_packets: bool,
     pub executable: bool,
+    pub rootless: bool,
 }
 
 impl Options {
@@ -28,6 +29,7 @@ impl Options {
                 option::INPUT => options.input = true,
                 option::OUTPUT_PACKETS => options.output_packets = true,
                 option::EXECUTABLE => options.executable = true,
+                option::ROOTLESS => options.rootless = true,
                 _ => {}
             }
         }

@@ -9,6 +9,11 @@ const LIST_SIZE: usize = 256;
 /// Offsets of the length of an entry, and of its name, in `struct linux_dirent64`.
 const LENGTH_OFFSET: usize = 16;
 const NAME_OFFSET: usize = 19;
+/// Size of the buffer for the list of this process's children. Children whose pids do not fit are killed after the list
+/// has been read again.
+const CHILDREN_SIZE: usize = 1024;
+
+pub const SIGKILL: i32 = 9;
 
 /// Returns the most recently allocated pid.
 pub fn last_pid() -> Option<i32> {
@@ -93,4 +98,34 @@ pub fn parse_pid(text: &[u8]) -> Option<i32> {
         value = value.checked_mul(10)?.checked_add(i32::from(digit - b'0'))?;
     }
     (value > 1).then_some(value)
+}
+
+/// Kills all descendants of this subreaper. Works down the process tree one generation at a time, so that no
+/// surviving parent can replace a killed child.
+#[inline(never)]
+pub fn kill_descendants(command: i32) {
+    loop {
+        // The buffer stays uninitialized, because zeroing it would need `memset`, and this program has no libc.
+        let mut list = MaybeUninit::<[u8; CHILDREN_SIZE]>::uninit();
+        let Some(list) = syscall::read_file(c"/proc/thread-self/children", &mut list) else {
+            // The list of children is unavailable if the kernel was built without CONFIG_PROC_CHILDREN. Fall back to
+            // killing the command's process group.
+            syscall::signal_group(command, SIGKILL);
+            return;
+        };
+        let mut found = false;
+        // Ignore the text after the last space: a full buffer may have cut off the last pid. The next iteration of the
+        // loop reads the list again.
+        let complete = list.rsplitn(2, |&byte| byte == b' ').nth(1).unwrap_or_default();
+        for text in complete.split(|&byte| byte == b' ') {
+            if let Some(pid) = parse_pid(text) {
+                found = true;
+                syscall::kill(pid, SIGKILL);
+            }
+        }
+        if !found || !syscall::wait_for_child() {
+            return;
+        }
+        while syscall::reap().is_some() {}
+    }
 }

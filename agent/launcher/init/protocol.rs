@@ -30,7 +30,12 @@ pub mod option {
     pub const OUTPUT_PACKETS: u8 = b'o';
     /// `EXIT_FD` is the program to execute. Only for `CHECK_NAME`.
     pub const EXECUTABLE: u8 = b'x';
+    /// The container has neither a cgroup nor a pid namespace, so init must kill its processes.
+    pub const ROOTLESS: u8 = b'r';
 }
+
+/// The signal that makes the init of a rootless container kill the container: SIGPWR. SIGKILL would end only init.
+pub const KILL_REQUEST: i32 = 30;
 
 /// Packets that the agent sends to the standard input of init. The first byte is the kind.
 pub mod input {

@@ -188,11 +188,10 @@ pub fn change_directory(path: &CStr) {
     unsafe { call(number::CHDIR, [path.as_ptr() as usize, 0, 0, 0]) };
 }
 
-/// Makes this process non-dumpable, so that other processes of the same user cannot trace it, read its memory or take
-/// its descriptors.
-pub fn forbid_tracing() {
+/// Sets whether other processes of the same user can trace this process, read its memory and take its descriptors.
+pub fn set_dumpable(is_dumpable: bool) {
     // SAFETY: no pointer arguments.
-    unsafe { call(number::PRCTL, [PR_SET_DUMPABLE, 0, 0, 0]) };
+    unsafe { call(number::PRCTL, [PR_SET_DUMPABLE, is_dumpable.into(), 0, 0]) };
 }
 
 /// Removes capabilities from the effective, permitted and inheritable sets, and thereby from the ambient set. Bit N of

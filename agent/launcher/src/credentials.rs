@@ -13,7 +13,7 @@ use mezzo_agent_sys::{
 use nix::errno::Errno;
 use nix::sched::{CloneFlags, setns};
 use nix::sys::prctl::{set_dumpable, set_keepcaps, set_no_new_privs};
-use nix::unistd::{Gid, Uid, setgroups, setresgid, setresuid};
+use nix::unistd::{Gid, Uid, geteuid, setgroups, setresgid, setresuid};
 
 use crate::child::errno_of;
 use crate::failure::{Failure, Step};
@@ -67,6 +67,10 @@ impl Credentials<'_> {
         join_new_session_keyring().map_err(io_failed_at(Step::Confinement))?;
         for ResourceLimit { resource, soft, hard } in self.rlimits {
             set_resource_limit(*resource, *soft, *hard).map_err(io_failed_at(Step::Limits))?;
+        }
+        // A rootless launcher has no privileges to give up.
+        if self.uid != 0 && self.uid == geteuid().as_raw() && self.user_namespace.is_none() {
+            return set_no_new_privs().map_err(failed_at(Step::Confinement));
         }
         if let Some(namespace) = self.user_namespace {
             setns(namespace, CloneFlags::CLONE_NEWUSER).map_err(failed_at(Step::UserNamespace))?;

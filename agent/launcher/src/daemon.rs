@@ -184,8 +184,10 @@ fn name_process() -> io::Result<()> {
 /// Makes this process non-dumpable, so that tasks cannot trace it or its forked children, even as root in a container.
 /// The launcher's memory holds the environments of all containers. A child that enters a container has a copy of that
 /// memory until it calls exec.
+///
+/// A rootless launcher stays dumpable, because its children could not write to their own files in `/proc` otherwise.
 fn hide_memory() -> io::Result<()> {
-    Ok(set_dumpable(false)?)
+    Ok(set_dumpable(mezzo_agent_sys::is_rootless())?)
 }
 
 /// Takes the lock that allows one launcher per socket. The kernel releases it when the process exits.

@@ -90,6 +90,7 @@ fn init_options(spec: &ProcessSpec) -> Vec<u8> {
         (option::NESTED_NAMESPACE, spec.has_separate_init()),
         (option::INPUT, spec.input),
         (option::DROP_KILL, init_needs_kill(spec)),
+        (option::ROOTLESS, mezzo_agent_sys::is_rootless()),
     ];
     let mut options = spec.stop_signal.unwrap_or(SIGTERM as u32).to_string().into_bytes();
     options.extend(letters.into_iter().filter_map(|(letter, is_set)| is_set.then_some(letter)));

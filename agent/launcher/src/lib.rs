@@ -84,6 +84,7 @@ pub use failure::{Failure, Step};
 pub use inspect::inspect_packet;
 pub use last_output::LastOutput;
 pub use launch_files::LaunchFiles;
+pub use protocol::KILL_REQUEST;
 pub use secrets::SECRETS;
 pub use session::{InputPacket, OutputPacket, SessionOptions};
 pub use spawn::{Launcher, SpawnError};

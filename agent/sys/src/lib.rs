@@ -88,7 +88,7 @@ pub use nsenter::{fork_into_namespaces, proc_directory};
 pub use open_files::limit_open_files;
 pub use packet::{MAX_DESCRIPTORS, Packet, receive_packet, send_packet};
 pub use pidfd::PidFd;
-pub use process::{boot_id, exit_at_once, monotonic, reap, start_time, threads};
+pub use process::{boot_id, exit_at_once, is_rootless, monotonic, reap, start_time, threads};
 pub use protection::clear_protection;
 pub use quota::{
     FS_IOC_FSSETXATTR, ProjectQuota, enforces_project_quotas, limit_project, next_project_quota,

@@ -24,9 +24,13 @@ const NAMESPACES: libc::c_int = libc::CLONE_NEWNS
 /// working directory to `/`. Therefore call it only from a temporary forked process that exits afterwards.
 ///
 /// The new process is a child of the caller's parent. The returned pid is valid in that parent's PID namespace.
+/// A [rootless](crate::is_rootless) caller has no namespaces to enter.
 pub fn fork_into_namespaces(pidfd: BorrowedFd<'_>, child: impl FnOnce() -> i32) -> io::Result<i32> {
     // Count the threads before `setns`. Afterwards `/proc` is the container's, which does not show this process.
     check_threads()?;
+    if crate::is_rootless() {
+        return copy_process(Parent::CallersParent, CloneFlags::empty(), KeptFds::all(), child);
+    }
     // If the pid has been reused, this opens the wrong namespace, but `setns` with the pidfd then fails.
     let pid_namespace = File::open(proc_directory(pidfd)?.join("ns/pid_for_children"));
     // SAFETY: takes no pointers. This process has one thread (checked), as mount namespaces demand.

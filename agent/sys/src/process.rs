@@ -85,6 +85,12 @@ pub fn monotonic() -> std::time::Duration {
     std::time::Duration::new(seconds, u32::try_from(now.tv_nsec).unwrap_or_default())
 }
 
+/// Returns whether this process runs without root, as the agent and the launcher of an ordinary user's `mezzo dev` do.
+/// Their containers have neither cgroups nor namespaces.
+pub fn is_rootless() -> bool {
+    !nix::unistd::geteuid().is_root()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

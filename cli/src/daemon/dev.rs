@@ -8,6 +8,7 @@ use clap::Parser;
 use futures::future::select_all;
 use mezzo_access::{create_owner_writable, protected_directory};
 use mezzo_agent::Shutdown;
+use mezzo_agent_sys::is_rootless;
 use mezzo_marathon::Server;
 use mezzo_scheduler_shell::PortChoice;
 use mezzo_sdk::IdentityFlags;
@@ -17,20 +18,25 @@ use tokio::task::JoinHandle;
 
 use crate::certs;
 use crate::daemon::dev_ports::with_ports;
+use crate::daemon::rootless;
 use crate::failure::{Failure, note, warn};
 use crate::interrupt::Interrupts;
 use crate::output::print_text;
+use crate::platform::default_user;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 When the cluster is ready, it prints `ready HOST:PORT` with the master's address on stdout.
 
+Without root, the cluster serves only you, and runs plain commands and apps without isolation.
+
 Ctrl-C stops the tasks, then the agent and the master; a second Ctrl-C exits immediately. The \
 data is kept for the next `mezzo dev`, which starts the apps and services again.")]
 pub(crate) struct DevFlags {
-    /// Data directory. Tasks of other users need access to it, so avoid home directories.
-    #[arg(long, value_name = "DIR", default_value = "/var/lib/mezzo/dev")]
-    data_dir: PathBuf,
+    /// Data directory. As root, avoid home directories, because tasks of other users need access to it [default:
+    /// /var/lib/mezzo/dev, or ~/.local/state/mezzo/dev without root]
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
 
     /// Port of the master; 0 picks a free port.
     #[arg(long, default_value_t = 5050)]
@@ -137,12 +143,8 @@ pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
         None => Some("warn"),
     };
     init_logging(level).map_err(|error| Failure::of(&error))?;
-    if !nix::unistd::geteuid().is_root() {
-        return Err(Failure::new("`mezzo dev` has to run as root")
-            .hint("the agent needs root to create cgroups and namespaces; try sudo"));
-    }
     let mut interrupts = Interrupts::listen()?;
-    let directory = data_directory(&flags.data_dir)?;
+    let directory = data_directory(flags.data_dir.clone())?;
 
     let identities =
         if flags.tls { Identities::create(&directory)? } else { Identities::default() };
@@ -194,6 +196,13 @@ pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
                 "apps have their API at {app_url} and their routes on port {router_port}"
             ));
             note(&welcome(master_address, agent_address, &directory, &identities.user));
+            if is_rootless() {
+                warn(rootless::WARNING);
+            } else if !flags.tls {
+                warn(
+                    "every user of this machine can now run tasks as root; on a shared machine, add --tls, or run without root",
+                );
+            }
             print_text(&format!("ready {master_address}\n"))?;
         }
         Ok(None) => {}
@@ -295,8 +304,12 @@ impl<S> Daemon<S> {
 }
 
 /// Creates the data directory if necessary and returns its absolute path.
-fn data_directory(directory: &Path) -> Result<PathBuf, Failure> {
-    protected_directory(directory, create_owner_writable).map_err(|error| {
+fn data_directory(directory: Option<PathBuf>) -> Result<PathBuf, Failure> {
+    let directory = directory
+        .or_else(|| rootless::data_directory().filter(|_| is_rootless()))
+        .unwrap_or_else(|| "/var/lib/mezzo/dev".into());
+    let create = if is_rootless() { rootless::create_private } else { create_owner_writable };
+    protected_directory(&directory, create).map_err(|error| {
         Failure::from_error(format!("could not use {}", directory.display()), &error)
             .hint("choose another directory with --data-dir DIR")
     })
@@ -312,7 +325,7 @@ fn master_flags(flags: &DevFlags, directory: &Path) -> Result<mezzo_master::Flag
         "--root-submissions".into(),
     ];
     match MasterFlags::try_parse_from(line) {
-        Ok(parsed) => Ok(parsed.flags),
+        Ok(parsed) => Ok(mezzo_master::Flags { single_user: is_rootless(), ..parsed.flags }),
         Err(error) => Err(Failure::from_error("invalid flags for the master", &error)),
     }
 }
@@ -341,8 +354,11 @@ fn agent_flags(
     if let Some(resources) = &flags.resources {
         line.push(format!("--resources={resources}").into());
     }
+    if is_rootless() {
+        line.extend(rootless::AGENT_FLAGS.map(OsString::from));
+    }
     match AgentFlags::try_parse_from(line) {
-        Ok(parsed) => Ok(parsed.flags),
+        Ok(parsed) => Ok(mezzo_agent::Flags { single_user: is_rootless(), ..parsed.flags }),
         Err(error) => Err(Failure::from_error("invalid flags for the agent", &error)),
     }
 }
@@ -359,9 +375,11 @@ async fn bind_scheduler(
         shell: mezzo_scheduler_shell::Flags {
             master: master.to_string(),
             identity,
+            single_user: is_rootless(),
             ..defaults.flags.shell
         },
         port: flags.app_port,
+        mesos_user: default_user()?,
         router_port: flags.router_port,
         ..defaults.flags
     };
@@ -378,6 +396,7 @@ async fn start_services(
     let shell = mezzo_scheduler_shell::Flags {
         master: master.to_string(),
         identity,
+        single_user: is_rootless(),
         ..defaults.flags.shell
     };
     let flags = mezzo_services::Flags { shell, port: flags.service_port, ..defaults.flags };
@@ -413,10 +432,14 @@ fn welcome(
 ) -> String {
     // With `--tls`, the suggested commands need the client's private key. Only root can read that key, so tell the user
     // to run them as root.
-    let as_root = if user.tls_key.is_some() { ", as root" } else { "" };
+    let as_root = if user.tls_key.is_some() && !is_rootless() { ", as root" } else { "" };
     let (scheme, login) = match user.tls_ca {
         Some(_) => ("https", " (`mezzo ui` prints a link that logs in)"),
         None => ("http", ""),
+    };
+    let server = match is_rootless() {
+        true => "-- sh -c 'exec python3 -m http.server -b 127.0.0.1 $PORT0'",
+        false => "--image nginx -p 80",
     };
     let master_variable = (master.port() != 5050).then(|| ("master", master.to_string()));
     let variables = master_variable.into_iter().chain(user.flag_values());
@@ -429,7 +452,7 @@ fn welcome(
          Ctrl-C stops the cluster and all its tasks. In another terminal{as_root}:\n\n\
          {export}  \
          mezzo run -- echo hello\n  \
-         mezzo app create web --image nginx -p 80 --instances 3 --route web.localhost --wait\n  \
+         mezzo app create web --instances 3 --route web.localhost --wait {server}\n  \
          mezzo run --detach --name sleeper -- sleep 1000\n  \
          mezzo ps\n  \
          mezzo logs -f sleeper\n  \

@@ -5,6 +5,7 @@ pub(crate) mod dev;
 mod dev_ports;
 pub(crate) mod master;
 mod repair;
+mod rootless;
 pub(crate) mod schedulers;
 mod variables;
 

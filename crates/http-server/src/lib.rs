@@ -13,6 +13,7 @@
 //! | `http2` | limits for HTTP/2 frames and streams |
 //! | `grpc` | gRPC requests and messages |
 //! | `browser` | protection against DNS rebinding and cross-site requests |
+//! | `single_user` | refusal of the other users of the machine |
 //! | `body` | reading a request body within limits |
 //! | `heavy_work` | CPU-intensive requests |
 //! | `query` | query string parsing |
@@ -28,6 +29,7 @@ mod log_toggle;
 mod memory;
 mod query;
 mod serve;
+mod single_user;
 
 pub use body::{BodyError, BufferedBody, read_body};
 pub use browser::page_flags::PageFlags;

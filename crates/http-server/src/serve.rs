@@ -30,7 +30,6 @@ use crate::connections::metered_socket::MeteredSocket;
 use crate::connections::upgrades::{self, UpgradeSender};
 use crate::grpc::frames::Frames;
 use crate::grpc::grpc_requests::{grpc_refusal, is_grpc_path};
-use crate::heavy_work;
 use crate::http2::requests::{RequestQueue, with_requests};
 use crate::http2::unread_data::{TrackedBody, UnreadData};
 use crate::limits::{
@@ -45,6 +44,7 @@ use crate::memory::unread_responses::{
     ConnectionMemory, HANDLER_BYTES, MemoryGauge, MemoryGuard, ResponseMemory, STREAM_BYTES,
     UnreadResponses, UnsentChunk,
 };
+use crate::{heavy_work, single_user};
 
 /// Total size of the two buffers that tonic keeps for each open stream of the reflection and health services. The
 /// buffers count against the connection's memory, because a caller needs no permission to open such streams.
@@ -132,6 +132,11 @@ pub async fn serve(
         };
         let acceptor = acceptor.clone();
         connections.spawn(async move {
+            if limits.single_user {
+                let router =
+                    single_user::restrict(connection_service.router, connection_service.addresses);
+                connection_service.router = Box::pin(router).await;
+            }
             let metered = |stream| {
                 MeteredSocket::new(stream, Arc::clone(&permit), Arc::clone(&connection_memory))
             };

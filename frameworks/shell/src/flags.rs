@@ -59,6 +59,10 @@ pub struct Flags {
     #[arg(long, help_heading = "Security")]
     pub insecure: bool,
 
+    /// Serve only root and the user of this process. Set by `mezzo dev` when it runs without root.
+    #[arg(skip)]
+    pub single_user: bool,
+
     #[command(flatten, next_help_heading = "Security")]
     pub pages: PageFlags,
 }

@@ -96,7 +96,7 @@ impl Server {
         let replica = Replica {
             principal: identity.principal(true).filter(|_| flags.identity.token.is_none()),
             acls: mezzo_plugins::current_acls(flags.acls.as_ref()),
-            limits: Limits::new(connections),
+            limits: Limits { single_user: flags.single_user, ..Limits::new(connections) },
             budget: Budget::new(MEMORY_BYTES),
             kind,
             name: name.to_owned(),

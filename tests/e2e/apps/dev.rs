@@ -14,7 +14,7 @@ use super::{routed, wait};
 use crate::images::{assert_failed, succeeded};
 use crate::services::EXAMPLE;
 
-const ROUTER: &str = "127.0.0.1:8088";
+pub(super) const ROUTER: &str = "127.0.0.1:8088";
 
 /// `mezzo dev` on its default ports. Dropping it presses Ctrl-C.
 pub struct Dev(Child);
@@ -22,7 +22,11 @@ pub struct Dev(Child);
 impl Dev {
     pub fn start(directory: &Path) -> Dev {
         let mut command = mezzo(&["dev", "--resources=cpus:8;mem:4096;disk:4096", "--data-dir"]);
-        command.arg(directory).env("MEZZO_IMAGE_DISK_HEADROOM", "0").stdout(Stdio::piped());
+        Dev::spawn(command.arg(directory))
+    }
+
+    pub(super) fn spawn(command: &mut Command) -> Dev {
+        command.env("MEZZO_IMAGE_DISK_HEADROOM", "0").stdout(Stdio::piped());
         let mut dev = Dev(command.spawn().expect("the process should start"));
         assert!(
             first_line(&mut dev.0).expect("the process should print a line").starts_with("ready ")
@@ -30,7 +34,7 @@ impl Dev {
         dev
     }
 
-    fn crash(self) {
+    pub(super) fn crash(self) {
         let mut dev = ManuallyDrop::new(self);
         dev.0.kill().and_then(|()| dev.0.wait()).expect("the process should end");
     }

@@ -40,7 +40,7 @@ pub struct Cgroups {
     inner: Arc<Inner>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Inner {
     /// Path of the agent's root cgroup below each mount point: components joined by '/', without a leading '/'.
     root: String,
@@ -55,7 +55,7 @@ struct Inner {
     revocable: OnceLock<RevocableRoot>,
     /// Lock on the root cgroup, held while this agent uses the root. The kernel releases the lock when the agent exits or
     /// is killed.
-    _lock: Flock<File>,
+    _lock: Option<Flock<File>>,
 }
 
 impl Inner {
@@ -86,6 +86,11 @@ fn has_devices(hierarchy: &Hierarchy) -> bool {
 }
 
 impl Cgroups {
+    /// Returns control groups without any hierarchy, for a rootless agent. Each of its groups exists and is empty.
+    pub(crate) fn none() -> Self {
+        Cgroups { inner: Arc::default() }
+    }
+
     /// Creates the root (a relative path such as `mezzo`) in each hierarchy that carries one of the `needed`
     /// controllers, and in the v2 tree if it is mounted. Fails when another agent uses the same root.
     pub fn open(
@@ -170,7 +175,7 @@ impl Cgroups {
                 .or(mounts.hierarchy_of(Controller::Io))
                 .cloned(),
             revocable: OnceLock::new(),
-            _lock: lock,
+            _lock: Some(lock),
         };
         let cgroups = Cgroups { inner: Arc::new(inner) };
         if has_devices_root {
@@ -296,7 +301,8 @@ impl Cgroups {
     pub fn find(&self, id: &str) -> Result<Option<ContainerCgroup>, CgroupError> {
         check_name(id)?;
         let group = self.locate(id);
-        Ok(group.cgroup_dirs().iter().any(|cgroup_dir| cgroup_dir.dir.is_dir()).then_some(group))
+        let exists = group.cgroup_dirs().is_empty() || group.directories().any(Path::is_dir);
+        Ok(exists.then_some(group))
     }
 
     /// Returns the sorted ids of all containers that have a cgroup in any hierarchy.

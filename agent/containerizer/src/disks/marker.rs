@@ -2,7 +2,6 @@
 //!
 //! A container without a marker was started by a release without disk isolation, and is never ended for its usage.
 
-use std::ffi::CStr;
 use std::fs::File;
 use std::io;
 use std::path::Path;
@@ -10,10 +9,11 @@ use std::path::Path;
 use mezzo_agent_sys::{get_xattr, set_xattr};
 
 use super::logs::Logs;
+use crate::host::xattr::xattr_name;
 use crate::sandbox::LogLimits;
 
 /// Only root can change the attribute. Its value is a list of numbers, to which later releases may append.
-const ATTRIBUTE: &CStr = c"trusted.mezzo.disk";
+const ATTRIBUTE: &str = "disk";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Marker {
@@ -25,7 +25,7 @@ pub(super) struct Marker {
 
 impl Marker {
     pub(super) fn read(sandbox: &Path) -> Option<Marker> {
-        let value = get_xattr(File::open(sandbox).ok()?, ATTRIBUTE).ok()??;
+        let value = get_xattr(File::open(sandbox).ok()?, &xattr_name(ATTRIBUTE)).ok()??;
         let mut numbers = str::from_utf8(&value).ok()?.split(' ');
         let mut next = || numbers.next()?.parse::<u64>().ok();
         let (limit_bytes, inodes) = (next()?, [next()?, next()?]);
@@ -37,7 +37,7 @@ impl Marker {
     pub(super) fn write(&self, sandbox: &Path) -> io::Result<()> {
         let Logs { inodes: [stdout, stderr], limits: LogLimits { max_bytes, pieces } } = self.logs;
         let value = format!("{} {stdout} {stderr} {max_bytes} {pieces}", self.limit_bytes);
-        match set_xattr(File::open(sandbox)?, ATTRIBUTE, value.as_bytes()) {
+        match set_xattr(File::open(sandbox)?, &xattr_name(ATTRIBUTE), value.as_bytes()) {
             Err(error) if error.raw_os_error() == Some(nix::libc::EOPNOTSUPP) => Ok(()),
             result => result,
         }

@@ -43,6 +43,8 @@ pub enum UserError {
         "a nested container cannot run as '{name}', because its parent runs as another user; omit the user"
     )]
     NotOfParent { name: String },
+    #[error("an agent without root cannot run a task as '{name}'; use the agent's own user")]
+    NotOfAgent { name: String },
     #[error("user '{name}' could not be looked up")]
     Lookup {
         name: String,
@@ -105,6 +107,13 @@ impl User {
 
     fn for_task(self, master_user: Option<u32>) -> Result<Self, UserError> {
         let user = self;
+        if mezzo_agent_sys::is_rootless() {
+            // The process may have another group than the user database says, and cannot change it.
+            return match user.uid == Uid::effective().as_raw() {
+                true => Ok(User { gid: Gid::effective().as_raw(), ..user }),
+                false => Err(UserError::NotOfAgent { name: user.name }),
+            };
+        }
         // Masters check only the user name when they decide whether a task may run as root, so reject other names for
         // uid 0.
         if user.uid == 0 && user.name != "root" {

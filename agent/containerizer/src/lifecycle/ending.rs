@@ -124,6 +124,8 @@ impl ContainerTask {
             // yet. Kill that process directly too.
             match self.state {
                 State::Running(process) => self.signal(process, SIGKILL),
+                // Only the container's init can find its processes, so wait until that has started.
+                _ if mezzo_agent_sys::is_rootless() => {}
                 _ => self.kill_through_launcher().await,
             }
             // Both branches are cancel-safe.

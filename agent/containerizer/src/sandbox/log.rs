@@ -44,6 +44,7 @@ use nix::unistd::{UnlinkatFlags, Whence, lseek, unlinkat};
 
 use super::beneath::open_file;
 use crate::host::path_lookup::Links;
+use crate::host::xattr::xattr_name;
 use locks::LogLock;
 
 pub use locks::LogLocks;
@@ -52,7 +53,7 @@ pub use locks::LogLocks;
 pub const PIECES_MAX: u32 = 100;
 /// Extended attribute of a rotated file. It stores where the file's data starts in the task's whole output. Only root
 /// can change the attribute, so tasks cannot forge it.
-const ATTRIBUTE: &std::ffi::CStr = c"trusted.mezzo.log";
+const ATTRIBUTE: &str = "log";
 
 /// Rotation limits for an output file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,16 +66,20 @@ pub struct LogLimits {
 
 impl LogLimits {
     /// Extended attribute of an output file that has limits of its own. It outlives a restart of the agent.
-    const ATTRIBUTE: &std::ffi::CStr = c"trusted.mezzo.log_limits";
+    const ATTRIBUTE: &str = "log_limits";
 
     /// Gives an output file these limits instead of the agent's.
     pub(crate) fn store(self, file: &OwnedFd) -> io::Result<()> {
-        set_xattr(file, Self::ATTRIBUTE, attribute(self.max_bytes, self.pieces.into()).as_bytes())
+        set_xattr(
+            file,
+            &xattr_name(Self::ATTRIBUTE),
+            attribute(self.max_bytes, self.pieces.into()).as_bytes(),
+        )
     }
 
     /// Lowers these limits to those that were [stored](Self::store) for `file`.
     fn lowered_for(self, file: &File) -> LogLimits {
-        let stored = get_xattr(file, Self::ATTRIBUTE).ok().flatten();
+        let stored = get_xattr(file, &xattr_name(Self::ATTRIBUTE)).ok().flatten();
         let Some((max_bytes, pieces)) = stored.and_then(|value| parse_attribute(&value)) else {
             return self;
         };
@@ -111,10 +116,12 @@ impl Method {
     fn probe_with_file(directory: impl AsFd) -> io::Result<Option<Method>> {
         let name = ".mezzo-probe";
         let flags = OFlag::O_RDWR | OFlag::O_CREAT | OFlag::O_TRUNC | OFlag::O_NOFOLLOW;
-        let file = openat(&directory, name, flags | OFlag::O_CLOEXEC, Mode::S_IRUSR)?;
+        // Without root, setting an extended attribute needs write permission.
+        let mode = Mode::S_IRUSR | Mode::S_IWUSR;
+        let file = openat(&directory, name, flags | OFlag::O_CLOEXEC, mode)?;
         unlinkat(&directory, name, UnlinkatFlags::NoRemoveDir)?;
         let file = File::from(file);
-        if let Err(error) = set_xattr(&file, ATTRIBUTE, b"0 0") {
+        if let Err(error) = set_xattr(&file, &xattr_name(ATTRIBUTE), b"0 0") {
             return if is_out_of_space(&error) { Err(error) } else { Ok(None) };
         }
         let block = block_size(&file)?;
@@ -406,7 +413,11 @@ impl Log {
             }
         }
         draft.set_len(length)?;
-        set_xattr(draft, ATTRIBUTE, attribute(head.position, head.collapsed()).as_bytes())?;
+        set_xattr(
+            draft,
+            &xattr_name(ATTRIBUTE),
+            attribute(head.position, head.collapsed()).as_bytes(),
+        )?;
         draft.sync_all()?;
         Ok(total_length(&ranges))
     }
@@ -560,7 +571,7 @@ impl Log {
     /// Opens a rotated file. Returns `None` if the file is missing or was not created by rotation.
     fn open_piece(&self, name: &str) -> io::Result<Option<RotatedFile>> {
         let Ok(file) = open_file(&self.directory, name, Links::Never) else { return Ok(None) };
-        let Some(value) = get_xattr(&file, ATTRIBUTE)? else { return Ok(None) };
+        let Some(value) = get_xattr(&file, &xattr_name(ATTRIBUTE))? else { return Ok(None) };
         let Some((start, collapsed)) = parse_attribute(&value) else { return Ok(None) };
         let length = file.metadata()?.len();
         Ok(Some(RotatedFile { file, start, length, collapsed }))
