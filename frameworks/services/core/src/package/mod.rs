@@ -1,5 +1,6 @@
 //! A parsed package, and its templates.
 
+mod complexity;
 mod parameter;
 mod software;
 mod spec;
@@ -11,7 +12,7 @@ use std::fmt::Display;
 
 use minijinja::syntax::SyntaxConfig;
 use minijinja::value::ValueKind;
-use minijinja::{AutoEscape, Environment, UndefinedBehavior, escape_formatter};
+use minijinja::{AutoEscape, Environment, Expression, UndefinedBehavior, escape_formatter};
 use serde::Deserialize;
 
 pub use self::parameter::{Parameter, ParameterType, Values};
@@ -78,7 +79,7 @@ impl TryFrom<Files> for Package {
             .or_default()
             .entry("placement".to_owned())
             .or_insert("".into());
-        let templates = compile(&files).map_err(|error| in_file(&error))?;
+        let templates = compile(&files)?;
         let package = Package { files, spec, types, templates };
         if let Some(name) = redefined {
             return Err(package
@@ -129,8 +130,8 @@ impl Package {
         if !source.contains('{') {
             return Ok(source.to_owned());
         }
-        self.templates
-            .render_str(source, scope.clone())
+        complexity::template(source)
+            .and_then(|source| self.templates.render_str(source, scope.clone()))
             .map_err(|error| self.error(path, describe(&error)))
     }
 
@@ -159,13 +160,13 @@ impl Package {
             .collect()
     }
 
+    fn expression<'a>(&'a self, source: &'a str) -> Result<Expression<'a, 'a>, minijinja::Error> {
+        self.templates.compile_expression(complexity::expression(source)?)
+    }
+
     /// Evaluates an expression of the manifest.
     pub(crate) fn holds(&self, source: &str, scope: &Scope) -> Result<bool, PackageError> {
-        match self
-            .templates
-            .compile_expression(source)
-            .and_then(|expression| expression.eval(scope.clone()))
-        {
+        match self.expression(source).and_then(|expression| expression.eval(scope.clone())) {
             Ok(value) if value.is_undefined() => Err(self.error(&[source], "undefined value")),
             Ok(value) => Ok(value.is_true()),
             Err(error) => Err(self.error(&[source], describe(&error))),
@@ -192,9 +193,10 @@ fn parse_yaml<'a, T: Deserialize<'a>>(text: &'a str) -> Result<T, PackageError> 
     })
 }
 
-fn compile(files: &Files) -> Result<Environment<'static>, minijinja::Error> {
+fn compile(files: &Files) -> Result<Environment<'static>, PackageError> {
     let mut templates = Environment::new();
-    templates.set_syntax(SyntaxConfig::builder().keep_trailing_newline(true).build()?);
+    let syntax = SyntaxConfig::builder().keep_trailing_newline(true).build();
+    templates.set_syntax(syntax.map_err(|error| in_file(&error))?);
     templates.set_undefined_behavior(UndefinedBehavior::Strict);
     templates.set_auto_escape_callback(|_| AutoEscape::None);
     templates.set_fuel(Some(FUEL));
@@ -205,7 +207,10 @@ fn compile(files: &Files) -> Result<Environment<'static>, minijinja::Error> {
         _ => escape_formatter(out, state, value),
     });
     for (name, text) in files.iter().filter(|(name, _)| name.ends_with(".j2")) {
-        templates.add_template_owned(name.clone(), text.clone())?;
+        complexity::template(text).map_err(|error| PackageError::new(name, 1, describe(&error)))?;
+        templates
+            .add_template_owned(name.clone(), text.clone())
+            .map_err(|error| in_file(&error))?;
     }
     Ok(templates)
 }

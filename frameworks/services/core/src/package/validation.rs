@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 
 use super::spec::PlanSpec;
-use super::{NodeType, Package, ParameterType, TaskSpec, Texts, accept_all, complete, describe};
+use super::{
+    NodeType, Package, ParameterType, TaskSpec, Texts, accept_all, complete, complexity, describe,
+};
 use crate::{PackageError, Values};
 
 /// Limits that bound the size of a service's record.
@@ -166,7 +168,8 @@ impl<'a> Place<'a> {
         )?;
         self.names(task.env.keys(), "_")?;
         for (name, source) in &task.env {
-            let template = self.package.templates.template_from_str(source);
+            let template = complexity::template(source)
+                .and_then(|source| self.package.templates.template_from_str(source));
             self.at(name)
                 .variables(template.map(|template| template.undeclared_variables(true)))?;
         }
@@ -177,7 +180,7 @@ impl<'a> Place<'a> {
     }
 
     fn expression(&self, source: &str) -> Outcome {
-        let expression = self.package.templates.compile_expression(source);
+        let expression = self.package.expression(source);
         self.variables(expression.map(|expression| expression.undeclared_variables(true)))
     }
 
