@@ -22,6 +22,17 @@ pub fn command(subcommand: &str) -> Result<Command> {
 /// When a test fails, or no test is selected.
 pub fn run<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Result<()> {
     let mut command = command("run")?;
-    command.args(arguments);
+    // A result must not depend on luck. Only `run_with_random_seeds` looks for new failures.
+    command.args(arguments).env("PROPTEST_RNG_SEED", "1");
+    cargo::run(command)
+}
+
+/// Runs the suite `seeds`, in which property tests generate new cases.
+///
+/// # Errors
+/// When a test fails.
+pub fn run_with_random_seeds() -> Result<()> {
+    let mut command = command("run")?;
+    command.arg("--profile=seeds");
     cargo::run(command)
 }

@@ -52,7 +52,7 @@ enum Suite {
     Drivers,
     /// Use the web interface by keyboard and at 360 px, and check its screens with axe
     Accessibility,
-    /// Simulate the cluster with new random seeds, and the engine of stateful services with 1,000 seeds
+    /// Run simulations, fuzz targets and property tests with new random seeds, and the engine of stateful services with 1,000 seeds
     Seeds,
     /// Operate ZooKeeper as a service, with faults
     Zookeeper,
@@ -82,7 +82,7 @@ impl Suite {
                 outages::run(&outages::Options { count, ..Default::default() })
             }),
             Suite::Package => steps.run("package", || nextest::run(["--profile=package"])),
-            Suite::Seeds => steps.run("seeds", || nextest::run(["--profile=seeds"])),
+            Suite::Seeds => steps.run("seeds", nextest::run_with_random_seeds),
             Suite::Zookeeper => service_suite(steps, "zookeeper"),
             Suite::Kafka => service_suite(steps, "kafka"),
             Suite::Cassandra => service_suite(steps, "cassandra"),

@@ -1,11 +1,11 @@
-//! Runs each `cargo fuzz` target for a few seconds: first on the seed corpus, then on mutations from a fixed seed, then
-//! on mutations from a fresh seed.
+//! Runs each `cargo fuzz` target for a few seconds. The first tier uses a fixed seed, and the suite `seeds` a random seed.
 //!
 //! `MEZZO_FUZZ_SEED=… cargo test -p mezzo-tests-fuzz` repeats a run. A failing input is saved to a file for
 //! `cargo fuzz run TARGET FILE`.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::panic::catch_unwind;
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use mezzo_tests_fuzz::{Rng, TARGETS, Target, mutate};
@@ -14,10 +14,9 @@ use peak_alloc::PeakAlloc;
 #[global_allocator]
 static MEMORY: PeakAlloc = PeakAlloc;
 
-/// Number of inputs per fuzz target that are generated from a constant random seed. After those, each target
-/// runs for `FRESH_SEED_TIME` on inputs from a seed that differs in every run.
+/// Effort per fuzz target.
 const FIXED_SEED_INPUTS: usize = 2_000;
-const FRESH_SEED_TIME: Duration = Duration::from_secs(3);
+const RANDOM_SEED_TIME: Duration = Duration::from_secs(3);
 
 /// Memory that a fuzz target may use per byte of input, in addition to `MEMORY_BASE`. The factor is large
 /// because two bytes can encode an empty list element that decodes to a large struct. A decoded message may
@@ -25,41 +24,36 @@ const FRESH_SEED_TIME: Duration = Duration::from_secs(3);
 const MEMORY_PER_BYTE: usize = 16 * 1024;
 const MEMORY_BASE: usize = 4 * 1024 * 1024;
 
-/// Runs all fuzz targets in sequence. They cannot be separate, parallel tests, because peak memory is measured for the
-/// whole process.
 #[test]
-fn targets_do_not_panic_or_exceed_memory_limit() {
-    let fresh_seed = match std::env::var("MEZZO_FUZZ_SEED") {
+fn targets_survive_inputs_of_fixed_seed() {
+    run_all(1, FIXED_SEED_INPUTS, Duration::MAX);
+}
+
+#[test]
+fn targets_survive_inputs_of_random_seed() {
+    let seed = match std::env::var("MEZZO_FUZZ_SEED") {
         Ok(seed) => seed.parse().expect("MEZZO_FUZZ_SEED should be a number"),
         Err(_) => RandomState::new().build_hasher().finish(),
     };
-    println!("MEZZO_FUZZ_SEED={fresh_seed}");
-    // Run all targets, so that one run reports all failures.
-    let failed: Vec<String> =
-        TARGETS.iter().filter_map(|target| run_smoke_test(target, fresh_seed).err()).collect();
-    assert!(failed.is_empty(), "{}", failed.join("\n"));
+    println!("MEZZO_FUZZ_SEED={seed}");
+    run_all(seed, usize::MAX, RANDOM_SEED_TIME);
 }
 
-fn run_smoke_test(target: &Target, fresh_seed: u64) -> Result<(), String> {
-    let seeds = (target.seeds)();
-    for seed in &seeds {
-        run(target, seed)?;
-    }
-    let mut rng = Rng::new(1);
-    for _ in 0..FIXED_SEED_INPUTS {
-        run(target, &mutated_input(&seeds, &mut rng))?;
-    }
-    let (mut rng, end, mut count) = (Rng::new(fresh_seed), Instant::now() + FRESH_SEED_TIME, 0);
-    while Instant::now() < end {
-        run(target, &mutated_input(&seeds, &mut rng))?;
-        count += 1;
-    }
-    println!(
-        "{}: {} valid, {FIXED_SEED_INPUTS} fixed, {count} fresh inputs",
-        target.name,
-        seeds.len()
-    );
-    Ok(())
+/// Runs each target on its corpus and then on `count` mutations, or until `time` has passed.
+fn run_all(seed: u64, count: usize, time: Duration) {
+    // Peak memory is measured for the whole process.
+    static ALONE: Mutex<()> = Mutex::new(());
+    let _alone = ALONE.lock();
+    // Run all targets, so that one run reports all failures.
+    let failed = Vec::from_iter(TARGETS.iter().filter_map(|target| {
+        println!("{}", target.name);
+        let (corpus, mut rng, start) = ((target.seeds)(), Rng::new(seed), Instant::now());
+        let rounds = (0..count).take_while(|_| start.elapsed() < time);
+        let mut inputs =
+            corpus.iter().cloned().chain(rounds.map(|_| mutated_input(&corpus, &mut rng)));
+        inputs.find_map(|input| run(target, &input).err())
+    }));
+    assert!(failed.is_empty(), "{}", failed.join("\n"));
 }
 
 fn mutated_input(seeds: &[Vec<u8>], rng: &mut Rng) -> Vec<u8> {
