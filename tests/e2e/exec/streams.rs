@@ -32,10 +32,18 @@ fn terminal_passes_window_size_interrupts_and_binary_data() {
 #[test]
 fn gigabyte_to_slow_reader_does_not_grow_the_daemons() {
     const PORTION_BYTES: u64 = 64 << 20;
-    const GROWTH_KIB_MAX: u64 = 16 << 10;
+    const BUFFERED_BYTES_MAX: u64 = 24 << 20;
+    // The allocator keeps freed memory for a while, so this limit only catches leaks.
+    const GROWTH_KIB_MAX: u64 = 128 << 10;
     let fixture = Fixture::start("-- sleep 1000");
-    let mut client =
-        fixture.spawn(&["exec", "box", "dd", "if=/dev/zero", "bs=1M", "count=1024"], Stdio::null());
+    let writer = "echo $$ > pid; exec dd if=/dev/zero bs=1M count=1024";
+    let mut client = fixture.spawn(&["exec", "box", "sh", "-c", writer], Stdio::null());
+    let written_bytes = || -> u64 {
+        let counter = "sed -n 's/wchar: //p' /proc/$(cat pid)/io";
+        succeeded(&fixture.pipe(b"", &["exec", "box", "sh", "-c", counter]))
+            .parse()
+            .expect("the kernel should count the bytes")
+    };
     let (cluster, client_pid) = (&fixture.cluster, client.id().cast_signed());
     let pids = [cluster.master_pid(), cluster.agent_pid(), cluster.launcher(), Some(client_pid)];
     let memory = || pids.map(|pid| pid.and_then(heap_kib).expect("the process should run"));
@@ -48,6 +56,8 @@ fn gigabyte_to_slow_reader_does_not_grow_the_daemons() {
     for _ in 0..(1 << 30) / PORTION_BYTES {
         // The pause makes the reader slow. Without backpressure, the output would pile up during it.
         std::thread::sleep(Duration::from_millis(200));
+        let buffered = written_bytes().saturating_sub(total);
+        assert!(buffered < BUFFERED_BYTES_MAX, "the writer is {buffered} bytes ahead");
         let now = memory();
         let is_bounded = now.iter().zip(before).all(|(now, before)| *now < before + GROWTH_KIB_MAX);
         assert!(
