@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use mezzo_authorization::Acls;
+use mezzo_authorization::{Acls, Users};
 use tokio::sync::watch;
 
 /// ACLs that may be replaced at any time. Cheap to clone; each clone tracks changes separately.
@@ -30,6 +30,25 @@ impl From<watch::Receiver<Arc<Acls>>> for CurrentAcls {
 }
 
 impl CurrentAcls {
+    /// Returns ACLs that follow both these ACLs and the grants of `users`. Requires a tokio runtime.
+    #[must_use]
+    pub fn with_users(mut self, mut users: watch::Receiver<Arc<Users>>) -> Self {
+        let combined = self.snapshot().with_users(Arc::clone(&users.borrow_and_update()));
+        let (sender, receiver) = watch::channel(Arc::new(combined));
+        tokio::spawn(async move {
+            loop {
+                tokio::select! {
+                    () = self.changed() => {}
+                    Ok(()) = users.changed() => {}
+                    () = sender.closed() => return,
+                }
+                let combined = self.snapshot().with_users(Arc::clone(&users.borrow()));
+                sender.send_replace(Arc::new(combined));
+            }
+        });
+        Self(receiver)
+    }
+
     pub fn snapshot(&self) -> Arc<Acls> {
         Arc::clone(&self.0.borrow())
     }

@@ -6,7 +6,7 @@ use axum::Router;
 use axum::extract::Request;
 use axum::middleware::map_request;
 use http::StatusCode;
-use mezzo_authorization::{AccessDenied, Acls, Action};
+use mezzo_authorization::{AccessDenied, Acls, Action, Object};
 
 use crate::restricted_callers::WithoutContainerApi;
 use crate::{CurrentAcls, Principal};
@@ -111,6 +111,19 @@ impl Caller {
     /// The ACLs deny the action.
     pub fn check(&self, action: Action, object: Option<&str>) -> Result<(), AccessDenied> {
         self.acls.check(self.name(), action, object)
+    }
+
+    /// Like [`may`](Self::may), for an object that belongs to a role.
+    pub fn may_on(&self, action: Action, object: Object<'_>) -> bool {
+        self.acls.allow_on(self.name(), action, object)
+    }
+
+    /// Like [`may_on`](Self::may_on), but explains a denial.
+    ///
+    /// # Errors
+    /// The ACLs deny the action.
+    pub fn check_on(&self, action: Action, object: Object<'_>) -> Result<(), AccessDenied> {
+        self.acls.check_on(self.name(), action, object)
     }
 
     /// Like [`may_all`](Self::may_all), but explains a denial.

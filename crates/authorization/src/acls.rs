@@ -3,13 +3,16 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
+use std::sync::Arc;
 
 use serde::Deserialize;
 use serde_json::{Map, Value};
 
 use crate::action::{Action, UnknownAction};
+use crate::grants::Grants;
 use crate::names::Names;
 use crate::unique_keys::UniqueKeys;
+use crate::{AccessDenied, AclDecision, Object, PermissionSet, Reason, Users};
 
 /// Access control lists. The default has no rules and allows everything.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -18,6 +21,7 @@ pub struct Acls {
     /// Principals that may do everything.
     administrators: Names,
     lists: BTreeMap<Action, Vec<Rule>>,
+    grants: Grants,
     /// The original JSON.
     json: Value,
 }
@@ -46,6 +50,8 @@ pub enum AclsError {
     Action(#[from] UnknownAction),
     #[error(r#"invalid ACLs: `administrators` must look like {{"values": ["ops"]}}: {0}"#)]
     Administrators(serde_json::Error),
+    #[error("invalid ACLs: in `grants`: {0}")]
+    Grants(serde_json::Error),
     #[error("invalid ACLs: {action} must be a list of rules: {reason}")]
     Rules { action: Action, reason: serde_json::Error },
     #[error("invalid ACLs: rule {number} of {action} must have exactly the fields `principals` and \
@@ -59,6 +65,7 @@ impl Default for Acls {
             permissive: true,
             administrators: Names::Some(Vec::new()),
             lists: BTreeMap::new(),
+            grants: Grants::default(),
             json: Value::Object(Map::new()),
         }
     }
@@ -81,6 +88,10 @@ impl FromStr for Acls {
             if name == "administrators" {
                 acls.administrators =
                     Names::deserialize(value).map_err(AclsError::Administrators)?;
+                continue;
+            }
+            if name == "grants" {
+                acls.grants = Grants::parse(value).map_err(AclsError::Grants)?;
                 continue;
             }
             let action = name.parse()?;
@@ -111,76 +122,6 @@ fn parse_rules(action: Action, list: Value) -> Result<Vec<Rule>, AclsError> {
     rules.into_iter().enumerate().map(to_rule).collect()
 }
 
-/// The result of an authorization check.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct AclDecision {
-    pub is_allowed: bool,
-    pub action: Action,
-    pub reason: Reason,
-}
-
-/// The part of the ACLs that decided a check.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Reason {
-    /// The principal is one of the `administrators`.
-    Administrator,
-    /// The rule with this number in the action's list, counted from 1.
-    Rule(usize),
-    /// No rule matched.
-    Default,
-}
-
-impl fmt::Display for AclDecision {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let AclDecision { is_allowed, action, reason } = self;
-        let verdict = if *is_allowed { "yes" } else { "no" };
-        match reason {
-            Reason::Administrator => write!(f, "{verdict}: administrators may do everything"),
-            Reason::Rule(rule) => write!(f, "{verdict}: rule {rule} of {action} matches"),
-            Reason::Default if action.is_container_api() && !*is_allowed => {
-                write!(f, "{verdict}: no rule of {action} matches, and this action needs a rule")
-            }
-            Reason::Default => {
-                write!(f, "{verdict}: no rule of {action} matches, and permissive is {is_allowed}")
-            }
-        }
-    }
-}
-
-/// A denied action. The message names the rule that denied it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct AccessDenied {
-    pub principal: Option<String>,
-    pub object: Option<String>,
-    pub decision: AclDecision,
-}
-
-impl std::error::Error for AccessDenied {}
-
-impl fmt::Display for AccessDenied {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let AccessDenied { principal, object, decision: AclDecision { action, reason, .. } } = self;
-        f.write_str("Not authorized: ")?;
-        match principal {
-            Some(principal) => write!(f, "'{principal}'")?,
-            None => f.write_str("an unauthenticated caller")?,
-        }
-        write!(f, " may not {action}")?;
-        match object {
-            Some(object) => write!(f, " with {} '{object}'", action.objects())?,
-            None => write!(f, " with all {}", action.objects())?,
-        }
-        match reason {
-            Reason::Rule(rule) => {
-                write!(f, ", because rule {rule} of {action} in --acls denies it")
-            }
-            Reason::Administrator | Reason::Default => {
-                write!(f, ", because no rule in --acls allows it")
-            }
-        }
-    }
-}
-
 impl Acls {
     /// Returns ACLs that deny everything.
     pub fn closed() -> Self {
@@ -194,6 +135,28 @@ impl Acls {
         Acls { lists: BTreeMap::from([(Action::RunTasks, Vec::new())]), json, ..Acls::default() }
     }
 
+    /// Returns these ACLs with the grants of the cluster's users, in place of any previous users.
+    #[must_use]
+    pub fn with_users(&self, users: Arc<Users>) -> Self {
+        let mut acls = self.clone();
+        acls.grants.users = users;
+        acls
+    }
+
+    /// Returns the JSON with a grant for each user. `Display` omits the users.
+    pub fn effective_json(&self) -> String {
+        let mut json = self.json.clone();
+        for (name, grant) in self.grants.users.iter() {
+            let mut entry = serde_json::json!(grant);
+            entry["principals"] = serde_json::json!({ "values": [name] });
+            match &mut json["grants"] {
+                Value::Array(grants) => grants.push(entry),
+                missing => *missing = vec![entry].into(),
+            }
+        }
+        json.to_string()
+    }
+
     /// Like [`allow`](Self::allow), but explains a denial.
     ///
     /// # Errors
@@ -204,15 +167,7 @@ impl Acls {
         action: Action,
         object: Option<&str>,
     ) -> Result<(), AccessDenied> {
-        let decision = self.authorize(principal, action, object);
-        match decision.is_allowed {
-            true => Ok(()),
-            false => Err(AccessDenied {
-                principal: principal.map(str::to_owned),
-                object: object.map(str::to_owned),
-                decision,
-            }),
-        }
+        self.authorize(principal, action, object).into_result(principal, object)
     }
 
     /// Returns whether `principal` may perform `action` on `object`. A missing principal means an anonymous
@@ -228,31 +183,107 @@ impl Acls {
         action: Action,
         object: Option<&str>,
     ) -> AclDecision {
+        self.decide(principal, action, Object::named(object), |rule| rule.objects.matches(object))
+    }
+
+    /// Like [`authorize`](Self::authorize), for an object that may belong to a role. If the object's name is unknown,
+    /// every rule that denies the action for some name applies.
+    pub fn authorize_on(
+        &self,
+        principal: Option<&str>,
+        action: Action,
+        object: Object<'_>,
+    ) -> AclDecision {
+        self.decide(principal, action, object, |rule| {
+            rule.objects.matches(object.name) || (object.name.is_none() && !rule.allows())
+        })
+    }
+
+    /// Returns whether [`authorize_on`](Self::authorize_on) allows the action.
+    pub fn allow_on(&self, principal: Option<&str>, action: Action, object: Object<'_>) -> bool {
+        self.authorize_on(principal, action, object).is_allowed
+    }
+
+    /// Like [`allow_on`](Self::allow_on), but explains a denial.
+    ///
+    /// # Errors
+    /// The ACLs deny the action.
+    pub fn check_on(
+        &self,
+        principal: Option<&str>,
+        action: Action,
+        object: Object<'_>,
+    ) -> Result<(), AccessDenied> {
+        self.authorize_on(principal, action, object).into_result(principal, object.name)
+    }
+
+    /// Checks that `principal` may perform `action` on an object called `name` in at least one role.
+    ///
+    /// # Errors
+    /// The ACLs deny the action, whatever role the object has.
+    pub fn check_in_any_role(
+        &self,
+        principal: Option<&str>,
+        action: Action,
+        name: Option<&str>,
+    ) -> Result<(), AccessDenied> {
+        let mut decision = self.authorize(principal, action, name);
+        decision.is_allowed |= matches!(decision.reason, Reason::Grant(_))
+            && self.grants.of(principal).any(|grant| grant.includes(action));
+        decision.into_result(principal, name)
+    }
+
+    /// Returns whether `principal` may view a framework of the principal `owner`. Schedulers are visible in every role,
+    /// because their clients find them in the list of frameworks.
+    pub fn allow_framework<'a>(
+        &self,
+        principal: Option<&str>,
+        user: &str,
+        owner: Option<&str>,
+        roles: impl IntoIterator<Item = &'a str>,
+    ) -> bool {
+        let action = Action::ViewFrameworks;
+        if owner == principal || self.grants.has(owner, PermissionSet::Scheduler) {
+            return self.check_in_any_role(principal, action, Some(user)).is_ok();
+        }
+        self.allow(principal, action, Some(user))
+            || roles
+                .into_iter()
+                .any(|role| self.allow_on(principal, action, Object::new(user, role)))
+    }
+
+    /// Decides by the principal's first rule that `applies`, or else by its grants, or else by the default.
+    fn decide(
+        &self,
+        principal: Option<&str>,
+        action: Action,
+        object: Object<'_>,
+        applies: impl Fn(&Rule) -> bool,
+    ) -> AclDecision {
         let action = self.deciding_action(action);
+        let decision = |is_allowed, reason| AclDecision { is_allowed, action, reason };
         if self.is_administrator(principal) {
-            return AclDecision { is_allowed: true, action, reason: Reason::Administrator };
+            return decision(true, Reason::Administrator);
         }
-        let is_match =
-            |rule: &&Rule| rule.principals.matches(principal) && rule.objects.matches(object);
-        let found = self.rules(action).iter().enumerate().find(|(_, rule)| is_match(rule));
-        match found {
-            Some((index, rule)) => {
-                AclDecision { is_allowed: rule.allows(), action, reason: Reason::Rule(index + 1) }
-            }
-            None => {
-                let needs_rule = action.is_container_api() && !self.lists.is_empty();
-                AclDecision {
-                    is_allowed: self.permissive && !needs_rule,
-                    action,
-                    reason: Reason::Default,
-                }
-            }
+        let mut rules = self.rules(action).iter().zip(1..);
+        if let Some((rule, number)) =
+            rules.find(|(rule, _)| rule.principals.matches(principal) && applies(rule))
+        {
+            return decision(rule.allows(), Reason::Rule(number));
         }
+        let by_grants = self.grants.of(principal).map(|grant| {
+            let is_allowed = principal.is_some_and(|name| grant.allows(name, action, object));
+            decision(is_allowed, Reason::Grant(grant.permissions()))
+        });
+        by_grants.max_by_key(|decision| decision.is_allowed).unwrap_or_else(|| {
+            let is_open = self.lists.is_empty() && self.grants.is_empty();
+            decision(self.permissive && (is_open || !action.is_container_api()), Reason::Default)
+        })
     }
 
     /// Returns whether `principal` may perform `action` on every object, so that per-object checks can be skipped.
     pub fn allow_all(&self, principal: Option<&str>, action: Action) -> bool {
-        self.check_all(principal, action).is_ok()
+        self.allow_on(principal, action, Object::named(None))
     }
 
     /// Like [`allow_all`](Self::allow_all), but explains a denial.
@@ -260,25 +291,7 @@ impl Acls {
     /// # Errors
     /// A rule could deny the action for some object, or no rule allows it for all objects and the default is to deny.
     pub fn check_all(&self, principal: Option<&str>, action: Action) -> Result<(), AccessDenied> {
-        let action = self.deciding_action(action);
-        // Stop at the first rule that denies or that matches all objects. Rules after a rule for all objects never
-        // apply, because the first match decides.
-        let denial = (self.rules(action).iter().enumerate())
-            .filter(|(_, rule)| rule.principals.matches(principal))
-            .find(|(_, rule)| rule.objects.matches(None) || !rule.allows())
-            .filter(|(_, rule)| !rule.allows());
-        match denial {
-            Some((index, _)) if !self.is_administrator(principal) => Err(AccessDenied {
-                principal: principal.map(str::to_owned),
-                object: None,
-                decision: AclDecision {
-                    is_allowed: false,
-                    action,
-                    reason: Reason::Rule(index + 1),
-                },
-            }),
-            _ => self.check(principal, action, None),
-        }
+        self.check_on(principal, action, Object::named(None))
     }
 
     /// Checks that `principal` may perform `action` on each of `objects`. An empty list needs the permission for at
@@ -307,12 +320,13 @@ impl Acls {
             .filter(|rule| rule.allows() && rule.principals.matches(principal))
             .flat_map(|rule| rule.objects.listed())
             .any(|object| self.allow(principal, action, Some(object)));
-        if is_granted { Ok(()) } else { self.check(principal, action, None) }
+        if is_granted { Ok(()) } else { self.check_in_any_role(principal, action, None) }
     }
 
-    /// Returns whether the ACLs list the principal under `administrators`.
+    /// Returns whether the ACLs list the principal under `administrators`, or grant it the set `admin`.
     pub fn is_administrator(&self, principal: Option<&str>) -> bool {
-        self.administrators.matches(principal) && self.administrators.allows()
+        (self.administrators.matches(principal) && self.administrators.allows())
+            || self.grants.has(principal, PermissionSet::Admin)
     }
 
     /// Returns the action whose rules decide `action`. Shrinking a task harms it as much as killing it, so permissive

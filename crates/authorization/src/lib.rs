@@ -1,7 +1,8 @@
 //! Authorization with Mesos' access control lists (`include/mesos/authorizer/acls.proto`).
 //!
 //! Each list controls one [`Action`]. The first rule that matches both the principal and the object decides. If
-//! no rule matches, `permissive` decides, except for the [container API](Action::is_container_api).
+//! no rule matches, the principal's [grants](Grant) decide, which give permissions by role. For a principal without
+//! grants, `permissive` decides, except for the [container API](Action::is_container_api).
 //!
 //! ```
 //! use mezzo_authorization::{Acls, Action};
@@ -18,8 +19,18 @@
 
 mod acls;
 mod action;
+mod decision;
+mod grant;
+mod grants;
 mod names;
+mod object;
+mod permission_set;
 mod unique_keys;
 
-pub use acls::{AccessDenied, AclDecision, Acls, AclsError, Reason};
+pub use acls::{Acls, AclsError};
 pub use action::{Action, UnknownAction};
+pub use decision::{AccessDenied, AclDecision, Reason};
+pub use grant::{Grant, GrantError, Users};
+pub use grants::CLUSTER_ACLS;
+pub use object::Object;
+pub use permission_set::PermissionSet;
