@@ -11,6 +11,7 @@ use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
 use mezzo_access::Caller;
 use mezzo_agent_containerizer::isolators::memory_bytes;
 use mezzo_agent_core::{ExecutorPhase, ExecutorView, TaskStage, TaskView, ViewChange};
+use mezzo_legacy_json::allocation_role;
 use mezzo_proto::v1::agent::response::{
     GetExecutors, GetFrameworks, GetTasks, get_executors, get_frameworks,
 };
@@ -116,6 +117,7 @@ pub(crate) struct KnownContainer {
     pub(crate) container: ContainerId,
     /// The container's user, if it overrides the framework's user.
     pub(crate) user: Option<String>,
+    pub(crate) role: String,
 }
 
 /// Counts of tasks, executors and resources, for metrics.
@@ -296,6 +298,7 @@ impl View {
                 executor: executor_id.is_none().then(|| entry.executor_id())?,
                 framework: framework_id.clone(),
                 container: container.clone()?,
+                role: entry.role().to_owned(),
                 user: info.command.as_ref().and_then(|command| command.user.clone()),
             })
         };
@@ -303,6 +306,7 @@ impl View {
             framework: executor.framework_id.clone(),
             executor: executor.executor_id.clone(),
             container: executor.container.clone(),
+            role: executor.role.clone(),
             user: executor.info.command.as_ref().and_then(|command| command.user.clone()),
         };
         let tasks = state.tasks.values().chain(state.completed.iter()).filter_map(task_container);
@@ -472,6 +476,10 @@ impl State {
 }
 
 impl Entry {
+    fn role(&self) -> &str {
+        allocation_role(&self.task.info.resources)
+    }
+
     fn record_status(&mut self) {
         let Some(status) = &self.task.status else { return };
         if self.statuses.back().is_none_or(|last| last.uuid != status.uuid) {
@@ -549,7 +557,6 @@ impl Entry {
             return None;
         }
         let info = &self.task.info;
-        let role = info.resources.iter().find_map(|resource| resource.allocation_info.as_ref());
         let resources = mezzo_types::Resources::from_proto(&info.resources).unwrap_or_default();
         let cpus = resources.cpus().to_f64();
         let limit = info.limits.get("cpus").map_or(cpus, |limit| limit.value);
@@ -559,7 +566,7 @@ impl Entry {
             task: self.task.task_id.clone(),
             name: info.name.clone(),
             source: self.task.task_id.to_string(),
-            role: role.and_then(|info| info.role.clone()).unwrap_or_else(|| "*".to_owned()),
+            role: self.role().to_owned(),
             container: self.task.container.clone()?,
             user: info.command.as_ref().and_then(|command| command.user.clone()),
             status: status.and_then(|status| status.container_status.clone()),

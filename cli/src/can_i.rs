@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use mezzo_authorization::{Acls, Action};
+use mezzo_authorization::{Acls, Action, Object};
 
 use crate::arguments::Global;
 use crate::failure::Failure;
@@ -20,6 +20,9 @@ pub(crate) struct CanIArguments {
     action: Action,
     /// Object of the action, such as a role, user or principal [default: all objects]
     object: Option<String>,
+    /// Role of the task or service. Grants decide by the role.
+    #[arg(long, requires = "object")]
+    role: Option<String>,
     /// Use this ACL file instead of the leader's ACLs, to test it before you deploy it.
     #[arg(long, value_name = "FILE")]
     acls: Option<PathBuf>,
@@ -27,7 +30,7 @@ pub(crate) struct CanIArguments {
 
 /// Prints yes or no and the deciding rule. Returns the exit code: 0 for yes, 1 for no.
 pub(crate) async fn can_i(global: &Global, arguments: CanIArguments) -> Result<u8, Failure> {
-    let CanIArguments { principal, action, object, acls } = arguments;
+    let CanIArguments { principal, action, object, role, acls } = arguments;
     let text = match &acls {
         Some(path) => Some(std::fs::read_to_string(path).map_err(|error| {
             Failure::from_error(format!("cannot read '{}'", path.display()), &error)
@@ -44,7 +47,12 @@ pub(crate) async fn can_i(global: &Global, arguments: CanIArguments) -> Result<u
             return Ok(0);
         }
     };
-    let verdict = acls.authorize(Some(&principal), action, object.as_deref());
+    let verdict = match (&object, &role) {
+        (Some(name), Some(role)) => {
+            acls.authorize_on(Some(&principal), action, Object::new(name, role))
+        }
+        _ => acls.authorize(Some(&principal), action, object.as_deref()),
+    };
     print_text(&format!("{verdict}\n"))?;
     Ok(if verdict.is_allowed { 0 } else { EXIT_DENIED })
 }

@@ -67,7 +67,7 @@ impl Target {
     }
 
     fn check(&self, caller: &Caller, action: Action) -> Result<(), HttpError> {
-        Ok(caller.check(action, Some(&self.owner.user))?)
+        Ok(caller.check_on(action, self.owner.object())?)
     }
 
     /// Checks the action that fits the container. As in Mesos, the children of a standalone container are standalone.

@@ -267,7 +267,7 @@ impl Files {
         else {
             return Ok(sandbox);
         };
-        if self.view.seen_by(caller).sees_tasks_of(framework, denied.object.as_deref()) {
+        if self.view.seen_by(caller).sees_tasks_in(framework, executor, container.as_ref()) {
             return Err(denied);
         }
         caller.check_all(Action::AccessSandboxes).map(|()| None)

@@ -33,9 +33,10 @@ impl Files {
     pub(super) fn virtual_paths(&self, caller: &Caller) -> Vec<String> {
         let viewer = self.view.seen_by(caller);
         let mut paths = Vec::new();
-        for KnownContainer { framework, executor, container, user } in self.view.known_containers()
+        for KnownContainer { framework, executor, container, user, role } in
+            self.view.known_containers()
         {
-            if !viewer.sees_tasks_of(&framework, user.as_deref()) {
+            if !viewer.sees_tasks_of(&framework, user.as_deref(), &role) {
                 continue;
             }
             let runs = format!("/frameworks/{framework}/executors/{executor}/runs");

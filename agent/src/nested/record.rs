@@ -4,6 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use mezzo_authorization::Object;
 use mezzo_proto::storage::v1::ContainerRecord;
 use mezzo_types::Principal;
 use prost::Message;
@@ -26,6 +27,16 @@ pub(crate) struct Owner {
     pub(crate) user: String,
     #[prost(bool, tag = "6")]
     pub(crate) is_standalone: bool,
+    /// True if no user of the task or executor has privileges on the host.
+    #[prost(bool, tag = "7")]
+    pub(crate) is_unprivileged: bool,
+}
+
+impl Owner {
+    /// Describes the container for the ACLs.
+    pub(crate) fn object(&self) -> Object<'_> {
+        Object::new(&self.user, &self.role).unprivileged(self.is_unprivileged)
+    }
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -121,7 +132,15 @@ mod tests {
                       \x2a\x06\x0a\x01i\x22\x01b\x32\x04\x08\x00\x10\x02";
         let [name, framework, executor, principal, role, user, caller, container_id, boot_id] =
             ["n", "f", "e", "p", "r", "u", "c", "i", "b"].map(String::from);
-        let owner = Owner { framework, executor, principal, role, user, is_standalone: true };
+        let owner = Owner {
+            framework,
+            executor,
+            principal,
+            role,
+            user,
+            is_standalone: true,
+            is_unprivileged: false,
+        };
         let container = ContainerRecord { container_id, boot_id, ..Default::default() };
         let record = Record {
             name,

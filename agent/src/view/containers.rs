@@ -94,8 +94,8 @@ impl State {
         container: Option<&v1::ContainerInfo>,
     ) -> Option<Owner> {
         // The master has authorized the launch by the same rule.
-        let is_root =
-            ContainerRequest::parse(container).is_ok_and(|request| request.is_root_equivalent());
+        let request = ContainerRequest::parse(container).unwrap_or_default();
+        let is_root = request.is_root_equivalent();
         Some(Owner {
             framework: framework.to_string(),
             executor: executor.to_string(),
@@ -111,6 +111,7 @@ impl State {
                 self.user_of_command(framework, command)?
             },
             is_standalone: false,
+            is_unprivileged: request.has_user_namespace() && !is_root,
         })
     }
 }

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use mezzo_access::{AuditGuard, Caller};
 use mezzo_agent_container::limit_owner;
 use mezzo_agent_core::{ExecutorView, TaskView};
-use mezzo_authorization::{AccessDenied, Action};
+use mezzo_authorization::{AccessDenied, Action, Object};
+use mezzo_legacy_json::{allocation_role, roles_of};
 use mezzo_proto::v1;
 use mezzo_proto::v1::agent::response::{GetExecutors, GetFrameworks, GetTasks};
 use mezzo_types::{
@@ -22,6 +23,21 @@ pub(crate) struct Viewer<'a> {
     view: &'a View,
     /// The user of each framework, by id; `None` if the caller may see everything.
     users: Option<BTreeMap<String, String>>,
+}
+
+/// The user and the role of a sandbox. The agent remembers only recent executors, so any framework can make both
+/// unknown by starting many executors. Access then needs the permission for all sandboxes.
+#[derive(Default)]
+struct SandboxOwner {
+    user: Option<String>,
+    /// Empty if unknown.
+    role: String,
+}
+
+impl SandboxOwner {
+    fn object(&self) -> Object<'_> {
+        Object::named(self.user.as_deref()).in_role(&self.role)
+    }
 }
 
 impl View {
@@ -53,15 +69,9 @@ impl View {
         executor: &ExecutorId,
         container: Option<&ContainerId>,
     ) -> Result<(), AccessDenied> {
-        let ancestor = container.and_then(|id| limit_owner(id.as_str())).map(ContainerId::from);
-        let user = self.read().user_of(framework, executor, ancestor.as_ref().or(container));
-        let result = match &user {
-            Some(user) => caller.check(Action::AccessSandboxes, Some(user)),
-            // The executor's user is unknown, so require access to the sandboxes of all users. The agent remembers only
-            // recent executors, so any framework can cause this case by starting many executors.
-            None => caller.check_all(Action::AccessSandboxes),
-        };
-        result.inspect_err(|denied| {
+        let owner =
+            self.read().owner_of_sandbox(framework, executor, container).unwrap_or_default();
+        caller.check_on(Action::AccessSandboxes, owner.object()).inspect_err(|denied| {
             let description = format!("READ sandbox of '{executor}' of framework {framework}");
             AuditGuard::new(caller, description).log_outcome(&Err::<(), _>(denied));
         })
@@ -69,16 +79,19 @@ impl View {
 }
 
 impl State {
-    /// Returns the user that an executor runs or ran as in `container`. If `container` is `None`, uses the executor's
+    /// Returns the owner of an executor's sandbox in `container`. If `container` is `None`, uses the executor's
     /// newest container.
-    fn user_of(
+    fn owner_of_sandbox(
         &self,
         framework: &FrameworkId,
         executor: &ExecutorId,
         container: Option<&ContainerId>,
-    ) -> Option<String> {
+    ) -> Option<SandboxOwner> {
+        let ancestor = container.and_then(|id| limit_owner(id.as_str())).map(ContainerId::from);
+        let container = ancestor.as_ref().or(container);
         if let Some(found) = self.find_executor(framework, executor, container) {
-            return self.user_of_command(framework, found.info.command.as_ref());
+            let user = self.user_of_command(framework, found.info.command.as_ref());
+            return Some(SandboxOwner { user, role: found.role.clone() });
         }
         // Search the newest entries first, because an executor id can be reused.
         let mut tasks = self.tasks.values().chain(self.completed.iter().rev());
@@ -87,10 +100,10 @@ impl State {
                 && (container.is_none() || container == entry.task.container.as_ref())
                 && entry.executor_id() == *executor
         })?;
-        self.sandbox_user(entry)
+        Some(SandboxOwner { user: self.sandbox_user(entry), role: entry.role().to_owned() })
     }
 
-    /// Returns the user of a task's sandbox. Unlike [`Self::user_of`], this does not search the tasks, so it is cheap
+    /// Returns the user of a task's sandbox. Unlike [`Self::owner_of_sandbox`], this does not search the tasks, so it is cheap
     /// enough to call for every task.
     fn sandbox_user(&self, entry: &Entry) -> Option<String> {
         let TaskView { framework_id, executor_id, container, info, .. } = &*entry.task;
@@ -139,48 +152,64 @@ impl State {
 }
 
 impl Viewer<'_> {
-    /// Returns whether the caller may perform `action` for `user`, or for all users if the user is unknown.
-    fn is_allowed(&self, action: Action, user: Option<&str>) -> bool {
-        match user {
-            Some(_) => self.caller.may(action, user),
-            None => self.caller.may_all(action),
-        }
-    }
-
-    fn sees_framework(&self, id: &str) -> bool {
-        let Some(users) = &self.users else { return true };
-        self.is_allowed(Action::ViewFrameworks, users.get(id).map(String::as_str))
+    fn sees_framework(&self, info: &v1::FrameworkInfo) -> bool {
+        self.caller.may_view_framework(&info.user, info.principal.as_deref(), roles_of(info))
     }
 
     /// Returns whether the caller may view a task, executor or container, and its framework. The ACLs are checked
     /// against the user that the workload runs as: `workload_user`, or the framework's user if that is `None`.
-    fn sees(&self, action: Action, framework: &str, workload_user: Option<&str>) -> bool {
+    fn sees(
+        &self,
+        action: Action,
+        framework: &str,
+        workload_user: Option<&str>,
+        role: &str,
+    ) -> bool {
         let Some(users) = &self.users else { return true };
-        let user = workload_user.or_else(|| users.get(framework).map(String::as_str));
-        self.sees_framework(framework) && self.is_allowed(action, user)
+        let framework_user = users.get(framework).map(String::as_str);
+        self.caller.may_view_workload(action, framework_user, workload_user, role)
     }
 
     fn sees_task(&self, task: &v1::Task) -> bool {
-        self.sees(Action::ViewTasks, &task.framework_id.value, task.user.as_deref())
+        let role = allocation_role(&task.resources);
+        self.sees(Action::ViewTasks, &task.framework_id.value, task.user.as_deref(), role)
     }
 
-    /// Returns whether the caller may view the tasks of `framework` that run as `user`.
-    pub(crate) fn sees_tasks_of(&self, framework: &FrameworkId, user: Option<&str>) -> bool {
-        self.sees(Action::ViewTasks, framework.as_str(), user)
+    /// Returns whether the caller may view the tasks of `framework` that run as `user` in `role`.
+    pub(crate) fn sees_tasks_of(
+        &self,
+        framework: &FrameworkId,
+        user: Option<&str>,
+        role: &str,
+    ) -> bool {
+        self.sees(Action::ViewTasks, framework.as_str(), user, role)
+    }
+
+    /// Returns whether the caller may view the tasks that use a sandbox.
+    pub(crate) fn sees_tasks_in(
+        &self,
+        framework: &FrameworkId,
+        executor: &ExecutorId,
+        container: Option<&ContainerId>,
+    ) -> bool {
+        let owner =
+            self.view.read().owner_of_sandbox(framework, executor, container).unwrap_or_default();
+        self.sees_tasks_of(framework, owner.user.as_deref(), &owner.role)
     }
 
     /// Returns whether the caller may view the task or access its sandbox.
     pub(super) fn may_locate(&self, state: &State, entry: &Entry) -> bool {
         let framework = &entry.task.framework_id;
         let user = state.sandbox_user(entry);
-        self.sees_tasks_of(framework, user.as_deref())
-            || self.is_allowed(Action::AccessSandboxes, user.as_deref())
+        let sandbox = Object::named(user.as_deref()).in_role(entry.role());
+        self.sees_tasks_of(framework, user.as_deref(), entry.role())
+            || self.caller.may_on(Action::AccessSandboxes, sandbox)
     }
 
     fn sees_executor(&self, info: &v1::ExecutorInfo) -> bool {
         let framework = info.framework_id.as_ref().map_or("", |id| &id.value);
         let command_user = info.command.as_ref().and_then(|command| command.user.as_deref());
-        self.sees(Action::ViewExecutors, framework, command_user)
+        self.sees(Action::ViewExecutors, framework, command_user, allocation_role(&info.resources))
     }
 
     /// Returns whether the caller may view every role that the resource is reserved for or allocated to.
@@ -192,7 +221,12 @@ impl Viewer<'_> {
 
     /// Returns whether the caller may view a container's usage.
     pub(crate) fn sees_container(&self, target: &MeterTarget) -> bool {
-        self.sees(Action::ViewContainers, target.framework.as_str(), target.user.as_deref())
+        self.sees(
+            Action::ViewContainers,
+            target.framework.as_str(),
+            target.user.as_deref(),
+            &target.role,
+        )
     }
 
     pub(crate) fn tasks(&self) -> GetTasks {
@@ -225,13 +259,10 @@ impl Viewer<'_> {
     }
 
     fn visible_frameworks(&self, mut frameworks: GetFrameworks) -> GetFrameworks {
-        let id = |info: &v1::FrameworkInfo| info.id.clone().unwrap_or_default().value;
-        frameworks
-            .frameworks
-            .retain(|framework| self.sees_framework(&id(&framework.framework_info)));
+        frameworks.frameworks.retain(|framework| self.sees_framework(&framework.framework_info));
         frameworks
             .completed_frameworks
-            .retain(|framework| self.sees_framework(&id(&framework.framework_info)));
+            .retain(|framework| self.sees_framework(&framework.framework_info));
         frameworks
     }
 
@@ -271,7 +302,8 @@ impl Viewer<'_> {
         overview.executors.retain(|executor| self.sees_executor(&executor.info));
         overview.completed_executors.retain(|executor| self.sees_executor(&executor.info));
         overview.waiting.retain(|waiting| {
-            self.sees(Action::ViewTasks, waiting.framework.as_str(), user_of(&waiting.info))
+            let role = allocation_role(&waiting.info.resources);
+            self.sees_tasks_of(&waiting.framework, user_of(&waiting.info), role)
         });
         overview
     }

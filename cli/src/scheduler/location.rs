@@ -71,10 +71,14 @@ impl Location {
 }
 
 async fn announced_url(kind: &SchedulerKind, global: &Global) -> Result<Uri, Failure> {
-    let frameworks = global.connect().await?.frameworks().await?.frameworks;
+    let mut frameworks = global.connect().await?.frameworks().await?.frameworks;
+    frameworks.retain(|framework| framework.framework_info.name == kind.name);
+    // A tenant must not make the scheduler ambiguous by taking its name.
+    if frameworks.iter().any(|framework| framework.framework_info.principal() == kind.name) {
+        frameworks.retain(|framework| framework.framework_info.principal() == kind.name);
+    }
     let urls: Vec<Uri> = frameworks
         .iter()
-        .filter(|framework| framework.framework_info.name == kind.name)
         .filter_map(|framework| framework.framework_info.webui_url().parse().ok())
         .collect();
     match &urls[..] {

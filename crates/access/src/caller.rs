@@ -126,6 +126,29 @@ impl Caller {
         self.acls.check_on(self.name(), action, object)
     }
 
+    /// Returns whether the caller may view a framework of the principal `owner`.
+    pub fn may_view_framework<'a>(
+        &self,
+        user: &str,
+        owner: Option<&str>,
+        roles: impl IntoIterator<Item = &'a str>,
+    ) -> bool {
+        self.acls.allow_framework(self.name(), user, owner, roles)
+    }
+
+    /// Returns whether the caller may view a task, an executor or a container, as `action` says, and its framework.
+    /// `user` overrides `framework_user`, which is `None` if it is unknown.
+    pub fn may_view_workload(
+        &self,
+        action: Action,
+        framework_user: Option<&str>,
+        user: Option<&str>,
+        role: &str,
+    ) -> bool {
+        self.may_on(Action::ViewFrameworks, Object::named(framework_user).in_role(role))
+            && self.may_on(action, Object::named(user.or(framework_user)).in_role(role))
+    }
+
     /// Like [`may_all`](Self::may_all), but explains a denial.
     ///
     /// # Errors

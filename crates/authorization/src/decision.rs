@@ -68,6 +68,14 @@ pub struct AccessDenied {
     pub decision: AclDecision,
 }
 
+impl AccessDenied {
+    /// Returns whether the principal's grant allows the action, but only on other objects.
+    pub fn depends_on_role(&self) -> bool {
+        let AclDecision { action, reason, .. } = self.decision;
+        matches!(reason, Reason::Grant(set) if set.scope(action).is_some())
+    }
+}
+
 impl std::error::Error for AccessDenied {}
 
 impl fmt::Display for AccessDenied {

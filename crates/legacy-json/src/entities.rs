@@ -96,6 +96,16 @@ pub fn is_multi_role(info: &v1::FrameworkInfo) -> bool {
     info.capabilities.iter().any(|capability| capability.r#type() == Capability::MultiRole)
 }
 
+/// Returns the roles to which a framework is subscribed.
+pub fn roles_of(info: &v1::FrameworkInfo) -> Vec<&str> {
+    if is_multi_role(info) {
+        return info.roles.iter().map(String::as_str).collect();
+    }
+    #[expect(deprecated, reason = "Mesos clients without MULTI_ROLE use the old field")]
+    let role = info.role.as_deref();
+    vec![role.unwrap_or("*")]
+}
+
 /// Converts Unix time from nanoseconds to seconds.
 pub fn seconds(unix_ns: i64) -> f64 {
     unix_ns as f64 / 1e9

@@ -21,8 +21,8 @@ mod task;
 use mezzo_proto::{json, v1};
 
 pub use entities::{
-    AGENT_CAPABILITIES, agent_info, capabilities, command, executor, is_multi_role, offer, seconds,
-    time,
+    AGENT_CAPABILITIES, agent_info, capabilities, command, executor, is_multi_role, offer,
+    roles_of, seconds, time,
 };
 pub use file_mode::mode_text;
 pub use object::{Object, list, number, object, text};
@@ -30,7 +30,7 @@ pub use resources::{
     amounts, attributes, by_role, endpoint_resource, full_resources, proto_resources, quantities,
     resources, scalars, to_endpoint_format,
 };
-pub use task::{task, task_info};
+pub use task::{allocation_role, task, task_info};
 
 /// Writes `"labels":[{"key":"k","value":"v"}]` if the labels are set.
 pub fn labels(object: &mut Object<'_>, labels: &Option<v1::Labels>) {

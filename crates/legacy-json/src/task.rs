@@ -57,7 +57,7 @@ pub fn task_info(out: &mut Vec<u8>, info: &v1::TaskInfo, executor: &str) {
 }
 
 /// The role that all resources of a task or executor are allocated to.
-pub(crate) fn allocation_role(resources: &[v1::Resource]) -> &str {
+pub fn allocation_role(resources: &[v1::Resource]) -> &str {
     let info = resources.first().and_then(|resource| resource.allocation_info.as_ref());
     info.and_then(|info| info.role.as_deref()).unwrap_or("*")
 }

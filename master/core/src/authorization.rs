@@ -3,10 +3,10 @@
 
 use std::collections::BTreeSet;
 
-use mezzo_authorization::{AccessDenied, Acls, Action};
+use mezzo_authorization::{AccessDenied, Acls, Action, Object};
 use mezzo_proto::v1;
 use mezzo_types::{
-    ContainerRequest, Resource, ResourceOperation, Resources, UNRESERVED_ROLE, is_pod,
+    ContainerRequest, Resource, ResourceOperation, Resources, TaskId, UNRESERVED_ROLE, is_pod,
 };
 
 use crate::frameworks::Framework;
@@ -29,7 +29,7 @@ pub(crate) fn put_principal(
     Ok(())
 }
 
-/// Checks whether the operator `principal` may apply `action` to `framework` or its tasks. `framework` is `None` if it is
+/// Checks whether the operator `principal` may apply `action` to `framework`, or to its `task`. `framework` is `None` if it is
 /// unknown. An operator that may neither do that nor view the framework gets the same denial as for an unknown
 /// framework, which does not name the owner.
 pub(crate) fn may_manage(
@@ -37,12 +37,15 @@ pub(crate) fn may_manage(
     action: Action,
     principal: Option<&str>,
     framework: Option<&Framework>,
+    task: Option<&TaskId>,
 ) -> Result<(), AccessDenied> {
     if let Some(framework) = framework {
-        let result =
-            acls.check(principal, action, Some(framework.acl_principal().unwrap_or_default()));
-        let user = framework.info().user.as_str();
-        if result.is_ok() || acls.allow(principal, Action::ViewFrameworks, Some(user)) {
+        let owner = framework.acl_principal();
+        let role = task.and_then(|id| framework.tasks().get(id)).map(|task| task.role.as_str());
+        let object = Object { role, ..Object::named(Some(owner.unwrap_or_default())) };
+        let result = acls.check_on(principal, action, object);
+        let roles = framework.roles().iter().map(String::as_str);
+        if result.is_ok() || acls.allow_framework(principal, &framework.info().user, owner, roles) {
             return result;
         }
     }
@@ -69,6 +72,7 @@ impl Framework {
     pub(crate) fn may_run(
         &self,
         acls: &Acls,
+        role: &str,
         task: &v1::TaskInfo,
         executor: Option<&v1::ExecutorInfo>,
         total: &Resources,
@@ -80,13 +84,14 @@ impl Framework {
         let commands = [task.command.as_ref(), executor.and_then(|e| e.command.as_ref())];
         let user = commands.into_iter().flatten().find_map(|command| command.user.as_deref());
         let container = executor.map_or(&task.container, |executor| &executor.container);
-        self.may_run_as(acls, user, container.as_ref())
+        self.may_run_as(acls, role, user, container.as_ref())
     }
 
     /// Checks whether the framework may start a task group's executor, whose user can differ from the tasks' users.
     pub(crate) fn may_start(
         &self,
         acls: &Acls,
+        role: &str,
         executor: &v1::ExecutorInfo,
         total: &Resources,
     ) -> Result<(), AccessDenied> {
@@ -96,7 +101,7 @@ impl Framework {
             return Ok(());
         }
         let user = executor.command.as_ref().and_then(|command| command.user.as_deref());
-        self.may_run_as(acls, user, executor.container.as_ref())
+        self.may_run_as(acls, role, user, executor.container.as_ref())
     }
 
     /// Checks whether the framework may run a task as `user`. If the container has the privileges of root, the
@@ -104,14 +109,18 @@ impl Framework {
     fn may_run_as(
         &self,
         acls: &Acls,
+        role: &str,
         user: Option<&str>,
         container: Option<&v1::ContainerInfo>,
     ) -> Result<(), AccessDenied> {
         // A parse error can be ignored here, because validation rejects such a container later.
-        let is_root =
-            ContainerRequest::parse(container).is_ok_and(|request| request.is_root_equivalent());
-        let user = if is_root { "root" } else { user.unwrap_or(&self.info().user) };
-        acls.check(self.acl_principal(), Action::RunTasks, Some(user))
+        let request = ContainerRequest::parse(container).unwrap_or_default();
+        let task = match request.is_root_equivalent() {
+            true => Object::new("root", role),
+            false => Object::new(user.unwrap_or(&self.info().user), role)
+                .unprivileged(request.has_user_namespace()),
+        };
+        acls.check_on(self.acl_principal(), Action::RunTasks, task)
     }
 
     /// Checks whether the framework may use the persistent volumes among `resources`. As in Mesos, the volumes of `eng`

@@ -110,7 +110,7 @@ impl Master {
                 .iter()
                 .filter(|f| {
                     f.tasks().contains(task)
-                        && may_manage(&self.acls, action, principal, Some(f)).is_ok()
+                        && may_manage(&self.acls, action, principal, Some(f), Some(task)).is_ok()
                 })
                 .map(|f| f.id().clone())
                 .collect(),
@@ -131,8 +131,13 @@ impl Master {
             }
         };
         let entry = self.frameworks.get(owner);
-        // Authorize before looking up the task, so that a denial does not reveal whether the task exists.
-        may_manage(&self.acls, action, principal, entry)?;
+        // The answer must not reveal whether a hidden task exists. A grant's decision depends on the task's role, so
+        // the tasks of other roles count as missing.
+        let entry = match may_manage(&self.acls, action, principal, entry, Some(task)) {
+            Ok(()) => entry,
+            Err(denied) if denied.depends_on_role() => None,
+            Err(denied) => return Err(denied.into()),
+        };
         let Some(found) = entry.and_then(|entry| entry.tasks().get(task)) else {
             return Err(Refusal::NotFound(format!(
                 "framework '{owner}' has no live task '{task}': `mezzo ps` lists the tasks"
@@ -156,7 +161,7 @@ impl Master {
             return self.output.reply(request, Err(refusal));
         };
         if let Err(denied) =
-            may_manage(&self.acls, Action::TeardownFrameworks, principal, Some(entry))
+            may_manage(&self.acls, Action::TeardownFrameworks, principal, Some(entry), None)
         {
             return self.output.reply(request, Err(denied.into()));
         }

@@ -26,7 +26,7 @@ impl View {
     ) -> Option<TaskRoute> {
         let (framework, task) = self.latest_run(framework, id)?;
         let is_visible = Viewer::of(caller)
-            .is_none_or(|viewer| viewer.sees_task(task.user(), &framework.facts.info));
+            .is_none_or(|viewer| viewer.sees_task(task.user(), task.role(), &framework.facts.info));
         let task = is_visible.then(|| task.decode())?;
         Some(TaskRoute {
             in_pod: task.in_pod(),

@@ -33,6 +33,7 @@ pub(super) enum EventData {
         framework: Arc<FrameworkFacts>,
         /// The task's user, if it overrides the framework's user.
         user: Option<Box<str>>,
+        role: Box<str>,
         status: Arc<v1::TaskStatus>,
         state: i32,
     },
@@ -100,10 +101,10 @@ impl EventCell {
             }
             EventData::AgentRemoved(_) => true,
             EventData::TaskAdded { task, framework } => {
-                viewer.sees_task(task.user(), &framework.info)
+                viewer.sees_task(task.user(), task.role(), &framework.info)
             }
-            EventData::TaskUpdated { framework, user, .. } => {
-                viewer.sees_task(user.as_deref(), &framework.info)
+            EventData::TaskUpdated { framework, user, role, .. } => {
+                viewer.sees_task(user.as_deref(), role, &framework.info)
             }
             EventData::FrameworkAdded(facts)
             | EventData::FrameworkUpdated(facts)

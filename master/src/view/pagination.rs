@@ -71,7 +71,8 @@ impl Snapshot {
                 [(2, &framework.tasks), (5, &framework.unreachable), (3, &framework.completed)]
             {
                 for task in tasks.iter() {
-                    if viewer.is_none_or(|viewer| viewer.sees_task(task.user(), info)) {
+                    if viewer.is_none_or(|viewer| viewer.sees_task(task.user(), task.role(), info))
+                    {
                         selection.add((framework.id(), task.task_id()), field, task);
                     }
                 }
@@ -96,7 +97,10 @@ impl Snapshot {
                 selection.add((framework.id(), ""), field, framework);
             }
         }
-        selection.encode(Arc::clone)
+        selection.encode(|framework| match viewer {
+            Some(viewer) => Arc::new(viewer.without_other_roles(framework)),
+            None => Arc::clone(framework),
+        })
     }
 
     fn agent_page<'a>(&'a self, viewer: Option<&Viewer>, query: &'a PageQuery) -> EncodedPage<'a> {

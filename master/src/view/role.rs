@@ -8,7 +8,7 @@ use mezzo_proto::v1::quota::QuotaConfig;
 use mezzo_types::{FrameworkId, Quantities, Resources, Scalar, Value, role_and_ancestors};
 
 use super::totals::Sums;
-use mezzo_legacy_json::is_multi_role;
+use mezzo_legacy_json::roles_of;
 
 /// Resources of one role, excluding its subroles.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -193,16 +193,6 @@ fn by_reservation(resources: &Resources) -> BTreeMap<Arc<str>, Quantities> {
         by_role.entry(role.into()).or_default().add(&resource.name, amount(&resource.value));
     }
     by_role
-}
-
-/// Returns the roles to which a framework is subscribed.
-pub(super) fn roles_of(info: &v1::FrameworkInfo) -> Vec<&str> {
-    if is_multi_role(info) {
-        return info.roles.iter().map(String::as_str).collect();
-    }
-    #[expect(deprecated, reason = "Mesos clients without MULTI_ROLE use the old field")]
-    let role = info.role.as_deref();
-    vec![role.unwrap_or("*")]
 }
 
 #[cfg(test)]

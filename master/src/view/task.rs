@@ -9,7 +9,9 @@ use bytes::Bytes;
 use mezzo_master_core::{STATUS_BYTES_MAX, TaskDelta, truncated_status};
 use mezzo_proto::json;
 use mezzo_proto::v1;
-use mezzo_types::{EARLIER_STATUSES_BYTES_MAX, Resources, STATUSES_MAX, is_terminal};
+use mezzo_types::{
+    EARLIER_STATUSES_BYTES_MAX, Resources, STATUSES_MAX, UNRESERVED_ROLE, is_terminal,
+};
 use prost::Message;
 
 use super::pages::{Entry, Form};
@@ -32,6 +34,8 @@ const USER: u64 = 14;
 const IN_POD: u64 = 10001;
 const STATUS_STATE: u64 = 2;
 const STATUS_TIMESTAMP: u64 = 6;
+/// Field number of `v1::Resource::allocation_info`.
+const ALLOCATION_INFO: u64 = 11;
 /// Field number of `v1::Label::key`.
 const LABEL_KEY: u64 = 1;
 
@@ -229,6 +233,12 @@ impl TaskEntry {
     /// Returns the task's user, if it overrides the framework's user.
     pub(super) fn user(&self) -> Option<&str> {
         std::str::from_utf8(scan::content(&self.bytes, USER)?).ok()
+    }
+
+    /// Returns the role to which the task's resources are allocated.
+    pub(super) fn role(&self) -> &str {
+        let resource = scan::content(&self.bytes, RESOURCES);
+        resource.and_then(|resource| scan::id(resource, ALLOCATION_INFO)).unwrap_or(UNRESERVED_ROLE)
     }
 
     pub(super) fn state(&self) -> i32 {

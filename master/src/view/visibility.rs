@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use mezzo_access::Caller;
 use mezzo_authorization::Action;
+use mezzo_legacy_json::{allocation_role, roles_of};
 use mezzo_proto::v1;
 use mezzo_types::{Resource, ResourceOperation, Resources};
 
@@ -45,18 +46,23 @@ impl Viewer {
     }
 
     pub(super) fn sees_framework(&self, info: &v1::FrameworkInfo) -> bool {
-        self.0.may(Action::ViewFrameworks, Some(&info.user))
+        self.0.may_view_framework(&info.user, info.principal.as_deref(), roles_of(info))
     }
 
     /// Returns whether a task is visible. `user` overrides the framework's user.
-    pub(super) fn sees_task(&self, user: Option<&str>, framework: &v1::FrameworkInfo) -> bool {
-        self.sees_framework(framework)
-            && self.0.may(Action::ViewTasks, Some(user.unwrap_or(&framework.user)))
+    pub(super) fn sees_task(
+        &self,
+        user: Option<&str>,
+        role: &str,
+        framework: &v1::FrameworkInfo,
+    ) -> bool {
+        self.0.may_view_workload(Action::ViewTasks, Some(&framework.user), user, role)
     }
 
     fn sees_executor(&self, executor: &v1::ExecutorInfo, framework: &v1::FrameworkInfo) -> bool {
         let executor_user = executor.command.as_ref().and_then(|command| command.user.as_deref());
-        self.0.may(Action::ViewExecutors, Some(executor_user.unwrap_or(&framework.user)))
+        let role = allocation_role(&executor.resources);
+        self.0.may_view_workload(Action::ViewExecutors, Some(&framework.user), executor_user, role)
     }
 
     fn sees_operation(&self, operation: &v1::Operation) -> bool {
@@ -66,12 +72,35 @@ impl Viewer {
         })
     }
 
+    /// Removes the resources and offers that a visible framework has in roles outside the caller's grants. Their
+    /// reservations and volumes name the apps of other teams.
+    pub(super) fn without_other_roles(&self, entry: &FrameworkEntry) -> FrameworkEntry {
+        if self.0.may(Action::ViewFrameworks, Some(&entry.facts.info.user)) {
+            return entry.clone();
+        }
+        let is_visible = |resource: &Resource| self.sees_resource(resource);
+        let offers =
+            entry.offers.iter().filter(|entry| entry.offer.resources.iter().all(is_visible));
+        FrameworkEntry {
+            offers: offers.cloned().collect(),
+            allocated: self.filter_sum(&entry.allocated),
+            offered: self.filter_sum(&entry.offered),
+            ..entry.clone()
+        }
+    }
+
+    fn filter_sum(&self, sum: &Sum) -> Sum {
+        let mut visible = Sum::default();
+        visible.add(&sum.total().filter(|resource| self.sees_resource(resource)));
+        visible
+    }
+
     fn filter_framework(&self, entry: &Arc<FrameworkEntry>) -> Option<Arc<FrameworkEntry>> {
         let info = &entry.facts.info;
         if !self.sees_framework(info) {
             return None;
         }
-        let is_visible = |task: &&TaskEntry| self.sees_task(task.user(), info);
+        let is_visible = |task: &&TaskEntry| self.sees_task(task.user(), task.role(), info);
         let visible_tasks =
             |tasks: &Pages<TaskEntry>| tasks.iter().filter(is_visible).cloned().collect();
         let executors = entry.executors.iter();
@@ -82,7 +111,7 @@ impl Viewer {
             unreachable: visible_tasks(&entry.unreachable),
             completed: visible_tasks(&entry.completed),
             executors: executors.cloned().collect(),
-            ..(**entry).clone()
+            ..self.without_other_roles(entry)
         }))
     }
 
@@ -94,13 +123,6 @@ impl Viewer {
         frameworks: Option<&HashSet<&str>>,
     ) -> AgentEntry {
         let AgentEntry { facts, load } = entry;
-        let visible =
-            |resources: &Resources| resources.filter(|resource| self.sees_resource(resource));
-        let sum = |sum: &Sum| {
-            let mut visible_sum = Sum::default();
-            visible_sum.add(&visible(&sum.total()));
-            visible_sum
-        };
         let mut info = facts.info.clone();
         info.resources.retain(|message| {
             let parsed = Resources::from_proto(std::slice::from_ref(message));
@@ -113,14 +135,14 @@ impl Viewer {
             facts: Arc::new(AgentFacts {
                 info,
                 version: facts.version.clone(),
-                total: visible(&facts.total),
+                total: facts.total.filter(|resource| self.sees_resource(resource)),
                 drain: facts.drain,
                 encoded: OnceLock::new(),
                 ..**facts
             }),
             load: Load {
-                allocated: sum(&load.allocated),
-                offered: sum(&load.offered),
+                allocated: self.filter_sum(&load.allocated),
+                offered: self.filter_sum(&load.offered),
                 counts: load.counts,
                 frameworks: visible_frameworks.cloned().collect(),
             },
@@ -154,7 +176,7 @@ impl Snapshot {
         self.orphan_tasks.iter().filter(move |task| {
             viewer.is_none_or(|viewer| {
                 let framework = completed.get(task.framework_id());
-                framework.is_some_and(|info| viewer.sees_task(task.user(), info))
+                framework.is_some_and(|info| viewer.sees_task(task.user(), task.role(), info))
             })
         })
     }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use futures::future::{BoxFuture, FutureExt};
+use mezzo_legacy_json::roles_of;
 use mezzo_legacy_json::seconds;
 use mezzo_master_core::AgentState;
 use mezzo_master_web::{self as web, FrameworkState, Iter};
@@ -14,7 +15,6 @@ use super::agent::{AgentEntry, Counts};
 use super::entries::OfferEntry;
 use super::framework::FrameworkEntry;
 use super::pages::{Page, Pages};
-use super::role::roles_of;
 use super::state::Agents;
 use super::task::{TaskEntry, holds_resources};
 
@@ -214,6 +214,10 @@ impl web::Task for TaskEntry {
 
     fn pod(&self) -> Option<&str> {
         TaskEntry::pod(self)
+    }
+
+    fn role(&self) -> &str {
+        TaskEntry::role(self)
     }
 
     fn user(&self) -> Option<&str> {

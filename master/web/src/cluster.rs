@@ -98,6 +98,7 @@ pub trait Task {
     fn pod(&self) -> Option<&str>;
     /// Returns the task's user, if it overrides the framework's user.
     fn user(&self) -> Option<&str>;
+    fn role(&self) -> &str;
     fn resources(&self) -> Resources;
     fn last_status(&self) -> Option<v1::TaskStatus>;
     fn decode(&self) -> v1::Task;

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use mezzo_authorization::Action;
+use mezzo_authorization::{Action, Object};
 use mezzo_proto::v1::{self, TaskState};
 use serde::Serialize;
 
@@ -28,6 +28,9 @@ pub struct Event {
     /// The permissions that a user needs to see the event.
     #[serde(skip)]
     permissions: Vec<(Action, String)>,
+    /// The role of the task, or the first role of the framework.
+    #[serde(skip)]
+    role: Option<String>,
 }
 
 /// A sentence with a link.
@@ -79,7 +82,10 @@ impl Events {
     pub(crate) fn seen_by(&self, viewer: &Viewer) -> Vec<&Event> {
         let mut events: Vec<&Event> = self.0.iter().rev().map(Arc::as_ref).collect();
         events.retain(|event| {
-            event.permissions.iter().all(|(action, user)| viewer.may(*action, user))
+            event.permissions.iter().all(|(action, user)| {
+                let object = Object { role: event.role.as_deref(), ..Object::named(Some(user)) };
+                viewer.passes(|caller| caller.may_on(*action, object))
+            })
         });
         events.sort_by(|left, right| right.time.total_cmp(&left.time));
         events
@@ -99,7 +105,12 @@ impl Event {
         let message = format!("Agent {hostname} is {}", state.name());
         let target = Target::Agent { agent_id: agent.id().to_owned() };
         let time = if before.is_some() { unix_time() } else { agent.since() };
-        Some(Self { time, notice: Notice { severity, message, target }, permissions: Vec::new() })
+        Some(Self {
+            time,
+            notice: Notice { severity, message, target },
+            permissions: Vec::new(),
+            role: None,
+        })
     }
 
     /// Describes a framework whose previous state was `before`. Returns `None` if there is nothing to report.
@@ -118,6 +129,7 @@ impl Event {
             time: framework.ended_at().unwrap_or_else(unix_time),
             notice: Notice { severity, message, target },
             permissions: vec![(Action::ViewFrameworks, framework.info().user.clone())],
+            role: framework.roles().first().map(|role| (*role).to_owned()),
         })
     }
 
@@ -149,6 +161,7 @@ impl Event {
                 (Action::ViewFrameworks, framework.user.clone()),
                 (Action::ViewTasks, task.user().unwrap_or(&framework.user).to_owned()),
             ],
+            role: Some(task.role().to_owned()),
         })
     }
 }

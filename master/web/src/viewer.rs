@@ -3,7 +3,7 @@
 use std::hash::{Hash, Hasher};
 
 use mezzo_access::Caller;
-use mezzo_authorization::{Acls, Action};
+use mezzo_authorization::{Acls, Action, Object};
 use mezzo_types::Resources;
 
 use crate::cluster::{Framework, Task};
@@ -27,17 +27,32 @@ impl Viewer {
         self.restricted.is_none()
     }
 
+    /// Returns whether the viewer sees everything, or else passes `check`.
+    pub(crate) fn passes(&self, check: impl FnOnce(&Caller) -> bool) -> bool {
+        self.restricted.as_ref().is_none_or(check)
+    }
+
     pub(crate) fn may(&self, action: Action, object: &str) -> bool {
-        self.restricted.as_ref().is_none_or(|caller| caller.may(action, Some(object)))
+        self.passes(|caller| caller.may(action, Some(object)))
     }
 
     pub(crate) fn sees_framework(&self, framework: &dyn Framework) -> bool {
-        self.may(Action::ViewFrameworks, &framework.info().user)
+        let info = framework.info();
+        self.passes(|caller| {
+            caller.may_view_framework(&info.user, info.principal.as_deref(), framework.roles())
+        })
+    }
+
+    pub(crate) fn sees_offers(&self, framework: &dyn Framework, role: &str) -> bool {
+        let object = Object::new(&framework.info().user, role);
+        self.passes(|caller| caller.may_on(Action::ViewFrameworks, object))
     }
 
     pub(crate) fn sees_task(&self, framework: &dyn Framework, task: &dyn Task) -> bool {
-        let user = || task.user().unwrap_or(&framework.info().user);
-        self.sees_all() || (self.sees_framework(framework) && self.may(Action::ViewTasks, user()))
+        let user = Some(framework.info().user.as_str());
+        self.passes(|caller| {
+            caller.may_view_workload(Action::ViewTasks, user, task.user(), task.role())
+        })
     }
 
     /// Removes the resources that are reserved for a hidden role, or allocated to a hidden role.

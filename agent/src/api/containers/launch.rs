@@ -6,7 +6,7 @@ use http::StatusCode;
 use mezzo_access::Caller;
 use mezzo_agent_container::{ContainerSpec, Workload};
 use mezzo_agent_core::TaskStage;
-use mezzo_authorization::Action;
+use mezzo_authorization::{Action, Object};
 use mezzo_proto::v1;
 use mezzo_proto::v1::agent::call::LaunchContainer;
 use mezzo_proto::v1::task_status::Reason;
@@ -151,7 +151,8 @@ impl ContainerApi {
         parent.check_either(caller, under_parent, Action::LaunchStandaloneContainers)?;
         let as_user =
             if parent.owner.is_standalone { Action::LaunchStandaloneContainers } else { as_user };
-        caller.check(as_user, Some(launch.user().unwrap_or(&parent.owner.user)))?;
+        let object = parent.owner.object();
+        caller.check_on(as_user, Object { name: launch.user().or(object.name), ..object })?;
         // The container of an ended task exists until it has been destroyed.
         let has_ended = *parent.stage.borrow() == TaskStage::Ended;
         let message = match self.nested.containerizer.container(&parent.id).filter(|_| !has_ended) {
@@ -187,6 +188,7 @@ impl ContainerApi {
             role: UNRESERVED_ROLE.to_owned(),
             user: user.to_owned(),
             is_standalone: true,
+            is_unprivileged: false,
         })
     }
 

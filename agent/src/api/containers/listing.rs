@@ -22,13 +22,13 @@ pub(in crate::api) async fn list(
 ) -> Result<Vec<Container>, HttpError> {
     let mut entries = context.containers.as_ref().map(|api| api.nested.list()).unwrap_or_default();
     entries.retain(|entry| {
-        let Owner { is_standalone, user, .. } = &entry.record.owner;
+        let owner @ Owner { is_standalone, .. } = &entry.record.owner;
         let action =
             if *is_standalone { Action::ViewStandaloneContainers } else { Action::ViewContainers };
         (filter.show_standalone() || !is_standalone)
             && (filter.show_nested() || !entry.record.name.contains('.'))
             && !entry.has_ended()
-            && caller.may(action, Some(user))
+            && caller.may_on(action, owner.object())
     });
     if entries.is_empty() {
         return Ok(Vec::new());

@@ -4,7 +4,7 @@
 //! all its content, but not an app that is named `/shop`.
 
 use mezzo_access::Caller;
-use mezzo_authorization::{AccessDenied, Action};
+use mezzo_authorization::{AccessDenied, Action, Object};
 use mezzo_marathon_model::{App, PathId};
 
 use crate::view::Audience;
@@ -50,12 +50,15 @@ impl Permissions for Caller {
     }
 
     fn check_run(&self, app: &App, default_user: &str) -> Result<(), AccessDenied> {
-        let is_confined =
-            app.container_request().is_ok_and(|request| !request.is_root_equivalent());
-        let user = if is_confined { app.user.as_deref().unwrap_or(default_user) } else { "root" };
-        match app.is_pod() && is_confined {
-            true => app.container_apps().try_for_each(|app| self.check_run(&app, default_user))?,
-            false => self.check(Action::RunTasks, Some(user))?,
+        match app.container_request().ok().filter(|request| !request.is_root_equivalent()) {
+            Some(_) if app.is_pod() => {
+                app.container_apps().try_for_each(|app| self.check_run(&app, default_user))?
+            }
+            Some(request) => {
+                let task = Object::new(app.user.as_deref().unwrap_or(default_user), &app.role);
+                self.check_on(Action::RunTasks, task.unprivileged(request.has_user_namespace()))?;
+            }
+            None => self.check_on(Action::RunTasks, Object::new("root", &app.role))?,
         }
         self.check(Action::RegisterFrameworks, Some(&app.role))?;
         if app.is_resident() {

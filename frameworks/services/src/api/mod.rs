@@ -11,8 +11,10 @@ use axum::response::{IntoResponse, Response};
 use http::header::CONTENT_TYPE;
 use http::{Method, Uri};
 use mezzo_access::{AuditGuard, Caller};
+use mezzo_authorization::{AccessDenied, Action, Object};
 use mezzo_http_server::query_value;
 use mezzo_scheduler_shell::{Api, DispatchError, Handle};
+use mezzo_services_core::Service;
 use mezzo_telemetry::Metrics;
 use serde::Serialize;
 
@@ -55,6 +57,10 @@ impl Api for Daemon {
     fn observe(&self, state: Option<&State>) {
         self.metrics.observe(state.map(|state| &state.core));
     }
+}
+
+fn check(caller: &Caller, action: Action, service: &Service) -> Result<(), AccessDenied> {
+    caller.check_on(action, Object::new(service.name(), &service.role()))
 }
 
 fn segments(uri: &Uri) -> Vec<&str> {

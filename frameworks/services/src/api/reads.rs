@@ -10,10 +10,10 @@ use http::Uri;
 use http::header::CONTENT_TYPE;
 use mezzo_access::{AuditGuard, Caller};
 use mezzo_authorization::Action;
-use mezzo_services_core::{Error, Package};
+use mezzo_services_core::{Error, Package, Service};
 use tokio::time::timeout;
 
-use super::{ApiError, Reply, flag, json, segments};
+use super::{ApiError, Reply, check, flag, json, segments};
 use crate::leader::State;
 use crate::packages;
 
@@ -22,14 +22,13 @@ const KEEP_ALIVE: Duration = Duration::from_secs(10);
 
 pub(super) fn answer(state: &State, caller: &Caller, uri: &Uri) -> Reply {
     let core = &state.core;
-    let may_view = |name: &str| caller.may(Action::ViewServices, Some(name));
+    let may_view = |service: &&Service| check(caller, Action::ViewServices, service).is_ok();
     // A service that the caller may not view is reported as missing.
     let visible = |name: &str| {
-        if may_view(name) {
-            core.service(name)
-        } else {
-            Err(Error::UnknownService(name.to_owned()))
-        }
+        core.service(name)
+            .ok()
+            .filter(may_view)
+            .ok_or_else(|| Error::UnknownService(name.to_owned()))
     };
     match segments(uri)[..] {
         ["v1", "packages"] => {
@@ -41,14 +40,14 @@ pub(super) fn answer(state: &State, caller: &Caller, uri: &Uri) -> Reply {
             Ok(changes(state))
         }
         ["v1", "services"] => {
-            let services = core.services().filter(|service| may_view(service.name()));
+            let services = core.services().filter(may_view);
             json(&Vec::from_iter(services.map(|service| core.status(service))))
         }
         ["v1", "services", name] => json(&core.status(visible(name)?)),
         ["v1", "services", name, "endpoints"] => {
             let (service, with_secrets) = (visible(name)?, flag(uri, "secrets")?);
             if with_secrets {
-                let permission = caller.check(Action::ViewServiceSecrets, Some(name));
+                let permission = check(caller, Action::ViewServiceSecrets, service);
                 AuditGuard::new(caller, format!("GET {uri}")).log_outcome(&permission);
                 permission?;
             }

@@ -3,15 +3,15 @@
 use axum::extract::Request;
 use http::{Method, Uri};
 use mezzo_access::Caller;
-use mezzo_authorization::{AccessDenied, Action};
+use mezzo_authorization::{AccessDenied, Action, Object};
 use mezzo_http_server::{BodyError, query_value, read_body};
 use mezzo_scheduler_shell::{DispatchError, Handle};
 use mezzo_services_core::api::{Changes, PackageSource};
-use mezzo_services_core::{Command, Draft};
+use mezzo_services_core::{Command, Draft, Scheduler};
 use serde_json::{from_slice, from_value};
 use uuid::Uuid;
 
-use super::{ApiError, Reply, flag, json, segments};
+use super::{ApiError, Reply, check, flag, json, segments};
 use crate::leader::State;
 use crate::server::Daemon;
 
@@ -32,7 +32,7 @@ pub(super) async fn answer(
         return Err(ApiError::UnknownEndpoint);
     };
     // Spend no memory on the body of a caller that may not change the service.
-    caller.check(Action::ManageServices, Some(name))?;
+    caller.acls().check_in_any_role(caller.name(), Action::ManageServices, Some(name))?;
     check_query(&head.uri)?;
     let (name, is_dry_run, budget) =
         (name.to_owned(), flag(&head.uri, "dry_run")?, daemon.replica.budget.clone());
@@ -45,7 +45,6 @@ pub(super) async fn answer(
     });
     let (_memory, command) = parsing.await.map_err(BodyError::from)?;
     let (command, caller) = (command?, caller.refreshed());
-    check_command(&caller, &name, &command)?;
     leader.write(move |state| apply(state, &caller, &name, command, is_dry_run)).await?
 }
 
@@ -89,6 +88,7 @@ fn apply(
     is_dry_run: bool,
 ) -> Reply {
     let State { core, daemon, clock, .. } = state;
+    check_command(core, caller, name, &command)?;
     if !core.is_subscribed() {
         return Err(DispatchError::NoMaster.into());
     }
@@ -97,7 +97,7 @@ fn apply(
     if is_deletion {
         caller.check(Action::RegisterFrameworks, Some(&draft.service.role()))?;
     } else {
-        check_draft(daemon, caller, &draft)?;
+        check_draft(daemon, core, caller, &draft)?;
     }
     let status = core.status(&draft.service);
     if !is_dry_run {
@@ -106,21 +106,31 @@ fn apply(
     json(&status)
 }
 
-fn check_command(caller: &Caller, name: &str, command: &Command) -> Result<(), AccessDenied> {
-    caller.check(Action::ManageServices, Some(name))?;
+fn check_command(
+    core: &Scheduler,
+    caller: &Caller,
+    name: &str,
+    command: &Command,
+) -> Result<(), AccessDenied> {
+    let require = |action| match core.service(name) {
+        Ok(service) => check(caller, action, service),
+        // The role of a new service is checked in its draft.
+        Err(_) => caller.acls().check_in_any_role(caller.name(), action, Some(name)),
+    };
+    require(Action::ManageServices)?;
     match command {
         // The scheduler itself evaluates a package's templates, and cannot limit their memory.
         Command::Create(Changes { package, .. }) | Command::Update(Changes { package, .. })
             if matches!(package, Some(PackageSource::Files(_))) =>
         {
-            caller.check(Action::UploadServicePackages, Some(name))
+            require(Action::UploadServicePackages)
         }
         Command::Delete { force, .. }
         | Command::Nodes { force, .. }
         | Command::Plan { force, .. }
             if *force =>
         {
-            caller.check(Action::ForceServices, Some(name))
+            require(Action::ForceServices)
         }
         _ => Ok(()),
     }
@@ -128,17 +138,31 @@ fn check_command(caller: &Caller, name: &str, command: &Command) -> Result<(), A
 
 /// Applies the checks that the master would apply if the caller ran the services with its own framework. The
 /// scheduler's principal must pass them too, because the services could otherwise never start.
-fn check_draft(daemon: &Daemon, caller: &Caller, draft: &Draft) -> Result<(), AccessDenied> {
+fn check_draft(
+    daemon: &Daemon,
+    core: &Scheduler,
+    caller: &Caller,
+    draft: &Draft,
+) -> Result<(), AccessDenied> {
     let replica = &daemon.replica;
     let scheduler = replica
         .principal
         .clone()
         .map(|principal| Caller::new(Some(principal), replica.acls.snapshot()));
     for service in draft.dependencies.iter().chain([&draft.service]) {
-        caller.check(Action::ManageServices, Some(service.name()))?;
-        service.uses().try_for_each(|used| caller.check(Action::ViewServiceSecrets, Some(used)))?;
+        check(caller, Action::ManageServices, service)?;
+        // A dependency may revive a deleted service, with its data.
+        core.service(service.name())
+            .map_or(Ok(()), |old| check(caller, Action::ManageServices, old))?;
+        for name in service.uses() {
+            let mut known = draft.dependencies.iter().chain(core.services());
+            match known.find(|used| used.name() == name) {
+                Some(used) => check(caller, Action::ViewServiceSecrets, used)?,
+                None => caller.check(Action::ViewServiceSecrets, Some(name))?,
+            }
+        }
         for launcher in scheduler.iter().chain([caller]) {
-            launcher.check(Action::RunTasks, Some(&daemon.user))?;
+            launcher.check_on(Action::RunTasks, Object::new(&daemon.user, &service.role()))?;
             for action in
                 [Action::RegisterFrameworks, Action::ReserveResources, Action::CreateVolumes]
             {

@@ -36,7 +36,7 @@ pub(super) async fn answer(
             let mut flags = (*context.flags).clone();
             // Report the ACLs in effect, which may come from a file or an authorizer.
             if let Some(acls) = flags.iter_mut().find(|flag| flag.name == "acls") {
-                acls.value = Some(caller.acls().to_string());
+                acls.value = Some(caller.acls().effective_json());
             }
             response.get_flags = Some(GetFlags { flags });
         }

@@ -268,5 +268,5 @@ fn task_updated_event(
         })
     });
     let (framework, user) = (Arc::clone(framework), task.user().map(Into::into));
-    Some(EventData::TaskUpdated { framework, user, status, state })
+    Some(EventData::TaskUpdated { framework, user, role: task.role().into(), status, state })
 }

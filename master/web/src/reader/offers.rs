@@ -15,6 +15,9 @@ pub(super) fn select(reader: &Reader<'_>, window: &Window) -> Selection {
         .flat_map(|framework| framework.offers().map(move |offer| (framework, offer)))
         .filter(|(_, offer)| filter.agent_id.accepts(offer.agent_id))
         .filter(|(_, offer)| filter.role.accepts(allocation_role(offer.resources)))
+        .filter(|(framework, offer)| {
+            reader.viewer.sees_offers(*framework, allocation_role(offer.resources))
+        })
         .collect();
     Selection::new(
         window,

@@ -116,11 +116,12 @@ impl LaunchChecker<'_> {
         let nothing = Resources::new();
         let total = self.agents.get(agent).map_or(&nothing, |agent| agent.total());
         let executor = launch.group_executor.as_deref();
-        executor.map_or(Ok(()), |executor| self.framework.may_start(self.acls, executor, total))?;
-        launch
-            .tasks
-            .iter()
-            .try_for_each(|task| self.framework.may_run(self.acls, task, executor, total))
+        executor.map_or(Ok(()), |executor| {
+            self.framework.may_start(self.acls, self.role, executor, total)
+        })?;
+        launch.tasks.iter().try_for_each(|task| {
+            self.framework.may_run(self.acls, self.role, task, executor, total)
+        })
     }
 
     fn validate(
