@@ -7,9 +7,9 @@ use mezzo_telemetry::{ServiceManager, init_logging};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::repair;
+use super::signals::Signals;
 use crate::arguments::{Global, hidden_global_flags};
 use crate::failure::Failure;
-use crate::interrupt::Interrupts;
 use crate::output::print_text;
 
 #[derive(Debug, clap::Args)]
@@ -99,14 +99,14 @@ pub(crate) async fn run(global: &Global, flags: Flags) -> Result<(), Failure> {
     }
     init_logging(flags.log_level.as_deref()).map_err(|error| Failure::of(&error))?;
     let manager = ServiceManager::from_environment().map_err(|error| Failure::of(&error))?;
-    let mut interrupts = Interrupts::listen()?;
+    let mut signals = Signals::listen()?;
     let mut leave = signal(SignalKind::user_defined1())
         .map_err(|error| Failure::from_error("could not handle signals", &error))?;
     let (heartbeat, shutdown_notifier) = (manager.heartbeat(), manager.clone());
     let shutdown = async move {
         // Both arms are cancel-safe; only the first signal counts.
         let request = tokio::select! {
-            _ = interrupts.next() => Shutdown::Stop,
+            () = signals.stop_requested() => Shutdown::Stop,
             _ = leave.recv() => Shutdown::Leave,
         };
         shutdown_notifier.stopping();

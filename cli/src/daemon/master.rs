@@ -6,10 +6,10 @@ use mezzo_access::IdentityFlags;
 use mezzo_telemetry::{ServiceManager, init_logging};
 
 use super::repair;
+use super::signals::Signals;
 use super::variables::add_variable;
 use crate::arguments::{Global, hidden_global_flags};
 use crate::failure::Failure;
-use crate::interrupt::Interrupts;
 use crate::masters::MembershipCommand;
 use crate::output::print_text;
 
@@ -175,10 +175,10 @@ async fn serve(flags: mezzo_master::Flags, log_level: Option<String>) -> Result<
         );
     }
     let manager = ServiceManager::from_environment().map_err(|error| Failure::of(&error))?;
-    let mut interrupts = Interrupts::listen()?;
+    let mut signals = Signals::listen()?;
     let (watchdog, shutdown_notifier) = (manager.clone(), manager.clone());
     let shutdown = async move {
-        interrupts.next().await;
+        signals.stop_requested().await;
         shutdown_notifier.stopping();
     };
     let ready = |address| {

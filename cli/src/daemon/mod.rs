@@ -7,6 +7,7 @@ pub(crate) mod master;
 mod repair;
 mod rootless;
 pub(crate) mod schedulers;
+mod signals;
 mod variables;
 
 use std::os::unix::process::CommandExt;

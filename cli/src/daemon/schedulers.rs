@@ -6,10 +6,10 @@ use std::net::SocketAddr;
 use mezzo_scheduler_shell::PortChoice;
 use mezzo_telemetry::{ServiceManager, init_logging};
 
+use super::signals::Signals;
 use super::variables::add_variable_of;
 use crate::arguments::Global;
 use crate::failure::Failure;
-use crate::interrupt::Interrupts;
 use crate::output::print_text;
 
 const AFTER_HELP: &str = "\
@@ -47,18 +47,18 @@ struct Logging {
 
 /// Serves apps until interrupted.
 pub(crate) async fn run_apps(global: &Global, mut flags: AppFlags) -> Result<(), Failure> {
-    let (manager, interrupts) = prepare(global, &flags.logging, &mut flags.scheduler.shell)?;
+    let (manager, signals) = prepare(global, &flags.logging, &mut flags.scheduler.shell)?;
     let server =
         mezzo_marathon::Server::bind(flags.scheduler, PortChoice::Exact).await.map_err(failure)?;
-    let shutdown = until_interrupted(&manager, interrupts, server.address());
+    let shutdown = until_interrupted(&manager, signals, server.address());
     server.run(manager.heartbeat(), announce, shutdown).await.map_err(failure)
 }
 
 /// Serves stateful services until interrupted.
 pub(crate) async fn run_services(global: &Global, mut flags: ServiceFlags) -> Result<(), Failure> {
-    let (manager, interrupts) = prepare(global, &flags.logging, &mut flags.scheduler.shell)?;
+    let (manager, signals) = prepare(global, &flags.logging, &mut flags.scheduler.shell)?;
     let server = mezzo_services::Server::bind(flags.scheduler).await.map_err(failure)?;
-    let shutdown = until_interrupted(&manager, interrupts, server.address());
+    let shutdown = until_interrupted(&manager, signals, server.address());
     server.run(manager.heartbeat(), announce, shutdown).await.map_err(failure)
 }
 
@@ -66,20 +66,16 @@ fn prepare(
     global: &Global,
     logging: &Logging,
     flags: &mut mezzo_scheduler_shell::Flags,
-) -> Result<(ServiceManager, Interrupts), Failure> {
+) -> Result<(ServiceManager, Signals), Failure> {
     init_logging(logging.log_level.as_deref()).map_err(failure)?;
     (flags.master, flags.identity) = (global.master.clone(), global.identity.clone());
-    Ok((ServiceManager::from_environment().map_err(failure)?, Interrupts::listen()?))
+    Ok((ServiceManager::from_environment().map_err(failure)?, Signals::listen()?))
 }
 
-async fn until_interrupted(
-    manager: &ServiceManager,
-    mut interrupts: Interrupts,
-    address: SocketAddr,
-) {
+async fn until_interrupted(manager: &ServiceManager, mut signals: Signals, address: SocketAddr) {
     // Do not make systemd wait for the masters, which may start much later.
     manager.ready(&format!("serving at {address}"));
-    interrupts.next().await;
+    signals.stop_requested().await;
     manager.stopping();
 }
 

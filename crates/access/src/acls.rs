@@ -16,6 +16,14 @@ impl Default for CurrentAcls {
     }
 }
 
+impl PartialEq for CurrentAcls {
+    fn eq(&self, other: &Self) -> bool {
+        self.snapshot() == other.snapshot()
+    }
+}
+
+impl Eq for CurrentAcls {}
+
 /// Creates ACLs that never change.
 impl From<Arc<Acls>> for CurrentAcls {
     fn from(acls: Arc<Acls>) -> Self {

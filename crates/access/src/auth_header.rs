@@ -11,6 +11,7 @@ use tonic::transport::Channel;
 use tonic::{Request, Status};
 
 use crate::Credential;
+use crate::reload::{self, Current};
 use crate::secret_file::{self, SecretFileError};
 
 /// The gRPC metadata key with the id of the agent to which the leading master relays a call.
@@ -23,6 +24,7 @@ pub type AuthChannel = InterceptedService<Channel, AuthHeader>;
 #[derive(Debug, Clone, Default)]
 pub struct AuthHeader {
     fixed: Option<HeaderValue>,
+    credential: Option<Current<HeaderValue>>,
     token: Option<Arc<TokenFile>>,
     /// The value of [`AGENT_HEADER`].
     agent: Option<HeaderValue>,
@@ -48,11 +50,19 @@ impl AuthHeader {
         credential.map(Credential::authorization).into()
     }
 
+    /// Uses the credential in this file, which is read again at each reload.
+    pub(crate) fn from_credential_file(path: &Path) -> Result<Self, SecretFileError> {
+        let header =
+            reload::read(path, |path| Credential::read(path).map(|own| own.authorization()))?;
+        Ok(Self { credential: Some(header), ..Self::default() })
+    }
+
     /// Uses the token in this file, which is read again for each call.
     pub(crate) fn from_token_file(path: &Path) -> Result<Self, SecretFileError> {
         let latest = Mutex::new(secret_file::read_token(path)?);
         Ok(Self {
             fixed: None,
+            credential: None,
             agent: None,
             token: Some(Arc::new(TokenFile { path: path.to_owned(), latest })),
         })
@@ -65,11 +75,14 @@ impl AuthHeader {
 
     /// Returns whether the caller is anonymous.
     pub(crate) fn is_empty(&self) -> bool {
-        self.fixed.is_none() && self.token.is_none()
+        self.fixed.is_none() && self.credential.is_none() && self.token.is_none()
     }
 
     /// Returns the current value of the `Authorization` header.
     pub fn header(&self) -> Option<HeaderValue> {
+        if let Some(header) = &self.credential {
+            return Some(HeaderValue::clone(&header.borrow()));
+        }
         let Some(token) = &self.token else { return self.fixed.clone() };
         let reread = secret_file::reread_token(&token.path);
         let mut latest = token.latest.lock().unwrap_or_else(PoisonError::into_inner);

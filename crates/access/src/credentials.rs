@@ -16,6 +16,7 @@ use subtle::ConstantTimeEq;
 use tokio::sync::oneshot;
 
 use crate::credential::Credential;
+use crate::reload::{self, Current};
 use crate::secret_file::{self, SecretFileError};
 use crate::verification_queue::{VerificationQueue, digest};
 
@@ -28,12 +29,18 @@ const THREADS_MAX: usize = 2;
 /// Principals and their secrets. Cheap to clone.
 #[derive(Clone)]
 pub struct Credentials {
-    shared: Arc<Shared>,
+    shared: Current<Shared>,
 }
 
 struct Shared {
     secrets: HashMap<String, StoredSecret>,
     pool: Mutex<VerifierPool>,
+}
+
+impl PartialEq for Shared {
+    fn eq(&self, other: &Self) -> bool {
+        self.secrets == other.secrets
+    }
 }
 
 /// The queue of unverified secrets and the number of threads that check them.
@@ -55,7 +62,7 @@ pub(crate) enum AuthFailure {
 
 impl fmt::Debug for Credentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_set().entries(self.shared.secrets.keys()).finish()
+        f.debug_set().entries(self.shared.borrow().secrets.keys()).finish()
     }
 }
 
@@ -68,6 +75,12 @@ struct StoredSecret {
     /// Digest of the secret that is cheap to compute, so that logins can skip the slow Argon2 hash. Set at load time if
     /// the credentials file has the plain secret, and otherwise after the first successful login.
     digest: OnceLock<[u8; 32]>,
+}
+
+impl PartialEq for StoredSecret {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.hash, &self.plain) == (&other.hash, &other.plain)
+    }
 }
 
 #[derive(Deserialize)]
@@ -83,6 +96,10 @@ impl Credentials {
     /// # Errors
     /// The file cannot be read or parsed, or contains a duplicate or invalid entry.
     pub fn read(path: &Path) -> Result<Self, SecretFileError> {
+        Ok(Self { shared: reload::read(path, Self::load)? })
+    }
+
+    fn load(path: &Path) -> Result<Shared, SecretFileError> {
         let File { credentials } = secret_file::read(path, EXAMPLE)?;
         let entry_error = |principal, problem| SecretFileError::Entry {
             path: path.to_owned(),
@@ -107,24 +124,25 @@ impl Credentials {
                 return Err(entry_error(principal, "the principal is listed twice"));
             }
         }
-        Ok(Self { shared: Arc::new(Shared { secrets, pool: Mutex::default() }) })
+        Ok(Shared { secrets, pool: Mutex::default() })
     }
 
     /// Returns bytes that change whenever the principal's entry in the file changes. Keep them secret.
-    pub fn fingerprint(&self, principal: &str) -> Option<&[u8]> {
-        let StoredSecret { hash, digest, .. } = self.shared.secrets.get(principal)?;
-        hash.as_deref().map(str::as_bytes).or(digest.get().map(|digest| &digest[..]))
+    pub fn fingerprint(&self, principal: &str) -> Option<Vec<u8>> {
+        let shared = self.shared.borrow();
+        let StoredSecret { hash, digest, .. } = shared.secrets.get(principal)?;
+        hash.as_deref().map(str::as_bytes).or(digest.get().map(|digest| &digest[..])).map(Vec::from)
     }
 
     /// Returns a principal's secret, for challenge-response authentication. Returns `None` if the secret is hashed or
     /// the principal is unknown.
-    pub fn plain_secret(&self, principal: &str) -> Option<&str> {
-        self.shared.secrets.get(principal)?.plain.as_deref()
+    pub fn plain_secret(&self, principal: &str) -> Option<String> {
+        self.shared.borrow().secrets.get(principal)?.plain.clone()
     }
 
     /// Returns whether the file lists the principal.
     pub fn contains(&self, principal: &Principal) -> bool {
-        self.shared.secrets.contains_key(&*principal.0)
+        self.shared.borrow().secrets.contains_key(&*principal.0)
     }
 
     /// Verifies a secret from a caller at `address`. A previously verified secret is accepted immediately. Any other
@@ -138,20 +156,21 @@ impl Credentials {
         address: Option<IpAddr>,
     ) -> Result<(), AuthFailure> {
         let Credential { principal, secret } = credential;
-        let stored = self.shared.secrets.get(principal);
+        let shared = Arc::clone(&self.shared.borrow());
+        let stored = shared.secrets.get(principal);
         if stored.is_some_and(|stored| stored.matches_digest(secret)) {
             return Ok(());
         }
         let (reply, verdict) = oneshot::channel();
         {
-            let mut pool = self.shared.lock_pool();
+            let mut pool = shared.lock_pool();
             // If the queue overflows, `push` evicts a secret and returns it. Dropping the evicted secret closes the
             // reply channels of the requests that wait for it, so those requests fail with `QueueFull`.
             drop(pool.queue.push(stored.map(|_| &**principal), secret, address, reply));
             let processors = available_parallelism().map_or(1, usize::from);
             if pool.threads < (processors / 2).clamp(1, THREADS_MAX) {
                 pool.threads += 1;
-                let shared = Arc::clone(&self.shared);
+                let shared = Arc::clone(&shared);
                 tokio::task::spawn_blocking(move || shared.check_all());
             }
         }
@@ -286,7 +305,7 @@ mod tests {
                 assert_eq!(result.is_ok(), is_correct, "{principal} {secret}");
             }
         }
-        assert!(credentials.shared.secrets["b"].digest.get().is_some());
+        assert!(credentials.shared.borrow().secrets["b"].digest.get().is_some());
         assert!(!format!("{credentials:?}").contains("plain"));
     }
 

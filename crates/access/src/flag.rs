@@ -6,6 +6,8 @@ use std::sync::Arc;
 
 use mezzo_authorization::{Acls, AclsError};
 
+use crate::{CurrentAcls, reload};
+
 /// Parses a flag value that is a JSON object or the path of a JSON file, optionally prefixed with `file://`.
 ///
 /// # Errors
@@ -14,11 +16,19 @@ pub fn json_or_file<T>(
     text: &str,
     parse: impl FnOnce(&str) -> Result<T, String>,
 ) -> Result<T, String> {
-    if text.trim_start().starts_with('{') {
-        return parse(text);
+    match file_path(text) {
+        Some(path) => parse_file(path, parse),
+        None => parse(text),
     }
-    let path = text.strip_prefix("file://").unwrap_or(text);
-    let content = std::fs::read_to_string(path);
+}
+
+fn file_path(text: &str) -> Option<&Path> {
+    let is_json = text.trim_start().starts_with('{');
+    (!is_json).then(|| Path::new(text.strip_prefix("file://").unwrap_or(text)))
+}
+
+fn parse_file<T>(path: &Path, parse: impl FnOnce(&str) -> Result<T, String>) -> Result<T, String> {
+    let (content, path) = (std::fs::read_to_string(path), path.display());
     let text = content.map_err(|error| format!("cannot read the file '{path}': {error}"))?;
     parse(&text).map_err(|error| format!("in the file '{path}': {error}"))
 }
@@ -27,6 +37,8 @@ pub fn json_or_file<T>(
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AclsFlag {
     Fixed(Arc<Acls>),
+    /// The content of a file, which [`reload_files`](crate::reload_files) updates.
+    File(CurrentAcls),
     /// The socket of an authorizer plugin.
     Authorizer(PathBuf),
 }
@@ -35,6 +47,7 @@ impl fmt::Display for AclsFlag {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Fixed(acls) => acls.fmt(f),
+            Self::File(acls) => acls.snapshot().fmt(f),
             Self::Authorizer(socket) => write!(f, "{SOCKET_SCHEME}{}", socket.display()),
         }
     }
@@ -73,10 +86,16 @@ pub fn acls_flag(text: &str) -> Result<AclsFlag, String> {
     if let Some(socket) = plugin_socket(&path_flag(text)?) {
         return Ok(AclsFlag::Authorizer(socket));
     }
-    json_or_file(text, |text| {
-        let acls = text.parse().map_err(|error: AclsError| error.to_string())?;
-        Ok(AclsFlag::Fixed(Arc::new(acls)))
+    Ok(match file_path(text) {
+        Some(path) => {
+            AclsFlag::File(reload::read(path, |path| parse_file(path, parse_acls))?.into())
+        }
+        None => AclsFlag::Fixed(Arc::new(parse_acls(text)?)),
     })
+}
+
+fn parse_acls(text: &str) -> Result<Acls, String> {
+    text.parse().map_err(|error: AclsError| error.to_string())
 }
 
 #[cfg(test)]

@@ -143,7 +143,8 @@ impl Identity {
     /// # Errors
     /// A file cannot be read or is invalid.
     pub fn read(flags: &IdentityFlags) -> Result<Self, IdentityError> {
-        let credential = flags.credential.as_deref().map(Credential::read).transpose()?;
+        let credential =
+            flags.credential.as_deref().map(AuthHeader::from_credential_file).transpose()?;
         let tls = Tls::read(
             flags.tls_ca.as_deref(),
             flags.tls_cert.as_deref(),
@@ -152,7 +153,7 @@ impl Identity {
         )?;
         let auth_header = match &flags.token {
             Some(path) => AuthHeader::from_token_file(path)?,
-            None => AuthHeader::new(credential.as_ref()),
+            None => credential.unwrap_or_default(),
         };
         Ok(Self { auth_header, tls, allows_plaintext: false })
     }

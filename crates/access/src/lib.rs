@@ -26,6 +26,7 @@
 //! | `caller` | the sender of a request and its permissions |
 //! | `flag` | flags whose value is a JSON document |
 //! | `acls` | the current ACLs |
+//! | `reload` | files that are read again on SIGHUP |
 //! | `audit` | the audit log |
 //! | `refusal_limit` | the limit on log lines about refused requests |
 //! | `local_address` | the IP addresses of this machine |
@@ -66,6 +67,7 @@ mod local_server;
 mod protected_directory;
 #[cfg(feature = "server")]
 mod refusal_limit;
+mod reload;
 #[cfg(feature = "server")]
 mod restricted_callers;
 mod scheduler_kind;
@@ -123,6 +125,7 @@ pub use protected_directory::{
 };
 #[cfg(feature = "server")]
 pub use refusal_limit::may_log_refusal;
+pub use reload::{ReloadError, reload_files};
 #[cfg(feature = "server")]
 pub use restricted_callers::{mark_if_restricted, refuse_restricted, require_relay_for_containers};
 pub use scheduler_kind::SchedulerKind;

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::SystemTime;
 
 use mezzo_tls::{BoundedClientVerifier, BoundedServerVerifier};
@@ -18,6 +18,7 @@ use tokio_rustls::rustls::{self, ClientConfig, RootCertStore, ServerConfig};
 use tonic::transport::{ClientTlsConfig, Endpoint};
 
 use crate::identity::ServerKind;
+use crate::reload::{self, Reload, ReloadError};
 use crate::secret_file::read_secret;
 
 /// Failure to load the TLS files.
@@ -105,11 +106,12 @@ impl Tls {
         // Read the modification times before the contents, so that a concurrent change of the files triggers a
         // reload.
         let (times, material) = (files.modification_times(), Arc::new(files.load()?));
-        Ok(Some(Self {
-            files: Arc::new(files),
-            is_anonymous: false,
-            current: Arc::new(Mutex::new((times, material))),
-        }))
+        let (files, current) = (Arc::new(files), Arc::new(Mutex::new((times, material))));
+        reload::register(ForcedReload {
+            files: Arc::clone(&files),
+            current: Arc::downgrade(&current),
+        });
+        Ok(Some(Self { files, is_anonymous: false, current }))
     }
 
     pub(crate) fn anonymous(&self) -> Self {
@@ -187,6 +189,26 @@ impl Tls {
         let material = self.current();
         let config = if self.is_anonymous { &material.anonymous_client } else { &material.client };
         TlsConnector::from(Arc::clone(config)).connect(name, stream).await
+    }
+}
+
+/// Reloads the files even if their modification times are unchanged, as they are after `chmod`.
+struct ForcedReload {
+    files: Arc<Files>,
+    current: Weak<Mutex<(ModificationTimes, Arc<TlsMaterial>)>>,
+}
+
+impl Reload for ForcedReload {
+    fn reload(&self) -> Result<(), ReloadError> {
+        let loaded = (self.files.modification_times(), Arc::new(self.files.load()?));
+        if let Some(current) = self.current.upgrade() {
+            *current.lock().unwrap_or_else(PoisonError::into_inner) = loaded;
+        }
+        Ok(())
+    }
+
+    fn is_in_use(&self) -> bool {
+        self.current.strong_count() > 0
     }
 }
 

@@ -1,7 +1,6 @@
 //! Verifies JWTs (RFC 7519) from external issuers, using keys from a file.
 
 use std::path::Path;
-use std::sync::Arc;
 
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
@@ -13,6 +12,7 @@ use jsonwebtoken::{
 use mezzo_types::Principal;
 use serde_json::{Map, Value};
 
+use crate::reload::{self, Current};
 use crate::secret_file::{self, SecretFileError};
 
 const EXAMPLE: &str = r#"{"keys": [{"kty": "RSA", "kid": "1", "n": "…", "e": "AQAB"}]}"#;
@@ -28,7 +28,7 @@ const ALGORITHMS: [Algorithm; 3] = [Algorithm::HS256, Algorithm::RS256, Algorith
 
 /// The keys of trusted token issuers, as a JWK set (RFC 7517). Cheap to clone.
 #[derive(Debug, Clone)]
-pub struct TokenKeys(Arc<JwkSet>);
+pub struct TokenKeys(Current<JwkSet>);
 
 impl TokenKeys {
     /// Reads a JWK set.
@@ -36,7 +36,7 @@ impl TokenKeys {
     /// # Errors
     /// The file cannot be read or is invalid.
     pub fn read(path: &Path) -> Result<Self, SecretFileError> {
-        secret_file::read(path, EXAMPLE).map(|keys| Self(Arc::new(keys)))
+        reload::read(path, |path| secret_file::read(path, EXAMPLE)).map(Self)
     }
 
     /// Verifies the token in an `Authorization` header and returns its subject (`sub`).
@@ -55,8 +55,8 @@ impl TokenKeys {
         let mut validation = Validation::new(header.alg);
         validation.set_audience(&[AUDIENCE]);
         let matches_kid = |kid: &Option<String>| header.kid.is_none() || *kid == header.kid;
-        let keys =
-            self.0.keys.iter().filter(|key| matches_kid(&key.common.key_id) && may_verify(key));
+        let set = self.0.borrow().clone();
+        let keys = set.keys.iter().filter(|key| matches_kid(&key.common.key_id) && may_verify(key));
         // Try each key. The key's type needs no check here, because the JWT library rejects a key that does not match
         // the token's algorithm.
         let mut claims = keys.filter_map(|key| {
@@ -101,6 +101,10 @@ mod tests {
 
     use super::*;
 
+    fn fixed(set: JwkSet) -> TokenKeys {
+        TokenKeys(tokio::sync::watch::channel(set.into()).1)
+    }
+
     #[test]
     fn ignores_keys_that_are_not_for_verifying() {
         let claims = json!({ "sub": "ops", "exp": get_current_timestamp() + 3600 });
@@ -119,14 +123,14 @@ mod tests {
             key["kty"] = json!("oct");
             key["k"] = json!("c2VjcmV0");
             let set = serde_json::from_value(json!({ "keys": [key] })).expect("a key set");
-            assert_eq!(TokenKeys(Arc::new(set)).principal(&header).is_some(), is_used, "{key}");
+            assert_eq!(fixed(set).principal(&header).is_some(), is_used, "{key}");
         }
     }
 
     #[test]
     fn accepts_tokens_with_good_claims_only() {
         let key = r#"{"keys":[{"kty":"oct","k":"c2VjcmV0"}]}"#;
-        let keys = TokenKeys(Arc::new(serde_json::from_str(key).expect("a key set")));
+        let keys = fixed(serde_json::from_str(key).expect("a key set"));
         let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("a time").as_secs();
         let hour = 3600;
         for (mut claims, is_good) in [

@@ -31,6 +31,7 @@ pub fn monitored_acls(flag: Option<&AclsFlag>, monitor: &Monitor) -> CurrentAcls
     match flag {
         None => CurrentAcls::default(),
         Some(AclsFlag::Fixed(acls)) => CurrentAcls::from(Arc::clone(acls)),
+        Some(AclsFlag::File(acls)) => acls.clone(),
         Some(AclsFlag::Authorizer(socket)) => {
             let (sender, receiver) = watch::channel(Arc::new(Acls::closed()));
             tokio::spawn(follow(socket.clone(), sender, monitor.add(NAME, socket)));

@@ -118,7 +118,7 @@ impl Sessions {
 
     fn seal(&self, secret: &str, login: &Login) -> String {
         let password = self.credentials.as_ref().and_then(|all| all.fingerprint(&login.principal));
-        digest(secret, password.unwrap_or_default())
+        digest(secret, &password.unwrap_or_default())
     }
 
     async fn table(&self) -> Result<MutexGuard<'_, Table>, RelayError> {

@@ -93,7 +93,7 @@ impl Challenge {
         let response = String::from_utf8_lossy(response);
         let (name, actual) = response.rsplit_once(' ').unwrap_or_default();
         let (principal, secret) = (Principal::new(name), credentials.plain_secret(name));
-        let expected = digest(secret.unwrap_or_default(), &self.text);
+        let expected = digest(secret.as_deref().unwrap_or_default(), &self.text);
         match secret {
             Some(_) if expected.as_bytes().ct_eq(actual.as_bytes()).into() => Ok(principal),
             None if credentials.contains(&principal) => Err(Error::HashedSecret(name.to_owned())),
