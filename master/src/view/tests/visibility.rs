@@ -134,3 +134,41 @@ async fn events_omit_hidden_objects() {
     assert!(filtered.contains("TASK_FINISHED") && filtered.contains("AGENT_ADDED"), "{filtered}");
     assert!(unfiltered.contains("task-bob") && unfiltered.contains("task-root"), "{unfiltered}");
 }
+
+pub(super) fn developer() -> Caller {
+    let acls = r#"{"grants": [{"principals": {"values": ["ann"]}, "permissions": "developer", "roles": ["role-ann"]}]}"#;
+    caller_with_acls("ann", acls)
+}
+
+/// Adds a framework that has a task and an offer in each of two roles. All tasks have the same user.
+pub(super) fn add_shared_framework(view: &View) {
+    view.apply(agent("a", AgentState::Active));
+    view.apply(framework("ann"));
+    for name in ["ann", "bob"] {
+        let resources = resources("cpus:1", Some(&format!("role-{name}")));
+        for state in [TaskState::TaskStaging, TaskState::TaskRunning] {
+            let task = task("ann", &format!("task-{name}"), "a", state);
+            view.apply(ViewChange::Task(v1::Task { resources: resources.clone(), ..task }));
+        }
+        view.apply(ViewChange::Offer(new_offer(v1::Offer {
+            resources,
+            ..offer(name, "ann", "a")
+        })));
+    }
+}
+
+#[tokio::test]
+async fn developer_sees_only_own_role_of_shared_framework() {
+    let (view, ann) = (View::default(), developer());
+    let mut watch = view.watch(&ann, Encoding::Json);
+    watch.subscribed();
+    add_shared_framework(&view);
+    view.publish_pending().await;
+    for seen in [
+        String::from_utf8(watch.records().await.expect("some").concat()).expect("JSON"),
+        text(view.snapshot().seen_by(&ann).response(Read::State, Encoding::Json)),
+        format!("{:?}", LISTS.map(|(kind, _)| merged_pages(&view, &ann, kind))),
+    ] {
+        assert!(seen.contains("task-ann") && !seen.contains("bob"), "{seen}");
+    }
+}

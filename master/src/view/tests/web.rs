@@ -112,6 +112,20 @@ fn results_and_counts_omit_hidden_objects() {
     }
 }
 
+#[test]
+fn developer_sees_only_own_role_of_shared_framework() {
+    let view = View::default();
+    visibility::add_shared_framework(&view);
+    let (source, ann) = (source(&view), visibility::developer());
+    for (method, params) in
+        [("window", window("tasks")), ("window", window("offers")), ("overview", json!({}))]
+    {
+        assert!(ask(&source, method, &params).to_string().contains("bob"), "{params}");
+        let seen = ask_as(&ann, &source, method, &params).to_string();
+        assert!(seen.contains("-ann") && !seen.contains("bob"), "{seen}");
+    }
+}
+
 #[tokio::test]
 async fn history_is_hidden_from_restricted_user() {
     let source = source(&visibility::view());
