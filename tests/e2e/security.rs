@@ -4,4 +4,6 @@ pub mod access;
 mod agent_tokens;
 mod endpoint_access;
 mod plugins;
+mod reload;
+mod roles;
 mod secrets;
