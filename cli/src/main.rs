@@ -163,7 +163,10 @@ async fn dispatch(arguments: Arguments, matches: &ArgMatches) -> Result<u8, Fail
         #[cfg(feature = "daemons")]
         Command::ServiceScheduler(flags) => daemon::schedulers::run_services(&global, *flags).await,
         #[cfg(feature = "daemons")]
-        Command::Dev(flags) => daemon::dev::run(flags).await,
+        Command::Dev(flags) => {
+            context::warn_if_current();
+            daemon::dev::run(flags).await
+        }
         Command::App(arguments) => app::app(&global, arguments).await,
         Command::Job(arguments) => app::job(&global, arguments).await,
         Command::Service(arguments) => service::service(&global, arguments).await,

@@ -1,6 +1,7 @@
 //! The command line and the SDKs.
 
 mod cli;
+mod contexts;
 mod dev;
 pub mod everyday;
 pub mod python_sdk;

@@ -35,10 +35,12 @@ fn documents(path: &Path) -> Result<Vec<Value>, Box<dyn Error>> {
         true => std::io::read_to_string(std::io::stdin())?,
         false => std::fs::read_to_string(path)?,
     };
+    // Programs on Windows may start a file with a byte order mark.
+    let text = text.trim_start_matches('\u{feff}');
     // YAML accepts many mistakes in JSON, and gives them another meaning.
     let is_yaml = path.extension().is_some_and(|ending| ending == "yaml" || ending == "yml");
     if !is_yaml && text.trim_start().starts_with(['{', '[']) {
-        return Ok(serde_json::Deserializer::from_str(&text)
+        return Ok(serde_json::Deserializer::from_str(text)
             .into_iter()
             .collect::<Result<_, _>>()?);
     }
@@ -47,5 +49,5 @@ fn documents(path: &Path) -> Result<Vec<Value>, Box<dyn Error>> {
         yaml.apply_merge()?;
         Ok(serde_json::to_value(yaml)?)
     };
-    serde_norway::Deserializer::from_str(&text).map(convert).collect()
+    serde_norway::Deserializer::from_str(text).map(convert).collect()
 }

@@ -1,9 +1,9 @@
 //! `mezzo job`.
 
 use hyper::Method;
-use mezzo_marathon_model::PathId;
 use mezzo_marathon_model::api::{ApplyMode, PREFIX, Run};
 
+use super::defaults::RelativeId;
 use super::flags::JobFlags;
 use super::{
     Client, CommonCommand, Definition, Name, SchedulerFlag, WaitFlags, common, list, progress, show,
@@ -35,7 +35,7 @@ enum JobCommand {
     Ls {
         /// Group whose jobs to list.
         #[arg(default_value = "/")]
-        group: PathId,
+        group: RelativeId,
     },
     /// Start a run of an existing job now.
     Run {
@@ -57,14 +57,16 @@ pub(crate) async fn job(global: &Global, arguments: JobArguments) -> Result<(), 
     match arguments.command {
         JobCommand::Create(flags) => flags.apply(client, ApplyMode::Create, JobFlags::write).await,
         JobCommand::Update(flags) => flags.apply(client, ApplyMode::Update, JobFlags::write).await,
-        JobCommand::Ls { group } => list::jobs(client, &group).await,
-        JobCommand::Run { job: Name { id }, wait } => {
+        JobCommand::Ls { group } => list::jobs(client, &group.resolve(global)?).await,
+        JobCommand::Run { job, wait } => {
+            let id = job.id(client)?;
             let run: Run = client.call(Method::POST, &format!("{PREFIX}/runs{id}"), None).await?;
             show::print(client, &run, &format!("{id}: start run {}\n", run.number))?;
             wait.run(progress::run(client, &id, run.number)).await
         }
-        JobCommand::Runs(job) => list::runs(client, &job.id).await,
-        JobCommand::Stop(Name { id }) => {
+        JobCommand::Runs(job) => list::runs(client, &job.id(client)?).await,
+        JobCommand::Stop(job) => {
+            let id = job.id(client)?;
             client.call::<()>(Method::DELETE, &format!("{PREFIX}/runs{id}"), None).await?;
             note(&format!("the active runs of {id} are being stopped"));
             Ok(())

@@ -1,6 +1,7 @@
 //! `mezzo app` and `mezzo job`, the clients of the app scheduler.
 
 mod client;
+mod defaults;
 mod deploy;
 mod events;
 mod file;
@@ -18,6 +19,7 @@ use mezzo_marathon_model::api::ApplyMode;
 use mezzo_marathon_model::{PathId, Timestamp};
 
 use self::client::{Client, SchedulerFlag};
+use self::defaults::{Defaults, RelativeId};
 use self::deploy::{DeployFlags, WaitFlags};
 use self::flags::{Draft, ServiceFlags, TaskFlags};
 pub(crate) use self::job::{JobArguments, job};
@@ -50,7 +52,7 @@ enum AppCommand {
     Ls {
         /// Group whose apps to list.
         #[arg(default_value = "/")]
-        group: PathId,
+        group: RelativeId,
     },
     /// Change the number of instances.
     Scale {
@@ -126,7 +128,7 @@ enum CommonCommand {
     Events {
         /// App, job or group whose events to print.
         #[arg(default_value = "/")]
-        name: PathId,
+        name: RelativeId,
     },
     /// Stop all instances, and delete the definition and the persistent volumes.
     #[command(alias = "remove", alias = "delete")]
@@ -141,9 +143,15 @@ enum CommonCommand {
 
 #[derive(Debug, clap::Args)]
 struct Name {
-    /// Name such as web, or a path with groups such as /shop/web.
+    /// Name such as web, or a path with groups such as /shop/web. If the context has a role, web means /ROLE/web.
     #[arg(value_name = "NAME")]
-    id: PathId,
+    id: RelativeId,
+}
+
+impl Name {
+    fn id(&self, client: &Client) -> Result<PathId, Failure> {
+        self.id.resolve(&client.global)
+    }
 }
 
 /// The arguments of `create` and `update`. `F` holds the flags that only apps or only jobs have.
@@ -167,13 +175,18 @@ impl<F: clap::Args> Definition<F> {
         mode: ApplyMode,
         write: fn(&F, &mut Draft),
     ) -> Result<(), Failure> {
+        let id = self.app.id(client)?;
         let mut draft = match mode {
-            ApplyMode::Update => Draft::update(&client.status(&self.app.id).await?.app),
-            _ => self.task.defaults(&self.app.id, &client.global)?,
+            ApplyMode::Update => Draft::update(&client.status(&id).await?.app),
+            _ => self.task.defaults(&id, &client.global)?,
         };
         self.task.write(&mut draft)?;
         write(&self.specific, &mut draft);
-        deploy::apply(client, draft.into_json(), mode, &self.deploy).await
+        let definition = match mode {
+            ApplyMode::Update => draft.into_json(),
+            _ => Defaults::of(&client.global).complete(draft.into_json()),
+        };
+        deploy::apply(client, definition, mode, &self.deploy).await
     }
 }
 
@@ -186,16 +199,18 @@ pub(crate) async fn app(global: &Global, arguments: AppArguments) -> Result<(), 
         AppCommand::Update(flags) => {
             flags.apply(client, ApplyMode::Update, ServiceFlags::write).await
         }
-        AppCommand::Ls { group } => list::apps(client, &group).await,
+        AppCommand::Ls { group } => list::apps(client, &group.resolve(global)?).await,
         AppCommand::Scale { app, instances, deploy } => {
-            deploy::scale(client, &app.id, instances, &deploy).await
+            deploy::scale(client, &app.id(client)?, instances, &deploy).await
         }
-        AppCommand::Restart { app, deploy } => deploy::restart(client, &app.id, &deploy).await,
-        AppCommand::Versions(app) => versions::list(client, &app.id).await,
+        AppCommand::Restart { app, deploy } => {
+            deploy::restart(client, &app.id(client)?, &deploy).await
+        }
+        AppCommand::Versions(app) => versions::list(client, &app.id(client)?).await,
         AppCommand::Rollback { app, to, deploy } => {
-            versions::roll_back(client, &app.id, to, deploy).await
+            versions::roll_back(client, &app.id(client)?, to, deploy).await
         }
-        AppCommand::Promote { app, wait } => deploy::promote(client, &app.id, &wait).await,
+        AppCommand::Promote { app, wait } => deploy::promote(client, &app.id(client)?, &wait).await,
         AppCommand::Common(command) => common(client, command).await,
     }
 }
@@ -203,15 +218,24 @@ pub(crate) async fn app(global: &Global, arguments: AppArguments) -> Result<(), 
 async fn common(client: &Client, command: CommonCommand) -> Result<(), Failure> {
     match command {
         CommonCommand::Apply { file, deploy } => {
-            deploy::apply(client, file::read(&file)?, ApplyMode::Replace, &deploy).await
+            let definition = Defaults::of(&client.global).complete(file::read(&file)?);
+            deploy::apply(client, definition, ApplyMode::Replace, &deploy).await
         }
-        CommonCommand::Show { app, definition: true } => show::definition(client, &app.id).await,
-        CommonCommand::Show { app, definition: false } => show::status(client, &app.id).await,
-        CommonCommand::Explain(app) => show::explain(client, &app.id).await,
+        CommonCommand::Show { app, definition: true } => {
+            show::definition(client, &app.id(client)?).await
+        }
+        CommonCommand::Show { app, definition: false } => {
+            show::status(client, &app.id(client)?).await
+        }
+        CommonCommand::Explain(app) => show::explain(client, &app.id(client)?).await,
         CommonCommand::Logs { app, failed, options } => {
-            logs::print(client, &app.id, failed, &options).await
+            logs::print(client, &app.id(client)?, failed, &options).await
         }
-        CommonCommand::Events { name } => events::follow(client, &name).await,
-        CommonCommand::Rm { app, deploy } => deploy::remove(client, &app.id, &deploy).await,
+        CommonCommand::Events { name } => {
+            events::follow(client, &name.resolve(&client.global)?).await
+        }
+        CommonCommand::Rm { app, deploy } => {
+            deploy::remove(client, &app.id(client)?, &deploy).await
+        }
     }
 }

@@ -13,4 +13,6 @@ mod settings;
 pub(crate) use self::commands::{ContextCommand, context};
 pub(crate) use self::file::ContextsFile;
 pub(crate) use self::selection::select;
+#[cfg(feature = "daemons")]
+pub(crate) use self::selection::warn_if_current;
 pub(crate) use self::settings::{Context, ContextName};

@@ -51,3 +51,13 @@ pub(super) fn given(matches: &ArgMatches, lowest: ValueSource) -> Context {
         ..Context::default()
     }
 }
+
+/// Warns that commands will not reach a cluster on this machine by default.
+#[cfg(feature = "daemons")]
+pub(crate) fn warn_if_current() {
+    if let Ok(Contexts { current: Some(name), .. }) = Contexts::read() {
+        crate::failure::warn(&format!(
+            "commands go to the cluster of the context '{name}'; to use this cluster, set MEZZO_MASTER or run `mezzo context use --none`"
+        ));
+    }
+}

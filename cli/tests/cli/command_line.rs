@@ -212,3 +212,8 @@ fn certs_reports_directory_that_other_users_can_change() {
         assert_eq!(path.join("ca-key.pem").exists(), is_written, "{mode:o}");
     }
 }
+
+#[test]
+fn tests_do_not_see_contexts_of_developer() {
+    assert_eq!(std::env::var("MEZZO_CONTEXTS_FILE").as_deref(), Ok(""), "see .cargo/config.toml");
+}

@@ -1,0 +1,137 @@
+//! Applies the role and the user of the context to names and definitions.
+//!
+//! The scheduler allows a role only in the top-level group of the same name, so names without a leading slash are
+//! relative to that group.
+
+use std::str::FromStr;
+
+use mezzo_marathon_model::{PathId, PathIdError};
+use serde_json::{Value, json};
+
+use crate::arguments::Global;
+use crate::failure::Failure;
+
+/// The fields of a group that list its members.
+const MEMBERS: [&str; 3] = ["apps", "pods", "groups"];
+
+/// The id of an app or group as the user typed it.
+#[derive(Debug, Clone)]
+pub(super) struct RelativeId(String);
+
+impl FromStr for RelativeId {
+    type Err = PathIdError;
+
+    fn from_str(text: &str) -> Result<Self, PathIdError> {
+        text.parse::<PathId>().map(|_| Self(text.to_owned()))
+    }
+}
+
+impl RelativeId {
+    pub(super) fn resolve(&self, global: &Global) -> Result<PathId, Failure> {
+        Defaults::of(global).group().join(&self.0).map_err(|error| Failure::of(&error))
+    }
+}
+
+pub(super) struct Defaults<'a> {
+    role: Option<&'a str>,
+    user: Option<&'a str>,
+}
+
+impl<'a> Defaults<'a> {
+    pub(super) fn of(global: &'a Global) -> Self {
+        Self { role: global.default_role.as_deref(), user: global.default_user.as_deref() }
+    }
+
+    /// Completes an app, a group, or a list of these. Invalid parts stay unchanged, for the scheduler to report.
+    pub(super) fn complete(&self, mut definition: Value) -> Value {
+        if self.role.is_some() || self.user.is_some() {
+            self.complete_member(&mut definition, &self.group());
+        }
+        definition
+    }
+
+    /// Returns the role's group, or the root if the role is not a valid name for a group, such as `*`.
+    fn group(&self) -> PathId {
+        self.role.and_then(|role| role.parse().ok()).unwrap_or_default()
+    }
+
+    fn complete_member(&self, member: &mut Value, parent: &PathId) {
+        if let Some(items) = member.as_array_mut() {
+            return items.iter_mut().for_each(|item| self.complete_member(item, parent));
+        }
+        if let Some(app) = member.get_mut("app") {
+            return self.complete_member(app, parent);
+        }
+        let id = member.get_mut("id").and_then(|id| make_absolute(id, parent));
+        let mut is_group = false;
+        for field in MEMBERS {
+            if let Some(list) = member.get_mut(field) {
+                self.complete_member(list, id.as_ref().unwrap_or(parent));
+                is_group = true;
+            }
+        }
+        if let Some(id) = id.filter(|_| !is_group) {
+            self.complete_app(member, &id, parent);
+        }
+    }
+
+    fn complete_app(&self, app: &mut Value, id: &PathId, parent: &PathId) {
+        for path in app.get_mut("dependencies").and_then(Value::as_array_mut).into_iter().flatten()
+        {
+            // A path with a leading dot is relative to the app's id, and moves with that id.
+            if path.as_str().is_some_and(|path| !path.starts_with('.')) {
+                make_absolute(path, parent);
+            }
+        }
+        if app["role"].is_null() && id.top_level_group() == Some(self.group()) {
+            app["role"] = json!(self.role);
+        }
+        if app["user"].is_null() && self.user.is_some() && !has_image(app) {
+            app["user"] = json!(self.user);
+        }
+    }
+}
+
+fn make_absolute(path: &mut Value, group: &PathId) -> Option<PathId> {
+    let id = group.join(path.as_str()?).ok()?;
+    *path = json!(id);
+    Some(id)
+}
+
+fn has_image(app: &Value) -> bool {
+    match app["containers"].as_array().filter(|containers| !containers.is_empty()) {
+        Some(containers) => containers.iter().all(|container| !container["image"].is_null()),
+        None => !app["container"]["docker"]["image"].is_null(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn completes_only_relative_names_and_missing_fields() {
+        let image = json!({ "docker": { "image": "nginx" } });
+        let given = json!([
+            { "id": "web", "container": image, "dependencies": ["db", "../x"] },
+            { "id": "eu", "apps": [{ "id": "db" }, { "id": "old", "role": "*", "user": "ann" }] },
+            { "app": { "id": "/other/web" } },
+            { "id": "Invalid" },
+            7,
+        ]);
+        let completed = json!([
+            { "id": "/shop/web", "container": image, "dependencies": ["/shop/db", "../x"], "role": "shop" },
+            { "id": "/shop/eu", "apps": [
+                { "id": "/shop/eu/db", "role": "shop", "user": "nobody" },
+                { "id": "/shop/eu/old", "role": "*", "user": "ann" },
+            ] },
+            { "app": { "id": "/other/web", "user": "nobody" } },
+            { "id": "Invalid" },
+            7,
+        ]);
+        assert_eq!(
+            Defaults { role: Some("shop"), user: Some("nobody") }.complete(given),
+            completed
+        );
+    }
+}
