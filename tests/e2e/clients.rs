@@ -6,3 +6,4 @@ mod dev;
 pub mod everyday;
 pub mod python_sdk;
 pub mod sdk_examples;
+mod windows;

@@ -10,6 +10,9 @@
 //! 5. *Lints*: every crate inherits the workspace's lints, or is listed in `OWN_LINTS` with the reason.
 //! 6. *Layers*: the agent's crates depend on each other only as [`AGENT_LAYERS`] allows.
 //! 7. *Ownership*: the structs in [`OWNED_RECORDS`] have no `pub` or `pub(crate)` fields.
+//! 8. *Portable client*: see [`portability`].
+
+mod portability;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -144,6 +147,7 @@ const OWNED_RECORDS: &[(&str, &str)] = &[
 pub fn run() -> Result<()> {
     let workspace = Workspace::read()?;
     let mut violations = workspace.violations();
+    violations.extend(portability::violations()?);
     for (path, record) in OWNED_RECORDS {
         let source = std::fs::read_to_string(cargo::root().join(path))
             .with_context(|| format!("cannot read {path}"))?;

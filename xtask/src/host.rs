@@ -208,6 +208,24 @@ const PODMAN: &[Package] = &[
     Package { package: "runc", reason: "runs Podman's containers", is_present: || on_path("runc") },
 ];
 
+const WINE: &[Package] = &[
+    Package {
+        package: "gcc-mingw-w64-x86-64-win32",
+        reason: "links programs for Windows",
+        is_present: || on_path("x86_64-w64-mingw32-gcc"),
+    },
+    Package {
+        package: "wine",
+        reason: "runs the client for Windows",
+        is_present: || on_path("wine"),
+    },
+    Package {
+        package: "wine64",
+        reason: "loads 64-bit programs",
+        is_present: || on_path("wine64") || Path::new("/usr/lib/wine/wine64").exists(),
+    },
+];
+
 /// Go is missing here, because Debian's version is too old for gRPC.
 const SAMPLES: &[Package] = &[
     Package { package: "maven", reason: "builds Java and Scala", is_present: || on_path("mvn") },
@@ -401,6 +419,14 @@ pub fn prepare_drivers() -> Result<()> {
 /// As [`prepare_to_build`].
 pub fn prepare_podman() -> Result<()> {
     prepare(PODMAN)
+}
+
+/// Installs the tools that build and run the client for Windows.
+///
+/// # Errors
+/// As [`prepare_to_build`].
+pub fn prepare_wine() -> Result<()> {
+    prepare(WINE)
 }
 
 /// Installs the tools that build the sample frameworks.

@@ -22,6 +22,7 @@
 mod bench;
 mod cargo;
 mod chaos;
+mod client;
 mod demo;
 mod dependency_rules;
 mod digest;

@@ -1,4 +1,4 @@
-//! Prebuilt packages from conda-forge: nextest, mdBook, Node.js, and RocksDB as a shared library for development builds.
+//! Prebuilt packages from conda-forge: nextest, mdBook, Node.js, Rust's sources, and RocksDB as a shared library for development builds.
 //!
 //! Programs load RocksDB by its absolute path. Setting `LD_LIBRARY_PATH` would also work, but every task that an agent
 //! starts would inherit that variable.
@@ -109,6 +109,36 @@ pub fn install_node() -> Result<()> {
         format!("Node.js {major}.{minor} or newer is missing; install Node.js or micromamba")
     })?;
     create_environment(manager, &node_directory(), &["nodejs=22"])
+}
+
+/// Installs a copy of the current compiler with the standard library's sources below `parent`, unless the copy exists.
+/// Returns the path of its `rustc`.
+///
+/// # Errors
+/// When no conda package manager is available, or the installation fails.
+pub fn rustc_with_sources(parent: &Path) -> Result<PathBuf> {
+    let ask = |flag| {
+        let mut rustc = cargo::in_workspace("rustc");
+        rustc.arg(flag);
+        cargo::read(rustc)
+    };
+    let version = ask("--version")?;
+    let version = version.split(' ').nth(1).context("rustc printed no version")?;
+    let directory = parent.join(format!("rust-{version}"));
+    if !directory.exists() {
+        std::fs::create_dir_all(parent)?;
+        let staging = tempfile::tempdir_in(parent)?;
+        let staged = staging.path().join("installed");
+        let manager = manager().context("cannot download Rust's sources; install micromamba")?;
+        create_environment(manager, &staged, &[&format!("rust-src={version}")])?;
+        let mut copy = Command::new("cp");
+        copy.current_dir(ask("--print=sysroot")?.trim());
+        copy.args(["-RL", "--remove-destination", "bin", "lib"]).arg(&staged);
+        cargo::run(copy)?;
+        std::fs::rename(&staged, &directory)
+            .context("cannot move rustc out of its staging directory")?;
+    }
+    Ok(directory.join("bin/rustc"))
 }
 
 fn node_version() -> Option<(u32, u32)> {

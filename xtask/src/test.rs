@@ -6,7 +6,7 @@ use anyhow::Result;
 use clap::ValueEnum;
 
 use crate::steps::Steps;
-use crate::{cargo, docs, ebpf, host, kills, nextest, outages, verify, vm, web};
+use crate::{cargo, client, docs, ebpf, host, kills, nextest, outages, verify, vm, web};
 
 /// Number of outages in the suite: ten rounds of 44. In total, the test kills the leader 200 times, pauses a master 100
 /// times, and injects every other kind of outage ten times.
@@ -50,6 +50,8 @@ enum Suite {
     Comparisons,
     /// Run Mesos' original scheduler driver and the programs of mesos-go
     Drivers,
+    /// Run the client for Windows under Wine, and check that the client compiles for macOS
+    Client,
     /// Use the web interface by keyboard and at 360 px, and check its screens with axe
     Accessibility,
     /// Run simulations, fuzz targets and property tests with new random seeds, and the engine of stateful services with 1,000 seeds
@@ -108,6 +110,10 @@ impl Suite {
                 host::prepare_drivers()?;
                 nextest::run(["--profile=drivers"])
             }),
+            Suite::Client => {
+                steps.run("windows", client::test_windows);
+                steps.run("macos", client::check_macos)
+            }
             Suite::Accessibility => {
                 steps.run("accessibility", || nextest::run(["--profile=accessibility"]))
             }

@@ -1,0 +1,49 @@
+//! The suite `client`: builds the client for Windows, runs it under Wine, and checks that it compiles for macOS.
+//!
+//! The standard library is compiled from conda-forge's sources, so the suite needs no rustup targets.
+
+use std::process::Command;
+
+use anyhow::Result;
+
+use crate::{cargo, host, nextest, prebuilt};
+
+pub const WINDOWS: &str = "x86_64-pc-windows-gnu";
+pub const MACOS: &str = "aarch64-apple-darwin";
+/// Cargo's arguments that select the client.
+pub const SELECTION: [&str; 3] = ["--package", "mezzo", "--no-default-features"];
+
+/// The key `links` in the manifest of ring. It changes with each release.
+const RING_LINKS: &str = "ring_core_0_17_14_";
+
+/// Builds `mezzo.exe`, and runs its tests.
+///
+/// # Errors
+/// When a tool cannot be installed, or the build or a test fails.
+pub fn test_windows() -> Result<()> {
+    host::prepare_wine()?;
+    cargo::run(cross_command("build", WINDOWS)?)?;
+    nextest::run(["--profile=client"])
+}
+
+/// Runs `cargo check` for macOS. Linking would need Apple's SDK.
+///
+/// # Errors
+/// When the toolchain cannot be installed, or the check fails.
+pub fn check_macos() -> Result<()> {
+    let mut check = cross_command("check", MACOS)?;
+    // Skip the build script of ring, whose C code includes Apple's headers.
+    check.args(["--config", &format!("target.{MACOS}.{RING_LINKS}.rustc-link-lib=[]")]);
+    cargo::run(check)
+}
+
+fn cross_command(subcommand: &str, target: &str) -> Result<Command> {
+    let directory = cargo::target()?.join("client");
+    let mut command = cargo::command([subcommand, "--target", target, "--locked", "-Zbuild-std"]);
+    command.args(SELECTION).arg("--target-dir").arg(&directory);
+    command.args(["--config", "profile.dev.opt-level=0", "--config", "profile.dev.debug=false"]);
+    command.env("RUSTC", prebuilt::rustc_with_sources(&directory)?).env("RUSTC_BOOTSTRAP", "1");
+    // rustc looks for the sources next to its shared library, and rustup's search path leads to the original.
+    command.env_remove("LD_LIBRARY_PATH");
+    Ok(command)
+}
