@@ -10,7 +10,7 @@ use mezzo_store::Store;
 
 use crate::cluster::join::{self, JoinError, StoredIdentity};
 use crate::flags::Flags;
-use crate::registry::store::cluster_id;
+use crate::registry::store::{cluster_id, is_restored_alone};
 
 /// Reason why the node id could not be determined.
 #[derive(Debug, thiserror::Error)]
@@ -24,6 +24,11 @@ pub(crate) enum NodeIdentityError {
     NotListed { cluster: String, own: String },
     #[error("--initial-cluster lists {0} masters: a cluster can have at most {MASTERS_MAX}")]
     TooManyMasters(usize),
+    #[error(
+        "--initial-cluster creates a new cluster, but this master was restored or recovered; remove the flag on \
+         all masters, and add the other masters with `mezzo master join {0}`"
+    )]
+    Restored(String),
     #[error("could not join the cluster")]
     Join(#[source] JoinError),
 }
@@ -84,6 +89,10 @@ impl NodeIdentity {
         // Check only the first start, so that the members of an existing larger cluster can still restart.
         if stored.is_none() && founders.len() > MASTERS_MAX {
             return Err(NodeIdentityError::TooManyMasters(founders.len()));
+        }
+        // The listed masters would enter the registry without being members of the raft group.
+        if founders.iter().any(|(id, _)| Some(*id) != stored) && is_restored_alone(store) {
+            return Err(NodeIdentityError::Restored(node.address));
         }
         let founder_id =
             founders.iter().find(|(_, founder)| *founder == node.address).map(|(id, _)| *id);

@@ -218,8 +218,17 @@ impl RegistryStore {
 
 /// Returns the store's cluster id, or an empty string if it is not set.
 pub(crate) fn cluster_id(store: &Store) -> String {
+    stored_counters(store).cluster_id
+}
+
+/// Returns whether the registry comes from a restore, a recovery or a repair, and lists at most one master.
+pub(crate) fn is_restored_alone(store: &Store) -> bool {
+    stored_counters(store).restored_revision > 0 && store.scan(MASTERS, b"").count() <= 1
+}
+
+fn stored_counters(store: &Store) -> Counters {
     let counters = store.get(META, COUNTERS_KEY).ok().flatten().unwrap_or_default();
-    Counters::decode(counters.as_slice()).map(|counters| counters.cluster_id).unwrap_or_default()
+    Counters::decode(counters.as_slice()).unwrap_or_default()
 }
 
 fn add_placement(batch: &mut Batch, placement: &Placement) {
