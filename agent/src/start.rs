@@ -1,7 +1,7 @@
 //! Agent startup. Each stage consumes the previous stage, so the types enforce the order: [`PreparedAgent`] (flags, records,
 //! port) → [`AgentWithContainers`] (containerizer and recovered containers) → [`RecoveredAgent`] (the core) → serving.
 
-mod advertised;
+pub(crate) mod advertised;
 pub(crate) mod machine;
 pub(crate) mod offered_ports;
 mod port;
@@ -16,7 +16,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_access::{
-    Caller, DirectoryError, Identity, IdentityError, protected_directory, warn_unless_private,
+    Caller, CertificateFault, DirectoryError, Identity, IdentityError, protected_directory,
+    warn_unless_private,
 };
 use mezzo_agent_container::{ContainerEvent, ObservedState};
 use mezzo_agent_containerizer::gpus::{self, DiscoverError, GpuOptions, Gpus, Inventory};
@@ -83,6 +84,8 @@ pub enum AgentError {
     NotLoopback(IpAddr),
     #[error("could not load the agent's credentials for the masters")]
     Identity(#[source] IdentityError),
+    #[error(transparent)]
+    Certificate(CertificateFault),
     #[error("could not set up authentication and authorization")]
     Access(#[source] AccessError),
     #[error(transparent)]
@@ -258,8 +261,9 @@ impl PreparedAgent {
         }
         let access = flags.access.access(&identity, &work_dir);
         let access = access.map_err(AgentError::Access)?;
-        let masters = Masters::parse(&flags.master, identity, flags.peer_timeout, flags.insecure)
-            .map_err(AgentError::Master)?;
+        let masters =
+            Masters::parse(&flags.master, identity.clone(), flags.peer_timeout, flags.insecure)
+                .map_err(AgentError::Master)?;
         let master_password_file = flags.master_password_file();
         if let Some(path) = &master_password_file {
             warn_unless_private(path);
@@ -322,6 +326,14 @@ impl PreparedAgent {
             domain: flags.domain.clone(),
             ..v1::AgentInfo::default()
         };
+        match identity.check_certificate(&[&info.hostname]) {
+            // An agent that has registered before starts anyway, because its tasks need supervision.
+            Err(fault @ CertificateFault::MissingName { .. }) if id.is_none() => {
+                return Err(AgentError::Certificate(fault));
+            }
+            Err(fault) => tracing::error!("{fault}"),
+            Ok(_) => {}
+        }
         tracing::info!(%resources, %attributes, work_dir = %work_dir.display(), "starting");
         let dns = AgentDns::start(flags, &runtime_dir, masters.directory.clone()).await;
         Ok(PreparedAgent {

@@ -12,7 +12,7 @@ const REMOTE: [IpAddr; 2] = [
 
 /// Returns the address of an agent that listens on `listening`. If that is a wildcard, returns the source address of
 /// the route to `master`, or else of the default route, or else loopback.
-pub(super) fn ip(listening: IpAddr, master: Option<IpAddr>) -> IpAddr {
+pub fn ip(listening: IpAddr, master: Option<IpAddr>) -> IpAddr {
     if !listening.is_unspecified() {
         return listening;
     }
@@ -26,7 +26,7 @@ pub(super) fn ip(listening: IpAddr, master: Option<IpAddr>) -> IpAddr {
 }
 
 /// Returns the address at which processes on this machine reach an agent that listens on `listening`.
-pub(super) fn local_ip(listening: IpAddr) -> IpAddr {
+pub fn local_ip(listening: IpAddr) -> IpAddr {
     match listening {
         IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Ipv4Addr::LOCALHOST.into(),
         IpAddr::V6(Ipv6Addr::UNSPECIFIED) => Ipv6Addr::LOCALHOST.into(),

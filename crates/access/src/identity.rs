@@ -64,6 +64,11 @@ pub struct IdentityFlags {
 }
 
 impl IdentityFlags {
+    /// Returns the name that a master's certificate must contain.
+    pub fn master_name(&self) -> &str {
+        self.tls_master_name.as_deref().unwrap_or(MASTER_NAME)
+    }
+
     /// Returns the names and values of the flags that are set.
     pub fn flag_values(&self) -> impl Iterator<Item = (&'static str, String)> {
         let paths = [
@@ -149,7 +154,7 @@ impl Identity {
             flags.tls_ca.as_deref(),
             flags.tls_cert.as_deref(),
             flags.tls_key.as_deref(),
-            flags.tls_master_name.as_deref().unwrap_or(MASTER_NAME),
+            flags.master_name(),
         )?;
         let auth_header = match &flags.token {
             Some(path) => AuthHeader::from_token_file(path)?,

@@ -12,6 +12,7 @@
 //! | `auth_header` | the `Authorization` header of gRPC calls |
 //! | `tls` | certificates and keys, reloaded when they change |
 //! | `acceptor` | the server side of a TLS connection |
+//! | `own_certificate` | a daemon's check of its own certificate |
 //! | `secret_file` | reading private files with credentials, tokens or keys |
 //! | `protected_directory` | checks that other users cannot control a daemon's directory |
 //! | `credentials` | the credentials that a server accepts |
@@ -63,6 +64,8 @@ mod identity;
 mod local_address;
 #[cfg_attr(not(target_os = "linux"), path = "local_server_unchecked.rs")]
 mod local_server;
+#[cfg(feature = "server")]
+mod own_certificate;
 #[cfg(feature = "server")]
 mod protected_directory;
 #[cfg(feature = "server")]
@@ -119,6 +122,8 @@ pub use local_address::is_local_address;
 pub use local_server::{check as check_local_server, is_untrusted_peer};
 #[cfg(feature = "server")]
 pub use mezzo_types::Principal;
+#[cfg(feature = "server")]
+pub use own_certificate::{CertificateFault, ValidCertificate};
 #[cfg(feature = "server")]
 pub use protected_directory::{
     DirectoryError, create_and_check, create_owner_writable, protected_directory,

@@ -74,7 +74,7 @@ type ModificationTimes = Vec<Option<SystemTime>>;
 
 /// The loaded contents of the files.
 pub(crate) struct TlsMaterial {
-    server_verifier: Arc<BoundedServerVerifier>,
+    pub(crate) server_verifier: Arc<BoundedServerVerifier>,
     pub(crate) own_pem: Option<(Vec<u8>, Vec<u8>)>,
     client: Arc<ClientConfig>,
     anonymous_client: Arc<ClientConfig>,

@@ -88,6 +88,10 @@ impl Server {
         flags.validate()?;
         let identity = Identity::read(&flags.identity)?;
         let acceptor = Acceptor::for_daemon(&identity, Plaintext::Rejected)?;
+        // Start anyway: the scheduler can keep its tasks running without clients.
+        if let Err(fault) = identity.check_certificate(&[kind.certificate_name, &flags.host()]) {
+            tracing::error!("{fault}");
+        }
         let verifiers =
             Verifiers::read(flags.http_credentials.as_deref(), flags.jwt_keys.as_deref())?;
         let listener = listen(flags.ip, &mut port, choice, "--port").await?;

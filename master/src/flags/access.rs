@@ -3,8 +3,9 @@
 use std::path::PathBuf;
 
 use mezzo_access::{
-    Acceptor, AcceptorError, AclsFlag, Authenticator, Credentials, HEALTH_CHECK, Identity,
-    IdentityError, IdentityFlags, Plaintext, Realm, SecretFileError, Verifiers, acls_flag,
+    Acceptor, AcceptorError, AclsFlag, Authenticator, CertificateFault, Credentials, HEALTH_CHECK,
+    Identity, IdentityError, IdentityFlags, Plaintext, Realm, SecretFileError, Verifiers,
+    acls_flag,
 };
 use mezzo_master_relay::API_PATH;
 use mezzo_proto::v1;
@@ -20,6 +21,11 @@ pub(crate) enum AccessError {
     Credentials(#[from] SecretFileError),
     #[error(transparent)]
     Tls(#[from] AcceptorError),
+    #[error(
+        "the certificate in --tls-cert lacks the name '{0}', which agents and clients require of masters; create \
+         the certificate with `mezzo certs master --host HOST`, or set --tls-master-name for all programs"
+    )]
+    NoMasterName(String),
     #[error(
         "the --authenticate-... flags need a way to verify callers: set --credentials, \
          --jwt-keys or --tls-ca"
@@ -150,6 +156,14 @@ impl AccessFlags {
             (false, false) => Plaintext::Rejected,
         };
         let acceptor = Acceptor::for_daemon(&identity, plaintext)?;
+        match identity.check_certificate(&[identity_flags.master_name()]) {
+            Err(CertificateFault::MissingName { required, .. }) => {
+                return Err(AccessError::NoMasterName(required));
+            }
+            // A corrected clock or a renewed certificate takes effect without a restart.
+            Err(fault) => tracing::error!("{fault}"),
+            Ok(_) => {}
+        }
         if self.allow_plaintext {
             identity = identity.allowing_plaintext();
         }

@@ -159,15 +159,15 @@ fn framework_uses_tls_and_rejects_impostor() {
         [("MEZZO_TLS_CA", "ca"), ("MEZZO_TLS_CERT", "ops"), ("MEZZO_TLS_KEY", "ops-key")];
     let ops_variables =
         ops_variables.map(|(name, file)| (name, certificates.path(&format!("{file}.pem"))));
-    let start = |principal: &str| {
+    let start = |principal: &str, more_flags: &[&str]| {
         let mut masters = Masters::prepare(1).expect("the master should be set up");
         let flags = certificates.flags_for(principal);
         let [ca, certificate, key] = flags.each_ref().map(String::as_str);
         masters.set_flags(&[ca, certificate, key, "--root-submissions"]);
-        masters.start(0, &[]).expect("the process should start");
+        masters.start(0, more_flags).expect("the process should start");
         masters
     };
-    let masters = start("master");
+    let masters = start("master", &[]);
     let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
     cluster.set_master(&masters.addresses());
     cluster.set_agent_flags(&certificates.flags_for("agent").each_ref().map(String::as_str));
@@ -175,7 +175,7 @@ fn framework_uses_tls_and_rejects_impostor() {
     let out = python_with_env(&ops_variables, &["examples/hello.py", masters.address(0)]);
     assert!(out.contains("hello.5: TASK_FINISHED"), "{out}");
 
-    let impostor = start("agent");
+    let impostor = start("agent", &["--tls-master-name=127.0.0.1"]);
     let mut hello = command(&["examples/hello.py", impostor.address(0)]);
     let mut hello =
         hello.envs(ops_variables).stderr(Stdio::piped()).spawn().expect("the process should start");

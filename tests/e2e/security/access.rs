@@ -549,7 +549,7 @@ fn rejects_master_with_agent_certificate() {
     let certificates = Certificates::new();
     let mut impostor = Masters::prepare(1).expect("the master should be set up");
     impostor.set_flags(&certificates.flags_for("agent").each_ref().map(String::as_str));
-    impostor.start(0, &[]).expect("the process should start");
+    impostor.start(0, &["--tls-master-name=127.0.0.1"]).expect("the process should start");
     let as_ops = certificates.flags_for("ops");
     let as_ops = as_ops.each_ref().map(String::as_str);
     let refused = impostor.mezzo(&[&["agents"], &as_ops[..]].concat()).expect("mezzo should run");
