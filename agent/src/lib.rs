@@ -40,7 +40,7 @@ pub use flags::access::{AccessError, AccessFlags};
 pub use link::MasterAddressError;
 pub use offline::repair::repair;
 pub use offline::reset_term::{ResetTermError, reset_term};
-pub use start::advertised::{ip as advertised_ip, local_ip};
+pub use start::advertised::{advertised_ip, local_ip};
 pub use start::machine::ResourcesError;
 pub use start::privileges::{PrivilegesError, give_up_privileges};
 pub use start::{AgentError, run};

@@ -313,9 +313,7 @@ impl PreparedAgent {
         let listen_error = |source| AgentError::Listen { address, source };
         let (listener, port_reservation) = port::listen(address).await.map_err(listen_error)?;
         let address = listener.local_addr().map_err(listen_error)?;
-        let advertised_ip = flags
-            .advertise_ip
-            .unwrap_or_else(|| advertised::ip(flags.ip, masters.first_host().parse().ok()));
+        let advertised_ip = advertised::advertised_ip(flags);
         let recorded_hostname = info.map(|info| info.hostname.as_str());
         let default_hostname = || advertised::hostname(flags.ip, advertised_ip, recorded_hostname);
         let info = v1::AgentInfo {

@@ -94,10 +94,7 @@ impl Accounting {
     /// Fails if eBPF cannot be used at all. If only some features do not work, the call succeeds and
     /// [`state`](Self::state) lists them.
     pub fn open(options: &Options, running: &[Admission]) -> Result<Self, OpenError> {
-        let missing = host::missing_capabilities().map_err(OpenError::Capabilities)?;
-        if !missing.is_empty() {
-            return Err(OpenError::NotPermitted { missing });
-        }
+        host::require_capabilities()?;
         let root = Root::open(&options.root)?;
         let second_root = options.second_root.as_deref().map(Root::open).transpose()?;
         let roots = Vec::from_iter([&root].into_iter().chain(&second_root));
@@ -430,7 +427,7 @@ fn is_attached(attach_point: AttachPoint, program: &str, pins: &Pins, root: &Roo
 }
 
 /// Derives the status of each feature from the programs that failed.
-fn statuses(failures: &BTreeMap<&'static str, String>) -> BTreeMap<Feature, Status> {
+pub(crate) fn statuses(failures: &BTreeMap<&'static str, String>) -> BTreeMap<Feature, Status> {
     let status = |feature: Feature| {
         let reason = feature.programs().iter().find_map(|program| failures.get(program));
         reason.map_or(Status::On, |reason| Status::Off(reason.clone()))

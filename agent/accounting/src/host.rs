@@ -40,6 +40,14 @@ impl Root {
     /// # Errors
     /// Fails if the path is not below the root of a v2 tree, or its depth cannot be determined.
     pub fn open(path: &Path) -> Result<Self, OpenError> {
+        match Self::open_any(path)? {
+            Root { level: 1, .. } => Err(OpenError::WholeTree { path: path.to_owned() }),
+            root => Ok(root),
+        }
+    }
+
+    /// Like [`open`](Self::open), but also accepts the root of the tree.
+    pub fn open_any(path: &Path) -> Result<Self, OpenError> {
         let root_error = |source| OpenError::Root { path: path.to_owned(), source };
         let path = path.canonicalize().map_err(root_error)?;
         let directory = File::open(&path).map_err(root_error)?;
@@ -60,9 +68,6 @@ impl Root {
         // the tree lacks the file `cgroup.type`.
         if top.join("cgroup.type").exists() {
             return Err(OpenError::PartOfTree { mount: top.to_owned() });
-        }
-        if level == 1 {
-            return Err(OpenError::WholeTree { path });
         }
         Ok(Root { directory, id: metadata.ino(), level })
     }
@@ -93,13 +98,14 @@ const NEEDED: [(&str, u32); 3] = [("CAP_NET_ADMIN", 12), ("CAP_PERFMON", 38), ("
 /// split off from it.
 const SYS_ADMIN: u32 = 21;
 
-/// Names of the needed capabilities that this thread lacks.
+/// Checks that this thread has the needed capabilities.
 ///
 /// # Errors
-/// Fails if `/proc` cannot be read.
-pub fn missing_capabilities() -> std::io::Result<Vec<&'static str>> {
-    let status = fs::read_to_string("/proc/thread-self/status")?;
-    Ok(missing_in(&status))
+/// Fails if a capability is missing, or `/proc` cannot be read.
+pub fn require_capabilities() -> Result<(), OpenError> {
+    let status = fs::read_to_string("/proc/thread-self/status").map_err(OpenError::Capabilities)?;
+    let missing = missing_in(&status);
+    if missing.is_empty() { Ok(()) } else { Err(OpenError::NotPermitted { missing }) }
 }
 
 fn missing_in(status: &str) -> Vec<&'static str> {

@@ -8,7 +8,8 @@
 //! - [`Options`], [`Accounting::open`], [`State`]: load the programs, or adopt those of an earlier agent;
 //! - [`TaskId`], [`Grant`]: a task and its permissions;
 //! - [`Accounting::snapshot`], [`Accounting::usage`], [`Usage`]: resource usage;
-//! - [`Events`]: denials, out-of-memory kills, and exits of first processes.
+//! - [`Events`]: denials, out-of-memory kills, and exits of first processes;
+//! - [`probe_features`], [`Programs`]: checks of a host that do not disturb its agent.
 //!
 //! Each [`Feature`] that a host does not support is disabled individually, with a reason and a fallback.
 
@@ -18,6 +19,7 @@ mod events;
 mod feature;
 mod grant;
 mod host;
+mod inspection;
 mod kernel_types;
 mod load;
 mod maps;
@@ -33,6 +35,7 @@ pub use events::{Denial, Event, EventKind, Events, LostEvents, Transport};
 pub use feature::{Feature, ReuseOutcome, State, Status};
 pub use grant::{Access, Device, DeviceKind, Devices, Grant, PortPolicy, PortRule, SAFE_DEVICES};
 pub use host::{TaskId, is_bpffs, mount_bpffs};
+pub use inspection::{Programs, probe_features};
 pub use maps::clear_offered_ports;
 pub use mezzo_agent_ebpf_common::{Counters, DELAY_BUCKETS, Delays, Flow, Flows};
 pub use object::Object;

@@ -81,6 +81,14 @@ impl LoadedObject {
         roots: &[&Root],
         pins: &Pins,
     ) -> Result<(), String> {
+        let fd = self.verify(program)?;
+        links(program, roots)
+            .try_for_each(|(name, root)| attach_link(program, fd, &name, root, pins))
+            .map_err(|error| format!("program '{}' cannot be attached: {error}", program.name))
+    }
+
+    /// Loads a program if this kernel supports it.
+    pub fn verify(&mut self, program: &Program) -> Result<BorrowedFd<'_>, String> {
         // Check that the tracepoint has the argument that the program reads, before checking the kernel's struct
         // fields. If both checks would fail, the missing argument is the more useful error message.
         if let (AttachPoint::Raw(name, Some((index, structure))), Some(types)) =
@@ -98,10 +106,7 @@ impl LoadedObject {
                 }
             });
         }
-        let fd = self.load_program(program)?;
-        links(program, roots)
-            .try_for_each(|(name, root)| attach_link(program, fd, &name, root, pins))
-            .map_err(|error| format!("program '{}' cannot be attached: {error}", program.name))
+        self.load_program(program)
     }
 
     /// Loads a program, which runs the kernel's verifier.

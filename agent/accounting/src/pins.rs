@@ -116,7 +116,7 @@ impl Pins {
         }
     }
 
-    fn link_path(&self, program: &str) -> PathBuf {
+    pub fn link_path(&self, program: &str) -> PathBuf {
         self.directory.join(format!("link_{program}"))
     }
 }

@@ -55,6 +55,17 @@ pub enum NetworkError {
         "this machine already has {0} bridge networks; delete those of former agents with `ip link delete mezzoN`"
     )]
     TooManyBridges(usize),
+    #[error(
+        "Docker or a firewall drops forwarded packets, so containers on the bridge network can talk only to \
+         this machine; allow forwarding for the interfaces mezzo*, for example with `iptables -I FORWARD -i \
+         mezzo+ -j ACCEPT` and `iptables -I FORWARD -o mezzo+ -j ACCEPT`"
+    )]
+    ForwardingBlocked,
+    #[error(
+        "another program has turned IP forwarding off, so containers on the bridge network can talk only to this \
+         machine; remove net.ipv4.ip_forward=0 from /etc/sysctl.conf and /etc/sysctl.d, and restart the agent"
+    )]
+    ForwardingDisabled,
     #[error("nft rejected the rules of the bridge network: {stderr}")]
     Rules { stderr: String },
     #[error("unknown network '{name}'; this agent has these networks: host, none, {}", known.join(", "))]

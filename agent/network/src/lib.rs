@@ -26,6 +26,7 @@ mod request;
 mod services;
 mod sysctl;
 
+pub use bridge::probe_forwarding;
 pub use config::Config;
 pub use error::{NetworkError, PluginError};
 pub use ipnet::{Ipv4Net, Ipv6Net};

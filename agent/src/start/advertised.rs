@@ -3,6 +3,9 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, UdpSocket};
 
 use mezzo_access::is_local_address;
+use mezzo_discovery::{Detector, Locator};
+
+use crate::Flags;
 
 /// Addresses that are reserved for documentation (RFC 5737, RFC 3849), so that only a default route leads to them.
 const REMOTE: [IpAddr; 2] = [
@@ -10,9 +13,18 @@ const REMOTE: [IpAddr; 2] = [
     IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1)),
 ];
 
+/// Returns the address under which other machines know an agent with these flags.
+pub fn advertised_ip(flags: &Flags) -> IpAddr {
+    let first_master = || match Detector::parse(&flags.master).ok()?.locator() {
+        Locator::List(addresses) => addresses.first()?.host().parse().ok(),
+        _ => None,
+    };
+    flags.advertise_ip.unwrap_or_else(|| ip(flags.ip, first_master()))
+}
+
 /// Returns the address of an agent that listens on `listening`. If that is a wildcard, returns the source address of
 /// the route to `master`, or else of the default route, or else loopback.
-pub fn ip(listening: IpAddr, master: Option<IpAddr>) -> IpAddr {
+fn ip(listening: IpAddr, master: Option<IpAddr>) -> IpAddr {
     if !listening.is_unspecified() {
         return listening;
     }

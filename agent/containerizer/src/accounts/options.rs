@@ -50,7 +50,7 @@ impl AccountsOptions {
 
     /// Returns the bpffs directory in which an agent pins its eBPF maps and links. The directory is named after the
     /// agent's root cgroup `cgroups_root`, which only one agent at a time may use.
-    pub(super) fn pins(&self, cgroups_root: &str) -> PathBuf {
+    pub fn pins(&self, cgroups_root: &str) -> PathBuf {
         // File names in a bpffs cannot contain dots or slashes, so escape them. Escape `_` too, so that different roots
         // never get the same name.
         let name = cgroups_root.trim_matches('/').replace('_', "__").replace('.', "_d");

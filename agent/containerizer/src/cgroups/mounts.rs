@@ -1,10 +1,12 @@
 //! Detects the machine's cgroup hierarchies and controllers, once at startup.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use super::CgroupError;
 use crate::host::mount_table::{MOUNT_TABLE, mounts};
 
 /// A resource controller that the agent uses.
@@ -182,6 +184,27 @@ impl CgroupMounts {
     /// The v2 tree, wherever it is mounted (`/sys/fs/cgroup`, or `/sys/fs/cgroup/unified` on hybrid machines).
     pub fn unified(&self) -> Option<&Hierarchy> {
         self.hierarchies.iter().find(|h| h.version == Version::V2)
+    }
+
+    /// Returns the controllers that provide the `needed` controllers on this machine. Fails if a controller is missing.
+    pub fn require(&self, needed: &[Controller]) -> Result<BTreeSet<Controller>, CgroupError> {
+        let mut needed: BTreeSet<Controller> = needed.iter().copied().collect();
+        if let Some(cpu) = self.hierarchy_of(Controller::Cpu)
+            && needed.contains(&Controller::Cpu)
+        {
+            // v1 has separate controllers for limiting CPU time (`cpu`) and for counting it (`cpuacct`); v2 has one for
+            // both.
+            match cpu.version {
+                Version::V1 => needed.insert(Controller::Cpuacct),
+                Version::V2 => needed.remove(&Controller::Cpuacct),
+            };
+        }
+        for controller in &needed {
+            if self.hierarchy_of(*controller).is_none() {
+                return Err(CgroupError::MissingController { controller: *controller });
+            }
+        }
+        Ok(needed)
     }
 
     /// The hierarchy that carries `controller`.

@@ -109,23 +109,7 @@ impl Cgroups {
             return Err(bad_root());
         }
 
-        let mut needed: BTreeSet<Controller> = needed.iter().copied().collect();
-        if let Some(cpu) = mounts.hierarchy_of(Controller::Cpu)
-            && needed.contains(&Controller::Cpu)
-        {
-            // v1 has separate controllers for limiting CPU time (`cpu`) and for counting it (`cpuacct`); v2 has one for
-            // both.
-            match cpu.version {
-                Version::V1 => needed.insert(Controller::Cpuacct),
-                Version::V2 => needed.remove(&Controller::Cpuacct),
-            };
-        }
-        for controller in &needed {
-            if mounts.hierarchy_of(*controller).is_none() {
-                return Err(CgroupError::MissingController { controller: *controller });
-            }
-        }
-
+        let needed = mounts.require(needed)?;
         let mut cgroup_dirs = Vec::new();
         for hierarchy in &mounts.hierarchies {
             let mut controllers: Vec<Controller> = hierarchy

@@ -55,7 +55,8 @@ pub struct Disks {
 impl Disks {
     /// Probes the file systems, and logs how each is limited. Blocks.
     pub(crate) fn open(config: &ContainerizerConfig) -> io::Result<Arc<Disks>> {
-        let (options, file_systems) = (config.disks, Arc::new(FileSystems::probe(config)?));
+        let options = config.disks;
+        let file_systems = Arc::new(FileSystems::probe(&config.work_dir, &config.volume_roots)?);
         for file_system in file_systems.distinct() {
             log_method(file_system, options);
             if file_system.quotas.is_ok()

@@ -32,6 +32,7 @@ pub use handle::{DiskUsage, Disks};
 pub use mezzo_agent_disk::Reserve;
 pub(crate) use monitor::monitor;
 pub use options::DiskOptions;
+pub use tree::FileSystems;
 pub use volume::VolumeUsage;
 pub use volume_table::NamedVolumeError;
 

@@ -6,27 +6,27 @@ use std::sync::Arc;
 
 use mezzo_agent_disk::{FileSystem, Project, Usage, walk};
 
-use crate::ContainerizerConfig;
 use crate::provisioner::WRITABLE_LAYERS;
 use crate::sandbox::SANDBOXES;
 use crate::volumes::VolumeRoot;
 
 /// The file systems of the work directory, and of the top directories of sandboxes, writable layers and volumes.
 #[derive(Debug)]
-pub(super) struct FileSystems {
+pub struct FileSystems {
     work_dir: Arc<FileSystem>,
     top_directories: Vec<Arc<FileSystem>>,
 }
 
 impl FileSystems {
-    pub(super) fn probe(config: &ContainerizerConfig) -> io::Result<Self> {
-        let volumes = config.volume_roots.iter().map(VolumeRoot::volumes_directory);
-        let paths = [SANDBOXES, WRITABLE_LAYERS].map(|name| config.work_dir.join(name));
+    /// Inspects the directories. Fails if `work_dir` cannot be opened.
+    pub fn probe(work_dir: &Path, volume_roots: &[VolumeRoot]) -> io::Result<Self> {
+        let volumes = volume_roots.iter().map(VolumeRoot::volumes_directory);
+        let paths = [SANDBOXES, WRITABLE_LAYERS].map(|name| work_dir.join(name));
         // A directory that is still missing is not a mount point.
         let probed =
             paths.into_iter().chain(volumes).filter_map(|path| FileSystem::probe(&path).ok());
         Ok(FileSystems {
-            work_dir: FileSystem::probe(&config.work_dir)?,
+            work_dir: FileSystem::probe(work_dir)?,
             top_directories: probed.collect(),
         })
     }
@@ -39,7 +39,7 @@ impl FileSystems {
     }
 
     /// Returns each file system once, beginning with that of the work directory.
-    pub(super) fn distinct(&self) -> Vec<&Arc<FileSystem>> {
+    pub fn distinct(&self) -> Vec<&Arc<FileSystem>> {
         let mut distinct = vec![&self.work_dir];
         for top in &self.top_directories {
             if distinct.iter().all(|earlier| earlier.device != top.device) {

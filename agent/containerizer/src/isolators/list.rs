@@ -51,7 +51,8 @@ impl Isolators {
         self.0.iter().filter(move |isolator| has_limits || isolator.controllers().is_empty())
     }
 
-    pub(crate) fn controllers(&self) -> Vec<Controller> {
+    /// Returns the cgroup controllers that the isolators need.
+    pub fn controllers(&self) -> Vec<Controller> {
         self.0.iter().flat_map(|isolator| isolator.controllers()).copied().collect()
     }
 

@@ -77,6 +77,6 @@ pub(super) fn enable(subnets: Subnets) -> io::Result<()> {
     families.try_for_each(|((family, _), _)| sysctl::enable(&setting(family, "all")))
 }
 
-fn setting(family: &str, link: &str) -> String {
+pub(super) fn setting(family: &str, link: &str) -> String {
     format!("{family}/conf/{link}/forwarding")
 }

@@ -43,9 +43,16 @@ pub(super) struct Gateway {
 
 impl Gateway {
     pub(super) fn find(links: &mut Links, owner: Owner) -> io::Result<Option<Self>> {
-        Ok(links.list()?.iter().filter(|link| link.mac == owner.0).find_map(|link| {
-            Some(Self { slot: link.name.strip_prefix(PREFIX)?.parse().ok()?, index: link.index })
-        }))
+        Ok(links
+            .list()?
+            .iter()
+            .filter(|link| link.mac == owner.0)
+            .find_map(|link| Some(Self { slot: slot_of(&link.name)?, index: link.index })))
+    }
+
+    /// Returns whether any agent has a gateway on this host.
+    pub(super) fn any_exists(links: &mut Links) -> io::Result<bool> {
+        Ok(links.list()?.iter().any(|link| slot_of(&link.name).is_some()))
     }
 
     /// Returns the gateway of `owner`. Creates it in the first free slot if necessary.
@@ -102,4 +109,8 @@ impl Gateway {
         }
         Ok(())
     }
+}
+
+fn slot_of(link: &str) -> Option<usize> {
+    link.strip_prefix(PREFIX)?.parse().ok()
 }

@@ -7,6 +7,7 @@
 //! - `rules`, `rules_watch`, `conntrack`: port mappings, masquerading and filters.
 //! - `forwarding`: the host's setting for IP forwarding.
 //! - `probe`: detection of firewalls that drop forwarded packets.
+//! - `trial`: a temporary network that sends that probe.
 
 mod conntrack;
 mod forwarding;
@@ -17,6 +18,7 @@ mod rules;
 mod rules_watch;
 mod shaping;
 mod subnets;
+mod trial;
 mod veth;
 
 use std::io;
@@ -36,6 +38,7 @@ use self::probe::Probe;
 use self::rules::Rules;
 pub(crate) use self::shaping::burst_bytes;
 use self::subnets::Subnets;
+pub use self::trial::probe_forwarding;
 use crate::blocking::{lock, unblock};
 use crate::error::{failed_to, log_failure};
 use crate::links::Links;
@@ -108,7 +111,7 @@ impl Bridge {
             state.host = log_failure(self.set_up(&state.pool));
         } else {
             log_failure(self.restore_transit_filter());
-            log_failure(self.tear_down());
+            log_failure(tear_down(self.owner));
         }
         for lease in ended {
             log_failure(self.conntrack.forget_udp_flows(&lease));
@@ -164,7 +167,7 @@ impl Bridge {
     pub(crate) fn remove_if_unused(&self) -> Result<(), NetworkError> {
         let mut state = lock(&self.state);
         if state.pool.is_empty() && state.host.take().is_some() {
-            self.tear_down()?;
+            tear_down(self.owner)?;
         }
         Ok(())
     }
@@ -185,7 +188,7 @@ impl Bridge {
     fn set_up(self: &Arc<Self>, pool: &Pool) -> Result<Host, NetworkError> {
         self.build_host(pool).inspect_err(|_| {
             if pool.is_empty() {
-                log_failure(self.tear_down());
+                log_failure(tear_down(self.owner));
             }
         })
     }
@@ -256,15 +259,15 @@ impl Bridge {
             self.transit.script().map_err(failed_to("read the filter for IP forwarding"))?;
         if script.is_empty() { Ok(()) } else { rules::apply(&script) }
     }
+}
 
-    /// Deletes all links and rules. The gateway goes last, so that an agent that crashes here finds the rest again.
-    fn tear_down(&self) -> Result<(), NetworkError> {
-        let remove = || {
-            let links = &mut Links::open()?;
-            let Some(gateway) = Gateway::find(links, self.owner)? else { return Ok(()) };
-            gateway.delete_unleased_links(links, &Pool::default())?;
-            rules::delete_table(gateway).and(links.delete(gateway.index))
-        };
-        remove().map_err(failed_to("remove the unused bridge network"))
-    }
+/// Deletes all links and rules. The gateway goes last, so that an agent that crashes here finds the rest again.
+fn tear_down(owner: Owner) -> Result<(), NetworkError> {
+    let remove = || {
+        let links = &mut Links::open()?;
+        let Some(gateway) = Gateway::find(links, owner)? else { return Ok(()) };
+        gateway.delete_unleased_links(links, &Pool::default())?;
+        rules::delete_table(gateway).and(links.delete(gateway.index))
+    };
+    remove().map_err(failed_to("remove the unused bridge network"))
 }

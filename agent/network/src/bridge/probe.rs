@@ -8,6 +8,7 @@ use std::net::{Ipv4Addr, UdpSocket};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use crate::NetworkError;
 use crate::blocking::lock;
 
 /// The gateway's port that returns datagrams, as in RFC 862.
@@ -30,17 +31,17 @@ impl Probe {
     pub(super) fn warn_if_forwarding_fails(&self, socket: &UdpSocket, gateway: Ipv4Addr) {
         let is_recent = |time: Instant| time.elapsed() < PAUSE;
         let is_paused = lock(&self.failed_at).is_some_and(is_recent);
-        if is_paused || (0..ATTEMPTS).any(|_| echo(socket, gateway).is_ok()) {
+        if is_paused || is_forwarded(socket, gateway) {
             return;
         }
         if !lock(&self.failed_at).replace(Instant::now()).is_some_and(is_recent) {
-            tracing::warn!(
-                "Docker or a firewall drops forwarded packets, so containers on the bridge network can talk only to \
-                 this machine; allow forwarding for the interfaces mezzo*, for example with `iptables -I FORWARD -i \
-                 mezzo+ -j ACCEPT` and `iptables -I FORWARD -o mezzo+ -j ACCEPT`"
-            );
+            tracing::warn!("{}", NetworkError::ForwardingBlocked);
         }
     }
+}
+
+pub(super) fn is_forwarded(socket: &UdpSocket, gateway: Ipv4Addr) -> bool {
+    (0..ATTEMPTS).any(|_| echo(socket, gateway).is_ok())
 }
 
 fn echo(socket: &UdpSocket, gateway: Ipv4Addr) -> io::Result<()> {

@@ -40,8 +40,9 @@ impl Master {
         self.agent_directly(agent).await.map_err(|error| refusal.unwrap_or(error))
     }
 
-    /// Returns `None` if no leader can be reached over gRPC.
-    async fn agent_over_relay(
+    /// Like [`agent`](Self::agent), but without the fallback and its timeout. Returns `None` if no leader can be reached
+    /// over gRPC.
+    pub async fn agent_over_relay(
         &self,
         agent: &get_agents::Agent,
     ) -> Option<Result<Agent, OperatorError>> {
