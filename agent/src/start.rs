@@ -28,6 +28,7 @@ use mezzo_agent_containerizer::secrets::Secrets;
 use mezzo_agent_containerizer::volumes::{DiskError, VolumeRoot, Volumes, check_disks};
 use mezzo_agent_containerizer::{Containerizer, ContainerizerConfig, NetworkSettings, StartError};
 use mezzo_agent_core::{Checkpoint, Config, Core, Lend, RecoverError};
+use mezzo_enrollment::{EnrollmentError, Upkeep, register_expiry, with_users};
 use mezzo_http_server::{
     Budget, ConnectionLimiter, Limits, MEMORY_BYTES, Share, connection_limit_for, raise_open_files,
 };
@@ -86,6 +87,8 @@ pub enum AgentError {
     Identity(#[source] IdentityError),
     #[error(transparent)]
     Certificate(CertificateFault),
+    #[error("could not load the files of `mezzo cluster join`; run that command again")]
+    Enrollment(#[source] EnrollmentError),
     #[error("could not set up authentication and authorization")]
     Access(#[source] AccessError),
     #[error(transparent)]
@@ -221,6 +224,9 @@ pub async fn run(
 struct PreparedAgent {
     clock: Clock,
     access: Access,
+    identity: Identity,
+    /// `None` unless the cluster manages this agent's certificate.
+    upkeep: Option<Upkeep>,
     masters: Masters,
     dns: AgentDns,
     master_password_file: Option<PathBuf>,
@@ -251,7 +257,9 @@ impl PreparedAgent {
         let clock = Clock::start();
         let identity = Identity::read(&flags.identity).map_err(AgentError::Identity)?;
         let work_dir = prepare_directory(&flags.work_dir, "work directory", "--work-dir")?;
-        if let Some(inaccessible) = untraversable_ancestor(&work_dir) {
+        if !flags.single_user
+            && let Some(inaccessible) = untraversable_ancestor(&work_dir)
+        {
             tracing::warn!(
                 parent = %inaccessible.display(),
                 "a parent of the work directory is not accessible to other users, so non-root \
@@ -261,6 +269,7 @@ impl PreparedAgent {
         }
         let access = flags.access.access(&identity, &work_dir);
         let access = access.map_err(AgentError::Access)?;
+        let upkeep = Upkeep::start(&flags.identity, &identity).map_err(AgentError::Enrollment)?;
         let masters =
             Masters::parse(&flags.master, identity.clone(), flags.peer_timeout, flags.insecure)
                 .map_err(AgentError::Master)?;
@@ -337,6 +346,8 @@ impl PreparedAgent {
         Ok(PreparedAgent {
             clock,
             access,
+            identity,
+            upkeep,
             masters,
             dns,
             master_password_file,
@@ -521,6 +532,7 @@ impl RecoveredAgent {
         }
         let metrics = Metrics::new();
         prepared.plugin_monitor.register(&metrics);
+        register_expiry(&metrics, &prepared.identity);
         let (statistics, statistics_receiver) = watch::channel(core.statistics().clone());
         let recovery_time = clock.now().since(0);
         let sandboxes = containers.sandboxes().clone();
@@ -602,6 +614,7 @@ impl RecoveredAgent {
             api::Drivers::start(&context, endpoint, None, |id| containers.networks(id).is_none());
         let router = api::router(context.clone()).await.map_err(AgentError::Api)?;
         let acls = monitored_acls(flags.access.acls.as_ref(), &prepared.plugin_monitor);
+        let acls = with_users(acls, prepared.upkeep.as_ref());
         let router = Caller::add_middleware(router, acls, api::endpoint, api::GUARDED_ENDPOINTS);
         let router = match flags.access.acls {
             Some(_) => router,

@@ -4,11 +4,13 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use futures::future::OptionFuture;
 use mezzo_access::{
     AclsFlag, Caller, DirectoryError, create_owner_writable, protected_directory,
     warn_unless_private,
 };
 use mezzo_discovery::ZooKeeperUrl;
+use mezzo_enrollment::{Upkeep, register_expiry, with_users};
 use mezzo_http_server::{Budget, ConnectionLimiter, Limits, MEMORY_BYTES, Share};
 use mezzo_master_core::Registry;
 use mezzo_master_relay::Follower;
@@ -144,6 +146,8 @@ pub async fn run(
     let access = flags.access.access(&flags.identity, has_peers);
     let access = access.map_err(|error| MasterError::Access(error.into()))?;
     let Access { authenticator, acceptor, identity, credentials } = access;
+    let upkeep = Upkeep::start(&flags.identity, &identity)
+        .map_err(|error| MasterError::Access(error.into()))?;
     let plugins = Monitor::default();
     let acls = monitored_acls(flags.access.acls.as_ref(), &plugins);
     let policy_socket = flags.allocation.allocation_policy.as_ref();
@@ -162,6 +166,13 @@ pub async fn run(
         // this function returns if `shutdown` completes here.
         tokio::select! {
             () = first_acls.changed() => {}
+            () = &mut shutdown => return Ok(()),
+        }
+    }
+    let acls = with_users(acls, upkeep.as_ref());
+    if let Some(upkeep) = &upkeep {
+        tokio::select! {
+            () = upkeep.valid_certificate() => {}
             () = &mut shutdown => return Ok(()),
         }
     }
@@ -197,6 +208,7 @@ pub async fn run(
     let (role, role_receiver) = watch::channel(Role::Following { leader: None });
     let metrics = Arc::new(Metrics::new());
     metrics::register_follower(&metrics, clock);
+    register_expiry(&metrics, &identity);
     metrics::register_store(&metrics, &disk_store, &sync_timer);
     metrics::register_log(&metrics, replica.membership());
     let open_files = mezzo_http_server::raise_open_files();
@@ -263,6 +275,7 @@ pub async fn run(
         policy_plugin,
         identity,
         credentials,
+        upkeep,
         static_routes: api::static_routes().map_err(MasterError::Api)?,
     };
     let mut ready = Some(ready);
@@ -417,7 +430,8 @@ async fn follow(
         standby
     };
     let following = replica.follow(standby, reload, role);
-    tokio::pin!(following);
+    let rosters = OptionFuture::from(shared.upkeep.as_ref().map(Upkeep::follow));
+    tokio::pin!(following, rosters);
     loop {
         // Cancel-safe: `following` is pinned outside the loop, so it keeps its progress when another arm completes
         // first. The other arms lose nothing when they are cancelled.
@@ -431,6 +445,7 @@ async fn follow(
                 });
                 return term.map(Some);
             }
+            Some(never) = &mut rosters => match never {},
             // Also stop if the sender of `stopped` was dropped.
             _ = stopped.wait_for(|stop| *stop) => return Ok(None),
         }

@@ -13,7 +13,7 @@ use tokio_util::either::Either;
 use x509_parser::parse_x509_certificate;
 
 use crate::tls::Tls;
-use crate::{Credential, Identity};
+use crate::{Credential, Fingerprint, Identity, Lockout};
 
 /// First byte of a TLS handshake (RFC 8446, 5.1).
 const HANDSHAKE: u8 = 22;
@@ -106,6 +106,18 @@ impl Acceptor {
         self.plaintext
     }
 
+    /// Returns the [`Lockout`] for a connection that this acceptor has accepted.
+    pub fn lockout<S>(&self, stream: &AcceptedStream<S>) -> Lockout {
+        let chain = match stream {
+            Either::Left(_) => None,
+            Either::Right(stream) => stream.get_ref().1.peer_certificates(),
+        };
+        Lockout::new(
+            self.tls.roster(),
+            chain.and_then(|chain| Fingerprint::of_key_in(chain.first()?)),
+        )
+    }
+
     /// Performs the TLS handshake. Returns the connection and the identity in the client certificate.
     ///
     /// This function has no timeout, so the caller must apply one. `wrap` lets the caller put its own stream type
@@ -146,6 +158,13 @@ impl Acceptor {
 }
 
 impl Identity {
+    /// Returns the time at which this process's certificate expires, in seconds since 1970.
+    pub fn certificate_expiry(&self) -> Option<i64> {
+        let material = self.tls()?.current();
+        let certificate = CertificateDer::from_pem_slice(&material.own_pem.as_ref()?.0).ok()?;
+        Some(parse_x509_certificate(&certificate).ok()?.1.validity().not_after.timestamp())
+    }
+
     /// Returns the principal as which a server will authenticate this process. That is the principal of this
     /// process's credential, if it has one and the server checks credentials (`checks_credentials`). Otherwise it
     /// is the common name of this process's certificate.

@@ -13,6 +13,7 @@ use jsonwebtoken::{
 use mezzo_types::Principal;
 use serde::{Deserialize, Serialize};
 
+use crate::IssuedAt;
 use crate::token_keys::TOKEN_BYTES_MAX;
 
 /// Token lifetime. Callers use a token immediately, so the lifetime is this long only to allow for clock skew.
@@ -29,6 +30,8 @@ struct Claims {
     exp: u64,
     #[serde(default)]
     relayed: bool,
+    #[serde(default)]
+    issued_ms: IssuedAt,
 }
 
 /// Key that a master shares with one agent.
@@ -66,6 +69,7 @@ impl AgentKey {
             aud: self.agent_id.clone(),
             exp: get_current_timestamp() + LIFETIME_SECS,
             relayed,
+            issued_ms: IssuedAt::now(),
         };
         let encoding_key = EncodingKey::from_secret(&self.secret);
         // Encoding cannot fail: these claims always serialize to JSON, and HMAC accepts a key of any length.
@@ -107,6 +111,12 @@ impl OwnAgentKey {
         key.as_ref()?.principal(authorization)
     }
 
+    /// Returns the time at which the header's token was issued, if the token is valid.
+    pub(crate) fn issued_at(&self, authorization: &HeaderValue) -> Option<IssuedAt> {
+        let key = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        Some(key.as_ref()?.claims(authorization)?.issued_ms)
+    }
+
     /// Returns whether the header has a valid token of [`AgentKey::issue_for_relay`].
     pub(crate) fn is_relayed(&self, authorization: &HeaderValue) -> bool {
         let key = self.0.read().unwrap_or_else(PoisonError::into_inner);
@@ -143,7 +153,13 @@ mod tests {
     fn rejects_expired_tokens() {
         let key = AgentKey::new("a", &[1; KEY_BYTES]).expect("a key");
         let sign = |exp| {
-            let claims = Claims { sub: "ops".to_owned(), aud: "a".to_owned(), exp, relayed: false };
+            let claims = Claims {
+                sub: "ops".to_owned(),
+                aud: "a".to_owned(),
+                exp,
+                relayed: false,
+                issued_ms: IssuedAt::now(),
+            };
             let encoding_key = EncodingKey::from_secret(&key.secret);
             bearer_header(
                 &encode(&Header::new(Algorithm::HS256), &claims, &encoding_key).expect("a token"),

@@ -20,8 +20,8 @@ use tonic::Status;
 use crate::audit::truncated;
 use crate::credentials::AuthFailure;
 use crate::{
-    CertificateIdentity, ConnectionPrincipal, Credential, Credentials, MasterCertificate,
-    OwnAgentKey, SecretFileError, SocketAddresses, TokenKeys,
+    CertificateIdentity, ConnectionPrincipal, Credential, Credentials, IssuedAt, Lockout,
+    MasterCertificate, OwnAgentKey, SecretFileError, SocketAddresses, TokenKeys,
 };
 
 /// The only gRPC method of masters and agents that needs no authentication. The health `Watch` method and gRPC
@@ -141,6 +141,23 @@ impl Authenticator {
         router.layer(from_fn_with_state(self, middleware))
     }
 
+    /// Returns the principal, unless the caller was removed from the cluster.
+    fn unless_removed(
+        &self,
+        request: &Request,
+        principal: Option<Principal>,
+    ) -> Result<Option<Principal>, AuthRejection> {
+        let Some(lockout) = request.extensions().get::<Arc<Lockout>>() else {
+            return Ok(principal);
+        };
+        let of_token = || self.verifiers.agent_key.issued_at(request.headers().get(AUTHORIZATION)?);
+        let issued_at = request.extensions().get::<IssuedAt>().copied().or_else(of_token);
+        lockout
+            .admit(principal.as_ref(), issued_at)
+            .then_some(principal)
+            .ok_or(AuthRejection::Removed)
+    }
+
     /// Authenticates a request from `address`. Returns `None` for an anonymous caller in a realm that allows it.
     async fn authenticate(
         &self,
@@ -224,6 +241,7 @@ async fn middleware(
     match authenticator
         .authenticate(request.uri().path(), request.headers(), identity, address)
         .await
+        .and_then(|principal| authenticator.unless_removed(&request, principal))
     {
         Ok(principal) => {
             if let Some(principal) = principal {
@@ -265,6 +283,7 @@ pub fn is_grpc(headers: &HeaderMap) -> bool {
 enum AuthRejection {
     Unauthenticated(Realm),
     NotPeer,
+    Removed,
     /// The verification queue is full: too many different secrets for the same principal are waiting to be checked.
     QueueFull,
 }
@@ -275,7 +294,13 @@ impl AuthRejection {
              the same principal and, with TLS, a certificate with the masters' DNS name";
         const QUEUE_FULL: &str = "too many login attempts with different secrets are waiting for this principal; try \
              again in a second, or use a token or a certificate";
+        const REMOVED: &str =
+            "this machine or user was removed from the cluster; join or log in with a new token";
         match (self, is_grpc(headers)) {
+            (Self::Removed, true) => Status::unauthenticated(REMOVED).into_http(),
+            (Self::Removed, false) => {
+                (StatusCode::UNAUTHORIZED, format!("{REMOVED}\n")).into_response()
+            }
             (Self::Unauthenticated(_), true) => {
                 Status::unauthenticated(failure_message(headers)).into_http()
             }

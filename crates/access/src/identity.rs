@@ -17,7 +17,7 @@ use crate::dial::dial_with_policy;
 use crate::local_server;
 use crate::secret_file::SecretFileError;
 use crate::tls::{Tls, TlsError};
-use crate::{AuthChannel, AuthHeader, Credential};
+use crate::{AuthChannel, AuthHeader, Credential, CurrentRoster};
 
 /// The name that `mezzo certs master` adds to a certificate's host names.
 pub const MASTER_NAME: &str = "master.mezzo";
@@ -192,6 +192,11 @@ impl Identity {
     #[cfg(feature = "server")]
     pub(crate) fn tls(&self) -> Option<&Tls> {
         self.tls.as_ref()
+    }
+
+    /// Returns the users and revocations that apply to the connections of this identity and of its clones.
+    pub fn roster(&self) -> CurrentRoster {
+        self.tls.as_ref().map(Tls::roster).cloned().unwrap_or_default()
     }
 
     /// Returns whether connections use TLS, so that servers are authenticated by certificate.

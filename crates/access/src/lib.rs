@@ -28,6 +28,8 @@
 //! | `flag` | flags whose value is a JSON document |
 //! | `acls` | the current ACLs |
 //! | `reload` | files that are read again on SIGHUP |
+//! | `roster`, `fingerprint` | the users and revoked keys that the masters publish |
+//! | `lockout` | the refusal of removed machines and users |
 //! | `audit` | the audit log |
 //! | `refusal_limit` | the limit on log lines about refused requests |
 //! | `local_address` | the IP addresses of this machine |
@@ -57,6 +59,7 @@ mod dial;
 #[cfg(feature = "server")]
 mod endpoint;
 mod executor_tokens;
+mod fingerprint;
 #[cfg(feature = "server")]
 mod flag;
 mod identity;
@@ -64,6 +67,8 @@ mod identity;
 mod local_address;
 #[cfg_attr(not(target_os = "linux"), path = "local_server_unchecked.rs")]
 mod local_server;
+#[cfg(feature = "server")]
+mod lockout;
 #[cfg(feature = "server")]
 mod own_certificate;
 #[cfg(feature = "server")]
@@ -73,6 +78,7 @@ mod refusal_limit;
 mod reload;
 #[cfg(feature = "server")]
 mod restricted_callers;
+mod roster;
 mod scheduler_kind;
 #[cfg(feature = "server")]
 mod scheduler_leader;
@@ -112,6 +118,7 @@ pub use dial::dial;
 pub use endpoint::known_endpoint;
 #[cfg(feature = "server")]
 pub use executor_tokens::{ExecutorClaims, ExecutorTokens};
+pub use fingerprint::Fingerprint;
 #[cfg(feature = "server")]
 pub use flag::{AclsFlag, acls_flag, json_or_file, path_flag, plugin_socket};
 pub use identity::{
@@ -120,6 +127,8 @@ pub use identity::{
 #[cfg(target_os = "linux")]
 pub use local_address::is_local_address;
 pub use local_server::{check as check_local_server, is_untrusted_peer};
+#[cfg(feature = "server")]
+pub use lockout::{IssuedAt, Lockout};
 #[cfg(feature = "server")]
 pub use mezzo_types::Principal;
 #[cfg(feature = "server")]
@@ -133,6 +142,7 @@ pub use refusal_limit::may_log_refusal;
 pub use reload::{ReloadError, reload_files};
 #[cfg(feature = "server")]
 pub use restricted_callers::{mark_if_restricted, refuse_restricted, require_relay_for_containers};
+pub use roster::{CurrentRoster, Cutoff, Roster};
 pub use scheduler_kind::SchedulerKind;
 #[cfg(feature = "server")]
 pub use scheduler_leader::{SchedulerLeader, Sender};

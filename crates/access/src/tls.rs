@@ -17,6 +17,7 @@ use tokio_rustls::rustls::server::NoServerSessionStorage;
 use tokio_rustls::rustls::{self, ClientConfig, RootCertStore, ServerConfig};
 use tonic::transport::{ClientTlsConfig, Endpoint};
 
+use crate::CurrentRoster;
 use crate::identity::ServerKind;
 use crate::reload::{self, Reload, ReloadError};
 use crate::secret_file::read_secret;
@@ -60,13 +61,24 @@ impl fmt::Debug for Tls {
     }
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Clone)]
 struct Files {
     ca: PathBuf,
     /// Name that the certificates of masters must have.
     master_name: String,
     /// Paths of this process's certificate and private key, if it has them.
     cert_and_key: Option<(PathBuf, PathBuf)>,
+    /// The source of the revocations, which applies to all versions of the files.
+    roster: CurrentRoster,
+}
+
+impl fmt::Debug for Files {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Files")
+            .field("ca", &self.ca)
+            .field("cert_and_key", &self.cert_and_key)
+            .finish_non_exhaustive()
+    }
 }
 
 /// Modification times of the files, used to detect changes.
@@ -102,7 +114,8 @@ impl Tls {
         let Some(ca) = ca else {
             return if cert_and_key.is_none() { Ok(None) } else { Err(TlsError::Incomplete) };
         };
-        let files = Files { ca: ca.to_owned(), master_name: master_name.to_owned(), cert_and_key };
+        let (master_name, roster) = (master_name.to_owned(), CurrentRoster::default());
+        let files = Files { ca: ca.to_owned(), master_name, cert_and_key, roster };
         // Read the modification times before the contents, so that a concurrent change of the files triggers a
         // reload.
         let (times, material) = (files.modification_times(), Arc::new(files.load()?));
@@ -112,6 +125,10 @@ impl Tls {
             current: Arc::downgrade(&current),
         });
         Ok(Some(Self { files, is_anonymous: false, current }))
+    }
+
+    pub(crate) fn roster(&self) -> &CurrentRoster {
+        &self.files.roster
     }
 
     pub(crate) fn anonymous(&self) -> Self {
@@ -235,8 +252,8 @@ impl Files {
         }
         let (authorities, provider) = (Arc::new(authorities), Arc::new(ring::default_provider()));
         let unusable_error = |source| TlsError::Unusable { path: self.ca.clone(), source };
-        let server_verifier =
-            Arc::new(BoundedServerVerifier::new(Arc::clone(&authorities), &provider));
+        let server_verifier = BoundedServerVerifier::new(Arc::clone(&authorities), &provider);
+        let server_verifier = Arc::new(server_verifier.with_revocations(self.roster.clone()));
         let client = ClientConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
             .map_err(unusable_error)?

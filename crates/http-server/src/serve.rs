@@ -12,11 +12,14 @@ use axum::Router;
 use axum::body::Body;
 use axum::response::IntoResponse;
 use bytes::Bytes;
+use futures::future::OptionFuture;
 use http::{Request, Response, StatusCode, Version};
 use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
-use mezzo_access::{Acceptor, CertificateIdentity, Plaintext, SocketAddresses, discard, is_grpc};
+use mezzo_access::{
+    Acceptor, CertificateIdentity, Lockout, Plaintext, SocketAddresses, discard, is_grpc,
+};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
 use tower::ServiceExt;
@@ -124,6 +127,7 @@ pub async fn serve(
             slots: ResponseSlots::new(),
             priority: priority.clone(),
             identity: CertificateIdentity::default(),
+            lockout: None,
             addresses: SocketAddresses::of(&stream).ok(),
             pages: pages.clone(),
             is_encrypted: false,
@@ -141,7 +145,7 @@ pub async fn serve(
                 MeteredSocket::new(stream, Arc::clone(&permit), Arc::clone(&connection_memory))
             };
             // Box the handshake, so that its memory is freed when it ends.
-            let handshake = Box::pin(negotiate_tls(acceptor, stream, metered, limits));
+            let handshake = Box::pin(negotiate_tls(acceptor.clone(), stream, metered, limits));
             // No request has arrived yet, so cancelling the handshake loses nothing.
             let negotiated = tokio::select! {
                 result = share_threads(handshake, priority.clone()) => result,
@@ -156,6 +160,8 @@ pub async fn serve(
                 }
                 Err(error) => return tracing::debug!(%error, "TLS handshake failed"),
             };
+            let lockout = acceptor.map(|acceptor| Arc::new(acceptor.lockout(&stream)));
+            connection_service.lockout = lockout.clone();
             let (memory, unread_data) =
                 (Arc::clone(&connection_memory), UnreadData::new(Arc::clone(&connection_memory)));
             let connection = Connection::new(
@@ -210,6 +216,9 @@ pub async fn serve(
                     }
                     () = connection_memory.over_limit() => return,
                     () = permit.over_share() => return,
+                    Some(()) = OptionFuture::from(lockout.as_deref().map(Lockout::removed)) => {
+                        return tracing::info!("closed a connection of a removed machine or user");
+                    }
                     () = permit.evicted() => {
                         if permit.is_evictable() {
                             tracing::debug!(
@@ -301,6 +310,7 @@ struct ConnectionService {
     slots: ResponseSlots,
     priority: Priority,
     identity: CertificateIdentity,
+    lockout: Option<Arc<Lockout>>,
     addresses: Option<SocketAddresses>,
     pages: PageRules,
     is_encrypted: bool,
@@ -350,6 +360,9 @@ impl ConnectionService {
         }
         if let Some(master) = self.identity.master {
             request.extensions_mut().insert(master);
+        }
+        if let Some(lockout) = self.lockout {
+            request.extensions_mut().insert(lockout);
         }
         if let Some(addresses) = self.addresses {
             request.extensions_mut().insert(addresses);

@@ -15,4 +15,4 @@ mod client_verifier;
 mod server_verifier;
 
 pub use client_verifier::BoundedClientVerifier;
-pub use server_verifier::BoundedServerVerifier;
+pub use server_verifier::{BoundedServerVerifier, Revocations};

@@ -1,5 +1,6 @@
 //! Verification of server certificates.
 
+use std::fmt::Debug;
 use std::sync::Arc;
 
 use tokio_rustls::rustls::client::danger::{
@@ -9,9 +10,16 @@ use tokio_rustls::rustls::client::{verify_server_cert_signed_by_trust_anchor, ve
 use tokio_rustls::rustls::crypto::{self, CryptoProvider, WebPkiSupportedAlgorithms};
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio_rustls::rustls::server::ParsedCertificate;
-use tokio_rustls::rustls::{DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use tokio_rustls::rustls::{
+    CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
+};
 
 use crate::chain::bounded_intermediates;
+
+/// A changing set of revoked certificates.
+pub trait Revocations: Debug + Send + Sync + 'static {
+    fn is_revoked(&self, certificate: &CertificateDer<'_>) -> bool;
+}
 
 /// Rejects chains that are expensive to search, and then makes the same checks as rustls' `WebPkiServerVerifier`.
 ///
@@ -21,12 +29,19 @@ use crate::chain::bounded_intermediates;
 pub struct BoundedServerVerifier {
     roots: Arc<RootCertStore>,
     algorithms: WebPkiSupportedAlgorithms,
+    revocations: Option<Box<dyn Revocations>>,
 }
 
 impl BoundedServerVerifier {
     /// Creates a verifier that trusts `roots`. Without roots it rejects every certificate.
     pub fn new(roots: Arc<RootCertStore>, provider: &CryptoProvider) -> Self {
-        Self { roots, algorithms: provider.signature_verification_algorithms }
+        Self { roots, algorithms: provider.signature_verification_algorithms, revocations: None }
+    }
+
+    /// Returns a verifier that also rejects revoked certificates.
+    #[must_use]
+    pub fn with_revocations(self, revocations: impl Revocations) -> Self {
+        Self { revocations: Some(Box::new(revocations)), ..self }
     }
 }
 
@@ -40,6 +55,9 @@ impl ServerCertVerifier for BoundedServerVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
+        if self.revocations.as_ref().is_some_and(|all| all.is_revoked(certificate)) {
+            return Err(CertificateError::Revoked.into());
+        }
         let intermediates = bounded_intermediates(certificate, intermediates)?;
         let certificate = ParsedCertificate::try_from(certificate)?;
         verify_server_cert_signed_by_trust_anchor(

@@ -33,6 +33,8 @@ pub enum ShellError {
     Credentials(#[from] SecretFileError),
     #[error(transparent)]
     Tls(#[from] AcceptorError),
+    #[error(transparent)]
+    Enrollment(#[from] mezzo_enrollment::EnrollmentError),
     #[error(
         "could not listen on {address}: check with `ss -ltnp` whether another program uses the \
          port, or choose another {flag}"

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use mezzo_access::{
     Acceptor, CurrentAcls, Identity, Plaintext, Principal, SchedulerKind, Verifiers,
 };
+use mezzo_enrollment::{Upkeep, register_expiry, with_users};
 use mezzo_http_server::{
     Budget, ConnectionLimiter, Limits, MEMORY_BYTES, Share, connection_limit_for, raise_open_files,
     serve,
@@ -71,6 +72,7 @@ pub struct Server {
     verifiers: Verifiers,
     acceptor: Option<Acceptor>,
     listener: TcpListener,
+    upkeep: Option<Upkeep>,
 }
 
 impl Server {
@@ -94,13 +96,14 @@ impl Server {
         }
         let verifiers =
             Verifiers::read(flags.http_credentials.as_deref(), flags.jwt_keys.as_deref())?;
+        let upkeep = Upkeep::start(&flags.identity, &identity)?;
         let listener = listen(flags.ip, &mut port, choice, "--port").await?;
         // A forwarded request needs two descriptors. The other half of the descriptors is left to a router.
         let connections = connection_limit_for(raise_open_files(), Share::Half) / 2;
         let replica = Replica {
             principal: identity.principal(true).filter(|_| flags.identity.token.is_none()),
-            acls: mezzo_plugins::current_acls(flags.acls.as_ref()),
             limits: Limits { single_user: flags.single_user, ..Limits::new(connections) },
+            acls: with_users(mezzo_plugins::current_acls(flags.acls.as_ref()), upkeep.as_ref()),
             budget: Budget::new(MEMORY_BYTES),
             kind,
             name: name.to_owned(),
@@ -108,7 +111,7 @@ impl Server {
             identity,
             flags,
         };
-        Ok(Server { replica: Arc::new(replica), verifiers, acceptor, listener })
+        Ok(Server { replica: Arc::new(replica), verifiers, acceptor, listener, upkeep })
     }
 
     pub fn replica(&self) -> &Arc<Replica> {
@@ -129,7 +132,8 @@ impl Server {
         shutdown: impl Future<Output = ()>,
     ) -> Result<(), ShellError> {
         let address = self.replica.socket_address();
-        let Server { replica, verifiers, acceptor, listener } = self;
+        let Server { replica, verifiers, acceptor, listener, upkeep } = self;
+        register_expiry(api.metrics(), &replica.identity);
         let (role, mut roles) = watch::channel(Role::Unknown);
 
         // Dropping the set closes the port.
@@ -157,9 +161,15 @@ impl Server {
             }
             std::future::pending().await
         };
+        let campaigning = async {
+            if let Some(upkeep) = &upkeep {
+                upkeep.valid_certificate().await;
+            }
+            candidate.run().await
+        };
         // Cancelling the candidate is as safe as a crash.
         let outcome = tokio::select! {
-            Err(error) = Box::pin(candidate.run()) => Err(error),
+            Err(error) = Box::pin(campaigning) => Err(error),
             () = shutdown => Ok(()),
             never = running => never,
             never = async { loop { heartbeat.due().await } } => never,

@@ -9,7 +9,7 @@ use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use http::header::{AUTHORIZATION, COOKIE, ORIGIN, SET_COOKIE};
 use http::request::Parts;
 use http::{Extensions, HeaderMap, StatusCode};
-use mezzo_access::{AuditGuard, Caller};
+use mezzo_access::{AuditGuard, Caller, IssuedAt};
 use mezzo_http_server::query_value;
 use serde_json::{Value, json};
 use uuid::Uuid;
@@ -148,7 +148,8 @@ async fn start(relay: &Relay, head: &Parts, login: Login) -> Result<Response, Re
 
 fn login_of(head: &Parts) -> Option<Login> {
     let expires = token_expiry(&head.headers).unwrap_or(u64::MAX).min(now() + SESSION_SECS);
-    Some(Login { principal: Caller::of(&head.extensions).principal()?, expires })
+    let principal = Caller::of(&head.extensions).principal()?;
+    Some(Login { principal, expires, issued_ms: IssuedAt::now() })
 }
 
 /// Returns the `exp` of the request's JWT. It needs no second verification, because it can only shorten the session.

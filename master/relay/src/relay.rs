@@ -86,6 +86,7 @@ impl Relay {
         };
         head.headers.remove(AUTHORIZATION);
         head.extensions.insert(Principal::new(&*session.login.principal));
+        head.extensions.insert(session.login.issued_ms);
         head.extensions.insert(session.clone());
         let request = Request::from_parts(head, upstream::until(body, session.clone().end()));
         Ok(next.run(request).await.map(|body| upstream::until(body, session.end())))

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
-use mezzo_access::Credentials;
+use mezzo_access::{Credentials, IssuedAt};
 use mezzo_proto::v1::state::{Call, Change, List, Write, call};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -37,6 +37,8 @@ pub(crate) struct Login {
     pub(crate) principal: String,
     /// Seconds since 1970.
     pub(crate) expires: u64,
+    #[serde(default)]
+    pub(crate) issued_ms: IssuedAt,
 }
 
 /// A session or a ticket. Stored as JSON under the digest of its secret.
@@ -189,7 +191,7 @@ mod tests {
     use super::*;
 
     fn entry(principal: &str, expires: u64) -> Entry {
-        let login = Login { principal: principal.to_owned(), expires };
+        let login = Login { principal: principal.to_owned(), expires, issued_ms: IssuedAt::now() };
         Entry { login, valid_until: expires, seal: String::new(), ended: CancellationToken::new() }
     }
 

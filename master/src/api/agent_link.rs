@@ -1,16 +1,18 @@
 //! The gRPC service for agents: one bidirectional stream per agent.
 
 use std::pin::Pin;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::stream::Stream;
 use mezzo_access::{AuditGuard, Caller, SocketAddresses, may_log_refusal};
 use mezzo_authorization::Action;
 use mezzo_http_server::{Charge, Messages, for_same_connection, send_messages};
+use mezzo_master_authority::{Authority, AuthorityError};
 use mezzo_proto::decoded_size;
 use mezzo_proto::grpc::refusal;
 use mezzo_proto::internal::v1::agent_link_server::AgentLink;
-use mezzo_proto::internal::v1::{AgentToMaster, MasterToAgent, master_to_agent};
+use mezzo_proto::internal::v1::{AgentToMaster, MasterToAgent, agent_to_master, master_to_agent};
 use prost::Message as _;
 use tokio::sync::oneshot;
 use tonic::{Code, Request, Response, Status, Streaming};
@@ -25,11 +27,16 @@ use crate::leader::queue;
 pub(crate) struct Api {
     handle: Handle,
     agent_keys: AgentKeys,
+    authority: Option<Arc<Authority>>,
 }
 
 impl Api {
     pub(crate) fn new(context: Context) -> Self {
-        Self { handle: context.handle, agent_keys: context.agent_keys }
+        Self {
+            handle: context.handle,
+            agent_keys: context.agent_keys,
+            authority: context.authority,
+        }
     }
 }
 
@@ -59,6 +66,7 @@ impl AgentLink for Api {
             incoming,
             link.sender,
             principal.clone(),
+            self.authority.clone(),
             reject,
         )));
         let keys = self.agent_keys.clone();
@@ -109,9 +117,10 @@ async fn read_messages(
     mut messages: Messages,
     sender: LinkSender,
     principal: Option<String>,
+    authority: Option<Arc<Authority>>,
     reject: oneshot::Sender<Status>,
 ) {
-    if let Err(status) = forward(&mut messages, &sender).await
+    if let Err(status) = forward(&mut messages, &sender, principal.as_deref(), authority).await
         && is_unreadable(&status)
     {
         let event = "could not read a message from an agent; closing the agent's connection";
@@ -121,15 +130,39 @@ async fn read_messages(
     }
 }
 
-async fn forward(messages: &mut Messages, sender: &LinkSender) -> Result<(), Status> {
+async fn forward(
+    messages: &mut Messages,
+    sender: &LinkSender,
+    principal: Option<&str>,
+    authority: Option<Arc<Authority>>,
+) -> Result<(), Status> {
     while let Some(bytes) = messages.message().await? {
         // Reserve the memory before decoding, because a decoded message can be many times as large as its encoding.
         let size = measure(bytes.clone()).await?;
         let memory = sender.reserve(size).await.map_err(unavailable)?;
         let message = decode(bytes).await?;
+        if let Some(authority) = &authority {
+            Box::pin(check_host(authority, principal, &message)).await?;
+        }
         sender.send(message, memory).await.map_err(unavailable)?;
     }
     Ok(())
+}
+
+/// Refuses a registration with a host name of another machine.
+async fn check_host(
+    authority: &Authority,
+    principal: Option<&str>,
+    message: &AgentToMaster,
+) -> Result<(), Status> {
+    let Some(agent_to_master::Message::Register(register)) = &message.message else {
+        return Ok(());
+    };
+    let host = register.agent_info.as_ref().map_or("", |info| &info.hostname);
+    authority.check_agent_host(principal, host).await.map_err(|error| match error {
+        AuthorityError::NameTaken { .. } => Status::invalid_argument(error.to_string()),
+        _ => Status::unavailable(error.to_string()),
+    })
 }
 
 /// Returns the memory that a message will take once it is decoded, in bytes.

@@ -9,6 +9,7 @@ use http::{StatusCode, header};
 use mezzo_access::{AuditGuard, Caller, may_log_refusal};
 use mezzo_authorization::Action;
 use mezzo_http_server::read_body;
+use mezzo_master_authority::ENROLLMENT_NAMESPACE;
 use mezzo_master_core::{COMMAND_BYTES_MAX, Refusal};
 use mezzo_master_relay::SESSIONS_NAMESPACE;
 use mezzo_master_state::StateError;
@@ -88,9 +89,9 @@ async fn invoke(
     caller: &Caller,
     call: Call,
 ) -> Result<state::Response, Refusal> {
-    if call.namespace == SESSIONS_NAMESPACE {
+    if let namespace @ (SESSIONS_NAMESPACE | ENROLLMENT_NAMESPACE) = call.namespace.as_str() {
         return Err(Refusal::BadRequest(format!(
-            "the namespace '{SESSIONS_NAMESPACE}' is reserved; choose another name"
+            "the namespace '{namespace}' is reserved; choose another name"
         )));
     }
     let allowed = caller.check(Action::StoreState, Some(&call.namespace));

@@ -6,6 +6,7 @@ mod allocation_service;
 mod backups;
 mod encoded_message;
 mod endpoints;
+pub(crate) mod enrollment;
 mod event_records;
 mod files;
 mod form;
@@ -35,6 +36,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use mezzo_access::CurrentAcls;
 use mezzo_http_server::{Budget, BudgetExhausted, BufferedBody, Charge, Limits};
+use mezzo_master_authority::Authority;
 use mezzo_master_relay::Relay;
 use mezzo_master_web::Feeds;
 use mezzo_plugins::Monitor;
@@ -77,6 +79,8 @@ pub(crate) struct Context {
     pub(crate) membership: MembershipRequests,
     pub(crate) agent_keys: AgentKeys,
     pub(crate) relay: Relay,
+    /// `None` unless `mezzo cluster init` has created the cluster.
+    pub(crate) authority: Option<Arc<Authority>>,
     pub(crate) drivers: v0::Drivers,
     /// The open queries of the web interface.
     pub(crate) feeds: Arc<Feeds>,

@@ -20,8 +20,8 @@ use tonic::service::Routes;
 
 use super::metrics::scrape;
 use super::{
-    Context, STATE_GRPC_PATH, STATE_PATH, agent_link, allocation_service, endpoints, files,
-    framework_state, legacy_operator, masters_service, names_service, operator,
+    Context, STATE_GRPC_PATH, STATE_PATH, agent_link, allocation_service, endpoints, enrollment,
+    files, framework_state, legacy_operator, masters_service, names_service, operator,
     operator_service::OperatorService, scheduler_grpc, scheduler_http,
     scheduler_service::SchedulerService, web,
 };
@@ -118,6 +118,9 @@ async fn dispatch(context: Context, request: Request) -> Response {
         }
         _ if is_under(path, "/api/v1") => {
             post(request, |request| operator::handle(context, request)).await
+        }
+        _ if is_under(&full_path, mezzo_enrollment::api::PREFIX) => {
+            post(request, |request| enrollment::handle(context, request)).await
         }
         _ if Relay::serves(&full_path) => Box::pin(context.relay.answer(request)).await,
         _ if legacy_operator::serves(path) => {

@@ -35,6 +35,8 @@ struct Shared {
     identity: Identity,
     committed: Mutex<CommittedMasters>,
     dialled: Mutex<BTreeSet<u64>>,
+    /// The addresses in `committed`.
+    addresses: watch::Sender<Vec<String>>,
 }
 
 /// Committed master records and registry format.
@@ -53,7 +55,8 @@ impl Masters {
         announcements: watch::Receiver<BTreeMap<u64, Bytes>>,
     ) -> Self {
         let (committed, dialled) = (Mutex::default(), Mutex::default());
-        let shared = Shared { own_record: node.record(), peers, identity, committed, dialled };
+        let (own_record, addresses) = (node.record(), watch::Sender::default());
+        let shared = Shared { own_record, peers, identity, committed, dialled, addresses };
         let masters = Self { shared: Arc::new(shared), announcements };
         for (node_id, address) in &node.initial_masters {
             let (node_id, address) = (*node_id, address.clone());
@@ -133,6 +136,16 @@ impl Masters {
         self.announcements.clone()
     }
 
+    /// Returns a watch of the `host:port` of each master.
+    pub(crate) fn watch_addresses(&self) -> watch::Receiver<Vec<String>> {
+        self.shared.addresses.subscribe()
+    }
+
+    fn publish_addresses(&self, committed: &CommittedMasters) {
+        let addresses = committed.records.values().map(|master| master.address.clone());
+        self.shared.addresses.send_replace(addresses.collect());
+    }
+
     fn learn(&self, master: MasterRecord) {
         let MasterRecord { node_id, address, .. } = &master;
         let mut committed = self.committed();
@@ -163,12 +176,15 @@ impl Masters {
             }
         }
         committed.records.insert(*node_id, master);
+        self.publish_addresses(&committed);
     }
 
     /// Forgets another master's record. The connection to that master stays open until raft has removed it from
     /// the group, so that it still receives the log entry that removes it.
     fn forget(&self, node_id: u64) {
-        self.committed().records.remove(&node_id);
+        let mut committed = self.committed();
+        committed.records.remove(&node_id);
+        self.publish_addresses(&committed);
     }
 
     /// Locks the set of connected peers. To avoid a deadlock, code that needs both locks must lock `committed`

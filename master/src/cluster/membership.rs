@@ -75,6 +75,14 @@ pub(crate) async fn reconcile(masters: Masters, membership: MembershipRequests) 
     }
 }
 
+/// Waits until [`reconcile`] has removed all voters that the registry no longer lists.
+pub(crate) async fn departures_finished(masters: &Masters, membership: &MembershipRequests) {
+    membership.members_changed();
+    while membership.status().voters.iter().any(|node_id| masters.address(*node_id).is_none()) {
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use mezzo_replicated_log::Peer;

@@ -7,6 +7,7 @@ use mezzo_access::{
     Identity, IdentityError, IdentityFlags, Plaintext, Realm, SecretFileError, Verifiers,
     acls_flag,
 };
+use mezzo_enrollment::api::{JOIN_PATH, RENEW_PATH};
 use mezzo_master_relay::API_PATH;
 use mezzo_proto::v1;
 
@@ -236,6 +237,10 @@ impl RequiredAuthentication {
     fn realm(self, path: &str) -> Realm {
         if path == HEALTH_CHECK {
             return Realm::Open;
+        }
+        // These requests contain a token or a signature.
+        if matches!(path, JOIN_PATH | RENEW_PATH) {
+            return Realm::CheckedByHandler;
         }
         let service = path
             .strip_prefix('/')

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use mezzo_access::{Credentials, CurrentAcls, Identity};
+use mezzo_enrollment::{Upkeep, register_expiry};
 use mezzo_http_server::{Budget, ConnectionLimiter, Limits};
 use mezzo_master_relay::Relay;
 use mezzo_master_web::{Feeds, Source};
@@ -56,6 +57,8 @@ pub(crate) struct SharedState {
     pub(crate) plugins: Monitor,
     pub(crate) policy_plugin: Option<PolicyPlugin>,
     pub(crate) identity: Identity,
+    /// `None` unless the cluster manages this master's certificate.
+    pub(crate) upkeep: Option<Upkeep>,
     /// The credentials that this master accepts.
     pub(crate) credentials: Option<Credentials>,
     /// API routes that do not depend on the term.
@@ -98,6 +101,7 @@ impl Leadership {
         let (handle, inbox) = Handle::new();
         metrics::register_queues(&metrics, handle.queues());
         shared.plugins.register(&metrics);
+        register_expiry(&metrics, &shared.identity);
         let steering = shared.policy_plugin.clone().map(|plugin| plugin.steer(handle.clone()));
         let meters = Meters::new(&metrics);
         metrics::register_connections(&metrics, shared.limiter.clone());
@@ -121,6 +125,8 @@ impl Leadership {
         );
         let web = Source::new(flags.cluster.clone(), view.clone(), describe_masters);
         let drivers = api::v0::drivers(shared, handle.clone(), view.clone(), store.clone());
+        let authority =
+            api::enrollment::authority(shared, handle.clone(), masters.clone(), membership.clone());
         let context = Context {
             handle: handle.clone(),
             limits: shared.limits,
@@ -132,6 +138,7 @@ impl Leadership {
             membership: membership.clone(),
             agent_keys,
             relay: relay.clone(),
+            authority: authority.clone(),
             drivers: Arc::clone(&drivers),
             feeds: Feeds::new(Arc::clone(&web)),
             acls: shared.acls.clone(),
@@ -157,6 +164,7 @@ impl Leadership {
             AbortOnDrop(tokio::spawn(versions::report_to_core(masters.clone(), versions_handle))),
             AbortOnDrop(tokio::spawn(membership::reconcile(masters, membership))),
         ];
+        helpers.extend(authority.map(|authority| AbortOnDrop(tokio::spawn(authority.run()))));
         helpers.extend(steering.map(tokio::spawn).map(AbortOnDrop));
         let (log, notifications, applying) = replica.lead();
         let leader = Leader::begin((core, state), *clock, log, view, statistics, inbox, meters)

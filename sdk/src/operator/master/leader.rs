@@ -39,6 +39,17 @@ impl Leader {
         self.current.lock().unwrap_or_else(PoisonError::into_inner).0.clone()
     }
 
+    /// Replaces a broken TLS channel. The channel would reconnect by itself, but with the client certificate of its first
+    /// connection, which may have expired since.
+    async fn reconnect(&self) {
+        let target = self.target();
+        if target.identity.is_encrypted()
+            && let Ok(channel) = target.connect().await
+        {
+            *self.current.lock().unwrap_or_else(PoisonError::into_inner) = (target, channel);
+        }
+    }
+
     /// Makes a call of the operator API; see [`Leader::call_leader`].
     pub async fn call_operator<T, A: Future<Output = Result<T, Status>>>(
         &self,
@@ -59,6 +70,10 @@ impl Leader {
         let channel = self.current.lock().unwrap_or_else(PoisonError::into_inner).1.clone();
         let mut refusal = match call(channel).await {
             Err(status) if is_refusal(&status) => status,
+            Err(status) if status.source().is_some() => {
+                self.reconnect().await;
+                return Err(status);
+            }
             answer => return answer,
         };
         let mut search = Search::new(NO_PAUSES, random_seed());

@@ -1,0 +1,79 @@
+//! The users, revocations and masters of a cluster that `mezzo cluster init` has created.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use mezzo_authorization::Users;
+use mezzo_tls::Revocations;
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+use tokio_rustls::rustls::pki_types::CertificateDer;
+
+use crate::Fingerprint;
+
+/// The document that the leading master sends to all daemons. It lists no agents, so a new agent does not change it.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Roster {
+    /// The `host:port` of each master.
+    pub masters: Vec<String>,
+    pub users: Users,
+    /// The keys of removed machines and users. Each entry is kept until its time, in seconds since 1970.
+    pub revoked_keys: BTreeMap<Fingerprint, u64>,
+    /// The users that were removed, by principal.
+    pub cutoffs: BTreeMap<String, Cutoff>,
+}
+
+/// Revokes the sessions and agent tokens of a removed user. These name only a principal, which may be added again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Cutoff {
+    /// The time at which the name was added again, in milliseconds since 1970.
+    pub added_again_ms: Option<u64>,
+    /// The time until which this entry is kept, in seconds since 1970.
+    pub until: u64,
+}
+
+/// The latest roster that this process has received; empty with an operator's own CA. Clones share it.
+#[derive(Debug, Clone, Default)]
+pub struct CurrentRoster {
+    roster: watch::Sender<Arc<Roster>>,
+    users: watch::Sender<Arc<Users>>,
+}
+
+impl CurrentRoster {
+    pub fn snapshot(&self) -> Arc<Roster> {
+        Arc::clone(&self.roster.borrow())
+    }
+
+    pub fn subscribe(&self) -> watch::Receiver<Arc<Roster>> {
+        self.roster.subscribe()
+    }
+
+    /// Returns a receiver that is notified only when the users change.
+    pub fn users(&self) -> watch::Receiver<Arc<Users>> {
+        self.users.subscribe()
+    }
+
+    /// Replaces the roster, and returns whether it has changed.
+    pub fn replace(&self, roster: &Roster) -> bool {
+        update(&self.users, &roster.users);
+        update(&self.roster, roster)
+    }
+}
+
+fn update<T: Clone + PartialEq>(sender: &watch::Sender<Arc<T>>, value: &T) -> bool {
+    sender.send_if_modified(|current| {
+        let is_new = **current != *value;
+        if is_new {
+            *current = Arc::new(value.clone());
+        }
+        is_new
+    })
+}
+
+impl Revocations for CurrentRoster {
+    fn is_revoked(&self, certificate: &CertificateDer<'_>) -> bool {
+        let key = Fingerprint::of_key_in(certificate);
+        key.is_some_and(|key| self.roster.borrow().revoked_keys.contains_key(&key))
+    }
+}

@@ -1,0 +1,128 @@
+//! The masters' API: `POST` with JSON. A refusal has a plain-text reason. Times are in seconds since 1970.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use mezzo_access::{Fingerprint, Roster};
+use mezzo_authorization::Grant;
+use serde::{Deserialize, Serialize};
+
+use crate::{Holder, Machine, Secret, Subject, TokenKind};
+
+/// The prefix of all paths.
+pub const PREFIX: &str = "/cluster/v1";
+/// Answers a [`JoinRequest`] with a [`JoinResponse`], or with 410 (Gone) if the caller must generate new keys.
+pub const JOIN_PATH: &str = "/cluster/v1/join";
+/// Answers a [`SigningRequest`] of an enrolled key with a [`Renewal`]. The caller needs no valid certificate.
+pub const RENEW_PATH: &str = "/cluster/v1/renew";
+/// Streams a line with the [`Roster`] to a daemon, at once and after each change.
+pub const ROSTER_PATH: &str = "/cluster/v1/roster";
+/// Executes an administrator's [`Call`].
+pub const ADMIN_PATH: &str = "/cluster/v1/admin";
+
+/// Interval of the empty lines in the roster's stream, without which a daemon would not notice a frozen leader.
+pub const HEARTBEAT: Duration = Duration::from_secs(5);
+
+/// A certificate signing request (PKCS #10) in PEM format. Its signature proves that the sender has the private key.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct SigningRequest(pub String);
+
+#[derive(Serialize, Deserialize)]
+pub struct JoinRequest {
+    pub secret: Secret,
+    /// `None` for a user's login.
+    pub machine: Option<Machine>,
+    pub requests: BTreeMap<Holder, SigningRequest>,
+}
+
+/// Certificates and keys are in PEM format.
+#[derive(Serialize, Deserialize)]
+pub struct JoinResponse {
+    pub ca: String,
+    /// Only for a master.
+    pub ca_key: Option<String>,
+    pub certificates: BTreeMap<Holder, (Subject, String)>,
+    pub lifetime_secs: u64,
+    /// A user gets only the masters.
+    pub roster: Roster,
+    /// Only for a machine.
+    pub member: Option<Member>,
+    /// The content of the leader's ACL file; only for a machine.
+    pub acls: Option<String>,
+    /// Only for a user.
+    pub user: Option<User>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Renewal {
+    pub certificate: String,
+    pub masters: Vec<String>,
+}
+
+/// An administrator's request. The methods of [`Client`](crate::Client) describe the calls and their responses.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(tag = "type", rename_all = "snake_case")]
+pub enum Call {
+    CreateToken { purpose: Purpose, ttl_secs: u64 },
+    ListTokens,
+    RevokeToken { id: String },
+    PutUser { name: String, grant: Grant },
+    ListUsers,
+    RemoveUser { name: String },
+    ListMachines,
+    RemoveMachine { name: String },
+}
+
+/// The members that a token admits.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Purpose {
+    /// Any number of agents.
+    Agent,
+    /// One master.
+    Master,
+    /// One login of the user with this name.
+    User(String),
+}
+
+impl Purpose {
+    pub fn kind(&self) -> TokenKind {
+        match self {
+            Self::Agent => TokenKind::Agent,
+            Self::Master => TokenKind::Master,
+            Self::User(_) => TokenKind::User,
+        }
+    }
+}
+
+/// A token without its secret.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TokenInfo {
+    pub id: String,
+    pub purpose: Purpose,
+    pub expires: u64,
+}
+
+/// A machine that has joined.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Member {
+    pub machine: Machine,
+    pub keys: BTreeMap<Holder, Fingerprint>,
+    pub joined: u64,
+}
+
+impl Member {
+    pub fn is_master(&self) -> bool {
+        self.keys.contains_key(&Holder::Master)
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct User {
+    /// The user's principal.
+    pub name: String,
+    pub grant: Grant,
+    /// One key for each login.
+    pub keys: BTreeSet<Fingerprint>,
+    pub added: u64,
+}

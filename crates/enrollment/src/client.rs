@@ -1,0 +1,68 @@
+//! An administrator's calls.
+
+use std::time::Duration;
+
+use mezzo_access::Identity;
+use mezzo_authorization::Grant;
+
+use crate::api::{ADMIN_PATH, Call};
+use crate::transport::{Transport, Trust};
+use crate::{EnrollmentError, Member, Purpose, Token, TokenInfo, User};
+
+type Result<T> = std::result::Result<T, EnrollmentError>;
+
+/// Manages tokens, users and machines. Each call finds the leader, and waits for an election.
+#[derive(Debug)]
+pub struct Client(Transport);
+
+/// # Errors
+/// All calls fail if no leader is reachable, or if the caller is not an administrator.
+impl Client {
+    /// Creates a client. `master` has the format of `--master`.
+    pub fn new(identity: Identity, master: &str) -> Result<Self> {
+        Transport::new(Trust::Identity(identity), master).map(Self)
+    }
+
+    /// Creates a token that expires after `ttl`. The masters cannot show its secret again.
+    pub async fn create_token(
+        &self,
+        purpose: Purpose,
+        ttl: Duration,
+    ) -> Result<(Token, TokenInfo)> {
+        self.0.call(ADMIN_PATH, &Call::CreateToken { purpose, ttl_secs: ttl.as_secs() }).await
+    }
+
+    /// Returns the tokens that can still be used.
+    pub async fn tokens(&self) -> Result<Vec<TokenInfo>> {
+        self.0.call(ADMIN_PATH, &Call::ListTokens).await
+    }
+
+    /// Revokes a token. Machines and users that have used it stay in the cluster.
+    pub async fn revoke_token(&self, id: &str) -> Result<()> {
+        self.0.call(ADMIN_PATH, &Call::RevokeToken { id: id.to_owned() }).await
+    }
+
+    /// Adds a user, or replaces the permissions of an existing user.
+    pub async fn put_user(&self, name: &str, grant: Grant) -> Result<()> {
+        self.0.call(ADMIN_PATH, &Call::PutUser { name: name.to_owned(), grant }).await
+    }
+
+    pub async fn users(&self) -> Result<Vec<User>> {
+        self.0.call(ADMIN_PATH, &Call::ListUsers).await
+    }
+
+    /// Revokes a user's keys, tokens and sessions, and closes the user's connections.
+    pub async fn remove_user(&self, name: &str) -> Result<()> {
+        self.0.call(ADMIN_PATH, &Call::RemoveUser { name: name.to_owned() }).await
+    }
+
+    pub async fn machines(&self) -> Result<Vec<Member>> {
+        self.0.call(ADMIN_PATH, &Call::ListMachines).await
+    }
+
+    /// Revokes the keys of the machine with this name or host, and closes its connections. A master first leaves the Raft
+    /// group. The leader refuses to remove its own machine.
+    pub async fn remove_machine(&self, name: &str) -> Result<Member> {
+        self.0.call(ADMIN_PATH, &Call::RemoveMachine { name: name.to_owned() }).await
+    }
+}

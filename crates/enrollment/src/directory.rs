@@ -1,0 +1,201 @@
+//! The files of one daemon or user. Each file is private to its owner, and is replaced atomically.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use mezzo_access::{IdentityFlags, Roster};
+use rcgen::KeyPair;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tempfile::NamedTempFile;
+
+use crate::api::{JoinResponse, SigningRequest};
+use crate::{Ca, EnrollmentError, Holder, Member, Subject};
+
+const CA: &str = "ca.pem";
+const CA_KEY: &str = "ca-key.pem";
+const CERTIFICATE: &str = "cert.pem";
+const KEY: &str = "key.pem";
+/// The key of a join that has not finished.
+const PENDING_KEY: &str = "pending-key.pem";
+const ENROLLMENT: &str = "enrollment.json";
+const ROSTER: &str = "roster.json";
+const MASTERS: &str = "masters";
+
+/// Maximum time between renewals. A certificate thus has almost its whole lifetime left when an outage begins.
+const RENEWAL_INTERVAL_MAX: Duration = Duration::from_hours(1);
+
+type Result<T> = std::result::Result<T, EnrollmentError>;
+
+/// The content of `enrollment.json`, which a join writes last.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct Enrollment {
+    pub subject: Subject,
+    pub lifetime_secs: u64,
+    /// The machine's record; `None` for a user.
+    pub member: Option<Member>,
+}
+
+impl Enrollment {
+    /// Returns the lifetime of the cluster's certificates.
+    pub fn lifetime(&self) -> Duration {
+        Duration::from_secs(self.lifetime_secs)
+    }
+
+    pub(crate) fn renewal_interval(&self) -> Duration {
+        (self.lifetime() / 3).min(RENEWAL_INTERVAL_MAX)
+    }
+}
+
+/// The directory with a key and its certificate. The key's holder must be able to write to it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Directory(PathBuf);
+
+impl Directory {
+    pub fn new(path: impl Into<PathBuf>) -> Self {
+        Self(path.into())
+    }
+
+    /// Returns the directory of `--tls-cert`, or `None` if the cluster does not manage that certificate.
+    pub fn of(flags: &IdentityFlags) -> Option<Self> {
+        let certificate = std::path::absolute(flags.tls_cert.as_ref()?).ok()?;
+        let directory = Self::new(certificate.parent()?);
+        (certificate.ends_with(CERTIFICATE) && directory.is_enrolled()).then_some(directory)
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.0
+    }
+
+    pub fn is_enrolled(&self) -> bool {
+        self.0.join(ENROLLMENT).exists()
+    }
+
+    pub fn identity_flags(&self) -> IdentityFlags {
+        let [tls_ca, tls_cert, tls_key] =
+            [CA, CERTIFICATE, KEY].map(|name| Some(self.0.join(name)));
+        IdentityFlags { tls_ca, tls_cert, tls_key, ..IdentityFlags::default() }
+    }
+
+    /// Returns a value for `--master` that follows changes of the masters.
+    pub fn master_flag(&self) -> String {
+        format!("file://{}", self.0.join(MASTERS).display())
+    }
+
+    /// Returns the last known addresses of the masters, separated by commas.
+    pub fn masters(&self) -> Result<String> {
+        self.read(MASTERS)
+    }
+
+    pub fn enrollment(&self) -> Result<Enrollment> {
+        self.read_json(ENROLLMENT)
+    }
+
+    /// Reads the CA, which only a master's directory contains.
+    pub fn ca(&self) -> Result<Ca> {
+        Ok(Ca::from_pem(self.read(CA)?, &self.read(CA_KEY)?)?)
+    }
+
+    /// Reads a daemon's copy of the roster.
+    pub fn roster(&self) -> Result<Roster> {
+        self.read_json(ROSTER)
+    }
+
+    pub(crate) fn save_roster(&self, roster: &Roster) -> Result<()> {
+        self.write_json(ROSTER, roster)?;
+        self.save_masters(&roster.masters)
+    }
+
+    pub(crate) fn save_masters(&self, masters: &[String]) -> Result<()> {
+        self.write(MASTERS, &masters.join(","))
+    }
+
+    pub(crate) fn save_certificate(&self, certificate: &str) -> Result<()> {
+        self.write(CERTIFICATE, certificate)
+    }
+
+    /// Returns the time since the last renewal, or `None` if the clock was set back.
+    pub(crate) fn certificate_age(&self) -> Option<Duration> {
+        fs::metadata(self.0.join(CERTIFICATE)).ok()?.modified().ok()?.elapsed().ok()
+    }
+
+    pub(crate) fn renewal_request(&self) -> Result<SigningRequest> {
+        self.request_for(KEY)
+    }
+
+    /// Returns a request for the key of the previous attempt, if there was an attempt. The masters recognise that key.
+    pub(crate) fn join_request(&self) -> Result<SigningRequest> {
+        match [PENDING_KEY, KEY].into_iter().find(|name| self.0.join(name).exists()) {
+            Some(name) => self.request_for(name),
+            None => self.new_key_request(),
+        }
+    }
+
+    /// Generates a key, which replaces the current key only if the join succeeds.
+    pub(crate) fn new_key_request(&self) -> Result<SigningRequest> {
+        self.write(PENDING_KEY, &KeyPair::generate()?.serialize_pem())?;
+        self.request_for(PENDING_KEY)
+    }
+
+    /// Stores the part of `response` that is meant for `holder`.
+    pub(crate) fn install(&self, holder: Holder, response: &JoinResponse) -> Result<()> {
+        let issued = response.certificates.get(&holder).cloned();
+        let (subject, certificate) =
+            issued.ok_or_else(|| EnrollmentError::response("a certificate is missing"))?;
+        self.write(CA, &response.ca)?;
+        if let (Holder::Master, Some(key)) = (holder, &response.ca_key) {
+            self.write(CA_KEY, key)?;
+        }
+        match holder.is_daemon() {
+            true => self.save_roster(&response.roster)?,
+            false => self.save_masters(&response.roster.masters)?,
+        }
+        let (pending, path) = (self.0.join(PENDING_KEY), self.0.join(KEY));
+        if pending.exists() {
+            fs::rename(pending, &path).map_err(|source| EnrollmentError::Write { path, source })?;
+        }
+        self.save_certificate(&certificate)?;
+        let (lifetime_secs, member) = (response.lifetime_secs, response.member.clone());
+        self.write_json(ENROLLMENT, &Enrollment { subject, lifetime_secs, member })
+    }
+
+    fn request_for(&self, key: &str) -> Result<SigningRequest> {
+        Ok(SigningRequest::new(&KeyPair::from_pem(&self.read(key)?)?)?)
+    }
+
+    fn read(&self, name: &str) -> Result<String> {
+        let path = self.0.join(name);
+        fs::read_to_string(&path).map_err(|source| EnrollmentError::Read { path, source })
+    }
+
+    fn read_json<T: DeserializeOwned>(&self, name: &str) -> Result<T> {
+        serde_json::from_str(&self.read(name)?).map_err(|error| EnrollmentError::Read {
+            path: self.0.join(name),
+            source: error.into(),
+        })
+    }
+
+    fn write(&self, name: &str, text: &str) -> Result<()> {
+        self.replace(name, |file| file.write_all(text.as_bytes()))
+    }
+
+    fn write_json(&self, name: &str, value: &impl Serialize) -> Result<()> {
+        self.replace(name, |file| file.write_all(&serde_json::to_vec_pretty(value)?))
+    }
+
+    fn replace(&self, name: &str, fill: impl FnOnce(&mut File) -> io::Result<()>) -> Result<()> {
+        let path = self.0.join(name);
+        let replace = || {
+            fs::create_dir_all(&self.0)?;
+            let mut file = NamedTempFile::new_in(&self.0)?;
+            fill(file.as_file_mut())?;
+            file.as_file().sync_all()?;
+            file.persist(&path)?;
+            // Windows cannot open a directory as a file.
+            if cfg!(unix) { File::open(&self.0)?.sync_all() } else { Ok(()) }
+        };
+        replace().map_err(|source| EnrollmentError::Write { path, source })
+    }
+}

@@ -1,0 +1,41 @@
+//! Enrollment of machines and users in a cluster that manages its own certificates.
+//!
+//! [`init`] creates the certificate authority (CA) on the first master. Other machines and users [`join`] with a
+//! [`Token`]. Each daemon or user keeps its private key in a [`Directory`], and sends the masters only signing requests.
+//! The key identifies its holder: a repeated join and a renewal prove the key, and a removal revokes it. The masters'
+//! side is `mezzo-master-authority`.
+//!
+//! | Module | Contents |
+//! |---|---|
+//! | `api` | the paths and JSON messages of the masters' API |
+//! | `token` | the text of a token |
+//! | `subject` | the principal and names in each certificate |
+//! | `ca` | signing requests and certificates |
+//! | `directory` | the files of a daemon or user |
+//! | `client`, `transport`, `pinned` | calls to the leading master |
+//! | `enroll` | init, join and renewal |
+//! | `upkeep` | the background work of a daemon |
+
+pub mod api;
+mod ca;
+mod client;
+mod directory;
+mod enroll;
+mod error;
+mod pinned;
+mod subject;
+mod token;
+mod transport;
+#[cfg(feature = "daemon")]
+mod upkeep;
+
+pub use api::{Member, Purpose, TokenInfo, User};
+pub use ca::{CA_LIFETIME, Ca, Certified, ProvenKey};
+pub use client::Client;
+pub use directory::{Directory, Enrollment};
+pub use enroll::{DEFAULT_LIFETIME, Joined, init, join, renew_if_due};
+pub use error::EnrollmentError;
+pub use subject::{Holder, Machine, NameError, Subject, check_user_name};
+pub use token::{Secret, Token, TokenError, TokenKind};
+#[cfg(feature = "daemon")]
+pub use upkeep::{Upkeep, register_expiry, with_users};

@@ -1,0 +1,215 @@
+//! The background work of a daemon: it renews the certificate, follows the roster, and stores the roster.
+
+use std::convert::Infallible;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http_body_util::BodyExt;
+use mezzo_access::{CurrentAcls, Identity, IdentityFlags, Roster};
+use mezzo_telemetry::{Metrics, chain};
+use tokio::sync::watch;
+use tokio::task::{JoinSet, spawn_blocking};
+use tokio::time::{sleep, timeout};
+
+use crate::api::{HEARTBEAT, ROSTER_PATH};
+use crate::enroll::request_renewal;
+use crate::transport::{RESPONSE_BYTES_MAX, Transport, Trust};
+use crate::{Ca, Directory, Enrollment, EnrollmentError, Holder};
+
+/// Initial and maximum delay after a failure. The delay doubles each time.
+const RETRY_INITIAL: Duration = Duration::from_millis(100);
+const RETRY_MAX: Duration = Duration::from_secs(3);
+
+type Result<T> = std::result::Result<T, EnrollmentError>;
+
+/// Exports the expiry of a daemon's certificate, whichever CA has issued it.
+pub fn register_expiry(metrics: &Metrics, identity: &Identity) {
+    let identity = identity.clone();
+    metrics.source(move |readings| {
+        if let Some(expiry) = identity.certificate_expiry() {
+            readings.gauge("tls/certificate_expiry_timestamp_seconds", expiry as f64);
+        }
+    });
+}
+
+/// Adds the permissions of the cluster's users to the ACLs of an enrolled daemon.
+pub fn with_users(acls: CurrentAcls, upkeep: Option<&Upkeep>) -> CurrentAcls {
+    match upkeep {
+        Some(upkeep) => acls.with_users(upkeep.daemon.identity.roster().users()),
+        None => acls,
+    }
+}
+
+/// The background work of an enrolled daemon. Dropping it ends the work.
+#[derive(Debug)]
+pub struct Upkeep {
+    daemon: Arc<Daemon>,
+    _tasks: JoinSet<Infallible>,
+}
+
+#[derive(Debug)]
+struct Daemon {
+    directory: Directory,
+    enrollment: Enrollment,
+    identity: Identity,
+    ca: Option<Arc<Ca>>,
+    is_renewed: watch::Sender<bool>,
+}
+
+impl Upkeep {
+    /// Loads the stored roster into `identity`, and starts the work. Returns `None` if the cluster does not manage the
+    /// certificate in `flags`. A master must also run [`follow`](Self::follow) while it does not lead.
+    ///
+    /// # Errors
+    /// A file in the certificate's directory is missing or invalid.
+    pub fn start(flags: &IdentityFlags, identity: &Identity) -> Result<Option<Self>> {
+        let Some(directory) = Directory::of(flags) else { return Ok(None) };
+        let (enrollment, identity) = (directory.enrollment()?, identity.clone());
+        let is_master = enrollment.subject.holder == Holder::Master;
+        let ca = is_master.then(|| directory.ca()).transpose()?.map(Arc::new);
+        identity.roster().replace(&directory.roster()?);
+        let (rosters, is_renewed) = (identity.roster().subscribe(), watch::Sender::new(false));
+        let daemon = Arc::new(Daemon { directory, enrollment, identity, ca, is_renewed });
+        let mut tasks = JoinSet::new();
+        tasks.spawn(Arc::clone(&daemon).keep_renewed());
+        tasks.spawn(Arc::clone(&daemon).keep_stored(rosters));
+        if !is_master {
+            tasks.spawn(Arc::clone(&daemon).follow());
+        }
+        Ok(Some(Self { daemon, _tasks: tasks }))
+    }
+
+    pub fn enrollment(&self) -> &Enrollment {
+        &self.daemon.enrollment
+    }
+
+    /// Returns the CA, if the daemon is a master.
+    pub fn ca(&self) -> Option<&Arc<Ca>> {
+        self.daemon.ca.as_ref()
+    }
+
+    /// Waits for the first renewal, if the certificate has expired or is about to expire. Cancel-safe.
+    pub async fn valid_certificate(&self) {
+        let Daemon { identity, enrollment, is_renewed, .. } = &*self.daemon;
+        let soon = time::OffsetDateTime::now_utc() + enrollment.renewal_interval();
+        if identity.certificate_expiry() < Some(soon.unix_timestamp()) {
+            is_renewed.subscribe().wait_for(|is_renewed| *is_renewed).await.ok();
+        }
+    }
+
+    /// Follows the leader's roster until the future is dropped.
+    pub async fn follow(&self) -> Infallible {
+        Arc::clone(&self.daemon).follow().await
+    }
+}
+
+impl Daemon {
+    /// Renews at the start, and then at intervals of the monotonic clock. A wrong date thus cannot postpone a renewal.
+    async fn keep_renewed(self: Arc<Self>) -> Infallible {
+        loop {
+            let mut retry = Retry::new("renew the certificate");
+            while let Err(error) = self.renew().await {
+                retry.pause(error).await;
+            }
+            tracing::info!(holder = ?self.enrollment.subject.holder, "renewed the certificate");
+            self.is_renewed.send_replace(true);
+            sleep(self.enrollment.renewal_interval()).await;
+        }
+    }
+
+    async fn renew(&self) -> Result<()> {
+        let Self { directory, enrollment, identity, .. } = self;
+        let certificate = match &self.ca {
+            // A master signs its own certificate, because masters with expired certificates could not elect a leader.
+            Some(ca) => {
+                let key = directory.renewal_request()?.verify()?;
+                ca.issue(&enrollment.subject, &key, enrollment.lifetime())?
+            }
+            None => request_renewal(directory, identity).await?.certificate,
+        };
+        self.write(move |directory| directory.save_certificate(&certificate)).await
+    }
+
+    /// Stores each roster, so that a daemon that starts during an outage of the masters still knows the revocations.
+    async fn keep_stored(self: Arc<Self>, mut rosters: watch::Receiver<Arc<Roster>>) -> Infallible {
+        while rosters.changed().await.is_ok() {
+            let mut retry = Retry::new("store the users and revocations");
+            loop {
+                let roster = Arc::clone(&rosters.borrow_and_update());
+                match self.write(move |directory| directory.save_roster(&roster)).await {
+                    Ok(()) => break,
+                    Err(error) => retry.pause(error).await,
+                }
+            }
+        }
+        std::future::pending().await
+    }
+
+    async fn write(
+        &self,
+        write: impl FnOnce(&Directory) -> Result<()> + Send + 'static,
+    ) -> Result<()> {
+        let (directory, path) = (self.directory.clone(), self.directory.path().to_owned());
+        let written = spawn_blocking(move || write(&directory)).await;
+        written.map_err(|error| EnrollmentError::Write { path, source: io::Error::other(error) })?
+    }
+
+    async fn follow(self: Arc<Self>) -> Infallible {
+        let mut retry = Retry::new("get the users and revocations from the masters");
+        loop {
+            let Err(error) = self.read_rosters(&mut retry).await;
+            retry.pause(error).await;
+        }
+    }
+
+    async fn read_rosters(&self, retry: &mut Retry) -> Result<Infallible> {
+        let transport =
+            Transport::new(Trust::Identity(self.identity.clone()), &self.directory.masters()?)?;
+        let (mut body, mut line) = (transport.open(ROSTER_PATH, &()).await?, Vec::new());
+        while line.len() <= RESPONSE_BYTES_MAX {
+            let frame = timeout(3 * HEARTBEAT, body.frame()).await.ok().flatten();
+            let frame =
+                frame.ok_or(EnrollmentError::NoLeader)?.map_err(EnrollmentError::response)?;
+            for part in frame.into_data().unwrap_or_default().split_inclusive(|byte| *byte == b'\n')
+            {
+                line.extend_from_slice(part);
+                if line.ends_with(b"\n") {
+                    self.apply(std::mem::take(&mut line).trim_ascii())?;
+                    *retry = Retry::new(retry.action);
+                }
+            }
+        }
+        Err(EnrollmentError::response("the list of users and revocations is too large"))
+    }
+
+    fn apply(&self, line: &[u8]) -> Result<()> {
+        if !line.is_empty() {
+            let roster = serde_json::from_slice(line).map_err(EnrollmentError::response)?;
+            self.identity.roster().replace(&roster);
+        }
+        Ok(())
+    }
+}
+
+/// Exponential backoff. Logs each new error once, but no error that passes as quickly as an election.
+struct Retry {
+    action: &'static str,
+    delay: Duration,
+    logged: String,
+}
+
+impl Retry {
+    fn new(action: &'static str) -> Self {
+        Self { action, delay: RETRY_INITIAL, logged: String::new() }
+    }
+
+    async fn pause(&mut self, error: EnrollmentError) {
+        if self.delay == RETRY_MAX && self.logged != error.to_string() {
+            tracing::warn!(error = %chain(&error), "could not {}; retrying", self.action);
+            self.logged = error.to_string();
+        }
+        sleep(self.delay).await;
+        self.delay = RETRY_MAX.min(2 * self.delay);
+    }
+}

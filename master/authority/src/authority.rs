@@ -1,0 +1,245 @@
+//! The API that [`mezzo_enrollment::api`] describes.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use futures::{StreamExt, stream};
+use http::header::CONTENT_TYPE;
+use mezzo_access::{AuditGuard, Caller, CurrentRoster, Roster};
+use mezzo_enrollment::api::{
+    ADMIN_PATH, Call, HEARTBEAT, JOIN_PATH, JoinRequest, JoinResponse, RENEW_PATH, ROSTER_PATH,
+    Renewal, SigningRequest,
+};
+use mezzo_enrollment::{
+    Ca, Enrollment, EnrollmentError, Holder, ProvenKey, Purpose, Secret, Subject, Token, Upkeep,
+};
+use mezzo_telemetry::chain;
+use serde::Serialize;
+use serde_json::from_slice;
+use tokio::time::{sleep, timeout};
+
+use crate::Leader;
+use crate::error::{AuthorityError, Result};
+use crate::records::{Change, Records};
+use crate::store::{Store, now};
+
+/// Maximum size of a request: a join with all signing requests and the longest host names.
+pub const REQUEST_BYTES_MAX: usize = 16 << 10;
+/// Pause after the records could not be loaded.
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Issues certificates, and manages tokens, machines and users during one term of the leader.
+#[derive(Debug)]
+pub struct Authority {
+    leader: Arc<dyn Leader>,
+    ca: Arc<Ca>,
+    own: Enrollment,
+    store: Arc<Store>,
+}
+
+impl Authority {
+    /// Creates the authority, which keeps `roster` current. Returns `None` if the daemon does not have the CA's key.
+    pub fn new(
+        leader: Arc<dyn Leader>,
+        upkeep: &Upkeep,
+        roster: CurrentRoster,
+    ) -> Option<Arc<Self>> {
+        let (ca, own) = (Arc::clone(upkeep.ca()?), upkeep.enrollment().clone());
+        let store = Arc::new(Store::new(Arc::clone(&leader), own.clone(), roster));
+        Some(Arc::new(Self { leader, ca, own, store }))
+    }
+
+    /// Publishes the roster now, and whenever the masters change. Abort this future when the term ends.
+    pub async fn run(self: Arc<Self>) {
+        let mut masters = self.leader.masters();
+        loop {
+            let published =
+                self.store.lock().await.and_then(|mut records| self.store.publish(&mut records));
+            if let Err(error) = published {
+                tracing::warn!(error = %chain(&error), "could not load the machines and users; retrying");
+                sleep(RETRY_INTERVAL).await;
+            } else if masters.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Checks that an agent does not register with a host name of another machine, whose tasks it would then get.
+    pub async fn check_agent_host(&self, principal: Option<&str>, host: &str) -> Result<()> {
+        self.store.lock().await?.check_agent_host(principal, host)
+    }
+
+    /// Answers a request.
+    pub async fn answer(&self, caller: &Caller, path: &str, body: &[u8]) -> Result<Response> {
+        match path {
+            JOIN_PATH => {
+                let request: JoinRequest = from_slice(body)?;
+                let description = match &request.machine {
+                    Some(machine) => format!("JOIN {machine:?} with token {}", request.secret.id()),
+                    None => format!("LOGIN with token {}", request.secret.id()),
+                };
+                audited(AuditGuard::new(caller, description), self.join(request)).await
+            }
+            RENEW_PATH => self.renew(&from_slice(body)?).await,
+            ROSTER_PATH => self.stream_roster(caller).await,
+            ADMIN_PATH => {
+                let call: Call = from_slice(body)?;
+                audited(AuditGuard::new(caller, format!("{call:?}")), self.execute(caller, call))
+                    .await
+            }
+            _ => Err(AuthorityError::UnknownEndpoint),
+        }
+    }
+
+    async fn join(
+        &self,
+        JoinRequest { secret, machine, requests }: JoinRequest,
+    ) -> Result<Response> {
+        let keys = requests.iter().map(|(holder, request)| Ok((*holder, verify(request)?)));
+        let keys = keys.collect::<Result<BTreeMap<_, _>>>()?;
+        let fingerprints = keys.iter().map(|(holder, key)| (*holder, key.fingerprint())).collect();
+        let records = self.store.lock().await?;
+        let changes = match &machine {
+            Some(machine) => records.join(now(), &secret, machine, &fingerprints)?,
+            None => records.log_in(now(), &secret, &fingerprints)?,
+        };
+        let records = self.store.commit(records, changes).await?;
+        json(self.join_response(&records, &keys)?)
+    }
+
+    fn join_response(
+        &self,
+        records: &Records,
+        keys: &BTreeMap<Holder, ProvenKey>,
+    ) -> Result<JoinResponse> {
+        let certificates =
+            keys.iter().map(|(holder, key)| Ok((*holder, self.issue(records, key)?)));
+        let certificates = certificates.collect::<Result<BTreeMap<_, _>>>()?;
+        let (subject, _) = certificates.values().next().ok_or(AuthorityError::InvalidKeys)?.clone();
+        let mut response = JoinResponse {
+            ca: self.ca.certificate_pem().to_owned(),
+            ca_key: keys.contains_key(&Holder::Master).then(|| self.ca.key_pem()),
+            certificates,
+            lifetime_secs: self.own.lifetime_secs,
+            roster: Roster { masters: records.roster().masters.clone(), ..Roster::default() },
+            member: None,
+            acls: None,
+            user: None,
+        };
+        if subject.holder == Holder::User {
+            response.user = Some(records.user(&subject.name)?.clone());
+        } else {
+            response.member = Some(records.machine(&subject.name)?.clone());
+            (response.roster, response.acls) = (records.roster().clone(), self.leader.acls());
+        }
+        Ok(response)
+    }
+
+    /// Needs no quorum: a deposed leader may sign a key that was revoked since, but all daemons refuse that key.
+    async fn renew(&self, request: &SigningRequest) -> Result<Response> {
+        let (key, records) = (verify(request)?, self.store.lock().await?);
+        let (_, certificate) = self.issue(&records, &key)?;
+        json(Renewal { certificate, masters: records.roster().masters.clone() })
+    }
+
+    fn issue(&self, records: &Records, key: &ProvenKey) -> Result<(Subject, String)> {
+        let subject = records.subject(key.fingerprint())?;
+        let certificate = self.ca.issue(subject, key, self.own.lifetime());
+        Ok((subject.clone(), certificate.map_err(EnrollmentError::from)?))
+    }
+
+    async fn stream_roster(&self, caller: &Caller) -> Result<Response> {
+        let daemon = caller.name().and_then(Holder::daemon_with);
+        daemon.ok_or(AuthorityError::Denied("daemons may follow the users and revocations"))?;
+        // The roster of a deposed leader would undo the latest removals.
+        self.leader.confirm().await?;
+        let (mut lines, leader) = (self.store.lines(), Arc::clone(&self.leader));
+        lines.mark_changed();
+        let lines = stream::unfold(lines, |mut lines| async move {
+            let line = match timeout(HEARTBEAT, lines.changed()).await {
+                Ok(changed) => changed.ok().map(|()| lines.borrow_and_update().clone())?,
+                Err(_) => Bytes::from_static(b"\n"),
+            };
+            Some((Ok::<_, Infallible>(line), lines))
+        });
+        let body = Body::from_stream(lines.take_until(async move { leader.gone().await }));
+        Ok(([(CONTENT_TYPE, "application/x-ndjson")], body).into_response())
+    }
+
+    async fn execute(&self, caller: &Caller, call: Call) -> Result<Response> {
+        if !caller.acls().is_administrator(caller.name()) {
+            return Err(AuthorityError::Denied(
+                "administrators may manage tokens, users and machines",
+            ));
+        }
+        self.leader.confirm().await?;
+        match call {
+            Call::ListTokens => json(self.store.lock().await?.usable_tokens(now())),
+            Call::ListUsers => json(self.store.lock().await?.users()),
+            Call::ListMachines => json(self.store.lock().await?.machines()),
+            Call::CreateToken { purpose, ttl_secs } => self.create_token(purpose, ttl_secs).await,
+            Call::RevokeToken { id } => self.change(|all| all.revoke_token(&id)).await,
+            Call::PutUser { name, grant } => {
+                self.change(|all| all.put_user(now(), name, grant)).await
+            }
+            Call::RemoveUser { name } => {
+                self.change(|all| Ok(all.remove_user(now(), all.user(&name)?))).await
+            }
+            Call::RemoveMachine { name } => self.remove_machine(&name).await,
+        }
+    }
+
+    async fn create_token(&self, purpose: Purpose, ttl_secs: u64) -> Result<Response> {
+        let (secret, records) = (Secret::generate(), self.store.lock().await?);
+        let (info, changes) = records.create_token(now(), &secret, purpose, ttl_secs)?;
+        let masters = self.store.commit(records, changes).await?.roster().masters.clone();
+        json((
+            Token { kind: info.purpose.kind(), ca: self.ca.fingerprint(), secret, masters },
+            info,
+        ))
+    }
+
+    async fn remove_machine(&self, name: &str) -> Result<Response> {
+        let member = self.store.lock().await?.machine(name)?.clone();
+        if member.machine.name == self.own.subject.name {
+            return Err(AuthorityError::IsLeader(member.machine.name));
+        }
+        // Revoke the keys last, because the group may need this master's vote to commit its removal.
+        if member.is_master() {
+            self.leader.remove_masters(&member.machine).await?;
+        }
+        self.change(|all| Ok(all.remove_machine(now(), all.machine(name)?))).await?;
+        json(member)
+    }
+
+    /// Commits the changes of `plan`, and deletes obsolete revocations with them.
+    async fn change(&self, plan: impl FnOnce(&Records) -> Result<Vec<Change>>) -> Result<Response> {
+        let records = self.store.lock().await?;
+        let mut changes = records.prune(now());
+        changes.extend(plan(&records)?);
+        self.store.commit(records, changes).await?;
+        json(())
+    }
+}
+
+async fn audited(
+    audit: AuditGuard,
+    request: impl Future<Output = Result<Response>>,
+) -> Result<Response> {
+    let outcome = request.await;
+    audit.log_outcome(&outcome);
+    outcome
+}
+
+fn verify(request: &SigningRequest) -> Result<ProvenKey> {
+    Ok(request.verify().map_err(EnrollmentError::from)?)
+}
+
+fn json(body: impl Serialize) -> Result<Response> {
+    Ok(([(CONTENT_TYPE, "application/json")], serde_json::to_vec(&body)?).into_response())
+}

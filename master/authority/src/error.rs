@@ -1,0 +1,98 @@
+//! The reasons for which a request is refused.
+
+use axum::response::{IntoResponse, Response};
+use http::StatusCode;
+use mezzo_enrollment::{EnrollmentError, NameError, TokenKind};
+use mezzo_telemetry::chain;
+
+const NEW_TOKEN: &str = "an administrator can create a new token with `mezzo cluster token create` or `mezzo users add`";
+
+/// A refused request. The client shows the message to its user.
+#[derive(Debug, thiserror::Error)]
+pub enum AuthorityError {
+    #[error(
+        "this cluster has no tokens, users or joined machines, because `mezzo cluster init` did not \
+         create it; issue certificates with `mezzo certs` or your own CA"
+    )]
+    NotManaged,
+    #[error("unknown endpoint")]
+    UnknownEndpoint,
+    #[error("invalid JSON")]
+    Json(#[from] serde_json::Error),
+    #[error(transparent)]
+    Enrollment(#[from] EnrollmentError),
+    #[error(transparent)]
+    Name(#[from] NameError),
+    #[error("a join needs at least one signing request, and a different key in each request")]
+    InvalidKeys,
+    #[error("invalid token lifetime of {0} s: must be between 1 second and 365 days")]
+    InvalidTtl(u64),
+    #[error("permission denied: only {0}")]
+    Denied(&'static str),
+    #[error("the masters do not know this token; {NEW_TOKEN}")]
+    TokenUnknown,
+    #[error("the token has expired; {NEW_TOKEN}")]
+    TokenExpired,
+    #[error("the token was revoked; {NEW_TOKEN}")]
+    TokenRevoked,
+    #[error("the token works only once and was already used; {NEW_TOKEN}")]
+    TokenUsed,
+    #[error("the token is only for {0}s; {NEW_TOKEN}")]
+    TokenKind(TokenKind),
+    #[error("this machine or user was removed from the cluster; join or log in with a new token")]
+    KeyRevoked,
+    #[error(
+        "the masters do not know this machine or user, which was removed or is newer than a restored \
+         backup; join or log in with a new token"
+    )]
+    KeyUnknown,
+    #[error("the key belongs to another user; generate a new key")]
+    KeyOfOtherUser,
+    #[error(
+        "this machine has already joined as '{0}'; use that name, or run `mezzo cluster rm {0}`"
+    )]
+    KeyTaken(String),
+    #[error(
+        "the name or address '{name}' belongs to the machine '{owner}'; use another, or run `mezzo \
+         cluster rm {owner}` if this machine replaces it"
+    )]
+    NameTaken { name: String, owner: String },
+    #[error("no {kind} matches '{name}'; `mezzo {command} ls` lists them")]
+    NotFound { kind: &'static str, name: String, command: &'static str },
+    #[error("the limit of {max} {items} is reached")]
+    Limit { items: &'static str, max: usize },
+    #[error("'{0}' runs the leading master; run `mezzo master hand-over` first")]
+    IsLeader(String),
+    #[error("the master has not left the Raft group yet; check `mezzo masters`, and try again")]
+    StillInGroup,
+    #[error("this master is no longer the leader; try again")]
+    NoLeader,
+    #[error("could not access the masters' replicated state")]
+    Store(#[source] Box<dyn std::error::Error + Send + Sync>),
+}
+
+impl IntoResponse for AuthorityError {
+    fn into_response(self) -> Response {
+        use AuthorityError::*;
+        let status = match self {
+            Json(_) | Enrollment(_) | Name(_) | InvalidKeys | InvalidTtl(_) => {
+                StatusCode::BAD_REQUEST
+            }
+            TokenUnknown | TokenExpired | TokenRevoked | TokenUsed | TokenKind(_) | Denied(_) => {
+                StatusCode::FORBIDDEN
+            }
+            NotManaged | UnknownEndpoint | NotFound { .. } => StatusCode::NOT_FOUND,
+            KeyTaken(_) | NameTaken { .. } | Limit { .. } | IsLeader(_) => StatusCode::CONFLICT,
+            KeyRevoked | KeyUnknown | KeyOfOtherUser => StatusCode::GONE,
+            StillInGroup | NoLeader | Store(_) => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        (status, format!("{}\n", chain(&self))).into_response()
+    }
+}
+
+pub(crate) type Result<T> = std::result::Result<T, AuthorityError>;
+
+/// Checks that there is room for one more item.
+pub(crate) fn below(max: usize, items: &'static str, count: usize) -> Result<()> {
+    (count < max).then_some(()).ok_or(AuthorityError::Limit { items, max })
+}

@@ -1,0 +1,31 @@
+//! The interface to the leading master.
+
+use std::fmt::Debug;
+
+use mezzo_enrollment::Machine;
+use mezzo_proto::v1::state::{Call, Response};
+use tokio::sync::watch;
+
+use crate::AuthorityError;
+
+/// One term of the leading master.
+#[async_trait::async_trait]
+pub trait Leader: Debug + Send + Sync {
+    /// Calls the key-value store. The response may show uncommitted changes.
+    async fn state(&self, owner: &str, call: Call) -> Result<Response, AuthorityError>;
+
+    /// Waits until all earlier changes are committed, and a quorum has confirmed the leadership.
+    async fn confirm(&self) -> Result<(), AuthorityError>;
+
+    /// Resolves when the term ends.
+    async fn gone(&self);
+
+    /// Returns the `host:port` of each master.
+    fn masters(&self) -> watch::Receiver<Vec<String>>;
+
+    /// Removes the masters on `machine`, and waits until they have left the Raft group.
+    async fn remove_masters(&self, machine: &Machine) -> Result<(), AuthorityError>;
+
+    /// Returns the JSON of `--acls`, unless a plugin provides the ACLs.
+    fn acls(&self) -> Option<String>;
+}

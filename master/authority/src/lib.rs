@@ -1,0 +1,22 @@
+//! The leading master's side of enrollment: tokens, machines, users and revocations.
+//!
+//! The records are stored in the masters' key-value store, without secrets or private keys. `mezzo-enrollment` defines
+//! the API and contains its clients.
+//!
+//! | Module | Contents |
+//! |---|---|
+//! | `records` | the records and the rules for changing them, without I/O |
+//! | `store` | loads and commits the records, and publishes the roster |
+//! | `authority` | the API |
+//! | `leader` | the interface to the master |
+
+mod authority;
+mod error;
+mod leader;
+mod records;
+mod store;
+
+pub use authority::{Authority, REQUEST_BYTES_MAX};
+pub use error::AuthorityError;
+pub use leader::Leader;
+pub use store::ENROLLMENT_NAMESPACE;

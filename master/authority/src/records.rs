@@ -1,0 +1,180 @@
+//! The records in memory, without I/O.
+//!
+//! A method that decides a request changes nothing. It returns [`Change`]s, which the caller commits and then passes to
+//! [`Records::apply`]. The argument `now` is the time since 1970.
+
+mod joins;
+mod removals;
+#[cfg(test)]
+mod tests;
+mod tokens;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::time::Duration;
+
+use mezzo_access::{Cutoff, Fingerprint, Roster};
+use mezzo_authorization::Grant;
+use mezzo_enrollment::{Holder, Machine, Member, Subject, User, check_user_name};
+use serde::{Deserialize, Serialize};
+
+use self::tokens::TokenRecord;
+use crate::error::{AuthorityError, Result, below};
+
+/// Maximum number of users. Every daemon has a copy of their permissions.
+const USERS_MAX: usize = 10_000;
+
+/// The new value of a record; `None` deletes it. The JSON is on disk, so later versions must be able to read it.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Change {
+    Token(String, Option<TokenRecord>),
+    Machine(String, Option<Member>),
+    User(String, Option<User>),
+    RevokedKey(Fingerprint, Option<u64>),
+    Cutoff(String, Option<Cutoff>),
+}
+
+impl Change {
+    /// Returns the record's key in the store, and whether the record exists after the change.
+    pub(crate) fn target(&self) -> (String, bool) {
+        match self {
+            Self::Token(id, value) => (format!("token/{id}"), value.is_some()),
+            Self::Machine(name, value) => (format!("machine/{name}"), value.is_some()),
+            Self::User(name, value) => (format!("user/{name}"), value.is_some()),
+            Self::RevokedKey(key, value) => (format!("revoked/{key}"), value.is_some()),
+            Self::Cutoff(name, value) => (format!("cutoff/{name}"), value.is_some()),
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Records {
+    certificate_lifetime: Duration,
+    tokens: BTreeMap<String, TokenRecord>,
+    machines: BTreeMap<String, Member>,
+    users: BTreeMap<String, User>,
+    roster: Roster,
+    /// The owner of each key of `machines` and `users`.
+    subjects: HashMap<Fingerprint, Subject>,
+    /// The name of the machine that has each name or host.
+    name_owners: HashMap<String, String>,
+}
+
+impl Records {
+    pub(crate) fn new(certificate_lifetime: Duration) -> Self {
+        Self { certificate_lifetime, ..Self::default() }
+    }
+
+    pub(crate) fn roster(&self) -> &Roster {
+        &self.roster
+    }
+
+    pub(crate) fn set_masters(&mut self, masters: Vec<String>) {
+        self.roster.masters = masters;
+    }
+
+    pub(crate) fn machines(&self) -> Vec<&Member> {
+        self.machines.values().collect()
+    }
+
+    pub(crate) fn users(&self) -> Vec<&User> {
+        self.users.values().collect()
+    }
+
+    /// Finds a machine by its name or any of its hosts.
+    pub(crate) fn machine(&self, name: &str) -> Result<&Member> {
+        let owner = self.name_owners.get(&Machine::canonical_host(name)?);
+        let member = owner.and_then(|owner| self.machines.get(owner));
+        member.ok_or_else(|| not_found("machine", name, "cluster"))
+    }
+
+    pub(crate) fn user(&self, name: &str) -> Result<&User> {
+        self.users.get(name).ok_or_else(|| not_found("user", name, "users"))
+    }
+
+    /// Returns the owner of a key that may get a certificate.
+    pub(crate) fn subject(&self, key: Fingerprint) -> Result<&Subject> {
+        self.check_not_revoked(key)?;
+        self.subjects.get(&key).ok_or(AuthorityError::KeyUnknown)
+    }
+
+    /// Checks that an agent does not register with a host name of another machine.
+    pub(crate) fn check_agent_host(&self, principal: Option<&str>, host: &str) -> Result<()> {
+        match self.machine(host).map(|member| &member.machine.name) {
+            Ok(owner) if principal != Some(&Holder::Agent.principal(owner)) => {
+                Err(AuthorityError::NameTaken { name: host.to_owned(), owner: owner.clone() })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    pub(crate) fn put_user(
+        &self,
+        now: Duration,
+        name: String,
+        grant: Grant,
+    ) -> Result<Vec<Change>> {
+        check_user_name(&name)?;
+        if let Some(user) = self.users.get(&name) {
+            return Ok(vec![Change::User(name, Some(User { grant, ..user.clone() }))]);
+        }
+        below(USERS_MAX, "users", self.users.len())?;
+        let added_again_ms = Some(now.as_millis() as u64);
+        let cutoff =
+            self.roster.cutoffs.get(&name).map(|cutoff| Cutoff { added_again_ms, ..*cutoff });
+        let user = User { name: name.clone(), grant, keys: BTreeSet::new(), added: now.as_secs() };
+        Ok(vec![Change::User(name.clone(), Some(user)), Change::Cutoff(name, cutoff)])
+    }
+
+    pub(crate) fn apply(&mut self, change: Change) {
+        match change {
+            Change::Token(id, token) => set(&mut self.tokens, id, token),
+            Change::Machine(name, member) => self.set_machine(name, member),
+            Change::User(name, user) => self.set_user(name, user),
+            Change::RevokedKey(key, until) => set(&mut self.roster.revoked_keys, key, until),
+            Change::Cutoff(name, cutoff) => set(&mut self.roster.cutoffs, name, cutoff),
+        }
+    }
+
+    fn set_machine(&mut self, name: String, member: Option<Member>) {
+        if let Some(Member { machine, keys, .. }) = self.machines.get(&name) {
+            keys.values().for_each(|key| drop(self.subjects.remove(key)));
+            machine.all_names().for_each(|name| drop(self.name_owners.remove(name)));
+        }
+        if let Some(Member { machine, keys, .. }) = &member {
+            self.subjects.extend(keys.iter().map(|(holder, key)| (*key, machine.subject(*holder))));
+            self.name_owners.extend(machine.all_names().map(|host| (host.clone(), name.clone())));
+        }
+        set(&mut self.machines, name, member);
+    }
+
+    fn set_user(&mut self, name: String, user: Option<User>) {
+        if let Some(old) = self.users.get(&name) {
+            old.keys.iter().for_each(|key| drop(self.subjects.remove(key)));
+        }
+        if let Some(user) = &user {
+            let subject = Subject { holder: Holder::User, name: name.clone(), hosts: Vec::new() };
+            self.subjects.extend(user.keys.iter().map(|key| (*key, subject.clone())));
+        }
+        set(&mut self.roster.users, name.clone(), user.as_ref().map(|user| user.grant.clone()));
+        set(&mut self.users, name, user);
+    }
+
+    fn check_not_revoked(&self, key: Fingerprint) -> Result<()> {
+        match self.roster.revoked_keys.contains_key(&key) {
+            true => Err(AuthorityError::KeyRevoked),
+            false => Ok(()),
+        }
+    }
+}
+
+fn set<K: Ord, V>(map: &mut BTreeMap<K, V>, key: K, value: Option<V>) {
+    match value {
+        Some(value) => map.insert(key, value),
+        None => map.remove(&key),
+    };
+}
+
+fn not_found(kind: &'static str, name: &str, command: &'static str) -> AuthorityError {
+    AuthorityError::NotFound { kind, name: name.to_owned(), command }
+}

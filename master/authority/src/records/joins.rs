@@ -1,0 +1,119 @@
+//! Admits machines and users. The caller has proved that it holds all keys of a request.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use mezzo_access::Fingerprint;
+use mezzo_enrollment::{Holder, Machine, Member, Purpose, Secret, TokenKind};
+
+use super::{Change, Records};
+use crate::error::{AuthorityError, Result, below};
+
+/// Maximum number of machines, which limits the records that a stolen agent token can create.
+const MACHINES_MAX: usize = 100_000;
+/// Maximum number of a user's keys. Removing the user adds each key to every daemon's roster.
+const LOGINS_MAX: usize = 100;
+
+type Keys = BTreeMap<Holder, Fingerprint>;
+
+impl Records {
+    /// Adds a machine, or adds keys and hosts to the caller's machine. A request that adds nothing needs no valid token.
+    pub(crate) fn join(
+        &self,
+        now: Duration,
+        secret: &Secret,
+        machine: &Machine,
+        keys: &Keys,
+    ) -> Result<Vec<Change>> {
+        let machine = machine.normalized()?;
+        let own = self.own_member(&machine.name, keys)?;
+        let mut member = Member { machine, keys: keys.clone(), joined: now.as_secs() };
+        if let Some(own) = own {
+            // Keep the earlier hosts reserved, because certificates that contain them are still valid.
+            member.machine.hosts.extend(own.machine.hosts.clone());
+            member.keys.extend(&own.keys);
+            member = Member { machine: member.machine.normalized()?, joined: own.joined, ..member };
+            if member == *own {
+                return Ok(Vec::new());
+            }
+        }
+        let token = self.token(secret)?;
+        let used = token.redeem(now, &Vec::from_iter(keys.values().copied()))?;
+        let kind = token.info.purpose.kind();
+        let mut new_keys = keys.iter().filter(|(_, key)| !self.subjects.contains_key(key));
+        if kind == TokenKind::User || !new_keys.all(|(holder, _)| kind.admits(*holder)) {
+            return Err(AuthorityError::TokenKind(kind));
+        }
+        self.check_names_free(&member.machine, own)?;
+        below(MACHINES_MAX, "machines", self.machines.len())?;
+        Ok(used.into_iter().chain([put(member)]).collect())
+    }
+
+    /// Adds a key to the user that the token names.
+    pub(crate) fn log_in(
+        &self,
+        now: Duration,
+        secret: &Secret,
+        keys: &Keys,
+    ) -> Result<Vec<Change>> {
+        let token = self.token(secret)?;
+        let (Purpose::User(name), Some(&key), 1) =
+            (&token.info.purpose, keys.get(&Holder::User), keys.len())
+        else {
+            return Err(AuthorityError::TokenKind(token.info.purpose.kind()));
+        };
+        let used = token.redeem(now, &[key]);
+        if self.user(name).is_ok_and(|user| user.keys.contains(&key)) {
+            // The caller is already logged in. Use up a fresh token anyway, because its owner takes it for used.
+            return Ok(used.into_iter().flatten().collect());
+        }
+        let (used, mut user) = (used?, self.user(name)?.clone());
+        self.check_not_revoked(key)?;
+        if self.subjects.contains_key(&key) {
+            return Err(AuthorityError::KeyOfOtherUser);
+        }
+        below(LOGINS_MAX, "logins of one user", user.keys.len())?;
+        user.keys.insert(key);
+        Ok(used.into_iter().chain([Change::User(name.clone(), Some(user))]).collect())
+    }
+
+    /// Records the leader's own machine, which is missing after `mezzo cluster init` and may be missing after a restore.
+    pub(crate) fn adopt(&self, member: &Member) -> Vec<Change> {
+        let is_new = matches!(self.own_member(&member.machine.name, &member.keys), Ok(None))
+            && self.check_names_free(&member.machine, None).is_ok();
+        Vec::from_iter(is_new.then(|| put(member.clone())))
+    }
+
+    /// Returns the record with this name, if the caller holds any of its keys.
+    fn own_member(&self, name: &str, keys: &Keys) -> Result<Option<&Member>> {
+        if keys.is_empty() || BTreeSet::from_iter(keys.values()).len() < keys.len() {
+            return Err(AuthorityError::InvalidKeys);
+        }
+        keys.values().try_for_each(|key| self.check_not_revoked(*key))?;
+        let mut own = None;
+        for (holder, key) in keys {
+            if let Some(subject) = self.subjects.get(key) {
+                own = self.machines.get(name).filter(|member| member.keys.get(holder) == Some(key));
+                own.ok_or_else(|| AuthorityError::KeyTaken(subject.name.clone()))?;
+            }
+        }
+        // A caller with a different key for the same daemon counts as another machine.
+        let replaces_key = |own: &Member| {
+            keys.iter().any(|(holder, key)| own.keys.get(holder).is_some_and(|old| old != key))
+        };
+        Ok(own.filter(|own| !replaces_key(own)))
+    }
+
+    fn check_names_free(&self, machine: &Machine, own: Option<&Member>) -> Result<()> {
+        machine.all_names().try_for_each(|name| match self.name_owners.get(name) {
+            Some(owner) if own.is_none_or(|own| own.machine.name != *owner) => {
+                Err(AuthorityError::NameTaken { name: name.clone(), owner: owner.clone() })
+            }
+            _ => Ok(()),
+        })
+    }
+}
+
+fn put(member: Member) -> Change {
+    Change::Machine(member.machine.name.clone(), Some(member))
+}

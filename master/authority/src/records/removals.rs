@@ -1,0 +1,60 @@
+//! Removes machines and users, and revokes their keys.
+
+use std::time::Duration;
+
+use mezzo_access::{Cutoff, Fingerprint, Roster};
+use mezzo_enrollment::{Member, Purpose, User};
+
+use super::{Change, Records};
+
+/// Time for which a revocation outlasts the last certificate. It covers clock skew, and the 12 hours of a session.
+const MARGIN: Duration = Duration::from_hours(24);
+
+impl Records {
+    pub(crate) fn remove_machine(&self, now: Duration, member: &Member) -> Vec<Change> {
+        // A master renews its own certificate, so that certificate never expires.
+        let until = if member.is_master() { u64::MAX } else { self.revocation_end(now) };
+        let revocations = member.keys.values().map(|key| Change::RevokedKey(*key, Some(until)));
+        revocations.chain([Change::Machine(member.machine.name.clone(), None)]).collect()
+    }
+
+    pub(crate) fn remove_user(&self, now: Duration, User { name, keys, .. }: &User) -> Vec<Change> {
+        let (until, purpose) = (self.revocation_end(now), Purpose::User(name.clone()));
+        let cutoff = Cutoff { added_again_ms: None, until };
+        let mut changes =
+            vec![Change::User(name.clone(), None), Change::Cutoff(name.clone(), Some(cutoff))];
+        changes.extend(keys.iter().map(|key| Change::RevokedKey(*key, Some(until))));
+        let tokens = self.tokens.values().filter(|token| token.info.purpose == purpose);
+        changes.extend(tokens.map(|token| token.revoke()));
+        changes
+    }
+
+    /// Deletes the revocations whose certificates and sessions have expired.
+    pub(crate) fn prune(&self, now: Duration) -> Vec<Change> {
+        let Roster { revoked_keys, cutoffs, .. } = &self.roster;
+        let keys = revoked_keys.iter().filter(|(_, until)| **until < now.as_secs());
+        let cutoffs = cutoffs.iter().filter(|(_, cutoff)| cutoff.until < now.as_secs());
+        let keys = keys.map(|(key, _)| Change::RevokedKey(*key, None));
+        keys.chain(cutoffs.map(|(name, _)| Change::Cutoff(name.clone(), None))).collect()
+    }
+
+    /// Repeats the removals that this master's stored roster shows and the records lack. Restoring an older backup would
+    /// otherwise let those machines and users in again.
+    pub(crate) fn repeat_removals(&self, now: Duration, stored: &Roster) -> Vec<Change> {
+        let is_lost = |key: &Fingerprint| {
+            stored.revoked_keys.get(key).is_some_and(|until| *until >= now.as_secs())
+                && !self.roster.revoked_keys.contains_key(key)
+        };
+        let keys = stored.revoked_keys.iter().filter(|(key, _)| is_lost(key));
+        let machines = self.machines.values().filter(|member| member.keys.values().any(is_lost));
+        let users = self.users.values().filter(|user| user.keys.iter().any(is_lost));
+        keys.map(|(key, until)| Change::RevokedKey(*key, Some(*until)))
+            .chain(machines.flat_map(|member| self.remove_machine(now, member)))
+            .chain(users.flat_map(|user| self.remove_user(now, user)))
+            .collect()
+    }
+
+    fn revocation_end(&self, now: Duration) -> u64 {
+        (now + self.certificate_lifetime + MARGIN).as_secs()
+    }
+}

@@ -1,0 +1,190 @@
+use mezzo_authorization::PermissionSet;
+use mezzo_enrollment::{Purpose, Secret};
+
+use super::*;
+use crate::AuthorityError::*;
+
+const DAY: Duration = Duration::from_hours(24);
+
+/// Records with a clock. Keys are small numbers.
+struct Cluster {
+    records: Records,
+    now: Duration,
+}
+
+fn key(number: u8) -> Fingerprint {
+    Fingerprint([number; 32])
+}
+
+impl Cluster {
+    fn new() -> Self {
+        Self { records: Records::new(30 * DAY), now: DAY }
+    }
+
+    fn commit(
+        &mut self,
+        plan: impl FnOnce(&Records, Duration) -> Result<Vec<Change>>,
+    ) -> Result<()> {
+        plan(&self.records, self.now)?.into_iter().for_each(|change| self.records.apply(change));
+        Ok(())
+    }
+
+    fn token(&mut self, purpose: Purpose) -> Secret {
+        let secret = Secret::generate();
+        self.commit(|records, now| Ok(records.create_token(now, &secret, purpose, 60)?.1)).unwrap();
+        secret
+    }
+
+    fn add_user(&mut self, name: &str) -> Result<Secret> {
+        let grant = Grant::new(PermissionSet::Viewer, Vec::new(), Vec::new()).unwrap();
+        self.commit(|records, now| records.put_user(now, name.to_owned(), grant))?;
+        Ok(self.token(Purpose::User(name.to_owned())))
+    }
+
+    fn join(
+        &mut self,
+        token: &Secret,
+        [name, host]: [&str; 2],
+        keys: &[(Holder, u8)],
+    ) -> Result<()> {
+        let machine = Machine { name: name.to_owned(), hosts: vec![host.to_owned()] };
+        let keys = keys.iter().map(|(holder, number)| (*holder, key(*number))).collect();
+        self.commit(|records, now| records.join(now, token, &machine, &keys))
+    }
+
+    fn log_in(&mut self, token: &Secret, number: u8) -> Result<()> {
+        self.commit(|records, now| {
+            records.log_in(now, token, &[(Holder::User, key(number))].into())
+        })
+    }
+
+    fn remove_machine(&mut self, name: &str) {
+        self.commit(|records, now| Ok(records.remove_machine(now, records.machine(name)?)))
+            .unwrap();
+    }
+
+    fn remove_user(&mut self, name: &str) {
+        self.commit(|records, now| Ok(records.remove_user(now, records.user(name)?))).unwrap();
+    }
+}
+
+#[test]
+fn agent_token_cannot_take_names_of_machines_or_daemons() {
+    let mut cluster = Cluster::new();
+    let token = cluster.token(Purpose::Agent);
+    cluster.join(&token, ["a1", "10.0.0.1"], &[(Holder::Agent, 1)]).unwrap();
+    let mut join = |names| cluster.join(&token, names, &[(Holder::Agent, 2)]);
+    for names in
+        [["a1", "b"], ["A1.", "b"], ["b", "a1"], ["b", "::ffff:10.0.0.1"], ["10.0.0.1", "b"]]
+    {
+        assert!(matches!(join(names), Err(NameTaken { .. })), "{names:?}");
+    }
+    for host in ["master.mezzo", "Marathon.MEZZO.", "*.example.org", "leader.mesos", "%", ""] {
+        assert!(matches!(join(["b", host]), Err(Name(_))), "{host}");
+    }
+    join(["b", "10.0.0.2"]).unwrap();
+    assert!(cluster.records.check_agent_host(Some("agent/b"), "10.0.0.2").is_ok());
+    assert!(cluster.records.check_agent_host(Some("agent/b"), "A1").is_err());
+}
+
+#[test]
+fn tokens_admit_only_their_kind() {
+    use Holder::{Admin, Agent, AppScheduler, Master, ServiceScheduler};
+    let mut cluster = Cluster::new();
+    let (agent, user) = (cluster.token(Purpose::Agent), cluster.add_user("ann").unwrap());
+    cluster.join(&agent, ["a", "a"], &[(Agent, 1)]).unwrap();
+    for holder in [Master, AppScheduler, ServiceScheduler, Admin, Holder::User] {
+        for token in [&agent, &user] {
+            let mut join = |name, keys: &[_]| cluster.join(token, [name; 2], keys).unwrap_err();
+            assert!(matches!(join("b", &[(holder, 2)]), TokenKind(_)));
+            assert!(matches!(join("a", &[(Agent, 1), (holder, 2)]), TokenKind(_)));
+            assert!(matches!(join("a", &[(holder, 1)]), KeyTaken(_)));
+        }
+    }
+    assert!(matches!(cluster.log_in(&agent, 2), Err(TokenKind(_))));
+}
+
+#[test]
+fn user_cannot_have_principal_of_daemon() {
+    for name in ["master", "marathon", "services", "agent/a", "admin/m", "(master)", ""] {
+        assert!(matches!(Cluster::new().add_user(name), Err(Name(_))), "{name}");
+    }
+}
+
+#[test]
+fn used_token_works_again_only_for_same_key() {
+    let mut cluster = Cluster::new();
+    let (master, user) = (cluster.token(Purpose::Master), cluster.add_user("ann").unwrap());
+    cluster.join(&master, ["m", "mistyped"], &[(Holder::Master, 1)]).unwrap();
+    for _before_and_after_expiry in 0..2 {
+        cluster.join(&master, ["m", "m"], &[(Holder::Master, 1)]).unwrap();
+        cluster.log_in(&user, 2).unwrap();
+        assert!(matches!(
+            cluster.join(&master, ["m", "m"], &[(Holder::Master, 3)]),
+            Err(TokenUsed)
+        ));
+        assert!(matches!(cluster.log_in(&user, 3), Err(TokenUsed)));
+        cluster.now += DAY;
+    }
+    assert!(matches!(
+        cluster.join(&master, ["m", "new"], &[(Holder::Master, 1)]),
+        Err(TokenExpired)
+    ));
+}
+
+#[test]
+fn name_added_again_does_not_revive_keys_or_tokens() {
+    let mut cluster = Cluster::new();
+    let [used, unused] = ["ann"; 2].map(|name| cluster.add_user(name).unwrap());
+    cluster.log_in(&used, 1).unwrap();
+    cluster.remove_user("ann");
+    let new = cluster.add_user("ann").unwrap();
+    assert!(matches!(cluster.log_in(&unused, 2), Err(TokenRevoked)));
+    assert!(matches!(cluster.log_in(&new, 1), Err(KeyRevoked)));
+    cluster.log_in(&new, 2).unwrap();
+    assert!(matches!(cluster.records.subject(key(1)), Err(KeyRevoked)));
+}
+
+#[test]
+fn keeps_revocation_until_no_certificate_can_be_valid() {
+    let mut cluster = Cluster::new();
+    for (name, holder, number) in [("m", Holder::Master, 1), ("a", Holder::Agent, 2)] {
+        let token = cluster.token(Purpose::Master);
+        cluster.join(&token, [name; 2], &[(holder, number)]).unwrap();
+        cluster.remove_machine(name);
+    }
+    assert!(cluster.records.prune(cluster.now + 30 * DAY).is_empty());
+    cluster.commit(|records, now| Ok(records.prune(now + 32 * DAY))).unwrap();
+    assert!(matches!(cluster.records.subject(key(1)), Err(KeyRevoked)));
+    assert!(matches!(cluster.records.subject(key(2)), Err(KeyUnknown)));
+}
+
+#[test]
+fn restore_does_not_undo_removals() {
+    let [mut current, mut restored] = [(); 2].map(|()| {
+        let mut cluster = Cluster::new();
+        let (agent, user) = (cluster.token(Purpose::Agent), cluster.add_user("ann").unwrap());
+        cluster.join(&agent, ["a", "a"], &[(Holder::Agent, 1)]).unwrap();
+        cluster.log_in(&user, 2).unwrap();
+        cluster
+    });
+    current.remove_machine("a");
+    current.remove_user("ann");
+    let roster = current.records.roster();
+    restored.commit(|records, now| Ok(records.repeat_removals(now, roster))).unwrap();
+    assert_eq!(restored.records.roster(), roster);
+    assert!(restored.records.machines().is_empty());
+}
+
+/// Never change these samples: clusters have stored such records.
+#[test]
+fn reads_stored_records() {
+    let samples = r#"[
+        {"token": ["0a", {"info": {"id": "0a", "purpose": {"user": "ann"}, "expires": 9}, "digest": "KEY", "state": {"used": "KEY"}}]},
+        {"machine": ["m", {"machine": {"name": "m", "hosts": ["m"]}, "keys": {"app_scheduler": "KEY"}, "joined": 1}]},
+        {"user": ["ann", {"name": "ann", "grant": {"permissions": "viewer"}, "keys": ["KEY"], "added": 1}]},
+        {"revoked_key": ["KEY", 9]},
+        {"cutoff": ["ann", {"added_again_ms": 1000, "until": 9}]}
+    ]"#;
+    serde_json::from_str::<Vec<Change>>(&samples.replace("KEY", &"A".repeat(43))).unwrap();
+}

@@ -1,0 +1,102 @@
+//! Creates, redeems and revokes tokens.
+
+use std::time::Duration;
+
+use mezzo_access::Fingerprint;
+use mezzo_enrollment::{Purpose, Secret, TokenInfo};
+use serde::{Deserialize, Serialize};
+
+use super::{Change, Records, not_found};
+use crate::error::{AuthorityError, Result, below};
+
+/// Maximum number of stored tokens: two for each possible user.
+const TOKENS_MAX: usize = 20_000;
+const TTL_SECS_MAX: u64 = 365 * 24 * 3600;
+/// Time for which an expired token is kept, so that its refusal can name the reason.
+const RETENTION_SECS: u64 = 7 * 24 * 3600;
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct TokenRecord {
+    pub(super) info: TokenInfo,
+    digest: Fingerprint,
+    state: TokenState,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum TokenState {
+    Valid,
+    /// Only the holder of this key can use the token again, to correct its join.
+    Used(Fingerprint),
+    Revoked,
+}
+
+impl TokenRecord {
+    /// Checks that the holder of `keys` may use the token. Returns the change that uses it up, if it works only once.
+    pub(super) fn redeem(&self, now: Duration, keys: &[Fingerprint]) -> Result<Option<Change>> {
+        match self.state {
+            TokenState::Revoked => Err(AuthorityError::TokenRevoked),
+            TokenState::Used(key) if !keys.contains(&key) => Err(AuthorityError::TokenUsed),
+            _ if self.has_expired(now) => Err(AuthorityError::TokenExpired),
+            _ if self.info.purpose == Purpose::Agent => Ok(None),
+            _ => Ok(keys.first().map(|key| self.with_state(TokenState::Used(*key)))),
+        }
+    }
+
+    pub(super) fn revoke(&self) -> Change {
+        self.with_state(TokenState::Revoked)
+    }
+
+    fn has_expired(&self, now: Duration) -> bool {
+        now.as_secs() >= self.info.expires
+    }
+
+    fn with_state(&self, state: TokenState) -> Change {
+        Change::Token(self.info.id.clone(), Some(Self { state, ..self.clone() }))
+    }
+}
+
+impl Records {
+    pub(crate) fn usable_tokens(&self, now: Duration) -> Vec<&TokenInfo> {
+        let valid = self.tokens.values().filter(|token| token.state == TokenState::Valid);
+        valid.filter(|token| !token.has_expired(now)).map(|token| &token.info).collect()
+    }
+
+    pub(super) fn token(&self, secret: &Secret) -> Result<&TokenRecord> {
+        let token = self.tokens.get(&secret.id()).filter(|token| token.digest == secret.digest());
+        token.ok_or(AuthorityError::TokenUnknown)
+    }
+
+    /// Adds a token, and deletes the tokens that expired long ago.
+    pub(crate) fn create_token(
+        &self,
+        now: Duration,
+        secret: &Secret,
+        purpose: Purpose,
+        ttl_secs: u64,
+    ) -> Result<(TokenInfo, Vec<Change>)> {
+        if !(1..=TTL_SECS_MAX).contains(&ttl_secs) {
+            return Err(AuthorityError::InvalidTtl(ttl_secs));
+        }
+        if let Purpose::User(name) = &purpose {
+            self.user(name)?;
+        }
+        let is_full = self.tokens.len() >= TOKENS_MAX;
+        let obsolete = self.tokens.iter().filter(|(_, token)| match is_full {
+            true => token.state != TokenState::Valid || token.has_expired(now),
+            false => token.info.expires + RETENTION_SECS < now.as_secs(),
+        });
+        let mut changes = Vec::from_iter(obsolete.map(|(id, _)| Change::Token(id.clone(), None)));
+        below(TOKENS_MAX, "valid tokens", self.tokens.len() - changes.len())?;
+        let info = TokenInfo { id: secret.id(), purpose, expires: now.as_secs() + ttl_secs };
+        let token =
+            TokenRecord { info: info.clone(), digest: secret.digest(), state: TokenState::Valid };
+        changes.push(Change::Token(secret.id(), Some(token)));
+        Ok((info, changes))
+    }
+
+    pub(crate) fn revoke_token(&self, id: &str) -> Result<Vec<Change>> {
+        let token = self.tokens.get(id).ok_or_else(|| not_found("token", id, "cluster token"))?;
+        Ok(vec![token.revoke()])
+    }
+}

@@ -1,0 +1,101 @@
+//! Connects tokens, machines and users (`mezzo-master-authority`) to the master.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::Request;
+use axum::response::{IntoResponse, Response};
+use mezzo_access::{AclsFlag, Caller};
+use mezzo_enrollment::Machine;
+use mezzo_http_server::read_body;
+use mezzo_master_authority::{Authority, AuthorityError, Leader, REQUEST_BYTES_MAX};
+use mezzo_master_core::OperatorCommand;
+use mezzo_proto::v1::state;
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use super::Context;
+use crate::cluster::addresses::Masters;
+use crate::cluster::membership;
+use crate::cluster::membership_requests::MembershipRequests;
+use crate::leader::handle::Handle;
+use crate::leader::leadership::SharedState;
+
+/// Time to wait for a master to leave the Raft group, which normally takes one commit.
+const DEPARTURE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Returns the authority of one term, or `None` if the cluster does not manage its certificates.
+pub(crate) fn authority(
+    shared: &SharedState,
+    handle: Handle,
+    masters: Masters,
+    membership: MembershipRequests,
+) -> Option<Arc<Authority>> {
+    let term = Term { handle, masters, membership, acls: shared.flags.access.acls.clone() };
+    Authority::new(Arc::new(term), shared.upkeep.as_ref()?, shared.identity.roster())
+}
+
+pub(super) async fn handle(context: Context, request: Request) -> Response {
+    let (head, body) = request.into_parts();
+    let body = read_body(&head.headers, body, REQUEST_BYTES_MAX, &context.limits, &context.budget);
+    match (body.await, &context.authority) {
+        (Err(error), _) => (error.status(), error.to_string()).into_response(),
+        (Ok(_), None) => AuthorityError::NotManaged.into_response(),
+        (Ok(body), Some(authority)) => {
+            let caller = Caller::of(&head.extensions);
+            // Boxed, so that other requests do not pay for the size of this future.
+            Box::pin(authority.answer(&caller, head.uri.path(), &body.bytes)).await.into_response()
+        }
+    }
+}
+
+#[derive(Debug)]
+struct Term {
+    handle: Handle,
+    masters: Masters,
+    membership: MembershipRequests,
+    acls: Option<AclsFlag>,
+}
+
+#[tonic::async_trait]
+impl Leader for Term {
+    async fn state(
+        &self,
+        owner: &str,
+        call: state::Call,
+    ) -> Result<state::Response, AuthorityError> {
+        let answer = self.handle.call_state(Some(owner.to_owned()), call).await;
+        let result = answer.map_err(|_| AuthorityError::NoLeader)?.result;
+        result.map_err(|error| AuthorityError::Store(error.into()))
+    }
+
+    async fn confirm(&self) -> Result<(), AuthorityError> {
+        self.handle.confirm().await.map_err(|_| AuthorityError::NoLeader)
+    }
+
+    async fn gone(&self) {
+        self.handle.gone().await;
+    }
+
+    fn masters(&self) -> watch::Receiver<Vec<String>> {
+        self.masters.watch_addresses()
+    }
+
+    async fn remove_masters(&self, machine: &Machine) -> Result<(), AuthorityError> {
+        for (node_id, master) in self.masters.all() {
+            let (host, _) = master.address.rsplit_once(':').unwrap_or_default();
+            if Machine::canonical_host(host).is_ok_and(|host| machine.hosts.contains(&host)) {
+                let answer = self.handle.execute(OperatorCommand::RemoveMaster(node_id)).await;
+                let result = answer.map_err(|_| AuthorityError::NoLeader)?;
+                result.map_err(|refusal| AuthorityError::Store(refusal.into()))?;
+            }
+        }
+        let departed = membership::departures_finished(&self.masters, &self.membership);
+        timeout(DEPARTURE_TIMEOUT, departed).await.map_err(|_| AuthorityError::StillInGroup)
+    }
+
+    fn acls(&self) -> Option<String> {
+        let acls = self.acls.as_ref().filter(|acls| !matches!(acls, AclsFlag::Authorizer(_)));
+        acls.map(ToString::to_string)
+    }
+}
