@@ -4,26 +4,18 @@ use std::fs::{self, File};
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use mezzo_access::{DirectoryError, SchedulerKind, create_and_check, create_owner_writable};
-use mezzo_sdk::{IdentityFlags, MASTER_NAME};
-use rcgen::{
-    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose,
-};
-use time::{Duration, OffsetDateTime};
+use mezzo_access::{DirectoryError, create_and_check, create_owner_writable};
+use mezzo_enrollment::{CA_LIFETIME, Ca, Certified};
+use mezzo_sdk::IdentityFlags;
+use rcgen::KeyPair;
 
 use crate::failure::{Failure, warn};
 use crate::output::print_text;
 
-/// Validity of the CA certificate. It is long because a new CA must be copied to every machine.
-const AUTHORITY_DAYS: i64 = 3650;
-
-/// The principal that identifies a certificate's owner as a master.
-const MASTER_PRINCIPAL: &str = "master";
-
-/// Certificates are backdated by this much, to allow for clock skew.
-const BACKDATE: Duration = Duration::hours(1);
+/// Maximum validity of a certificate: that of the CA.
+const AUTHORITY_DAYS: i64 = CA_LIFETIME.as_secs() as i64 / (24 * 3600);
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -118,29 +110,15 @@ pub(crate) fn issue(
         false => create_authority(dir)?,
     };
     let certificate_error = |error| Failure::from_error("could not create the certificate", &error);
-    let mut names = host.to_vec();
-    if principal == MASTER_PRINCIPAL {
-        names.push(MASTER_NAME.to_owned());
-    }
-    let scheduler = [SchedulerKind::APPS, SchedulerKind::SERVICES]
-        .into_iter()
-        .find(|kind| kind.name == principal);
-    names.extend(scheduler.map(|kind| kind.certificate_name.to_owned()));
-    let mut params = CertificateParams::new(names).map_err(certificate_error)?;
-    params.distinguished_name.push(DnType::CommonName, principal);
-    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-    if !host.is_empty() {
-        params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
-    }
-    set_validity(&mut params, days);
+    let certified = Certified { principal: principal.to_owned(), hosts: host.to_vec() };
+    let lifetime = Duration::from_hours(24 * days.unsigned_abs());
     let key = KeyPair::generate().map_err(certificate_error)?;
-    let certificate = params.signed_by(&key, &authority).map_err(certificate_error)?;
+    let certificate = authority.sign(certified, &key, lifetime).map_err(certificate_error)?;
     let path = |name: &str| dir.join(name);
     let (tls_cert, tls_key) =
         (path(&format!("{principal}.pem")), path(&format!("{principal}-key.pem")));
     write_file(&tls_key, &key.serialize_pem())?;
-    write_file(&tls_cert, &certificate.pem())?;
+    write_file(&tls_cert, &certificate)?;
     Ok(IdentityFlags {
         tls_ca: Some(path("ca.pem")),
         tls_cert: Some(tls_cert),
@@ -149,14 +127,8 @@ pub(crate) fn issue(
     })
 }
 
-fn set_validity(params: &mut CertificateParams, days: i64) {
-    let now = OffsetDateTime::now_utc();
-    params.not_before = now - BACKDATE;
-    params.not_after = now + Duration::days(days);
-}
-
 /// Loads the existing CA from `dir`.
-fn load_authority(dir: &Path) -> Result<Issuer<'static, KeyPair>, Failure> {
+fn load_authority(dir: &Path) -> Result<Ca, Failure> {
     let read = |name: &str| {
         let path = dir.join(name);
         fs::read_to_string(&path).map_err(|error| {
@@ -164,30 +136,17 @@ fn load_authority(dir: &Path) -> Result<Issuer<'static, KeyPair>, Failure> {
                 .hint("set --dir to the directory that contains ca.pem and ca-key.pem")
         })
     };
-    let (certificate, key) = (read("ca.pem")?, read("ca-key.pem")?);
-    let issuer =
-        KeyPair::from_pem(&key).and_then(|key| Issuer::from_ca_cert_pem(&certificate, key));
+    let issuer = Ca::from_pem(read("ca.pem")?, &read("ca-key.pem")?);
     issuer.map_err(|error| Failure::from_error("invalid ca.pem or ca-key.pem", &error))
 }
 
-fn create_authority(dir: &Path) -> Result<Issuer<'static, KeyPair>, Failure> {
+fn create_authority(dir: &Path) -> Result<Ca, Failure> {
     let authority_error =
         |error| Failure::from_error("could not create the certificate authority", &error);
-    let key = KeyPair::generate().map_err(authority_error)?;
-    let mut params = CertificateParams::new(Vec::new()).map_err(authority_error)?;
-    // Give each CA a unique name. A peer that trusts another CA then reports "unknown issuer", which is clearer than
-    // "bad signature".
-    let created_at = OffsetDateTime::now_utc().unix_timestamp();
-    params
-        .distinguished_name
-        .push(DnType::CommonName, format!("Mezzo cluster authority {created_at}"));
-    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    set_validity(&mut params, AUTHORITY_DAYS);
-    let certificate = params.self_signed(&key).map_err(authority_error)?;
-    write_file(&dir.join("ca-key.pem"), &key.serialize_pem())?;
-    write_file(&dir.join("ca.pem"), &certificate.pem())?;
-    Ok(Issuer::new(params, key))
+    let authority = Ca::generate().map_err(authority_error)?;
+    write_file(&dir.join("ca-key.pem"), &authority.key_pem())?;
+    write_file(&dir.join("ca.pem"), authority.certificate_pem())?;
+    Ok(authority)
 }
 
 /// Writes a file atomically. Key files are readable only by their owner.
