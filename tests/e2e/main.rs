@@ -9,6 +9,7 @@ mod comparisons;
 mod conformance;
 mod disks;
 mod drivers;
+mod enrollment;
 mod exec;
 mod framework;
 mod images;

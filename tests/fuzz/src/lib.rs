@@ -5,6 +5,7 @@
 
 mod agent;
 mod apps;
+mod enrollment;
 mod framework_state;
 mod framing;
 mod launcher;
@@ -68,6 +69,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "launcher_packets", body: launcher::packets, seeds: seeds::launcher_packets },
     Target { name: "image_layers", body: layers::archive, seeds: layers::seeds },
     Target { name: "v0_messages", body: v0::messages, seeds: v0::seeds },
+    Target { name: "join_requests", body: enrollment::requests, seeds: enrollment::seeds },
     Target { name: "web_queries", body: web::queries, seeds: web::seeds },
 ];
 
