@@ -99,6 +99,14 @@ impl Log {
         Ok(state.node.or(state.conf_state.voters.first().copied()))
     }
 
+    /// Returns whether the log in `store` is known to have committed entries.
+    ///
+    /// # Errors
+    /// The log's records are unreadable or inconsistent.
+    pub fn has_committed_entries(store: &Store) -> Result<bool, StartError> {
+        Ok(records::load_state(store)?.is_some_and(|state| state.hard_state.commit > 0))
+    }
+
     /// Returns the inbox, to which a transport delivers messages from other nodes.
     pub fn inbox(&self) -> Inbox {
         self.handle.inbox.clone()

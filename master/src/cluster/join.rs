@@ -15,6 +15,8 @@ use crate::server::LEADER_METADATA_KEY;
 
 /// Time to keep trying; long enough for an election to finish.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time for which a master that is already a member looks for the leader.
+const REJOIN_TIMEOUT: Duration = Duration::from_secs(5);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -52,6 +54,8 @@ pub(crate) struct StoredIdentity {
     pub(crate) node_id: u64,
     /// The id of the cluster that the master joined. Empty if the master has not received the registry yet.
     pub(crate) cluster_id: String,
+    /// True once the master has received committed entries. It may be a voter before it has applied them.
+    pub(crate) has_log: bool,
 }
 
 /// Result of a successful join.
@@ -65,6 +69,24 @@ pub(crate) struct JoinOutcome {
 /// Finds the leader through `masters` and asks to join. `own_record` is this master's record; `stored` is
 /// its stored identity if it has joined before.
 pub(crate) async fn join(
+    masters: &[String],
+    identity: &Identity,
+    own_record: &MasterRecord,
+    stored: Option<&StoredIdentity>,
+) -> Result<JoinOutcome, JoinError> {
+    let asking = ask_leader(masters, identity, own_record, stored);
+    let Some(member) = stored.filter(|stored| stored.has_log) else {
+        return asking.await;
+    };
+    // After an outage of all masters, the election may need this member's vote. Its log lists the other masters.
+    tokio::time::timeout(REJOIN_TIMEOUT, asking).await.unwrap_or_else(|_| {
+        tracing::info!("found no leader to join; starting with the stored list of masters");
+        let node_id = member.node_id;
+        Ok(JoinOutcome { node_id, masters: vec![(node_id, own_record.address.clone())] })
+    })
+}
+
+async fn ask_leader(
     masters: &[String],
     identity: &Identity,
     own_record: &MasterRecord,
@@ -138,7 +160,7 @@ fn rejoin(
     own_address: &str,
     cluster: ListMastersResponse,
 ) -> Result<JoinOutcome, JoinError> {
-    let StoredIdentity { node_id, cluster_id } = stored.clone();
+    let StoredIdentity { node_id, cluster_id, .. } = stored.clone();
     if !cluster_id.is_empty() && cluster_id != cluster.cluster_id {
         return Err(JoinError::OtherCluster { found: cluster_id, expected: cluster.cluster_id });
     }
@@ -185,7 +207,8 @@ mod tests {
             ..ListMastersResponse::default()
         };
         let try_rejoin = |node_id, cluster_id: &str, address: &str| {
-            let stored = StoredIdentity { node_id, cluster_id: cluster_id.to_owned() };
+            let stored =
+                StoredIdentity { node_id, cluster_id: cluster_id.to_owned(), has_log: true };
             match rejoin(&stored, address, cluster.clone()) {
                 Ok(joined) => joined.node_id.to_string(),
                 Err(error) => error.to_string(),

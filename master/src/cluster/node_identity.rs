@@ -78,7 +78,9 @@ impl NodeIdentity {
         };
         if !flags.join.is_empty() {
             let cluster_id = cluster_id(store);
-            let stored_identity = stored.map(|node_id| StoredIdentity { node_id, cluster_id });
+            let has_log = Log::has_committed_entries(store).map_err(NodeIdentityError::Log)?;
+            let stored_identity =
+                stored.map(|node_id| StoredIdentity { node_id, cluster_id, has_log });
             let joined =
                 join::join(&flags.join, identity, &node.record(), stored_identity.as_ref()).await;
             let joined = joined.map_err(NodeIdentityError::Join)?;
