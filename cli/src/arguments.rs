@@ -11,6 +11,7 @@ use crate::app::{AppArguments, JobArguments};
 use crate::can_i::CanIArguments;
 #[cfg(feature = "daemons")]
 use crate::certs::CertsArguments;
+use crate::cluster::{ClusterCommand, LoginArguments, UsersCommand};
 use crate::completion::CompletionArguments;
 use crate::context::{ContextCommand, ContextName};
 #[cfg(feature = "daemons")]
@@ -112,6 +113,15 @@ pub(crate) fn hidden_connection_flags() -> impl Iterator<Item = Arg> {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
+    /// Create a secure cluster, and add or remove its machines.
+    #[command(subcommand)]
+    Cluster(ClusterCommand),
+    /// Add, list and remove the users of a cluster.
+    #[command(subcommand)]
+    Users(UsersCommand),
+    /// Log in to a cluster with a token from `mezzo users add`.
+    #[command(args(hidden_global_flags()))]
+    Login(LoginArguments),
     /// Start a master.
     #[cfg(feature = "daemons")]
     Master(Box<daemon::master::Flags>),
@@ -246,9 +256,10 @@ impl Command {
             | Self::Marathon(_)
             | Self::ServiceScheduler(_)
             | Self::Dev(_)
+            | Self::Cluster(ClusterCommand::Init(_) | ClusterCommand::Join(_))
             | Self::Certs(_)
             | Self::HashSecret => false,
-            Self::Context(_) | Self::Completion(_) | Self::Version => false,
+            Self::Context(_) | Self::Login(_) | Self::Completion(_) | Self::Version => false,
             _ => true,
         }
     }

@@ -5,6 +5,7 @@
 //! | `arguments` | definition of the command line |
 //! | `daemon` | `mezzo master`, `mezzo agent`, `mezzo marathon`, `mezzo service-scheduler`, `mezzo dev` |
 //! | `context` | named contexts, and `mezzo context` |
+//! | `cluster` | `mezzo cluster`, `mezzo users`, `mezzo login` |
 //! | `app` | `mezzo app`, `mezzo job` |
 //! | `service` | `mezzo service` |
 //! | `scheduler` | the HTTP client of `app` and `service` |
@@ -44,6 +45,7 @@ mod arguments;
 mod can_i;
 #[cfg(feature = "daemons")]
 mod certs;
+mod cluster;
 mod completion;
 mod context;
 #[cfg(feature = "daemons")]
@@ -167,6 +169,9 @@ async fn dispatch(arguments: Arguments, matches: &ArgMatches) -> Result<u8, Fail
             context::warn_if_current();
             daemon::dev::run(flags).await
         }
+        Command::Cluster(command) => cluster::cluster(&global, command).await,
+        Command::Users(command) => cluster::users(&global, command).await,
+        Command::Login(arguments) => cluster::login(arguments).await,
         Command::App(arguments) => app::app(&global, arguments).await,
         Command::Job(arguments) => app::job(&global, arguments).await,
         Command::Service(arguments) => service::service(&global, arguments).await,

@@ -10,7 +10,7 @@ use mezzo_sdk::{Identity, ServerKind};
 use serde::Deserialize;
 
 use crate::arguments::Global;
-use crate::failure::Failure;
+use crate::failure::{Failure, note};
 use crate::output::{Format, print_text};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -32,6 +32,9 @@ pub(crate) async fn print_link(global: &Global) -> Result<(), Failure> {
             &*error,
         )
     })?;
+    if let Some(ca) = global.identity.tls_ca.as_ref().filter(|_| global.output == Format::Table) {
+        note(&format!("your browser must trust the certificate authority in {}", ca.display()));
+    }
     let scheme = if identity.is_encrypted() { "https" } else { "http" };
     // Browsers do not send the fragment, so a preview of the link does not use the ticket up.
     let fragment = answer.ticket.map(|ticket| format!("#ticket={ticket}")).unwrap_or_default();

@@ -26,6 +26,11 @@ pub(crate) struct Flags {
     #[command(flatten)]
     master: mezzo_master::Flags,
 
+    /// Masters of an existing cluster to join, as with `mezzo master join`.
+    #[arg(long, value_name = "HOST:PORT,…", value_delimiter = ',', value_parser = mezzo_master::master_address)]
+    #[arg(conflicts_with = "initial_cluster", help_heading = "High availability")]
+    join: Vec<String>,
+
     /// The credential and TLS flags that all `mezzo` commands share. They are declared again here, so that the master
     /// can read them from `MEZZO_MASTER_…` variables.
     #[command(flatten, next_help_heading = "Connection")]
@@ -131,7 +136,10 @@ Without --yes-lose-what-the-others-had, the command only reports what this maste
 pub(crate) async fn run(global: &Global, flags: Flags) -> Result<(), Failure> {
     let identity = flags.identity;
     match flags.task {
-        None => serve(mezzo_master::Flags { identity, ..flags.master }, flags.log_level).await,
+        None => {
+            let join = flags.join;
+            serve(mezzo_master::Flags { identity, join, ..flags.master }, flags.log_level).await
+        }
         Some(MasterCommand::Join { masters, master, log_level }) => {
             let join = masters;
             serve(mezzo_master::Flags { identity, join, ..*master }, log_level).await

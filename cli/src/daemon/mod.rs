@@ -14,6 +14,7 @@ use std::os::unix::process::CommandExt;
 
 use nix::sys::stat::{Mode, umask};
 
+pub(crate) use self::signals::Signals;
 use crate::arguments::Command;
 use crate::failure::Failure;
 
@@ -55,7 +56,8 @@ fn is_daemon(command: &Command) -> bool {
 /// Replaces the inherited umask if this process is a daemon. A looser umask would let other users write to its files
 /// and cgroups, and a stricter umask would lock tasks out of their sandboxes and volumes.
 fn set_umask(command: &Command) {
-    if is_daemon(command) {
+    // `mezzo cluster` creates directories for the daemons.
+    if is_daemon(command) || matches!(command, Command::Cluster(_)) {
         umask(UMASK);
     }
 }

@@ -6,14 +6,14 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::failure::Failure;
 
-pub(super) struct Signals {
+pub(crate) struct Signals {
     interrupt: Signal,
     terminate: Signal,
 }
 
 impl Signals {
     /// Installs the handlers, and starts a task that serves SIGHUP.
-    pub(super) fn listen() -> Result<Self, Failure> {
+    pub(crate) fn listen() -> Result<Self, Failure> {
         let install = |kind| {
             signal(kind).map_err(|error| Failure::from_error("could not handle signals", &error))
         };
@@ -30,7 +30,7 @@ impl Signals {
     }
 
     /// Waits for a request to stop. Cancel-safe.
-    pub(super) async fn stop_requested(&mut self) {
+    pub(crate) async fn stop_requested(&mut self) {
         tokio::select! {
             _ = self.interrupt.recv() => {}
             _ = self.terminate.recv() => {}

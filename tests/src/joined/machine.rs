@@ -42,7 +42,7 @@ impl Machine {
         let cgroup = root.file_name().context("the directory has no name")?;
         let environment: [(&str, OsString); 9] = [
             ("HOME", root.into()),
-            ("XDG_CONFIG_HOME", root.join(".config").into()),
+            ("MEZZO_CONTEXTS_FILE", root.join("contexts.yaml").into()),
             ("MEZZO_CONFIG_DIR", root.join("etc").into()),
             ("MEZZO_MASTER_WORK_DIR", root.join("master").into()),
             ("MEZZO_WORK_DIR", root.join("agent").into()),

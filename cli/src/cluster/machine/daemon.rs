@@ -1,0 +1,90 @@
+//! The names and settings of each daemon.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use mezzo_access::{SchedulerKind, ServerKind};
+use mezzo_enrollment::Holder;
+
+use super::config_dir::ConfigDir;
+use super::node::Node;
+
+/// The environment variables that set a daemon's flags.
+pub(super) type Settings = BTreeMap<String, String>;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Daemon {
+    Master,
+    Agent,
+    Apps,
+    Services,
+}
+
+impl Daemon {
+    pub(super) const ALL: [Self; 4] = [Self::Master, Self::Apps, Self::Services, Self::Agent];
+
+    /// Returns the name of the daemon's files. Its unit is `mezzo-NAME`.
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Master => "master",
+            Self::Agent => "agent",
+            Self::Apps => SchedulerKind::APPS.name,
+            Self::Services => SchedulerKind::SERVICES.name,
+        }
+    }
+
+    /// Returns the subcommand of `mezzo` that runs the daemon.
+    pub(super) fn command(self) -> &'static str {
+        if self == Self::Services { SchedulerKind::SERVICES.command } else { self.name() }
+    }
+
+    pub(super) fn holder(self) -> Holder {
+        match self {
+            Self::Master => Holder::Master,
+            Self::Agent => Holder::Agent,
+            Self::Apps => Holder::AppScheduler,
+            Self::Services => Holder::ServiceScheduler,
+        }
+    }
+
+    /// Returns the initial settings. `peers` are the masters that a master joins.
+    pub(super) fn settings(self, config: &ConfigDir, node: &Node, peers: &[String]) -> Settings {
+        let identity = config.identity(self.holder());
+        let mut shared = Vec::from_iter(identity.identity_flags().flag_values());
+        shared.push(("master", identity.master_flag()));
+        let mut own = vec![
+            ("ip", node.ip.to_string()),
+            ("hostname", node.hostname.clone()),
+            ("acls", config.acls_path().display().to_string()),
+        ];
+        match self {
+            Self::Master => {
+                own.push(("port", node.master_port.to_string()));
+                own.extend((!peers.is_empty()).then(|| ("join", peers.join(","))));
+            }
+            // The apps in the group /ROLE then run in the role of the developers who manage that group.
+            Self::Apps => own.push(("new_group_enforce_role", "top".to_owned())),
+            Self::Agent | Self::Services => {}
+        }
+        let prefix = if self == Self::Agent { String::new() } else { format!("{}_", self.name()) };
+        variables("", shared).chain(variables(&prefix, own)).collect()
+    }
+}
+
+fn variables(prefix: &str, flags: Vec<(&str, String)>) -> impl Iterator<Item = (String, String)> {
+    flags
+        .into_iter()
+        .map(move |(flag, value)| (format!("MEZZO_{prefix}{flag}").to_uppercase(), value))
+}
+
+impl fmt::Display for Daemon {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let kind = match self {
+            Self::Master => ServerKind::Master,
+            Self::Agent => ServerKind::Agent,
+            Self::Apps => ServerKind::Scheduler,
+            Self::Services => ServerKind::ServiceScheduler,
+        };
+        write!(f, "{kind}")
+    }
+}

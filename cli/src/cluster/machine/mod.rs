@@ -1,0 +1,189 @@
+//! `mezzo cluster init` and `mezzo cluster join`.
+//!
+//! Both commands get certificates, write the settings, store a record, and start the daemons. Each step can be
+//! repeated. Once the record exists, the same command only starts the daemons, so it also works while no master leads.
+//!
+//! - `node`: this machine's address and daemons
+//! - `daemon`: the names and settings of each daemon
+//! - `config_dir`: the files in `/etc/mezzo`
+//! - `admin`: root's context, and the first tokens
+//! - `systemd`, `foreground`: the two ways to run the daemons
+
+mod admin;
+mod config_dir;
+mod daemon;
+mod foreground;
+mod node;
+mod systemd;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use mezzo_authorization::CLUSTER_ACLS;
+use mezzo_enrollment::{DEFAULT_LIFETIME, Holder, TokenKind};
+
+use self::config_dir::{ConfigDir, DEFAULT_PATH, Origin, Record};
+use self::foreground::Supervisor;
+use self::node::{Node, NodeFlags};
+use super::tokens::{Expiry, TokenArgument, wrong_command};
+use crate::daemon::Signals;
+use crate::failure::Failure;
+use crate::output::print_text;
+use crate::quantity::parse_duration;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct InitArguments {
+    #[command(flatten)]
+    node: NodeFlags,
+    #[command(flatten)]
+    start: StartFlags,
+    #[command(flatten)]
+    expiry: Expiry,
+
+    /// Lifetime of the cluster's certificates, which renew themselves [default: 30d]
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    certificate_lifetime: Option<Duration>,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct JoinArguments {
+    #[command(flatten)]
+    token: TokenArgument,
+    #[command(flatten)]
+    node: NodeFlags,
+    #[command(flatten)]
+    start: StartFlags,
+}
+
+#[derive(Debug, clap::Args)]
+struct StartFlags {
+    /// Run the daemons as children of this command instead of through systemd, and print `ready` when they serve.
+    #[arg(long)]
+    foreground: bool,
+
+    /// Directory for the settings and keys. Another directory needs --foreground.
+    #[arg(long, value_name = "DIR", env = "MEZZO_CONFIG_DIR", default_value = DEFAULT_PATH)]
+    config_dir: PathBuf,
+}
+
+pub(super) async fn init(arguments: InitArguments) -> Result<(), Failure> {
+    let InitArguments { node, start, expiry, certificate_lifetime } = arguments;
+    let (config, previous) = start.prepare()?;
+    let node =
+        node.resolve(TokenKind::Master, &[], previous.as_ref().map(|record| &record.node))?;
+    let record = match previous {
+        Some(record) if record.node == node && matches!(record.origin, Origin::Init { .. }) => {
+            record
+        }
+        Some(record) => return Err(config.occupied(&record, "a cluster")),
+        None => create_cluster(&config, &node, certificate_lifetime.unwrap_or(DEFAULT_LIFETIME))?,
+    };
+    let announce = async {
+        print_text(&format!("This machine is {node}.\n"))?;
+        if let Origin::Init { has_printed_tokens: false } = record.origin {
+            admin::print_first_tokens(&config, expiry.ttl).await?;
+            config.save(&Record { origin: Origin::Init { has_printed_tokens: true }, ..record })?;
+        }
+        print_text("`mezzo cluster token create` and `mezzo users add` print new tokens.\n")
+    };
+    start.run(&config, &node, announce).await
+}
+
+fn create_cluster(config: &ConfigDir, node: &Node, lifetime: Duration) -> Result<Record, Failure> {
+    let identities = config.create_identities(node)?;
+    mezzo_enrollment::init(&node.names(), &node.master_address(), lifetime, &identities)?;
+    let ca = config.identity(Holder::Master).ca()?.fingerprint();
+    let record =
+        Record { ca, node: node.clone(), origin: Origin::Init { has_printed_tokens: false } };
+    configure(config, &record, CLUSTER_ACLS, &[])?;
+    Ok(record)
+}
+
+pub(super) async fn join(arguments: JoinArguments) -> Result<(), Failure> {
+    let JoinArguments { token, node, start } = arguments;
+    let token = token.parse()?;
+    if token.kind == TokenKind::User {
+        return Err(wrong_command(token.kind));
+    }
+    let (config, previous) = start.prepare()?;
+    let node =
+        node.resolve(token.kind, &token.masters, previous.as_ref().map(|record| &record.node))?;
+    let origin = Origin::Join { token_id: token.secret.id() };
+    match previous {
+        Some(record) if record.ca != token.ca => {
+            return Err(config.occupied(&record, "another cluster"));
+        }
+        Some(record) if record.node != node => return Err(config.occupied(&record, "this cluster")),
+        Some(record) if record.origin == origin => {}
+        _ => {
+            let identities = config.create_identities(&node)?;
+            let joined = mezzo_enrollment::join(&token, Some(&node.names()), &identities).await?;
+            let acls = joined.acls.as_deref().unwrap_or(CLUSTER_ACLS);
+            let record = Record { ca: token.ca, node: node.clone(), origin };
+            configure(&config, &record, acls, &joined.masters)?;
+        }
+    }
+    start.run(&config, &node, async { print_text(&format!("This machine is {node}.\n")) }).await
+}
+
+/// Writes all files but the certificates. `peers` are the masters that a master joins.
+fn configure(
+    config: &ConfigDir,
+    record: &Record,
+    acls: &str,
+    peers: &[String],
+) -> Result<(), Failure> {
+    config.create_acls(acls)?;
+    for daemon in record.node.daemons() {
+        config.save_settings(daemon, &daemon.settings(config, &record.node, peers))?;
+    }
+    if record.node.is_master {
+        admin::save_context(config)?;
+    }
+    config.save(record)
+}
+
+impl StartFlags {
+    /// Checks that the daemons can be started, before a token is used up. Returns the record of an earlier run.
+    fn prepare(&self) -> Result<(ConfigDir, Option<Record>), Failure> {
+        if !self.foreground {
+            systemd::check_available(&self.config_dir)?;
+        }
+        let config = ConfigDir::open(&self.config_dir)?;
+        let record = config.record()?;
+        if !self.foreground && record.is_none() {
+            systemd::check_stopped()?;
+        }
+        Ok((config, record))
+    }
+
+    /// Starts the daemons, and then runs `announce`. In the foreground, returns when the daemons have ended.
+    async fn run(
+        &self,
+        config: &ConfigDir,
+        node: &Node,
+        announce: impl Future<Output = Result<(), Failure>>,
+    ) -> Result<(), Failure> {
+        if !self.foreground {
+            node.daemons().try_for_each(|daemon| systemd::start(config, daemon))?;
+            return announce.await;
+        }
+        let (mut signals, mut supervisor) = (Signals::listen()?, Supervisor::default());
+        let serve = async {
+            for daemon in node.daemons() {
+                supervisor.start(config, daemon).await?;
+            }
+            announce.await?;
+            print_text("ready\n")?;
+            supervisor.wait().await
+        };
+        // The supervisor owns the daemons, so `serve` can be cancelled.
+        let outcome = tokio::select! {
+            biased;
+            () = signals.stop_requested() => Ok(()),
+            outcome = serve => outcome,
+        };
+        supervisor.stop().await;
+        outcome
+    }
+}

@@ -1,0 +1,131 @@
+//! This machine's address and daemons.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
+use std::{fmt, io};
+
+use mezzo_access::is_local_address;
+use mezzo_enrollment::{Machine, TokenKind};
+use serde::{Deserialize, Serialize};
+
+use super::daemon::Daemon;
+use crate::failure::Failure;
+
+const DEFAULT_PORT: u16 = 5050;
+/// Addresses for documentation (RFC 5737, RFC 3849), which only a default route leads to.
+const REMOTE_ADDRESSES: [&str; 2] = ["203.0.113.1:9", "[2001:db8::1]:9"];
+
+#[derive(Debug, clap::Args)]
+pub(super) struct NodeFlags {
+    /// IP address to listen on [default: the address of the route to the masters, or of the default route]
+    #[arg(long)]
+    ip: Option<IpAddr>,
+
+    /// Name or public address at which all machines and users reach this machine [default: the IP address]
+    #[arg(long, value_name = "HOST", value_parser = Machine::canonical_host)]
+    hostname: Option<String>,
+
+    /// Port of this machine's master [default: 5050]
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
+    master_port: Option<u16>,
+
+    /// Also run tasks on this master's machine.
+    #[arg(long)]
+    agent: bool,
+}
+
+impl NodeFlags {
+    /// Completes the flags with the values of a `previous` run, or else with defaults.
+    pub(super) fn resolve(
+        self,
+        kind: TokenKind,
+        masters: &[String],
+        previous: Option<&Node>,
+    ) -> Result<Node, Failure> {
+        let ip = self.ip.or(previous.map(|node| node.ip)).or_else(|| detect_ip(masters));
+        let ip = ip.ok_or_else(|| {
+            Failure::new(
+                "could not choose this machine's IP address, because it has no default route",
+            )
+            .hint("pass --ip ADDRESS")
+        })?;
+        if ip.is_unspecified() || matches!(is_local_address(ip), Ok(false)) {
+            return Err(Failure::new(format!(
+                "invalid --ip {ip}: must be an address of this machine"
+            ))
+            .hint("behind NAT, pass the public address as --hostname"));
+        }
+        let hostname = self.hostname.or(previous.map(|node| node.hostname.clone()));
+        Ok(Node {
+            ip,
+            hostname: hostname.unwrap_or_else(|| ip.to_string()),
+            master_port: self
+                .master_port
+                .or(previous.map(|node| node.master_port))
+                .unwrap_or(DEFAULT_PORT),
+            is_master: kind == TokenKind::Master,
+            is_agent: kind == TokenKind::Agent
+                || self.agent
+                || previous.is_some_and(|node| node.is_agent),
+        })
+    }
+}
+
+fn detect_ip(masters: &[String]) -> Option<IpAddr> {
+    let destinations = masters.iter().map(String::as_str).chain(REMOTE_ADDRESSES);
+    let mut addresses = destinations.filter_map(|host| host.to_socket_addrs().ok()).flatten();
+    addresses.find_map(|address| source_address(address).ok())
+}
+
+/// Asks the kernel for the source address of its route to `destination`. Connecting a UDP socket sends no packet.
+fn source_address(destination: SocketAddr) -> io::Result<IpAddr> {
+    let socket = match destination {
+        SocketAddr::V4(_) => UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?,
+        SocketAddr::V6(_) => UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0))?,
+    };
+    socket.connect(destination)?;
+    Ok(socket.local_addr()?.ip())
+}
+
+/// This machine's part in the cluster. Displays as a phrase, such as `an agent at 10.0.0.7`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Node {
+    pub(super) ip: IpAddr,
+    pub(super) hostname: String,
+    pub(super) master_port: u16,
+    pub(super) is_master: bool,
+    is_agent: bool,
+}
+
+impl Node {
+    /// Returns the daemons in the order of their start. Each master's machine runs a copy of both schedulers.
+    pub(super) fn daemons(&self) -> impl Iterator<Item = Daemon> {
+        Daemon::ALL.into_iter().filter(|daemon| match daemon {
+            Daemon::Agent => self.is_agent,
+            Daemon::Master | Daemon::Apps | Daemon::Services => self.is_master,
+        })
+    }
+
+    pub(super) fn names(&self) -> Machine {
+        Machine {
+            name: self.hostname.clone(),
+            hosts: vec![self.hostname.clone(), self.ip.to_string()],
+        }
+    }
+
+    pub(super) fn master_address(&self) -> String {
+        match self.hostname.parse() {
+            Ok(ip) => SocketAddr::new(ip, self.master_port).to_string(),
+            Err(_) => format!("{}:{}", self.hostname, self.master_port),
+        }
+    }
+}
+
+impl fmt::Display for Node {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match (self.is_master, self.is_agent) {
+            (true, true) => write!(f, "an agent and a master at {}", self.master_address()),
+            (true, false) => write!(f, "a master at {}", self.master_address()),
+            (false, _) => write!(f, "an agent at {}", self.hostname),
+        }
+    }
+}

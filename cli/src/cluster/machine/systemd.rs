@@ -1,0 +1,105 @@
+//! Runs the daemons through the units of the Debian package.
+
+use std::os::unix::fs::lchown;
+use std::path::Path;
+use std::process::Command;
+use std::{fs, io};
+
+use nix::unistd::{User, geteuid};
+
+use super::config_dir::{ConfigDir, DEFAULT_PATH, file_failure};
+use super::daemon::Daemon;
+use crate::failure::{Failure, note};
+
+/// Checks that this process can start the units, and that they read `config_dir`.
+pub(super) fn check_available(config_dir: &Path) -> Result<(), Failure> {
+    // sd_booted(3) uses the same test.
+    if !Path::new("/run/systemd/system").is_dir() {
+        return Err(Failure::new(
+            "could not start the daemons, because this machine does not run systemd",
+        )
+        .hint("pass --foreground"));
+    }
+    if config_dir != Path::new(DEFAULT_PATH) {
+        let path = config_dir.display();
+        return Err(Failure::new(format!(
+            "invalid --config-dir {path}: the systemd units read {DEFAULT_PATH}"
+        ))
+        .hint("pass --foreground"));
+    }
+    if !geteuid().is_root() {
+        return Err(
+            Failure::new("only root can set up the daemons").hint("repeat the command with sudo")
+        );
+    }
+    for daemon in Daemon::ALL {
+        if property(daemon, "LoadState")? == "not-found" {
+            return Err(Failure::new(format!(
+                "the systemd unit {} is not installed",
+                unit(daemon)
+            ))
+            .hint("install Mezzo's Debian package, or pass --foreground"));
+        }
+    }
+    Ok(())
+}
+
+/// Refuses to take over daemons that the operator has configured by hand.
+pub(super) fn check_stopped() -> Result<(), Failure> {
+    for daemon in Daemon::ALL {
+        if property(daemon, "ActiveState")? == "active" {
+            let unit = unit(daemon);
+            return Err(Failure::new(format!("the {daemon} already runs with other settings"))
+                .hint(format!(
+                    "to replace it, run `systemctl disable --now {unit}`, remove its flags from \
+                 /etc/default/{unit}, and move /var/lib/mezzo away"
+                )));
+        }
+    }
+    Ok(())
+}
+
+/// Enables and restarts a daemon, and waits until it is ready.
+pub(super) fn start(config: &ConfigDir, daemon: Daemon) -> Result<(), Failure> {
+    let (user, identity) = (property(daemon, "User")?, config.identity(daemon.holder()));
+    if !user.is_empty() {
+        change_owner(identity.path(), &user)
+            .map_err(|error| file_failure("change the owner of", identity.path(), &error))?;
+    }
+    let unit = unit(daemon);
+    systemctl(&["enable", &unit])?;
+    systemctl(&["restart", &unit]).map_err(|failure| {
+        failure
+            .hint(format!("`journalctl -u {unit}` has the reason; fix it, and repeat this command"))
+    })?;
+    note(&format!("started {unit}"));
+    Ok(())
+}
+
+/// Gives a directory and its files to `user`. Follows no links, because that user may have created them.
+fn change_owner(directory: &Path, user: &str) -> io::Result<()> {
+    let unknown = || io::Error::other(format!("the user '{user}' does not exist"));
+    let User { uid, gid, .. } = User::from_name(user)?.ok_or_else(unknown)?;
+    let change = |path: &Path| lchown(path, Some(uid.as_raw()), Some(gid.as_raw()));
+    fs::read_dir(directory)?.try_for_each(|entry| change(&entry?.path()))?;
+    change(directory)
+}
+
+fn unit(daemon: Daemon) -> String {
+    format!("mezzo-{}", daemon.name())
+}
+
+fn property(daemon: Daemon, name: &str) -> Result<String, Failure> {
+    systemctl(&["show", "--value", "--property", name, &unit(daemon)])
+}
+
+fn systemctl(arguments: &[&str]) -> Result<String, Failure> {
+    let output = Command::new("systemctl").args(arguments).output();
+    let output = output.map_err(|error| Failure::from_error("could not run systemctl", &error))?;
+    if !output.status.success() {
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        let reason = stderr.lines().next().unwrap_or_default();
+        return Err(Failure::new(format!("`systemctl {}` failed: {reason}", arguments.join(" "))));
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+}

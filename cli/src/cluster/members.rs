@@ -1,0 +1,109 @@
+//! `mezzo cluster ls` and `mezzo cluster rm`.
+
+use mezzo_enrollment::{Holder, Machine, Member, Purpose};
+use serde::Serialize;
+
+use super::{client, now};
+use crate::arguments::Global;
+use crate::failure::{Failure, note, warn};
+use crate::masters;
+use crate::output::{self, Row};
+use crate::quantity::age;
+
+/// The JSON form of a machine.
+#[derive(Serialize)]
+struct MachineRow {
+    name: String,
+    /// `master`, `agent` or `master,agent`.
+    kind: &'static str,
+    /// The names and addresses in the machine's certificates, separated by commas.
+    hosts: String,
+    /// Seconds since 1970.
+    joined: u64,
+}
+
+impl From<Member> for MachineRow {
+    fn from(member: Member) -> Self {
+        let kind = match (member.is_master(), is_agent(&member)) {
+            (true, true) => "master,agent",
+            (true, false) => "master",
+            (false, _) => "agent",
+        };
+        let Machine { name, hosts } = member.machine;
+        Self { name, kind, hosts: hosts.join(","), joined: member.joined }
+    }
+}
+
+impl Row for MachineRow {
+    const HEADINGS: &'static [&'static str] = &["NAME", "KIND", "AGE", "HOSTS"];
+
+    fn cells(&self) -> Vec<String> {
+        let age = age(now() - self.joined as f64);
+        vec![self.name.clone(), self.kind.to_owned(), age, self.hosts.clone()]
+    }
+}
+
+pub(super) async fn list(global: &Global) -> Result<(), Failure> {
+    let members = client(global)?.machines().await?;
+    output::print(global.output, &Vec::from_iter(members.into_iter().map(MachineRow::from)))
+}
+
+pub(super) async fn remove(global: &Global, name: &str) -> Result<(), Failure> {
+    let client = client(global)?;
+    let (members, tokens) = (client.machines().await?, client.tokens().await?);
+    let member = members.iter().find(|member| has_name(member, name)).ok_or_else(|| {
+        Failure::new(format!("machine {name:?} was not found"))
+            .hint("`mezzo cluster ls` lists the machines")
+    })?;
+    if member.is_master() {
+        move_leadership(global, member).await?;
+    }
+    // After the lock-out, the agent could no longer be told to end its tasks.
+    if is_agent(member) {
+        mark_gone(global, member).await?;
+    }
+    client.remove_machine(name).await?;
+    note(&format!("machine {name} is removed and locked out"));
+    if member.is_master() {
+        warn(
+            "the machine still has the key of the cluster's certificate authority; delete /etc/mezzo there",
+        );
+    } else if tokens.iter().any(|token| token.purpose == Purpose::Agent) {
+        warn(
+            "the machine can join again with a token for agents that is still valid; see `mezzo cluster token ls`",
+        );
+    }
+    Ok(())
+}
+
+/// Hands the leadership over if `member` leads.
+async fn move_leadership(global: &Global, member: &Member) -> Result<(), Failure> {
+    let masters = global.connect().await?.masters().await?.masters;
+    let leader = masters.iter().find(|master| master.leads);
+    match leader.and_then(|leader| leader.address.rsplit_once(':')) {
+        Some((host, _)) if has_name(member, host) => masters::hand_over(global, None).await,
+        _ => Ok(()),
+    }
+}
+
+async fn mark_gone(global: &Global, member: &Member) -> Result<(), Failure> {
+    let master = global.connect().await?;
+    let all = master.agents().await?;
+    let registered = all.agents.iter().map(|agent| &agent.agent_info);
+    let unreachable = all.unreachable_agents.iter().map(|agent| &agent.agent_info);
+    let agents = registered.chain(unreachable).chain(&all.recovered_agents);
+    let own_agents = agents.filter(|agent| has_name(member, &agent.hostname));
+    for id in own_agents.filter_map(|agent| agent.id.clone()) {
+        master.mark_agent_gone(id).await?;
+    }
+    Ok(())
+}
+
+fn is_agent(member: &Member) -> bool {
+    member.keys.contains_key(&Holder::Agent)
+}
+
+fn has_name(member: &Member, name: &str) -> bool {
+    Machine::canonical_host(name)
+        .is_ok_and(|name| member.machine.all_names().any(|own| *own == name))
+}

@@ -1,0 +1,78 @@
+//! `mezzo cluster`, `mezzo users` and `mezzo login`: the machines and users of a cluster that issues its own
+//! certificates. The crate `mezzo-enrollment` handles the keys and the calls.
+//!
+//! - `machine`: `init` and `join`, which configure and start this machine's daemons
+//! - `members`: listing and removing machines
+//! - `tokens`, `users`, `login`: the commands with these names
+
+mod login;
+#[cfg(feature = "daemons")]
+mod machine;
+mod members;
+mod tokens;
+mod users;
+
+use std::time::UNIX_EPOCH;
+
+use mezzo_enrollment::{Client, EnrollmentError};
+
+pub(crate) use self::login::{LoginArguments, login};
+pub(crate) use self::users::{UsersCommand, users};
+use crate::arguments::Global;
+use crate::failure::Failure;
+
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum ClusterCommand {
+    /// Create a secure cluster with this machine as its first master, and print the commands for the other machines.
+    #[cfg(feature = "daemons")]
+    #[command(args(crate::arguments::hidden_global_flags()))]
+    Init(machine::InitArguments),
+    /// Join this machine to a cluster, as an agent or a master, as the token says.
+    #[cfg(feature = "daemons")]
+    #[command(args(crate::arguments::hidden_global_flags()))]
+    Join(machine::JoinArguments),
+    /// Create, list and revoke tokens.
+    #[command(subcommand)]
+    Token(tokens::TokenCommand),
+    /// List the machines that have joined.
+    #[command(alias = "list")]
+    Ls,
+    /// Remove a machine permanently, end its tasks, and lock it out.
+    #[command(alias = "remove")]
+    Rm {
+        /// Name or IP address of the machine, as `mezzo cluster ls` shows them.
+        machine: String,
+    },
+}
+
+pub(crate) async fn cluster(global: &Global, command: ClusterCommand) -> Result<(), Failure> {
+    match command {
+        #[cfg(feature = "daemons")]
+        ClusterCommand::Init(arguments) => machine::init(arguments).await,
+        #[cfg(feature = "daemons")]
+        ClusterCommand::Join(arguments) => machine::join(arguments).await,
+        ClusterCommand::Token(command) => tokens::token(global, command).await,
+        ClusterCommand::Ls => members::list(global).await,
+        ClusterCommand::Rm { machine } => members::remove(global, &machine).await,
+    }
+}
+
+fn client(global: &Global) -> Result<Client, Failure> {
+    let identity = global.identity()?;
+    if !identity.is_encrypted() {
+        return Err(Failure::new("you are not logged in to a cluster of `mezzo cluster init`")
+            .hint("run this command as root on a master, or use `mezzo login`; --master and MEZZO_MASTER turn the current context off"));
+    }
+    Ok(Client::new(identity, &global.master)?)
+}
+
+/// Returns the seconds since 1970.
+fn now() -> f64 {
+    UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64()
+}
+
+impl From<EnrollmentError> for Failure {
+    fn from(error: EnrollmentError) -> Self {
+        Failure::of(&error)
+    }
+}

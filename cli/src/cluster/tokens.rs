@@ -1,0 +1,152 @@
+//! `mezzo cluster token`.
+
+use std::time::Duration;
+
+use mezzo_enrollment::{Client, Purpose, Token, TokenInfo, TokenKind};
+use serde::Serialize;
+
+use super::{client, now};
+use crate::arguments::Global;
+use crate::failure::{Failure, note};
+use crate::output::{self, Format, Row, print_text};
+use crate::quantity::{age, parse_duration};
+
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum TokenCommand {
+    /// Print a `mezzo cluster join` command with a new token.
+    Create {
+        /// Kind of the machines that may join.
+        kind: MachineKind,
+        #[command(flatten)]
+        expiry: Expiry,
+    },
+    /// List the tokens that can still be used.
+    #[command(alias = "list")]
+    Ls,
+    /// Revoke a token. Machines and users that have used it stay in the cluster.
+    #[command(alias = "rm")]
+    Revoke {
+        /// The token, or its id as `mezzo cluster token ls` shows it.
+        id: String,
+    },
+}
+
+#[derive(Debug, Clone, Copy, clap::ValueEnum)]
+pub(crate) enum MachineKind {
+    /// Any number of agents.
+    Agent,
+    /// One master.
+    Master,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Expiry {
+    /// Time after which a new token expires.
+    #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = parse_duration)]
+    pub(super) ttl: Duration,
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct TokenArgument {
+    /// The token. Unlike an argument, the variable is hidden from other users of this machine.
+    // clap does not parse the token, because its error message would repeat the secret.
+    #[arg(value_name = "TOKEN", env = "MEZZO_JOIN_TOKEN", hide_env_values = true)]
+    text: String,
+}
+
+impl TokenArgument {
+    pub(super) fn parse(&self) -> Result<Token, Failure> {
+        self.text.parse::<Token>().map_err(|error| Failure::of(&error))
+    }
+}
+
+/// The JSON form of a token.
+#[derive(Serialize)]
+struct TokenRow {
+    id: String,
+    kind: TokenKind,
+    /// Null unless the token is for a login.
+    user: Option<String>,
+    /// Seconds since 1970.
+    expires: u64,
+    /// Null unless the token has just been created.
+    token: Option<String>,
+}
+
+impl From<TokenInfo> for TokenRow {
+    fn from(TokenInfo { id, purpose, expires }: TokenInfo) -> Self {
+        let kind = purpose.kind();
+        let user = if let Purpose::User(name) = purpose { Some(name) } else { None };
+        Self { id, kind, user, expires, token: None }
+    }
+}
+
+impl Row for TokenRow {
+    const HEADINGS: &'static [&'static str] = &["ID", "KIND", "USER", "EXPIRES IN"];
+    const OPTIONAL_HEADINGS: &'static [&'static str] = &["USER"];
+
+    fn cells(&self) -> Vec<String> {
+        let user = self.user.clone().unwrap_or_default();
+        vec![self.id.clone(), self.kind.to_string(), user, age(self.expires as f64 - now())]
+    }
+}
+
+pub(super) async fn token(global: &Global, command: TokenCommand) -> Result<(), Failure> {
+    let client = client(global)?;
+    match command {
+        TokenCommand::Create { kind, expiry } => {
+            let purpose = match kind {
+                MachineKind::Agent => Purpose::Agent,
+                MachineKind::Master => Purpose::Master,
+            };
+            create(&client, purpose, expiry.ttl, global.output).await
+        }
+        TokenCommand::Ls => {
+            let rows = Vec::from_iter(client.tokens().await?.into_iter().map(TokenRow::from));
+            output::print(global.output, &rows)
+        }
+        TokenCommand::Revoke { id } => {
+            let id = id.parse::<Token>().map_or(id, |token| token.secret.id());
+            client.revoke_token(&id).await?;
+            note(&format!("token {id} is revoked"));
+            Ok(())
+        }
+    }
+}
+
+/// Creates a token, and prints the command that uses it.
+pub(super) async fn create(
+    client: &Client,
+    purpose: Purpose,
+    ttl: Duration,
+    format: Format,
+) -> Result<(), Failure> {
+    let (token, info) = client.create_token(purpose, ttl).await?;
+    if format == Format::Json {
+        return output::print(
+            format,
+            &[TokenRow { token: Some(token.to_string()), ..info.into() }],
+        );
+    }
+    let place = match &info.purpose {
+        Purpose::Agent => "as root on each new agent".to_owned(),
+        Purpose::Master => "as root on one new master".to_owned(),
+        Purpose::User(name) => format!("on one computer of {name}"),
+    };
+    note(&format!("run this command {place}, within {}:", age(ttl.as_secs_f64())));
+    print_text(&format!("{} {token}\n", command_for(token.kind)))
+}
+
+/// Returns the command that accepts tokens of this kind.
+pub(super) fn command_for(kind: TokenKind) -> &'static str {
+    match kind {
+        TokenKind::Agent | TokenKind::Master => "mezzo cluster join",
+        TokenKind::User => "mezzo login",
+    }
+}
+
+/// Returns the error for a token that belongs to the other command.
+pub(super) fn wrong_command(kind: TokenKind) -> Failure {
+    Failure::new(format!("this command does not accept a token for {kind}s"))
+        .hint(format!("use the token with `{}`", command_for(kind)))
+}

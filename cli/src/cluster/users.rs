@@ -1,0 +1,152 @@
+//! `mezzo users`.
+
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use mezzo_authorization::{Grant, GrantError, PermissionSet};
+use mezzo_enrollment::{Client, Purpose, User};
+use serde::Serialize;
+
+use super::tokens::{self, Expiry};
+use super::{client, now};
+use crate::arguments::Global;
+use crate::failure::{Failure, note};
+use crate::output::{self, Row};
+use crate::quantity::age;
+
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum UsersCommand {
+    /// Add or change a user, and print a `mezzo login` command that works once.
+    #[command(
+        after_help = "An existing user keeps the settings whose flags you omit, and stays logged in."
+    )]
+    Add {
+        /// Name of the user, such as ann or ann@example.org.
+        name: String,
+        #[command(flatten)]
+        grant: GrantFlags,
+        #[command(flatten)]
+        expiry: Expiry,
+    },
+    /// List the users.
+    #[command(alias = "list")]
+    Ls,
+    /// Remove a user, and lock the user out. Apps and services keep running.
+    #[command(alias = "remove")]
+    Rm {
+        /// Name of the user.
+        name: String,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct GrantFlags {
+    /// Permission set [default: developer]
+    #[arg(long, value_name = "SET", value_parser = permission_sets())]
+    permissions: Option<PermissionSet>,
+
+    /// Roles that a developer works in, or that a viewer is limited to. The first role is the user's default.
+    #[arg(long = "role", value_name = "ROLE,…", value_delimiter = ',')]
+    roles: Option<Vec<String>>,
+
+    /// Users of the agents' machines that a developer's tasks may run as [default: nobody]
+    #[arg(long = "unix-user", value_name = "USER,…", value_delimiter = ',')]
+    unix_users: Option<Vec<String>>,
+}
+
+fn permission_sets() -> impl TypedValueParser<Value = PermissionSet> {
+    PossibleValuesParser::new(PermissionSet::FOR_USERS.map(PermissionSet::name))
+        .try_map(|name| name.parse::<PermissionSet>())
+}
+
+impl GrantFlags {
+    /// Returns the grant that results from applying the flags to a user's `current` grant.
+    fn apply(self, current: Option<&Grant>) -> Result<Grant, GrantError> {
+        let permissions = self.permissions.or(current.map(Grant::permissions));
+        let permissions = permissions.unwrap_or(PermissionSet::Developer);
+        let current_roles =
+            current.filter(|_| permissions != PermissionSet::Admin).map(Grant::roles);
+        let roles = self.roles.or(current_roles.map(Vec::from));
+        let users = self.unix_users.or(current.map(|grant| grant.users().to_vec()));
+        Grant::new(permissions, roles.unwrap_or_default(), users.unwrap_or_default())
+    }
+}
+
+/// The JSON form of a user.
+#[derive(Serialize)]
+struct UserRow {
+    name: String,
+    permissions: PermissionSet,
+    /// Separated by commas; null for all roles.
+    roles: Option<String>,
+    /// Separated by commas; null unless the user is a developer.
+    unix_users: Option<String>,
+    logins: usize,
+    /// Seconds since 1970.
+    added: u64,
+}
+
+impl From<User> for UserRow {
+    fn from(User { name, grant, keys, added }: User) -> Self {
+        let permissions = grant.permissions();
+        let roles = (!grant.roles().is_empty()).then(|| grant.roles().join(","));
+        let unix_users = (permissions == PermissionSet::Developer).then(|| grant.users().join(","));
+        Self { name, permissions, roles, unix_users, logins: keys.len(), added }
+    }
+}
+
+impl Row for UserRow {
+    const HEADINGS: &'static [&'static str] =
+        &["NAME", "PERMISSIONS", "ROLES", "UNIX USERS", "LOGINS", "AGE"];
+
+    fn cells(&self) -> Vec<String> {
+        vec![
+            self.name.clone(),
+            self.permissions.to_string(),
+            self.roles.as_deref().unwrap_or("(all)").to_owned(),
+            self.unix_users.as_deref().unwrap_or("-").to_owned(),
+            self.logins.to_string(),
+            age(now() - self.added as f64),
+        ]
+    }
+}
+
+pub(crate) async fn users(global: &Global, command: UsersCommand) -> Result<(), Failure> {
+    let client = client(global)?;
+    match command {
+        UsersCommand::Add { name, grant, expiry } => {
+            put(&client, &name, grant).await?;
+            tokens::create(&client, Purpose::User(name), expiry.ttl, global.output).await
+        }
+        UsersCommand::Ls => {
+            let rows = Vec::from_iter(client.users().await?.into_iter().map(UserRow::from));
+            output::print(global.output, &rows)
+        }
+        UsersCommand::Rm { name } => {
+            client.remove_user(&name).await?;
+            note(&format!("user {name} is removed and locked out"));
+            Ok(())
+        }
+    }
+}
+
+async fn put(client: &Client, name: &str, flags: GrantFlags) -> Result<(), Failure> {
+    let users = client.users().await?;
+    let current = users.iter().find(|user| user.name == name).map(|user| &user.grant);
+    let grant = flags.apply(current).map_err(|error| match error {
+        GrantError::NoRole => {
+            Failure::of(&error).hint("pass --role ROLE, or --permissions admin or viewer")
+        }
+        _ => Failure::of(&error),
+    })?;
+    let summary = describe(name, &grant);
+    client.put_user(name, grant).await?;
+    note(&format!("{} the user {summary}", if current.is_some() { "updated" } else { "added" }));
+    Ok(())
+}
+
+/// Returns a phrase such as `ann (developer in shop)`.
+pub(super) fn describe(name: &str, grant: &Grant) -> String {
+    match grant.roles() {
+        [] => format!("{name} ({})", grant.permissions()),
+        roles => format!("{name} ({} in {})", grant.permissions(), roles.join(", ")),
+    }
+}
