@@ -24,6 +24,7 @@ mod recovery;
 mod relay;
 mod security;
 mod services;
+mod setup;
 mod tasks;
 mod v0;
 mod web;

@@ -31,7 +31,8 @@ impl Machine {
         );
         let directory = tempfile::tempdir().context("cannot create a temporary directory")?;
         let stderr_file = tempfile::tempfile().context("cannot create a temporary file")?;
-        let cgroup = format!("mezzo-package-{}", std::process::id());
+        let name = directory.path().file_name().context("the directory has no name")?;
+        let cgroup = format!("mezzo-package{}", name.display());
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("e2e/package/machine.sh");
         let mut command = Command::new("sh");
         command.arg(script).arg(&cgroup).arg(directory.path());
@@ -107,6 +108,19 @@ impl Machine {
             _ => text(&self.run(&["journalctl", "--no-pager", "--lines=60"])?.stdout),
         };
         bail!("waited {} s for {description}: {journal}", TIMEOUT.as_secs())
+    }
+
+    /// Connects two machines with a cable. This machine gets the address 10.79.0.1, and `other` gets 10.79.0.2.
+    pub fn connect(&self, other: &Machine) -> Result<()> {
+        let (near, far) = (self.init, other.init);
+        let link = format!("link add wire netns {near} type veth peer name wire netns {far}");
+        ensure!(Command::new("ip").args(link.split(' ')).status()?.success(), "ip {link} failed");
+        for (machine, address) in [(self, "10.79.0.1/24"), (other, "10.79.0.2/24")] {
+            machine.run_ok(&["ip", "address", "add", address, "dev", "wire"]);
+            machine.run_ok(&["ip", "link", "set", "wire", "up"]);
+            machine.run_ok(&["ip", "route", "add", "default", "dev", "wire"]);
+        }
+        Ok(())
     }
 
     /// Copies a file from the host into the machine.

@@ -1,6 +1,7 @@
 //! Builds, installs, starts, upgrades and removes the Debian package in a systemd container. A running task must
 //! survive every step.
 
+mod cluster;
 mod machine;
 
 use std::path::{Path, PathBuf};
@@ -90,6 +91,7 @@ fn wait_for_state(machine: &mut Machine, task: &str, expected: &str) {
 const AGENT: &str = "mezzo-agent.service";
 const MARATHON: &str = "mezzo-marathon.service";
 const MASTER: &str = "mezzo-master.service";
+const SERVICES: &str = "mezzo-services.service";
 
 #[test]
 fn task_survives_package_restart_upgrade_and_removal() {
@@ -117,7 +119,7 @@ fn task_survives_package_restart_upgrade_and_removal() {
     // Install the package. That must neither start nor enable the master or the agent.
     machine.run_ok(&["dpkg", "--install", "/root/first.deb"]);
     machine.run_ok(&["dpkg", "--verify", "mezzo"]);
-    for unit in [AGENT, MARATHON, MASTER] {
+    for unit in [AGENT, MARATHON, MASTER, SERVICES] {
         let path = format!("/usr/lib/systemd/system/{unit}");
         assert_eq!(machine.run_ok(&["systemd-analyze", "verify", &path]), "");
         assert!(!is_active(&machine, unit));

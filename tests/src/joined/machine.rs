@@ -192,8 +192,11 @@ impl Machine {
         let daemon = |entry: fs::DirEntry| {
             let pid = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?);
             let read = |name| fs::read_to_string(entry.path().join(name)).ok();
-            read("status").filter(|status| status.contains(&parent))?;
-            Some((pid, read("cmdline")?.split('\0').nth(1)?.to_owned()))
+            let status = read("status").filter(|status| status.contains(&parent))?;
+            // A process keeps its ports and locks until its last thread has ended.
+            let has_ended = status.contains("State:\tZ") && status.contains("Threads:\t1\n");
+            let name = read("cmdline")?.split('\0').nth(1).unwrap_or_default().to_owned();
+            (!has_ended).then_some((pid, name))
         };
         fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(daemon).collect()
     }

@@ -1,0 +1,68 @@
+//! `mezzo cluster init` and `mezzo cluster join` with the packaged systemd units.
+
+use std::path::Path;
+
+use anyhow::Result;
+
+use super::machine::{Machine, text};
+use super::{AGENT, MARATHON, MASTER, SERVICES, dist, is_active, property};
+
+fn boot_with(package: &Path) -> Result<Machine> {
+    let machine = Machine::boot()?;
+    machine.put(package, "/root/mezzo.deb")?;
+    machine.run_ok(&["dpkg", "--install", "/root/mezzo.deb"]);
+    Ok(machine)
+}
+
+#[track_caller]
+fn shell(machine: &Machine, line: &str) -> String {
+    machine.run_ok(&["sh", "-c", line])
+}
+
+fn wait_for(machine: &mut Machine, line: &str) -> Result<()> {
+    machine
+        .wait(line, |machine| machine.run(&["sh", "-c", line]).ok()?.status.success().then_some(()))
+}
+
+#[test]
+fn init_and_join_start_the_units() -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    let package = dist(1, directory.path());
+    let (mut first, mut second) = (boot_with(&package)?, boot_with(&package)?);
+    first.connect(&second)?;
+
+    first.run_ok(&["systemctl", "start", MARATHON]);
+    let refusal = text(&first.run(&["mezzo", "cluster", "init"])?.stderr);
+    assert!(refusal.contains("already runs with other settings"), "{refusal}");
+    first.run_ok(&["systemctl", "stop", MARATHON]);
+
+    // Root's umask must not lock the user `mezzo` out.
+    shell(&first, "umask 077 && mezzo cluster init --certificate-lifetime 1m");
+    assert!(!is_active(&first, AGENT));
+    let join = shell(&first, "mezzo cluster token create master");
+    second.write("/etc/default/mezzo-agent", "MEZZO_RESOURCES=cpus:7;mem:512;disk:512\n")?;
+    shell(&second, &format!("{join} --agent"));
+    wait_for(&mut first, "mezzo masters | grep following")?;
+    wait_for(&mut second, r#"mezzo agents --output json | grep '"cpus":7'"#)?;
+    assert_eq!(shell(&first, "mezzo run -- id -un"), "nobody");
+    shell(&first, "mezzo app create nap --wait -- sleep 1000 && mezzo service ls");
+    shell(&first, "mezzo run -- test ! -r /etc/mezzo/master/ca-key.pem");
+
+    // Each daemon renews its certificate from inside its sandbox.
+    shell(&second, "touch /root/marker");
+    for daemon in ["master", "marathon", "services", "agent"] {
+        wait_for(&mut second, &format!("test /etc/mezzo/{daemon}/cert.pem -nt /root/marker"))?;
+    }
+    shell(&second, "systemctl reload 'mezzo-*'");
+    for unit in [MASTER, MARATHON, SERVICES, AGENT] {
+        wait_for(&mut second, &format!("journalctl -u {unit} | grep 'reloaded the ACLs'"))?;
+        assert_eq!(property(&second, unit, "UnitFileState"), "enabled");
+        assert_eq!(property(&second, unit, "NRestarts"), "0");
+    }
+
+    let task = shell(&second, "pgrep --full --exact 'sleep 1000'");
+    shell(&second, &join);
+    wait_for(&mut first, "mezzo run -- true")?;
+    assert_eq!(shell(&second, "pgrep --full --exact 'sleep 1000'"), task);
+    Ok(())
+}
