@@ -153,6 +153,9 @@ fn run() -> ExitCode {
 
 async fn dispatch(arguments: Arguments, matches: &ArgMatches) -> Result<u8, Failure> {
     let Arguments { global, command } = arguments;
+    if command.uses_context() {
+        context::renew_certificate(&global).await;
+    }
     let result = match command {
         #[cfg(feature = "daemons")]
         Command::Master(flags) => daemon::master::run(&global, *flags).await,

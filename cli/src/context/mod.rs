@@ -3,15 +3,18 @@
 //! - `settings`: the contents of a context
 //! - `file`: the file that holds all contexts
 //! - `selection`: the precedence of flags, variables and contexts
+//! - `renewal`: the renewal of the certificate
 //! - `commands`: `mezzo context`
 
 mod commands;
 mod file;
+mod renewal;
 mod selection;
 mod settings;
 
 pub(crate) use self::commands::{ContextCommand, context};
 pub(crate) use self::file::ContextsFile;
+pub(crate) use self::renewal::renew_certificate;
 pub(crate) use self::selection::select;
 #[cfg(feature = "daemons")]
 pub(crate) use self::selection::warn_if_current;
