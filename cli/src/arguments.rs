@@ -16,6 +16,8 @@ use crate::completion::CompletionArguments;
 use crate::context::{ContextCommand, ContextName};
 #[cfg(feature = "daemons")]
 use crate::daemon::{self, dev::DevFlags};
+#[cfg(feature = "daemons")]
+use crate::doctor::DoctorArguments;
 use crate::explain::ExplainCommand;
 use crate::failure::Failure;
 use crate::files::{CpArguments, FsArguments};
@@ -34,9 +36,17 @@ use crate::session::{AttachArguments, DebugArguments, ExecArguments, PortForward
 use crate::usage::{StatsArguments, TopArguments};
 use crate::volumes::VolumesArguments;
 
+pub(crate) const DEFAULT_MASTER: &str = "127.0.0.1:5050";
+
 /// Mezzo runs your programs on a cluster of Linux machines.
 #[derive(Debug, Parser)]
-#[command(name = "mezzo", version, propagate_version = true, max_term_width = 100)]
+#[command(
+    name = "mezzo",
+    bin_name = "mezzo",
+    version,
+    propagate_version = true,
+    max_term_width = 100
+)]
 pub(crate) struct Arguments {
     #[command(flatten)]
     pub(crate) global: Global,
@@ -61,7 +71,7 @@ pub(crate) struct Global {
         value_name = "MASTERS",
         global = true,
         env = "MEZZO_MASTER",
-        default_value = "127.0.0.1:5050"
+        default_value = DEFAULT_MASTER
     )]
     pub(crate) master: String,
 
@@ -155,6 +165,11 @@ pub(crate) enum Command {
     /// List, choose and edit the named settings for clusters.
     #[command(subcommand)]
     Context(ContextCommand),
+    /// Show the health of the cluster.
+    Status,
+    /// Check this machine, and name the remedy for each fault.
+    #[cfg(feature = "daemons")]
+    Doctor(DoctorArguments),
     /// List tasks.
     Ps(PsArguments),
     /// List agents.
@@ -257,6 +272,7 @@ impl Command {
             | Self::ServiceScheduler(_)
             | Self::Dev(_)
             | Self::Cluster(ClusterCommand::Init(_) | ClusterCommand::Join(_))
+            | Self::Doctor(_)
             | Self::Certs(_)
             | Self::HashSecret => false,
             Self::Context(_) | Self::Login(_) | Self::Completion(_) | Self::Version => false,

@@ -108,6 +108,10 @@ impl Failure {
         ExitCode::from(self.code)
     }
 
+    pub(crate) fn causes(&self) -> &[String] {
+        &self.causes
+    }
+
     /// Returns the exit code.
     pub(crate) fn code(&self) -> u8 {
         self.code

@@ -11,6 +11,7 @@
 //! | `scheduler` | the HTTP client of `app` and `service` |
 //! | `run` | `mezzo run`, a small framework |
 //! | `list` | `mezzo ps`, `mezzo agents`, `mezzo frameworks` |
+//! | `status`, `doctor`, `findings` | checks of the cluster and of this machine, and their report |
 //! | `masters` | listing and removing masters, leadership transfer |
 //! | `log` | inspection, backup and restore of the replicated log |
 //! | `logs`, `files`, `kill`, `resize` | reading a task's output and files, killing or resizing a task |
@@ -51,10 +52,13 @@ mod context;
 #[cfg(feature = "daemons")]
 mod daemon;
 mod diagnosis;
+#[cfg(feature = "daemons")]
+mod doctor;
 mod explain;
 mod failure;
 mod files;
 mod find;
+mod findings;
 mod follow;
 mod gone;
 mod images;
@@ -77,6 +81,7 @@ mod scheduler;
 mod secret;
 mod service;
 mod session;
+mod status;
 mod terminal;
 mod ui;
 mod usage;
@@ -182,6 +187,9 @@ async fn dispatch(arguments: Arguments, matches: &ArgMatches) -> Result<u8, Fail
         Command::Context(command) => context::context(&global, command, matches),
         Command::Ps(arguments) => list::tasks(&global, &arguments).await,
         Command::Ui => ui::print_link(&global).await,
+        Command::Status => return status::status(&global).await,
+        #[cfg(feature = "daemons")]
+        Command::Doctor(arguments) => return doctor::doctor(&global, arguments).await,
         Command::Agents => list::agents(&global).await,
         Command::Masters => masters::list(&global).await,
         #[cfg(feature = "daemons")]

@@ -63,17 +63,21 @@ struct MasterRow {
 
 impl MasterRow {
     fn new(master: MasterStatus, cluster_format: u32) -> Self {
-        let state = match master {
-            MasterStatus { leads: true, .. } => "leading",
-            MasterStatus { active: false, .. } => "silent",
-            MasterStatus { votes: false, .. } => "joining",
-            _ => "following",
-        };
+        let state = master_state(&master);
         let MasterStatus { node_id, address, votes, behind, release, format, .. } = master;
         let release = (!release.is_empty()).then_some(release);
         // The value 0 means that no registry format version was reported. Treat it as version 1, the oldest.
         let (format, cluster_format) = (format.max(1), cluster_format.max(1));
         Self { node_id, address, state, votes, behind, release, format, cluster_format }
+    }
+}
+
+pub(crate) fn master_state(master: &MasterStatus) -> &'static str {
+    match master {
+        MasterStatus { leads: true, .. } => "leading",
+        MasterStatus { active: false, .. } => "silent",
+        MasterStatus { votes: false, .. } => "joining",
+        _ => "following",
     }
 }
 

@@ -15,11 +15,11 @@ use crate::quantity::age;
 const PROGRAM_CHARS_MAX: usize = 40;
 
 #[derive(Serialize)]
-pub(super) struct AppRow {
+pub(crate) struct AppRow {
     id: PathId,
     pub(super) ready: usize,
     instances: u32,
-    pub(super) state: &'static str,
+    pub(crate) state: &'static str,
     /// The image, or else the command.
     program: String,
     version: Timestamp,
@@ -28,7 +28,7 @@ pub(super) struct AppRow {
 }
 
 impl AppRow {
-    pub(super) fn new(status: &AppStatus) -> AppRow {
+    pub(crate) fn new(status: &AppStatus) -> AppRow {
         let ready = status
             .instances
             .iter()

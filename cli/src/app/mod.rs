@@ -23,6 +23,7 @@ use self::defaults::{Defaults, RelativeId};
 use self::deploy::{DeployFlags, WaitFlags};
 use self::flags::{Draft, ServiceFlags, TaskFlags};
 pub(crate) use self::job::{JobArguments, job};
+pub(crate) use self::list::AppRow;
 use crate::arguments::Global;
 use crate::failure::Failure;
 use crate::logs::LogOptions;

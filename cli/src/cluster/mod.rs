@@ -17,6 +17,8 @@ use std::time::UNIX_EPOCH;
 use mezzo_enrollment::{Client, EnrollmentError};
 
 pub(crate) use self::login::{LoginArguments, login};
+#[cfg(feature = "daemons")]
+pub(crate) use self::machine::{DEFAULT_PATH, Daemon};
 pub(crate) use self::users::{UsersCommand, users};
 use crate::arguments::Global;
 use crate::failure::Failure;

@@ -46,6 +46,18 @@ pub(crate) struct Flags {
 }
 
 impl Flags {
+    /// Returns the flags of the master that the command starts, if it starts a master.
+    pub(crate) fn into_server(self) -> Option<mezzo_master::Flags> {
+        let identity = self.identity;
+        match self.task {
+            None => Some(mezzo_master::Flags { identity, ..self.master }),
+            Some(MasterCommand::Join { masters, master, .. }) => {
+                Some(mezzo_master::Flags { identity, join: masters, ..*master })
+            }
+            Some(_) => None,
+        }
+    }
+
     /// Returns whether the command is a client of a running cluster.
     pub(crate) fn calls_leader(&self) -> bool {
         matches!(self.task, Some(MasterCommand::Membership(_)))

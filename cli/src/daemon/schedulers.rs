@@ -23,7 +23,7 @@ stderr.";
 #[command(mut_args(|flag| add_variable_of("MARATHON", flag)), after_help = AFTER_HELP)]
 pub(crate) struct AppFlags {
     #[command(flatten)]
-    scheduler: mezzo_marathon::Flags,
+    pub(crate) scheduler: mezzo_marathon::Flags,
     #[command(flatten)]
     logging: Logging,
 }
@@ -32,7 +32,7 @@ pub(crate) struct AppFlags {
 #[command(mut_args(|flag| add_variable_of("SERVICES", flag)), after_help = AFTER_HELP)]
 pub(crate) struct ServiceFlags {
     #[command(flatten)]
-    scheduler: mezzo_services::Flags,
+    pub(crate) scheduler: mezzo_services::Flags,
     #[command(flatten)]
     logging: Logging,
 }

@@ -51,18 +51,7 @@ pub(crate) struct AgentRow {
 
 impl AgentRow {
     pub(crate) fn registered(agent: &Agent, now: f64) -> Self {
-        let drain = agent.drain_info.as_ref().map(|info| info.state());
-        let state = if drain == Some(DrainState::Draining) {
-            "draining"
-        } else if drain == Some(DrainState::Drained) {
-            "drained"
-        } else if agent.deactivated == Some(true) {
-            "deactivated"
-        } else if agent.active {
-            "active"
-        } else {
-            "disconnected"
-        };
+        let state = agent_state(agent);
         let registered = agent
             .reregistered_time
             .as_ref()
@@ -134,6 +123,22 @@ impl AgentRow {
 
     pub(crate) fn sort_key(&self) -> (&str, i32) {
         (&self.hostname, self.port)
+    }
+}
+
+/// Returns the state of a registered agent.
+pub(crate) fn agent_state(agent: &Agent) -> &'static str {
+    let drain = agent.drain_info.as_ref().map(|info| info.state());
+    if drain == Some(DrainState::Draining) {
+        "draining"
+    } else if drain == Some(DrainState::Drained) {
+        "drained"
+    } else if agent.deactivated == Some(true) {
+        "deactivated"
+    } else if agent.active {
+        "active"
+    } else {
+        "disconnected"
     }
 }
 

@@ -16,6 +16,7 @@ use crate::arguments::Global;
 use crate::failure::{Failure, note};
 use crate::find;
 use crate::list::agent_row::AgentRow;
+pub(crate) use crate::list::agent_row::agent_state;
 use crate::list::disk_usage::DiskUsage;
 use crate::list::framework_row::FrameworkRow;
 use crate::list::task_row::TaskRow;
@@ -166,12 +167,12 @@ pub(crate) async fn frameworks(
 }
 
 /// Returns the current time in seconds since 1970.
-fn now_seconds() -> f64 {
+pub(crate) fn now_seconds() -> f64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0.0, |time| time.as_secs_f64())
 }
 
 /// Formats an amount with up to three decimals and no trailing zeros.
-fn amount(value: f64) -> String {
+pub(crate) fn amount(value: f64) -> String {
     format!("{}", (value * 1000.0).round() / 1000.0)
 }
 

@@ -23,7 +23,7 @@ use crate::certs::replaceable_message;
 use crate::failure::{Failure, warn};
 
 /// The directory that the packaged systemd units read.
-pub(super) const DEFAULT_PATH: &str = "/etc/mezzo";
+pub(crate) const DEFAULT_PATH: &str = "/etc/mezzo";
 const RECORD: &str = "cluster.json";
 
 /// The proof that a machine is completely configured.

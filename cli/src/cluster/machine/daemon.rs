@@ -13,7 +13,7 @@ use super::node::Node;
 pub(super) type Settings = BTreeMap<String, String>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Daemon {
+pub(crate) enum Daemon {
     Master,
     Agent,
     Apps,
@@ -21,10 +21,10 @@ pub(super) enum Daemon {
 }
 
 impl Daemon {
-    pub(super) const ALL: [Self; 4] = [Self::Master, Self::Apps, Self::Services, Self::Agent];
+    pub(crate) const ALL: [Self; 4] = [Self::Master, Self::Apps, Self::Services, Self::Agent];
 
     /// Returns the name of the daemon's files. Its unit is `mezzo-NAME`.
-    pub(super) fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Master => "master",
             Self::Agent => "agent",
@@ -34,7 +34,7 @@ impl Daemon {
     }
 
     /// Returns the subcommand of `mezzo` that runs the daemon.
-    pub(super) fn command(self) -> &'static str {
+    pub(crate) fn command(self) -> &'static str {
         if self == Self::Services { SchedulerKind::SERVICES.command } else { self.name() }
     }
 

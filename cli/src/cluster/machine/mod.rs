@@ -22,7 +22,9 @@ use std::time::Duration;
 use mezzo_authorization::CLUSTER_ACLS;
 use mezzo_enrollment::{DEFAULT_LIFETIME, Holder, TokenKind};
 
-use self::config_dir::{ConfigDir, DEFAULT_PATH, Origin, Record};
+pub(crate) use self::config_dir::DEFAULT_PATH;
+use self::config_dir::{ConfigDir, Origin, Record};
+pub(crate) use self::daemon::Daemon;
 use self::foreground::Supervisor;
 use self::node::{Node, NodeFlags};
 use super::tokens::{Expiry, TokenArgument, wrong_command};

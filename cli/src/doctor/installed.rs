@@ -1,0 +1,100 @@
+//! Finds the daemons of this machine, and checks each daemon with the settings that its systemd unit reads.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use shlex::Shlex;
+use tokio::process::Command;
+
+use crate::arguments::hidden_connection_flags;
+use crate::cluster::{DEFAULT_PATH, Daemon};
+use crate::failure::Failure;
+use crate::findings::{Check, Finding, Level};
+
+/// The directory in which `systemctl enable` links the packaged units.
+const ENABLED_UNITS: &str = "/etc/systemd/system/multi-user.target.wants";
+
+/// Returns no findings if the machine has no daemons.
+pub(super) async fn check(config_dir: &Path) -> Vec<Finding> {
+    let mut all = Vec::new();
+    for daemon in Daemon::ALL {
+        let Some(files) = settings_files(daemon, config_dir) else { continue };
+        let mut findings = check_in_child(daemon, &files).await.unwrap_or_else(|failure| {
+            let files =
+                Vec::from_iter(files.iter().map(|file| file.to_string_lossy())).join(" or ");
+            let remedy = format!("correct {files}, or the file that the setting names");
+            vec![Check("settings").failed(Level::Error, &failure, &remedy)]
+        });
+        findings.iter_mut().for_each(|finding| finding.daemon = Some(daemon.name().to_owned()));
+        all.extend(findings);
+    }
+    all
+}
+
+/// Returns the files in ascending priority, or `None` if the daemon is not set up.
+fn settings_files(daemon: Daemon, config_dir: &Path) -> Option<Vec<PathBuf>> {
+    let name = daemon.name();
+    let mut files = vec![config_dir.join(format!("{name}.env"))];
+    let mut is_set_up = files[0].exists();
+    if config_dir == Path::new(DEFAULT_PATH) {
+        is_set_up |= Path::new(&format!("{ENABLED_UNITS}/mezzo-{name}.service")).exists();
+        files.push(format!("/etc/default/mezzo-{name}").into());
+    }
+    files.retain(|file| file.exists());
+    is_set_up.then_some(files)
+}
+
+/// Runs `mezzo doctor -- DAEMON`. Only another process can parse the flags with the daemon's environment.
+async fn check_in_child(daemon: Daemon, files: &[PathBuf]) -> Result<Vec<Finding>, Failure> {
+    let mut variables = BTreeMap::new();
+    for file in files {
+        let failed =
+            |error| Failure::from_error(format!("could not read {}", file.display()), &error);
+        variables.extend(parse_environment_file(&std::fs::read_to_string(file).map_err(failed)?));
+    }
+    let options = variables.get(&format!("MEZZO_{}_OPTIONS", daemon.name().to_uppercase()));
+    let mut command = Command::new("/proc/self/exe");
+    command.args(["doctor", "--output=json", "--", daemon.command()]);
+    command.args(Shlex::new(options.map_or("", String::as_str)));
+    // The caller's own connection must not replace the daemon's defaults.
+    for variable in
+        hidden_connection_flags().filter_map(|flag| flag.get_env().map(ToOwned::to_owned))
+    {
+        command.env_remove(variable);
+    }
+    let output = command.envs(variables).output().await;
+    let output = output.map_err(|error| Failure::from_error("could not run the checks", &error))?;
+    serde_json::from_slice(&output.stdout)
+        .map_err(|_| super::first_line(&String::from_utf8_lossy(&output.stderr)))
+}
+
+/// Returns the `MEZZO_…` variables of a file in the format of systemd's `EnvironmentFile=`.
+fn parse_environment_file(text: &str) -> BTreeMap<String, String> {
+    let text = text.replace("\\\n", "");
+    let starts = [0].into_iter().chain(text.match_indices('\n').map(|(index, _)| index + 1));
+    let assignments = starts.filter_map(|start| {
+        let rest = text[start..].trim_start();
+        let (name, value) =
+            rest.lines().next()?.split_once('=').filter(|(name, _)| name.starts_with("MEZZO_"))?;
+        // A quoted value may span lines.
+        let value = match value.trim().starts_with(['"', '\'']) {
+            true => Shlex::new(rest.split_once('=')?.1).next()?,
+            false => value.trim().to_owned(),
+        };
+        Some((name.trim().to_owned(), value))
+    });
+    assignments.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parses_comments_quotes_and_continued_lines() {
+        let text =
+            "# MEZZO_A=it's\n\nMEZZO_B=a:1;b \\\nc\nMEZZO_C=\"--x \\\"y\\\"\n--z=1\"\nMEZZO_D=\"\"";
+        let values = Vec::from_iter(parse_environment_file(text).into_values());
+        assert_eq!(values, ["a:1;b c", "--x \"y\"\n--z=1", ""]);
+    }
+}

@@ -1,0 +1,43 @@
+//! `mezzo status`: the health of the cluster on one screen, as far as the caller may see it.
+//!
+//! - `cluster`: masters, agents, resources, frameworks and tasks.
+//! - `schedulers`: apps and services.
+//! - `tally`: counts by state, whose length does not depend on the size of the cluster.
+
+mod cluster;
+mod schedulers;
+mod tally;
+
+use mezzo_sdk::OperatorError;
+
+use crate::arguments::Global;
+use crate::failure::Failure;
+use crate::findings;
+
+/// Prints the report, and returns the exit code.
+pub(crate) async fn status(global: &Global) -> Result<u8, Failure> {
+    let master = global.connect().await?;
+    let (masters, agents, frameworks, tasks) =
+        tokio::try_join!(master.masters(), master.agents(), master.frameworks(), master.tasks())?;
+    let (metrics, apps, services) = tokio::join!(
+        master.metrics(),
+        schedulers::apps(global, &frameworks),
+        schedulers::services(global, &frameworks),
+    );
+    let metrics = match metrics {
+        Err(OperatorError::Refused { code: 403, .. }) => Vec::new(),
+        metrics => metrics?,
+    };
+    let mut findings = vec![
+        cluster::masters(&masters),
+        cluster::storage(&metrics),
+        cluster::agents(&agents),
+        cluster::resources(&agents),
+        cluster::frameworks(&frameworks),
+        cluster::tasks(&tasks, &frameworks),
+        apps,
+        services,
+    ];
+    findings.extend(cluster::certificate(&metrics));
+    findings::print(global.output, &findings)
+}

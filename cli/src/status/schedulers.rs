@@ -1,0 +1,61 @@
+//! Summarizes the answers of the schedulers for apps and services.
+
+use hyper::StatusCode;
+use mezzo_access::SchedulerKind;
+use mezzo_marathon_model::api::{AppStatus, PREFIX};
+use mezzo_sdk::v1::master::response::GetFrameworks;
+use mezzo_services_core::api::ServiceStatus;
+use serde::de::DeserializeOwned;
+
+use super::tally::Tally;
+use crate::app::AppRow;
+use crate::arguments::Global;
+use crate::findings::{Check, Finding, Level, in_time};
+use crate::scheduler::{Client, RequestError};
+
+pub(super) async fn apps(global: &Global, frameworks: &GetFrameworks) -> Finding {
+    let check = Check("apps");
+    let summarize = |statuses: Vec<AppStatus>| {
+        let mut tally = Tally::new(&["degraded", "failed", "waiting"]);
+        for status in statuses.iter().filter(|status| status.app.mezzo.job.is_none()) {
+            tally.add(AppRow::new(status).state, &status.app.id.to_string());
+        }
+        tally.finding(check, "`mezzo app explain APP` gives the reason")
+    };
+    ask(global, frameworks, check, SchedulerKind::APPS, &format!("{PREFIX}/apps"), summarize).await
+}
+
+pub(super) async fn services(global: &Global, frameworks: &GetFrameworks) -> Finding {
+    let check = Check("services");
+    let summarize = |statuses: Vec<ServiceStatus>| {
+        let mut tally = Tally::new(&["degraded", "failed"]);
+        statuses.iter().for_each(|status| tally.add(&status.state.to_string(), &status.name));
+        tally.finding(check, "`mezzo service explain NAME` gives the reason")
+    };
+    ask(global, frameworks, check, SchedulerKind::SERVICES, "/v1/services", summarize).await
+}
+
+/// Gets `path` from a scheduler, if that scheduler is among the `frameworks`.
+async fn ask<T: DeserializeOwned>(
+    global: &Global,
+    frameworks: &GetFrameworks,
+    check: Check,
+    kind: &'static SchedulerKind,
+    path: &str,
+    summarize: impl FnOnce(T) -> Finding,
+) -> Finding {
+    if !frameworks.frameworks.iter().any(|framework| framework.framework_info.name == kind.name) {
+        return check.skipped(format!("no {kind} is registered"));
+    }
+    let request = async {
+        match Client::new(global, kind, None).await?.get(path).await {
+            Err(RequestError::Refused(StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, _)) => {
+                Ok(check.skipped(format!("you may not use the {kind}")))
+            }
+            answer => Ok(summarize(answer?)),
+        }
+    };
+    in_time(&format!("the {kind}"), request).await.unwrap_or_else(|failure| {
+        check.failed(Level::Error, &failure, "run `mezzo doctor` on the scheduler's machine")
+    })
+}
