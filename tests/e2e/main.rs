@@ -7,6 +7,7 @@ mod clients;
 mod comparisons;
 #[path = "../conformance/mod.rs"]
 mod conformance;
+mod diagnostics;
 mod disks;
 mod drivers;
 mod enrollment;

@@ -9,6 +9,7 @@ use mezzo_sdk::{Image, Task};
 use mezzo_tests::{Daemon, Disk, Registry};
 
 use super::fixture::{Fixture, WAIT, data_volume, path_disk, writer};
+use crate::diagnostics::check_agent;
 
 /// Size of the disk. XFS needs 300 MB.
 const DISK_MIB: u64 = 512;
@@ -28,6 +29,12 @@ async fn enforces_limits(mkfs: (&str, &[&str])) -> Result<()> {
     let mount = |work_dir: &Path| Disk::with_project_quotas(work_dir, DISK_MIB, mkfs).map(Some);
     let mut fixture = Fixture::on_disk(&["--task-log-max-size=1MB"], mount).await?;
     assert_eq!(fixture.cluster.count_log_lines(Daemon::Agent, "limits with project quotas"), 1);
+    check_agent(&fixture.cluster, &["--ebpf=off"])?.assert(
+        "quotas",
+        "ok",
+        "has project quotas",
+        "",
+    );
     writes_fail_at_the_limit(&mut fixture).await;
     sandbox_and_layer_share_a_quota(&mut fixture).await?;
     quota_follows_volume(&mut fixture).await?;

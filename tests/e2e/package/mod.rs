@@ -148,6 +148,12 @@ fn task_survives_package_restart_upgrade_and_removal() {
     // Run tasks.
     let hello = machine.run_ok(&["mezzo", "run", "--mem", "32", "--", "echo", "hello"]);
     assert_eq!(hello, "hello");
+    // `mezzo doctor` finds the enabled units.
+    let report = machine.run_ok(&["mezzo", "doctor"]);
+    assert!(
+        ["master:", "marathon:", "agent:"].iter().all(|name| report.contains(name)),
+        "{report}"
+    );
     // Running a task as the user `mezzo` must fail. The agent trusts any local master that runs as that user, so such a
     // task could pose as the master.
     let run = ["mezzo", "run", "--mem", "32", "--user", "mezzo", "--", "id"];

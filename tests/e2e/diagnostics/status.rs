@@ -1,0 +1,90 @@
+//! `mezzo status`.
+
+use anyhow::Result;
+use mezzo_tests::{Cluster, Disk, Marathon, Masters, Options};
+use nix::sys::signal::Signal::SIGKILL;
+use serde_json::json;
+
+use super::Report;
+use crate::disks::faults::SMALL_DISK_MIB;
+use crate::images::succeeded;
+
+const STATUS: [&str; 2] = ["status", "--output=json"];
+
+/// Waits for a report with this finding.
+fn until(cluster: &mut Cluster, check: &str, level: &str, message: &str) -> Result<Report> {
+    cluster.wait(&format!("{check} to be {level}: {message}"), |cluster| {
+        let report = Report::parse(&cluster.mezzo(&STATUS).ok()?).ok()?;
+        report.find(check, level, message).is_some().then_some(report)
+    })
+}
+
+#[test]
+fn shows_waiting_app_dead_scheduler_and_lost_agent() -> Result<()> {
+    let mut cluster = Cluster::start(Options::default())?;
+    let scheduler = Marathon::start(cluster.address(), &[])?;
+    for (id, cpus) in [("/web", 2), ("/huge", 100)] {
+        let app = json!({ "id": id, "cmd": "sleep 1000", "cpus": cpus, "mem": 512 });
+        assert_eq!(scheduler.request("POST", "/v2/apps", &app)?.status, 201);
+    }
+    until(&mut cluster, "apps", "warning", "1 running, 1 waiting (/huge)")?.assert(
+        "apps",
+        "warning",
+        "",
+        "mezzo app explain",
+    );
+    until(&mut cluster, "tasks", "ok", "1 running")?;
+    let screen = succeeded(&cluster.mezzo(&["status"])?);
+    assert!(screen.contains("2 of 64 CPUs, 0.5 of 64 GB memory"), "{screen}");
+
+    drop(scheduler);
+    until(&mut cluster, "apps", "error", "could not talk to the app scheduler")?;
+    cluster.kill_agent()?;
+    until(&mut cluster, "agents", "error", "(127.0.0.1)")?.assert(
+        "agents",
+        "error",
+        "no task can start",
+        "mezzo doctor",
+    );
+    Ok(())
+}
+
+#[test]
+fn names_silent_master() -> Result<()> {
+    let mut masters = Masters::bootstrap(3)?;
+    let follower = (masters.leader()? + 1) % 3;
+    masters.signal_and_wait(follower, SIGKILL)?;
+    let silent = format!("1 silent ({})", masters.address(follower));
+    masters.wait(&silent, |masters| {
+        Report::parse(&masters.mezzo(&STATUS).ok()?)
+            .ok()?
+            .find("masters", "warning", &silent)
+            .map(drop)
+    })
+}
+
+#[test]
+fn warns_about_two_masters() -> Result<()> {
+    let mut masters = Masters::bootstrap(2)?;
+    let report = masters.wait("the warning", |masters| {
+        let report = Report::parse(&masters.mezzo(&STATUS).ok()?).ok()?;
+        report.find("masters", "warning", "1 following").is_some().then_some(report)
+    })?;
+    report.assert("masters", "warning", "", "add a third master");
+    Ok(())
+}
+
+#[test]
+fn shows_full_disk_of_leader() -> Result<()> {
+    let mut cluster = Cluster::prepare(Options::default())?;
+    let disk = Disk::mount(&cluster.master_work_dir(), SMALL_DISK_MIB)?;
+    cluster.start_master()?;
+    disk.fill()?;
+    until(&mut cluster, "storage", "error", "disk is full")?.assert(
+        "storage",
+        "error",
+        "",
+        "free space",
+    );
+    cluster.kill_master()
+}
