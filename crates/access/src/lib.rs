@@ -58,6 +58,7 @@ mod credentials;
 mod dial;
 #[cfg(feature = "server")]
 mod endpoint;
+#[cfg(feature = "server")]
 mod executor_tokens;
 mod fingerprint;
 #[cfg(feature = "server")]
