@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use mezzo_access::Fingerprint;
 use rcgen::{
-    BasicConstraints, CertificateParams, CertificateSigningRequestParams, DnType, Error,
-    ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, PublicKey, PublicKeyData,
-    SerialNumber,
+    BasicConstraints, CertificateParams, DnType, Error, ExtendedKeyUsagePurpose, IsCa, Issuer,
+    KeyPair, KeyUsagePurpose, PublicKey, PublicKeyData, SerialNumber,
 };
 use time::OffsetDateTime;
 use uuid::Uuid;
@@ -46,8 +45,9 @@ impl SigningRequest {
     }
 
     /// Checks the signature, and discards the requested names and extensions.
+    #[cfg(feature = "daemon")]
     pub fn verify(&self) -> Result<ProvenKey, Error> {
-        Ok(ProvenKey(CertificateSigningRequestParams::from_pem(&self.0)?.public_key))
+        Ok(ProvenKey(rcgen::CertificateSigningRequestParams::from_pem(&self.0)?.public_key))
     }
 }
 
@@ -75,6 +75,7 @@ impl Ca {
         Ok(Self { certificate: params.self_signed(&key)?.pem(), issuer: Issuer::new(params, key) })
     }
 
+    #[cfg(feature = "daemon")]
     pub fn from_pem(certificate: String, key: &str) -> Result<Self, Error> {
         let issuer = Issuer::from_ca_cert_pem(&certificate, KeyPair::from_pem(key)?)?;
         Ok(Self { certificate, issuer })

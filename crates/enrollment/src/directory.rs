@@ -11,8 +11,10 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tempfile::NamedTempFile;
 
+#[cfg(feature = "daemon")]
+use crate::Ca;
 use crate::api::{JoinResponse, SigningRequest};
-use crate::{Ca, EnrollmentError, Holder, Member, Subject};
+use crate::{EnrollmentError, Holder, Member, Subject};
 
 const CA: &str = "ca.pem";
 const CA_KEY: &str = "ca-key.pem";
@@ -94,6 +96,7 @@ impl Directory {
     }
 
     /// Reads the CA, which only a master's directory contains.
+    #[cfg(feature = "daemon")]
     pub fn ca(&self) -> Result<Ca> {
         Ok(Ca::from_pem(self.read(CA)?, &self.read(CA_KEY)?)?)
     }

@@ -1,21 +1,11 @@
 //! Gets the first certificates of a machine or user, and renews them.
 
-use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
-use std::time::{Duration, UNIX_EPOCH};
-
 use http::StatusCode;
-use mezzo_access::{Identity, IdentityFlags, Roster};
+use mezzo_access::{Identity, IdentityFlags};
 
 use crate::api::{JOIN_PATH, JoinRequest, JoinResponse, RENEW_PATH, Renewal, SigningRequest};
 use crate::transport::{Transport, Trust};
-use crate::{Ca, Directory, EnrollmentError, Holder, Machine, Member, Token, User};
-
-/// Default lifetime of certificates.
-pub const DEFAULT_LIFETIME: Duration = Duration::from_hours(30 * 24);
-/// The masters keep a revocation for a whole lifetime, so the lifetime also limits the size of the roster.
-const LIFETIMES: RangeInclusive<Duration> =
-    Duration::from_secs(10)..=Duration::from_hours(365 * 24);
+use crate::{Directory, EnrollmentError, Holder, Machine, Token, User};
 
 type Result<T> = std::result::Result<T, EnrollmentError>;
 
@@ -28,53 +18,6 @@ pub struct Joined {
     pub acls: Option<String>,
     /// The user who has logged in.
     pub user: Option<User>,
-}
-
-/// Creates a CA and the certificates of the first master's machine. `address` is that master's `host:port`. The master
-/// records its machine when it first leads. Does nothing if the directories are complete.
-///
-/// # Errors
-/// A name or the lifetime is invalid, or a file cannot be written.
-pub fn init(
-    machine: &Machine,
-    address: &str,
-    lifetime: Duration,
-    directories: &[(Holder, Directory)],
-) -> Result<()> {
-    if !LIFETIMES.contains(&lifetime) {
-        return Err(EnrollmentError::Lifetime(lifetime.as_secs()));
-    }
-    if directories.iter().all(|(_, directory)| directory.is_enrolled()) {
-        return Ok(());
-    }
-    let machine = machine.normalized()?;
-    // Keep an existing CA, which other machines may already trust.
-    let master = directories.iter().find(|(holder, _)| *holder == Holder::Master);
-    let (ca, roster) = match master.filter(|(_, directory)| directory.is_enrolled()) {
-        Some((_, directory)) => (directory.ca()?, directory.roster()?),
-        None => {
-            (Ca::generate()?, Roster { masters: vec![address.to_owned()], ..Roster::default() })
-        }
-    };
-    let (mut keys, mut certificates) = (BTreeMap::new(), BTreeMap::new());
-    for (holder, directory) in directories {
-        let (subject, key) = (machine.subject(*holder), directory.join_request()?.verify()?);
-        let certificate = ca.issue(&subject, &key, lifetime)?;
-        keys.insert(*holder, key.fingerprint());
-        certificates.insert(*holder, (subject, certificate));
-    }
-    let joined = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
-    let response = JoinResponse {
-        ca: ca.certificate_pem().to_owned(),
-        ca_key: Some(ca.key_pem()),
-        certificates,
-        lifetime_secs: lifetime.as_secs(),
-        roster,
-        member: Some(Member { machine, keys, joined }),
-        acls: None,
-        user: None,
-    };
-    install(directories, &response)
 }
 
 /// Redeems a token, and fills the directories. A user passes no machine, and one directory for [`Holder::User`].
@@ -106,7 +49,7 @@ pub async fn join(
     Ok(Joined { masters: response.roster.masters, acls: response.acls, user: response.user })
 }
 
-fn install(directories: &[(Holder, Directory)], response: &JoinResponse) -> Result<()> {
+pub(crate) fn install(directories: &[(Holder, Directory)], response: &JoinResponse) -> Result<()> {
     directories.iter().try_for_each(|(holder, directory)| directory.install(*holder, response))
 }
 

@@ -13,10 +13,12 @@
 //! | `ca` | signing requests and certificates |
 //! | `directory` | the files of a daemon or user |
 //! | `client`, `transport`, `pinned` | calls to the leading master |
-//! | `enroll` | init, join and renewal |
+//! | `bootstrap`, `enroll` | init, join and renewal |
 //! | `upkeep` | the background work of a daemon |
 
 pub mod api;
+#[cfg(feature = "daemon")]
+mod bootstrap;
 mod ca;
 mod client;
 mod directory;
@@ -30,10 +32,12 @@ mod transport;
 mod upkeep;
 
 pub use api::{Member, Purpose, TokenInfo, User};
+#[cfg(feature = "daemon")]
+pub use bootstrap::{DEFAULT_LIFETIME, init};
 pub use ca::{CA_LIFETIME, Ca, Certified, ProvenKey};
 pub use client::Client;
 pub use directory::{Directory, Enrollment};
-pub use enroll::{DEFAULT_LIFETIME, Joined, init, join, renew_if_due};
+pub use enroll::{Joined, join, renew_if_due};
 pub use error::EnrollmentError;
 pub use subject::{Holder, Machine, NameError, Subject, check_user_name};
 pub use token::{Secret, Token, TokenError, TokenKind};
