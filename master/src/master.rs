@@ -1,7 +1,7 @@
 //! [`run`]: starts the master, then alternates between follower and leader until shutdown.
 
 use std::net::{IpAddr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use futures::future::OptionFuture;
@@ -10,7 +10,7 @@ use mezzo_access::{
     warn_unless_private,
 };
 use mezzo_discovery::ZooKeeperUrl;
-use mezzo_enrollment::{Upkeep, register_expiry, with_users};
+use mezzo_enrollment::{Directory, Upkeep, register_expiry, with_users};
 use mezzo_http_server::{Budget, ConnectionLimiter, Limits, MEMORY_BYTES, Share};
 use mezzo_master_core::Registry;
 use mezzo_master_relay::Follower;
@@ -32,7 +32,7 @@ use crate::leader::leadership::{AbortOnDrop, Leadership, SharedState, master_inf
 use crate::metrics;
 use crate::registry::replica::{Replica, ReplicaError};
 use crate::registry::standby::Standby;
-use crate::registry::store::{RegistryError, RegistryStore};
+use crate::registry::store::{RegistryError, RegistryStore, store_path};
 use crate::server::{Dispatcher, Role};
 
 /// Reason why a master could not start or had to stop.
@@ -59,6 +59,12 @@ pub enum MasterError {
         #[source]
         source: DirectoryError,
     },
+    #[error(
+        "refusing to start a second, empty cluster: this master belongs to an existing cluster, but {0} \
+         has no registry; correct --work-dir, run `mezzo log restore`, or remove this machine with `mezzo \
+         cluster rm` on another master and join it again; to give up the cluster, move /etc/mezzo away"
+    )]
+    RegistryLost(PathBuf),
     #[error("could not open the registry in {path}")]
     Registry {
         path: PathBuf,
@@ -181,6 +187,14 @@ pub async fn run(
     let clock = Clock::start();
     let start_time = clock.now().unix_secs_f64();
 
+    // Agents would trust a second cluster with the same CA. Check before the store is created, because a restore needs
+    // an empty directory.
+    let enrolled = Directory::of(&flags.identity);
+    let needs_registry =
+        flags.join.is_empty() && enrolled.as_ref().is_some_and(|own| !own.is_new_cluster());
+    if needs_registry && is_missing_or_empty(&store_path(&flags.work_dir)) {
+        return Err(MasterError::RegistryLost(flags.work_dir.clone()));
+    }
     let registry_error = |source| MasterError::Registry { path: flags.work_dir.clone(), source };
     let store = RegistryStore::open_up_to(&flags.work_dir, flags.format());
     let store = store.map_err(registry_error)?;
@@ -202,6 +216,10 @@ pub async fn run(
     let (replica, registry) = Replica::start(store, &node, campaigns, &identity, trusts_network)
         .map_err(MasterError::Log)?;
     drop(fetch_timing);
+    enrolled
+        .iter()
+        .try_for_each(Directory::mark_started)
+        .map_err(|error| MasterError::Log(error.into()))?;
     let standby = Standby::new(&flags, clock, &registry);
     drop(registry);
 
@@ -311,6 +329,13 @@ pub async fn run(
         (Err(MasterError::Stopped), _) | (Ok(()), _) => Ok(()),
         (Err(_), Some(failure @ WriteError::Reopen { .. })) => Err(MasterError::Restart(failure)),
         (outcome, _) => outcome,
+    }
+}
+
+fn is_missing_or_empty(directory: &Path) -> bool {
+    match directory.read_dir() {
+        Ok(mut files) => files.next().is_none(),
+        Err(error) => error.kind() == std::io::ErrorKind::NotFound,
     }
 }
 

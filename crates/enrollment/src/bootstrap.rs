@@ -39,6 +39,7 @@ pub fn init(
     let (ca, roster) = match master.filter(|(_, directory)| directory.is_enrolled()) {
         Some((_, directory)) => (directory.ca()?, directory.roster()?),
         None => {
+            master.map(|(_, directory)| directory.mark_new_cluster()).transpose()?;
             (Ca::generate()?, Roster { masters: vec![address.to_owned()], ..Roster::default() })
         }
     };

@@ -25,6 +25,8 @@ const PENDING_KEY: &str = "pending-key.pem";
 const ENROLLMENT: &str = "enrollment.json";
 const ROSTER: &str = "roster.json";
 const MASTERS: &str = "masters";
+/// Exists from the creation of the CA until the first master has created the replicated log.
+const NEW_CLUSTER: &str = "new-cluster";
 
 /// Maximum time between renewals. A certificate thus has almost its whole lifetime left when an outage begins.
 const RENEWAL_INTERVAL_MAX: Duration = Duration::from_hours(1);
@@ -73,6 +75,26 @@ impl Directory {
 
     pub fn is_enrolled(&self) -> bool {
         self.0.join(ENROLLMENT).exists()
+    }
+
+    /// Returns whether no master has started with this CA yet.
+    pub fn is_new_cluster(&self) -> bool {
+        self.0.join(NEW_CLUSTER).exists()
+    }
+
+    #[cfg(feature = "daemon")]
+    pub(crate) fn mark_new_cluster(&self) -> Result<()> {
+        self.write(NEW_CLUSTER, "")
+    }
+
+    /// Records that the cluster has a replicated log.
+    pub fn mark_started(&self) -> Result<()> {
+        if !self.is_new_cluster() {
+            return Ok(());
+        }
+        let path = self.0.join(NEW_CLUSTER);
+        let removed = fs::remove_file(&path).and_then(|()| File::open(&self.0)?.sync_all());
+        removed.map_err(|source| EnrollmentError::Write { path, source })
     }
 
     pub fn identity_flags(&self) -> IdentityFlags {

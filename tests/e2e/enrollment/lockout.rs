@@ -147,6 +147,10 @@ fn removal_survives_restart_without_masters_and_restore() -> Result<()> {
     Curl::with_certificate(&ann, Holder::User)?.wait_for("401", &url(&agent, "5051/state"))?;
 
     std::fs::remove_dir_all(&work_dir)?;
+    assert_contains(
+        &first.error_of(&["cluster", "init", "--foreground"])?,
+        "a second, empty cluster",
+    );
     first.run(&["log", "restore", &backup, "--work-dir", &work_dir])?;
     first.start(&["cluster", "init"])?;
     assert_eq!(first.rows(&["cluster", "ls"])?.len(), 2);
