@@ -198,3 +198,25 @@ fn repeated_init_keeps_the_cluster_and_refuses_conflicts() -> Result<()> {
     assert_eq!(first.rows(&words("cluster token ls"))?, tokens);
     Ok(())
 }
+
+#[test]
+fn daemons_end_with_a_killed_supervisor_and_tasks_survive() -> Result<()> {
+    let mut machine = JoinedCluster::init(&["--agent"])?.first;
+    wait_for(&machine, "agents", 1, "active")?;
+    machine.run(&words("run --detach --name nap -- sleep 1000"))?;
+    wait_for(&machine, "ps", 1, "RUNNING")?;
+    let daemons =
+        ["master", "agent", "marathon", "service-scheduler"].map(|name| machine.pid(name).unwrap());
+    machine.signal(Signal::SIGKILL)?;
+    for pid in daemons {
+        eventually("a daemon to end", || {
+            let Ok(status) = fs::read_to_string(format!("/proc/{pid}/status")) else {
+                return Some(());
+            };
+            (status.contains("State:\tZ") && status.contains("Threads:\t1\n")).then_some(())
+        })?;
+    }
+    machine.kill();
+    machine.start(&["cluster", "init"])?;
+    eventually("the task", || machine.run(&words("exec nap true")).ok()).map(drop)
+}

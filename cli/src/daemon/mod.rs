@@ -10,13 +10,18 @@ pub(crate) mod schedulers;
 mod signals;
 mod variables;
 
-use std::os::unix::process::CommandExt;
+use std::os::unix::process::{CommandExt, parent_id};
 
+use nix::sys::prctl::set_pdeathsig;
+use nix::sys::signal::Signal;
 use nix::sys::stat::{Mode, umask};
 
 pub(crate) use self::signals::Signals;
 use crate::arguments::Command;
 use crate::failure::Failure;
+
+/// The variable in which `mezzo cluster … --foreground` passes its pid to the daemons.
+pub(crate) const SUPERVISOR_VARIABLE: &str = "MEZZO_SUPERVISOR_PID";
 
 /// Same value as `OOMScoreAdjust` in the packaged systemd units.
 const DAEMON_OOM_SCORE: &str = "-900";
@@ -30,7 +35,22 @@ pub(crate) fn prepare_process(command: &Command) -> Result<(), Failure> {
     mezzo_fault_points::arm().map_err(Failure::new)?;
     set_umask(command);
     lower_oom_score(command);
-    give_up_privileges(command)
+    give_up_privileges(command)?;
+    end_with_supervisor(command)
+}
+
+/// Makes the kernel kill a daemon whose supervisor is killed. The daemon would otherwise block the next start.
+fn end_with_supervisor(command: &Command) -> Result<(), Failure> {
+    let supervisor = std::env::var(SUPERVISOR_VARIABLE).ok().filter(|_| is_daemon(command));
+    let Some(supervisor) = supervisor else { return Ok(()) };
+    set_pdeathsig(Signal::SIGKILL)
+        .map_err(|error| Failure::from_error("could not set the parent-death signal", &error))?;
+    match supervisor == parent_id().to_string() {
+        true => Ok(()),
+        false => {
+            Err(Failure::new("the `mezzo cluster` command that started this daemon has ended"))
+        }
+    }
 }
 
 /// Re-executes this program with the same arguments. Returns only on failure.

@@ -14,6 +14,7 @@ use tokio::task::JoinSet;
 
 use super::config_dir::ConfigDir;
 use super::daemon::Daemon;
+use crate::daemon::SUPERVISOR_VARIABLE;
 use crate::failure::{Failure, warn};
 
 const RESTART_DELAY: Duration = Duration::from_secs(1);
@@ -44,6 +45,7 @@ impl Supervisor {
             command.env_remove(variable);
         }
         command.arg(daemon.command()).envs(config.settings(daemon)?);
+        command.env(SUPERVISOR_VARIABLE, std::process::id().to_string());
         command.stdin(Stdio::null()).stdout(Stdio::piped());
         let (ready, is_ready) = oneshot::channel();
         let process = Process { daemon, command, ready: Some(ready), stop: self.stop.subscribe() };
