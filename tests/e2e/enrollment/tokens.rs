@@ -67,6 +67,11 @@ fn used_token_repeats_only_its_own_join() -> Result<()> {
     assert_contains(&join_into("thief"), "already used");
     assert_eq!(join_into("own"), "joined");
     assert_eq!(Directory::new(path("own")).ca()?.fingerprint(), token.ca);
+
+    let forged = Token { secret: Secret::generate(), ..token.clone() };
+    let own = [(Holder::Master, Directory::new(path("own")))];
+    let replay = block_on(&cluster.first, async || join(&forged, Some(&machine), &own).await);
+    assert_contains(&replay.unwrap_err().to_string(), "do not know this token");
     Ok(())
 }
 

@@ -17,7 +17,8 @@ const LOGINS_MAX: usize = 100;
 type Keys = BTreeMap<Holder, Fingerprint>;
 
 impl Records {
-    /// Adds a machine, or adds keys and hosts to the caller's machine. A request that adds nothing needs no valid token.
+    /// Adds a machine, or adds keys and hosts to the caller's machine. A request that adds nothing also works with a
+    /// token that is no longer valid.
     pub(crate) fn join(
         &self,
         now: Duration,
@@ -27,6 +28,13 @@ impl Records {
     ) -> Result<Vec<Change>> {
         let machine = machine.normalized()?;
         let own = self.own_member(&machine.name, keys)?;
+        // Check a repeated join too: a signing request can be replayed, and a master's response contains the CA's key.
+        let token = self.token(secret)?;
+        let kind = token.info.purpose.kind();
+        if kind == TokenKind::User || !keys.keys().all(|holder| kind.admits(*holder)) {
+            return Err(AuthorityError::TokenKind(kind));
+        }
+        let used = token.redeem(now, &Vec::from_iter(keys.values().copied()));
         let mut member = Member { machine, keys: keys.clone(), joined: now.as_secs() };
         if let Some(own) = own {
             // Keep the earlier hosts reserved, because certificates that contain them are still valid.
@@ -34,16 +42,10 @@ impl Records {
             member.keys.extend(&own.keys);
             member = Member { machine: member.machine.normalized()?, joined: own.joined, ..member };
             if member == *own {
-                return Ok(Vec::new());
+                return Ok(used.into_iter().flatten().collect());
             }
         }
-        let token = self.token(secret)?;
-        let used = token.redeem(now, &Vec::from_iter(keys.values().copied()))?;
-        let kind = token.info.purpose.kind();
-        let mut new_keys = keys.iter().filter(|(_, key)| !self.subjects.contains_key(key));
-        if kind == TokenKind::User || !new_keys.all(|(holder, _)| kind.admits(*holder)) {
-            return Err(AuthorityError::TokenKind(kind));
-        }
+        let used = used?;
         self.check_names_free(&member.machine, own)?;
         below(MACHINES_MAX, "machines", self.machines.len())?;
         Ok(used.into_iter().chain([put(member)]).collect())

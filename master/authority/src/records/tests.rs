@@ -133,6 +133,19 @@ fn used_token_works_again_only_for_same_key() {
 }
 
 #[test]
+fn repeated_join_needs_a_token_of_its_kind_and_uses_it_up() {
+    let mut cluster = Cluster::new();
+    let [first, second, agent] =
+        [Purpose::Master, Purpose::Master, Purpose::Agent].map(|purpose| cluster.token(purpose));
+    let mut join = |token: &Secret| cluster.join(token, ["m"; 2], &[(Holder::Master, 1)]);
+    join(&first).unwrap();
+    assert!(matches!(join(&Secret::generate()), Err(TokenUnknown)));
+    assert!(matches!(join(&agent), Err(TokenKind(_))));
+    join(&second).unwrap();
+    assert!(matches!(cluster.join(&second, ["n"; 2], &[(Holder::Master, 2)]), Err(TokenUsed)));
+}
+
+#[test]
 fn name_added_again_does_not_revive_keys_or_tokens() {
     let mut cluster = Cluster::new();
     let [used, unused] = ["ann"; 2].map(|name| cluster.add_user(name).unwrap());
