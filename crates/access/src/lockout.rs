@@ -35,7 +35,7 @@ pub struct Lockout {
 struct Admitted {
     /// False until a request passes. A connection of a revoked key stays open, so that its client can read the reason.
     has_requests: bool,
-    /// The roster's users that have sent requests, each with its [`valid_from`] at its first request.
+    /// The callers that are users or have a session or token, each with its [`valid_from`] at its first request.
     users: BTreeMap<Principal, IssuedAt>,
 }
 
@@ -55,7 +55,9 @@ impl Lockout {
         }
         let mut admitted = self.admitted();
         admitted.has_requests = true;
-        if let Some(user) = principal.filter(|name| roster.users.contains_key(&*name.0)) {
+        if let Some(user) =
+            principal.filter(|name| issued_at.is_some() || roster.users.contains_key(&*name.0))
+        {
             admitted.users.entry(user.clone()).or_insert(earliest);
         }
         true

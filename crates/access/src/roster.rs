@@ -20,7 +20,7 @@ pub struct Roster {
     pub users: Users,
     /// The keys of removed machines and users. Each entry is kept until its time, in seconds since 1970.
     pub revoked_keys: BTreeMap<Fingerprint, u64>,
-    /// The users that were removed, by principal.
+    /// The users and machines that were removed, by principal.
     pub cutoffs: BTreeMap<String, Cutoff>,
 }
 

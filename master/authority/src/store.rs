@@ -78,7 +78,8 @@ impl Store {
         let mut records = self.read().await?;
         let removals = records.repeat_removals(now(), &self.roster.snapshot());
         self.write(&mut records, removals).await?;
-        let adoption = self.own.member.iter().flat_map(|member| records.adopt(member)).collect();
+        let adoption =
+            self.own.member.iter().flat_map(|member| records.adopt(now(), member)).collect();
         self.write(&mut records, adoption).await?;
         self.publish(&mut records)?;
         Ok(Arc::new(Mutex::new(records)))

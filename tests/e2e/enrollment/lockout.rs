@@ -30,6 +30,21 @@ fn open_events(client: &Curl, url: &str) -> Result<Child> {
     started(client.machine.host().run(|| command.stdout(Stdio::piped()).spawn())?, "200")
 }
 
+/// Logs in to the web interface. Returns a client that has only the cookie, and the session's key.
+fn open_session<'a>(
+    client: &'a Machine,
+    holder: Holder,
+    master: &Machine,
+) -> Result<(Curl<'a>, String)> {
+    let jar = client.directory().join("cookies").display().to_string();
+    let certificate = Curl::with_certificate(client, holder)?;
+    let login =
+        certificate.run(&["-XPOST", "--cookie-jar", &jar, &url(master, "5050/ui/api/session")]);
+    let login: Value = serde_json::from_str(&login)?;
+    let key = login["key"].as_str().context("no key")?.to_owned();
+    Ok((Curl::new(client, holder, &["--cookie", &jar])?, key))
+}
+
 /// Returns the `Authorization` header of a user for the agent of the cluster's only task.
 fn agent_token(master: &Machine, user: &Machine) -> Result<String> {
     let value = user.rows(&["ps"])?[0]["agent_id"].as_str().context("no agent")?.to_owned();
@@ -53,13 +68,8 @@ fn removed_user_loses_certificate_session_token_and_streams() -> Result<()> {
     urls.iter().try_for_each(|url| certificate.wait_for("200", url))?;
     let task = deploy(&ann, "web")?;
 
-    let jar = ann.directory().join("cookies").display().to_string();
-    let login =
-        certificate.run(&["-XPOST", "--cookie-jar", &jar, &url(first, "5050/ui/api/session")]);
-    let login: Value = serde_json::from_str(&login)?;
-    let key = login["key"].as_str().context("no key")?;
+    let (session, key) = open_session(&ann, Holder::User, first)?;
     let page = |path| url(first, &format!("5050/ui/api/{path}?key={key}"));
-    let session = Curl::new(&ann, Holder::User, &["--cookie", &jar])?;
     let header = agent_token(first, &ann)?;
     let token = Curl::new(&ann, Holder::User, &["--header", &header])?;
     let mut accesses = vec![(&session, page("session")), (&token, url(&agent, "5051/state"))];
@@ -106,9 +116,13 @@ fn removed_user_loses_certificate_session_token_and_streams() -> Result<()> {
 #[test]
 fn removed_machines_are_disconnected_and_refused() -> Result<()> {
     let mut cluster = JoinedCluster::init(&[])?;
-    let (second, agent) = (cluster.add_master()?, cluster.add_agent()?);
+    let (second, mut agent) = (cluster.add_master()?, cluster.add_agent()?);
     let first = &cluster.first;
     let roster = url(first, "5050/cluster/v1/roster");
+    let (browser, key) = open_session(&second, Holder::Admin, first)?;
+    let page = |path| url(first, &format!("5050/ui/api/{path}?key={key}"));
+    browser.wait_for("200", &page("scheduler/v2/apps"))?;
+    let mut events = open_events(&browser, &page("scheduler/v2/events"))?;
     for (machine, holder) in [(&agent, Holder::Agent), (&second, Holder::Master)] {
         let client = Curl::with_certificate(machine, holder)?;
         let mut command = client.command(&["-XPOST", "--location", &roster]);
@@ -118,13 +132,22 @@ fn removed_machines_are_disconnected_and_refused() -> Result<()> {
         end_of(&mut stream)?;
         client.wait_for("401", &url(first, "5050/version"))?;
     }
+    end_of(&mut events)?;
+    browser.wait_for("401", &page("session"))?;
     for holder in [Holder::Admin, Holder::AppScheduler, Holder::ServiceScheduler] {
         let client = Curl::with_certificate(&second, holder)?;
         assert_contains(&client.run(&[&url(first, "5050/version")]), REMOVED);
     }
     assert_eq!(first.rows(&["masters"])?.len(), 1);
     assert!(first.rows(&["agents"])?.iter().all(|agent| agent["state"] != "active"));
-    cluster.token(&["agent"]).map(drop)
+
+    // The same name can join again.
+    agent.kill();
+    let (token, name) = (cluster.token(&["agent"])?.parse()?, agent.ip().to_string());
+    let names = mezzo_enrollment::Machine { hosts: vec![name.clone()], name };
+    let own = [(Holder::Agent, directory(&agent, Holder::Agent)?)];
+    block_on(&agent, async || mezzo_enrollment::join(&token, Some(&names), &own).await)?;
+    Curl::with_certificate(&agent, Holder::Agent)?.wait_for("200", &url(first, "5050/version"))
 }
 
 #[test]

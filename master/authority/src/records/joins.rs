@@ -6,6 +6,7 @@ use std::time::Duration;
 use mezzo_access::Fingerprint;
 use mezzo_enrollment::{Holder, Machine, Member, Purpose, Secret, TokenKind};
 
+use super::removals::own_principals;
 use super::{Change, Records};
 use crate::error::{AuthorityError, Result, below};
 
@@ -48,7 +49,7 @@ impl Records {
         let used = used?;
         self.check_names_free(&member.machine, own)?;
         below(MACHINES_MAX, "machines", self.machines.len())?;
-        Ok(used.into_iter().chain([put(member)]).collect())
+        Ok(used.into_iter().chain(self.put_machine(now, member)).collect())
     }
 
     /// Adds a key to the user that the token names.
@@ -80,10 +81,21 @@ impl Records {
     }
 
     /// Records the leader's own machine, which is missing after `mezzo cluster init` and may be missing after a restore.
-    pub(crate) fn adopt(&self, member: &Member) -> Vec<Change> {
+    pub(crate) fn adopt(&self, now: Duration, member: &Member) -> Vec<Change> {
         let is_new = matches!(self.own_member(&member.machine.name, &member.keys), Ok(None))
             && self.check_names_free(&member.machine, None).is_ok();
-        Vec::from_iter(is_new.then(|| put(member.clone())))
+        if is_new { self.put_machine(now, member.clone()) } else { Vec::new() }
+    }
+
+    /// Stores a machine. If a machine with that name was removed, allows new sessions of its principals.
+    fn put_machine(&self, now: Duration, member: Member) -> Vec<Change> {
+        let mut changes = Vec::from_iter(own_principals(&member).filter_map(|principal| {
+            let mut cutoff = *self.roster.cutoffs.get(&principal)?;
+            cutoff.added_again_ms.get_or_insert(now.as_millis() as u64);
+            Some(Change::Cutoff(principal, Some(cutoff)))
+        }));
+        changes.push(Change::Machine(member.machine.name.clone(), Some(member)));
+        changes
     }
 
     /// Returns the record with this name, if the caller holds any of its keys.
@@ -114,8 +126,4 @@ impl Records {
             _ => Ok(()),
         })
     }
-}
-
-fn put(member: Member) -> Change {
-    Change::Machine(member.machine.name.clone(), Some(member))
 }

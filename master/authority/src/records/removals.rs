@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mezzo_access::{Cutoff, Fingerprint, Roster};
-use mezzo_enrollment::{Member, Purpose, User};
+use mezzo_enrollment::{Holder, Member, Purpose, User};
 
 use super::{Change, Records};
 
@@ -15,7 +15,12 @@ impl Records {
         // A master renews its own certificate, so that certificate never expires.
         let until = if member.is_master() { u64::MAX } else { self.revocation_end(now) };
         let revocations = member.keys.values().map(|key| Change::RevokedKey(*key, Some(until)));
-        revocations.chain([Change::Machine(member.machine.name.clone(), None)]).collect()
+        let cutoff = Cutoff { added_again_ms: None, until: self.revocation_end(now) };
+        let cutoffs = own_principals(member).map(|name| Change::Cutoff(name, Some(cutoff)));
+        revocations
+            .chain(cutoffs)
+            .chain([Change::Machine(member.machine.name.clone(), None)])
+            .collect()
     }
 
     pub(crate) fn remove_user(&self, now: Duration, User { name, keys, .. }: &User) -> Vec<Change> {
@@ -57,4 +62,11 @@ impl Records {
     fn revocation_end(&self, now: Duration) -> u64 {
         (now + self.certificate_lifetime + MARGIN).as_secs()
     }
+}
+
+/// Returns the principals that a machine does not share with other machines.
+pub(super) fn own_principals(member: &Member) -> impl Iterator<Item = String> {
+    let holders =
+        member.keys.keys().filter(|holder| matches!(holder, Holder::Admin | Holder::Agent));
+    holders.map(|holder| holder.principal(&member.machine.name))
 }
