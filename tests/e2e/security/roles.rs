@@ -123,7 +123,7 @@ fn developers_cannot_see_enter_or_stop_tasks_of_other_roles() -> Result<()> {
     }
     run(&ann, "app rm checkout")?;
     running(&ann, 0)?;
-    check_services(&ann, &bob)
+    check_services(&cluster.first, &ann, &bob)
 }
 
 /// The attack: the strangers have learned the ids of the owner's task, and call its agent.
@@ -155,7 +155,7 @@ fn check_agent_refuses(
     Ok(())
 }
 
-fn check_services(ann: &Machine, bob: &Machine) -> Result<()> {
+fn check_services(admin: &Machine, ann: &Machine, bob: &Machine) -> Result<()> {
     // No agent matches, so that nothing is downloaded.
     let create = "service create zookeeper --insecure --set placement=rack:IS:none --name";
     run(ann, &format!("{create} locks"))?;
@@ -168,6 +168,12 @@ fn check_services(ann: &Machine, bob: &Machine) -> Result<()> {
         "service create hdfs --insecure --set zookeeper=locks",
         "view_service_secrets",
     );
+    // The attack: Bob takes the name that the profile gives to a dependency.
+    run(bob, &format!("{create} hdfs-zookeeper"))?;
+    let with_dependency = "service create hdfs --profile dev --insecure --dry-run";
+    assert_fails(admin, with_dependency, "'hdfs-zookeeper' already exists");
+    run(bob, with_dependency)?;
+    run(admin, &format!("{with_dependency} --name files"))?;
     run(ann, "service delete locks").map(drop)
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::api::{Changes, PackageSource};
 use crate::context::Context;
 use crate::definition::Definition;
+use crate::package::text_of;
 use crate::plan::Origin;
 use crate::{Command, Error, Package, ParameterType, Service, ValueError, Values};
 
@@ -179,14 +180,22 @@ impl Drafter<'_> {
     ) -> Result<(), Error> {
         let mut inherited = values.clone();
         inherited.retain(|name, _| {
-            ["runtime", "path", "mirror", "placement", "role", "insecure"].contains(&name.as_str())
+            ["runtime", "path", "mirror", "placement", "insecure"].contains(&name.as_str())
         });
+        let default = || definition.package.spec.parameters.get("role")?.default.as_ref();
+        let role = values.get("role").or(definition.parameters.get("role")).or_else(default);
+        let role = role.map(text_of).unwrap_or_default();
+        inherited.insert("role".to_owned(), role.clone().into());
         for (key, parameter) in definition.package.parameters_of(ParameterType::Service) {
             let name = format!("{}-{}", self.root, parameter.package);
             let is_named = values.contains_key(key)
                 || definition.parameters.get(key).is_some_and(|stored| *stored != name);
             if parameter.default.is_some() || is_named {
                 continue;
+            }
+            // Another team may have taken the name. Its service would get this service's data, and could supply its software.
+            if self.find(&name).is_some_and(|found| found.definition().text("role", None) != role) {
+                return Err(Error::Exists(name));
             }
             if self.find(&name).is_none() {
                 let mut service = self.blank(&name)?;
