@@ -90,6 +90,10 @@ pub(crate) struct Global {
     /// The Unix user of the context.
     #[arg(skip)]
     pub(crate) default_user: Option<String>,
+
+    /// True if the scheduler's address comes from a variable, which `--context` overrides.
+    #[arg(skip)]
+    pub(crate) ignores_scheduler_address: bool,
 }
 
 impl Global {

@@ -27,7 +27,16 @@ pub(crate) fn select(global: &mut Global, matches: &ArgMatches) -> Result<(), Fa
     global.master = context.master.ok_or_else(|| no_master(&name))?;
     (global.default_role, global.default_user) = (context.role, context.user);
     global.context = Some(name);
+    global.ignores_scheduler_address =
+        scheduler_rank(matches).is_some_and(|scheduler| scheduler < rank("context"));
     Ok(())
+}
+
+/// Returns the source of `--scheduler`, which only some commands have.
+fn scheduler_rank(matches: &ArgMatches) -> Option<ValueSource> {
+    let (_, command) = matches.subcommand()?;
+    let id = command.ids().find(|id| id.as_str() == "scheduler")?;
+    command.value_source(id.as_str())
 }
 
 pub(super) fn no_master(name: &ContextName) -> Failure {
