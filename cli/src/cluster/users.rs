@@ -3,12 +3,13 @@
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use mezzo_authorization::{Grant, GrantError, PermissionSet};
 use mezzo_enrollment::{Client, Purpose, User};
+use mezzo_marathon_model::PathId;
 use serde::Serialize;
 
 use super::tokens::{self, Expiry};
 use super::{client, now};
 use crate::arguments::Global;
-use crate::failure::{Failure, note};
+use crate::failure::{Failure, note, warn};
 use crate::output::{self, Row};
 use crate::quantity::age;
 
@@ -137,6 +138,11 @@ async fn put(client: &Client, name: &str, flags: GrantFlags) -> Result<(), Failu
         }
         _ => Failure::of(&error),
     })?;
+    for role in grant.roles() {
+        if let Err(error) = role.parse::<PathId>() {
+            warn(&format!("the role '{role}' cannot have apps or jobs: {error}"));
+        }
+    }
     let summary = describe(name, &grant);
     client.put_user(name, grant).await?;
     note(&format!("{} the user {summary}", if current.is_some() { "updated" } else { "added" }));
