@@ -212,6 +212,8 @@ fn developer_is_root_only_inside_images() -> Result<()> {
     running(&ann, 2)?;
     assert_fails(&ann, "exec backup -- true", DENIED);
     assert_fails(&ann, "users add mallory --permissions admin", "only administrators");
+    let roster = format!("{}/cluster/v1/roster", cluster.first.master_address());
+    assert!(request(&ann, &roster, Some(&json!({})))?.ends_with("403"));
 
     let added = cluster.first.mezzo(&["users", "add", "bob", "--role", "Data_Science"])?;
     assert!(String::from_utf8(added.stderr)?.contains("cannot have apps"));
