@@ -15,6 +15,7 @@
 //!
 //! This module opens the node and runs rounds. A *round* processes one raft `Ready`.
 
+mod activity;
 mod campaigns;
 mod delivery;
 mod membership_changes;
@@ -27,7 +28,7 @@ mod state_transfers;
 mod status;
 mod writes;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use mezzo_store::Store;
 use prost_raft::Message as _;
@@ -61,6 +62,8 @@ pub struct Node {
     pub(crate) raw: RawNode<LogStorage>,
     config: Config,
     election: Election,
+    /// The number of ticks for which each follower still counts as active; see `activity`.
+    active_ticks: BTreeMap<u64, usize>,
     /// A pre-vote request that raft ignored because this node still had a leader. It is processed again if that leader
     /// is lost.
     ignored_pre_vote: Option<Message>,
@@ -123,6 +126,7 @@ impl Node {
         Ok(Self {
             raw,
             election: Election::new(config.seed, config.node_id, config.election_ticks),
+            active_ticks: BTreeMap::new(),
             ignored_pre_vote: None,
             config: config.clone(),
             pending: PendingProposals::default(),

@@ -100,6 +100,7 @@ impl Node {
     /// Advances the clock by one tick.
     pub fn tick(&mut self) -> Result<(), LogError> {
         self.raw.tick();
+        self.tick_activity();
         self.raw.mut_store().transfers.tick();
         self.election.note_term(self.raw.raft.term);
         if self.is_leader() || !self.raw.raft.promotable() {

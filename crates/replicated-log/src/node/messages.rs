@@ -84,6 +84,7 @@ impl Node {
     }
 
     pub(super) fn after_step(&mut self, from: u64) {
+        self.note_activity(from);
         self.election.note_term(self.raw.raft.term);
         // Work around a bug in raft 0.7 (raft-rs#555): a delayed rejection of an append can move `next_idx`, the next
         // entry to send, back to entries that the follower has already acknowledged (`matched`).

@@ -89,8 +89,7 @@ impl Node {
             return Err(reason);
         }
         let is_voter = self.raw.store().members().voters.contains(&node_id);
-        let progress = self.raw.raft.prs().get(node_id);
-        if !is_voter || progress.is_none_or(|progress| !progress.recent_active) {
+        if !is_voter || !self.is_active(node_id) {
             return Err(DropReason::CannotLead);
         }
         self.raw.transfer_leader(node_id);

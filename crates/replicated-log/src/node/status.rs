@@ -50,7 +50,7 @@ impl Node {
             node_id: *node_id,
             is_voter: members.voters.contains(node_id),
             matched: progress.matched,
-            is_active: progress.recent_active,
+            is_active: self.is_active(*node_id),
             is_receiving_snapshot: progress.state == ProgressState::Snapshot,
         };
         let others = self.raw.raft.prs().iter().filter(|(id, _)| **id != self.config.node_id);

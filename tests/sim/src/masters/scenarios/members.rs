@@ -118,3 +118,18 @@ fn removed_member_answers_pending_read() {
     assert!(!world.clients.is_waiting(token), "the request should be refused immediately");
     world.settle();
 }
+
+#[test]
+fn follower_is_active_until_it_stops_responding() {
+    let mut world = World::scenario(3, 200, Disks::Healthy);
+    world.run_ticks(30);
+    let (leader, end) = (world.leader(), world.now_ns + 30 * Member::TICK_NS);
+    let active =
+        |world: &World| world.status(leader).peers.iter().filter(|peer| peer.is_active).count();
+    world.run_until("the leader has checked its quorum several times", |world| {
+        assert_eq!(active(world), 2);
+        world.now_ns >= end
+    });
+    world.isolate(leader % 3 + 1);
+    world.run_until("the isolated follower is silent", |world| active(world) == 1);
+}
