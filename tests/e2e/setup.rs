@@ -135,7 +135,7 @@ fn interrupted_join_is_repeated_with_a_token_that_works_once() -> Result<()> {
     drop(port);
     machine.start(&words(&join))?;
     wait_for(&machine, "masters", 1, "following")?;
-    assert_eq!(machine.rows(&["masters"])?.len(), 2);
+    assert_eq!(eventually("a leader", || machine.rows(&["masters"]).ok())?.len(), 2);
     assert_eq!(machine.rows(&["cluster", "ls"])?.len(), 2);
 
     machine.run(&["cluster", "rm", &cluster.first.ip().to_string()])?;

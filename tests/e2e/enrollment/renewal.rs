@@ -32,7 +32,7 @@ fn assert_cluster_works(user: &Machine, task: &str) -> Result<()> {
     eventually("the agent to reconnect", || user.run(&["exec", task, "true"]).ok())?;
     deploy(user, "later")?;
     eventually("the service scheduler", || user.run(&["service", "ls"]).ok())?;
-    let tasks = user.rows(&["ps", "--all"])?;
+    let tasks = eventually("the list of tasks", || user.rows(&["ps", "--all"]).ok())?;
     let states = Vec::from_iter(tasks.iter().map(|task| &task["state"]));
     assert_eq!(states, ["TASK_RUNNING"; 2], "{tasks:?}");
     Ok(())
