@@ -187,6 +187,9 @@ fn recover(work_dir: &Path, accept_loss: bool) -> Result<(), Failure> {
 }
 
 async fn serve(flags: mezzo_master::Flags, log_level: Option<String>) -> Result<(), Failure> {
+    // The schedulers run as the master's user, and must not reach its memory or the CA's key through `/proc`.
+    nix::sys::prctl::set_dumpable(false)
+        .map_err(|error| Failure::from_error("could not protect the master's memory", &error))?;
     init_logging(log_level.as_deref()).map_err(|error| Failure::of(&error))?;
     if let Err(error) = mezzo_agent_sys::free_memory_last() {
         tracing::warn!(

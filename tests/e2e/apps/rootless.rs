@@ -6,7 +6,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Output};
 
-use mezzo_tests::{binary, output};
+use mezzo_tests::{binary, http_get, output};
 use tempfile::TempDir;
 
 use super::dev::{Dev, ROUTER, mezzo};
@@ -66,7 +66,9 @@ fn is_running(pid: &str) -> bool {
 fn commands_run_as_the_user_and_leave_no_process() {
     let home = Home::create();
     let dev = home.start();
-    assert!(home.run("cat banner").contains("tasks are not isolated"));
+    let banner = home.run("cat banner");
+    assert!(banner.contains("tasks are not isolated"), "{banner}");
+    assert!(!banner.contains("task logs are not rotated"), "{banner}");
     assert_eq!(home.run("mezzo run -- id -un"), "nobody");
     assert_eq!(home.run("echo input | mezzo run -i -- cat"), "input");
     assert!(!is_running(&home.run("mezzo run -- sh -c 'setsid sleep 1000 & echo $!'")));
@@ -126,6 +128,19 @@ fn other_users_are_refused() {
         assert_eq!(succeeded(&home.run_as(STRANGER, &status)), "403", "{url}");
     }
     assert_failed(&home.run_as(STRANGER, "cd .local/state/mezzo/dev"), "cd");
+}
+
+#[test]
+fn master_hides_its_files_from_other_processes_of_its_user() {
+    let home = Home::create();
+    let mut master = home
+        .shell(OWNER, "exec mezzo master --work-dir master")
+        .spawn()
+        .expect("the master should start");
+    wait("the master", || http_get("127.0.0.1:5050", "/version").ok());
+    let listing = home.run_as(OWNER, &format!("ls /proc/{}/root/", master.id()));
+    master.kill().and_then(|()| master.wait()).expect("the master should end");
+    assert_failed(&listing, "Permission denied");
 }
 
 #[test]
