@@ -50,8 +50,10 @@ pub(crate) async fn diagnose(global: &Global, failure: Failure) -> Failure {
     }
     match masters.iter().find(|(_, probe)| *probe == Probe::RequiresTls) {
         Some((address, _)) if !identity.is_encrypted() => {
-            Failure::new(format!("the master at {address} requires TLS"))
-                .hint("set --tls-ca, --tls-cert and --tls-key")
+            Failure::new(format!("the master at {address} requires TLS")).hint(
+                "set --tls-ca, --tls-cert and --tls-key, or use `mezzo login`; --master and \
+                 MEZZO_MASTER turn the current context off",
+            )
         }
         _ => failure,
     }

@@ -173,7 +173,8 @@ impl From<ConnectError> for Failure {
         if names_master {
             failure.hint(
                 "--master HOST:PORT[,HOST:PORT...] or MEZZO_MASTER selects other masters; \
-                 zk://..., srv://... and file:///... also work",
+                 zk://..., srv://... and file:///... also work. For a cluster of `mezzo cluster \
+                 init`, use `mezzo login`, or run this command as root on a master",
             )
         } else {
             failure
