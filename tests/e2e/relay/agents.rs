@@ -106,23 +106,25 @@ fn agent_without_acls_refuses_restricted_caller() {
     assert!(refused.status == 403 && refused.body.contains("--acls"), "{refused:?}");
 }
 
+/// Returns the number after `label` in `/proc/PID/FILE`.
+fn process_counter(pid: Option<i32>, file: &str, label: &str) -> i64 {
+    let path = format!("/proc/{}/{file}", pid.expect("the process should run"));
+    let text = std::fs::read_to_string(path).expect("the file should be readable");
+    let number = text.split_whitespace().skip_while(|word| *word != label).nth(1);
+    number.and_then(|number| number.parse().ok()).expect("the file should list the counter")
+}
+
 #[test]
 fn stalled_download_holds_little_memory_and_fails_at_logout() {
     let cluster = Secured::start(1, &[]);
-    let _agent = cluster.agent(&[ACLS]);
+    let agent = cluster.agent(&[ACLS]);
     let (_, download) =
         cluster.run("truncate -s 64M small; truncate -s 1G large; touch done; exec sleep 1000");
     let ops = cluster.tab(0).log_in(&OPS);
     wait("the files", || (ops.curl(&download("done"), &[]).status == 200).then_some(()));
-    let status = format!("/proc/{}/status", cluster.masters.pid(0).expect("the master should run"));
-    let memory_kib = || {
-        let status = std::fs::read_to_string(&status).expect("the status should be readable");
-        let number = status.split_whitespace().skip_while(|word| *word != "RssAnon:").nth(1);
-        number
-            .and_then(|number| number.parse::<i64>().ok())
-            .expect("the status should list the memory")
-    };
-    let before = memory_kib();
+    let memory_kib = || process_counter(cluster.masters.pid(0), "status", "RssAnon:");
+    let read_bytes = || process_counter(agent.agent_pid(), "io", "rchar:");
+    let (memory_before, read_before) = (memory_kib(), read_bytes());
     let mut stalled =
         ops.command(&download("large")).stdout(Stdio::piped()).spawn().expect("curl should start");
     stalled
@@ -134,8 +136,11 @@ fn stalled_download_holds_little_memory_and_fails_at_logout() {
 
     // Without backpressure, the stalled download would advance as far as this download does.
     assert_eq!(ops.curl(&download("small"), &[]).body.len(), 64 << 20);
-    let growth = memory_kib() - before;
-    assert!(growth < 24 << 10, "the master grew by {growth} KiB");
+    let buffered = read_bytes() - read_before - (64 << 20);
+    assert!((0..24 << 20).contains(&buffered), "the agent is {buffered} bytes ahead");
+    // The allocator keeps freed memory for a while, so this limit only catches leaks.
+    let growth = memory_kib() - memory_before;
+    assert!(growth < 64 << 10, "the master grew by {growth} KiB");
 
     assert_eq!(ops.curl(SESSION, &["-XDELETE"]).status, 204);
     assert!(!output_of(stalled).expect("curl should exit").status.success());
