@@ -20,7 +20,7 @@ use tokio::net::{TcpListener, UdpSocket};
 use tokio::runtime::Runtime;
 use tracing::{Dispatch, dispatcher};
 
-use crate::node::{Node, ip, transfer};
+use crate::node::{Node, ip, transfer, wait_until};
 
 /// Private network and mount namespaces for the calling thread and the threads that it starts.
 pub struct Machine {
@@ -190,8 +190,11 @@ pub const LIMITS: Bandwidth = Bandwidth {
 
 /// Measures both directions of a container with [`LIMITS`] and the host port 8000. The lower bounds allow for a busy machine.
 pub fn assert_limited(host: &Node, container: &Node) {
-    let (outside, inside) = host.stream_to((ip("127.0.0.1"), 8000), container);
-    let (inbound, outbound) = (transfer(&outside, &inside), transfer(&inside, &outside));
-    assert!((0.3e6..2.1e6).contains(&inbound), "{inbound} bytes per second inbound");
-    assert!((0.15e6..1.05e6).contains(&outbound), "{outbound} bytes per second outbound");
+    wait_until("both directions reach their lower bounds", || {
+        let (outside, inside) = host.stream_to((ip("127.0.0.1"), 8000), container);
+        let (inbound, outbound) = (transfer(&outside, &inside), transfer(&inside, &outside));
+        eprintln!("{inbound} bytes per second inbound, {outbound} outbound");
+        assert!(inbound < 2.1e6 && outbound < 1.05e6);
+        inbound >= 0.3e6 && outbound >= 0.15e6
+    });
 }
