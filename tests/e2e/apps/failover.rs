@@ -107,6 +107,7 @@ fn routes_and_names_serve_without_master() {
     let mut fixture = Fixture::start();
     let standby = start_copy(&fixture.cluster);
     fixture.deploy(&routed_app(1, "one"));
+    wait("the route of the standby", || routed(standby.router_address(), HOST));
     let resolver = super::instances::Resolver::start(&fixture);
     wait("the name", || resolver.resolves("web.marathon.mesos").then_some(()));
 

@@ -50,6 +50,7 @@ fn executor_reaches_only_the_executor_api_with_its_token_also_after_a_restart() 
         &offer,
         json!([{"type": "LAUNCH", "launch": {"task_infos": [task]}}]),
     );
+    wait("the launch", || fixture.mezzo(&["ps", "--all", "--output=json"]).find("task_id"));
     let row =
         wait("a status", || Some(fixture.row("task")).filter(|row| row["state"] != "TASK_STAGING"));
     assert_eq!(row["state"], "TASK_RUNNING", "{}", fixture.mezzo(&["logs", "--stderr", "task"]));
