@@ -34,6 +34,12 @@ require_spare_copies() {
   require_zero FSNamesystem HighestPriorityLowRedundancyReplicatedBlocks "blocks have only one copy left"
 }
 
+# The end of the maintenance drops the old volume's copies, but the counters lag by ten seconds.
+await_new_copies() {
+  sleep 10
+  require_spare_copies
+}
+
 # Waits until a counter of the active NameNode is 0: `require_zero BEAN ATTRIBUTE DESCRIPTION`.
 require_zero() {
   local active count

@@ -35,7 +35,7 @@ profiles:
     disk: 1024
     metadata_disk: 256
     short_timeouts: true
-    java_options: -XX:+UseSerialGC -XX:TieredStopAtLevel=1
+    java_options: -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:+UnlockDiagnosticVMOptions -XX:-BytecodeVerificationRemote
 
 env:
   JAVA_OPTIONS: "{{ parameters.java_options }}"
@@ -98,7 +98,7 @@ nodes:
       cpus: "{{ parameters.cpus }}"
       mem: "{{ parameters.datanode_heap * 5 // 4 + 256 }}"
       volume: "{{ parameters.disk }}"
-    ports: {data: auto, rpc: auto, http: auto}
+    ports: {data: auto, rpc: auto, http: auto, servlets: auto}
     env:
       REPLICATION: "{{ parameters.replication }}"
       DATANODES: "{% for peer in nodes.datanode %}{{ peer.name }},{{ peer.address }},{{ peer.ports.http }} {% endfor %}"
@@ -115,7 +115,7 @@ nodes:
       forget: await_copies_dropped
       after_start:
         - {each: namenode, where: node.running, run: refresh_hosts "$SUBJECT_NAME", when: operation != 'deploy'}
-        - {run: require_spare_copies, when: operation == 'replace'}
+        - {run: await_new_copies, when: operation == 'replace'}
       decommission:
         - {each: namenode, where: node.running, run: refresh_hosts}
         - {any: datanode, run: await_admin_state Decommissioned}
