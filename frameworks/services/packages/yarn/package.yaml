@@ -36,7 +36,7 @@ profiles:
     resourcemanager_heap: 128
     task_mem: 384
     liveness_timeout: 90
-    java_options: -XX:+UseSerialGC -XX:TieredStopAtLevel=1
+    java_options: -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:+UnlockDiagnosticVMOptions -XX:-BytecodeVerificationRemote
 
 env:
   JAVA_OPTIONS: "-Xmx{{ parameters[node.type ~ '_heap'] }}m {{ parameters.java_options }}"
@@ -77,12 +77,14 @@ nodes:
     hooks:
       gate: [{any: resourcemanager, run: active_resourcemanager}]
       before_stop: &flex_down
+        - {any: resourcemanager, run: date +%s, output: vacating_since}
         - any: resourcemanager
           run: vacate
-          env: {TIMEOUT_SECONDS: "{{ parameters.decommission_timeout }}"}
-          timeout: 25hrs
+          env:
+            SINCE: "{{ nodes.resourcemanager | map(attribute='outputs.vacating_since') | select | max }}"
+            TIMEOUT_SECONDS: "{{ parameters.decommission_timeout }}"
       decommission: *flex_down
-      after_start: await_registration
+      after_start: offer_capacity
 
 plans:
   smoke-test:

@@ -40,37 +40,45 @@ other_resourcemanager_can_lead() {
 # Takes the subject's capacity away, and waits for its jobs. YARN's exclude file would instead stop all NodeManagers
 # of the agent, and a failover would then kill their containers.
 vacate() {
-  local active id nothing='{"resource": {"memory": 0, "vCores": 0}, "overCommitTimeout": -1}'
-  listens_on "$SUBJECT_ADDRESS" "$SUBJECT_PORT_HTTP" || return 0
-  active=$(active_resourcemanager)
-  id=$(subject_id)
-  rest POST "$active" "cluster/nodes/$id/resource" "$nothing" || again "could not set the capacity of $id to 0"
-  until is_vacant "$active" "$id" || ((SECONDS > TIMEOUT_SECONDS)); do sleep 2; done
+  local node jobs seconds_left=$((SINCE + TIMEOUT_SECONDS - EPOCHSECONDS))
+  ((seconds_left > 0)) && listens_on "$SUBJECT_ADDRESS" "$SUBJECT_PORT_HTTP" || return 0
+  set_capacity 0 0
+  node=$(ask_about_subject GET)
+  # A job without containers on the node may still need the output of its map tasks.
+  jobs=$(ask_subject 'apps?state=RUNNING')
+  [[ ! $jobs =~ application_[0-9_]+ ]] || again "${BASH_REMATCH[0]} still uses $SUBJECT_NAME; $seconds_left seconds left"
+  [[ $node == *'"numContainers":0,'* ]] || again "a new container still uses $SUBJECT_NAME"
 }
 
-# A job without containers on the node may still need the output of its map tasks.
-is_vacant() {
-  local node jobs
-  node=$(rest GET "$1" "cluster/nodes/$2") || again "${1%%,*} does not report on $2"
-  jobs=$(ask_subject 'apps?state=RUNNING') || again "$SUBJECT_NAME does not answer"
-  [[ $node == *'"numContainers":0,'* && $jobs != *application_* ]]
+# After a cancelled stop, the capacity is still 0.
+offer_capacity() {
+  local memory cores
+  [[ $(ask_about_subject GET) == *'"state":"RUNNING"'* ]] || again "no ResourceManager lists $SUBJECT_NAME as running"
+  memory=$(subject_info totalPmemAllocatedContainersMB)
+  cores=$(subject_info totalVCoresAllocatedContainers)
+  set_capacity "$memory" "$cores"
 }
 
-await_registration() {
+set_capacity() {
+  ask_about_subject POST /resource "{\"resource\": {\"memory\": $1, \"vCores\": $2}, \"overCommitTimeout\": -1}"
+}
+
+# Calls the active ResourceManager: `ask_about_subject METHOD [PATH BODY]`.
+ask_about_subject() {
   local active id
-  active=$(active_resourcemanager)
-  id=$(subject_id)
-  [[ $(rest GET "$active" "cluster/nodes/$id") == *'"state":"RUNNING"'* ]] || again "${active%%,*} does not list $id as running"
+  active=$(active_resourcemanager) || exit
+  # A NodeManager derives its id from a reverse lookup of its address.
+  id=$(subject_info id) || exit
+  rest "$1" "$active" "cluster/nodes/$id${2:-}" "${3:-}" || again "${active%%,*} does not know the NodeManager $id"
 }
 
-# A NodeManager derives its id from a reverse lookup of its address.
-subject_id() {
-  [[ $(ask_subject info) =~ \"id\":\"([^\"]+) ]] || again "$SUBJECT_NAME does not answer"
+subject_info() {
+  [[ $(ask_subject info) =~ \"$1\":\"?([^\",}]+) ]] || again "$SUBJECT_NAME does not report its $1"
   echo "${BASH_REMATCH[1]}"
 }
 
 ask_subject() {
-  rest GET "$SUBJECT_NAME,$SUBJECT_ADDRESS,$SUBJECT_PORT_HTTP" "node/$1"
+  rest GET "$SUBJECT_NAME,$SUBJECT_ADDRESS,$SUBJECT_PORT_HTTP" "node/$1" || again "$SUBJECT_NAME does not answer"
 }
 
 active_resourcemanager() {
