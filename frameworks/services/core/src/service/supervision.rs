@@ -62,7 +62,11 @@ impl Service {
             (Transition::Ended | Transition::NeverRan, ..) => {
                 return self.task_ended(name, status, cx);
             }
-            (_, TaskState::TaskStarting, _) => node.download = message,
+            (_, TaskState::TaskStarting, _)
+                if status.source() != v1::task_status::Source::Master =>
+            {
+                node.download = message
+            }
             (_, TaskState::TaskRunning, Some(check)) => {
                 pod.checked(check.command.and_then(|command| command.exit_code), cx.now.unix_ns)
             }
