@@ -13,8 +13,11 @@ import urllib.request
 import ledger
 
 JOB = """square=$(({number} * {number}))
-until [ "$(curl -sfLm 20 "{url}?op=OPEN")" = $square ]; do
-  curl -sfLm 20 -X PUT -H Content-Type:application/octet-stream -d $square "{url}?op=CREATE&overwrite=true" || sleep 1
+while true; do
+  for url in {{{namenodes}}}/webhdfs/v1/records/{number}; do
+    [ "$(curl -sfLm 20 "$url?op=OPEN")" = $square ] && exit
+    curl -sfLm 20 -X PUT -H Content-Type:application/octet-stream -d $square "$url?op=CREATE&overwrite=true" || sleep 0.5
+  done
 done"""
 UNSAVED_STATES = ["NEW", "NEW_SAVING", "SUBMITTED"]
 
@@ -36,12 +39,13 @@ def find_active(urls):
 class Client:
     def __init__(self, endpoints, files):
         self.apps = find_active(endpoints["http"]) + "/ws/v1/cluster/apps"
-        self.records = find_active(endpoints["hdfs_http"]) + "/webhdfs/v1/records"
+        self.namenodes = endpoints["hdfs_http"]
+        self.records = find_active(self.namenodes) + "/webhdfs/v1/records"
 
     def write(self, number):
         app = request("POST", f"{self.apps}/new-application?user.name=test")["application-id"]
         # YARN puts the command in double quotes without escaping it.
-        script = base64.b64encode(JOB.format(number=number, url=f"{self.records}/{number}").encode()).decode()
+        script = base64.b64encode(JOB.format(number=number, namenodes=self.namenodes).encode()).decode()
         job = {
             "application-id": app,
             "am-container-spec": {"commands": {"command": f"echo {script} | base64 -d | bash"}},
