@@ -1,24 +1,20 @@
-# Cassandra starts with a well-known password, and with one replica of all accounts. Each of the first three nodes adds
-# one replica, so that every quorum includes a node that already has the accounts.
-secure_logins() {
-  local copies
-  copies=$(ring_size)
-  # An earlier attempt may have changed the password.
-  ((copies > 1)) || cql cassandra "ALTER ROLE cassandra WITH PASSWORD = '${PASSWORD//\'/\'\'}'" || true
-  cql "$PASSWORD" "ALTER KEYSPACE system_auth WITH replication =
-    {'class': 'NetworkTopologyStrategy', '$DATACENTER': $copies}" || again "could not replicate the accounts: $(<reply)"
-  ((copies == 1)) || repair system_auth
+# Cassandra starts with one replica of all accounts. The second and the third node each add one replica, so that every
+# quorum includes a node that already has the accounts.
+replicate_accounts() {
+  cql "ALTER KEYSPACE system_auth WITH replication =
+    {'class': 'NetworkTopologyStrategy', '$DATACENTER': $(ring_size)}" || again "could not replicate the accounts: $(<reply)"
+  repair system_auth
 }
 
-# Runs a statement as the superuser: `cql PASSWORD STATEMENT`. The jars lack cqlsh, so this function speaks version 4
+# Runs the statement $1 as the superuser. The jars lack cqlsh, so this function speaks version 4
 # of the native protocol. The file `reply` gets the text of the last response.
 cql() {
   local LC_ALL=C startup='\x01' query='\x07' auth_response='\x0f' quorum='\x00\x04'
   echo 'no response' >reply
   {
     cql_request "$startup" '\x00\x01\x00\x0bCQL_VERSION\x00\x053.0.0' &&
-      cql_request "$auth_response" "$(with_length "\x00cassandra\x00${1//\\/\\\\}")" &&
-      cql_request "$query" "$(with_length "${2//\\/\\\\}")$quorum\x00"
+      cql_request "$auth_response" "$(with_length "\x00cassandra\x00${PASSWORD//\\/\\\\}")" &&
+      cql_request "$query" "$(with_length "${1//\\/\\\\}")$quorum\x00"
   } 5<>"/dev/tcp/$NODE_ADDRESS/$NODE_PORT_CQL"
 }
 

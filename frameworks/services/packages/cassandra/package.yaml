@@ -14,6 +14,7 @@ parameters:
   tokens: {type: integer, default: 32, min: 1, max: 256, fixed: true, description: Number of random tokens of each node}
   password: {type: password, description: Password of the superuser cassandra}
   jmx_password: {type: password, description: Password for nodetool}
+  gossip_secret: {type: password, description: Source of the key for TLS between the nodes}
   repair_schedule: {default: "0 2 * * SUN", description: "Cron expression for repairs in UTC, or empty"}
   cleanup_schedule: {default: "", description: "Cron expression for further cleanups in UTC, or empty"}
   settings: {default: "", description: "Further entries of cassandra.yaml, as NAME=VALUE;NAME=VALUE"}
@@ -51,6 +52,8 @@ nodes:
       JAVA_OPTIONS: >-
         -Xms{{ parameters.heap }}m -Xmx{{ parameters.heap }}m {{ parameters.java_options }}
         {% if node.mode == 'replace' %}-Dcassandra.replace_address_first_boot={{ node.previous.address }}:{{ node.ports.gossip }}{% endif %}
+      PASSWORD: "{{ parameters.password }}"
+      GOSSIP_SECRET: "{{ parameters.gossip_secret }}"
       # The nodes that have joined the ring.
       RING: "{% for peer in nodes.server if peer.mode == 'restart' %}{{ peer.name }},{{ peer.address }}:{{ peer.ports.gossip }} {% endfor %}"
     files:
@@ -68,9 +71,9 @@ nodes:
         - {each: server, run: peers_are_up}
         - {run: schema_allows_operation}
       after_start:
-        - run: secure_logins
-          when: operation in ['deploy', 'add'] and nodes.server | selectattr('mode', 'eq', 'restart') | list | length <= 3
-          env: {PASSWORD: "{{ parameters.password }}", DATACENTER: "{{ parameters.datacenter }}"}
+        - run: replicate_accounts
+          when: operation in ['deploy', 'add'] and nodes.server | selectattr('mode', 'eq', 'restart') | list | length in [2, 3]
+          env: {DATACENTER: "{{ parameters.datacenter }}"}
         # The replacement has copied each range from only one replica.
         - {run: repair, when: operation == 'replace', timeout: 7days}
       decommission: [{run: decommission, timeout: 7days}]

@@ -2,13 +2,25 @@ JAVA_FLAGS=("@$PACKAGE/modules.options" "-Dlogback.configurationFile=$PACKAGE/lo
 
 # JMX listens only on loopback, but other tasks share that interface.
 run_server() {
-  local jmx=-Dcom.sun.management.jmxremote
+  local jmx=-Dcom.sun.management.jmxremote main=org.apache.cassandra.service.CassandraDaemon
+  [[ $RING ]] || main=$PACKAGE/FirstNode.java
+  create_certificate
   finish_transactions
   java_server "${JAVA_FLAGS[@]}" "-javaagent:$(echo "$SOFTWARE"/jamm-*.jar)" -Dlog.level=INFO "-Djava.io.tmpdir=$PWD" \
-    -Dcassandra-foreground=yes "-Dcassandra.storagedir=$DATA" -Dcassandra.superuser_setup_delay_ms=1000 \
+    -Dcassandra-foreground=yes "-Dcassandra.storagedir=$DATA" \
     "-Dcassandra.jmx.local.port=$NODE_PORT_JMX" "$jmx.rmi.port=$NODE_PORT_JMX" "$jmx.authenticate=true" \
-    "$jmx.password.file=$CONF/jmx.password" "$jmx.access.file=$PACKAGE/jmx.access" \
-    org.apache.cassandra.service.CassandraDaemon
+    "$jmx.password.file=$CONF/jmx.password" "$jmx.access.file=$PACKAGE/jmx.access" "$main"
+}
+
+# All nodes derive the same P-256 key (RFC 5915), so each node trusts the self-signed certificates of its peers.
+create_certificate() {
+  {
+    printf '\x30\x31\x02\x01\x01\x04\x20'
+    printf %s "$GOSSIP_SECRET" | openssl dgst -sha256 -binary
+    printf '\xa0\x0a\x06\x08\x2a\x86\x48\xce\x3d\x03\x01\x07'
+  } | openssl pkey -inform DER -out "$DATA/gossip.pem"
+  openssl req -x509 -key "$DATA/gossip.pem" -subj /CN=node -days 36500 -out "$DATA/gossip.crt"
+  cat "$DATA/gossip.crt" >>"$DATA/gossip.pem"
 }
 
 # After a crash, Cassandra deletes the output of unfinished compactions and flushes, and the input of finished
