@@ -49,9 +49,11 @@ nodes:
       gossip: "{{ parameters.gossip_port or 'auto' }}"
       jmx: auto
     env:
+      # A node that crashes at the end of its decommission must start, so that the hook can run again.
       JAVA_OPTIONS: >-
         -Xms{{ parameters.heap }}m -Xmx{{ parameters.heap }}m {{ parameters.java_options }}
-        {% if node.mode == 'replace' %}-Dcassandra.replace_address_first_boot={{ node.previous.address }}:{{ node.ports.gossip }}{% endif %}
+        {% if node.operation == 'remove' %}-Dcassandra.override_decommission=true{% endif %}
+        {% if node.mode == 'replace' and node.outputs.has_tokens %}-Dcassandra.replace_address_first_boot={{ node.previous.address }}:{{ node.ports.gossip }}{% endif %}
       PASSWORD: "{{ parameters.password }}"
       GOSSIP_SECRET: "{{ parameters.gossip_secret }}"
       # The nodes that have joined the ring.
@@ -71,12 +73,13 @@ nodes:
         - {each: server, run: peers_are_up}
         - {run: schema_allows_operation}
       after_start:
+        - {run: echo true, when: not node.outputs.has_tokens, output: has_tokens}
         - run: replicate_accounts
           when: operation in ['deploy', 'add'] and nodes.server | selectattr('mode', 'eq', 'restart') | list | length in [2, 3]
           env: {DATACENTER: "{{ parameters.datacenter }}"}
         # The replacement has copied each range from only one replica.
         - {run: repair, when: operation == 'replace', timeout: 7days}
-      decommission: [{run: decommission, timeout: 7days}]
+      decommission: [{run: decommission, when: node.mode == 'restart' or node.outputs.has_tokens, timeout: 7days}]
       removed: subject_has_left
 
 plans:
@@ -91,6 +94,12 @@ plans:
     schedule: "{{ parameters.cleanup_schedule }}"
     phases:
       - {each: server, run: nodetool cleanup, timeout: 7days}
+  resume:
+    description: Continue a join that has failed, for example because a peer crashed
+    recover: nodes.server | selectattr('running') | rejectattr('mode', 'eq', 'restart') | list
+    delay: 5mins
+    phases:
+      - {any: server, where: node.mode != 'restart', run: resume_join, timeout: 7days}
 
 endpoints:
   contact_points: "{% for peer in nodes.server %}{{ peer.host }}:{{ peer.ports.cql }}{{ '' if loop.last else ',' }}{% endfor %}"

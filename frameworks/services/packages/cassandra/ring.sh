@@ -4,13 +4,14 @@ ring_size() {
   wc -w <<<"$RING"
 }
 
-# Runs on every peer, because gossip lists a dead node as up for about 20 seconds.
+# Runs on every peer, because gossip lists a dead node as up for about 20 seconds. A removal also needs its subject.
 peers_are_up() {
   local status peer
   accepts_clients || fail "$NODE_NAME does not accept clients"
   status=$(nodetool status)
   for peer in $RING; do
-    [[ $peer == "$SUBJECT_NAME",* || $status == *"UN  ${peer#*,} "* ]] || fail "${peer%,*} is not up and normal"
+    [[ $peer != "$SUBJECT_NAME",* || $OPERATION == remove ]] || continue
+    [[ $status == *"UN  ${peer#*,} "* ]] || fail "${peer%,*} is not up and normal"
   done
 }
 
@@ -39,8 +40,17 @@ repair() {
 
 # A repeated command can return while the first command still moves data.
 decommission() {
-  nodetool decommission || true
-  [[ $(nodetool netstats) == *'Mode: DECOMMISSIONED'* ]] || again "$NODE_NAME has not yet handed over its data"
+  local output
+  output=$(nodetool decommission 2>&1) || again "could not decommission $NODE_NAME: ${output%%$'\n'*}"
+  has_mode DECOMMISSIONED || again "$NODE_NAME has not yet handed over its data"
+}
+
+resume_join() {
+  ! has_mode JOINING_FAILED || nodetool bootstrap resume || again "$NODE_NAME could not copy its data"
+}
+
+has_mode() {
+  [[ $(nodetool netstats) == *"Mode: $1"* ]]
 }
 
 subject_has_left() {
