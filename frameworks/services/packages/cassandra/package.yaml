@@ -34,8 +34,8 @@ profiles:
     gossip_port: 0
     tokens: 4
     java_options: >-
-      -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Dcassandra.ring_delay_ms=10000
-      -Dcassandra.broadcast_interval_ms=5000 -Dcassandra.skip_wait_for_gossip_to_settle=0
+      -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:+UnlockDiagnosticVMOptions -XX:-BytecodeVerificationRemote
+      -Dcassandra.ring_delay_ms=10000 -Dcassandra.broadcast_interval_ms=5000 -Dcassandra.skip_wait_for_gossip_to_settle=0
 
 nodes:
   server:
