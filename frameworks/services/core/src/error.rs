@@ -86,6 +86,8 @@ pub enum ValueError {
     Choice(Value, Box<Value>),
     #[error("it has no default; pass a value with --set")]
     Missing,
+    #[error("a password must not be empty")]
+    EmptyPassword,
     #[error("it cannot change after the service is created")]
     Fixed,
     #[error("it must be the same for all nodes")]

@@ -52,6 +52,7 @@ impl Parameter {
         let text = text_of(given);
         let value = match self.r#type {
             _ if given.is_null() || text.contains('\0') => None,
+            ParameterType::Password if text.is_empty() => return Err(ValueError::EmptyPassword),
             ParameterType::Integer => text.parse::<i64>().ok().map(Value::from),
             ParameterType::Number => text.parse().ok().map(Value::Number),
             ParameterType::Boolean => text.parse().ok().map(Value::Bool),

@@ -49,6 +49,7 @@ fn invalid_parameters_change_nothing() {
         let message = world.set(name, value).unwrap_err().to_string();
         assert!(message.contains(&format!("parameter '{name}'")), "{message}");
     }
+    assert!(world.set("password", "").unwrap_err().to_string().contains("must not be empty"));
     assert_eq!(world.status().parameters, before);
 }
 
