@@ -99,7 +99,9 @@ impl Service {
                 .flat_map(Node::tasks)
                 .any(|(id, task)| id == attempt && !task.is_unreachable)
         });
-        if step.attempt.is_some() || !cx.is_due(step.retry_at_ns) {
+        let awaits_server =
+            invocation.hook == Some(Hook::Join) && subject.is_some_and(|node| !node.is_running());
+        if step.attempt.is_some() || awaits_server || !cx.is_due(step.retry_at_ns) {
             return Ok(Progress::Underway);
         }
         let is_usable = |node: &Node| node.is_running() && !cx.is_draining(node);
