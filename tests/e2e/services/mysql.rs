@@ -19,11 +19,17 @@ mod suite {
 
     fn start(agents: usize, packages: Vec<&'static str>) -> Result<ServiceCluster> {
         let options = ServiceOptions { agents, packages, ..Default::default() };
-        ServiceCluster::start(ServiceOptions { separate_hosts: true, ..options })
+        let cluster = ServiceCluster::start(ServiceOptions { separate_hosts: true, ..options })?;
+        // The servers' user may have no access to the target directory.
+        let mut copy = Command::new("cp");
+        copy.arg("--archive").arg(software("server")?).arg(cluster.master.directory());
+        let result = output(&mut copy)?;
+        ensure!(result.status.success(), "{result:?}");
+        Ok(cluster)
     }
 
     fn create(cluster: &ServiceCluster, name: &str, flags: &str) -> Result<()> {
-        let path = software("server/bin")?;
+        let path = cluster.master.directory().join("server/bin");
         cluster.create("mysql", name, &format!("--set path={} {flags}", path.display())).map(drop)
     }
 
