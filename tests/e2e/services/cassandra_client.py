@@ -1,11 +1,25 @@
 """Stores each record as a row with three replicas. Reads and writes need a quorum."""
 
+import socket
+import ssl
+
 from cassandra import ConsistencyLevel
 from cassandra.auth import PlainTextAuthProvider
 from cassandra.cluster import EXEC_PROFILE_DEFAULT, Cluster, ExecutionProfile
 from cassandra.policies import DCAwareRoundRobinPolicy
 
 import ledger
+
+
+def requires_certificate(address):
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    try:
+        with context.wrap_socket(socket.create_connection(address, timeout=30)) as connection:
+            connection.recv(1)
+    except ssl.SSLError as error:
+        return "CERTIFICATE" in str(error)
+    return False
 
 
 class Client:
@@ -32,6 +46,8 @@ class Client:
         self.session.execute("INSERT INTO ledger.records (number) VALUES (%s)", [number])
 
     def read(self):
+        node = self.session.execute("SELECT listen_address, listen_port FROM system.local").one()
+        assert requires_certificate(tuple(node)), "any program can use the gossip port"
         return [row.number for row in self.session.execute("SELECT number FROM ledger.records")]
 
     def delete(self, number):
