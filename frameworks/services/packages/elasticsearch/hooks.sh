@@ -98,6 +98,8 @@ rejoin() {
 decommission() {
   set_allocation exclude._name "$SUBJECT_NAME"
   ! lists_subject 'shards?h=node' || again "$SUBJECT_NAME still has shards"
+  # The table does not name a node that has crashed. The node must return if it has the only copy of a shard.
+  (primaries_are_active) || again "some shards have no active copy, so $SUBJECT_NAME stays"
   api POST "_cluster/voting_config_exclusions?node_names=$SUBJECT_NAME"
 }
 
