@@ -8,12 +8,13 @@ import ledger
 
 INDICES = ["records-0", "records-1", "records-2"]
 SETTINGS = {"number_of_replicas": 1, "refresh_interval": -1, "unassigned.node_left.delayed_timeout": "20s"}
-TIMEOUT_SECONDS = 20
+# Requests go to the nodes in turn, so the client must skip a frozen node.
+OPTIONS = {"request_timeout": 20, "retry_on_timeout": True, "dead_node_backoff_factor": 30}
 
 
 class Client:
     def __init__(self, endpoints, files):
-        anonymous = Elasticsearch(endpoints["addresses"].split(","), request_timeout=TIMEOUT_SECONDS)
+        anonymous = Elasticsearch(endpoints["addresses"].split(","), **OPTIONS)
         with TestCase().assertRaises(AuthenticationException):
             anonymous.info()
         self.session = anonymous.options(basic_auth=(endpoints["user"], endpoints["password"]))
