@@ -18,8 +18,7 @@ const POD_CPUS: Scalar = Scalar::from_thousandths(10);
 const POD_MEM_MB: Scalar = Scalar::from_units(32);
 const POD_DISK_MB: Scalar = Scalar::from_units(512);
 
-/// The guaranteed CPU share of a sidecar or hook. All tasks may also use idle CPUs.
-const HELPER_CPUS: Scalar = Scalar::from_thousandths(20);
+const HELPER_CPUS_MIN: Scalar = Scalar::from_thousandths(20);
 
 const GRACE: Duration = Duration::from_secs(120);
 const TIMEOUT: Duration = Duration::from_secs(600);
@@ -58,7 +57,7 @@ pub(crate) fn reservation(mut pod: Demand, sizes: &Sizes) -> Demand {
         .sidecar_mem_mb
         .values()
         .chain([&sizes.hook_mem_mb])
-        .map(|mem_mb| (HELPER_CPUS, *mem_mb));
+        .map(|mem_mb| (helper_cpus(sizes), *mem_mb));
     for (cpus, mem_mb) in helpers.chain([(sizes.cpus, sizes.mem_mb)]) {
         (pod.cpus, pod.mem_mb) = (pod.cpus.saturating_add(cpus), pod.mem_mb.saturating_add(mem_mb));
     }
@@ -90,7 +89,7 @@ pub(crate) fn servers(
         Blueprint { role: TaskRole::Server, demand: demand(sizes.cpus, sizes.mem_mb), info };
     let sidecars = kind.sidecars.iter().map(|(name, sidecar)| Blueprint {
         role: TaskRole::Sidecar,
-        demand: demand(HELPER_CPUS, sizes.sidecar_mem_mb[name]),
+        demand: demand(helper_cpus(sizes), sizes.sidecar_mem_mb[name]),
         info: v1::TaskInfo {
             kill_policy,
             ..task(format!("{}.{name}", node.name), runner("sidecar", &sidecar.run), setup)
@@ -117,7 +116,13 @@ pub(crate) fn hook(
         max_completion_time,
         ..task(format!("{}.{name}", node.name), command, setup)
     };
-    Blueprint { role: TaskRole::Hook, demand: demand(HELPER_CPUS, sizes.hook_mem_mb), info }
+    Blueprint { role: TaskRole::Hook, demand: demand(helper_cpus(sizes), sizes.hook_mem_mb), info }
+}
+
+/// Returns the guaranteed CPU share of a sidecar or hook: a tenth of the server's share, so that a gate finishes
+/// beside a busy server. All tasks may also use idle CPUs.
+fn helper_cpus(sizes: &Sizes) -> Scalar {
+    Scalar::from_thousandths(sizes.cpus.thousandths() / 10).max(HELPER_CPUS_MIN)
 }
 
 fn demand(cpus: Scalar, mem_mb: Scalar) -> Demand {
