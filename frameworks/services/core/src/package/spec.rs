@@ -28,6 +28,7 @@ pub(crate) struct Spec {
     pub env: Texts,
     pub files: Texts,
     pub nodes: BTreeMap<String, NodeType>,
+    pub deploy_together: bool,
     pub plans: BTreeMap<String, PlanSpec>,
     pub endpoints: Texts,
     pub client_files: Texts,

@@ -224,9 +224,13 @@ impl Service {
         Header { id: self.next_serial(), name: name.to_owned(), origin, ..Header::default() }
     }
 
-    /// Returns one phase for each type that has selected nodes.
+    /// Returns one phase for each type that has selected nodes, or a single phase for `deploy_together`.
     fn phases(&self, work: Work, is_selected: impl Fn(&Node) -> bool) -> Vec<Phase> {
         let package = &self.definition.package;
+        if package.spec.deploy_together && work.operation() == Some(Operation::Deploy) {
+            let nodes = self.nodes.values().filter(|node| is_selected(node)).map(|node| &node.name);
+            return vec![Phase::new("deploy".to_owned(), work, true, nodes)];
+        }
         let phases = package.types.iter().filter_map(|kind| {
             let operation = work.operation()?;
             // Stopped nodes start together, because they may need a majority to become ready.

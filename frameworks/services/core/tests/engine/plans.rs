@@ -26,6 +26,15 @@ fn update_restarts_the_leader_last_and_then_rests() {
 }
 
 #[test]
+fn nodes_that_deploy_together_do_not_wait_for_each_other() {
+    let manifest = MANIFEST.replace("default: 1}", &format!("default: {BROKEN}}}"));
+    let mut world = World::new(0, &format!("{manifest}deploy_together: true"));
+    world.run_until(|world| world.status().nodes.iter().all(|node| node.task.is_some()));
+    world.set("version", 1).unwrap();
+    world.finish();
+}
+
+#[test]
 fn own_setting_restarts_only_its_node() {
     let mut world = World::deployed();
     let selection = NodeSelection {
