@@ -36,7 +36,8 @@ serve() {
   local role=$1 port=$2 heap=$3 quorum=$4
   settings "$role" "$port" >"$port.properties"
   exec >"$port.log"
-  "${JAVA[@]}" -Xmx96m kafka.tools.StorageTool format --config "$port.properties" --cluster-id benchmark "$quorum"
+  "${JAVA[@]}" -Xmx96m -Dlog4j2.loggerContextFactory=org.apache.logging.log4j.simple.SimpleLoggerContextFactory \
+    kafka.tools.StorageTool format --config "$port.properties" --cluster-id benchmark "$quorum"
   exec "${JAVA[@]}" "-Xmx$heap" kafka.Kafka "$port.properties"
 }
 
