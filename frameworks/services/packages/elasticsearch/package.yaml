@@ -16,6 +16,8 @@ parameters:
 
 rules:
   - {require: parameters.password | length >= 6, message: the password must have at least 6 characters}
+  - require: 1 not in parameters.settings | split(";") | map("trim") | select | map("split", "=") | map("list") | map("length")
+    message: each setting must have the form NAME=VALUE
 
 profiles:
   dev:

@@ -26,6 +26,8 @@ rules:
     message: brokers must be at least replicas; for fewer brokers, create the service with fewer replicas
   - require: "parameters.password | tojson == '\"' ~ parameters.password ~ '\"'"
     message: the password must not contain quotes, backslashes, control characters, <, > or &
+  - require: 1 not in (parameters.settings ~ ";" ~ parameters.controller_settings) | split(";") | map("trim") | select | map("split", "=") | map("list") | map("length")
+    message: each setting must have the form NAME=VALUE
 
 profiles:
   dev:
