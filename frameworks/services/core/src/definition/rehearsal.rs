@@ -105,7 +105,7 @@ impl Definition {
         let package = &self.package;
         for rule in &package.spec.rules {
             if !package.holds(&rule.require, scope)? {
-                return Err(package.error(&[&rule.require], &rule.message).into());
+                return Err(package.error_at(&[&rule.require], &rule.message).into());
             }
         }
         match &package.spec.insecure {

@@ -176,6 +176,11 @@ impl Package {
     /// Returns an error in the manifest. The YAML parser keeps no positions, so this searches for each key or value
     /// of `path` after the previous one.
     pub(crate) fn error(&self, path: &[&str], message: impl Display) -> PackageError {
+        self.error_at(path, format!("{}: {message}", path.join(".")))
+    }
+
+    /// Like [`Self::error`], but does not quote the path.
+    pub(crate) fn error_at(&self, path: &[&str], message: impl Display) -> PackageError {
         let text = format!("\n{}", self.files[MANIFEST]);
         let offset = path.iter().fold(0, |offset, part| {
             let patterns = [format!("\n{part}:"), format!(" {part}:"), (*part).to_owned()];
@@ -183,7 +188,7 @@ impl Package {
             offset + patterns.find_map(|pattern| text[offset..].find(pattern)).unwrap_or(0)
         });
         let line = text.bytes().take(offset + 1).filter(|byte| *byte == b'\n').count();
-        PackageError::new(MANIFEST, line, format!("{}: {message}", path.join(".")))
+        PackageError::new(MANIFEST, line, message)
     }
 }
 
