@@ -17,6 +17,7 @@ mod suite {
             agents: 5,
             separate_hosts: true,
             packages: vec!["cassandra"],
+            agent_flags: vec!["--ports-policy=enforce".to_owned()],
             ..Default::default()
         })?;
         cluster.create("cassandra", "ring", "--set nodes=3")?;

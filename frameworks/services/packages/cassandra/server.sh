@@ -1,4 +1,8 @@
-JAVA_FLAGS=("@$PACKAGE/modules.options" "-Dlogback.configurationFile=$PACKAGE/logback.xml" "-Duser.home=$PWD")
+JAVA_FLAGS=(
+  "@$PACKAGE/modules.options" "-Dlogback.configurationFile=$PACKAGE/logback.xml" "-Duser.home=$PWD"
+  # Otherwise Netty probes for IPv6 by binding a port that is not allocated.
+  -Djava.net.preferIPv4Stack=true
+)
 
 # JMX listens only on loopback, but other tasks share that interface.
 run_server() {
