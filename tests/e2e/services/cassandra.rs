@@ -29,7 +29,9 @@ mod suite {
     fn operations_keep_quorum_writes() -> Result<()> {
         let (cluster, mut ledger) = start()?;
         ledger.operate(&cluster, "update ring --set nodes=4")?;
-        ledger.operate(&cluster, "node remove ring server-0")?;
+        cluster.mezzo("service node remove ring server-0")?;
+        let status = cluster.wait_for("ring", |status| waits_because(status, "decommission"))?;
+        faults::kill(&cluster, &mut ledger, &nodes(&status, "server")[..1])?;
         ledger.operate(&cluster, "run ring repair")?;
         let status = cluster.status("ring")?;
         assert!(status["last_success"]["cleanup"].is_number(), "{status}");
