@@ -36,6 +36,7 @@ profiles:
     java_options: >-
       -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:+UnlockDiagnosticVMOptions -XX:-BytecodeVerificationRemote
       -Dcassandra.ring_delay_ms=10000 -Dcassandra.broadcast_interval_ms=5000 -Dcassandra.skip_wait_for_gossip_to_settle=0
+      -Dcassandra.approximate_time_precision_ms=50
 
 nodes:
   server:
