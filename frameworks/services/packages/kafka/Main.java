@@ -66,8 +66,6 @@ final class Main {
     var settings = Utils.loadProps(System.getenv("CONF") + "/login.properties");
     settings.put(setting, System.getenv(variable));
     settings.put("socket.connection.setup.timeout.ms", "3000");
-    settings.put("request.timeout.ms", "10000");
-    settings.put("default.api.timeout.ms", "20000");
     return Admin.create(settings);
   }
 

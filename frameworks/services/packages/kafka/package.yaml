@@ -32,7 +32,8 @@ rules:
 profiles:
   dev:
     controllers: 1
-    cpus: 0.1
+    # A small share leaves CPU time to the hooks on a busy machine.
+    cpus: 0.04
     heap: 128
     page_cache: 32
     disk: 512
