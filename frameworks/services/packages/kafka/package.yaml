@@ -50,6 +50,9 @@ files:
   login.properties: login.properties.j2
   log4j2.properties: log4j2.properties
 
+# A broker waits a minute for the controllers. Then it exits, and is restarted.
+deploy_together: true
+
 nodes:
   controller:
     count: controllers
