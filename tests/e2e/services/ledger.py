@@ -12,12 +12,13 @@ A client's script calls `run(Client)`. The class has these methods, each with it
 import contextlib
 import itertools
 import json
+import os
 import signal
 import sys
 import threading
 import time
 
-PATIENCE_SECONDS = 280
+PATIENCE_SECONDS = 280 * int(os.environ.get("MEZZO_TEST_TIME_SCALE", 1))
 
 
 class Ledger:
