@@ -39,6 +39,8 @@ profiles:
     disk: 512
     controller_heap: 96
     controller_disk: 256
+    # By default, all nodes write an empty record to their disks twice a second.
+    controller_settings: metadata.max.idle.interval.ms=5000
     java_options: -XX:+UseSerialGC -XX:TieredStopAtLevel=1
 
 env:
