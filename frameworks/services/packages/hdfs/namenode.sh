@@ -19,6 +19,7 @@ run_namenode() {
 # Ignores safe mode, which lasts until the DataNodes have started.
 namenode_is_serving() {
   listens_on "$NODE_PORT_ZKFC"
+  listens_on "$NODE_PORT_RPC"
   case $(ha_state "$NODE_NAME,$NODE_ADDRESS,$NODE_PORT_HTTP") in
     active) exit 10 ;;
     standby) exit 0 ;;

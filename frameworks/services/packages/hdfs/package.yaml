@@ -103,7 +103,7 @@ nodes:
       REPLICATION: "{{ parameters.replication }}"
       DATANODES: "{% for peer in nodes.datanode %}{{ peer.name }},{{ peer.address }},{{ peer.ports.http }} {% endfor %}"
     run: run_datanode
-    ready: is_registered "$NODE_NAME,$NODE_ADDRESS,$NODE_PORT_HTTP"
+    ready: listens_on "$NODE_PORT_RPC" && is_registered "$NODE_NAME,$NODE_ADDRESS,$NODE_PORT_HTTP"
     hooks:
       # A volume keeps its size when the parameter changes.
       init: [{run: 'echo "$MIB" >"$DATA/volume-mib"', env: {MIB: "{{ parameters.disk }}"}}]
