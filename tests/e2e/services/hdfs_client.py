@@ -44,10 +44,11 @@ class Client:
 
     @time_limit(15)
     def write(self, number):
-        # The next write replaces a file that a fault has left open.
-        with self.files.create("/records/incoming", hdfs_native.WriteOptions(overwrite=True)) as file:
+        # A file that a fault has left open would delay decommissions. An abandoned call may still use its own name.
+        self.files.delete("/records/incoming", recursive=True)
+        with self.files.create(f"/records/incoming/{number}") as file:
             file.write(content(number))
-        self.files.rename("/records/incoming", f"/records/{number}")
+        self.files.rename(f"/records/incoming/{number}", f"/records/{number}")
 
     @time_limit(120)
     def read(self):
