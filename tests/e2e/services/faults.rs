@@ -41,7 +41,10 @@ pub fn kill_scheduler_during_update(
 }
 
 pub fn kill(cluster: &ServiceCluster, ledger: &mut Ledger, victims: &[Value]) -> Result<()> {
-    victims.iter().try_for_each(|node| cluster.signal(node, Signal::SIGKILL))?;
+    for node in victims {
+        // A deposed leader may have just exited by itself. `recover` checks that every task has ended.
+        let _ = cluster.signal(node, Signal::SIGKILL);
+    }
     recover(cluster, ledger, victims, "task")
 }
 
