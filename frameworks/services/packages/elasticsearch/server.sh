@@ -2,6 +2,8 @@ serve() {
   export ES_PATH_CONF=$DATA/config ES_TMPDIR=$PWD/tmp ALLOW_MMAP=true
   (($(</proc/sys/vm/max_map_count) >= 262144)) || ALLOW_MMAP=false
   find_distribution
+  # The minimal distribution cannot create the security index, and would log an exception for each attempt.
+  [[ -d $ES_HOME/modules/analysis-common ]] || ES_JAVA_OPTS+=' -Des.queryable_built_in_roles_enabled=false'
   mkdir -p "$ES_TMPDIR" logs
   # Elasticsearch writes to its configuration. Unlike the sandbox, the volume is private and keeps the keystore.
   install -D -m 600 -t "$ES_PATH_CONF" "$CONF"/*
