@@ -32,7 +32,8 @@ class Client:
             execution_profiles={EXEC_PROFILE_DEFAULT: ExecutionProfile(policy, consistency_level=ConsistencyLevel.QUORUM)},
             protocol_version=5,
             schema_metadata_enabled=False,
-            control_connection_timeout=10,
+            connect_timeout=20,
+            control_connection_timeout=20,
         ).connect()
         try:
             replication = {"class": "NetworkTopologyStrategy", endpoints["datacenter"]: 3}
