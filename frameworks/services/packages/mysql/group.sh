@@ -110,7 +110,7 @@ recover_group() {
     case $(state_of "${server#*,}") in
       OFFLINE) ;;
       PRIMARY | SECONDARY) return ;;
-      SILENT) again "${server%,*} does not answer; to give up its data, use \`node replace --force\`" ;;
+      SILENT) again "${server%,*} does not answer; if its data is lost for ever, use \`node replace --force\`" ;;
       *) again "${server%,*} has not yet left the old group" ;;
     esac
   done
