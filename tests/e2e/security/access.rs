@@ -242,7 +242,8 @@ fn agent_authenticates_operators_and_executors() {
 #[test]
 fn documented_acls_allow_and_deny_as_described() {
     let documentation = include_str!("../../../docs/security/acls.md");
-    let lines = documentation.lines().skip_while(|line| !line.contains(r#""permissive": false,"#));
+    let (_, rules) = documentation.split_once("## Rules").expect("the section should exist");
+    let lines = rules.lines().skip_while(|line| !line.contains(r#""permissive": false,"#));
     let acls = format!("{{{}", Vec::from_iter(lines.take_while(|line| !line.is_empty())).concat());
     let keys = Keys::new();
     let principals = ["ops", "agent-1", "marathon", "guest"];
