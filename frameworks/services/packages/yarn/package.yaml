@@ -90,7 +90,7 @@ plans:
   smoke-test:
     description: Count words with MapReduce, and check the result in HDFS
     phases:
-      - {any: resourcemanager, run: yarn_tool "$PACKAGE/SmokeTest.java"}
+      - {any: resourcemanager, run: yarn_tool "$PACKAGE/SmokeTest.java", timeout: 1hrs}
 
 endpoints:
   http: "{% for peer in nodes.resourcemanager %}http://{{ peer.address }}:{{ peer.ports.http }}{{ '' if loop.last else ',' }}{% endfor %}"

@@ -52,11 +52,18 @@ vacate() {
 
 # After a cancelled stop, the capacity is still 0.
 offer_capacity() {
-  local memory cores
-  [[ $(ask_about_subject GET) == *'"state":"RUNNING"'* ]] || again "no ResourceManager lists $SUBJECT_NAME as running"
-  memory=$(subject_info totalPmemAllocatedContainersMB)
-  cores=$(subject_info totalVCoresAllocatedContainers)
+  local node memory cores
+  node=$(ask_about_subject GET)
+  [[ $node == *'"state":"RUNNING"'* ]] || again "the active ResourceManager does not list $SUBJECT_NAME as running"
+  memory=$(configured_capacity memory-mb)
+  cores=$(configured_capacity cpu-vcores)
   set_capacity "$memory" "$cores"
+}
+
+configured_capacity() {
+  local path="/conf?name=yarn.nodemanager.resource.$1" pattern='<value>([0-9]+)'
+  [[ $(http_request GET "$SUBJECT_ADDRESS" "$SUBJECT_PORT_HTTP" "$path") =~ $pattern ]] || again "$SUBJECT_NAME does not report its $1"
+  echo "${BASH_REMATCH[1]}"
 }
 
 set_capacity() {
@@ -67,13 +74,13 @@ set_capacity() {
 ask_about_subject() {
   local active id
   active=$(active_resourcemanager) || exit
-  # A NodeManager derives its id from a reverse lookup of its address.
-  id=$(subject_info id) || exit
+  id=$(subject_id) || exit
   rest "$1" "$active" "cluster/nodes/$id${2:-}" "${3:-}" || again "${active%%,*} does not know the NodeManager $id"
 }
 
-subject_info() {
-  [[ $(ask_subject info) =~ \"$1\":\"?([^\",}]+) ]] || again "$SUBJECT_NAME does not report its $1"
+# A NodeManager derives its id from a reverse lookup of its address.
+subject_id() {
+  [[ $(ask_subject info) =~ \"id\":\"([^\"]+) ]] || again "$SUBJECT_NAME does not answer"
   echo "${BASH_REMATCH[1]}"
 }
 
