@@ -38,11 +38,15 @@ def find_active(urls):
 
 class Client:
     def __init__(self, endpoints, files):
-        self.apps = find_active(endpoints["http"]) + "/ws/v1/cluster/apps"
+        cluster = find_active(endpoints["http"]) + "/ws/v1/cluster"
+        self.apps, self.metrics = f"{cluster}/apps", f"{cluster}/metrics"
         self.namenodes = endpoints["hdfs_http"]
         self.records = find_active(self.namenodes) + "/webhdfs/v1/records"
 
     def write(self, number):
+        # On a slow machine, the queue would otherwise grow without bound.
+        while request("GET", self.metrics)["clusterMetrics"]["appsPending"] > 0:
+            time.sleep(2)
         app = request("POST", f"{self.apps}/new-application?user.name=test")["application-id"]
         # YARN puts the command in double quotes without escaping it.
         script = base64.b64encode(JOB.format(number=number, namenodes=self.namenodes).encode()).decode()
@@ -70,4 +74,4 @@ class Client:
         pass
 
 
-ledger.run(Client, pause=6)
+ledger.run(Client, pause=10)
