@@ -27,7 +27,7 @@ profiles:
     disk: 512
     # The watermarks refer to the machine's whole disk.
     settings: cluster.routing.allocation.disk.threshold_enabled=false
-    java_options: -XX:+UseSerialGC -XX:TieredStopAtLevel=1
+    java_options: -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:+UnlockDiagnosticVMOptions -XX:-BytecodeVerificationRemote -XX:-AlwaysPreTouch
 
 nodes:
   node:
