@@ -31,7 +31,8 @@ create_certificate() {
 # compactions. Its logs list these files by absolute paths, which are outdated if the volume's path has changed.
 finish_transactions() {
   local log obsolete prefix
-  find "$DATA/" -name '*_txn_*.log' | while read -r log; do
+  mkdir -p "$DATA/data"
+  find "$DATA/data" -name '*_txn_*.log' | while read -r log; do
     if grep -q '^COMMIT:' "$log"; then obsolete=REMOVE; else obsolete=ADD; fi
     sed -nE "s/^$obsolete:\[(.+-),[0-9]+,[0-9]+\].*/\1/p" "$log" | while read -r prefix; do
       [[ $prefix == "$DATA"/* ]] || rm -f "${log%/*}/${prefix##*/}"*
