@@ -14,7 +14,10 @@ OPTIONS = {"request_timeout": 20, "retry_on_timeout": True, "dead_node_backoff_f
 
 class Client:
     def __init__(self, endpoints, files):
-        anonymous = Elasticsearch(endpoints["addresses"].split(","), **OPTIONS)
+        addresses = endpoints["addresses"].split(",")
+        # By default, the primary alone acknowledges a write while its replica recovers. That write is lost with the disk.
+        self.copies = min(2, len(addresses))
+        anonymous = Elasticsearch(addresses, **OPTIONS)
         with TestCase().assertRaises(AuthenticationException):
             anonymous.info()
         self.session = anonymous.options(basic_auth=(endpoints["user"], endpoints["password"]))
@@ -23,8 +26,9 @@ class Client:
                 self.session.indices.create(index=index, settings=SETTINGS)
 
     def write(self, number):
+        items = [{"_index": index, "_id": str(number), "number": number} for index in INDICES]
         # The helper checks the status of each item.
-        helpers.bulk(self.session, [{"_index": index, "_id": str(number), "number": number} for index in INDICES])
+        helpers.bulk(self.session, items, wait_for_active_shards=self.copies, timeout="15s")
 
     def numbers(self, index):
         self.session.indices.refresh(index=index)
