@@ -25,8 +25,19 @@ format_volume() {
     --cluster-id "$(kafka_uuid "$SERVICE_ID")" "$quorum"
 }
 
+# Kafka 4.3 fails at every start if it has stored the quorum's leader, but no metadata with the leader's address.
+# A node without metadata is not a voter, so it loses nothing.
+forget_unknown_leader() {
+  local directory=$DATA/log/__cluster_metadata-0 file
+  for file in "$directory"/*.{log,checkpoint}; do
+    [[ ! -s $file ]] || return 0
+  done
+  rm -f "$directory/quorum-state"
+}
+
 # The compression libraries unpack their native code into the temporary directory.
 serve() {
+  forget_unknown_leader
   java_server "-Djava.io.tmpdir=$PWD" kafka.Kafka "$CONF/server.properties"
 }
 

@@ -52,7 +52,7 @@ files:
   login.properties: login.properties.j2
   log4j2.properties: log4j2.properties
 
-# A broker waits a minute for the controllers. Then it exits, and is restarted.
+# A broker waits five minutes for the controllers. Then it exits, and is restarted.
 deploy_together: true
 
 nodes:
