@@ -28,6 +28,7 @@ sasl.mechanism.inter.broker.protocol=PLAIN
 default.replication.factor=3
 min.insync.replicas=2
 num.partitions=3
+metadata.max.idle.interval.ms=5000
 log.cleaner.dedupe.buffer.size=16777216
 END
 }
@@ -43,9 +44,10 @@ serve() {
 
 # Writes $1 records to the brokers $2, and prints the records per second.
 produce() {
+  printf '%s\n' acks=all batch.size=131072 security.protocol=SASL_PLAINTEXT sasl.mechanism=PLAIN \
+    "sasl.jaas.config=$LOGIN" >producer.properties
   "${JAVA[@]}" -Xmx256m org.apache.kafka.tools.ProducerPerformance --bootstrap-server "$2" --topic records \
-    --num-records "$1" --record-size 1000 --throughput -1 --command-property acks=all batch.size=131072 \
-    security.protocol=SASL_PLAINTEXT sasl.mechanism=PLAIN "sasl.jaas.config=$LOGIN" |
+    --num-records "$1" --record-size 1000 --throughput -1 --command-config producer.properties |
     sed -n "s|^$1 records sent, \([0-9.]*\) records/sec.*99th.*|\1|p"
 }
 
