@@ -8,7 +8,7 @@ parameters:
   replicas: {type: integer, default: 3, min: 1, fixed: true, description: Default replication factor of new topics}
   password: {type: password, description: Password of the user admin}
   port: {default: auto, fixed: true, description: Port of the brokers}
-  cpus: {type: number, default: 2, min: 0.02, description: "CPUs of each broker; a controller gets half as many"}
+  cpus: {type: number, default: 2, min: 0.02, description: "CPUs of each broker; a controller gets half as many, but at least 0.12"}
   heap: {type: integer, default: 2048, min: 128, description: Java heap of each broker in MiB}
   page_cache: {type: integer, default: 2048, min: 0, description: Memory for the cached files of each broker in MiB}
   disk: {type: integer, default: 51200, min: 256, description: Size of each broker's volume in MiB}
@@ -60,7 +60,8 @@ nodes:
     count: controllers
     parallel: true
     resources:
-      cpus: "{{ parameters.cpus / 2 }}"
+      # Starting brokers use all their CPU time until a controller answers, so small brokers must not outweigh it.
+      cpus: "{{ [parameters.cpus / 2, 0.12] | max }}"
       mem: "{{ parameters.controller_heap * 5 // 4 + 224 }}"
       volume: "{{ parameters.controller_disk }}"
     ports: {kafka: auto}
