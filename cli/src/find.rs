@@ -56,8 +56,12 @@ fn task_and_matches<'t>(
         }
     }
     let framework_suffix = framework.map_or(String::new(), |id| format!(" of the framework {id}"));
-    Err(Failure::new(format!("task {wanted:?}{framework_suffix} was not found"))
-        .hint("`mezzo ps --all` lists all tasks, including ended tasks"))
+    let failure = Failure::new(format!("task {wanted:?}{framework_suffix} was not found"));
+    // The tasks of the app `/shop/web` are named `web.shop`. Only suggest them, so that `kill` never guesses.
+    Err(match active.iter().find(|task| task.name.split('.').next() == Some(wanted)) {
+        Some(similar) => failure.hint(format!("did you mean {:?}?", similar.name)),
+        None => failure.hint("`mezzo ps --all` lists all tasks, including ended tasks"),
+    })
 }
 
 /// Returns whether `id` begins with `part` without splitting a number: `web.1` does not match `web.10`, which is another
@@ -414,6 +418,14 @@ mod tests {
         }
         assert!(has_id_prefix("web.10", "web") && !has_id_prefix("web.10", "web.1"));
         assert!(has_id_prefix("app.3f19a-2", "app.3f1"), "no number");
+    }
+
+    #[test]
+    fn suggests_task_of_app_in_group() {
+        let mut tasks = cluster();
+        tasks.tasks[0].name = "api.shop".to_owned();
+        let text = format!("{:?}", task(&tasks, "api", None).unwrap_err());
+        assert!(text.contains("did you mean") && text.contains("api.shop"), "{text}");
     }
 
     #[test]
