@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::api::{Changes, PackageSource};
 use crate::context::Context;
 use crate::definition::Definition;
-use crate::package::text_of;
+use crate::package::{default_image, text_of};
 use crate::plan::Origin;
 use crate::{Command, Error, Package, ParameterType, Service, ValueError, Values};
 
@@ -180,7 +180,7 @@ impl Drafter<'_> {
     ) -> Result<(), Error> {
         let mut inherited = values.clone();
         inherited.retain(|name, _| {
-            ["runtime", "path", "mirror", "placement", "insecure"].contains(&name.as_str())
+            ["runtime", "image", "path", "mirror", "placement", "insecure"].contains(&name.as_str())
         });
         let default = || definition.package.spec.parameters.get("role")?.default.as_ref();
         let role = values.get("role").or(definition.parameters.get("role")).or_else(default);
@@ -200,14 +200,13 @@ impl Drafter<'_> {
             if self.find(&name).is_none() {
                 let mut service = self.blank(&name)?;
                 let package = Some(PackageSource::BuiltIn(parameter.package.clone()));
-                self.configure(
-                    &mut service,
-                    Changes {
-                        package,
-                        profile: Some("dev".to_owned()),
-                        parameters: inherited.clone(),
-                    },
-                )?;
+                let mut parameters = inherited.clone();
+                let used = self.cx.config.packages.get(&parameter.package);
+                if used.and_then(default_image) != default_image(&definition.package.files) {
+                    parameters.remove("image");
+                }
+                let profile = Some("dev".to_owned());
+                self.configure(&mut service, Changes { package, profile, parameters })?;
                 self.dependencies.push(service);
             }
             values.insert(key.clone(), name.into());

@@ -17,7 +17,7 @@ use serde::Deserialize;
 
 pub use self::parameter::{Parameter, ParameterType, Values};
 pub(crate) use self::parameter::{accept_all, complete, text_of};
-pub(crate) use self::software::Software;
+pub(crate) use self::software::{Software, default_image};
 pub(crate) use self::spec::{Hook, NodeType, Spec, TaskSpec, Texts};
 use crate::api::PackageSummary;
 use crate::{Error, PackageError};

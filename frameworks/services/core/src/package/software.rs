@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use crate::PackageError;
+use crate::{Files, PackageError};
 
 /// An image, and the URIs of downloads with their checksums.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -36,4 +36,10 @@ impl Software {
         }
         Ok(software)
     }
+}
+
+/// Returns the image that a package's default lock file names.
+pub(crate) fn default_image(files: &Files) -> Option<String> {
+    let (file, text) = files.get_key_value("software.lock")?;
+    Software::parse(file, text, "").ok()?.image
 }

@@ -1,6 +1,6 @@
 //! Refusals of packages and parameters, and services that use other services.
 
-use mezzo_services_core::api::Changes;
+use mezzo_services_core::api::{Changes, PackageSource};
 use mezzo_services_core::{Command, Files, Package};
 
 use crate::world::{MANIFEST, World, creation, files};
@@ -77,6 +77,25 @@ fn dev_profile_creates_the_used_service() {
             .draft("app-model", Command::Delete { data: true, force: false }, &mut || 0)
             .is_err()
     );
+}
+
+#[test]
+fn used_service_inherits_the_image_only_if_the_default_images_match() {
+    let World { mut scheduler, now, .. } = World::new(0, MANIFEST);
+    let parameter = "parameters:\n  store: {type: service, package: model}";
+    let same = files(&MANIFEST.replace("parameters:", parameter));
+    let mut other = same.clone();
+    other.insert("software.lock".to_owned(), "image other".to_owned());
+    for (name, package, expected) in [("same", same, "copy"), ("other", other, "")] {
+        let create = Command::Create(Changes {
+            package: Some(PackageSource::Files(package)),
+            profile: Some("dev".to_owned()),
+            parameters: [("image".to_owned(), "copy".into())].into_iter().collect(),
+        });
+        scheduler.commit(now, scheduler.draft(name, create, &mut || 7).unwrap());
+        let used = scheduler.service(&format!("{name}-model")).unwrap();
+        assert_eq!(scheduler.status(used).parameters["image"], expected);
+    }
 }
 
 #[test]
