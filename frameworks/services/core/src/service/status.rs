@@ -73,7 +73,23 @@ impl Service {
             .flat_map(|plan| self.plan_reasons(plan))
             .chain(nodes)
             .chain(volumes)
+            .chain(self.single_agent_hint())
             .collect()
+    }
+
+    /// Suggests the profile `dev` if a new service does not fit the only agent. That profile clears `placement`.
+    fn single_agent_hint(&self) -> Option<String> {
+        let unplaced = self.nodes.values().filter(|node| node.location().is_none());
+        let applies = !self.is_deployed
+            && !self.is_deleted()
+            && !self.definition.text("placement", None).is_empty()
+            && unplaced.map(|node| node.rejections.iter().count()).max() == Some(1);
+        applies.then(|| {
+            format!(
+                "to try the package on one machine, run `mezzo service delete {} --data`, and create the service with --profile dev",
+                self.name()
+            )
+        })
     }
 
     fn plan_reasons(&self, plan: &Plan) -> Vec<String> {
