@@ -11,6 +11,7 @@ hdfs_tool() {
 }
 
 hdfs_server() {
+  getent ahosts "$HOSTNAME" >/dev/null || fail "the host name $HOSTNAME does not resolve; add it to /etc/hosts on the agent"
   await_peer_names
   # The jars lack the web pages, but no server starts without their directories.
   mkdir -p resources/webapps/{hdfs,journal,datanode,static}
