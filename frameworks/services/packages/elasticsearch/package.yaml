@@ -27,7 +27,8 @@ profiles:
     disk: 512
     # The watermarks refer to the machine's whole disk.
     settings: cluster.routing.allocation.disk.threshold_enabled=false
-    java_options: -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -XX:+UnlockDiagnosticVMOptions -XX:-BytecodeVerificationRemote -XX:-AlwaysPreTouch
+    # Except on loopback, Elasticsearch refuses to start with the serial collector.
+    java_options: -XX:+UseG1GC -XX:TieredStopAtLevel=1 -XX:+UnlockDiagnosticVMOptions -XX:-BytecodeVerificationRemote -XX:-AlwaysPreTouch
 
 nodes:
   node:
