@@ -88,6 +88,11 @@ pub enum ValueError {
     Missing,
     #[error("a password must not be empty")]
     EmptyPassword,
+    #[error("'{0}' is not the name of an image; use the form NAME:TAG")]
+    Image(String),
+    /// The value is omitted, because it may contain a password.
+    #[error("it must be a URL such as https://HOST/PATH, or an absolute path on the agents")]
+    Location,
     #[error("it cannot change after the service is created")]
     Fixed,
     #[error("it must be the same for all nodes")]

@@ -10,7 +10,7 @@ use serde_json::json;
 use super::Definition;
 use crate::node::{Mode, Node, Stage, Volume};
 use crate::package::{Scope, Texts};
-use crate::{Error, Package, Values};
+use crate::{Error, Package, ValueError, Values};
 
 const SAMPLE_ID: &str = "00000000-0000-4000-8000-000000000000";
 const SAMPLE_COUNT: u32 = 3;
@@ -75,6 +75,7 @@ impl Definition {
         let (kind, scope) =
             (self.type_of(node), self.focus(&self.sample_scope(Some(node)), &sample));
         self.check_rules(&scope)?;
+        self.check_sources(node)?;
         self.constraints(node)?;
         let sizes = self.sizes(&sample, &scope)?;
         let is_kept = |(name, wanted): (&String, &Option<u16>)| {
@@ -99,6 +100,22 @@ impl Definition {
             sidecars
         ]);
         Ok(fingerprint(settings.to_string().as_bytes()))
+    }
+
+    /// Checks the form of the software's sources. Only an agent can tell whether they exist.
+    fn check_sources(&self, node: &Node) -> Result<(), Error> {
+        let refuse = |name: &str, error| Err(Error::Parameter(name.to_owned(), error));
+        let is_location = |text: &str| text.starts_with('/') || text.contains("://");
+        match ["image", "mirror", "archive"].map(|name| self.text(name, Some(node))) {
+            [image, _, _] if image.contains(char::is_whitespace) => {
+                refuse("image", ValueError::Image(image.to_owned()))
+            }
+            [_, mirror, _] if !is_location(mirror) => refuse("mirror", ValueError::Location),
+            [_, _, archive] if !archive.is_empty() && !is_location(archive) => {
+                refuse("archive", ValueError::Location)
+            }
+            _ => Ok(()),
+        }
     }
 
     fn check_rules(&self, scope: &Scope) -> Result<(), Error> {

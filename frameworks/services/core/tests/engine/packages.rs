@@ -45,6 +45,9 @@ fn invalid_parameters_change_nothing() {
         ("password", "x"),
         ("placement", "rack"),
         ("runtime", "vm"),
+        ("image", "two words"),
+        ("mirror", "host/maven"),
+        ("archive", "kafka.tgz"),
     ] {
         let message = world.set(name, value).unwrap_err().to_string();
         assert!(message.contains(&format!("parameter '{name}'")), "{message}");
