@@ -108,7 +108,8 @@ impl Service {
             }
             _ => {
                 node.pod.iter_mut().for_each(|pod| pod.is_broken = true);
-                node.message = format!("its task {} ended: {cause}", status.task_id.value);
+                let id = &status.task_id.value;
+                node.message = format!("its task ended: {cause}; see `mezzo logs {id}`");
                 node.backoff.fail(cx.now, &CRASH_BACKOFF);
             }
         }
