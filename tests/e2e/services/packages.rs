@@ -56,6 +56,13 @@ fn example_keeps_its_data_until_asked() -> Result<()> {
 }
 
 #[test]
+fn service_that_needs_more_agents_suggests_the_dev_profile() -> Result<()> {
+    let cluster = start()?;
+    cluster.mezzo(&format!("service create {EXAMPLE} --set runtime=host"))?;
+    cluster.wait_for("notes", |status| waits_because(status, "--profile dev")).map(drop)
+}
+
+#[test]
 fn hooks_in_an_image_share_software_and_report_their_output() -> Result<()> {
     let (cluster, registry) = (start()?, Registry::start()?);
     let image = registry.push_busybox(
