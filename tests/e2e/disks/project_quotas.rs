@@ -26,6 +26,9 @@ async fn xfs_enforces_limits() -> Result<()> {
 
 /// Runs all cases on one cluster, because an emulated machine starts clusters slowly.
 async fn enforces_limits(mkfs: (&str, &[&str])) -> Result<()> {
+    // Push first: under emulation this blocks the runtime for so long that a subscribed framework would reconnect.
+    let registry = Registry::start()?;
+    let image = Image::named(registry.push_busybox("busybox", "", &[])?);
     let mount = |work_dir: &Path| Disk::with_project_quotas(work_dir, DISK_MIB, mkfs).map(Some);
     let mut fixture = Fixture::on_disk(&["--task-log-max-size=1MB"], mount).await?;
     assert_eq!(fixture.cluster.count_log_lines(Daemon::Agent, "limits with project quotas"), 1);
@@ -36,7 +39,7 @@ async fn enforces_limits(mkfs: (&str, &[&str])) -> Result<()> {
         "",
     );
     writes_fail_at_the_limit(&mut fixture).await;
-    sandbox_and_layer_share_a_quota(&mut fixture).await?;
+    sandbox_and_layer_share_a_quota(&mut fixture, image).await;
     quota_follows_volume(&mut fixture).await?;
     full_sandbox_is_recovered_and_rotated(&mut fixture).await?;
     leaves_no_projects(&mut fixture).await
@@ -67,12 +70,9 @@ async fn writes_fail_at_the_limit(fixture: &mut Fixture) {
     }
 }
 
-async fn sandbox_and_layer_share_a_quota(fixture: &mut Fixture) -> Result<()> {
-    let registry = Registry::start()?;
-    let image = Image::named(registry.push_busybox("busybox", "", &[])?);
+async fn sandbox_and_layer_share_a_quota(fixture: &mut Fixture, image: Image) {
     let script = "echo >>/etc/passwd; put 3 $MESOS_SANDBOX/a; full put 2 /b";
     fixture.assert_succeeds(limited("image", script).image(image)).await;
-    Ok(())
 }
 
 async fn quota_follows_volume(fixture: &mut Fixture) -> Result<()> {
