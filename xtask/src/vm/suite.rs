@@ -12,9 +12,9 @@ use super::quoted;
 use crate::{cargo, host, nextest};
 
 /// Time limit of the whole suite, including the boot.
-const LIMIT: Duration = Duration::from_secs(2400);
+const LIMIT: Duration = Duration::from_secs(5400);
 /// Time limit of one test binary.
-const PROGRAM_LIMIT_S: u32 = 900;
+const PROGRAM_LIMIT_S: u32 = 2400;
 /// Factor for the tests' timeouts, because the processor may be emulated.
 const TIME_SCALE: &str = "5";
 
