@@ -1,6 +1,7 @@
 //! Kills and restarts the processes of a cluster. A restart does not wait for the daemon to be ready, because the test
 //! may have configured the daemon to crash during startup.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 
@@ -73,19 +74,20 @@ impl Cluster {
 
     /// Returns the launcher's PID, if it is running.
     pub fn launcher(&self) -> Option<i32> {
-        self.launcher_process("mezzo-launcher")
+        self.launcher_processes("mezzo-launcher").next()
     }
 
-    /// Returns the PID of the process named `process_name` in the launcher's cgroup. The name is
+    /// Returns the PIDs of the processes named `process_name` in the launcher's cgroup, oldest first. The name is
     /// `mezzo-launcher`, or `mezzo-zygote` for the launcher's helper process that forks containers.
-    fn launcher_process(&self, process_name: &str) -> Option<i32> {
+    fn launcher_processes(&self, process_name: &str) -> impl Iterator<Item = i32> {
         let groups = self.leftovers.roots().into_iter().map(|root| root.join("launcher"));
         // A newly forked container briefly has the same process name as its parent. To exclude it, skip processes in a
-        // nested PID namespace and take the oldest match.
+        // nested PID namespace and sort by age.
         let matching = groups.flat_map(|group| processes(&group)).filter(|pid| {
             name(*pid).as_deref() == Some(process_name) && !is_in_nested_pid_namespace(*pid)
         });
-        matching.min_by_key(|pid| (start_time(*pid), *pid))
+        let by_age: BTreeSet<_> = matching.map(|pid| (start_time(pid), pid)).collect();
+        by_age.into_iter().map(|(_, pid)| pid)
     }
 
     /// Kills the launcher with SIGKILL. Returns false if it was not running.
@@ -95,7 +97,7 @@ impl Cluster {
 
     /// Kills the zygote, which forks the containers, with SIGKILL. Returns false if it was not running.
     pub fn kill_zygote(&self) -> Result<bool> {
-        self.launcher_process("mezzo-zygote").map_or(Ok(false), kill_process)
+        self.launcher_processes("mezzo-zygote").next().map_or(Ok(false), kill_process)
     }
 
     /// Returns the init processes of all containers.
@@ -121,16 +123,13 @@ impl Cluster {
 
     /// Lists what ended tasks have leaked: processes, cgroups, mounts below the cluster's directory, files with a
     /// container's exit status, and eBPF map entries. Call this after all tasks have ended and been cleaned up. The
-    /// daemons and the launcher do not count as leaks.
+    /// daemons, the launcher and its two zygotes do not count as leaks.
     pub fn leaks(&self) -> Vec<String> {
         let daemons = [&self.master, &self.agent].into_iter().flatten();
         let mut expected_pids: Vec<i32> =
             daemons.filter_map(|child| i32::try_from(child.id()).ok()).collect();
-        expected_pids.extend(
-            ["mezzo-launcher", "mezzo-zygote"]
-                .into_iter()
-                .filter_map(|process_name| self.launcher_process(process_name)),
-        );
+        expected_pids.extend(self.launcher());
+        expected_pids.extend(self.launcher_processes("mezzo-zygote").take(2));
         let processes = self.leftovers.processes().into_iter().filter(|pid| {
             // Ignore zombies: reaping them is up to the machine's PID 1.
             !expected_pids.contains(pid) && state(*pid).is_some_and(|state| state != 'Z')

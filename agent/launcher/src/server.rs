@@ -43,7 +43,7 @@ use crate::wire::{
     Body, Call, Done, EnterCall, ErrorReply, Hello, LauncherMessage, Listing, Record, RefusalCode,
     Request,
 };
-use crate::zygote::{Zygote, ZygoteConfinement, ZygoteError};
+use crate::zygote::{ZygoteConfinement, ZygoteError, Zygotes};
 
 pub(crate) use upgrade::roll_back;
 
@@ -109,8 +109,8 @@ pub(crate) struct Server {
     endpoint: Endpoint,
     poller: Poller,
     child_context: ChildContext,
-    /// The process that forks containers with default restrictions. It is started by the first launch that can use it.
-    zygote: Option<Zygote>,
+    /// The processes that fork containers with default restrictions.
+    zygotes: Zygotes,
     devices: Devices,
     sources: BTreeMap<u64, Source>,
     /// Epoll token of each open status pipe, by container id. When a container's process is reaped, its pipe is looked
@@ -157,7 +157,7 @@ impl Server {
             endpoint,
             poller,
             child_context,
-            zygote: None,
+            zygotes: Zygotes::default(),
             devices: Devices::default(),
             sources: BTreeMap::new(),
             launching: BTreeMap::new(),
@@ -504,23 +504,23 @@ impl Server {
             |errno| syscall_refusal(errno, "create the process and its namespaces".to_owned());
         let request = self.buffer.get(..self.request_length).unwrap_or_default();
         if let Some(confinement) = confinement.filter(|_| is_inline(request)) {
-            if !self.zygote.as_ref().is_some_and(|zygote| zygote.has_confinement(&confinement)) {
-                // If the zygote fails to start, the launcher forks the container directly. That child then applies the
-                // capabilities and the seccomp filter itself, and reports any error.
-                self.zygote = Zygote::start(confinement, &self.child_context).ok();
-            }
-            let zygote = self.zygote.as_ref();
-            match zygote.map(|zygote| zygote.launch(request, plan.descriptors(), status)) {
-                Some(Ok(pid)) => return Ok(pid),
-                Some(Err(ZygoteError::Failed(errno))) => return Err(fork_failed(errno)),
-                Some(Err(ZygoteError::Unknown)) => {
-                    self.zygote = None;
+            match self.zygotes.launch(
+                confinement,
+                &self.child_context,
+                request,
+                plan.descriptors(),
+                status,
+            ) {
+                Ok(pid) => return Ok(pid),
+                Err(ZygoteError::Failed(errno)) => return Err(fork_failed(errno)),
+                Err(ZygoteError::Unknown) => {
                     let message = "mezzo-zygote, the launcher's process that forks containers, \
                          exited or timed out while creating the container";
                     return Err((RefusalCode::Uncertain, message.to_owned()).into());
                 }
-                Some(Err(ZygoteError::Gone)) => self.zygote = None,
-                None => {}
+                // Fork the container directly. That child then applies the capabilities and the seccomp filter itself,
+                // and reports any error.
+                Err(ZygoteError::Gone) => {}
             }
         }
         child::start(plan, &self.child_context, status)

@@ -32,6 +32,9 @@ use crate::wire::{Call, Request};
 /// The set of all capabilities.
 const ALL_CAPABILITIES: u64 = u64::MAX;
 
+/// The agent has two default seccomp filters, and each filter needs its own zygote.
+const MAX_ZYGOTES: usize = 2;
+
 /// Reply timeout, so that a stopped zygote cannot block the launcher. A fork takes less than a millisecond.
 const REPLY_TIMEOUT: TimeVal = TimeVal::new(5, 0);
 
@@ -67,16 +70,43 @@ impl ZygoteConfinement {
 /// Failure of a launch through the zygote.
 #[derive(Debug)]
 pub(crate) enum ZygoteError {
-    /// The zygote had exited, so the request was not sent.
+    /// The zygote had exited or failed to start, so the request was not sent.
     Gone,
     Failed(Errno),
     /// The zygote died or timed out during the launch. The container may exist.
     Unknown,
 }
 
-/// Handle of the zygote. Dropping it kills the process.
+/// The running zygotes, most recently used first.
+#[derive(Debug, Default)]
+pub(crate) struct Zygotes(Vec<Zygote>);
+
+impl Zygotes {
+    /// Calls [`Zygote::launch`] on the zygote with `confinement`, which it starts if necessary.
+    pub fn launch<'a>(
+        &mut self,
+        confinement: ZygoteConfinement,
+        child_context: &ChildContext,
+        request: &[u8],
+        descriptors: Vec<BorrowedFd<'a>>,
+        status: BorrowedFd<'a>,
+    ) -> Result<i32, ZygoteError> {
+        let zygote = match self.0.iter().position(|zygote| zygote.confinement == confinement) {
+            Some(index) => self.0.remove(index),
+            None => Zygote::start(confinement, child_context).map_err(|_| ZygoteError::Gone)?,
+        };
+        let result = zygote.launch(request, descriptors, status);
+        if matches!(result, Ok(_) | Err(ZygoteError::Failed(_))) {
+            self.0.insert(0, zygote);
+            self.0.truncate(MAX_ZYGOTES);
+        }
+        result
+    }
+}
+
+/// Handle of a zygote. Dropping it kills the process.
 #[derive(Debug)]
-pub(crate) struct Zygote {
+struct Zygote {
     confinement: ZygoteConfinement,
     process: PidFd,
     socket: OwnedFd,
@@ -84,10 +114,7 @@ pub(crate) struct Zygote {
 
 impl Zygote {
     /// Forks the zygote and waits until it has applied `confinement`.
-    pub fn start(
-        confinement: ZygoteConfinement,
-        child_context: &ChildContext,
-    ) -> io::Result<Zygote> {
+    fn start(confinement: ZygoteConfinement, child_context: &ChildContext) -> io::Result<Zygote> {
         let flags = SockFlag::SOCK_CLOEXEC;
         let (socket, child_socket) =
             socketpair(AddressFamily::Unix, SockType::SeqPacket, None, flags)?;
@@ -109,13 +136,9 @@ impl Zygote {
         }
     }
 
-    pub fn has_confinement(&self, confinement: &ZygoteConfinement) -> bool {
-        self.confinement == *confinement
-    }
-
     /// Asks the zygote to fork the first process of a container, and returns the pid. The process becomes a child of
     /// the launcher. `request` and `descriptors` are the raw launch request and the files that came with it.
-    pub fn launch<'a>(
+    fn launch<'a>(
         &self,
         request: &[u8],
         mut descriptors: Vec<BorrowedFd<'a>>,

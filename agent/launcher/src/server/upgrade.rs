@@ -33,6 +33,7 @@ use crate::rate_limited_log::RateLimitedLog;
 use crate::state::{Envelope, FORMAT, LiveContainer, Peer, State, formats_line, parse_formats};
 use crate::table::{LiveEntry, Table};
 use crate::wire::{Body, Done, ErrorReply, Record, RefusalCode};
+use crate::zygote::Zygotes;
 
 /// Descriptors that were inherited across exec, by number.
 type InheritedFds = BTreeMap<RawFd, OwnedFd>;
@@ -285,7 +286,7 @@ impl Server {
             endpoint,
             poller,
             child_context: ChildContext { init, open_files, oom_protected: is_oom_protected() },
-            zygote: None,
+            zygotes: Zygotes::default(),
             devices: Devices::default(),
             sources,
             launching,

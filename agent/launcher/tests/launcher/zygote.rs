@@ -68,13 +68,25 @@ fn default_containers_inherit_restrictions_from_zygote() {
     // The restrictions apply only to the zygote, not to the launcher. So the launcher can still start a container with
     // other capabilities ("c") or without a seccomp filter ("d"). For "c", the launcher starts a new zygote.
     launch_and_check(&fixture, "c", 1 << 5);
-    wait_gone(first);
     // A container without `CAP_KILL` cannot use a zygote, because its init needs that capability.
     launch_and_check(&fixture, "without-kill", 1);
     let (_, mut output) = fixture.shell("d", "grep -E '^Seccomp:' /proc/self/status").launch();
     assert_eq!(next_line(&mut output), "Seccomp:\t0");
     fixture.expect_started("d");
     assert_eq!(fixture.expect_exited("d"), 0);
+}
+
+#[test]
+fn keeps_the_two_most_recently_used_zygotes() {
+    let fixture = Fixture::new();
+    launch_and_check(&fixture, "a", CAPABILITIES);
+    let first = zygote_pid(&fixture);
+    launch_and_check(&fixture, "b", 1 << 5);
+    let second = children(fixture.launcher_pid()).into_iter().find(|pid| *pid != first);
+    launch_and_check(&fixture, "c", CAPABILITIES);
+    launch_and_check(&fixture, "d", CAPABILITIES | 1 << 1);
+    wait_gone(second.expect("a second zygote"));
+    assert!(children(fixture.launcher_pid()).contains(&first));
 }
 
 #[test]
