@@ -13,12 +13,14 @@ pub enum SystemCalls {
     /// The agent's default profile.
     #[default]
     Default,
+    /// The agent's default profile for a task that has no image and does not run as root.
+    DefaultForHostUser,
     /// All system calls: the isolator installs no seccomp filter.
     All,
-    /// All system calls, except for taking the descriptors of another process. Tasks without an image share a user
-    /// namespace, so a task could otherwise take them from other tasks of its user.
-    AllButTakingDescriptors,
-    /// Like [`SystemCalls::AllButTakingDescriptors`], but also without new user namespaces. In a new user namespace, a
+    /// All system calls, except for taking the descriptors of another process and joining user namespaces. Tasks
+    /// without an image share the host's users, so a task could otherwise enter other tasks of its user.
+    AllButEnteringTasks,
+    /// All system calls, except for taking descriptors and creating user namespaces. In a new user namespace, a
     /// root task could mount the cgroup file system and raise its own resource limits.
     AllButUserNamespaces,
     /// The named profile.
@@ -74,6 +76,7 @@ pub struct SeccompIsolator {
     profiles: Profiles,
     capabilities: u64,
     default_filter: Filter,
+    host_user_filter: Filter,
     root_filter: Filter,
     minimal_filter: Filter,
 }
@@ -85,11 +88,16 @@ impl SeccompIsolator {
             Some(name) => profiles.filter(name, capabilities)?,
             None => Filter::for_tasks(capabilities)?,
         };
+        let host_user_filter = match &profiles.default {
+            Some(_) => default_filter.clone(),
+            None => Filter::for_host_users(capabilities)?,
+        };
         let root_filter = Filter::for_root(capabilities)?;
         Ok(SeccompIsolator {
             profiles,
             capabilities,
             default_filter,
+            host_user_filter,
             root_filter,
             minimal_filter: Filter::minimal()?,
         })
@@ -105,7 +113,8 @@ impl Isolator for SeccompIsolator {
         let filter = match &demand.system_calls {
             SystemCalls::All => return Ok(()),
             SystemCalls::Default => &self.default_filter,
-            SystemCalls::AllButTakingDescriptors => &self.minimal_filter,
+            SystemCalls::DefaultForHostUser => &self.host_user_filter,
+            SystemCalls::AllButEnteringTasks => &self.minimal_filter,
             SystemCalls::AllButUserNamespaces => &self.root_filter,
             SystemCalls::Profile(name) => &self.profiles.filter(name, self.capabilities)?,
         };
@@ -148,10 +157,9 @@ mod tests {
             plan_filter(profile_named(name)).expect_err(name);
         }
         let with_default = Profiles { default: Some("own.json".to_owned()), ..profiles };
-        assert_eq!(
-            SeccompIsolator::new(with_default, 0).expect("valid").default_filter,
-            custom_filter
-        );
+        let with_default = SeccompIsolator::new(with_default, 0).expect("valid");
+        assert_eq!(with_default.default_filter, custom_filter);
+        assert_eq!(with_default.host_user_filter, custom_filter);
         let without_directory = Profiles { directory: None, default: Some("own.json".to_owned()) };
         let error = SeccompIsolator::new(without_directory, 0).expect_err("no directory is set");
         assert!(error.to_string().contains("--seccomp-config-dir"), "{error}");

@@ -137,34 +137,47 @@ async fn root_cannot_lift_its_limits_without_a_filter() {
     f.finish().await;
 }
 
-/// Connects to an abstract Unix socket and tries to take the listener's stdout. 77 is `SO_PEERPIDFD` and 438 is
-/// `pidfd_getfd`. A kernel before 6.5 lacks that socket option, so the script then tries the call on itself.
-const TAKE_DESCRIPTOR: &str = r#"
-import ctypes, os, socket, sys
+/// Connects to an abstract Unix socket. Then tries to take the listener's stdout, and to join its user namespace
+/// through the pidfd and through a namespace descriptor. Where the kernel does not return these descriptors, the
+/// script tries the calls on itself.
+const ENTER_PEER: &str = r#"
+import ctypes, fcntl, os, socket, sys
+SO_PEERPIDFD, PIDFD_GETFD, GET_USER_NAMESPACE, NEWUSER = 77, 438, 0xFF09, 0x10000000
+libc = ctypes.CDLL(None, use_errno=True)
 peer = socket.socket(socket.AF_UNIX)
 peer.connect("\0" + sys.argv[1])
-try: pidfd = peer.getsockopt(socket.SOL_SOCKET, 77)
+try: pidfd = peer.getsockopt(socket.SOL_SOCKET, SO_PEERPIDFD)
 except OSError: pidfd = os.pidfd_open(os.getpid())
-taken = ctypes.CDLL(None, use_errno=True).syscall(438, pidfd, 1, 0)
-print("taken" if taken >= 0 else os.strerror(ctypes.get_errno()))
+try: namespace = fcntl.ioctl(pidfd, GET_USER_NAMESPACE)
+except OSError: namespace = os.open("/proc/self/ns/user", os.O_RDONLY)
+def report(result): print("allowed" if result >= 0 else os.strerror(ctypes.get_errno()))
+report(libc.syscall(PIDFD_GETFD, pidfd, 1, 0))
+report(libc.setns(pidfd, NEWUSER))
+report(libc.setns(namespace, 0))
+report(libc.setns(namespace, ctypes.c_uint64(1 << 32)))
 "#;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn task_cannot_take_descriptors_of_another_task() {
+async fn task_cannot_enter_another_task_of_its_user() {
     let mut f = Fixture::new().await;
     let name = format!("mezzo-test-{}", std::process::id());
     let listen = format!(
-        r#"/usr/bin/python3 -c 'import signal, socket
+        r#"unshare --user /usr/bin/python3 -c 'import signal, socket
 listener = socket.socket(socket.AF_UNIX); listener.bind("\0{name}"); listener.listen()
 print("listening", flush=True); signal.pause()'"#
     );
-    f.containers.launch(as_nobody(spec("victim", &listen)));
+    f.containers.launch(as_nobody(unconfined(spec("victim", &listen))));
     f.expect_started().await;
     f.wait_until("the victim listens", |f| f.output("victim", "stdout") == "listening\n").await;
-    let take = format!("/usr/bin/python3 -c '{TAKE_DESCRIPTOR}' {name}");
-    for (id, task) in [("c1", spec("c1", &take)), ("c2", unconfined(spec("c2", &take)))] {
+    let enter = format!("/usr/bin/python3 -c '{ENTER_PEER}' {name}");
+    for (id, task) in [("c1", spec("c1", &enter)), ("c2", unconfined(spec("c2", &enter)))] {
         let output = f.run_for_output(id, as_nobody(task)).await;
-        assert_eq!(output, "Operation not permitted\n", "{id}: {}", f.output(id, "stderr"));
+        assert_eq!(
+            output,
+            "Operation not permitted\n".repeat(4),
+            "{id}: {}",
+            f.output(id, "stderr")
+        );
     }
     f.containers.destroy(&"victim".into());
     f.expect_exited().await;

@@ -211,10 +211,11 @@ fn demand(
     };
     let system_calls = match &request.seccomp {
         _ if request.privileged => SystemCalls::All,
-        SeccompRequest::Default => SystemCalls::Default,
+        SeccompRequest::Default if user.uid == 0 || request.image.is_some() => SystemCalls::Default,
+        SeccompRequest::Default => SystemCalls::DefaultForHostUser,
         SeccompRequest::Unconfined if user.uid == 0 => SystemCalls::AllButUserNamespaces,
         SeccompRequest::Unconfined if request.image.is_some() => SystemCalls::All,
-        SeccompRequest::Unconfined => SystemCalls::AllButTakingDescriptors,
+        SeccompRequest::Unconfined => SystemCalls::AllButEnteringTasks,
         SeccompRequest::Profile(name) => SystemCalls::Profile(name.clone()),
     };
     Ok(ContainerDemand {

@@ -20,8 +20,9 @@ const TASK_PROFILE: &str = include_str!("tasks.json");
 /// Minimal profile that a root task gets if it asks to run without seccomp. It only blocks the creation of user
 /// namespaces.
 const ROOT_PROFILE: &str = include_str!("root.json");
-/// Profile that allows every system call.
-const EMPTY_PROFILE: &str = include_str!("empty.json");
+/// Rules for tasks that run as an unprivileged user of the host. The kernel lets a user join every user namespace that
+/// this user has created, so a task could otherwise enter another task that runs `bwrap` or a web browser.
+const HOST_USER_PROFILE: &str = include_str!("host_user.json");
 /// Profile of the agent, inherited by all its children.
 const AGENT_PROFILE: &str = include_str!("agent.json");
 
@@ -65,7 +66,10 @@ impl Filter {
     /// # Errors
     /// Fails if the profile is malformed or libseccomp rejects it. Unknown system calls are skipped.
     pub fn new(profile: &str, capabilities: u64) -> Result<Filter, ProfileError> {
-        let mut profile = serde_json::from_str::<Profile>(profile)?;
+        Filter::compile_for_task(serde_json::from_str(profile)?, capabilities)
+    }
+
+    fn compile_for_task(mut profile: Profile, capabilities: u64) -> Result<Filter, ProfileError> {
         profile.deny("pidfd_getfd");
         Filter::compile(&profile, capabilities)
     }
@@ -86,15 +90,22 @@ impl Filter {
         Ok(Filter { is_default: true, ..Filter::new(TASK_PROFILE, capabilities)? })
     }
 
+    /// Like [`Filter::for_tasks`], but the filter also blocks joining user namespaces.
+    pub fn for_host_users(capabilities: u64) -> Result<Filter, ProfileError> {
+        let mut profile: Profile = serde_json::from_str(TASK_PROFILE)?;
+        profile.add_rules_of(serde_json::from_str(HOST_USER_PROFILE)?);
+        Ok(Filter { is_default: true, ..Filter::compile_for_task(profile, capabilities)? })
+    }
+
     /// Compiles the minimal filter that a root task gets if it asks to run without seccomp. The filter blocks the
     /// creation of user namespaces, in which the task could lift its own cgroup limits.
     pub fn for_root(capabilities: u64) -> Result<Filter, ProfileError> {
         Filter::new(ROOT_PROFILE, capabilities)
     }
 
-    /// Compiles a filter that denies only what [`Filter::new`] always denies.
+    /// Compiles a filter that only keeps an unprivileged user of the host out of other tasks.
     pub fn minimal() -> Result<Filter, ProfileError> {
-        Filter::new(EMPTY_PROFILE, 0)
+        Filter::new(HOST_USER_PROFILE, 0)
     }
 
     /// Compiles the filter for the agent and its children.
@@ -106,8 +117,8 @@ impl Filter {
         &self.program
     }
 
-    /// Returns whether this is the built-in default filter for tasks. Only this filter is known to allow every system
-    /// call that the launcher needs to set up a container, so only this filter may be installed before that setup.
+    /// Returns whether this is a built-in default filter for tasks. Only such a filter is known to allow every system
+    /// call that the launcher needs to set up a container, so no other filter may be installed before that setup.
     pub fn is_default(&self) -> bool {
         self.is_default
     }

@@ -84,6 +84,10 @@ impl Profile {
         self.syscalls.push(Rule { names, action, ..Rule::default() });
     }
 
+    pub(super) fn add_rules_of(&mut self, other: Profile) {
+        self.syscalls.extend(other.syscalls);
+    }
+
     pub(super) fn filter(&self, capabilities: u64) -> Result<ScmpFilterContext, ProfileError> {
         let default = action(&self.default_action, self.default_errno_ret)?;
         let mut filter = ScmpFilterContext::new(default)?;
