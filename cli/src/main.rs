@@ -132,9 +132,8 @@ fn run() -> ExitCode {
     let outcome = runtime
         .block_on(dispatch(arguments, &matches))
         .map_err(|failure| runtime.block_on(diagnosis::diagnose(&global, failure)));
-    // Do not wait for the runtime's blocking threads. They may hang, for example in a write to a terminal paused with
-    // Ctrl-S.
-    runtime.shutdown_background();
+    // The runtime's blocking threads may hang, for example in a write to a terminal paused with Ctrl-S.
+    runtime.shutdown_timeout(platform::SHUTDOWN_TIMEOUT);
     let code = match outcome {
         Ok(code) => code,
         Err(failure) => {

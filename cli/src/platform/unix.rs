@@ -3,11 +3,15 @@
 use std::io::{self, Write};
 use std::os::fd::AsFd;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use tokio::fs::File;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::failure::Failure;
+
+/// Time to wait for the runtime's threads before exiting.
+pub(crate) const SHUTDOWN_TIMEOUT: Duration = Duration::ZERO;
 
 /// Standard output or standard error.
 pub(crate) type Output = File;

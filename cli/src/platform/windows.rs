@@ -15,6 +15,8 @@ use tokio::io::{AsyncWrite, Stdin};
 use super::utf8_decoder::Utf8Decoder;
 use crate::failure::Failure;
 
+/// Time to wait for the runtime's threads before exiting. Wine can lose the exit code if a thread ends during the exit.
+pub(crate) const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(250);
 /// Stack size of the program, as on Linux. The main thread gets as little as 1 MiB on Windows.
 const STACK_BYTES: usize = 8 << 20;
 /// Time between two checks of the console's size. Windows reports a change only to programs that read key events
