@@ -26,7 +26,10 @@ export function apiUrl(path: string, parameters: Record<string, string> = {}): s
 
 /** Updates `session`, and returns true if it is active. Throws if no master answers. */
 export async function checkSession(): Promise<boolean> {
-  const response = await request(apiUrl("session"), { method: "GET" });
+  const url = apiUrl("session");
+  const response = await request(url, { method: "GET" });
+  // If the user has logged in or out meanwhile, the response describes the previous session.
+  if (url !== apiUrl("session")) return checkSession();
   if (response.ok) {
     const { principal }: { principal: string | null } = await response.json();
     session.set({ state: "active", principal });
