@@ -3,6 +3,7 @@
 //! A sender is only a header, so a driver is identified by its UPID together with its source address. A driver chooses
 //! a random id, which acts as its session token.
 
+mod activity;
 mod authentication;
 mod calls;
 mod events;

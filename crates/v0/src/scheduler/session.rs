@@ -11,9 +11,9 @@ use mezzo_access::Principal;
 use mezzo_http_server::{Charge, KeepOpen};
 use mezzo_proto::v1::scheduler::{Call, Event, call, event};
 use mezzo_proto::v1::{Filters, FrameworkId};
-use tokio::sync::{Notify, mpsc};
-use tokio::time::timeout;
+use tokio::sync::mpsc;
 
+use super::activity::Activity;
 use super::{FrameworkState, Master, calls, events};
 use crate::link::{Link, Route};
 use crate::{DecodedCall, Error, lock};
@@ -21,10 +21,6 @@ use crate::{DecodedCall, Error, lock};
 /// Time after a subscription in which a resubscription is taken for a retry that crossed the answer. Ignoring it is
 /// safe, because a driver retries until it gets an answer.
 const RETRY_WINDOW: Duration = Duration::from_secs(2);
-/// A session outlasts its link until no call has arrived for `LINGER`, but at most for `LINGER_MAX`. The last calls of
-/// a driver that exits, such as TEARDOWN, travel on another connection.
-const LINGER: Duration = Duration::from_secs(1);
-const LINGER_MAX: Duration = Duration::from_secs(10);
 
 /// A received SUBSCRIBE.
 pub(super) struct Subscribe {
@@ -56,7 +52,7 @@ pub(super) struct Session<M> {
     /// The ids of the event stream and the framework, once the driver is subscribed.
     ids: Mutex<Option<(u64, FrameworkId)>>,
     repetitions: mpsc::Sender<Box<Subscribe>>,
-    called: Notify,
+    activity: Activity,
 }
 
 type Repetitions = mpsc::Receiver<Box<Subscribe>>;
@@ -75,7 +71,7 @@ impl<M: Master> Session<M> {
             principal,
             ids: Mutex::default(),
             repetitions,
-            called: Notify::new(),
+            activity: Activity::default(),
         };
         (Arc::new(session), receiver)
     }
@@ -103,7 +99,7 @@ impl<M: Master> Session<M> {
         call: DecodedCall<Call>,
         task_infos: Vec<Bytes>,
     ) -> Result<(), Error> {
-        self.called.notify_waiters();
+        let _in_progress = self.activity.begin_call();
         let (stream, _) = self.ids()?;
         let fallback = call.call.accept.as_ref().map(calls::fallback);
         let Err(refusal) = self.master.call(stream, call, task_infos).await else { return Ok(()) };
@@ -177,8 +173,7 @@ impl<M: Master> Session<M> {
             }
         }
         drop(repetitions);
-        let last_calls = async { while timeout(LINGER, self.called.notified()).await.is_ok() {} };
-        timeout(LINGER_MAX, last_calls).await.ok();
+        self.activity.wait_until_idle().await;
         Ok(())
     }
 
