@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::{Context, Result, anyhow};
-use mezzo_tests::{JoinedCluster, Machine, eventually, http_request};
+use mezzo_tests::{JoinedCluster, Machine, eventually, http_request, retry};
 use nix::sys::signal::{Signal, kill};
 use serde_json::Value;
 
@@ -69,8 +69,12 @@ fn five_commands_build_a_cluster_that_runs_the_app_of_a_developer() -> Result<()
     for master in [&cluster.first, &machines[0], &machines[1]] {
         wait_for_user(master, "marathon", "ann")?;
     }
-    let create = words("app create web --instances 2 --route web.example.org --wait -- sh -c");
-    laptop.run(&[&create[..], &["exec python3 -m http.server $PORT0"]].concat())?;
+    let mut app = words("web --instances 2 --route web.example.org --wait -- sh -c");
+    app.push("exec python3 -m http.server $PORT0");
+    let deploy = |verb: &str| laptop.run(&[&["app", verb], &app[..]].concat());
+    // During an election, `create` may fail whether or not it has created the app.
+    retry("the app", || deploy("create").or_else(|error| deploy("update").context(error)))?;
+    wait_for(&cluster.first, "ps", 2, "RUNNING")?;
     let router = format!("{}:8088", machines[1].ip());
     eventually("the route", || {
         let reply = laptop.host().run(|| http_request(&router, "web.example.org", "GET", "/", ""));
@@ -84,7 +88,8 @@ fn five_commands_build_a_cluster_that_runs_the_app_of_a_developer() -> Result<()
     let before = pids();
     added.start(&agent)?;
     wait_for(&laptop, "agents", 3, "active")?;
-    assert_eq!(laptop.run(&words(&format!("run --agent {} -- id -un", added.ip())))?, "nobody\n");
+    let run = format!("run --agent {} -- id -un", added.ip());
+    assert_eq!(retry("a task on the new agent", || laptop.run(&words(&run)))?, "nobody\n");
     assert_eq!(pids(), before);
     Ok(())
 }
@@ -136,9 +141,9 @@ fn interrupted_join_is_repeated_with_a_token_that_works_once() -> Result<()> {
     machine.start(&words(&join))?;
     wait_for(&machine, "masters", 1, "following")?;
     assert_eq!(eventually("a leader", || machine.rows(&["masters"]).ok())?.len(), 2);
-    assert_eq!(machine.rows(&["cluster", "ls"])?.len(), 2);
+    assert_eq!(retry("the machines", || machine.rows(&["cluster", "ls"]))?.len(), 2);
 
-    machine.run(&["cluster", "rm", &cluster.first.ip().to_string()])?;
+    machine.remove_member(&cluster.first)?;
     assert_eq!(
         wait_for(&machine, "masters", 1, "leading")?[0]["address"],
         machine.master_address()

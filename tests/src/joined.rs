@@ -62,13 +62,19 @@ impl JoinedCluster {
         let mut machine = self.machine()?;
         machine.start(&["cluster", "join", token])?;
         let ip = machine.ip().to_string();
-        let has_row = |list, field: &str, value: &str, state| {
+        let has_row = |list, field: &str, value: &str, states: &[&str]| {
             let rows = self.first.rows(&[list]).unwrap_or_default();
-            rows.iter().any(|row| row[field] == value && row["state"] == state)
+            rows.iter()
+                .any(|row| row[field] == value && states.iter().any(|state| row["state"] == *state))
         };
         eventually("the machine to join", || {
-            let has_joined = has_row("agents", "hostname", &ip, "active")
-                || has_row("masters", "address", &machine.master_address(), "following");
+            let has_joined = has_row("agents", "hostname", &ip, &["active"])
+                || has_row(
+                    "masters",
+                    "address",
+                    &machine.master_address(),
+                    &["following", "leading"],
+                );
             has_joined.then_some(())
         })
         .with_context(|| machine.log())?;
@@ -95,6 +101,15 @@ impl JoinedCluster {
         let token = rows.first().and_then(|row| row["token"].as_str());
         Ok(token.context("the command printed no token")?.to_owned())
     }
+}
+
+/// Repeats an action that an election can interrupt. Fails with the last error after two minutes.
+pub fn retry<T>(description: &str, mut action: impl FnMut() -> Result<T>) -> Result<T> {
+    let mut last_error = String::new();
+    let outcome = eventually(description, || {
+        action().map_err(|error| last_error = format!("{error:#}")).ok()
+    });
+    outcome.context(last_error)
 }
 
 /// Calls `poll` until it returns a value. Fails after two minutes.

@@ -24,7 +24,7 @@ pub mod zookeeper;
 pub use cluster::{Cluster, Options, binary, http_get};
 pub use disk::Disk;
 pub use java::{JavaProgram, MESOS_JARS_INSTALLER};
-pub use joined::{JoinedCluster, Machine, eventually};
+pub use joined::{JoinedCluster, Machine, eventually, retry};
 pub use libmesos::{LIBMESOS_INSTALLER, python_with_libmesos};
 pub use marathon::{Marathon, Reply, http_request};
 pub use masters::{Masters, reserve_port};

@@ -15,11 +15,25 @@ fn start_copy(cluster: &Cluster) -> Marathon {
     Marathon::start(cluster.address(), &[SHORT_LEASE]).expect("the scheduler should start")
 }
 
-fn wait_for_leader(asked: &Marathon, leader: &Marathon) {
-    wait("the leader", || {
-        (asked.request("GET", "/v2/leader", &Value::Null).ok()?.json()["leader"]
-            == leader.address())
-        .then_some(())
+/// Returns `None` if the request fails, as it may during a failover.
+fn try_get(copy: &Marathon, path: &str) -> Option<Value> {
+    let reply = copy.request("GET", path, &Value::Null).ok()?;
+    (reply.status == 200).then(|| reply.json())
+}
+
+fn known_leader(copy: &Marathon) -> Option<String> {
+    try_get(copy, "/v2/leader")?["leader"].as_str().map(str::to_owned)
+}
+
+/// Makes `from` abdicate until `to` leads. After a stall, either copy can hold the lease.
+fn hand_over(from: &Marathon, to: &Marathon) {
+    wait("the handover", || {
+        if known_leader(from)? == to.address() {
+            return Some(());
+        }
+        let reply = from.request("DELETE", "/v2/leader", &Value::Null).ok()?;
+        assert!(matches!(reply.status, 200 | 502..=504), "{reply:?}");
+        None
     });
 }
 
@@ -39,6 +53,9 @@ fn assert_none_lost_or_doubled(fixture: &Fixture, count: usize) {
         (fixture.marathon.request("GET", "/v2/deployments", &Value::Null).ok()?.json() == json!([]))
             .then_some(())
     });
+    let tasks = wait("the tasks", || try_get(&fixture.marathon, "/v2/apps/web/tasks"));
+    let running = items(&tasks["tasks"]).iter().filter(|task| task["state"] == "TASK_RUNNING");
+    let running = BTreeSet::from_iter(running.map(|task| text(&task["id"]).to_owned()));
     let state = http_request(fixture.cluster.agent_address(), "localhost", "GET", "/state", "")
         .expect("the agent should respond")
         .json();
@@ -47,27 +64,41 @@ fn assert_none_lost_or_doubled(fixture: &Fixture, count: usize) {
         .concat();
     let started =
         BTreeSet::from_iter(executors.iter().map(|executor| text(&executor["id"]).to_owned()));
-    assert_eq!((started.len(), started), (count, fixture.task_ids("/web")));
+    assert_eq!((started.len(), started), (count, running));
 }
 
 #[test]
 fn standby_replaces_killed_frozen_and_abdicating_leader() {
     let mut fixture = Fixture::start_with(Options::default(), &[SHORT_LEASE]);
-    fixture.deploy(&routed_app(2, "one"));
+    let apps = json!([routed_app(2, "one")]);
+    wait("the app", || {
+        let reply = fixture.marathon.request("PUT", "/v2/apps?force=true", &apps).ok()?;
+        (reply.status == 200).then_some(())
+    });
+    assert_none_lost_or_doubled(&fixture, 2);
     for (signal, instances) in [(Signal::SIGKILL, 4), (Signal::SIGSTOP, 6)] {
         let leader = std::mem::replace(&mut fixture.marathon, start_copy(&fixture.cluster));
         let standby = &fixture.marathon;
         let load = Load::start(standby, "/");
-        let mut events = standby.events("/v2/events").expect("the stream should open");
-        scale(standby, instances);
-        assert!(events.any(|event| event["eventType"] == "api_post_event"));
+        // An expired lease ends the stream.
+        wait("a forwarded event", || {
+            hand_over(standby, &leader);
+            let mut events = standby.events("/v2/events").ok()?;
+            scale(standby, instances);
+            events.find(|event| event["eventType"] == "api_post_event")
+        });
         leader.signal(signal).expect("the signal should be sent");
-        wait_for_leader(standby, standby);
+        wait("the standby to lead", || {
+            known_leader(standby).filter(|address| address == standby.address())
+        });
         if signal == Signal::SIGSTOP {
             leader.signal(Signal::SIGCONT).expect("the signal should be sent");
-            wait_for_leader(&leader, standby);
-            fixture.expect(200, "DELETE", "/v2/leader", &Value::Null);
-            wait_for_leader(standby, &leader);
+            wait("both copies to name the same leader", || {
+                (known_leader(&leader)? == known_leader(standby)?).then_some(())
+            });
+            // The first handover does nothing unless the lease has expired again.
+            hand_over(&leader, standby);
+            hand_over(standby, &leader);
         }
         assert_none_lost_or_doubled(&fixture, instances);
         load.finish();

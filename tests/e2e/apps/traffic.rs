@@ -4,7 +4,7 @@ use std::sync::mpsc::{self, Sender, TryRecvError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use mezzo_tests::{Marathon, http_request};
+use mezzo_tests::{Marathon, Options, http_request};
 use serde_json::{Value, json};
 
 use super::instances::cgi_server;
@@ -48,9 +48,11 @@ impl Load {
 
 #[test]
 fn update_rollback_and_graceful_drain_fail_no_request() {
-    let fixture = Fixture::start();
+    // A stall must not end the lease, because the API refuses requests during a failover.
+    let flags = ["--lease-timeout=600secs"];
+    let fixture = Fixture::start_with(Options::default(), &flags);
     let standby =
-        Marathon::start(fixture.cluster.address(), &[]).expect("the standby should start");
+        Marathon::start(fixture.cluster.address(), &flags).expect("the standby should start");
     // The body of this response arrives late, so the router cannot hide an early kill by a retry.
     let app = |text| with(routed_app(3, text), json!({ "cmd": cgi_server("sleep 0.2; echo end") }));
     fixture.deploy(&app("one"));
@@ -58,10 +60,16 @@ fn update_rollback_and_graceful_drain_fail_no_request() {
     let loads = [&fixture.marathon, &standby]
         .map(|copy| ["/", "/cgi-bin/run"].map(|path| Load::start(copy, path)));
 
+    let assert_served = |expected: &str| {
+        assert_eq!(routed(fixture.marathon.router_address(), HOST).as_deref(), Some(expected));
+        wait("the route of the standby", || {
+            routed(standby.router_address(), HOST).filter(|body| body == expected)
+        });
+    };
     fixture.deploy(&app("two"));
-    assert_eq!(routed(standby.router_address(), HOST).as_deref(), Some("two"));
+    assert_served("two");
     fixture.deploy(&json!({ "id": "/web", "version": first["version"] }));
-    assert_eq!(routed(standby.router_address(), HOST).as_deref(), Some("one"));
+    assert_served("one");
 
     let _second_agent = fixture.add_agent(&[]);
     let drained = text(&first["tasks"][0]["slaveId"]);

@@ -4,13 +4,13 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::process::{Child, Stdio};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use mezzo_enrollment::Holder;
 use mezzo_proto::v1::AgentId;
 use mezzo_proto::v1::master::IssueAgentTokenRequest;
 use mezzo_proto::v1::master::operator_client::OperatorClient;
 use mezzo_sdk::{Identity, ServerKind};
-use mezzo_tests::{JoinedCluster, Machine, end_of, eventually};
+use mezzo_tests::{JoinedCluster, Machine, end_of, eventually, retry};
 use serde_json::Value;
 
 use super::{ADMIN, Curl, assert_contains, block_on, deploy, directory, metrics_urls, url};
@@ -21,13 +21,24 @@ const REMOVED: &str = "was removed from the cluster";
 fn started(mut child: Child, expected: &str) -> Result<Child> {
     let mut line = String::new();
     BufReader::new(child.stdout.as_mut().context("no stdout")?).read_line(&mut line)?;
-    assert_contains(&line, expected);
+    if !line.contains(expected) {
+        child.kill()?;
+        child.wait()?;
+        bail!("expected '{expected}' in: {line}");
+    }
     Ok(child)
 }
 
+/// Repeats a request until the first line of its response contains `expected`.
+fn open_stream(client: &Curl, arguments: &[&str], expected: &str) -> Result<Child> {
+    retry("the stream to open", || {
+        let mut command = client.command(arguments);
+        started(client.machine.host().run(|| command.stdout(Stdio::piped()).spawn())?, expected)
+    })
+}
+
 fn open_events(client: &Curl, url: &str) -> Result<Child> {
-    let mut command = client.command(&["--include", "--header", "Accept: text/event-stream", url]);
-    started(client.machine.host().run(|| command.stdout(Stdio::piped()).spawn())?, "200")
+    open_stream(client, &["--include", "--header", "Accept: text/event-stream", url], "200")
 }
 
 /// Logs in to the web interface. Returns a client that has only the cookie, and the session's key.
@@ -38,10 +49,12 @@ fn open_session<'a>(
 ) -> Result<(Curl<'a>, String)> {
     let jar = client.directory().join("cookies").display().to_string();
     let certificate = Curl::with_certificate(client, holder)?;
-    let login =
-        certificate.run(&["-XPOST", "--cookie-jar", &jar, &url(master, "5050/ui/api/session")]);
-    let login: Value = serde_json::from_str(&login)?;
-    let key = login["key"].as_str().context("no key")?.to_owned();
+    let key = retry("a session", || {
+        let reply =
+            certificate.run(&["-XPOST", "--cookie-jar", &jar, &url(master, "5050/ui/api/session")]);
+        let login: Value = serde_json::from_str(&reply).unwrap_or_default();
+        login["key"].as_str().map(str::to_owned).context(reply)
+    })?;
     Ok((Curl::new(client, holder, &["--cookie", &jar])?, key))
 }
 
@@ -125,10 +138,8 @@ fn removed_machines_are_disconnected_and_refused() -> Result<()> {
     let mut events = open_events(&browser, &page("scheduler/v2/events"))?;
     for (machine, holder) in [(&agent, Holder::Agent), (&second, Holder::Master)] {
         let client = Curl::with_certificate(machine, holder)?;
-        let mut command = client.command(&["-XPOST", "--location", &roster]);
-        let stream = machine.host().run(|| command.stdout(Stdio::piped()).spawn())?;
-        let mut stream = started(stream, "masters")?;
-        first.run(&["cluster", "rm", &machine.ip().to_string()])?;
+        let mut stream = open_stream(&client, &["-XPOST", "--location", &roster], r#""masters""#)?;
+        first.remove_member(machine)?;
         end_of(&mut stream)?;
         client.wait_for("401", &url(first, "5050/version"))?;
     }
@@ -138,8 +149,9 @@ fn removed_machines_are_disconnected_and_refused() -> Result<()> {
         let client = Curl::with_certificate(&second, holder)?;
         assert_contains(&client.run(&[&url(first, "5050/version")]), REMOVED);
     }
-    assert_eq!(first.rows(&["masters"])?.len(), 1);
-    assert!(first.rows(&["agents"])?.iter().all(|agent| agent["state"] != "active"));
+    assert_eq!(retry("a leader", || first.rows(&["masters"]))?.len(), 1);
+    let agents = retry("the agents", || first.rows(&["agents"]))?;
+    assert!(agents.iter().all(|agent| agent["state"] != "active"));
 
     // The same name can join again.
     agent.kill();

@@ -10,6 +10,9 @@ use rcgen::KeyPair;
 
 use super::{ADMIN, Curl, deploy, directory, metrics_urls, unix_time, wait_until_after};
 
+/// Lifetime of the certificates. Daemons renew after a third of that time, so only a stall of 20 s expires a certificate.
+const LIFETIME_S: u64 = 30;
+
 /// Returns the expiry in a daemon's metrics.
 fn reported_expiry(user: &Machine, url: &str) -> Result<f64> {
     let client = Curl::with_certificate(user, Holder::User)?;
@@ -40,12 +43,12 @@ fn assert_cluster_works(user: &Machine, task: &str) -> Result<()> {
 
 #[test]
 fn tasks_survive_three_renewals_and_change_of_leader() -> Result<()> {
-    let mut cluster = JoinedCluster::init(&["--certificate-lifetime", "1m"])?;
+    let mut cluster = JoinedCluster::init(&["--certificate-lifetime", &format!("{LIFETIME_S}s")])?;
     // The tokens of the agent and the user name only the first master.
     let (agent, ann) = (cluster.add_agent()?, cluster.add_user("ann", ADMIN)?);
     let task = deploy(&ann, "web")?;
     let (second, third) = (cluster.add_master()?, cluster.add_master()?);
-    let first_expiry = unix_time() + 60;
+    let first_expiry = unix_time() + LIFETIME_S;
     let mut masters = [cluster.first, second, third];
 
     let holders = [Holder::Master, Holder::AppScheduler, Holder::ServiceScheduler];
@@ -58,8 +61,9 @@ fn tasks_survive_three_renewals_and_change_of_leader() -> Result<()> {
         assert!(reported_expiry(&ann, &url)? > first_expiry as f64, "{url}");
     }
 
-    let rows = eventually("the list of masters", || ann.rows(&["masters"]).ok())?;
-    let leader = rows.iter().find(|row| row["state"] == "leading").expect("a master should lead");
+    let leader = eventually("a leader", || {
+        ann.rows(&["masters"]).ok()?.into_iter().find(|row| row["state"] == "leading")
+    })?;
     let leader = masters.iter_mut().find(|master| leader["address"] == master.master_address());
     leader.expect("the leader should be a known machine").kill();
     let before = renewals(&agent, Holder::Agent);

@@ -14,7 +14,7 @@ use nix::unistd::Pid;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::eventually;
+use super::{eventually, retry};
 use crate::cluster::{Options, binary};
 use crate::leftovers::Leftovers;
 use crate::network::Network;
@@ -114,6 +114,19 @@ impl Machine {
     /// Runs a `mezzo` command with `--output json`, and returns the list.
     pub fn rows(&self, arguments: &[&str]) -> Result<Vec<Value>> {
         Ok(serde_json::from_str(&self.run(&[arguments, &["--output", "json"]].concat())?)?)
+    }
+
+    /// Runs `mezzo cluster rm` for `member`, and repeats the command after a failure.
+    pub fn remove_member(&self, member: &Machine) -> Result<()> {
+        let mut attempts = 0;
+        retry("the removal of a machine", || {
+            attempts += 1;
+            match self.run(&["cluster", "rm", &member.ip().to_string()]) {
+                // An attempt that an election interrupted may have removed the machine.
+                Err(error) if attempts > 1 && error.to_string().contains("was not found") => Ok(()),
+                outcome => outcome.map(drop),
+            }
+        })
     }
 
     /// Runs `mezzo cluster init` or `mezzo cluster join` with `--foreground`, and waits until the daemons are ready.
