@@ -2,8 +2,8 @@
 # Runs a test in a network namespace that has only loopback, so that concurrent tests cannot take each other's ports.
 set -eu
 
-# Only root can create the namespace. The tests that start agents need root anyway.
-[ "$(id -u)" = 0 ] || exec "$@"
+# The tests that run without privileges use no fixed ports.
+unshare --net true 2>/dev/null || exec "$@"
 
 # Tests enter the original namespace to download Python packages (python.rs).
 export MEZZO_TEST_HOST_NETWORK=/proc/$PPID/ns/net

@@ -12,6 +12,7 @@ use std::process::Stdio;
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
+use crate::packages::{BENCHMARKS, BROWSER, EXAMPLES, IMAGES, LIBMESOS, PODMAN};
 use crate::{cargo, host, web};
 
 const RESULTS_FILE: &str = "docs/development/benchmarks.jsonl";
@@ -51,9 +52,9 @@ pub struct Options {
 /// When building or a bench fails, or a result cannot be read or written.
 pub fn run(options: &Options) -> Result<()> {
     let Options { names, quick, release, against, json } = options;
-    host::prepare_to_bench()?;
+    host::prepare(&[EXAMPLES, IMAGES, PODMAN, LIBMESOS, BENCHMARKS])?;
     if against.is_none() && (names.is_empty() || names.iter().any(|name| name == "web")) {
-        host::prepare_to_test()?;
+        host::prepare(&[BROWSER])?;
         web::prepare()?;
     }
     let profile = if *release { RELEASE_PROFILE } else { DEFAULT_PROFILE };
@@ -66,7 +67,7 @@ pub fn run(options: &Options) -> Result<()> {
     let programs = if is_standalone { &[] } else { PROGRAMS };
     build.args(["--package", BENCHES]);
     build.args(programs.iter().flat_map(|package| ["--package", package]));
-    cargo::run(build)?;
+    cargo::compile(build)?;
 
     let program = cargo::target()?.join(profile).join("mezzo-benches");
     let mut benches = cargo::in_workspace(&program);

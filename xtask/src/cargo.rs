@@ -6,6 +6,8 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 
+use crate::{host, prebuilt, rocksdb};
+
 /// The repository's root.
 pub fn root() -> &'static Path {
     let manifest = Path::new(env!("CARGO_MANIFEST_DIR"));
@@ -24,19 +26,20 @@ pub fn command<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Command {
 pub fn in_workspace(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
     command.current_dir(root());
-    let node = crate::prebuilt::node_directory().join("bin");
+    let mut path = vec![host::search_path()];
+    let node = prebuilt::node_directory().join("bin");
     if node.exists() {
-        let path = [node.into_os_string(), std::env::var_os("PATH").unwrap_or_default()];
-        command.env("PATH", path.join(OsStr::new(":")));
+        path.insert(0, node.into_os_string());
     }
+    command.env("PATH", path.join(OsStr::new(":")));
     // Remove two kinds of variables that the outer `cargo run` has set. The first kind describes the xtask crate. Some
     // build scripts, such as ring's, read these variables. A plain `cargo build` does not set them, so alternating
     // between it and xtask would rerun those scripts. The second kind points to the prebuilt RocksDB, which may have
     // been replaced since cargo read `.cargo/config.toml`.
     for (name, value) in std::env::vars_os() {
         let name_is = |test: fn(&str) -> bool| name.to_str().is_some_and(test);
-        let is_library = name_is(|name| name.starts_with("ROCKSDB_"))
-            && Path::new(&value).starts_with(root().join("target"));
+        let is_library =
+            name_is(|name| name.starts_with("ROCKSDB_")) && prebuilt::is_library(Path::new(&value));
         if is_library || name_is(is_crate_variable) {
             command.env_remove(name);
         }
@@ -44,13 +47,48 @@ pub fn in_workspace(program: impl AsRef<OsStr>) -> Command {
     command
 }
 
+/// Use of rustc's incremental cache. Both kinds of build reuse each other's results.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Cache {
+    /// Writes the cache, so that the build after the next edit is fast.
+    Incremental,
+    /// Writes no cache, so that this build is fast.
+    Disabled,
+}
+
+/// Builds `mezzo` and `mezzo-launcher`.
+///
+/// # Errors
+/// When the build fails.
+pub fn build_programs(cache: Cache) -> Result<()> {
+    build(&["--package=mezzo", "--package=mezzo-agent-launcher"], cache)
+}
+
 /// Builds all programs, examples and tests. All test commands use this one selection of packages: another selection
 /// would enable other features, and compile many dependencies again.
 ///
 /// # Errors
 /// When the build fails.
-pub fn build_all() -> Result<()> {
-    run(command(["build", "--workspace", "--all-targets", "--locked"]))
+pub fn build_all(cache: Cache) -> Result<()> {
+    // `--all-targets` would also compile the targets with `test = false` a second time, as benchmarks.
+    build(&["--profile=test", "--workspace", "--lib", "--bins", "--examples", "--tests"], cache)
+}
+
+fn build(selection: &[&str], cache: Cache) -> Result<()> {
+    let mut build = command(["build", "--locked"]);
+    build.args(selection);
+    if cache == Cache::Disabled && std::env::var_os("RUSTC_WRAPPER").is_none() {
+        build.env("RUSTC_WRAPPER", root().join("xtask/rustc-without-cache"));
+    }
+    compile(build)
+}
+
+/// Runs a `cargo` command that may compile RocksDB, and shows the progress of that compilation.
+///
+/// # Errors
+/// As [`run`].
+pub fn compile(command: Command) -> Result<()> {
+    rocksdb::with_progress(&target()?, || run(command))
 }
 
 /// Returns a [`command`] that compiles RocksDB into the programs, as in the Debian package.
@@ -120,13 +158,14 @@ pub fn target() -> Result<PathBuf> {
         .to_owned())
 }
 
-/// Formats a command line for messages.
+/// Formats a command line for messages, with `…` for multi-line arguments.
 pub fn format_command(command: &Command) -> String {
     let program = Path::new(command.get_program()).file_name().unwrap_or(command.get_program());
     let mut command_line = program.to_string_lossy().into_owned();
     for argument in command.get_args() {
         command_line.push(' ');
-        command_line.push_str(&argument.to_string_lossy());
+        let argument = argument.to_string_lossy();
+        command_line.push_str(if argument.contains('\n') { "…" } else { &argument });
     }
     command_line
 }

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::Result;
 
-use crate::{cargo, host, nextest, prebuilt};
+use crate::{cargo, nextest, prebuilt};
 
 pub const WINDOWS: &str = "x86_64-pc-windows-gnu";
 pub const MACOS: &str = "aarch64-apple-darwin";
@@ -20,10 +20,9 @@ const RING_LINKS: &str = "ring_core_0_17_14_";
 ///
 /// # Errors
 /// When a tool cannot be installed, or the build or a test fails.
-pub fn test_windows() -> Result<()> {
-    host::prepare_wine()?;
+pub fn test_windows(filters: &[String]) -> Result<()> {
     cargo::run(cross_command("build", WINDOWS)?)?;
-    nextest::run(["--profile=client"])
+    nextest::run(&["--profile=client"], filters)
 }
 
 /// Runs `cargo check` for macOS. Linking would need Apple's SDK.
@@ -41,7 +40,6 @@ fn cross_command(subcommand: &str, target: &str) -> Result<Command> {
     let directory = cargo::target()?.join("client");
     let mut command = cargo::command([subcommand, "--target", target, "--locked", "-Zbuild-std"]);
     command.args(SELECTION).arg("--target-dir").arg(&directory);
-    command.args(["--config", "profile.dev.opt-level=0", "--config", "profile.dev.debug=false"]);
     command.env("RUSTC", prebuilt::rustc_with_sources(&directory)?).env("RUSTC_BOOTSTRAP", "1");
     // rustc looks for the sources next to its shared library, and rustup's search path leads to the original.
     command.env_remove("LD_LIBRARY_PATH");

@@ -4,21 +4,78 @@
 //! Ctrl-C.
 //!
 //! - `cluster`: starts and removes the daemons.
+//! - `mode`: chooses between isolated tasks and the rootless mode.
 //! - `app`, `scenarios`, `image`: the scenarios.
 //! - `processes`: reads `/proc` to check Mezzo's reports.
 
 mod app;
 mod cluster;
 mod image;
+mod mode;
 mod processes;
 mod scenarios;
 
+use std::path::PathBuf;
 use std::time::Instant;
 
 use anyhow::{Result, bail};
 
 pub use self::cluster::Cluster;
-use crate::{cargo, host, registry};
+pub use self::mode::Mode;
+use crate::cargo::{self, Cache};
+use crate::host;
+use crate::packages::{self, CURL, EXAMPLES, IMAGES, PYTHON};
+use crate::preflight::{Preflight, Requirement};
+
+/// Flags of `cargo xtask demo`.
+#[derive(clap::Args)]
+pub struct Options {
+    /// Use mezzo and mezzo-launcher from this directory instead of installing packages and building
+    #[arg(long, value_name = "DIR")]
+    binaries: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy)]
+struct Scenario {
+    title: &'static str,
+    requirement: Option<Requirement>,
+    /// Runs the scenario, and returns a description of its measurement.
+    run: fn(&mut Cluster) -> Result<String>,
+}
+
+const WEB_SERVER: Option<Requirement> = Some(Requirement::Package(packages::WEB_SERVER));
+const ISOLATION: Option<Requirement> = Some(Requirement::Privileges);
+
+const SCENARIOS: &[Scenario] = &[
+    Scenario { title: "an app runs behind the router", requirement: WEB_SERVER, run: app::create },
+    Scenario {
+        title: "the app is updated without downtime",
+        requirement: WEB_SERVER,
+        run: app::update,
+    },
+    Scenario {
+        title: "a broken version rolls back by itself",
+        requirement: WEB_SERVER,
+        run: app::roll_back,
+    },
+    Scenario {
+        title: "a CPU burner is limited to its share",
+        requirement: ISOLATION,
+        run: scenarios::burner,
+    },
+    Scenario {
+        title: "a memory hog is killed and reported",
+        requirement: ISOLATION,
+        run: scenarios::hog,
+    },
+    Scenario {
+        title: "a task survives kill -9 of the agent",
+        requirement: None,
+        run: scenarios::survivor,
+    },
+    Scenario { title: "an image is pulled and runs", requirement: ISOLATION, run: image::run },
+    Scenario { title: "a batch of 200 short tasks", requirement: None, run: scenarios::batch },
+];
 
 /// The result of one scenario, shown as one line of the demo's table.
 struct ScenarioResult {
@@ -27,53 +84,59 @@ struct ScenarioResult {
     seconds: f64,
 }
 
+/// Checks the machine, builds Mezzo, and runs the scenarios that the machine allows.
+///
 /// # Errors
 /// When the cluster does not start, or a scenario fails.
-pub fn run() -> Result<()> {
-    if !nix::unistd::geteuid().is_root() {
-        bail!("the demo must run as root, because it creates cgroups and namespaces");
-    }
-    host::prepare_to_demonstrate()?;
-    registry::program()?;
-    let arguments = ["build", "--package", "mezzo", "--package", "mezzo-agent-launcher"];
-    cargo::run(cargo::command(arguments))?;
+pub fn run(options: &Options) -> Result<()> {
+    let mut preflight = Preflight::default();
+    let mut scenarios = SCENARIOS.to_vec();
+    scenarios.retain(|scenario| match scenario.requirement {
+        Some(requirement) => preflight.allows(scenario.title, requirement),
+        None => true,
+    });
+    preflight.announce()?;
+    let mode = Mode::detect()?;
+    let binaries = match &options.binaries {
+        Some(directory) => std::path::absolute(directory)?,
+        None => build(mode)?,
+    };
 
-    let mut cluster = Cluster::new()?;
-    let outcome = run_scenarios(&mut cluster);
+    let mut cluster = Cluster::new(&binaries, mode)?;
+    let outcome = run_scenarios(&mut cluster, &scenarios);
     if outcome.is_err() {
         cluster.print_logs();
     }
     println!("cleaning up");
     let cleanup_result = cluster.clean_up();
+    preflight.print();
     outcome.and(cleanup_result)
 }
 
-fn run_scenarios(cluster: &mut Cluster) -> Result<()> {
+/// Installs the packages of the demo and of the README's examples, builds the programs and returns their directory.
+fn build(mode: Mode) -> Result<PathBuf> {
+    match mode {
+        Mode::Isolated => host::prepare(&[EXAMPLES, IMAGES])?,
+        Mode::Rootless | Mode::RootlessAsNobody => {
+            host::prepare_with_optional(&[packages::WEB_SERVER, CURL, PYTHON])?;
+        }
+    }
+    cargo::build_programs(Cache::Disabled)?;
+    cargo::binaries()
+}
+
+fn run_scenarios(cluster: &mut Cluster, scenarios: &[Scenario]) -> Result<()> {
     println!(
         "starting a master, an agent and the app scheduler, data in {}",
         cluster.directory().display()
     );
-    cluster.start_master(&[])?;
-    cluster.start_agent()?;
-    cluster.wait_for_agents(1)?;
-    cluster.start_app_scheduler()?;
+    cluster.start_all()?;
 
-    type Scenario = fn(&mut Cluster) -> Result<String>;
-    let all_scenarios: [(&'static str, Scenario); 8] = [
-        ("an app runs behind the router", app::create),
-        ("it is updated without downtime", app::update),
-        ("a broken version rolls back by itself", app::roll_back),
-        ("a CPU burner is limited to its share", scenarios::burner),
-        ("a memory hog is killed and reported", scenarios::hog),
-        ("a task survives kill -9 of the agent", scenarios::survivor),
-        ("an image is pulled and runs", image::run),
-        ("a batch of 200 short tasks", scenarios::batch),
-    ];
     let mut results = Vec::new();
-    for (title, scenario) in all_scenarios {
+    for Scenario { title, run, .. } in scenarios {
         println!("… {title}");
         let start = Instant::now();
-        let outcome = scenario(cluster);
+        let outcome = run(cluster);
         let seconds = start.elapsed().as_secs_f64();
         results.push(ScenarioResult { title, outcome, seconds });
         // After Ctrl-C, return before the table is printed, so that the interrupted scenario is not shown as failed.

@@ -13,7 +13,8 @@ use anyhow::{Context, Result};
 use serde_json::Value;
 
 use self::tree::Tree;
-use crate::{cargo, host};
+use crate::cargo::{self, Cache};
+use crate::{host, packages};
 
 /// Shells and the Debian paths of their completion scripts.
 const COMPLETIONS: &[(&str, &str)] = &[
@@ -67,11 +68,13 @@ pub struct Options {
 /// # Errors
 /// When a step fails.
 pub fn run(options: &Options) -> Result<()> {
-    host::prepare_to_package()?;
+    host::prepare(&[packages::PACKAGING])?;
     match options.profile.as_str() {
-        "dev" => cargo::build_all()?,
+        "dev" => cargo::build_all(Cache::Incremental)?,
         // Build only the binaries, without test-only features.
-        profile => cargo::run(cargo::release_command(["build", "--locked", "--profile", profile]))?,
+        profile => {
+            cargo::compile(cargo::release_command(["build", "--locked", "--profile", profile]))?
+        }
     }
 
     let project = Project::read(&options.profile)?;

@@ -27,7 +27,10 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 
 use self::metrics::{AGENT, Catalog, MARATHON, MASTER, SERVICES};
-use crate::{cargo, host, prebuilt};
+use crate::cargo::{self, Cache};
+use crate::packages::{EXAMPLES, GUIDES, IMAGES};
+use crate::preflight::{Preflight, Requirement};
+use crate::{apt, host, prebuilt};
 
 const SUMMARY: &str = "docs/SUMMARY.md";
 
@@ -44,12 +47,19 @@ pub struct Options {
 /// # Errors
 /// When the binaries do not compile, or [`build`] fails.
 pub fn run(options: &Options) -> Result<()> {
-    if let Some(binaries) = &options.binaries {
-        return build(&std::path::absolute(binaries)?);
+    let mut preflight = Preflight::default();
+    let runs_samples = preflight
+        .allows("the tutorial, the samples and the check of the metrics", Requirement::Privileges);
+    preflight.announce()?;
+    if runs_samples {
+        apt::install(&[EXAMPLES, IMAGES, GUIDES].concat(), &[])?;
     }
-    host::prepare_to_build()?;
-    cargo::run(cargo::command(["build", "--locked"]))?;
-    build(&cargo::binaries()?)
+    if let Some(binaries) = &options.binaries {
+        return build(&std::path::absolute(binaries)?, runs_samples);
+    }
+    host::prepare(&[])?;
+    cargo::build_programs(Cache::Incremental)?;
+    build(&cargo::binaries()?, runs_samples)
 }
 
 /// Builds the site in `target/docs/book`, using the `mezzo` in the directory `binaries`.
@@ -57,13 +67,13 @@ pub fn run(options: &Options) -> Result<()> {
 /// # Errors
 /// When a page is not listed, a link is broken, or the tutorial, the samples, the metric catalogs or the alert rules do
 /// not match the binaries. Also when promtool rejects the alert rules.
-pub fn build(binaries: &Path) -> Result<()> {
+fn build(binaries: &Path, runs_samples: bool) -> Result<()> {
     // The links in `SUMMARY.md` are relative to `docs/`. Make them relative to the repository's root, because the site
     // has the layout of the whole repository.
     let summary = read_source(SUMMARY)?.replace("](", "](docs/").replace("](docs/../", "](");
     let pages = Vec::from_iter(between(&summary, "](", ")").map(Path::new));
     check_listed(Path::new("docs"), &pages)?;
-    let generated = generate(binaries, &pages)?;
+    let generated = generate(binaries, &pages, runs_samples)?;
     alerts::check(&read_source("docs/operations/alerts.md")?)
         .context("cannot verify docs/operations/alerts.md")?;
 
@@ -91,9 +101,13 @@ pub fn build(binaries: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Generates the text to append to each reference page, and checks the `mezzo` commands on the `listed` pages. As root,
-/// also runs the commands in the tutorial and the guides.
-fn generate(binaries: &Path, listed: &[&Path]) -> Result<BTreeMap<PathBuf, String>> {
+/// Generates the text to append to each reference page, and checks the `mezzo` commands on the `listed` pages. With
+/// `runs_samples`, also runs the commands in the tutorial and the guides.
+fn generate(
+    binaries: &Path,
+    listed: &[&Path],
+    runs_samples: bool,
+) -> Result<BTreeMap<PathBuf, String>> {
     let (master, agent) = (Catalog::read(MASTER)?, Catalog::read(AGENT)?);
     let scheduler = Catalog::parse(&read_source(MARATHON)?)?.table();
     let services = Catalog::parse(&read_source(SERVICES)?)?.table();
@@ -112,8 +126,7 @@ fn generate(binaries: &Path, listed: &[&Path]) -> Result<BTreeMap<PathBuf, Strin
         ("permissions", reference::permissions()?),
         ("metrics", metrics),
     ];
-    if nix::unistd::geteuid().is_root() {
-        host::prepare_tutorial()?;
+    if runs_samples {
         let scrapes =
             tutorial::run(binaries).context("the commands in docs/get-started.md failed")?;
         master
@@ -123,10 +136,6 @@ fn generate(binaries: &Path, listed: &[&Path]) -> Result<BTreeMap<PathBuf, Strin
             .check(&scrapes.agent)
             .with_context(|| format!("the exported metrics do not match the file {AGENT}"))?;
         samples::run(binaries)?;
-    } else {
-        eprintln!(
-            "warning: skipping the tutorial, the samples and the check of the metrics, which need root"
-        );
     }
     let path = |name| PathBuf::from(format!("docs/reference/{name}.md"));
     Ok(pages.into_iter().map(|(name, text)| (path(name), text)).collect())

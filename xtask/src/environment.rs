@@ -1,6 +1,6 @@
 //! The environment that `cargo` and `cargo xtask` build with.
 //!
-//! A build script runs again when a variable that it reads has changed, and RocksDB's script takes ten minutes. So both
+//! A build script runs again when a variable that it reads has changed, and RocksDB's script takes minutes. So both
 //! commands must see the same variables. Constant variables are in `.cargo/config.toml`. Variables that depend on the
 //! machine are in [`FILE`], which `.cargo/config.toml` includes.
 
@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
-use crate::{cargo, host, prebuilt};
+use crate::{cargo, packages, prebuilt, rocksdb};
 
-/// Included by `.cargo/config.toml` if it exists. `cargo clean` removes it together with the libraries that it names.
+/// Included by `.cargo/config.toml` if it exists.
 const FILE: &str = "target/environment.toml";
 
 /// Writes the paths of the prebuilt RocksDB and jemalloc to [`FILE`]. If this checkout has already compiled RocksDB
@@ -31,7 +31,7 @@ pub fn prepare() -> Result<()> {
         variables.push(("ROCKSDB_LIB_DIR", library.join("lib")));
         variables.push(("ROCKSDB_INCLUDE_DIR", library.join("include")));
     }
-    let jemalloc = host::jemalloc();
+    let jemalloc = packages::jemalloc();
     if jemalloc.exists() {
         variables.push(("JEMALLOC_OVERRIDE", jemalloc));
     }
@@ -41,19 +41,16 @@ pub fn prepare() -> Result<()> {
     }
     // Write a temporary file and rename it, so that a concurrent cargo never reads a partial file.
     let temporary = file.with_extension("new");
-    std::fs::write(&temporary, text)
+    std::fs::create_dir_all(cargo::root().join("target"))
+        .and_then(|()| std::fs::write(&temporary, text))
         .and_then(|()| std::fs::rename(&temporary, &file))
         .with_context(|| format!("cannot write {}", file.display()))
 }
 
 /// Returns whether the build script of RocksDB has compiled the library for the profile `dev`.
 fn is_rocksdb_compiled() -> Result<bool> {
-    let scripts = cargo::binaries()?.join("build");
-    let directories = std::fs::read_dir(scripts).into_iter().flatten().flatten();
-    Ok(directories.into_iter().any(|directory| {
-        let is_rocksdb = directory.file_name().to_string_lossy().starts_with("librocksdb-sys-");
-        is_rocksdb && directory.path().join("out/librocksdb.a").exists()
-    }))
+    let outputs = rocksdb::output_directories(&cargo::binaries()?);
+    Ok(outputs.iter().any(|output| output.join("librocksdb.a").exists()))
 }
 
 fn file_text(variables: &[(&str, PathBuf)]) -> String {
@@ -85,7 +82,7 @@ mod tests {
     fn compiler_works_without_ccache_and_clang() {
         let directory = tempfile::tempdir().expect("a temporary directory should be created");
         for program in ["bash", "c++"] {
-            let found = host::find(program).expect("the program should be installed");
+            let found = crate::host::find(program).expect("the program should be installed");
             std::os::unix::fs::symlink(found, directory.path().join(program))
                 .expect("the symlink should be created");
         }

@@ -3,7 +3,8 @@
 
 use anyhow::Result;
 
-use crate::{cargo, chaos, host};
+use crate::cargo::{self, Cache};
+use crate::{chaos, host};
 
 /// Packages to build for `--release`. Including `mezzo-tests-kills` turns on the cargo feature that compiles the fault
 /// points into the daemons.
@@ -28,15 +29,15 @@ pub struct Options {
 /// # Errors
 /// When building fails, or the harness finds a violation.
 pub fn run(options: &Options) -> Result<()> {
-    host::prepare_to_test()?;
+    host::prepare_to_test(&[])?;
     // Both builds include `mezzo-tests-kills`, which turns on the cargo feature for fault points in the daemons.
     let binaries = if options.release {
         let mut build = cargo::release_command(["build", "--locked", "--release"]);
         build.args(RELEASE_PACKAGES.iter().flat_map(|package| ["--package", package]));
-        cargo::run(build)?;
+        cargo::compile(build)?;
         cargo::target()?.join("release")
     } else {
-        cargo::build_all()?;
+        cargo::build_all(Cache::Incremental)?;
         cargo::binaries()?
     };
     options.chaos.run(&binaries.join("mezzo-kills"), "--kills", Some(options.kills))

@@ -1,15 +1,18 @@
 //! `cargo xtask …`: the project's own commands.
 //!
-//! - `host`: installs missing packages.
+//! - `preflight`: checks what this machine can run.
+//! - `host`, `packages`, `apt`: install missing Debian packages.
 //! - `environment`: sets the variables of all builds, including a plain `cargo build`.
 //! - `prebuilt`: installs RocksDB, nextest, mdBook and Node.js from conda-forge.
 //! - `cargo`: runs child commands.
+//! - `rocksdb`: shows the progress of compiling RocksDB.
 //! - `ebpf`: builds and checks the eBPF object.
 //! - `web`, `screenshots`: build, check and photograph the web interface.
 //! - `digest`: hashes the sources of committed build results.
 //! - `dependency_rules`: checks the dependencies between crates (`cargo xtask law`).
 //! - `verify`: runs the static checks.
-//! - `test`: runs the checks of CI and the named suites.
+//! - `test`: runs the tests and the named suites.
+//! - `fresh`: runs the commands of the README on a minimal Debian.
 //! - `nextest`: runs the test programs.
 //! - `vm`: runs tests on Debian's stock kernel.
 //! - `demo`: demonstrates a single-machine cluster.
@@ -19,6 +22,7 @@
 //! - `dist`: builds the Debian package.
 //! - `bench`: runs the benchmarks and generates their page.
 
+mod apt;
 mod bench;
 mod cargo;
 mod chaos;
@@ -30,12 +34,16 @@ mod dist;
 mod docs;
 mod ebpf;
 mod environment;
+mod fresh;
 mod host;
 mod kills;
 mod nextest;
 mod outages;
+mod packages;
 mod prebuilt;
+mod preflight;
 mod registry;
+mod rocksdb;
 mod screenshots;
 mod sim;
 mod steps;
@@ -57,9 +65,9 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Start a master and an agent, run sample tasks, and clean up (needs root)
-    Demo,
-    /// Run the checks and tests of CI, or named suites (needs root)
+    /// Start a master and an agent, run sample tasks, and clean up
+    Demo(demo::Options),
+    /// Run the unit tests, simulations and end-to-end tests, or named suites
     Test(test::Options),
     /// Run tests or a command in a virtual machine with Debian's kernel and cgroup v2 (docs/development/vm.md)
     Vm {
@@ -115,7 +123,7 @@ enum Command {
 
 fn main() -> ExitCode {
     let outcome = match Arguments::parse().command {
-        Command::Demo => demo::run(),
+        Command::Demo(options) => demo::run(&options),
         Command::Test(options) => test::run(&options),
         Command::Vm { command } => match vm::run(&command) {
             Ok(code) => return code,

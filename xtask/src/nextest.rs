@@ -16,14 +16,14 @@ pub fn command(subcommand: &str) -> Result<Command> {
     Ok(command)
 }
 
-/// Runs the tests that `arguments` select.
+/// Runs the tests that `arguments` select and whose names contain one of the `filters`, if any are given.
 ///
 /// # Errors
 /// When a test fails, or no test is selected.
-pub fn run<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Result<()> {
+pub fn run(arguments: &[&str], filters: &[String]) -> Result<()> {
     let mut command = command("run")?;
     // A result must not depend on luck. Only `run_with_random_seeds` looks for new failures.
-    command.args(arguments).env("PROPTEST_RNG_SEED", "1");
+    command.args(arguments).args(filters).env("PROPTEST_RNG_SEED", "1");
     cargo::run(command)
 }
 
@@ -31,8 +31,8 @@ pub fn run<'a>(arguments: impl IntoIterator<Item = &'a str>) -> Result<()> {
 ///
 /// # Errors
 /// When a test fails.
-pub fn run_with_random_seeds() -> Result<()> {
+pub fn run_with_random_seeds(filters: &[String]) -> Result<()> {
     let mut command = command("run")?;
-    command.arg("--profile=seeds");
+    command.arg("--profile=seeds").args(filters);
     cargo::run(command)
 }

@@ -2,7 +2,8 @@
 
 use anyhow::Result;
 
-use crate::{cargo, chaos, host};
+use crate::cargo::{self, Cache};
+use crate::{chaos, host};
 
 /// Flags of `cargo xtask outages`.
 #[derive(Debug, Default, clap::Args)]
@@ -17,7 +18,7 @@ pub struct Options {
 /// # Errors
 /// When building fails, or the harness finds a violation.
 pub fn run(options: &Options) -> Result<()> {
-    host::prepare_to_test()?;
-    cargo::build_all()?;
+    host::prepare_to_test(&[])?;
+    cargo::build_all(Cache::Incremental)?;
     options.chaos.run(&cargo::binaries()?.join("mezzo-outages"), "--count", options.count)
 }

@@ -3,10 +3,12 @@
 //! Programs load RocksDB by its absolute path. Setting `LD_LIBRARY_PATH` would also work, but every task that an agent
 //! starts would inherit that variable.
 
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
+use nix::unistd::geteuid;
 
 use crate::{cargo, host};
 
@@ -14,6 +16,8 @@ use crate::{cargo, host};
 const MANAGERS: [&str; 3] = ["micromamba", "mamba", "conda"];
 /// The crate whose version ends in the RocksDB version, as in `0.19.0+11.8.1`.
 const CRATE: &str = "librocksdb-sys";
+/// Directory of the prebuilt RocksDB if other users cannot reach `target`.
+const SHARED_LIBRARIES: &str = "/var/cache/mezzo-build";
 /// Oldest major and minor version of Node.js that Vite supports.
 const OLDEST_NODE: (u32, u32) = (20, 19);
 
@@ -21,7 +25,7 @@ pub const NEXTEST: Tool =
     Tool { name: "cargo-nextest", version: "0.9.132", features: "default-no-update" };
 pub const MDBOOK: Tool = Tool { name: "mdbook", version: "0.5.2", features: "search" };
 
-/// Installs a prebuilt RocksDB below `target` if it is missing, and returns its directory, which contains `lib` and
+/// Installs a prebuilt RocksDB if it is missing, and returns its directory, which contains `lib` and
 /// `include`. Returns `None` if no conda package manager is available or the installation fails. RocksDB must then be
 /// compiled from source.
 ///
@@ -33,7 +37,7 @@ pub fn rocksdb() -> Result<Option<PathBuf>> {
     let version = library_version(&lock).with_context(|| {
         format!("cannot find the RocksDB version in the entry of {CRATE} in Cargo.lock")
     })?;
-    let directory = cargo::root().join("target").join(format!("rocksdb-{version}"));
+    let directory = library_parent().join(format!("rocksdb-{version}"));
     if directory.exists() {
         return Ok(Some(directory));
     }
@@ -44,12 +48,25 @@ pub fn rocksdb() -> Result<Option<PathBuf>> {
         Ok(()) => Ok(Some(directory)),
         Err(error) => {
             eprintln!("warning: cannot install RocksDB {version} with {manager}: {error:#}");
-            eprintln!(
-                "RocksDB is compiled instead, which takes about ten minutes on two processors."
-            );
+            eprintln!("RocksDB is compiled instead, which takes several minutes.");
             Ok(None)
         }
     }
+}
+
+/// Returns whether `path` belongs to a prebuilt library.
+pub fn is_library(path: &Path) -> bool {
+    path.starts_with(cargo::root().join("target")) || path.starts_with(SHARED_LIBRARIES)
+}
+
+/// Returns the directory into which RocksDB is installed. Root's tests and demo also start Mezzo as other users, who
+/// cannot load a library below a private directory such as `/root`.
+fn library_parent() -> PathBuf {
+    let is_private = |path: &Path| path.metadata().is_ok_and(|entry| entry.mode() & 0o001 == 0);
+    if geteuid().is_root() && cargo::root().ancestors().any(is_private) {
+        return SHARED_LIBRARIES.into();
+    }
+    cargo::root().join("target")
 }
 
 /// A program whose crate and conda-forge package have the program's name.
@@ -73,15 +90,15 @@ impl Tool {
         if !directory.exists() {
             let staging = tempfile::Builder::new().prefix(name).tempdir_in(target)?;
             let staged = staging.path().join("installed");
-            let installed =
-                manager().context("none of micromamba, mamba and conda is on the PATH").and_then(
-                    |manager| create_environment(manager, &staged, &[&format!("{name}={version}")]),
-                );
+            let installed = require_manager().and_then(|manager| {
+                create_environment(manager, &staged, &[&format!("{name}={version}")])
+            });
             if let Err(error) = installed {
-                eprintln!("warning: compiling {name}, because it cannot be installed: {error:#}");
+                println!("Compiling {name} once, because it cannot be downloaded: {error:#}");
                 let mut install = cargo::command(["install", name, "--locked", "--debug"]);
                 install.args(["--no-default-features", "--features", features]);
                 install.args(["--version", version, "--root"]).arg(&staged);
+                install.env("CARGO_PROFILE_DEV_DEBUG", "false").env("CARGO_INCREMENTAL", "0");
                 cargo::run(install)?;
             }
             std::fs::rename(&staged, &directory)
@@ -148,6 +165,14 @@ fn node_version() -> Option<(u32, u32)> {
     Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
 }
 
+/// Returns the name of the installed conda package manager.
+///
+/// # Errors
+/// When no such program is installed.
+pub fn require_manager() -> Result<&'static str> {
+    manager().context("none of micromamba, mamba and conda is on the PATH")
+}
+
 fn manager() -> Option<&'static str> {
     MANAGERS.into_iter().find(|manager| host::on_path(manager))
 }
@@ -162,9 +187,9 @@ fn create_environment(manager: &str, prefix: &Path, packages: &[&str]) -> Result
 
 fn install_rocksdb(manager: &str, version: &str, directory: &Path) -> Result<()> {
     // Install into a temporary directory and rename it at the end, so that an interrupted installation is never used.
-    let target = cargo::root().join("target");
-    std::fs::create_dir_all(&target)?;
-    let staging = tempfile::Builder::new().prefix("rocksdb-").tempdir_in(target)?;
+    let parent = library_parent();
+    std::fs::create_dir_all(&parent)?;
+    let staging = tempfile::Builder::new().prefix("rocksdb-").tempdir_in(parent)?;
     let staged = staging.path().join("installed");
     create_environment(manager, &staged, &[&format!("rocksdb={version}"), "patchelf"])?;
 

@@ -1,27 +1,16 @@
 //! An image registry on loopback with a busybox image, for the demo and for the samples of the documentation.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use crate::{cargo, host};
-
-const PACKAGE: &str = "docker-registry";
-
-/// Returns the registry's program. If it is not installed, its package is only unpacked, because installing it would
-/// start a service.
-///
-/// # Errors
-/// When the package cannot be downloaded.
-pub fn program() -> Result<PathBuf> {
-    host::find_or_unpack(PACKAGE, PACKAGE)
-}
+use crate::cargo;
 
 /// Returns the command for a registry that listens on `address` and keeps its files in `directory`.
 ///
 /// # Errors
-/// When the program is missing, or its configuration cannot be written.
+/// When the configuration cannot be written.
 pub fn command(directory: &Path, address: &str) -> Result<Command> {
     let config = directory.join("registry.yml");
     let storage = format!("{{filesystem: {{rootdirectory: {}/registry}}}}", directory.display());
@@ -31,7 +20,7 @@ pub fn command(directory: &Path, address: &str) -> Result<Command> {
         format!("version: 0.1\nlog: {log}\nstorage: {storage}\nhttp: {{addr: '{address}'}}\n"),
     )
     .with_context(|| format!("cannot write {}", config.display()))?;
-    let mut serve = Command::new(program()?);
+    let mut serve = Command::new("docker-registry");
     serve.arg("serve").arg(config);
     Ok(serve)
 }

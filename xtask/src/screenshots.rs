@@ -8,8 +8,8 @@ use anyhow::{Context, Result, ensure};
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 
-use crate::demo::Cluster;
-use crate::{cargo, host, web};
+use crate::demo::{Cluster, Mode};
+use crate::{cargo, host, packages, web};
 
 /// Host name, zone and number of CPUs.
 const AGENTS: [(&str, char, u32); 9] = [
@@ -42,16 +42,10 @@ pub fn run(options: &Options) -> Result<()> {
         nix::unistd::geteuid().is_root(),
         "this command must run as root, because it starts agents"
     );
-    host::prepare_to_test()?;
-    cargo::run(cargo::command([
-        "build",
-        "--package",
-        "mezzo",
-        "--package",
-        "mezzo-agent-launcher",
-    ]))?;
+    host::prepare_to_test(&[packages::BROWSER])?;
+    cargo::build_programs(cargo::Cache::Incremental)?;
 
-    let mut cluster = Cluster::new()?;
+    let mut cluster = Cluster::new(&cargo::binaries()?, Mode::Isolated)?;
     start(&mut cluster).inspect_err(|_| cluster.print_logs())?;
     if options.serve {
         println!("serving http://{}/ui/ until Ctrl-C", cluster.address());

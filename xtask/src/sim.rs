@@ -10,7 +10,8 @@ use crate::cargo;
 /// When building fails, or a run breaks an invariant.
 pub fn run(tier: u64, seed: u64, count: u64, steps: Option<u64>, trace: bool) -> Result<()> {
     // `--workspace` selects the same features as the tests, so that their build is reused.
-    let arguments = ["build", "--quiet", "--workspace", "--bin", "mezzo-sim", "--locked"];
+    let arguments =
+        ["build", "--quiet", "--profile=test", "--workspace", "--bin=mezzo-sim", "--locked"];
     cargo::run(cargo::command(arguments))?;
     let mut program = Command::new(cargo::binaries()?.join("mezzo-sim"));
     program

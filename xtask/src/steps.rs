@@ -7,12 +7,12 @@ use anyhow::{Result, bail};
 /// Runs steps in order and records their results.
 #[derive(Default)]
 pub struct Steps {
-    results: Vec<(&'static str, Duration, Result<()>)>,
+    results: Vec<(String, Duration, Result<()>)>,
 }
 
 impl Steps {
     /// Runs a step, even if earlier steps failed, and returns whether it succeeded.
-    pub fn run(&mut self, name: &'static str, step: impl FnOnce() -> Result<()>) -> bool {
+    pub fn run(&mut self, name: &str, step: impl FnOnce() -> Result<()>) -> bool {
         println!("\n== {name}");
         let start = Instant::now();
         let outcome = step();
@@ -20,7 +20,7 @@ impl Steps {
             eprintln!("error: {error:#}");
         }
         let succeeded = outcome.is_ok();
-        self.results.push((name, start.elapsed(), outcome));
+        self.results.push((name.to_owned(), start.elapsed(), outcome));
         succeeded
     }
 

@@ -5,19 +5,13 @@ use anyhow::Result;
 use crate::steps::Steps;
 use crate::{cargo, dependency_rules, ebpf, host, web};
 
-/// `cargo xtask verify`.
+/// `cargo xtask verify`: runs all static checks, the fastest first.
 ///
 /// # Errors
 /// When a step fails.
 pub fn run() -> Result<()> {
-    host::prepare_to_build()?;
+    host::prepare(&[])?;
     let mut steps = Steps::default();
-    run_all(&mut steps);
-    steps.finish()
-}
-
-/// Runs all static checks, the fastest first.
-pub fn run_all(steps: &mut Steps) {
     steps.run("format", || {
         cargo::run(cargo::command(["fmt", "--all", "--check"]))?;
         let ebpf = ["fmt", "--manifest-path", "agent-ebpf/Cargo.toml", "--check"];
@@ -29,7 +23,7 @@ pub fn run_all(steps: &mut Steps) {
     steps.run("web", || web::run_script("check", &[]));
     steps.run("lints", || {
         let arguments = ["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"];
-        cargo::run(cargo::command(arguments))
+        cargo::compile(cargo::command(arguments))
     });
     steps.run("rustdoc", || {
         let mut doc = cargo::command(["doc", "--workspace", "--no-deps", "--quiet"]);
@@ -38,6 +32,7 @@ pub fn run_all(steps: &mut Steps) {
         doc.env("RUSTDOCFLAGS", "-D warnings");
         cargo::run(doc)
     });
+    steps.finish()
 }
 
 /// `cargo xtask fix`: applies automatic lint fixes and formats the code.
@@ -45,9 +40,9 @@ pub fn run_all(steps: &mut Steps) {
 /// # Errors
 /// When one of the tools fails.
 pub fn fix() -> Result<()> {
-    host::prepare_to_build()?;
+    host::prepare(&[])?;
     let arguments = ["clippy", "--workspace", "--all-targets", "--fix", "--allow-dirty"];
-    cargo::run(cargo::command(arguments))?;
+    cargo::compile(cargo::command(arguments))?;
     cargo::run(cargo::command(["fmt", "--all"]))?;
     web::run_script("format", &[])
 }

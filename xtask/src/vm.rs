@@ -16,11 +16,12 @@ mod suite;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
 use self::kernel::Kernel;
 use self::machine::Machine;
-use crate::host;
+use crate::cargo::{self, Cache};
+use crate::{apt, host, packages};
 
 pub use self::machine::file_server;
 pub use self::suite::run as suite;
@@ -33,13 +34,24 @@ const COMMAND_LIMIT: Duration = Duration::from_secs(3600);
 /// # Errors
 /// When the machine fails to start or times out, or a test fails.
 pub fn run(command: &[String]) -> Result<ExitCode> {
+    prepare()?;
     if command.is_empty() {
-        return suite().map(|()| ExitCode::SUCCESS);
+        host::prepare_to_test(&[])?;
+        cargo::build_all(Cache::Incremental)?;
+        return suite(&[]).map(|()| ExitCode::SUCCESS);
     }
-    host::prepare_machine()?;
     let line = Vec::from_iter(command.iter().map(|word| quoted(word))).join(" ");
     let code = Machine::new(Kernel::prepare()?).run(&line, COMMAND_LIMIT)?;
     Ok(ExitCode::from(code))
+}
+
+/// Installs the packages of the virtual machine.
+///
+/// # Errors
+/// When a package cannot be installed, and on processors other than x86-64.
+pub fn prepare() -> Result<()> {
+    ensure!(cfg!(target_arch = "x86_64"), "the virtual machine requires an x86-64 host");
+    apt::install(packages::VIRTUAL_MACHINE, &[])
 }
 
 /// Quotes a word for the shell.

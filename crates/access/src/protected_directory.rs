@@ -181,10 +181,6 @@ mod tests {
 
     #[test]
     fn rejects_directory_of_another_user_but_accepts_their_home_as_parent() {
-        // Only root can create files for another user.
-        if !geteuid().is_root() {
-            return;
-        }
         let root = tempfile::tempdir().unwrap();
         let tmp = directory(root.path(), "tmp", 0o1777);
         let claimed = directory(&tmp, "claimed", 0o755);

@@ -1,4 +1,4 @@
-//! Runs a file of `web/e2e` in Chromium. `cargo xtask test` installs Playwright and the browser.
+//! Runs a file of `web/e2e` in Chromium. The suite `ecosystem` installs Playwright and the browser.
 
 use std::io::{BufRead, BufReader, Lines};
 use std::path::Path;

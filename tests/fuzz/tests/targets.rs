@@ -1,4 +1,4 @@
-//! Runs each `cargo fuzz` target for a few seconds. The first tier uses a fixed seed, and the suite `seeds` a random seed.
+//! Runs each `cargo fuzz` target for a few seconds. CI uses a fixed seed, and the suite `seeds` a random seed.
 //!
 //! `MEZZO_FUZZ_SEED=… cargo test -p mezzo-tests-fuzz` repeats a run. A failing input is saved to a file for
 //! `cargo fuzz run TARGET FILE`.

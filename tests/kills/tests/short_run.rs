@@ -1,4 +1,4 @@
-//! The crash test of the first tier. `cargo xtask test --suite kills` runs ten times as many kills.
+//! The crash test of CI. `cargo xtask test --suite kills` runs ten times as many kills.
 
 use std::process::Command;
 

@@ -1,4 +1,4 @@
-//! The outage test of the first tier. `cargo xtask test --suite outages` runs ten rounds.
+//! The outage test of CI. `cargo xtask test --suite outages` runs ten rounds.
 
 use std::process::Command;
 

@@ -1,8 +1,9 @@
 //! Starts the demo's master and agent processes, and cleans up after them.
 
-use std::fs::File;
+use std::fs::{File, Permissions};
 use std::io::Read;
 use std::net::TcpListener;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::sync::Arc;
@@ -16,13 +17,13 @@ use serde_json::Value;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use tempfile::TempDir;
 
-use super::processes;
-use crate::cargo;
+use super::{Mode, processes};
 
 /// Interval between checks of a condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// Time limit for a condition, such as a daemon being ready or a cgroup being empty.
-pub const TIMEOUT: Duration = Duration::from_secs(30);
+/// Time limit for a condition, such as a daemon being ready or a cgroup being empty. It suffices for an emulated
+/// processor.
+pub const TIMEOUT: Duration = Duration::from_secs(120);
 /// Number of log lines to print after a failure.
 const LOG_LINES: usize = 30;
 
@@ -30,6 +31,7 @@ const LOG_LINES: usize = 30;
 pub struct Cluster {
     directory: TempDir,
     mezzo: PathBuf,
+    mode: Mode,
     master_port: u16,
     agent_port: u16,
     router_port: u16,
@@ -39,17 +41,23 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    pub fn new() -> Result<Self> {
+    /// Prepares a cluster of the programs in the directory `binaries`, without starting a daemon.
+    pub fn new(binaries: &Path, mode: Mode) -> Result<Self> {
         let interrupted = Arc::new(AtomicBool::new(false));
         for signal in [SIGINT, SIGTERM, SIGHUP] {
             signal_hook::flag::register(signal, Arc::clone(&interrupted))
                 .context("cannot watch for signals")?;
         }
-        let mezzo = cargo::binaries()?.join("mezzo");
-        let directory = tempfile::Builder::new().prefix("mezzo-demo-").tempdir();
+        // The daemons refuse a directory to which other users can write, whatever the umask allows.
+        let permissions = Permissions::from_mode(0o755);
+        let directory =
+            tempfile::Builder::new().prefix("mezzo-demo-").permissions(permissions).tempdir();
+        let directory = directory.context("cannot create a temporary directory")?;
+        let mezzo = mode.provide_programs(binaries, directory.path())?;
         Ok(Cluster {
-            directory: directory.context("cannot create a temporary directory")?,
+            directory,
             mezzo,
+            mode,
             master_port: free_port()?,
             agent_port: free_port()?,
             router_port: free_port()?,
@@ -72,6 +80,29 @@ impl Cluster {
         Ok(())
     }
 
+    /// Starts a master, an agent and the app scheduler, and waits until they answer.
+    pub fn start_all(&mut self) -> Result<()> {
+        if self.mode == Mode::Isolated {
+            self.start_master(&[])?;
+            self.start_agent()?;
+            self.wait_for_agents(1)?;
+            self.start_app_scheduler()
+        } else {
+            self.start_dev()?;
+            self.wait_for_agents(1)?;
+            self.wait_for_app_scheduler()
+        }
+    }
+
+    /// Starts `mezzo dev`, which is the only way to run an agent without root. It contains the other daemons too.
+    fn start_dev(&mut self) -> Result<()> {
+        let mut command = self.mezzo(["dev", "--app-port=0", "--data-dir", &self.path("data")]);
+        command.arg(format!("--port={}", self.master_port));
+        command.arg(format!("--agent-port={}", self.agent_port));
+        command.arg(format!("--router-port={}", self.router_port));
+        self.spawn("agent", command)
+    }
+
     pub fn start_master(&mut self, flags: &[&str]) -> Result<()> {
         let port = self.master_port.to_string();
         let work_dir = self.path("master");
@@ -89,6 +120,9 @@ impl Cluster {
     }
 
     pub fn start_agent(&mut self) -> Result<()> {
+        if self.mode != Mode::Isolated {
+            return self.start_dev();
+        }
         let master = self.address();
         let port = self.agent_port.to_string();
         let (work_dir, runtime_dir) = (self.path("agent"), self.path("run"));
@@ -124,6 +158,10 @@ impl Cluster {
     pub fn start_app_scheduler(&mut self) -> Result<()> {
         let router_port = self.router_port.to_string();
         self.start("scheduler", &["marathon", "--port", "0", "--router-port", &router_port])?;
+        self.wait_for_app_scheduler()
+    }
+
+    fn wait_for_app_scheduler(&mut self) -> Result<()> {
         self.wait("the app scheduler", |cluster| {
             Ok(cluster.mezzo(["app", "ls"]).output()?.status.success().then_some(()))
         })
@@ -154,7 +192,7 @@ impl Cluster {
     /// Builds a `mezzo` command for this cluster.
     pub fn mezzo<'a>(&self, arguments: impl IntoIterator<Item = &'a str>) -> Command {
         use std::os::unix::process::CommandExt;
-        let mut command = Command::new(&self.mezzo);
+        let mut command = self.mode.command(&self.mezzo);
         // Use a separate process group, so that Ctrl-C does not reach the child. The demo stops its children itself.
         command.args(arguments).env("MEZZO_MASTER", self.address()).process_group(0);
         command.stdin(Stdio::null());
@@ -226,7 +264,7 @@ impl Cluster {
 
     pub fn print_logs(&self) {
         for name in ["master", "agent", "scheduler"] {
-            let log = std::fs::read_to_string(self.log_path(name)).unwrap_or_default();
+            let Ok(log) = std::fs::read_to_string(self.log_path(name)) else { continue };
             let lines = Vec::from_iter(log.lines());
             eprintln!("-- the end of the {name}'s log:");
             for line in &lines[lines.len().saturating_sub(LOG_LINES)..] {

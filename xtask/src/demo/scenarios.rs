@@ -118,7 +118,7 @@ pub fn survivor(cluster: &mut Cluster) -> Result<String> {
     ))
 }
 
-/// Runs a batch of short, fully isolated tasks and measures the rate.
+/// Runs a batch of short tasks and measures the rate.
 pub fn batch(cluster: &mut Cluster) -> Result<String> {
     let instances = BATCH.to_string();
     let run = cluster.mezzo([
@@ -136,7 +136,7 @@ pub fn batch(cluster: &mut Cluster) -> Result<String> {
         "--",
         "true",
     ]);
-    let output = cluster.output(run, Duration::from_secs(120))?;
+    let output = cluster.output(run, 4 * TIMEOUT)?;
     let stderr = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "the batch failed with {}: {}", output.status, stderr.trim());
     let summary: Value =

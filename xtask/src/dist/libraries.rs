@@ -7,20 +7,20 @@ use anyhow::{Context, Result, ensure};
 
 use super::command;
 use super::tree::Tree;
-use crate::cargo;
+use crate::{cargo, prebuilt};
 
 /// Directory of the bundled libraries in the package.
 const DIRECTORY: &str = "usr/lib/mezzo";
 
-/// Copies the libraries that a binary loads from `target` into the package, and makes the binary load the copies. Only
-/// binaries of the profile `dev` load libraries from `target` (see `prebuilt`).
+/// Copies the prebuilt libraries of a binary into the package, and makes the binary load the copies. Only
+/// binaries of the profile `dev` load such libraries (see `prebuilt`).
 ///
 /// # Errors
 /// When a tool fails or a file cannot be copied.
 pub fn bundle(tree: &Tree, binary: &Path) -> Result<()> {
     let mut ldd = command("ldd", &[]);
     ldd.arg(binary);
-    let libraries = in_target(&cargo::read(ldd)?);
+    let libraries = prebuilt_libraries(&cargo::read(ldd)?);
     let Some(rocksdb) = libraries.iter().find(|path| name(path).starts_with("librocksdb.so"))
     else {
         return Ok(());
@@ -40,11 +40,10 @@ pub fn bundle(tree: &Tree, binary: &Path) -> Result<()> {
     cargo::run(patch)
 }
 
-/// Returns the paths in the output of `ldd` that are below this checkout's `target`.
-fn in_target(ldd_output: &str) -> Vec<PathBuf> {
-    let target = cargo::root().join("target");
+/// Returns the paths in the output of `ldd` that belong to prebuilt libraries.
+fn prebuilt_libraries(ldd_output: &str) -> Vec<PathBuf> {
     let paths = ldd_output.split_whitespace().map(PathBuf::from);
-    paths.filter(|path| path.starts_with(&target)).collect()
+    paths.filter(|path| prebuilt::is_library(path)).collect()
 }
 
 fn name(path: &Path) -> String {
@@ -97,7 +96,7 @@ mod tests {
             library_path("libz.so.1").display(),
         );
         assert_eq!(
-            in_target(&ldd_output),
+            prebuilt_libraries(&ldd_output),
             [library_path("librocksdb.so.11"), library_path("libz.so.1")]
         );
     }

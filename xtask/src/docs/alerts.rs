@@ -5,7 +5,7 @@ use std::process::Command;
 use anyhow::{Context, Result};
 
 use super::{between, write};
-use crate::{cargo, host};
+use crate::{apt, cargo};
 
 /// Unit tests of the rules, in promtool's format.
 const RULE_TESTS: &str = include_str!("alerts_test.yml");
@@ -21,7 +21,7 @@ pub fn check(page: &str) -> Result<()> {
     }
     write(&directory.path().join("tests.yml"), RULE_TESTS)?;
     // Take promtool from Debian's `prometheus` package, because conda-forge's package does not include it.
-    let program = host::find_or_unpack("promtool", "prometheus")?;
+    let program = apt::find_or_unpack("promtool", "prometheus")?;
     for arguments in [["check", "config", "prometheus.yml"], ["test", "rules", "tests.yml"]] {
         let mut promtool = Command::new(&program);
         promtool.current_dir(directory.path()).args(arguments);

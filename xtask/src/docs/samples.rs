@@ -48,8 +48,6 @@ pub fn run(binaries: &Path) -> Result<()> {
         .context("the sample in docs/operations/rate-limits.md failed")?;
     let (page, heading) = IMAGES;
     let text = read_source(page)?;
-    // Download the image registry's program before entering the network namespace, which has no access to the network.
-    registry::program()?;
     in_network_namespace(binaries, || with_mirror(binaries, &commands(&text, heading)?))
         .with_context(|| format!("the commands in {page} failed"))?;
     let (page, heading) = THREE_MASTERS;

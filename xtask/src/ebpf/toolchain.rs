@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 
-use crate::{cargo, host};
+use crate::{apt, cargo, packages};
 
 /// Version of rustc that built the committed object. Preferred if several compilers are installed.
 const RUSTC_VERSION: &str = "1.96.0";
@@ -34,7 +34,7 @@ impl Toolchain {
     /// When a tool is missing and cannot be installed.
     pub fn prepare() -> Result<Self> {
         if find().is_none() {
-            host::prepare_rustc_with_sources()?;
+            apt::install(packages::RUSTC_WITH_SOURCES, &[])?;
         }
         let toolchain = find().context(
             "found no rustc with the standard library's sources; install Debian's rustc-web \
@@ -46,7 +46,7 @@ impl Toolchain {
             if major != PACKAGED_LLVM {
                 bail!("{:?} is built with LLVM {major}; install llvm-{major}-dev", toolchain.rustc);
             }
-            host::prepare_llvm()?;
+            apt::install(packages::LLVM, &[])?;
         }
         toolchain.prepare_linker()?;
         Ok(toolchain)

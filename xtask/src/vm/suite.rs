@@ -1,15 +1,14 @@
 //! The tests that run in the virtual machine, using binaries built on the host.
 
-use std::fmt::Write;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
 use super::kernel::Kernel;
 use super::machine::Machine;
 use super::quoted;
-use crate::{cargo, host, nextest};
+use crate::{cargo, nextest};
 
 /// Time limit of the whole suite, including the boot.
 const LIMIT: Duration = Duration::from_secs(5400);
@@ -76,24 +75,51 @@ const SELECTIONS: &[TestSelection] = &[
             "usage::",
         ],
     },
+    // These tests use fixed ports, so each needs a process and a network namespace of its own.
+    TestSelection { binary_id: "mezzo-tests::e2e", names: &["apps::instances::resident_app"] },
+    TestSelection {
+        binary_id: "mezzo-tests::e2e",
+        names: &["networks::bridge::checks_and_accounting"],
+    },
+    TestSelection { binary_id: "mezzo-tests::e2e", names: &["services::packages::example_keeps"] },
     // Tests that run only here, because not every kernel has project quotas.
     TestSelection { binary_id: "mezzo-tests::e2e", names: &["disks::project_quotas::"] },
 ];
 
-/// Builds the tests and runs them in a single boot.
+/// Runs the demo and the built tests in a single boot. With `filters`, runs only the tests whose names contain a filter;
+/// the name of the demo is `demo`.
 ///
 /// # Errors
-/// When the build, the virtual machine or a test fails.
-pub fn run() -> Result<()> {
-    host::prepare_to_test()?;
-    host::prepare_machine()?;
-    cargo::build_all()?;
+/// When the virtual machine or a test fails, or no test is selected.
+pub fn run(filters: &[String]) -> Result<()> {
     let mut list = nextest::command("list")?;
     list.arg("--message-format=json");
     let list: Value =
         serde_json::from_str(&cargo::read(list)?).context("nextest printed invalid JSON")?;
-    let mut script = String::from("failed=0\n");
-    for TestSelection { binary_id, names } in SELECTIONS {
+    let mut commands = Vec::new();
+    if matches_any("demo", filters) {
+        let binaries = quoted(&cargo::binaries()?.to_string_lossy());
+        // With `CI=true`, the demo fails instead of leaving a scenario out.
+        let demo = format!("env CI=true {binaries}/xtask demo --binaries {binaries}");
+        commands.push(step("demo", ".", &demo));
+    }
+    for selection in SELECTIONS {
+        commands.extend(selection.command(&list, filters)?);
+    }
+    ensure!(!commands.is_empty(), "no test of the suite matches {filters:?}; see {}", file!());
+    let commands = commands.concat();
+    let script =
+        format!("export MEZZO_TEST_TIME_SCALE={TIME_SCALE}\nfailed=0\n{commands}exit $failed");
+    match Machine::new(Kernel::prepare()?).run(&script, LIMIT)? {
+        0 => Ok(()),
+        code => bail!("tests failed in the virtual machine (code {code}); see above"),
+    }
+}
+
+impl TestSelection {
+    /// Returns the shell code that runs the selected tests in nextest's `list`, or `None` if `filters` match no test.
+    fn command(&self, list: &Value, filters: &[String]) -> Result<Option<String>> {
+        let TestSelection { binary_id, names } = *self;
         let binary = &list["rust-suites"][binary_id];
         let (Some(path), Some(directory), Some(tests)) = (
             binary["binary-path"].as_str(),
@@ -102,25 +128,36 @@ pub fn run() -> Result<()> {
         ) else {
             bail!("nextest lists no test binary {binary_id}; update the list in {}", file!());
         };
-        writeln!(script, "cd {}", quoted(directory))?;
-        writeln!(script, "echo; echo '== {binary_id}'")?;
-        write!(script, "timeout --kill-after=10 {PROGRAM_LIMIT_S} {}", quoted(path))?;
-        if !names.contains(&MEASURING_TEST) {
-            write!(script, " --skip {MEASURING_TEST}")?;
-        }
-        for name in *names {
+        for name in names {
             // A renamed test must not be skipped silently.
             if !tests.keys().any(|test| test.contains(name)) {
                 bail!("{binary_id} has no test '{name}'; update the list in {}", file!());
             }
-            write!(script, " {}", quoted(name))?;
         }
-        writeln!(script, " || {{ echo \"ended with $?\"; failed=1; }}")?;
+        let mut selected = Vec::from_iter(tests.keys().map(String::as_str));
+        selected.retain(|test| matches_any(test, names) && matches_any(test, filters));
+        if !names.contains(&MEASURING_TEST) {
+            selected.retain(|test| !test.contains(MEASURING_TEST));
+        }
+        if selected.is_empty() {
+            return Ok(None);
+        }
+        let wrapper = quoted(&cargo::root().join("tests/src/private_network.sh").to_string_lossy());
+        let command = format!("{wrapper} {} --exact {}", quoted(path), selected.join(" "));
+        Ok(Some(step(binary_id, directory, &command)))
     }
-    writeln!(script, "exit $failed")?;
-    let line = format!("export MEZZO_TEST_TIME_SCALE={TIME_SCALE}\n{script}");
-    match Machine::new(Kernel::prepare()?).run(&line, LIMIT)? {
-        0 => Ok(()),
-        code => bail!("tests failed in the virtual machine (code {code}); see above"),
-    }
+}
+
+/// Returns whether `name` contains one of the `filters`. An empty list matches every name.
+fn matches_any(name: &str, filters: &[impl AsRef<str>]) -> bool {
+    filters.is_empty() || filters.iter().any(|filter| name.contains(filter.as_ref()))
+}
+
+/// Returns shell code that runs `command` in `directory` with a time limit, and sets `failed` if it fails.
+fn step(title: &str, directory: &str, command: &str) -> String {
+    let directory = quoted(directory);
+    format!(
+        "echo; echo '== {title}'; cd {directory}\n\
+         timeout --kill-after=10 {PROGRAM_LIMIT_S} {command} || {{ echo \"ended with $?\"; failed=1; }}\n"
+    )
 }

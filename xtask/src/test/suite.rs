@@ -1,0 +1,165 @@
+//! The named suites. `.config/nextest.toml` assigns the tests to them.
+
+use anyhow::{Context, Result, ensure};
+use clap::ValueEnum;
+
+use super::selection::ECOSYSTEM;
+use crate::packages::{
+    BROWSER, CLIENTS, DEBOOTSTRAP, GO, LIBMESOS, PACKAGING, PODMAN, SAMPLES, SYSTEMD, WINE,
+};
+use crate::preflight::Requirement;
+use crate::{apt, client, ebpf, fresh, host, kills, nextest, outages, prebuilt, vm, web};
+
+/// Number of outages in the suite: ten rounds of 44. In total, the test kills the leader 200 times, pauses a master 100
+/// times, and injects every other kind of outage ten times.
+const SUITE_OUTAGE_COUNT: u32 = 440;
+
+/// Tests that take too long for every change, or need more than Debian's packages and crates.
+#[derive(Clone, Copy, ValueEnum)]
+pub enum Suite {
+    /// Run the tests that need conda, npm, pip, Maven or a browser
+    Ecosystem,
+    /// Run the demo and the tests on a minimal Debian 12, with and without root
+    Fresh,
+    /// Kill 1,000 processes of a cluster under load
+    Kills,
+    /// Inject 440 outages into three masters
+    Outages,
+    /// Install, upgrade and remove the Debian package under systemd
+    Package,
+    /// Test isolation on Debian's kernel with cgroup v2, in a virtual machine
+    Vm,
+    /// Check that the simulation finds known bugs
+    DeliberateBugs,
+    /// Run Spark on two agents, with faults
+    Spark,
+    /// Build and run the sample frameworks in Java, Scala, C++ and Go
+    Samples,
+    /// Rebuild the eBPF object and compare it with the committed object
+    Ebpf,
+    /// Compare the results of images with those of umoci and Podman
+    Comparisons,
+    /// Run Mesos' original scheduler driver and the programs of mesos-go
+    Drivers,
+    /// Run the client for Windows under Wine, and check that the client compiles for macOS
+    Client,
+    /// Use the web interface by keyboard and at 360 px, and check its screens with axe
+    Accessibility,
+    /// Run simulations, fuzz targets and property tests with new random seeds, and the engine of stateful services with 1,000 seeds
+    Seeds,
+    /// Operate ZooKeeper as a service, with faults
+    Zookeeper,
+    /// Operate Kafka as a service, with faults
+    Kafka,
+    /// Operate Cassandra as a service, with faults
+    Cassandra,
+    /// Operate HDFS as a service, with faults
+    Hdfs,
+    /// Operate MySQL as a service, with faults
+    Mysql,
+    /// Operate Elasticsearch as a service, with faults
+    Elasticsearch,
+    /// Operate YARN as a service, with faults
+    Yarn,
+}
+
+impl Suite {
+    /// Returns the value of `--suite`.
+    pub fn name(self) -> String {
+        self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
+    }
+
+    /// Returns whether the suite runs programs of the test build.
+    pub fn needs_build(self) -> bool {
+        !matches!(self, Suite::Fresh | Suite::Ebpf)
+    }
+
+    /// Checks that the suite can run with these `filters`, and installs its tools.
+    ///
+    /// # Errors
+    /// When the machine lacks a requirement, or the suite cannot be filtered.
+    pub fn prepare(self, filters: &[String]) -> Result<()> {
+        let is_one_test =
+            matches!(self, Suite::Fresh | Suite::Kills | Suite::Outages | Suite::Ebpf);
+        ensure!(
+            filters.is_empty() || !is_one_test,
+            "this suite accepts no filter; remove {filters:?}"
+        );
+        if !matches!(self, Suite::DeliberateBugs | Suite::Ebpf) {
+            Requirement::Privileges.check()?;
+        }
+        match self {
+            Suite::Ecosystem => {
+                prebuilt::require_manager().context("install micromamba first")?;
+                host::prepare_to_test(&[CLIENTS, BROWSER])?;
+                web::prepare()
+            }
+            Suite::Accessibility => {
+                host::prepare_to_test(&[BROWSER])?;
+                web::prepare()
+            }
+            Suite::Fresh => apt::install(DEBOOTSTRAP, &[]),
+            Suite::DeliberateBugs | Suite::Ebpf => host::prepare(&[]),
+            Suite::Outages | Suite::Seeds => host::prepare_to_test(&[]),
+            Suite::Vm => {
+                vm::prepare()?;
+                host::prepare_to_test(&[])
+            }
+            Suite::Package => host::prepare_to_test(&[PACKAGING, SYSTEMD]),
+            Suite::Samples => host::prepare_to_test(&[CLIENTS, SAMPLES]),
+            Suite::Comparisons => host::prepare_to_test(&[CLIENTS, PODMAN]),
+            Suite::Drivers => host::prepare_to_test(&[CLIENTS, LIBMESOS, GO]),
+            Suite::Client => host::prepare_to_test(&[WINE]),
+            Suite::Kills
+            | Suite::Spark
+            | Suite::Zookeeper
+            | Suite::Kafka
+            | Suite::Cassandra
+            | Suite::Hdfs
+            | Suite::Mysql
+            | Suite::Elasticsearch
+            | Suite::Yarn => host::prepare_to_test(&[CLIENTS]),
+        }
+    }
+
+    /// Runs the tests whose names contain one of the `filters`, or all tests if there are no filters.
+    ///
+    /// # Errors
+    /// When a test fails.
+    pub fn run(self, filters: &[String]) -> Result<()> {
+        let name = self.name();
+        match self {
+            Suite::Fresh => fresh::run(),
+            Suite::Kills => {
+                nextest::run(&["--profile=kills"], &[])?;
+                kills::run(&kills::Options { kills: kills::DEFAULT_COUNT, ..Default::default() })
+            }
+            Suite::Outages => {
+                let count = Some(SUITE_OUTAGE_COUNT);
+                outages::run(&outages::Options { count, ..Default::default() })
+            }
+            Suite::Seeds => nextest::run_with_random_seeds(filters),
+            Suite::Vm => vm::suite(filters),
+            Suite::Ebpf => ebpf::check(),
+            Suite::Client => client::test_windows(filters).and(client::check_macos()),
+            Suite::Ecosystem => nextest::run(&["--filterset", ECOSYSTEM], filters),
+            Suite::Package
+            | Suite::DeliberateBugs
+            | Suite::Spark
+            | Suite::Samples
+            | Suite::Comparisons
+            | Suite::Drivers
+            | Suite::Accessibility => nextest::run(&["--profile", &name], filters),
+            Suite::Zookeeper
+            | Suite::Kafka
+            | Suite::Cassandra
+            | Suite::Hdfs
+            | Suite::Mysql
+            | Suite::Elasticsearch
+            | Suite::Yarn => {
+                let filterset = format!("--filterset=test(services::{name}::)");
+                nextest::run(&["--profile=services", &filterset], filters)
+            }
+        }
+    }
+}
