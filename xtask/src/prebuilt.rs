@@ -37,9 +37,13 @@ pub fn rocksdb() -> Result<Option<PathBuf>> {
     let version = library_version(&lock).with_context(|| {
         format!("cannot find the RocksDB version in the entry of {CRATE} in Cargo.lock")
     })?;
-    let directory = library_parent().join(format!("rocksdb-{version}"));
-    if directory.exists() {
-        return Ok(Some(directory));
+    let name = format!("rocksdb-{version}");
+    let directory = library_parent().join(&name);
+    // Another path would make Cargo compile most crates again when a user takes over root's build.
+    for installed in [directory.clone(), Path::new(SHARED_LIBRARIES).join(&name)] {
+        if installed.exists() {
+            return Ok(Some(installed));
+        }
     }
     let Some(manager) = manager() else {
         return Ok(None);

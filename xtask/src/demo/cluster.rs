@@ -1,7 +1,6 @@
 //! Starts the demo's master and agent processes, and cleans up after them.
 
 use std::fs::{File, Permissions};
-use std::io::Read;
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -406,16 +405,6 @@ impl Drop for Cluster {
             eprintln!("error: {error:#}");
         }
     }
-}
-
-/// Reads a child's output to the end.
-pub fn read_all(pipe: &mut Option<impl Read>) -> String {
-    let mut text = String::new();
-    if let Some(reader) = pipe {
-        // Output that is not UTF-8 is ignored.
-        let _ = reader.read_to_string(&mut text);
-    }
-    text
 }
 
 /// Removes a cgroup tree, children first. Retries because a cgroup stays busy briefly after its last process is killed.

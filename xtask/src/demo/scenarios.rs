@@ -1,12 +1,12 @@
 //! The scenarios of the demo. Each returns a description of its measurement.
 
-use std::process::Stdio;
+use std::fs::File;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
-use super::cluster::{Cluster, TIMEOUT, read_all};
+use super::cluster::{Cluster, TIMEOUT};
 use super::processes::{self, Process};
 
 /// Time over which CPU usage is measured: about thirty periods of the CPU bandwidth controller.
@@ -78,13 +78,23 @@ pub fn hog(cluster: &mut Cluster) -> Result<String> {
 pub fn survivor(cluster: &mut Cluster) -> Result<String> {
     let argument = "mezzo-demo-survivor";
     let finish_file = cluster.directory().join("finish");
-    let script = format!("while [ ! -e {} ]; do sleep 0.05; done", finish_file.display());
+    let script = format!(
+        "echo started; echo started >&2; while [ ! -e {} ]; do sleep 0.05; done",
+        finish_file.display()
+    );
     let mut run = cluster.mezzo([
         "run", "--name", "survivor", "--cpus", "0.1", "--mem", "32", "--", "sh", "-c", &script,
         argument,
     ]);
-    run.stdout(Stdio::null()).stderr(Stdio::piped());
+    let log_path = cluster.directory().join("survivor.log");
+    let log = File::create(&log_path).context("cannot create the task's log")?;
+    let read_log = || std::fs::read_to_string(&log_path).unwrap_or_default();
+    run.stdout(log.try_clone()?).stderr(log);
     let mut run = run.spawn().context("cannot start mezzo")?;
+    // `mezzo run` needs the master to find the task's output, and the rootless agent shares its process with the master.
+    cluster.wait("the task's output", |_| {
+        Ok((read_log().lines().filter(|line| *line == "started").count() == 2).then_some(()))
+    })?;
     let before = wait_for_shell(cluster, argument)?;
 
     cluster.kill_agent()?;
@@ -110,7 +120,7 @@ pub fn survivor(cluster: &mut Cluster) -> Result<String> {
     std::fs::write(&finish_file, "").context("cannot ask the demo task to finish")?;
     let status = cluster.wait_child(&mut run, TIMEOUT)?;
     if !status.success() {
-        bail!("`mezzo run` ended with {status}: {}", read_all(&mut run.stderr).trim());
+        bail!("`mezzo run` ended with {status}: {}", read_log().trim());
     }
     Ok(format!(
         "process {} before and after, agent back in {recovery_s:.1} s, then finished",
