@@ -16,7 +16,8 @@ use serde_json::Value;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use tempfile::TempDir;
 
-use super::{Mode, processes};
+use super::mode::{Mode, ROOTLESS_DATA};
+use super::processes;
 
 /// Interval between checks of a condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -47,7 +48,7 @@ impl Cluster {
             signal_hook::flag::register(signal, Arc::clone(&interrupted))
                 .context("cannot watch for signals")?;
         }
-        // The daemons refuse a directory to which other users can write, whatever the umask allows.
+        // A lax umask would make the directory writable by other users, and the daemons refuse such a directory.
         let permissions = Permissions::from_mode(0o755);
         let directory =
             tempfile::Builder::new().prefix("mezzo-demo-").permissions(permissions).tempdir();
@@ -95,7 +96,8 @@ impl Cluster {
 
     /// Starts `mezzo dev`, which is the only way to run an agent without root. It contains the other daemons too.
     fn start_dev(&mut self) -> Result<()> {
-        let mut command = self.mezzo(["dev", "--app-port=0", "--data-dir", &self.path("data")]);
+        let mut command =
+            self.mezzo(["dev", "--app-port=0", "--data-dir", &self.path(ROOTLESS_DATA)]);
         command.arg(format!("--port={}", self.master_port));
         command.arg(format!("--agent-port={}", self.agent_port));
         command.arg(format!("--router-port={}", self.router_port));

@@ -1,7 +1,7 @@
 //! The privileges with which the demo's cluster runs.
 
-use std::fs::Permissions;
-use std::os::unix::fs::{PermissionsExt, chown};
+use std::fs::{DirBuilder, Permissions};
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt, chown};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -13,6 +13,8 @@ use crate::preflight::Requirement;
 
 /// User and group id of `nobody`.
 const NOBODY: u32 = 65534;
+/// Data directory of `mezzo dev`, relative to the cluster's directory.
+pub const ROOTLESS_DATA: &str = "data";
 
 #[derive(Clone, Copy, PartialEq)]
 pub enum Mode {
@@ -52,8 +54,8 @@ impl Mode {
         command
     }
 
-    /// Makes the programs in `binaries` and the cluster's `directory` available to the cluster's user. Returns the path
-    /// of `mezzo`.
+    /// Makes the programs in `binaries` and a data directory in `directory` available to the cluster's user. Returns
+    /// the path of `mezzo`.
     ///
     /// # Errors
     /// When a program cannot be copied, or the directory cannot change its owner.
@@ -68,8 +70,12 @@ impl Mode {
                 .and_then(|_| std::fs::set_permissions(&copy, Permissions::from_mode(0o755)))
                 .with_context(|| format!("cannot create {}", copy.display()))?;
         }
-        chown(directory, Some(NOBODY), Some(NOBODY))
-            .with_context(|| format!("cannot give {} to the user nobody", directory.display()))?;
+        // Root writes its logs into `directory`, so the user must not be able to put symbolic links there.
+        let data = directory.join(ROOTLESS_DATA);
+        std::fs::set_permissions(directory, Permissions::from_mode(0o755))
+            .and_then(|()| DirBuilder::new().mode(0o700).create(&data))
+            .and_then(|()| chown(&data, Some(NOBODY), Some(NOBODY)))
+            .with_context(|| format!("cannot give {} to the user nobody", data.display()))?;
         Ok(directory.join("mezzo"))
     }
 }
