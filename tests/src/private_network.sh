@@ -2,8 +2,10 @@
 # Runs a test in a network namespace that has only loopback, so that concurrent tests cannot take each other's ports.
 set -eu
 
-# The tests that run without privileges use no fixed ports.
-unshare --net true 2>/dev/null || exec "$@"
+# The namespace needs CAP_SYS_ADMIN and CAP_NET_ADMIN. The tests that run without privileges use no fixed ports.
+required=$((1 << 21 | 1 << 12))
+effective=0x$(sed -n 's/^CapEff:\s*//p' /proc/self/status)
+[ $((effective & required)) = $required ] || exec "$@"
 
 # Tests enter the original namespace to download Python packages (python.rs).
 export MEZZO_TEST_HOST_NETWORK=/proc/$PPID/ns/net
