@@ -12,7 +12,7 @@ use std::process::Stdio;
 use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
-use crate::packages::{BENCHMARKS, BROWSER, EXAMPLES, IMAGES, LIBMESOS, PODMAN};
+use crate::packages::{BENCHMARKS, BROWSER, CLIENTS, EXAMPLES, IMAGES, LIBMESOS, PODMAN};
 use crate::{cargo, host, web};
 
 const RESULTS_FILE: &str = "docs/development/benchmarks.jsonl";
@@ -54,7 +54,7 @@ pub fn run(options: &Options) -> Result<()> {
     let Options { names, quick, release, against, json } = options;
     host::prepare(&[EXAMPLES, IMAGES, PODMAN, LIBMESOS, BENCHMARKS])?;
     if against.is_none() && (names.is_empty() || names.iter().any(|name| name == "web")) {
-        host::prepare(&[BROWSER])?;
+        host::prepare_to_test(&[CLIENTS, BROWSER])?;
         web::prepare()?;
     }
     let profile = if *release { RELEASE_PROFILE } else { DEFAULT_PROFILE };
