@@ -9,8 +9,8 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
+use crate::cargo;
 use crate::steps::Steps;
-use crate::{cargo, host};
 
 /// Path of the clone in the root file system. `fresh/step.sh` has the same path.
 const CLONE: &str = "home/user/mezzo";
@@ -78,8 +78,7 @@ fn run_step(step: &str, root: &Path) -> Result<()> {
 
 /// Builds a command that runs a script of the repository in a new mount namespace.
 fn script(path: &str, directory: &Path) -> Command {
-    let mut command = Command::new("unshare");
+    let mut command = cargo::in_workspace("unshare");
     command.args(["--mount", path]).arg(directory);
-    command.current_dir(cargo::root()).env("PATH", host::search_path());
     command
 }

@@ -174,7 +174,7 @@ fn node_version() -> Option<(u32, u32)> {
 /// # Errors
 /// When no such program is installed.
 pub fn require_manager() -> Result<&'static str> {
-    manager().context("none of micromamba, mamba and conda is on the PATH")
+    manager().context("cannot find micromamba, mamba or conda on the PATH")
 }
 
 fn manager() -> Option<&'static str> {

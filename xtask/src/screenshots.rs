@@ -4,11 +4,12 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use nix::mount::{MsFlags, mount};
 use nix::sched::{CloneFlags, unshare};
 
 use crate::demo::{Cluster, Mode};
+use crate::preflight::Requirement;
 use crate::{cargo, host, packages, web};
 
 /// Host name, zone and number of CPUs.
@@ -38,10 +39,7 @@ pub struct Options {
 /// # Errors
 /// When the cluster does not start, or a screen does not load.
 pub fn run(options: &Options) -> Result<()> {
-    ensure!(
-        nix::unistd::geteuid().is_root(),
-        "this command must run as root, because it starts agents"
-    );
+    Requirement::Privileges.check().context("cannot start agents")?;
     host::prepare_to_test(&[packages::BROWSER])?;
     cargo::build_programs(cargo::Cache::Incremental)?;
 

@@ -48,19 +48,15 @@ pub fn run(options: &Options) -> Result<()> {
     suites
         .retain(|suite| steps.run(&format!("prepare {}", suite.name()), || suite.prepare(filters)));
     let needs_build = selection.is_some() || suites.iter().any(|suite| suite.needs_build());
-    let is_installed = !needs_build
-        || steps.run("install", || {
-            if let Some(selection) = &selection {
-                selection.install_packages()?;
-            }
-            prebuilt::NEXTEST.install().map(drop)
-        });
-    if !is_installed {
-        return steps.finish();
+    if needs_build {
+        let cache = if filters.is_empty() { Cache::Disabled } else { Cache::Incremental };
+        let is_built = steps.run("install", || install(selection.as_ref()))
+            && steps.run("build", || cargo::build_all(cache));
+        if !is_built {
+            return steps.finish();
+        }
     }
-    let cache = if filters.is_empty() { Cache::Disabled } else { Cache::Incremental };
-    let is_built = !needs_build || steps.run("build", || cargo::build_all(cache));
-    if !is_built || *no_run {
+    if *no_run {
         return steps.finish();
     }
 
@@ -76,6 +72,14 @@ pub fn run(options: &Options) -> Result<()> {
     let outcome = steps.finish();
     preflight.print();
     outcome
+}
+
+/// Installs nextest, and the packages of the default tests if they are selected.
+fn install(selection: Option<&Selection>) -> Result<()> {
+    if let Some(selection) = selection {
+        selection.install_packages()?;
+    }
+    prebuilt::NEXTEST.install().map(drop)
 }
 
 /// Runs the examples in doc comments, which nextest cannot run.
