@@ -36,7 +36,11 @@ pub(crate) struct Apps {
 impl Framework for Apps {
     type State = State;
 
-    fn restore(&mut self, entries: Vec<Entry>) -> Result<(State, v1::FrameworkInfo), ShellError> {
+    fn restore(
+        &mut self,
+        entries: Vec<Entry>,
+        _is_from_backup: bool,
+    ) -> Result<(State, v1::FrameworkInfo), ShellError> {
         let state = State::restore(Arc::clone(&self.node), entries)
             .map_err(|error| ShellError::Restore(error.into()))?;
         self.routes.retain(|id| state.core.catalog().app(id).is_some());

@@ -32,7 +32,11 @@ pub(crate) struct Services(pub(crate) Arc<Daemon>);
 impl Framework for Services {
     type State = State;
 
-    fn restore(&mut self, entries: Vec<Entry>) -> Result<(State, v1::FrameworkInfo), ShellError> {
+    fn restore(
+        &mut self,
+        entries: Vec<Entry>,
+        _is_from_backup: bool,
+    ) -> Result<(State, v1::FrameworkInfo), ShellError> {
         let (daemon, clock) = (Arc::clone(&self.0), Clock::start());
         let principal = daemon.replica.principal.as_ref().map(ToString::to_string);
         let config = Config { principal, packages: packages::built_in() };

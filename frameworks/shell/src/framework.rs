@@ -20,9 +20,13 @@ pub trait Framework: Send {
     type State: Send + Sync + 'static;
 
     /// Builds the state from the stored entries. Also returns the framework's description, with its stored id.
+    ///
+    /// `is_from_backup` is true if the masters were restored from a backup since a leader last finished its first
+    /// round. The entries may then lack running tasks, and the first round must store that fact.
     fn restore(
         &mut self,
         entries: Vec<Entry>,
+        is_from_backup: bool,
     ) -> Result<(Self::State, v1::FrameworkInfo), ShellError>;
 
     /// Passes an event of the master to the core.

@@ -58,10 +58,12 @@ impl<'a, F: Framework> Leader<'a, F> {
         framework: &'a mut F,
     ) -> Result<(Self, Handle<F::State>), ShellError> {
         let peer = SchedulerLeader::new(replica.address(), uuid::Uuid::new_v4().to_string());
-        lease
-            .write(Batch::new().put(SchedulerLeader::KEY, serde_json::json!(peer).to_string()))
-            .await?;
-        let (state, info) = framework.restore(lease.list("").await?)?;
+        let peer_entry =
+            Batch::new().put(SchedulerLeader::KEY, serde_json::json!(peer).to_string());
+        let entries = lease.list("").await?;
+        let last_leader = entries.iter().find(|entry| entry.key == SchedulerLeader::KEY);
+        let is_from_backup = last_leader.is_some_and(|entry| lease.predates_restore(entry));
+        let (state, info) = framework.restore(entries, is_from_backup)?;
         let connection = Connection::open(replica, &lease, info).await?;
         let names = Names::load(replica, &lease, connection.framework_id()).await?;
 
@@ -72,6 +74,8 @@ impl<'a, F: Framework> Leader<'a, F> {
             Leader { framework, shared, jobs, term: Term { lease, connection, names } };
         let subscribed = leader.term.connection.events.next().await?;
         leader.round(Some(subscribed), None).await?;
+        // Written last, because its old version is the only sign of a restore until the core has stored the fact.
+        leader.term.lease.write(peer_entry).await?;
         Ok((leader, handle))
     }
 

@@ -51,7 +51,9 @@ impl Leases {
         let renewed_ns = self.renewed_ns.get(&epoch).copied().unwrap_or(self.elected_ns);
         let remaining_ms =
             ttl_ms.saturating_sub(now.mono_ns.saturating_sub(renewed_ns) / 1_000_000);
-        (remaining_ms > 0).then_some(Lease { epoch, holder, address, remaining_ms })
+        let restored_version = records.restored_revision;
+        let lease = Lease { epoch, holder, address, remaining_ms, restored_version };
+        (remaining_ms > 0).then_some(lease)
     }
 
     /// Gives the lease to a candidate, unless another candidate holds it. A repeated call renews the lease.

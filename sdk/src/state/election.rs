@@ -54,7 +54,8 @@ impl Election {
                 }
                 // Continue under a new id, so that the next call does not renew a lease that the application has dropped.
                 self.candidate.holder = Uuid::new_v4().to_string();
-                return Ok(Role::Leader(Lease::new(self.namespace.with_epoch(lease.epoch), ttl)));
+                let namespace = self.namespace.with_epoch(lease.epoch);
+                return Ok(Role::Leader(Lease::new(namespace, ttl, lease.restored_version)));
             }
             // The master answers as soon as the lease changes. The limit on the wait only detects a hung master.
             let wait = GetLease { known_epoch: self.known_epoch, wait_ms: self.candidate.ttl_ms };

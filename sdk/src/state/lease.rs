@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use super::namespace::CALL_TIMEOUT;
-use super::{Namespace, StateError};
+use super::{Entry, Namespace, StateError};
 use crate::v1::state::call::Call as Kind;
 use crate::v1::state::{Fence, Release, Renew};
 
@@ -22,10 +22,11 @@ pub struct Lease {
     namespace: Namespace,
     /// Closes when the renewals end.
     renewals: watch::Receiver<()>,
+    restored_version: u64,
 }
 
 impl Lease {
-    pub(super) fn new(namespace: Namespace, ttl: Duration) -> Self {
+    pub(super) fn new(namespace: Namespace, ttl: Duration, restored_version: u64) -> Self {
         let (holders, renewals) = watch::channel(());
         let renewing = renew_until_refused(namespace.clone(), ttl / RENEWALS_PER_TTL);
         tokio::spawn(async move {
@@ -34,12 +35,18 @@ impl Lease {
                 () = holders.closed() => {}
             }
         });
-        Self { namespace, renewals }
+        Self { namespace, renewals, restored_version }
     }
 
     /// Returns the epoch, which is higher than the epochs of all earlier holders.
     pub fn epoch(&self) -> u64 {
         self.namespace.fence.epoch
+    }
+
+    /// Returns whether `entry` was last written before the masters were restored from a backup. Later values of the
+    /// entry may then be lost.
+    pub fn predates_restore(&self, entry: &Entry) -> bool {
+        entry.version <= self.restored_version
     }
 
     /// Waits until the masters refuse a renewal. A holder that reaches no master cannot know whether it still leads, and
