@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 
 pub(super) use self::job::JobFlags;
 pub(super) use self::service::ServiceFlags;
+pub(crate) use self::service::persistent_volume_name;
 pub(super) use self::task::TaskFlags;
 
 /// A new definition, or a JSON merge patch for a stored definition. Paths have the form `container/docker/image`.

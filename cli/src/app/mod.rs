@@ -21,6 +21,7 @@ use mezzo_marathon_model::{PathId, Timestamp};
 use self::client::{Client, SchedulerFlag};
 use self::defaults::{Defaults, RelativeId};
 use self::deploy::{DeployFlags, WaitFlags};
+pub(crate) use self::flags::persistent_volume_name;
 use self::flags::{Draft, ServiceFlags, TaskFlags};
 pub(crate) use self::job::{JobArguments, job};
 pub(crate) use self::list::AppRow;

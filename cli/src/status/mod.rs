@@ -3,13 +3,17 @@
 //! - `cluster`: masters, agents, resources, frameworks and tasks.
 //! - `schedulers`: apps and services.
 //! - `tally`: counts by state, whose length does not depend on the size of the cluster.
+//! - `volumes`, `volume_owner`: persistent volumes that are almost full, and their apps and services.
 
 mod cluster;
 mod schedulers;
 mod tally;
+mod volume_owner;
+mod volumes;
 
 use mezzo_sdk::OperatorError;
 
+use self::volume_owner::Owner;
 use crate::arguments::Global;
 use crate::failure::Failure;
 use crate::findings;
@@ -19,10 +23,11 @@ pub(crate) async fn status(global: &Global) -> Result<u8, Failure> {
     let master = global.connect().await?;
     let (masters, agents, frameworks, tasks) =
         tokio::try_join!(master.masters(), master.agents(), master.frameworks(), master.tasks())?;
-    let (metrics, apps, services) = tokio::join!(
+    let (metrics, apps, services, volumes) = tokio::join!(
         master.metrics(),
         schedulers::apps(global, &frameworks),
         schedulers::services(global, &frameworks),
+        volumes::Usage::fetch(&master, &agents),
     );
     let metrics = match metrics {
         Err(OperatorError::Refused { code: 403, .. }) => Vec::new(),
@@ -35,9 +40,10 @@ pub(crate) async fn status(global: &Global) -> Result<u8, Failure> {
         cluster::resources(&agents),
         cluster::frameworks(&frameworks),
         cluster::tasks(&tasks, &frameworks),
-        apps,
-        services,
+        apps.finding,
+        services.finding,
     ];
+    findings.extend(volumes.findings(|volume| Owner::find(volume, &apps.items, &services.items)));
     findings.extend(cluster::certificate(&metrics));
     findings::print(global.output, &findings)
 }

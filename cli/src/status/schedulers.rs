@@ -13,9 +13,22 @@ use crate::arguments::Global;
 use crate::findings::{Check, Finding, Level, in_time};
 use crate::scheduler::{Client, RequestError};
 
-pub(super) async fn apps(global: &Global, frameworks: &GetFrameworks) -> Finding {
+/// The answer of a scheduler.
+pub(super) struct Summary<T> {
+    pub(super) finding: Finding,
+    /// The apps or services. Empty if the scheduler has not listed them.
+    pub(super) items: Vec<T>,
+}
+
+impl<T> From<Finding> for Summary<T> {
+    fn from(finding: Finding) -> Self {
+        Summary { finding, items: Vec::new() }
+    }
+}
+
+pub(super) async fn apps(global: &Global, frameworks: &GetFrameworks) -> Summary<AppStatus> {
     let check = Check("apps");
-    let summarize = |statuses: Vec<AppStatus>| {
+    let summarize = |statuses: &[AppStatus]| {
         let mut tally = Tally::new(&["degraded", "failed", "waiting"]);
         for status in statuses.iter().filter(|status| status.app.mezzo.job.is_none()) {
             tally.add(AppRow::new(status).state, &status.app.id.to_string());
@@ -25,9 +38,12 @@ pub(super) async fn apps(global: &Global, frameworks: &GetFrameworks) -> Finding
     ask(global, frameworks, check, SchedulerKind::APPS, &format!("{PREFIX}/apps"), summarize).await
 }
 
-pub(super) async fn services(global: &Global, frameworks: &GetFrameworks) -> Finding {
+pub(super) async fn services(
+    global: &Global,
+    frameworks: &GetFrameworks,
+) -> Summary<ServiceStatus> {
     let check = Check("services");
-    let summarize = |statuses: Vec<ServiceStatus>| {
+    let summarize = |statuses: &[ServiceStatus]| {
         let mut tally = Tally::new(&["degraded", "failed"]);
         statuses.iter().for_each(|status| tally.add(&status.state.to_string(), &status.name));
         tally.finding(check, "`mezzo service explain NAME` gives the reason")
@@ -42,20 +58,23 @@ async fn ask<T: DeserializeOwned>(
     check: Check,
     kind: &'static SchedulerKind,
     path: &str,
-    summarize: impl FnOnce(T) -> Finding,
-) -> Finding {
+    summarize: impl FnOnce(&[T]) -> Finding,
+) -> Summary<T> {
     if !frameworks.frameworks.iter().any(|framework| framework.framework_info.name == kind.name) {
-        return check.skipped(format!("no {kind} is registered"));
+        return check.skipped(format!("no {kind} is registered")).into();
     }
     let request = async {
         match Client::new(global, kind, None).await?.get(path).await {
             Err(RequestError::Refused(StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, _)) => {
-                Ok(check.skipped(format!("you may not use the {kind}")))
+                Ok(check.skipped(format!("you may not use the {kind}")).into())
             }
-            answer => Ok(summarize(answer?)),
+            answer => {
+                let items: Vec<T> = answer?;
+                Ok(Summary { finding: summarize(&items), items })
+            }
         }
     };
     in_time(&format!("the {kind}"), request).await.unwrap_or_else(|failure| {
-        check.failed(Level::Error, &failure, "run `mezzo doctor` on the scheduler's machine")
+        check.failed(Level::Error, &failure, "run `mezzo doctor` on the scheduler's machine").into()
     })
 }

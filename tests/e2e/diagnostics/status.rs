@@ -20,7 +20,7 @@ fn until(cluster: &mut Cluster, check: &str, level: &str, message: &str) -> Resu
 }
 
 #[test]
-fn shows_waiting_app_dead_scheduler_and_lost_agent() -> Result<()> {
+fn shows_waiting_app_full_volume_dead_scheduler_and_lost_agent() -> Result<()> {
     let mut cluster = Cluster::start(Options::default())?;
     let scheduler = Marathon::start(cluster.address(), &[])?;
     for (id, cpus) in [("/web", 2), ("/huge", 100)] {
@@ -37,6 +37,16 @@ fn shows_waiting_app_dead_scheduler_and_lost_agent() -> Result<()> {
     let screen = succeeded(&cluster.mezzo(&["status"])?);
     assert!(screen.contains("2 of 64 CPUs, 0.5 of 64 GB memory"), "{screen}");
 
+    let create = ["app", "create", "db", "--persistent-volume=data:10M", "--", "sh", "-c"];
+    let script = "fallocate -l 9M data/table; sleep 1000";
+    succeeded(&cluster.mezzo(&[&create[..], &[script]].concat())?);
+    until(&mut cluster, "volumes", "warning", "'data' of the app /db")?.assert(
+        "volumes",
+        "warning",
+        "90% full: 9.0 MiB of 10.0 MiB",
+        "mezzo app update /db --persistent-volume data:20M",
+    );
+
     drop(scheduler);
     until(&mut cluster, "apps", "error", "could not talk to the app scheduler")?;
     cluster.kill_agent()?;
@@ -46,6 +56,7 @@ fn shows_waiting_app_dead_scheduler_and_lost_agent() -> Result<()> {
         "no task can start",
         "mezzo doctor",
     );
+    until(&mut cluster, "volumes", "skipped", "1 silent (127.0.0.1)")?;
     Ok(())
 }
 

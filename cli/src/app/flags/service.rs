@@ -216,9 +216,14 @@ fn health_check(flags: &HealthArguments, by_default: bool) -> Option<HealthCheck
     })
 }
 
+/// Returns the name of the volume that `--persistent-volume` creates for `target`.
+pub(crate) fn persistent_volume_name(target: &str) -> String {
+    target.trim_matches('/').replace('/', "-")
+}
+
 /// Returns Marathon's notation: the volume lies in the sandbox, and a second entry mounts it at the target.
 fn persistent_volume(target: &str, size: u64) -> Vec<Value> {
-    let name = target.trim_matches('/').replace('/', "-");
+    let name = persistent_volume_name(target);
     let mut entries = vec![json!({ "containerPath": name, "persistent": { "size": size } })];
     entries.extend((name != target).then(|| json!({ "containerPath": target, "hostPath": name })));
     entries
