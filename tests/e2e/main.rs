@@ -26,6 +26,7 @@ mod relay;
 mod security;
 mod services;
 mod setup;
+mod shop;
 mod tasks;
 mod v0;
 mod web;

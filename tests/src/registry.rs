@@ -69,6 +69,11 @@ impl Registry {
         Ok(registry)
     }
 
+    /// Returns the `host:port` on loopback.
+    pub fn address(&self) -> &str {
+        &self.address
+    }
+
     /// Builds and pushes the image `name`, and returns its full name. `script` runs in the image's root directory.
     /// `config` are options of `umoci config`.
     pub fn push_busybox(&self, name: &str, script: &str, config: &[&str]) -> Result<String> {
@@ -89,6 +94,11 @@ impl Registry {
 
     /// Pushes the [local copy](Self::local_reference) of an image, and returns its full name.
     pub fn push(&self, name: &str) -> Result<String> {
+        self.push_from(&format!("oci:{}", self.local_reference(name)), name)
+    }
+
+    /// Pushes the image `source`, such as `oci:DIRECTORY`, as `name`. Returns its full name.
+    pub fn push_from(&self, source: &str, name: &str) -> Result<String> {
         let full_name = format!("{}/{name}:latest", self.address);
         let mut copy = Command::new("skopeo");
         copy.args([
@@ -98,9 +108,7 @@ impl Registry {
             "--dest-tls-verify=false",
             "--dest-creds=me:secret",
         ]);
-        run(copy
-            .arg(format!("oci:{}", self.local_reference(name)))
-            .arg(format!("docker://{full_name}")))?;
+        run(copy.arg(source).arg(format!("docker://{full_name}")))?;
         Ok(full_name)
     }
 

@@ -31,6 +31,8 @@ pub enum Suite {
     Vm,
     /// Check that the simulation finds known bugs
     DeliberateBugs,
+    /// Operate a web shop with PostgreSQL on six machines, under load
+    Shop,
     /// Run Spark on two agents, with faults
     Spark,
     /// Build and run the sample frameworks in Java, Scala, C++ and Go
@@ -100,7 +102,7 @@ impl Suite {
             }
             Suite::Fresh => apt::install(DEBOOTSTRAP, &[]),
             Suite::DeliberateBugs | Suite::Ebpf => host::prepare(&[]),
-            Suite::Outages | Suite::Seeds => host::prepare_to_test(&[]),
+            Suite::Outages | Suite::Seeds | Suite::Shop => host::prepare_to_test(&[]),
             Suite::Vm => {
                 vm::prepare()?;
                 host::prepare_to_test(&[])
@@ -145,6 +147,7 @@ impl Suite {
             Suite::Ecosystem => nextest::run(&["--filterset", ECOSYSTEM], filters),
             Suite::Package
             | Suite::DeliberateBugs
+            | Suite::Shop
             | Suite::Spark
             | Suite::Samples
             | Suite::Comparisons

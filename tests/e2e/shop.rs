@@ -1,0 +1,30 @@
+//! The suite `shop`: a web app writes orders into PostgreSQL, while a developer and an operator work on the cluster.
+//!
+//! Each file in `steps` is a test that gets a new shop from [`run_step`], so each step can run alone. After the step,
+//! the shop must still take orders, and the database must contain every order that a customer saw confirmed.
+//!
+//! - `machines`: three masters, three agents and a laptop
+//! - `images`: the registry
+//! - `fixture`: the apps, and the developer's commands
+//! - `customers`: the load
+
+mod customers;
+mod fixture;
+mod images;
+mod machines;
+mod steps {
+    mod growth;
+    mod restore;
+    mod rollback;
+}
+
+use anyhow::{Context, Result};
+
+use self::fixture::Shop;
+
+/// Opens a shop, runs `step` under load, and checks that no confirmed order is lost.
+fn run_step(step: impl FnOnce(&mut Shop) -> Result<()>) -> Result<()> {
+    let mut shop = Shop::open()?;
+    let outcome = step(&mut shop).and_then(|()| shop.check_orders());
+    outcome.with_context(|| shop.machines.diagnosis())
+}

@@ -1,0 +1,95 @@
+//! The load: customers who place one order after another through the routers.
+
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use mezzo_tests::{Machine, eventually, http_request};
+
+/// The route of the web app.
+pub(super) const HOST: &str = "shop.example.org";
+/// Pause between two orders. Each order starts two processes, so a higher rate would starve a small machine.
+const ORDER_INTERVAL: Duration = Duration::from_millis(100);
+/// Number of consecutive confirmations that show a working shop: one for each of three routers and three instances.
+const STREAK: usize = 9;
+
+/// An order's number, and the error if the customer got no confirmation. Such an order may be stored nevertheless.
+struct Order {
+    number: u64,
+    error: Option<String>,
+}
+
+/// Dropping this value ends the load.
+pub(super) struct Customers {
+    orders: Arc<Mutex<Vec<Order>>>,
+    _stop: Sender<()>,
+}
+
+/// A position in the sequence of orders.
+#[derive(Clone, Copy)]
+pub(super) struct Mark(usize);
+
+impl Customers {
+    /// Starts to send orders from `client` to each of the `routers` in turn.
+    pub(super) fn start(client: &Machine, routers: Vec<String>) -> Self {
+        let (stop, stopped) = mpsc::channel();
+        let orders = Arc::new(Mutex::new(Vec::new()));
+        let shared = Arc::clone(&orders);
+        // A thread inherits the network namespace of its parent.
+        client.host().run(|| thread::spawn(move || place_orders(&routers, &shared, &stopped)));
+        Self { orders, _stop: stop }
+    }
+
+    /// Waits until the shop confirms new orders without a failure. Returns the position after these orders.
+    pub(super) fn wait_until_served(&self) -> Result<Mark> {
+        let start = self.orders().len();
+        let served = eventually("confirmed orders", || {
+            let orders = self.orders();
+            let streak = orders[start..].last_chunk::<STREAK>()?;
+            streak.iter().all(|order| order.error.is_none()).then_some(Mark(orders.len()))
+        });
+        served.with_context(|| format!("last error: {:?}", self.errors_since(Mark(start)).pop()))
+    }
+
+    /// Fails unless every order since `mark` was confirmed, including some new orders.
+    pub(super) fn check_no_failure_since(&self, mark: Mark) -> Result<()> {
+        self.wait_until_served()?;
+        let errors = self.errors_since(mark);
+        ensure!(errors.is_empty(), "{} orders failed: {errors:#?}", errors.len());
+        Ok(())
+    }
+
+    /// Returns the numbers of the confirmed orders.
+    pub(super) fn confirmed(&self) -> Vec<u64> {
+        let orders = self.orders();
+        orders.iter().filter(|order| order.error.is_none()).map(|order| order.number).collect()
+    }
+
+    fn errors_since(&self, Mark(start): Mark) -> Vec<String> {
+        self.orders()[start..].iter().filter_map(|order| order.error.clone()).collect()
+    }
+
+    fn orders(&self) -> MutexGuard<'_, Vec<Order>> {
+        self.orders.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn place_orders(routers: &[String], orders: &Mutex<Vec<Order>>, stopped: &Receiver<()>) {
+    for (number, router) in (1..).zip(routers.iter().cycle()) {
+        let outcome = place_order(router, number);
+        let error = outcome.err().map(|error| format!("order {number} at {router}: {error:#}"));
+        orders.lock().unwrap_or_else(PoisonError::into_inner).push(Order { number, error });
+        if stopped.recv_timeout(ORDER_INTERVAL) != Err(RecvTimeoutError::Timeout) {
+            return;
+        }
+    }
+}
+
+fn place_order(router: &str, number: u64) -> Result<()> {
+    let reply = http_request(router, HOST, "POST", &format!("/cgi-bin/order?{number}"), "")?;
+    let is_confirmed = reply.status == 200 && reply.body == format!("confirmed {number}");
+    ensure!(is_confirmed, "{} {}", reply.status, reply.body);
+    Ok(())
+}

@@ -1,0 +1,108 @@
+//! The machines of the shop, set up by `mezzo cluster` with default settings.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+use mezzo_tests::{JoinedCluster, Machine, eventually, retry};
+
+const ROUTER_PORT: u16 = 8088;
+/// Number of lines of each machine's log in the report of a failure.
+const LOG_LINES: usize = 30;
+
+pub(super) struct Machines {
+    /// The laptop of a developer with the role `shop`.
+    pub(super) laptop: Machine,
+    pub(super) agents: [Machine; 3],
+    joined_masters: [Machine; 2],
+    cluster: JoinedCluster,
+}
+
+impl Machines {
+    pub(super) fn start() -> Result<Self> {
+        let mut cluster = JoinedCluster::init(&[])?;
+        let joined_masters = [cluster.add_master()?, cluster.add_master()?];
+        let agents = [cluster.add_agent()?, cluster.add_agent()?, cluster.add_agent()?];
+        let laptop = cluster.add_user("ann", &["--role", "shop"])?;
+        // The schedulers learn of a new user only after the login.
+        retry("the developer's access", || laptop.run(&["app", "ls"]))?;
+        Ok(Self { laptop, agents, joined_masters, cluster })
+    }
+
+    /// Returns the first master's machine, whose commands act as an administrator.
+    pub(super) fn operator(&self) -> &Machine {
+        &self.cluster.first
+    }
+
+    /// Returns the `host:port` of the router on each master's machine.
+    pub(super) fn routers(&self) -> Vec<String> {
+        self.masters().map(|master| format!("{}:{ROUTER_PORT}", master.ip())).collect()
+    }
+
+    /// Takes a backup of the masters, and returns its file.
+    pub(super) fn back_up_masters(&self) -> Result<PathBuf> {
+        let file = self.operator().directory().join("backup");
+        self.operator().run(&["log", "backup", &file.to_string_lossy()])?;
+        Ok(file)
+    }
+
+    /// Kills the masters with their schedulers, and deletes their data. Only the first master keeps its `/etc/mezzo`.
+    pub(super) fn lose_masters(&mut self) -> Result<()> {
+        self.cluster.first.kill();
+        fs::remove_dir_all(work_dir(&self.cluster.first))?;
+        for master in &mut self.joined_masters {
+            master.kill();
+            fs::remove_dir_all(work_dir(master))?;
+            fs::remove_dir_all(master.config_dir())?;
+        }
+        Ok(())
+    }
+
+    /// Follows `docs/operations/disaster-recovery.md`: restores the first master, and joins the other masters again.
+    pub(super) fn restore_masters(&mut self, backup: &Path) -> Result<()> {
+        let first = &mut self.cluster.first;
+        let work_dir = format!("--work-dir={}", work_dir(first).display());
+        first.run(&["log", "restore", &backup.to_string_lossy(), &work_dir])?;
+        first.start(&["cluster", "init"])?;
+        for master in &mut self.joined_masters {
+            self.cluster.first.remove_member(master)?;
+            let token = retry("a token", || self.cluster.token(&["master"]))?;
+            master.start(&["cluster", "join", &token])?;
+        }
+        self.wait_for_rows("masters", "following", self.joined_masters.len())?;
+        self.wait_for_rows("agents", "active", self.agents.len())
+    }
+
+    /// Describes the state of the cluster, for the report of a failure.
+    pub(super) fn diagnosis(&self) -> String {
+        let mut text = String::new();
+        for machine in self.masters().chain(&self.agents) {
+            let log = machine.log();
+            let lines = Vec::from_iter(log.lines());
+            let tail = lines[lines.len().saturating_sub(LOG_LINES)..].join("\n");
+            text += &format!("log of {}:\n{tail}\n\n", machine.ip());
+        }
+        for command in [&["status"][..], &["ps", "--all"], &["app", "ls"]] {
+            let output = self.operator().run(command).unwrap_or_else(|error| format!("{error:#}"));
+            text += &format!("mezzo {}:\n{output}\n", command.join(" "));
+        }
+        text
+    }
+
+    fn masters(&self) -> impl Iterator<Item = &Machine> {
+        [&self.cluster.first].into_iter().chain(&self.joined_masters)
+    }
+
+    /// Waits until `mezzo LIST` shows `count` rows in `state`.
+    fn wait_for_rows(&self, list: &str, state: &str, count: usize) -> Result<()> {
+        let found = eventually(&format!("{count} {list} to be {state}"), || {
+            let rows = self.operator().rows(&[list]).ok()?;
+            (rows.iter().filter(|row| row["state"] == state).count() == count).then_some(())
+        });
+        found.with_context(|| format!("{:?}", self.operator().run(&[list])))
+    }
+}
+
+fn work_dir(master: &Machine) -> PathBuf {
+    master.directory().join("master")
+}

@@ -1,0 +1,32 @@
+//! The developer deploys the web app with a wrong password for the database.
+
+use anyhow::{Result, ensure};
+
+use crate::shop::run_step;
+
+const BROKEN_UPDATE: &str = "app update web -e PGPASSWORD=wrong --wait";
+
+#[test]
+fn broken_update_is_rolled_back_without_a_failed_order() -> Result<()> {
+    run_step(|shop| {
+        let mark = shop.customers.wait_until_served()?;
+        let working = shop.json("app show web --definition")?;
+        let (database, web) = (shop.task_ids("db")?, shop.task_ids("web")?);
+        let check_unchanged = || {
+            let definition = shop.json("app show web --definition")?;
+            ensure!(definition == working, "{definition:#} differs from {working:#}");
+            ensure!(shop.task_ids("web")? == web, "working instances were replaced");
+            ensure!(shop.task_ids("db")? == database, "the database has restarted");
+            shop.customers.check_no_failure_since(mark)
+        };
+
+        let error = shop.error_of(BROKEN_UPDATE)?;
+        ensure!(error.contains("failed and was rolled back"), "{error}");
+        check_unchanged()?;
+
+        let error = shop.error_of(&format!("{BROKEN_UPDATE} --on-failure pause"))?;
+        ensure!(error.contains("the deployment is paused"), "{error}");
+        shop.run("app rollback web --wait")?;
+        check_unchanged()
+    })
+}
