@@ -5,6 +5,7 @@
 //! | Fit an instance into an offer | [`Demand`], [`OfferPool`], [`Allocation`] |
 //! | Choose an agent, and spread instances | [`Constraint`], [`Placement`], [`AgentProfile`] |
 //! | Keep data on an agent | [`VolumeDemand`], [`Owner`], [`OfferPool::reserve`] |
+//! | Give such an instance more resources | [`Demand::beyond`], [`OfferPool::reserve_more`], [`OfferPool::take_grown`] |
 //! | Explain why an instance waits | [`Mismatch`], [`Rejections`] |
 //! | Follow an instance, also through a failover | [`Phase`] |
 //! | Delay launches after failures | [`Backoff`] |
@@ -21,6 +22,7 @@ pub mod calls;
 mod constraint;
 mod cron;
 mod demand;
+mod growth;
 mod mismatch;
 mod offer_pool;
 mod owner;
@@ -36,6 +38,7 @@ pub use backoff::{Backoff, BackoffPolicy};
 pub use constraint::{Constraint, ConstraintError, Operator};
 pub use cron::next_cron_time;
 pub use demand::{AcceptedResources, Allocation, Demand, DiskType, PortDemand, VolumeDemand};
+pub use growth::OwnedVolume;
 pub use mismatch::Mismatch;
 pub use offer_pool::OfferPool;
 pub use owner::Owner;

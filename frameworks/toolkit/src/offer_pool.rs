@@ -13,7 +13,7 @@ use mezzo_types::{
 
 use crate::owner::owner_of;
 use crate::selection::Selection;
-use crate::{AgentProfile, Allocation, Demand, Mismatch, Owner, VolumeDemand};
+use crate::{AgentProfile, Allocation, Demand, Mismatch, OwnedVolume, Owner, VolumeDemand};
 
 /// The unused resources of one offer, and the operations that use the rest. A method that returns mismatches changes
 /// nothing. The framework must have the capability `RESERVATION_REFINEMENT`.
@@ -81,34 +81,53 @@ impl OfferPool {
     /// Takes all of `demand`, reserves it for `owner`, and creates the volumes. The task can be launched from the same
     /// pool. Uses what the offer already holds for the owner, so that a partly applied attempt can be repeated.
     pub fn reserve(&mut self, demand: &Demand, owner: &Owner) -> Result<Allocation, Vec<Mismatch>> {
-        self.check_role(demand)?;
-        // A second reservation for the same role cannot be stacked on the first.
-        let can_reserve = |resource: &Resource| {
-            is_free_for(demand, resource) && resource.reservation_role() != Some(self.role())
-        };
-        let usable =
-            self.remaining.iter().filter(|resource| owner.owns(resource) || can_reserve(resource));
-        let mut selection = Selection::new(usable);
-        let missing = demand.volumes.iter().filter(|volume| self.volume(volume, owner).is_none());
-        let disks = Vec::from_iter(
-            missing.filter_map(|volume| Some((volume, selection.take_disk(volume)?))),
-        );
-        let mut needed = selection.finish(demand)?.resources;
-
-        let reservation = owner.reservation(&self.role);
-        let mut volumes = Resources::new();
-        for (volume, mut space) in disks {
-            needed.insert(space.clone());
-            if !owner.owns(&space) {
-                space.reservations = space.reservations.pushed(reservation.clone());
-            }
-            volumes.insert(owner.volume(space, volume, Mode::Rw));
-        }
-        let source = needed.filter(|resource| !owner.owns(resource));
-        let resources = source.push_reservation(&reservation);
-        self.apply(&ResourceOperation::Reserve { source, resources });
+        let mut missing = demand.clone();
+        missing.volumes.retain(|volume| self.volume(volume, owner).is_none());
+        let spaces = self.reserve_space(&missing, owner)?;
+        let volumes = spaces.into_iter().zip(&missing.volumes);
+        let volumes =
+            volumes.map(|(space, volume)| owner.volume(space, volume, Mode::Rw)).collect();
         self.apply(&ResourceOperation::Create { volumes });
         self.take_reserved(demand, owner)
+    }
+
+    /// Adds `extra`, the result of [`Demand::beyond`], to the reservation of an owner whose task still runs. Returns
+    /// true if the offer already holds all of it for the owner. Otherwise a later offer confirms the reservation.
+    pub fn reserve_more(&mut self, extra: &Demand, owner: &Owner) -> Result<bool, Vec<Mismatch>> {
+        let earlier_operations = self.operations.len();
+        self.reserve_space(extra, owner)?;
+        Ok(self.operations.len() == earlier_operations)
+    }
+
+    /// Like [`take_reserved`](Self::take_reserved), but first enlarges the reservation and the volumes to `demand`.
+    /// Returns `None` if a volume grows, because only a later offer can use that volume. Never shrinks a volume.
+    pub fn take_grown(
+        &mut self,
+        demand: &Demand,
+        owner: &Owner,
+    ) -> Result<Option<Allocation>, Vec<Mismatch>> {
+        self.check_role(demand)?;
+        let mut needed = Demand { volumes: Vec::new(), ..demand.clone() };
+        let mut growing = Vec::new();
+        for wanted in &demand.volumes {
+            let volume = self.volume(wanted, owner).ok_or_else(|| vec![Mismatch::Reservation])?;
+            if let Some((_, existing)) = OwnedVolume::of(&volume, &owner.framework)
+                && let Some(growth) = wanted.growth(&existing)
+            {
+                needed.volumes.push(growth);
+                growing.push(owner.volume(volume, wanted, Mode::Rw));
+            }
+        }
+        let additions = self.reserve_space(&needed, owner)?;
+        if growing.is_empty() {
+            return self.take_reserved(demand, owner).map(Some);
+        }
+        for (volume, addition) in growing.into_iter().zip(additions) {
+            let operation = ResourceOperation::Grow { volume, addition };
+            self.remaining = self.remaining.without(&operation.consumed());
+            self.operations.push(operation.to_proto());
+        }
+        Ok(None)
     }
 
     /// Takes the reservation and the volumes of `owner`, and free resources if the reservation is too small. Never
@@ -178,6 +197,37 @@ impl OfferPool {
             });
         }
         self.operations
+    }
+
+    /// Reserves the part of `demand` that `owner` lacks. Returns the reserved disk space for each volume of `demand`.
+    fn reserve_space(
+        &mut self,
+        demand: &Demand,
+        owner: &Owner,
+    ) -> Result<Vec<Resource>, Vec<Mismatch>> {
+        self.check_role(demand)?;
+        // A second reservation for the same role cannot be stacked on the first.
+        let can_reserve = |resource: &Resource| {
+            is_free_for(demand, resource) && resource.reservation_role() != Some(self.role())
+        };
+        let usable =
+            self.remaining.iter().filter(|resource| owner.owns(resource) || can_reserve(resource));
+        let mut selection = Selection::new(usable);
+        let mut spaces =
+            Vec::from_iter(demand.volumes.iter().filter_map(|volume| selection.take_disk(volume)));
+        let mut needed = selection.finish(demand)?.resources;
+
+        let reservation = owner.reservation(&self.role);
+        for space in &mut spaces {
+            needed.insert(space.clone());
+            if !owner.owns(space) {
+                space.reservations = space.reservations.pushed(reservation.clone());
+            }
+        }
+        let source = needed.filter(|resource| !owner.owns(resource));
+        let resources = source.push_reservation(&reservation);
+        self.apply(&ResourceOperation::Reserve { source, resources });
+        Ok(spaces)
     }
 
     fn check_role(&self, demand: &Demand) -> Result<(), Vec<Mismatch>> {

@@ -123,7 +123,7 @@ fn dynamic_port(free: &Ranges) -> Option<u16> {
     port.try_into().ok()
 }
 
-fn amount(resource: &Resource) -> Scalar {
+pub(crate) fn amount(resource: &Resource) -> Scalar {
     match resource.value {
         Value::Scalar(amount) => amount,
         Value::Ranges(_) | Value::Set(_) => Scalar::ZERO,

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use mezzo_proto::v1::offer::Operation;
-use mezzo_toolkit::{Demand, DiskType, Mismatch, Owner, PortDemand, VolumeDemand};
+use mezzo_toolkit::{Demand, DiskType, Mismatch, OwnedVolume, Owner, PortDemand, VolumeDemand};
 use mezzo_types::{DiskInfo, DiskKind, DiskSource, Labels, ResourceOperation, Resources, Scalar};
 
 use crate::{cpus, phrases, pool, resources};
@@ -71,6 +71,44 @@ fn repeats_only_lost_operations() {
     for count in 1..=2 {
         let (applied, lost) = operations.split_at(count);
         assert_eq!(reserve(apply(resources(AGENT), applied)), lost);
+    }
+}
+
+#[test]
+fn reserves_growth_beside_running_task_and_applies_it_after_the_task() {
+    let mut first = pool(&resources("cpus:3;disk:100;ports:[31000-31009]"));
+    let task = first.reserve(&demand(), &owner("a")).unwrap();
+    let volumes = task.resources.iter().filter_map(|disk| OwnedVolume::of(disk, &"f".into()));
+    let volumes = Vec::from_iter(volumes.map(|(_, volume)| volume));
+    let extra = |size_mb| {
+        let mut larger = Demand { cpus: Scalar::from_units(2), ..demand() };
+        larger.ports.push(PortDemand::Fixed(31005));
+        larger.volumes[0].size_mb = Scalar::from_units(size_mb);
+        (larger.beyond(&demand(), &task.ports, &volumes), larger)
+    };
+    assert!(demand().beyond(&demand(), &task.ports, &volumes).is_empty());
+    let free = first.remaining().clone();
+    let mismatches = pool(&free).reserve_more(&extra(91).0, &owner("a")).unwrap_err();
+    assert_eq!(
+        phrases(&mismatches),
+        ["no disk for the volume data (needs 31 MiB, offered 30 MiB)"]
+    );
+
+    let ((extra, larger), mut second) = (extra(90), pool(&free));
+    assert_eq!(second.reserve_more(&extra, &owner("a")), Ok(false));
+    let free = apply(free, &second.into_operations());
+    assert_eq!(pool(&free).reserve_more(&extra, &owner("a")), Ok(true));
+
+    let agent = free + task.resources;
+    let mut third = pool(&agent);
+    assert_eq!(third.take_grown(&larger, &owner("a")), Ok(None));
+    assert_eq!(third.take_grown(&larger, &owner("a")), Err(vec![Mismatch::Reservation]));
+    let agent = apply(agent, &third.into_operations());
+    for demand in [larger, demand()] {
+        let mut fourth = pool(&agent);
+        let allocation = fourth.take_grown(&demand, &owner("a")).unwrap().unwrap();
+        assert_eq!(allocation.resources.persistent_volumes().disk_mb(), Scalar::from_units(90));
+        assert_eq!(fourth.into_operations(), []);
     }
 }
 
