@@ -6,6 +6,7 @@ mod definitions;
 mod deployments;
 mod instances;
 mod jobs;
+mod records;
 mod resize;
 mod simulation;
 mod task;
