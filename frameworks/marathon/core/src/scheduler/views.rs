@@ -160,8 +160,8 @@ impl Scheduler {
 
     fn status_of(&self, deployment: &Deployment, apps: Vec<PathId>) -> api::Deployment {
         let mut pending = apps.iter().filter(|id| deployment.pending().contains(id));
-        let held = pending.find_map(|id| self.workloads.get(id)?.held_state());
-        let (state, reason) = held.unwrap_or((DeploymentState::Running, None));
+        let paused = pending.find_map(|id| self.workloads.get(id)?.paused_state());
+        let (state, reason) = paused.unwrap_or((DeploymentState::Running, None));
         deployment.status(apps, state, reason)
     }
 }

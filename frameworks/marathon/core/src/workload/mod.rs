@@ -45,16 +45,18 @@ pub(crate) struct WorkloadRecord {
     stable: Option<Timestamp>,
     /// True if the app no longer exists. The workload remains until its tasks have ended.
     removed: bool,
-    hold: Option<Hold>,
+    #[serde(rename = "hold")]
+    pause: Option<Pause>,
     failures: Failures,
     runs: Runs,
 }
 
 /// The reason why an update waits for its promotion.
 #[derive(PartialEq, Serialize, Deserialize)]
-enum Hold {
+enum Pause {
     Canaries,
-    Paused(String),
+    #[serde(rename = "Paused")]
+    Failure(String),
 }
 
 /// The state of an app's part in a deployment.
@@ -125,8 +127,8 @@ impl Workload {
             return;
         }
         let has_canaries = self.is_update(app) && !is_rollback && app.mezzo.canary > Some(0);
-        let is_promoted = self.instances.target().matches(app) && self.record.hold.is_none();
-        self.record.hold = (has_canaries && !is_promoted).then_some(Hold::Canaries);
+        let is_promoted = self.instances.target().matches(app) && self.record.pause.is_none();
+        self.record.pause = (has_canaries && !is_promoted).then_some(Pause::Canaries);
         self.resize = resize::Attempt::of(app);
         self.record.failures.reset();
         if let Some(job) = &app.mezzo.job {
@@ -165,13 +167,13 @@ impl Workload {
     }
 
     pub fn pause(&mut self, reason: String, cx: &mut Context) {
-        self.set_hold(Some(Hold::Paused(reason)), cx);
+        self.set_pause(Some(Pause::Failure(reason)), cx);
     }
 
     pub fn promote(&mut self, cx: &mut Context) -> Result<(), Error> {
-        self.record.hold.as_ref().ok_or_else(|| Error::NothingToPromote(self.id().clone()))?;
+        self.record.pause.as_ref().ok_or_else(|| Error::NothingToPromote(self.id().clone()))?;
         self.record.failures.reset();
-        self.set_hold(None, cx);
+        self.set_pause(None, cx);
         Ok(())
     }
 
@@ -188,9 +190,9 @@ impl Workload {
             return Progress::Ongoing;
         }
         if self.awaits_promotion() && self.app().mezzo.promote == Some(Promote::Auto) {
-            self.set_hold(None, cx);
+            self.set_pause(None, cx);
         }
-        if self.record.hold.is_none()
+        if self.record.pause.is_none()
             && self.resize.take_if(|attempt| !attempt.advance(&self.instances, cx)).is_some()
         {
             self.aim_at(self.app().clone(), cx);
@@ -207,8 +209,8 @@ impl Workload {
             self.save(cx);
         }
         if is_complete {
-            if self.record.hold.is_some() {
-                self.set_hold(None, cx);
+            if self.record.pause.is_some() {
+                self.set_pause(None, cx);
             }
             self.watch(false, cx);
             return Progress::Complete;
@@ -254,12 +256,12 @@ impl Workload {
     }
 
     fn capacity(&self) -> Capacity {
-        let canaries = self.app().mezzo.canary.filter(|_| self.record.hold == Some(Hold::Canaries));
+        let canaries = self.app().mezzo.canary.filter(|_| self.record.pause == Some(Pause::Canaries));
         Capacity::new(&self.instances, canaries.unwrap_or(0))
     }
 
     fn awaits_promotion(&self) -> bool {
-        self.record.hold == Some(Hold::Canaries)
+        self.record.pause == Some(Pause::Canaries)
             && self.instances.count(Mark::Done) >= self.capacity().canaries
     }
 
@@ -269,8 +271,8 @@ impl Workload {
         stable.is_some_and(|stable| stable.config_version() != app.config_version())
     }
 
-    fn set_hold(&mut self, hold: Option<Hold>, cx: &mut Context) {
-        self.record.hold = hold;
+    fn set_pause(&mut self, pause: Option<Pause>, cx: &mut Context) {
+        self.record.pause = pause;
         self.aim_at(self.app().clone(), cx);
         self.watch(self.watch.is_some(), cx);
         self.save(cx);
@@ -281,7 +283,7 @@ impl Workload {
         let min_healthy_time =
             if self.is_update(&app) { wanted } else { wanted.min(FIRST_HEALTHY_TIME_MAX) };
         let fallback =
-            self.record.hold.as_ref().map(|_| self.stable.as_ref().unwrap_or(&app).clone());
+            self.record.pause.as_ref().map(|_| self.stable.as_ref().unwrap_or(&app).clone());
         let fallback = fallback.or_else(|| self.resize.map(|_| app.clone()));
         self.instances.set_target(Target::new(app, fallback), min_healthy_time);
         self.set_schedule_timer(cx);

@@ -10,7 +10,7 @@ use mezzo_types::Now;
 
 use super::launch::is_waiting;
 use super::target::{Kind, Mark};
-use super::{Failure, Hold, Workload};
+use super::{Failure, Pause, Workload};
 use crate::instance::Phase;
 use crate::{Instance, InstanceId, Violation};
 
@@ -64,9 +64,9 @@ impl Workload {
     }
 
     /// Returns the state of the app's deployment, and its reason, if the deployment waits for a user.
-    pub fn held_state(&self) -> Option<(DeploymentState, Option<String>)> {
-        match &self.record.hold {
-            Some(Hold::Paused(reason)) => Some((DeploymentState::Paused, Some(reason.clone()))),
+    pub fn paused_state(&self) -> Option<(DeploymentState, Option<String>)> {
+        match &self.record.pause {
+            Some(Pause::Failure(reason)) => Some((DeploymentState::Paused, Some(reason.clone()))),
             _ => self.awaits_promotion().then_some((DeploymentState::AwaitingPromotion, None)),
         }
     }
@@ -74,7 +74,7 @@ impl Workload {
     /// Describes the limit that fails the app's deployment.
     pub(super) fn exceeded_limit(&self) -> Option<String> {
         let (settings, failures) = (&self.app().mezzo, self.record.failures.count());
-        if matches!(self.record.hold, Some(Hold::Paused(_))) {
+        if matches!(self.record.pause, Some(Pause::Failure(_))) {
             return None;
         }
         // An instance that never becomes healthy takes a whole grace period to fail, so a small app gets no second round.
@@ -143,12 +143,12 @@ impl Workload {
         let is_current = |instance: &&Instance| self.instances.target().matches(&instance.app);
         let ready =
             self.instances().filter(is_current).filter(|instance| instance.is_ready()).count();
-        let hold = match self.held_state() {
+        let pause = match self.paused_state() {
             Some((_, Some(reason))) => format!("; the update is paused: {reason}"),
             Some(_) => "; the update waits for its promotion".to_owned(),
             None => String::new(),
         };
-        format!("{ready} of {} ready{hold}", counted(self.desired(), "instance"))
+        format!("{ready} of {} ready{pause}", counted(self.desired(), "instance"))
     }
 
     fn failure_phrase(&self) -> Option<String> {
