@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use hyper::Method;
-use mezzo_marathon_model::api::{Apply, ApplyMode, Deployment, PREFIX, Plan};
+use mezzo_marathon_model::api::{Apply, ApplyMode, Deployment, PREFIX, Plan, VolumeState};
 use mezzo_marathon_model::{AppChange, ChangeKind, FieldChange, PathId};
 use serde_json::{Value, json};
 
 use super::client::Client;
-use super::{progress, show};
+use super::{progress, show, volumes};
 use crate::failure::{Failure, note};
 use crate::quantity::parse_duration;
 
@@ -31,11 +31,11 @@ pub(super) struct DeployFlags {
 
     /// Show the plan without changing anything.
     #[arg(long)]
-    dry_run: bool,
+    pub(super) dry_run: bool,
 
     /// Replace a deployment of the same app that has not ended.
     #[arg(long)]
-    force: bool,
+    pub(super) force: bool,
 }
 
 impl WaitFlags {
@@ -62,9 +62,24 @@ pub(super) async fn apply(
     mode: ApplyMode,
     flags: &DeployFlags,
 ) -> Result<(), Failure> {
-    let request = json!(Apply { definition, mode, force: flags.force, dry_run: flags.dry_run });
-    let plan: Plan = client.call(Method::POST, &format!("{PREFIX}/apply"), Some(request)).await?;
-    show::print(client, &plan, &plan.changes.iter().map(describe).collect::<String>())?;
+    let body = json!(Apply { definition, mode, force: flags.force, dry_run: flags.dry_run });
+    request(client, &format!("{PREFIX}/apply"), body, flags).await
+}
+
+/// Sends a request that is answered with a plan, and prints the plan.
+pub(super) async fn request(
+    client: &Client,
+    path: &str,
+    body: Value,
+    flags: &DeployFlags,
+) -> Result<(), Failure> {
+    let plan: Plan = client.call(Method::POST, path, Some(body)).await?;
+    let effects = plan.effects.iter().map(|effect| format!("{effect}\n"));
+    show::print(
+        client,
+        &plan,
+        &String::from_iter(plan.changes.iter().map(describe).chain(effects)),
+    )?;
     finish(flags, wait_for_plan(client, &plan)).await
 }
 
@@ -113,9 +128,14 @@ pub(super) async fn restart(
     id: &PathId,
     flags: &DeployFlags,
 ) -> Result<(), Failure> {
-    client.status(id).await?;
+    let mut action = format!("{id}: replace all instances");
+    if client.status(id).await?.deployment.is_some() {
+        let outcome =
+            if flags.force { "ends" } else { "prevents this change, unless the change is forced" };
+        action.push_str(&format!("\nthe running deployment of {id} {outcome}"));
+    }
     let path = format!("/v2/apps{id}/restart?force={}", flags.force);
-    start(client, Method::POST, &path, &format!("{id}: replace all instances"), flags).await
+    start(client, Method::POST, &path, &action, flags).await
 }
 
 pub(super) async fn remove(
@@ -123,13 +143,21 @@ pub(super) async fn remove(
     id: &PathId,
     flags: &DeployFlags,
 ) -> Result<(), Failure> {
-    if client.status(id).await?.app.is_resident() && !flags.force {
+    let status = client.status(id).await?;
+    if status.app.is_resident() && !flags.force {
         return Err(Failure::new(format!(
             "removing {id} would delete the data in its persistent volumes"
         ))
         .hint(format!("confirm with --force, or keep the data with `mezzo app scale {id} 0`")));
     }
-    start(client, Method::DELETE, &format!("/v2/apps{id}"), &format!("{id}: remove"), flags).await
+    let mut lines = vec![format!("{id}: remove")];
+    if status.deployment.is_some() {
+        lines.push(format!("the running deployment of {id} ends"));
+    }
+    let volumes = volumes::of_app(client, id).await?;
+    let deleted = volumes.iter().filter(|volume| volume.state != VolumeState::Kept);
+    lines.extend(deleted.map(volumes::deletion));
+    start(client, Method::DELETE, &format!("/v2/apps{id}"), &lines.join("\n"), flags).await
 }
 
 pub(super) async fn promote(
@@ -144,7 +172,7 @@ pub(super) async fn promote(
 }
 
 /// Starts a deployment through `/v2`, and prints `action`.
-pub(super) async fn start(
+async fn start(
     client: &Client,
     method: Method,
     path: &str,
@@ -178,6 +206,7 @@ fn describe(change: &AppChange) -> String {
     let action = match change.kind {
         ChangeKind::Create => "create",
         ChangeKind::Restart => "replace all instances",
+        ChangeKind::Revert => "undo the update, and keep the instances that it has not replaced",
         ChangeKind::Resize => "resize all instances in place",
         ChangeKind::Scale => "scale",
         ChangeKind::Configure => "change settings, without a restart",

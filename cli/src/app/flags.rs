@@ -60,13 +60,17 @@ impl Draft {
         }
     }
 
-    /// Adds objects to a list. They replace the objects that have the same `key`.
+    /// Adds objects to a list. They replace the objects that have the same `key`, in the position of the first.
     fn merge_list(&mut self, path: &str, key: &str, items: Vec<Value>) {
-        if !items.is_empty() {
-            let mut list = self.get(path).as_array().cloned().unwrap_or_default();
-            list.retain(|old| items.iter().all(|new| new[key] != old[key]));
-            self.set(path, [list, items].concat());
+        if items.is_empty() {
+            return;
         }
+        let mut list = self.get(path).as_array().cloned().unwrap_or_default();
+        let is_replaced = |old: &Value| items.iter().any(|new| new[key] == old[key]);
+        let position = list.iter().position(is_replaced).unwrap_or(list.len());
+        list.retain(|old| !is_replaced(old));
+        list.splice(position..position, items);
+        self.set(path, list);
     }
 }
 

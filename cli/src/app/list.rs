@@ -85,7 +85,7 @@ pub(super) struct JobRow {
 }
 
 impl JobRow {
-    pub(super) fn new(AppStatus { app, last_run, .. }: &AppStatus) -> Option<JobRow> {
+    pub(super) fn new(AppStatus { app, last_run, next_run_at, .. }: &AppStatus) -> Option<JobRow> {
         let schedule = app.mezzo.job.as_ref()?.schedule.as_ref();
         Some(JobRow {
             id: app.id.clone(),
@@ -93,7 +93,7 @@ impl JobRow {
                 let suspended = if schedule.suspended { ", suspended" } else { "" };
                 format!("{} ({}{suspended})", schedule.cron, schedule.time_zone)
             }),
-            next_run_at: schedule.and_then(|schedule| schedule.next_after(now())),
+            next_run_at: *next_run_at,
             last_run_at: last_run.as_ref().map(|run| run.started_at),
             last_run_state: last_run.as_ref().map(|run| run.state),
             program: program(app),

@@ -12,6 +12,7 @@ mod logs;
 mod progress;
 mod show;
 mod versions;
+mod volumes;
 
 use std::path::PathBuf;
 
@@ -74,11 +75,11 @@ enum AppCommand {
     },
     /// List the stored versions of an app, and their changes.
     Versions(Name),
-    /// Undo the running deployment, or return to an earlier configuration.
+    /// Return to the last configuration that worked. Other apps, volumes and the number of instances stay.
     Rollback {
         #[command(flatten)]
         app: Name,
-        /// Version from `mezzo app versions` [default: the previous configuration]
+        /// Version from `mezzo app versions` [default: the last other configuration that worked]
         #[arg(long, value_name = "VERSION")]
         to: Option<Timestamp>,
         #[command(flatten)]
@@ -91,6 +92,9 @@ enum AppCommand {
         #[command(flatten)]
         wait: WaitFlags,
     },
+    /// List persistent volumes, or delete kept volumes.
+    #[command(subcommand)]
+    Volumes(volumes::VolumesCommand),
     #[command(flatten)]
     Common(CommonCommand),
 }
@@ -213,6 +217,7 @@ pub(crate) async fn app(global: &Global, arguments: AppArguments) -> Result<(), 
             versions::roll_back(client, &app.id(client)?, to, deploy).await
         }
         AppCommand::Promote { app, wait } => deploy::promote(client, &app.id(client)?, &wait).await,
+        AppCommand::Volumes(command) => volumes::run(client, command).await,
         AppCommand::Common(command) => common(client, command).await,
     }
 }

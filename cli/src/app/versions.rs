@@ -1,9 +1,9 @@
 //! `mezzo app versions` and `mezzo app rollback`.
 
-use hyper::Method;
-use mezzo_marathon_model::api::ApplyMode;
+use mezzo_marathon_model::api::{PREFIX, Rollback};
 use mezzo_marathon_model::{App, AppChange, PathId, Timestamp};
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use super::client::{Client, RequestError};
 use super::deploy::{self, DeployFlags};
@@ -46,32 +46,14 @@ pub(super) async fn list(client: &Client, id: &PathId) -> Result<(), Failure> {
     output::print(client.global.output, &Vec::from_iter(rows))
 }
 
-/// Keeps the number of instances, which follows the load and not the release.
 pub(super) async fn roll_back(
     client: &Client,
     id: &PathId,
-    to: Option<Timestamp>,
+    version: Option<Timestamp>,
     flags: DeployFlags,
 ) -> Result<(), Failure> {
-    let (status, history) = (client.status(id).await?, history(client, id).await?);
-    // Undoing the first deployment would remove the app.
-    if let Some(deployment) = status.deployment.filter(|_| to.is_none() && history.len() > 1) {
-        let apps = Vec::from_iter(deployment.apps.iter().map(PathId::as_str)).join(", ");
-        let (path, action) =
-            (format!("/v2/deployments/{}", deployment.id), format!("{apps}: undo the deployment"));
-        return deploy::start(client, Method::DELETE, &path, &action, &flags).await;
-    }
-    // Versions after the start of the current configuration have already been rolled back.
-    let is_previous =
-        |old: &App| old.version < status.app.config_version() && old.needs_restart(&status.app);
-    let is_wanted = |old: &App| to.map_or_else(|| is_previous(old), |to| old.version == to);
-    let Some(old) = history.into_iter().find(is_wanted) else {
-        let wanted = to.map_or("earlier configuration".to_owned(), |to| format!("version {to}"));
-        return Err(Failure::new(format!("{id} has no {wanted}"))
-            .hint(format!("`mezzo app versions {id}` lists its versions")));
-    };
-    let definition = App { instances: status.app.instances, ..old }.to_json(true);
-    deploy::apply(client, definition.into(), ApplyMode::Replace, &flags).await
+    let request = json!(Rollback { version, force: flags.force, dry_run: flags.dry_run });
+    deploy::request(client, &format!("{PREFIX}/rollback{id}"), request, &flags).await
 }
 
 /// Returns the stored definitions, newest first.

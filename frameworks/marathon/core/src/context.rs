@@ -9,6 +9,7 @@ use mezzo_toolkit::{BackoffPolicy, Retries};
 use mezzo_types::{AgentId, IdSource, Now, TaskId};
 
 use crate::agents::Agents;
+use crate::kept::KeptVolumes;
 use crate::kills::Kills;
 use crate::releases::Releases;
 use crate::roles::Roles;
@@ -33,6 +34,7 @@ pub(crate) struct Context {
     pub ids: IdSource,
     pub store: Store,
     pub agents: Agents,
+    pub kept: KeptVolumes,
     pub kills: Kills,
     pub releases: Releases,
     pub roles: Roles,
@@ -55,6 +57,7 @@ impl Context {
             ids: IdSource::new(seed),
             store,
             agents: Agents::default(),
+            kept: KeptVolumes::default(),
             kills: Kills::default(),
             releases: Releases::default(),
             roles: Roles::default(),

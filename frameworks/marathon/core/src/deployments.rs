@@ -49,6 +49,22 @@ impl Deployment {
         api::Deployment { id, version, apps, state, reason, rollback_id: None }
     }
 
+    /// Returns a plan with the unfinished work on the apps that are not `excluded`.
+    pub(crate) fn remainder(&self, excluded: impl Fn(&PathId) -> bool) -> Plan {
+        let mut plan = Plan::clone(&self.plan);
+        plan.steps.drain(..self.step);
+        if let Some(current) = plan.steps.first_mut() {
+            current.retain(|action| self.pending.contains(&action.app));
+        }
+        for step in &mut plan.steps {
+            step.retain(|action| !excluded(&action.app));
+        }
+        plan.steps.retain(|step| !step.is_empty());
+        let unfinished = BTreeSet::from_iter(plan.steps.iter().flatten().map(|action| &action.app));
+        plan.apps.retain(|id, _| unfinished.contains(id));
+        plan
+    }
+
     fn enter(&mut self, step: usize) {
         let actions = self.plan.steps.get(step).into_iter().flatten();
         let actions = actions.filter(|action| action.kind != ActionKind::Start);
@@ -116,20 +132,20 @@ impl Deployments {
         self.advance(id, step + 1, cx)
     }
 
-    /// Ends a deployment as failed, and returns its plan.
+    /// Ends a deployment as failed, and returns it.
     pub fn fail(
         &mut self,
         id: DeploymentId,
         reason: &str,
         rollback: Option<DeploymentId>,
         cx: &mut Context,
-    ) -> Option<Arc<Plan>> {
-        let (Deployment { plan, step, .. }, status) = self.end(id, DeploymentState::Failed, cx)?;
+    ) -> Option<Deployment> {
+        let (failed, status) = self.end(id, DeploymentState::Failed, cx)?;
         status.reason = Some(reason.to_owned());
         status.rollback_id = rollback.map(|id| id.to_string());
-        cx.emit(Event::StepFailed(plan.clone(), step));
-        cx.emit(Event::DeploymentFailed(plan.clone(), reason.to_owned()));
-        Some(plan)
+        cx.emit(Event::StepFailed(failed.plan.clone(), failed.step));
+        cx.emit(Event::DeploymentFailed(failed.plan.clone(), reason.to_owned()));
+        Some(failed)
     }
 
     fn insert(&mut self, plan: Arc<Plan>) {

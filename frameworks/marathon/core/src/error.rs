@@ -19,6 +19,10 @@ pub enum Error {
     UnknownInstance(InstanceId),
     #[error("App is locked by one or more deployments; wait until they end, or use force")]
     Locked(Vec<DeploymentId>),
+    #[error("App '{0}' has no earlier configuration that is known to work; name a version")]
+    NothingToRollBack(PathId),
+    #[error("App '{0}' has no kept volumes")]
+    NoKeptVolumes(PathId),
     #[error("App '{0}' has no canaries and no paused deployment")]
     NothingToPromote(PathId),
     #[error("'{0}' is not a job, or its deployment has not reached it yet")]

@@ -30,11 +30,11 @@ pub enum Input {
 /// A request that changes definitions; see [`Scheduler::plan`](crate::Scheduler::plan).
 #[derive(Clone, Debug)]
 pub enum Change {
-    /// Creates or replaces apps and groups.
+    /// Creates or replaces apps and groups. The volumes of the apps that a group no longer lists are kept.
     Define(Definitions),
     /// Removes an app, and destroys its persistent volumes.
     RemoveApp(PathId),
-    /// Removes a group with all its content.
+    /// Removes a group with all its content, and destroys the persistent volumes.
     RemoveGroup(PathId),
     /// Replaces all instances of an app.
     Restart(PathId),
@@ -42,8 +42,10 @@ pub enum Change {
     ScaleGroup(PathId, f64),
     /// Returns to the apps of an earlier version of a group. The settings of groups stay as they are.
     RevertGroup(PathId, Timestamp),
-    /// Cancels a deployment, and restores the definitions that it changed.
+    /// Cancels a deployment, and restores the apps that it changed. The volumes of the apps that it created are kept.
     RollBack(DeploymentId),
+    /// Returns one app to a version, or else to the last other configuration that worked. The number of instances stays.
+    RollBackApp(PathId, Option<Timestamp>),
     /// Stops instances, and scales their apps down accordingly.
     KillAndScale(Vec<InstanceId>),
 }
@@ -55,6 +57,8 @@ pub enum Command {
     Cancel(DeploymentId),
     /// Stops instances, which are then replaced. `wipe` also destroys their persistent volumes.
     Kill { instances: Vec<InstanceId>, wipe: bool },
+    /// Destroys the kept volumes of an app.
+    DeleteKeptVolumes(PathId),
     /// Ends an app's launch delay, and resumes an app that has given up.
     ResetDelay(PathId),
     /// Continues an app's update after its canaries or a pause.

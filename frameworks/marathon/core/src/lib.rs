@@ -14,6 +14,7 @@
 //! | `agents` | Instances by agent, and drains |
 //! | `kills` | Tasks that must end |
 //! | `releases` | Volumes that must be destroyed |
+//! | `kept` | Volumes that wait for their app to return |
 //! | `store` | Changed records |
 
 mod agents;
@@ -25,6 +26,7 @@ mod error;
 mod event;
 mod instance;
 mod io;
+mod kept;
 mod kills;
 mod offer;
 mod plan;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_proto::v1;
-use mezzo_toolkit::{AgentProfile, Allocation, Demand, Mismatch, OfferPool, Owner};
+use mezzo_toolkit::{AgentProfile, Allocation, Demand, Mismatch, OfferPool, OwnedVolume, Owner};
 use mezzo_types::FrameworkId;
 
 use crate::context::Context;
@@ -16,6 +16,9 @@ const LAUNCH_BYTES_MAX: usize = 2 << 20;
 const RESERVATIONS_MAX: usize = 16;
 /// Time for which the master keeps back resources that no app can use. Any new need revives the offers.
 const REFUSAL: Duration = Duration::from_secs(30);
+/// The same time after a change of a reservation, which a later offer must confirm. A change that fails is then not
+/// repeated in a tight loop.
+const REFUSAL_AFTER_CHANGE: Duration = Duration::from_secs(1);
 
 pub(crate) struct Offer {
     message: Arc<v1::Offer>,
@@ -27,6 +30,7 @@ pub(crate) struct Offer {
     launch_bytes: usize,
     /// Number of instances whose volumes are used or destroyed.
     reservations: usize,
+    awaits_next_offer: bool,
 }
 
 impl Offer {
@@ -39,9 +43,16 @@ impl Offer {
         let released = Vec::from_iter(
             owners.extract_if(.., |id| cx.releases.contains(id)).take(RESERVATIONS_MAX),
         );
-        let (message, reservations) = (Arc::new(message), released.len());
-        let mut offer =
-            Offer { message, pool, framework, owners, launches: 0, launch_bytes: 0, reservations };
+        let mut offer = Offer {
+            message: Arc::new(message),
+            pool,
+            framework,
+            owners,
+            launches: 0,
+            launch_bytes: 0,
+            reservations: released.len(),
+            awaits_next_offer: false,
+        };
         for id in released {
             offer.pool.release(&offer.owner(&id, cx));
         }
@@ -79,20 +90,76 @@ impl Offer {
         self.pool.check_maintenance(cx.now, cx.config.maintenance_lead)
     }
 
-    /// Takes the resources for a task. Creates missing volumes only if `may_create` is true.
+    /// Takes the resources for a task, and creates its missing volumes.
     pub fn take(
         &mut self,
         demand: &Demand,
         id: &InstanceId,
-        may_create: bool,
         cx: &Context,
     ) -> Result<Allocation, Vec<Mismatch>> {
         if demand.volumes.is_empty() {
             return self.pool.take(demand);
         }
-        let take = if may_create { OfferPool::reserve } else { OfferPool::take_reserved };
+        let allocation = self.pool.reserve(demand, &self.owner(id, cx))?;
+        self.reservations += 1;
+        Ok(allocation)
+    }
+
+    /// Takes the reservation of an instance, enlarged to `demand`. Returns `None` if a volume must grow first.
+    pub fn take_grown(
+        &mut self,
+        demand: &Demand,
+        id: &InstanceId,
+        cx: &Context,
+    ) -> Result<Option<Allocation>, Vec<Mismatch>> {
+        let allocation = self.pool.take_grown(demand, &self.owner(id, cx))?;
+        self.reservations += 1;
+        if allocation.is_none() {
+            self.owners.retain(|owner| owner != id);
+            self.awaits_next_offer = true;
+        }
+        Ok(allocation)
+    }
+
+    /// Adds `extra` to the reservation of a running instance. Returns true if the offer shows that this is done.
+    pub fn reserve_more(
+        &mut self,
+        extra: &Demand,
+        id: &InstanceId,
+        cx: &Context,
+    ) -> Result<bool, Vec<Mismatch>> {
+        let is_reserved = self.pool.reserve_more(extra, &self.owner(id, cx))?;
+        if !is_reserved {
+            self.reservations += 1;
+            self.awaits_next_offer = true;
+        }
+        Ok(is_reserved)
+    }
+
+    /// Returns whether a part of the instance's reservation is still unused.
+    pub fn has_surplus(&self, id: &InstanceId) -> bool {
+        self.pool.owners(&self.framework).contains(&id.to_string())
+    }
+
+    /// Gives up the part of a reservation that the instance's running task does not use.
+    pub fn unreserve_surplus(&mut self, id: &InstanceId, cx: &Context) {
         let owner = self.owner(id, cx);
-        take(&mut self.pool, demand, &owner).inspect(|_| self.reservations += 1)
+        // An offer with the volumes can overtake the news that the task has ended.
+        let has_ended = (self.pool.remaining().iter())
+            .filter_map(|resource| OwnedVolume::of(resource, &self.framework))
+            .any(|(instance, _)| instance == owner.instance);
+        if !has_ended {
+            self.pool.unreserve(&owner);
+            self.reservations += 1;
+            self.awaits_next_offer = true;
+        }
+    }
+
+    /// Returns the volumes among the resources of a task.
+    pub fn disks(&self, allocation: &Allocation) -> Vec<OwnedVolume> {
+        let resources = allocation.resources.iter();
+        let volumes = resources.filter_map(|resource| OwnedVolume::of(resource, &self.framework));
+        volumes.map(|(_, volume)| volume).collect()
     }
 
     pub fn launch(&mut self, task: v1::TaskInfo) {
@@ -108,7 +175,11 @@ impl Offer {
     }
 
     pub fn answer(self, cx: &mut Context) {
-        let refuse = if self.launches > 0 { Duration::ZERO } else { REFUSAL };
+        let refuse = match self.launches {
+            0 if self.awaits_next_offer => REFUSAL_AFTER_CHANGE,
+            0 => REFUSAL,
+            _ => Duration::ZERO,
+        };
         cx.call(calls::answer(self.message.id.clone(), self.pool.into_operations(), refuse));
     }
 

@@ -85,7 +85,7 @@ impl OfferStatistics {
 /// The instances that an app wants to launch next.
 pub(crate) struct Need {
     pub app: Arc<App>,
-    /// Number of instances. It is 0 for an app that only watches for new agents.
+    /// Number of instances. It is 0 for an app that only watches for new agents, or adjusts its reservations.
     pub count: u32,
     /// Number of the app's tasks. When it falls, constraints may allow an agent that they excluded.
     pub tasks: u32,

@@ -10,9 +10,10 @@ use mezzo_toolkit::OfferPool;
 use mezzo_types::{AgentId, Now};
 use serde::{Deserialize, Serialize};
 
+use crate::kept::Kept;
 use crate::roles::Roles;
 use crate::store::{Snapshot, Store, Table};
-use crate::{Instance, InstanceId, RestoreError};
+use crate::{InstanceId, RestoreError};
 
 /// Maximum number of requests. Requests for agents that never return would otherwise accumulate.
 const RELEASES_MAX: usize = 100_000;
@@ -43,19 +44,19 @@ impl Releases {
         Ok(())
     }
 
-    pub fn request(&mut self, instance: &Instance, store: &mut Store, roles: &mut Roles) {
+    pub fn request(&mut self, kept: Kept, store: &mut Store, roles: &mut Roles) {
         if self.by_instance.len() >= RELEASES_MAX
             && let Some(evicted) = self.by_instance.keys().next().cloned()
         {
             self.remove(&evicted, store, roles);
         }
         let release = Release {
-            instance: instance.id.clone(),
-            role: instance.app.role.clone(),
-            agent: instance.agent.id.to_string(),
+            instance: kept.instance,
+            role: kept.role,
+            agent: kept.agent.id.to_string(),
             absent_since_ns: None,
         };
-        store.put(Table::Releases, &instance.id, &release);
+        store.put(Table::Releases, &release.instance, &release);
         self.insert(release, roles);
     }
 

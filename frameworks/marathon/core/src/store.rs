@@ -31,6 +31,7 @@ pub(crate) enum Table {
     Workloads,
     Instances,
     Releases,
+    Kept,
 }
 
 impl Table {
@@ -44,6 +45,7 @@ impl Table {
             Table::Workloads => "workload",
             Table::Instances => "instance",
             Table::Releases => "release",
+            Table::Kept => "kept",
         };
         format!("{table}:{name}")
     }

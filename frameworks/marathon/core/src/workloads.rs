@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use mezzo_marathon_model::{App, PathId};
 
-use crate::catalog::VersionCache;
+use crate::catalog::{VersionCache, within};
 use crate::context::Context;
 use crate::instance::InstanceRecord;
 use crate::store::{Snapshot, Table};
 use crate::workload::Workload;
-use crate::{Deployment, Event, Instance, InstanceId, RestoreError};
+use crate::{Deployment, Event, Goal, Instance, InstanceId, RestoreError};
 
 /// Workloads by app. Mutable access marks a workload as changed, and only changed workloads are examined.
 #[derive(Default)]
@@ -50,6 +50,11 @@ impl Workloads {
         self.by_app.values().map(Box::as_ref)
     }
 
+    /// Returns the workload of the app `id`, or those of the apps in the group `id`.
+    pub fn within(&self, id: &PathId) -> impl Iterator<Item = &Workload> + use<'_> {
+        within(&self.by_app, id).map(Box::as_ref)
+    }
+
     /// Changes an app's workload, if the app has one.
     pub fn change<T>(&mut self, id: &PathId, change: impl FnOnce(&mut Workload) -> T) -> Option<T> {
         self.changed.insert(id.clone());
@@ -69,15 +74,15 @@ impl Workloads {
     /// Puts the definitions of the deployment's current step into effect. Repeating this has no effect on instances.
     pub fn begin_step(&mut self, deployment: &Deployment, cx: &mut Context) {
         let plan = deployment.plan();
-        let is_rollback = plan.reverts.is_some();
+        let goal = if plan.destroys_volumes { Goal::Decommissioned } else { Goal::Kept };
         for id in deployment.pending() {
-            if let Some(app) = &plan.apps[id].new {
+            let transition = &plan.apps[id];
+            if let Some(app) = &transition.new {
                 let workload = self.get_or_create(app);
-                workload.set_target(app, is_rollback, cx);
-                // A rollback has no limits, because there is nothing better to return to.
-                workload.watch(!is_rollback, cx);
+                workload.set_target(app, transition.restores, cx);
+                workload.watch(true, cx);
             } else {
-                self.change(id, |workload| workload.remove(cx));
+                self.change(id, |workload| workload.remove(goal, cx));
             }
         }
     }

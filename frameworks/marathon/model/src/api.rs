@@ -9,6 +9,9 @@
 //! | `GET /explain/ID` | [`Explanation`] |
 //! | `GET /deployments/ID` | [`Deployment`], also if it has recently ended |
 //! | `POST /promote/ID` | [`Deployment`] that continues after its canaries or a pause |
+//! | `POST /rollback/ID` with [`Rollback`] | [`Plan`] |
+//! | `GET /volumes/GROUP` | List of [`Volume`], of the apps in a group or of one app |
+//! | `DELETE /volumes/ID` | List of the kept [`Volume`]s that are now deleted |
 //! | `GET /runs/ID` | List of [`Run`], oldest first |
 //! | `POST /runs/ID` | [`Run`] that was started |
 //! | `DELETE /runs/ID` | 204; stops the active runs |
@@ -48,7 +51,19 @@ pub enum ApplyMode {
     Update,
 }
 
-/// The effects of an [`Apply`].
+/// A request to return one app to an earlier configuration. The app keeps its number of instances and its volumes.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+pub struct Rollback {
+    /// `None` for the last configuration that worked, other than the current configuration.
+    pub version: Option<Timestamp>,
+    /// True to cancel a running deployment that the rollback does not undo.
+    pub force: bool,
+    /// True to return the plan without changing anything.
+    pub dry_run: bool,
+}
+
+/// The effects of a request.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Plan {
@@ -56,6 +71,33 @@ pub struct Plan {
     pub deployment_id: Option<String>,
     /// An entry for each app of the request.
     pub changes: Vec<AppChange>,
+    /// One sentence for each effect that the changed fields do not show.
+    #[serde(default)]
+    pub effects: Vec<String>,
+}
+
+/// A persistent volume of an app's instance.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Volume {
+    pub app: PathId,
+    pub index: u32,
+    pub name: String,
+    pub size_mb: f64,
+    pub role: String,
+    pub host: String,
+    pub state: VolumeState,
+}
+
+/// The state of a [`Volume`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum VolumeState {
+    Used,
+    /// The instance has no task.
+    Idle,
+    /// The instance no longer exists. The volume returns to an app with the same id, role and names of volumes.
+    Kept,
 }
 
 /// An app or job with its current state.

@@ -177,6 +177,17 @@ impl App {
         *self == App { version: self.version, version_info: self.version_info, ..other.clone() }
     }
 
+    /// Returns whether the definitions are equal apart from their versions and their numbers of instances.
+    pub fn same_configuration(&self, other: &App) -> bool {
+        self.same_definition(&App { instances: self.instances, ..other.clone() })
+    }
+
+    /// Returns this definition with `instances` instances, unless its configuration forbids that number.
+    pub fn scaled_to(&self, instances: u32) -> App {
+        let scaled = App { instances, ..self.clone() };
+        if scaled.validate().is_ok() { scaled } else { self.clone() }
+    }
+
     /// Returns whether the instances of `old` must be replaced. As in Marathon, every field but `instances` counts.
     /// Below `mezzo`, only the settings that are passed to the agent count.
     pub fn needs_restart(&self, old: &App) -> bool {

@@ -20,6 +20,8 @@ pub struct AppChange {
 pub enum ChangeKind {
     Create,
     Restart,
+    /// An unfinished update is undone: the instances that it has not replaced yet stay.
+    Revert,
     /// The instances get new amounts of `cpus` and `mem` while they run.
     Resize,
     Scale,

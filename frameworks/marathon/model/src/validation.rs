@@ -7,12 +7,13 @@ mod extensions;
 mod network;
 mod pod;
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use mezzo_types::UNRESERVED_ROLE;
 
 use crate::demand::parse_constraint;
-use crate::{App, EnvValue, Invalid, UnreachableStrategy};
+use crate::{App, DiskType, EnvValue, Invalid, PersistentVolume, UnreachableStrategy};
 
 /// Maximum number of instances of an app, and of tasks of a job's run. The scheduler keeps a record of each.
 const INSTANCES_MAX: f64 = 100_000.0;
@@ -47,41 +48,37 @@ impl App {
         errors.into_result()
     }
 
-    /// Checks that this definition may replace `old`. The reservations of a resident app cannot change.
+    /// Checks that this definition may replace `old`. A resident app keeps its role and its volumes.
     pub fn validate_change(&self, old: &App) -> Result<(), Invalid> {
         let mut errors = Invalid::default();
         let rule = "cannot be added or removed; remove the app and create it again";
         errors.require(self.mezzo.job.is_some() == old.mezzo.job.is_some(), "/mezzo/job", rule);
         errors.require(self.mezzo.instances == old.mezzo.instances, "/mezzo/instances", rule);
         errors.require(self.is_pod() == old.is_pod(), "/containers", rule);
-        let same_volumes = self.persistent_volumes().eq(old.persistent_volumes());
-        let rule = "persistent volumes cannot be added, changed or removed; create a new app";
         errors.require(
-            same_volumes,
-            if self.is_pod() { "/volumes" } else { "/container/volumes" },
-            rule,
+            fixed_volume_settings(self) == fixed_volume_settings(old),
+            self.volumes_path(),
+            "persistent volumes cannot be added or removed, and only the size of a volume of the type 'root' or 'path' can change; \
+             create a new app",
         );
-        if old.is_resident() {
-            let host_ports =
-                |app: &App| Vec::from_iter(app.ports().filter_map(|port| port.host_port));
-            for (is_same, path) in [
-                (self.cpus == old.cpus, "/cpus"),
-                (self.mem == old.mem, "/mem"),
-                (self.disk == old.disk, "/disk"),
-                (self.gpus == old.gpus, "/gpus"),
-                (
-                    !self.is_pod() || self.instance_resources() == old.instance_resources(),
-                    "/containers",
-                ),
-                (self.role == old.role, "/role"),
-                (self.executor_demand() == old.executor_demand(), "/executorResources"),
-                (host_ports(self) == host_ports(old), network::ports_path(self)),
-            ] {
-                errors.require(is_same, path, "cannot change in an app with persistent volumes");
-            }
-        }
+        let keeps_role = !old.is_resident() || self.role == old.role;
+        errors.require(keeps_role, "/role", "cannot change in an app with persistent volumes");
         errors.into_result()
     }
+
+    /// Returns the field of the definition that lists the persistent volumes.
+    pub fn volumes_path(&self) -> &'static str {
+        if self.is_pod() { "/volumes" } else { "/container/volumes" }
+    }
+}
+
+/// Returns the persistent volumes by name, without the sizes that can change.
+fn fixed_volume_settings(app: &App) -> BTreeMap<&String, PersistentVolume> {
+    let settings = app.persistent_volumes().map(|(name, volume)| {
+        let size = if volume.disk == DiskType::Mount { volume.size } else { 0 };
+        (name, PersistentVolume { size, ..volume.clone() })
+    });
+    settings.collect()
 }
 
 fn command(app: &App, errors: &mut Invalid) {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use mezzo_access::Caller;
+use mezzo_authorization::Action;
 use mezzo_marathon_core::{Change, Deployment, Plan};
 use mezzo_marathon_model::{App, Parser, PathId, Stored};
 use serde_json::json;
@@ -49,18 +50,41 @@ pub(super) fn plan(state: &State, call: &Call, change: Change) -> Result<Plan, A
         caller.check_manage(id)?;
         if let Some(app) = &transition.new {
             check_run(state, call, app)?;
+            if transition.old.as_ref().is_some_and(|old| grows_volume(old, app)) {
+                check_resize(state, call, &app.role)?;
+            }
         }
     }
     Ok(plan)
+}
+
+fn grows_volume(old: &App, new: &App) -> bool {
+    let old_volumes = BTreeMap::from_iter(old.persistent_volumes());
+    new.persistent_volumes()
+        .any(|(name, volume)| old_volumes.get(name).is_some_and(|old| old.size < volume.size))
+}
+
+/// Checks the scheduler's permission too, because the master would refuse only after the instance has stopped.
+fn check_resize(state: &State, call: &Call, role: &str) -> Result<(), ApiError> {
+    call.caller.check(Action::ResizeVolumes, Some(role))?;
+    if let Some(scheduler) = scheduler(state) {
+        scheduler.check(Action::ResizeVolumes, Some(role))?;
+    }
+    Ok(())
+}
+
+/// Returns the scheduler as a caller of the master, if it has a principal.
+fn scheduler(state: &State) -> Option<Caller> {
+    let replica = &state.node.replica;
+    Some(Caller::new(Some(replica.principal.clone()?), replica.acls.snapshot()))
 }
 
 /// Checks that the caller may run `app`, and that the master will let the scheduler run it.
 pub(super) fn check_run(state: &State, call: &Call, app: &App) -> Result<(), ApiError> {
     let node = &state.node;
     call.caller.check_run(app, &node.flags.mesos_user)?;
-    if node.replica.principal.is_some() {
-        Caller::new(node.replica.principal.clone(), node.replica.acls.snapshot())
-            .check_run(app, &node.flags.mesos_user)?;
+    if let Some(scheduler) = scheduler(state) {
+        scheduler.check_run(app, &node.flags.mesos_user)?;
     }
     Ok(())
 }
@@ -82,8 +106,8 @@ pub(super) fn start(
     plan: Plan,
     force: bool,
 ) -> Result<Arc<Plan>, ApiError> {
-    if force {
-        // Force cancels whole deployments, which may include the apps of other tenants.
+    if force || plan.is_rollback() {
+        // The deployments that end may include the apps of other tenants.
         let cancelled =
             plan.apps.keys().filter_map(|id| state.core.deployment_of(id)).map(Deployment::plan);
         let cancelled = BTreeMap::from_iter(cancelled.map(|plan| (plan.id, plan)));

@@ -90,9 +90,11 @@ fn core_status(error: &Error) -> StatusCode {
         | Error::UnknownGroup(_)
         | Error::UnknownVersion(..)
         | Error::UnknownDeployment(_)
+        | Error::NoKeptVolumes(_)
         | Error::UnknownInstance(_) => StatusCode::NOT_FOUND,
         Error::Locked(_)
         | Error::NothingToPromote(_)
+        | Error::NothingToRollBack(_)
         | Error::NotAJob(_)
         | Error::TooManyRuns(_) => StatusCode::CONFLICT,
         Error::TooManyDeployments(_) => StatusCode::FORBIDDEN,

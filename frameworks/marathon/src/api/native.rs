@@ -2,8 +2,10 @@
 
 use axum::response::IntoResponse;
 use http::StatusCode;
-use mezzo_marathon_core::{Change, Command, DeploymentId, Error, Plan};
-use mezzo_marathon_model::api::{self, AppPage, AppStatus, Apply, ApplyMode};
+use mezzo_marathon_core::{Change, Command, DeploymentId, Error, Plan, Transition};
+use mezzo_marathon_model::api::{
+    self, AppPage, AppStatus, Apply, ApplyMode, Rollback, VolumeState,
+};
 use mezzo_marathon_model::{AppChange, ChangeKind, PathId};
 
 use super::{ApiError, Call, Permissions, Reply, apps, changes, response};
@@ -22,9 +24,29 @@ pub(super) fn apply(state: &mut State, call: &mut Call) -> Reply {
     let ids = Vec::from_iter(definitions.apps.iter().map(|app| app.id.clone()));
     ids.iter().try_for_each(|id| check_mode(state, call, id, mode))?;
     let plan = changes::plan(state, call, Change::Define(definitions))?;
+    deploy(state, call, plan, ids, force, dry_run)
+}
+
+pub(super) fn roll_back(state: &mut State, call: &mut Call) -> Reply {
+    let Rollback { version, force, dry_run } = serde_json::from_value(call.take_body()?)?;
+    let id = call.managed_app(state)?.id.clone();
+    let plan = changes::plan(state, call, Change::RollBackApp(id.clone(), version))?;
+    deploy(state, call, plan, vec![id], force, dry_run)
+}
+
+/// Describes the effects of a plan on the apps of the request, and starts the plan unless this is a dry run.
+fn deploy(
+    state: &mut State,
+    call: &Call,
+    plan: Plan,
+    ids: Vec<PathId>,
+    force: bool,
+    dry_run: bool,
+) -> Reply {
     let mut result = api::Plan {
         deployment_id: None,
         changes: ids.into_iter().map(|id| describe(&plan, id)).collect(),
+        effects: state.core.effects(&plan, force),
     };
     let is_empty = plan.apps.is_empty() && plan.groups.is_empty();
     if !dry_run && !is_empty {
@@ -45,10 +67,15 @@ fn check_mode(state: &State, call: &Call, id: &PathId, mode: ApplyMode) -> Resul
 }
 
 fn describe(plan: &Plan, id: PathId) -> AppChange {
-    match plan.apps.get(&id).map(|transition| (transition.old.as_deref(), &transition.new)) {
-        Some((old, Some(new))) => AppChange::between(old, new),
-        _ => AppChange { id, kind: ChangeKind::Unchanged, fields: Vec::new() },
+    let Some(Transition { old, new: Some(new), .. }) = plan.apps.get(&id) else {
+        return AppChange { id, kind: ChangeKind::Unchanged, fields: Vec::new() };
+    };
+    let mut change = AppChange::between(old.as_deref(), new);
+    let config = new.config_version();
+    if config < new.version && old.as_ref().is_some_and(|old| old.config_version() != config) {
+        change.kind = ChangeKind::Revert;
     }
+    change
 }
 
 pub(super) fn list(state: &State, call: &Call) -> Reply {
@@ -109,6 +136,20 @@ pub(super) fn promote(state: &mut State, call: &mut Call) -> Reply {
     plan.apps.keys().try_for_each(|app| call.caller.check_manage(app))?;
     state.core.execute(state.now(), Command::Promote(id))?;
     Ok(response::json(&state.core.deployment_status(plan.id)))
+}
+
+pub(super) fn volumes(state: &State, call: &Call) -> Reply {
+    let volumes = state.core.volumes(&call.id()?);
+    Ok(response::array(volumes.into_iter().filter(|volume| call.caller.may_view(&volume.app))))
+}
+
+pub(super) fn delete_kept_volumes(state: &mut State, call: &mut Call) -> Reply {
+    let id = call.id()?;
+    call.caller.check_manage(&id)?;
+    let mut volumes = state.core.volumes(&id);
+    volumes.retain(|volume| volume.app == id && volume.state == VolumeState::Kept);
+    state.core.execute(state.now(), Command::DeleteKeptVolumes(id))?;
+    Ok(response::json(&volumes))
 }
 
 pub(super) fn runs(state: &State, call: &Call) -> Reply {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use mezzo_marathon_model::{App, Timestamp};
 use mezzo_proto::v1::{TaskState, TaskStatus};
-use mezzo_toolkit::AgentProfile;
+use mezzo_toolkit::{AgentProfile, OwnedVolume};
 use mezzo_types::TaskId;
 use serde::{Deserialize, Serialize};
 
@@ -33,9 +33,15 @@ pub struct Instance {
     pub agent: Arc<AgentProfile>,
     /// Persistence ids, in the order of the definition.
     pub volumes: Vec<String>,
+    /// The volumes as they exist. A volume is larger than its definition after a rollback.
+    pub(crate) disks: Vec<OwnedVolume>,
     pub goal: Goal,
     pub task: Task,
     pub(crate) volume_state: VolumeState,
+    /// True if the instance's reservation may hold more than its task uses.
+    pub(crate) has_surplus: bool,
+    /// Configuration version of a larger definition for which the reservation is known to suffice.
+    pub(crate) has_room_for: Option<Timestamp>,
     /// False until the master has reported the task in the current subscription.
     pub(crate) confirmed: bool,
     /// True if the instance must leave its agent.
@@ -49,6 +55,8 @@ pub enum Goal {
     Running,
     /// The instance keeps its volumes until the app is scaled up.
     Stopped,
+    /// The instance is forgotten. Its volumes wait for an app with the same id.
+    Kept,
     /// The instance is forgotten, and its volumes are destroyed.
     Decommissioned,
 }
@@ -58,7 +66,7 @@ impl Goal {
     pub fn name(self) -> &'static str {
         match self {
             Goal::Running => "Running",
-            Goal::Stopped => "Stopped",
+            Goal::Stopped | Goal::Kept => "Stopped",
             Goal::Decommissioned => "Decommissioned",
         }
     }
@@ -161,6 +169,21 @@ impl Instance {
         }
     }
 
+    /// Returns whether the task has worked, and now fails its health check or is unreachable. The agent's retries and the
+    /// app's `unreachableStrategy` decide when such a task is lost.
+    pub(crate) fn may_recover(&self) -> bool {
+        let task = &self.task;
+        match self.phase() {
+            Phase::Unreachable => task.started_at.is_some(),
+            Phase::NotReady => {
+                task.state == TaskState::TaskRunning
+                    && task.health.healthy == Some(false)
+                    && task.health.first_success.is_some()
+            }
+            _ => false,
+        }
+    }
+
     pub(crate) fn is_idle(&self) -> bool {
         has_ended(self.task.state)
     }
@@ -170,10 +193,19 @@ impl Instance {
     }
 
     pub(crate) fn record(&self) -> InstanceRecord {
-        let Instance { id, index, run, app, agent, volumes, goal, task, volume_state, .. } =
-            self.clone();
-        let (version, agent) = (app.version, AgentProfile::clone(&agent));
-        InstanceRecord { id, index, run, version, agent, volumes, goal, task, volume_state }
+        InstanceRecord {
+            id: self.id.clone(),
+            index: self.index,
+            run: self.run,
+            version: self.app.version,
+            agent: AgentProfile::clone(&self.agent),
+            volumes: self.volumes.clone(),
+            disks: self.disks.clone(),
+            goal: self.goal,
+            task: self.task.clone(),
+            volume_state: self.volume_state,
+            has_surplus: self.has_surplus,
+        }
     }
 }
 
@@ -186,15 +218,32 @@ pub(crate) struct InstanceRecord {
     version: Timestamp,
     agent: AgentProfile,
     volumes: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    disks: Vec<OwnedVolume>,
     goal: Goal,
     task: Task,
     volume_state: VolumeState,
+    #[serde(default)]
+    has_surplus: bool,
 }
 
 impl InstanceRecord {
     pub fn restore(self, versions: &mut VersionCache) -> Result<Instance, RestoreError> {
+        let app = versions.get(&self.id.app, self.version)?;
+        let mut disks = self.disks;
+        // Older records are from a time when volumes could not grow.
+        if disks.is_empty() {
+            disks.extend(app.persistent_volumes().map(|(name, volume)| OwnedVolume {
+                name: name.clone(),
+                size_mb: volume.size as f64,
+                root: None,
+            }));
+        }
         Ok(Instance {
-            app: versions.get(&self.id.app, self.version)?,
+            app,
+            disks,
+            has_surplus: self.has_surplus,
+            has_room_for: None,
             id: self.id,
             index: self.index,
             run: self.run,

@@ -17,8 +17,10 @@ pub(crate) struct Draft<'a> {
     pub(super) groups: BTreeMap<PathId, Option<GroupSettings>>,
     config: &'a Config,
     version: Timestamp,
-    /// Configuration versions that do not follow from the definition: new for a restart, and old for a rollback.
-    config_versions: BTreeMap<PathId, Timestamp>,
+    /// The apps whose instances are replaced although their configuration stays the same.
+    restarts: BTreeSet<PathId>,
+    /// The versions to which a rollback returns.
+    restores: BTreeMap<PathId, Timestamp>,
 }
 
 impl<'a> Draft<'a> {
@@ -31,7 +33,8 @@ impl<'a> Draft<'a> {
             apps: BTreeMap::new(),
             groups: BTreeMap::new(),
             version: time.max(latest.plus(Duration::from_millis(1))),
-            config_versions: BTreeMap::new(),
+            restarts: BTreeSet::new(),
+            restores: BTreeMap::new(),
         }
     }
 
@@ -59,15 +62,20 @@ impl<'a> Draft<'a> {
         self.apps.insert(app.id.clone(), Some(app));
     }
 
-    /// Puts an earlier definition, whose remaining instances then count as up to date.
-    pub fn put_back(&mut self, app: &App) {
-        self.config_versions.insert(app.id.clone(), app.config_version());
-        self.put(app.clone());
+    /// Puts an earlier configuration, as a rollback.
+    pub fn put_back(&mut self, app: &App, instances: u32) {
+        self.restores.insert(app.id.clone(), app.version);
+        self.put(app.scaled_to(instances));
+    }
+
+    /// Returns the apps and groups that are deployed before an app.
+    pub fn prerequisites<'b>(&'b self, app: &'b PathId) -> Vec<&'b PathId> {
+        order::prerequisites(self, app)
     }
 
     pub fn restart(&mut self, id: &PathId) -> Result<(), Error> {
         self.put(self.existing_app(id)?);
-        self.config_versions.insert(id.clone(), self.version);
+        self.restarts.insert(id.clone());
         Ok(())
     }
 
@@ -135,10 +143,13 @@ impl<'a> Draft<'a> {
         Ok(())
     }
 
+    /// Returns the apps of `plan` to their numbers of instances before it, and to the configurations that last worked.
     pub fn roll_back(&mut self, plan: &Plan) {
         for (id, transition) in &plan.apps {
             match &transition.old {
-                Some(old) => self.put_back(old),
+                Some(old) => {
+                    self.put_back(transition.stable.as_ref().unwrap_or(old), old.instances)
+                }
                 None => _ = self.apps.insert(id.clone(), None),
             }
         }
@@ -146,7 +157,7 @@ impl<'a> Draft<'a> {
     }
 
     /// Restores the groups of `plan`. Groups are not locked, so later settings and later content stay.
-    pub fn roll_back_groups(&mut self, plan: &Plan) {
+    fn roll_back_groups(&mut self, plan: &Plan) {
         for (id, transition) in plan.groups.iter().rev() {
             if self.catalog.group(id).map(|group| &group.settings) != transition.new.as_ref() {
                 continue;
@@ -195,7 +206,8 @@ impl<'a> Draft<'a> {
                 old.config_version() == new.config_version() && old.same_definition(new)
             });
             if !is_unchanged {
-                plan.apps.insert(id, Transition { old, new, stable });
+                let restores = self.restores.get(&id).copied();
+                plan.apps.insert(id, Transition { old, new, stable, restores });
             }
         }
         for (id, new) in self.groups {
@@ -210,11 +222,13 @@ impl<'a> Draft<'a> {
 
     /// Sets the versions. A return to the stable configuration keeps the instances that still run it.
     fn stamp(&self, app: App, old: Option<&App>, stable: Option<&App>) -> App {
-        let known = old.into_iter().chain(stable).find(|known| !app.needs_restart(known));
-        let given = self.config_versions.get(&app.id).copied();
+        // The rollback of a restart returns to the stable instances, although `old` has the same configuration.
+        let order = if self.restores.contains_key(&app.id) { [stable, old] } else { [old, stable] };
+        let known = order.into_iter().flatten().find(|known| !app.needs_restart(known));
+        let kept = known.filter(|_| !self.restarts.contains(&app.id));
         let version_info = Some(VersionInfo {
             last_scaling_at: self.version,
-            last_config_change_at: given.or(known.map(App::config_version)).unwrap_or(self.version),
+            last_config_change_at: kept.map_or(self.version, App::config_version),
         });
         App { version: self.version, version_info, ..app }
     }

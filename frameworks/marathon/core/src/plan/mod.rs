@@ -49,6 +49,8 @@ pub struct Plan {
     pub steps: Vec<Vec<Action>>,
     /// The deployment that this plan rolls back.
     pub(crate) reverts: Option<DeploymentId>,
+    /// True if a user has asked to delete the removed apps with their data. Otherwise their volumes are kept.
+    pub(crate) destroys_volumes: bool,
     /// The instances that the user has chosen for scaling down.
     pub(crate) victims: Vec<InstanceId>,
 }
@@ -60,6 +62,8 @@ pub struct Transition {
     pub new: Option<Arc<App>>,
     /// The last definition that worked. It differs from `old` if the deployment of `old` did not succeed.
     pub(crate) stable: Option<Arc<App>>,
+    /// In a rollback, the version to which `new` returns.
+    pub(crate) restores: Option<Timestamp>,
 }
 
 /// The settings of a group before and after a change; `None` if the group does not exist.
@@ -98,6 +102,13 @@ impl ActionKind {
     }
 }
 
+impl Plan {
+    /// Returns whether the plan undoes a running deployment, which needs no force.
+    pub fn is_rollback(&self) -> bool {
+        self.reverts.is_some()
+    }
+}
+
 impl Transition {
     /// Returns the versions of `old`, `new` and `stable`.
     pub(crate) fn versions(&self) -> [Option<Timestamp>; 3] {
@@ -105,7 +116,7 @@ impl Transition {
     }
 }
 
-/// The stored form of a [`Plan`].
+/// The stored form of a [`Plan`]. Removals begin with the plan, so the instances store the fate of their volumes.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct PlanRecord {
     id: DeploymentId,
@@ -114,22 +125,28 @@ pub(crate) struct PlanRecord {
     groups: BTreeMap<PathId, GroupTransition>,
     steps: Vec<Vec<Action>>,
     reverts: Option<DeploymentId>,
+    #[serde(default)]
+    restores: BTreeMap<PathId, Timestamp>,
 }
 
 impl PlanRecord {
     pub fn of(plan: &Plan) -> PlanRecord {
         let Plan { id, version, apps, groups, steps, reverts, .. } = plan.clone();
+        let restores =
+            apps.iter().filter_map(|(id, app)| Some((id.clone(), app.restores?))).collect();
         let apps = apps.into_iter().map(|(id, transition)| (id, transition.versions())).collect();
-        PlanRecord { id, version, apps, groups, steps, reverts }
+        PlanRecord { id, version, apps, groups, steps, reverts, restores }
     }
 
     pub fn restore(self, cache: &mut VersionCache) -> Result<Plan, RestoreError> {
-        let PlanRecord { id, version, apps, groups, steps, reverts } = self;
+        let PlanRecord { id, version, apps, groups, steps, reverts, restores } = self;
         let mut plan = Plan { id, version, groups, steps, reverts, ..Plan::default() };
         for (id, versions) in apps {
             let [old, new, stable] =
                 versions.map(|version| version.map(|version| cache.get(&id, version)).transpose());
-            plan.apps.insert(id, Transition { old: old?, new: new?, stable: stable? });
+            // Older records name no restored versions.
+            let restores = restores.get(&id).copied().or(reverts.map(|_| version));
+            plan.apps.insert(id, Transition { old: old?, new: new?, stable: stable?, restores });
         }
         Ok(plan)
     }

@@ -35,7 +35,7 @@ pub(super) fn depths(draft: &Draft) -> Result<BTreeMap<PathId, usize>, Invalid> 
 }
 
 /// Returns the dependencies of an app and of its groups, or the apps of a group. An unknown id has no prerequisites.
-fn prerequisites<'a>(draft: &'a Draft, id: &'a PathId) -> Vec<&'a PathId> {
+pub(super) fn prerequisites<'a>(draft: &'a Draft, id: &'a PathId) -> Vec<&'a PathId> {
     let Some(app) = draft.app(id) else {
         return draft.apps_within(id).map(|app| &app.id).collect();
     };

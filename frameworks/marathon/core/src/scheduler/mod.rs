@@ -1,7 +1,10 @@
 //! The scheduler, which passes inputs to its parts.
 
+mod effects;
 mod requests;
+mod rollback;
 mod views;
+mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -48,6 +51,7 @@ impl Scheduler {
         let (store, snapshot) = Store::open(config.batch_bytes_max, records);
         let mut cx = Context::new(config, now, seed, store);
         cx.releases.restore(&snapshot, &mut cx.roles)?;
+        cx.kept.restore(&snapshot)?;
         let ids = snapshot.read::<[String; 2]>(Table::Framework).next().transpose()?;
         let framework_ids = ids.map(|ids| ids.map(FrameworkId::from));
         let catalog = Catalog::restore(&snapshot, now.into())?;

@@ -1,9 +1,9 @@
-//! Changes and commands of users, and the automatic rollback.
+//! Changes and commands of users.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use mezzo_marathon_model::{App, Invalid, OnFailure, PathId};
+use mezzo_marathon_model::{App, Invalid, PathId};
 use mezzo_types::Now;
 
 use super::Scheduler;
@@ -23,8 +23,12 @@ impl Scheduler {
     pub fn plan(&self, now: Now, change: Change) -> Result<Plan, Error> {
         let mut draft = Draft::new(&self.catalog, &self.cx.config, now.into());
         let (mut reverts, mut victims) = (None, Vec::new());
+        let destroys_volumes = matches!(change, Change::RemoveApp(_) | Change::RemoveGroup(_));
         match change {
-            Change::Define(definitions) => draft.define(definitions)?,
+            Change::Define(definitions) => {
+                definitions.apps.iter().try_for_each(|app| self.check_volume_sizes(app))?;
+                draft.define(definitions)?;
+            }
             Change::RemoveApp(id) => draft.remove_app(&id)?,
             Change::RemoveGroup(id) => draft.remove_group(&id)?,
             Change::Restart(id) => draft.restart(&id)?,
@@ -36,26 +40,27 @@ impl Scheduler {
                 );
                 reverts = Some(id);
             }
+            Change::RollBackApp(id, version) => {
+                reverts = self.roll_back_app(&mut draft, &id, version)?
+            }
             Change::KillAndScale(ids) => victims = self.scale_down(&mut draft, ids)?,
         }
-        Ok(Plan { reverts, victims, ..self.finish(draft)? })
+        Ok(Plan { reverts, destroys_volumes, victims, ..self.finish(draft)? })
     }
 
-    /// Stores the definitions of a plan, and starts its deployment. `force` cancels the deployments that have locked its
-    /// apps. The scheduler must not have changed since [`plan`](Self::plan).
+    /// Stores the definitions of a plan, and starts its deployment. `force` takes its apps out of the deployments that
+    /// have locked them. The scheduler must not have changed since [`plan`](Self::plan).
     pub fn deploy(&mut self, now: Now, plan: Plan, force: bool) -> Result<Arc<Plan>, Error> {
         self.cx.now = now;
         let (conflicts, max) = (self.conflicts(&plan), self.cx.config.deployments_max);
         let is_in_use =
             |id: &PathId| self.workloads.get(id).is_some() || self.deployments.of(id).is_some();
         self.catalog.purge_removed(&mut self.cx, is_in_use);
-        if plan.reverts.is_none() {
-            if !force && !conflicts.is_empty() {
-                return Err(Error::Locked(conflicts.into_iter().collect()));
-            }
-            if conflicts.is_empty() && self.deployments.iter().len() >= max {
-                return Err(Error::TooManyDeployments(max));
-            }
+        if !conflicts.is_empty() && !force && plan.reverts.is_none() {
+            return Err(Error::Locked(conflicts.into_iter().collect()));
+        }
+        if conflicts.is_empty() && self.deployments.iter().len() >= max {
+            return Err(Error::TooManyDeployments(max));
         }
         check_storage(&plan, &self.cx)?;
         let reason = if plan.reverts.is_some() {
@@ -72,10 +77,8 @@ impl Scheduler {
     pub fn execute(&mut self, now: Now, command: Command) -> Result<(), Error> {
         self.cx.now = now;
         match command {
-            Command::Cancel(id) => {
-                self.deployments.get(id).ok_or(Error::UnknownDeployment(id))?;
-                self.cancel(id, "a user cancelled it", None);
-            }
+            Command::Cancel(id) => self.cancel(id)?,
+            Command::DeleteKeptVolumes(id) => self.delete_kept_volumes(&id)?,
             Command::Kill { instances, wipe } => {
                 instances.iter().try_for_each(|id| self.existing_instance(id).map(drop))?;
                 for id in instances {
@@ -96,41 +99,6 @@ impl Scheduler {
         }
         self.settle();
         Ok(())
-    }
-
-    /// Pauses or rolls back the deployment that waits for an app, because the app has exceeded `limit`.
-    pub(super) fn fail_deployment_of(&mut self, id: &PathId, limit: &str) {
-        let deployment =
-            self.deployments.of(id).filter(|deployment| deployment.pending().contains(id));
-        let Some(plan) = deployment.map(|deployment| deployment.plan().clone()) else { return };
-        let reason = match self
-            .workloads
-            .get(id)
-            .and_then(|workload| workload.cause(self.queue.rejections(id)))
-        {
-            Some(cause) => format!("{id}: {limit}; {cause}"),
-            None => format!("{id}: {limit}"),
-        };
-        if self.catalog.app(id).is_some_and(|app| app.mezzo.on_failure == Some(OnFailure::Pause)) {
-            self.workloads.change(id, |workload| workload.pause(reason, &mut self.cx));
-        } else if let Some(rollback) = self.plan_automatic_rollback(&plan) {
-            self.start(rollback, &reason);
-        } else {
-            self.cancel(plan.id, &reason, None);
-        }
-    }
-
-    /// Returns to the definitions that last worked. An app that never worked stays, so that users can inspect it.
-    fn plan_automatic_rollback(&self, failed: &Plan) -> Option<Plan> {
-        let mut draft = Draft::new(&self.catalog, &self.cx.config, self.cx.time());
-        failed
-            .apps
-            .values()
-            .flat_map(|transition| &transition.stable)
-            .for_each(|app| draft.put_back(app));
-        draft.roll_back_groups(failed);
-        let plan = Plan { reverts: Some(failed.id), ..self.finish(draft).ok()? };
-        (failed.reverts.is_none() && !plan.apps.is_empty()).then_some(plan)
     }
 
     /// Lowers `instances` by one for each index, and returns the instances that are not already leaving.
@@ -155,7 +123,7 @@ impl Scheduler {
         Ok(victims)
     }
 
-    fn finish(&self, draft: Draft) -> Result<Plan, Error> {
+    pub(super) fn finish(&self, draft: Draft) -> Result<Plan, Error> {
         draft.finish(|id| self.workloads.get(id)?.stable().cloned())
     }
 
@@ -164,11 +132,12 @@ impl Scheduler {
         locking.map(|deployment| deployment.plan().id).chain(plan.reverts).collect()
     }
 
-    /// Starts a plan, and cancels the conflicting deployments with `reason`.
-    fn start(&mut self, plan: Plan, reason: &str) -> Arc<Plan> {
+    /// Starts a plan. The deployments that have locked its apps fail with `reason`.
+    pub(super) fn start(&mut self, plan: Plan, reason: &str) -> Arc<Plan> {
         let plan = Arc::new(Plan { id: DeploymentId(self.cx.ids.next_uuid().0), ..plan });
         for id in self.conflicts(&plan) {
-            self.cancel(id, reason, Some(&plan));
+            let rollback = (plan.reverts == Some(id)).then_some(plan.id);
+            self.fail(id, reason, rollback, |app| plan.apps.contains_key(app));
         }
         let Scheduler { catalog, deployments, workloads, cx, .. } = self;
         catalog.commit(&plan, cx, |id| {
@@ -179,7 +148,7 @@ impl Scheduler {
         for id in &plan.victims {
             let Some(app) = catalog.app(&id.app) else { continue };
             let workload = workloads.get_or_create(app);
-            workload.set_target(app, false, cx);
+            workload.set_target(app, None, cx);
             workload.retire(id, cx);
         }
         if let Some(deployment) = deployments.start(&plan, cx) {
@@ -188,17 +157,45 @@ impl Scheduler {
         plan
     }
 
-    /// Ends a deployment. The apps that `successor` does not take over adopt their definitions at once.
-    fn cancel(&mut self, id: DeploymentId, reason: &str, successor: Option<&Plan>) {
-        let cx = &mut self.cx;
-        let rollback = successor.filter(|plan| plan.reverts == Some(id)).map(|plan| plan.id);
-        let Some(plan) = self.deployments.fail(id, reason, rollback, cx) else { return };
-        for app in plan.apps.values().flat_map(|transition| &transition.new) {
-            if successor.is_none_or(|plan| !plan.apps.contains_key(&app.id)) {
-                self.workloads.get_or_create(app).set_target(app, plan.reverts.is_some(), cx);
-            }
-            self.workloads.change(&app.id, |workload| workload.watch(false, cx));
+    /// Ends a deployment for the apps for which `leaves` is true. Its other unfinished apps continue in a new deployment.
+    pub(super) fn fail(
+        &mut self,
+        id: DeploymentId,
+        reason: &str,
+        rollback: Option<DeploymentId>,
+        leaves: impl Fn(&PathId) -> bool,
+    ) {
+        let Scheduler { deployments, workloads, cx, .. } = self;
+        let Some(failed) = deployments.fail(id, reason, rollback, cx) else { return };
+        for (id, transition) in &failed.plan().apps {
+            workloads.change(id, |workload| {
+                workload.watch(false, cx);
+                if transition.new.is_none() && rollback.is_some() && leaves(id) {
+                    workload.keep_volumes(cx);
+                }
+            });
         }
+        let remainder = failed.remainder(leaves);
+        if !remainder.apps.is_empty() {
+            let plan = Arc::new(Plan { id: DeploymentId(cx.ids.next_uuid().0), ..remainder });
+            if let Some(deployment) = deployments.start(&plan, cx) {
+                workloads.begin_step(deployment, cx);
+            }
+        }
+    }
+
+    /// Ends a deployment. All its apps adopt their definitions at once, and removed apps keep their remaining volumes.
+    fn cancel(&mut self, id: DeploymentId) -> Result<(), Error> {
+        let plan = self.deployments.get(id).ok_or(Error::UnknownDeployment(id))?.plan().clone();
+        self.fail(id, "a user cancelled it", None, |_| true);
+        let Scheduler { workloads, cx, .. } = self;
+        for (id, Transition { new, restores, .. }) in &plan.apps {
+            match new {
+                Some(app) => workloads.get_or_create(app).set_target(app, *restores, cx),
+                None => _ = workloads.change(id, |workload| workload.keep_volumes(cx)),
+            }
+        }
+        Ok(())
     }
 
     /// Passes a command to an app's workload. Returns `None` if no deployment has reached the app yet.
@@ -229,7 +226,7 @@ fn check_storage(plan: &Plan, cx: &Context) -> Result<(), Error> {
         only_scales_down &=
             old.is_some_and(|old| new.instances < old.instances && !new.needs_restart(old));
     }
-    let is_remedy = only_scales_down || plan.reverts.is_some();
+    let is_remedy = only_scales_down || plan.apps.values().any(|app| app.restores.is_some());
     let max = if is_remedy { cx.config.stored_bytes_ceiling() } else { cx.config.stored_bytes_max };
     let bytes = cx.store.bytes() + growth;
     if growth > 0 && bytes > max { Err(Error::StoreFull { bytes, max }) } else { Ok(()) }

@@ -10,10 +10,12 @@ use mezzo_types::Now;
 use serde::{Deserialize, Serialize};
 
 use crate::instance::state_name;
-use crate::{Health, Instance};
+use crate::{Health, Instance, Task};
 
 /// Upper bound on `restart.attempts`, because the time of each failure is stored.
 const ATTEMPTS_MAX: u32 = 1000;
+/// Run time after which a task's failure is a new event, and not a failed start.
+const START_TIME: Duration = Duration::from_secs(60);
 
 /// A task that ended although it should have continued or succeeded; Marathon's `lastTaskFailure`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -42,6 +44,9 @@ pub(super) struct Failures {
     gave_up: bool,
     #[serde(skip)]
     backoff: Backoff,
+    /// Time of the last failure that increased the delay.
+    #[serde(skip)]
+    delayed_at: Option<Timestamp>,
 }
 
 impl Failures {
@@ -85,7 +90,18 @@ impl Failures {
         });
     }
 
-    pub fn increase_delay(&mut self, app: &App, now: Now) {
+    /// Delays the next launches. The tasks that existed at the last increase probably share its cause, so only the failure
+    /// of a retry increases the delay again.
+    pub fn increase_delay(&mut self, app: &App, task: &Task, now: Now) {
+        let time = Timestamp::from(now);
+        // The upper bound keeps the delay working if the clock is set back.
+        if self.delayed_at.is_some_and(|last| task.staged_at < last && last <= time) {
+            return;
+        }
+        if !is_failed_start(task, time) {
+            self.backoff.reset();
+        }
+        self.delayed_at = Some(time);
         let policy = BackoffPolicy {
             initial: Duration::from_secs(app.backoff_seconds.into()),
             factor: app.backoff_factor,
@@ -106,4 +122,10 @@ impl Failures {
         self.recent.push_back(time);
         self.gave_up = self.recent.len() > policy.attempts.min(ATTEMPTS_MAX) as usize;
     }
+}
+
+/// Returns whether a task that ended at `time` never worked, or worked only briefly.
+pub(super) fn is_failed_start(task: &Task, time: Timestamp) -> bool {
+    let never_healthy = task.health.healthy == Some(false) && task.health.first_success.is_none();
+    never_healthy || task.started_at.is_none_or(|started| time.since(started) < START_TIME)
 }

@@ -12,6 +12,7 @@ use super::slots::{SlotKey, Slots};
 use super::target::{Kind, Target};
 use crate::context::Context;
 use crate::instance::{Phase, VolumeState, message_of};
+use crate::kept::Kept;
 use crate::timers::Timer;
 use crate::{Event, Goal, Instance, InstanceId, calls};
 
@@ -61,7 +62,7 @@ impl Instances {
         self.slots.insert(instance);
     }
 
-    /// Adds an instance with a new task.
+    /// Adds an instance, or replaces the instance with the same id.
     pub fn launch(&mut self, instance: Instance, cx: &mut Context) {
         self.forget(&instance.id, cx);
         self.set_timer(&instance, cx);
@@ -83,9 +84,9 @@ impl Instances {
         // TASK_STARTING is not worth a write, which would delay its acknowledgement and thus TASK_RUNNING.
         let is_staging = (old.phase(), new.phase()) == (Phase::Staging, Phase::Staging)
             && old.task.live_containers().count() == new.task.live_containers().count();
-        if (&old.task, old.goal, old.app.version) != (&new.task, new.goal, new.app.version)
-            && !is_staging
-        {
+        let settings =
+            |instance: &Instance| (instance.goal, instance.app.version, instance.has_surplus);
+        if settings(old) != settings(&new) || (old.task != new.task && !is_staging) {
             cx.changed_instances.insert(id.clone());
         }
         let endpoint = |instance: &Instance| {
@@ -159,7 +160,7 @@ impl Instances {
     /// Takes an instance out of routing, and kills its task after the drain time. A goal is never made weaker.
     pub fn stop(&mut self, id: &InstanceId, goal: Goal, cx: &mut Context) {
         let stopped = self.edit(id, cx, |instance| {
-            let has_nothing_to_keep = goal == Goal::Stopped && !instance.is_resident();
+            let has_nothing_to_keep = goal != Goal::Running && !instance.is_resident();
             instance.goal =
                 if has_nothing_to_keep { Goal::Decommissioned } else { goal.max(instance.goal) };
             instance.task.stopping = true;
@@ -198,7 +199,10 @@ impl Instances {
         let is_decommissioned = instance.goal == Goal::Decommissioned;
         if instance.is_resident() {
             if is_decommissioned || is_unused {
-                cx.releases.request(instance, &mut cx.store, &mut cx.roles);
+                cx.releases.request(Kept::of(instance), &mut cx.store, &mut cx.roles);
+                self.forget(&instance.id, cx);
+            } else if instance.goal == Goal::Kept {
+                cx.kept.keep(Kept::of(instance), &mut cx.store);
                 self.forget(&instance.id, cx);
             }
         } else if is_decommissioned

@@ -27,6 +27,19 @@ struct Attempt<'a> {
     idle_by_agent: BTreeMap<AgentId, InstanceId>,
 }
 
+impl Attempt<'_> {
+    fn new(app: &Arc<App>, enforce_role: bool) -> Attempt<'_> {
+        let patterns = Placement::new(app.pattern_constraints());
+        Attempt {
+            app,
+            demand: app.demand(),
+            patterns,
+            enforce_role,
+            idle_by_agent: BTreeMap::new(),
+        }
+    }
+}
+
 impl Workload {
     /// Returns the next launches, or `None` if the workload has no use for offers.
     pub fn need(&self, now: Now) -> Option<Need> {
@@ -40,7 +53,8 @@ impl Workload {
             }
             None => self.capacity().launches(&self.instances),
         };
-        (count > 0 || (self.kind() == Kind::PerAgent && self.app().instances > 0)).then(|| Need {
+        let watches_agents = self.kind() == Kind::PerAgent && self.app().instances > 0;
+        (count > 0 || watches_agents || self.misfits().next().is_some()).then(|| Need {
             app: app.clone(),
             count,
             tasks: self.instances.counts().tasks,
@@ -48,7 +62,7 @@ impl Workload {
         })
     }
 
-    /// Launches each needed instance on the least crowded offer that fits.
+    /// Launches each needed instance on the least crowded offer that fits, and avoids the agents where starts fail.
     pub fn launch(
         &mut self,
         need: &Need,
@@ -61,12 +75,12 @@ impl Workload {
         let vacant = self.instances.marked(Mark::Vacant).take_while(|_| is_per_agent);
         let idle = vacant.filter_map(|key| self.idle_instance(key));
         let idle_by_agent = idle.map(|idle| (idle.agent.id.clone(), idle.id.clone())).collect();
-        let patterns = Placement::new(app.pattern_constraints());
-        let mut attempt =
-            Attempt { app, demand: app.demand(), patterns, enforce_role, idle_by_agent };
+        let mut attempt = Attempt { idle_by_agent, ..Attempt::new(app, enforce_role) };
 
+        let now = cx.now;
         let rank = |workload: &Workload, offer: &Offer| {
-            (workload.instances.placement(app).crowding(offer.agent()), offer.launches())
+            let penalty = workload.failed_starts.penalty(&offer.agent().id, now);
+            (penalty, workload.instances.placement(app).crowding(offer.agent()), offer.launches())
         };
         let ranks = offers.iter().map(|offer| rank(self, offer));
         let mut candidates = BinaryHeap::from_iter(ranks.zip(0_usize..).map(Reverse));
@@ -101,6 +115,7 @@ impl Workload {
         if launched > 0 && self.kind() == Kind::Job {
             self.save(cx);
         }
+        self.adjust_reservations(offers, statistics, cx);
     }
 
     fn launch_one(
@@ -112,20 +127,59 @@ impl Workload {
         let mut owners = offer.owners().iter().chain(attempt.idle_by_agent.get(&offer.agent().id));
         let pinned =
             owners.find_map(|id| self.instances.get(id).filter(|instance| is_waiting(instance)));
-        let (id, key, allocation) = if let Some(instance) = pinned {
-            let may_create = instance.volume_state != VolumeState::Used;
-            let allocation = offer.take(&attempt.demand, &instance.id, may_create, cx)?;
-            (instance.id.clone(), (instance.run, instance.index), allocation)
+        if let Some(instance) = pinned.cloned() {
+            self.relaunch(attempt, &instance, offer, cx)?;
         } else {
             self.check_agent(attempt, offer, cx)?;
             let new_id = InstanceId { app: self.id().clone(), uuid: cx.ids.next_uuid() };
-            let allocation = offer.take(&attempt.demand, &new_id, true, cx)?;
+            let allocation = offer.take(&attempt.demand, &new_id, cx)?;
             let key = self.next_slot();
-            (self.idle_instance(key).map_or(new_id, |idle| idle.id.clone()), key, allocation)
-        };
+            let id = self.idle_instance(key).map_or(new_id, |idle| idle.id.clone());
+            self.start_task(attempt, (id, key), allocation, offer, cx);
+        }
         attempt.idle_by_agent.remove(&offer.agent().id);
-        self.start_task(attempt, id, key, allocation, offer, cx);
         Ok(())
+    }
+
+    /// Launches an instance that is bound to the offer's agent.
+    fn relaunch(
+        &mut self,
+        attempt: &Attempt,
+        instance: &Instance,
+        offer: &mut Offer,
+        cx: &mut Context,
+    ) -> Result<(), Vec<Mismatch>> {
+        let (id, demand) = (&instance.id, &attempt.demand);
+        let taken = match instance.is_resident() {
+            true => offer.take_grown(demand, id, cx),
+            false => offer.take(demand, id, cx).map(Some),
+        };
+        let allocation = match taken {
+            Ok(allocation) => allocation,
+            Err(mismatches) if mismatches != [Mismatch::Reservation] => {
+                let stable = self.smaller_version(instance, attempt.app).ok_or(mismatches)?;
+                let enforce_role = attempt.enforce_role;
+                return self.relaunch(&Attempt::new(&stable, enforce_role), instance, offer, cx);
+            }
+            Err(mismatches) if instance.volume_state == VolumeState::Used => {
+                return Err(mismatches);
+            }
+            Err(_) => Some(offer.take(demand, id, cx)?),
+        };
+        if let Some(allocation) = allocation {
+            let place = (id.clone(), (instance.run, instance.index));
+            self.start_task(attempt, place, allocation, offer, cx);
+        }
+        Ok(())
+    }
+
+    /// Returns the definition for an instance with volumes whose task has ended before its agent had room for `app`.
+    fn smaller_version(&self, instance: &Instance, app: &App) -> Option<Arc<App>> {
+        let stable = self.stable().filter(|stable| stable.config_version() != app.config_version());
+        // An instance that was stopped for `app` would be stopped again at once.
+        let is_waiting =
+            instance.is_resident() && instance.has_room_for != Some(app.config_version());
+        stable.filter(|_| is_waiting).cloned()
     }
 
     /// Checks that an instance that is not bound to the offer's agent may start there.
@@ -136,7 +190,10 @@ impl Workload {
         cx: &Context,
     ) -> Result<(), Vec<Mismatch>> {
         let (app, capacity) = (attempt.app, self.capacity());
-        if self.kind() == Kind::Resident && capacity.missing_slots(&self.instances) == 0 {
+        // The volumes of a removed app return when its tasks have ended.
+        let needs_new_volumes =
+            capacity.missing_slots(&self.instances) > 0 && self.instances.count(Mark::Keeping) == 0;
+        if self.kind() == Kind::Resident && !needs_new_volumes {
             return Err(vec![Mismatch::Reservation]);
         }
         let mut mismatches = self.instances.placement(app).check(offer.agent(), capacity.desired);
@@ -176,8 +233,7 @@ impl Workload {
     fn start_task(
         &mut self,
         attempt: &Attempt,
-        id: InstanceId,
-        (run, index): SlotKey,
+        (id, (run, index)): (InstanceId, SlotKey),
         allocation: Allocation,
         offer: &mut Offer,
         cx: &mut Context,
@@ -201,6 +257,9 @@ impl Workload {
             false => offer.launch(attempt.app.task_info(&launch)),
         }
         let instance = Instance {
+            has_surplus: attempt.app.is_resident() && offer.has_surplus(&id),
+            has_room_for: None,
+            disks: offer.disks(&allocation),
             id,
             index,
             run,

@@ -1,7 +1,9 @@
 //! The controller of one app or job. It compares the instances with the definition that is in effect, stops surplus
 //! instances, and reports the missing instances to the launch queue.
 
+mod failed_starts;
 mod failures;
+mod growth;
 mod instances;
 mod launch;
 mod report;
@@ -9,6 +11,7 @@ mod resize;
 mod rollout;
 mod runs;
 mod slots;
+mod stable;
 mod target;
 mod tasks;
 
@@ -19,6 +22,7 @@ use mezzo_marathon_model::{App, PathId, Promote, Timestamp};
 use mezzo_toolkit::Placement;
 use serde::{Deserialize, Serialize};
 
+use failed_starts::FailedStarts;
 pub use failures::Failure;
 use failures::Failures;
 use instances::Instances;
@@ -30,12 +34,12 @@ use crate::catalog::VersionCache;
 use crate::context::Context;
 use crate::store::Table;
 use crate::timers::{AppTimer, Timer};
-use crate::{Error, Goal, RestoreError};
+use crate::{Error, Goal, Instance, RestoreError};
 
 /// Upper bound on `minHealthyTime` outside an update. No old instance is at stake, so only an immediate crash matters.
 const FIRST_HEALTHY_TIME_MAX: Duration = Duration::from_secs(1);
 /// Longest wait for a job's schedule. Timers are monotonic, and the wall clock can jump.
-const SCHEDULE_WAIT_MAX: Duration = Duration::from_secs(600);
+const SCHEDULE_WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// The stored part of a [`Workload`].
 #[derive(Default, Serialize, Deserialize)]
@@ -43,6 +47,12 @@ pub(crate) struct WorkloadRecord {
     id: PathId,
     target: Timestamp,
     stable: Option<Timestamp>,
+    /// Versions of the configurations that worked before `stable`, oldest first.
+    #[serde(default)]
+    earlier: Vec<Timestamp>,
+    /// The version to which a rollback returns, until the target is stable.
+    #[serde(default)]
+    restores: Option<Timestamp>,
     /// True if the app no longer exists. The workload remains until its tasks have ended.
     removed: bool,
     #[serde(rename = "hold")]
@@ -81,6 +91,7 @@ pub(crate) struct Workload {
     stable: Option<Arc<App>>,
     watch: Option<Watch>,
     resize: Option<resize::Attempt>,
+    failed_starts: FailedStarts,
 }
 
 impl Workload {
@@ -88,7 +99,8 @@ impl Workload {
     pub fn new(app: &Arc<App>) -> Workload {
         let record = WorkloadRecord { id: app.id.clone(), removed: true, ..Default::default() };
         let instances = Instances::new(Target::new(app.clone(), None));
-        Workload { record, instances, stable: None, watch: None, resize: resize::Attempt::of(app) }
+        let (resize, failed_starts) = (resize::Attempt::of(app), FailedStarts::default());
+        Workload { record, instances, stable: None, watch: None, resize, failed_starts }
     }
 
     pub fn restore(
@@ -116,17 +128,21 @@ impl Workload {
         self.instances.target().kind
     }
 
-    pub fn stable(&self) -> Option<&Arc<App>> {
-        self.stable.as_ref()
-    }
-
-    /// Puts a definition into effect. A rollback skips the canaries.
-    pub fn set_target(&mut self, app: &Arc<App>, is_rollback: bool, cx: &mut Context) {
+    /// Puts a definition into effect. A rollback, which `restores` an earlier version, skips the canaries.
+    pub fn set_target(&mut self, app: &Arc<App>, restores: Option<Timestamp>, cx: &mut Context) {
         let is_new = std::mem::take(&mut self.record.removed);
         if !is_new && app.version == self.app().version {
             return;
         }
-        let has_canaries = self.is_update(app) && !is_rollback && app.mezzo.canary > Some(0);
+        if restores.is_some() || !app.same_configuration(self.app()) {
+            self.record.restores = restores;
+        }
+        // The failures of a version that ran nowhere say nothing about the agents.
+        if !self.instances.iter().any(|instance| self.serves(instance)) {
+            self.failed_starts = FailedStarts::default();
+        }
+        let has_old_instances = self.is_update(app) && self.app().instances > 0;
+        let has_canaries = has_old_instances && restores.is_none() && app.mezzo.canary > Some(0);
         let is_promoted = self.instances.target().matches(app) && self.record.pause.is_none();
         self.record.pause = (has_canaries && !is_promoted).then_some(Pause::Canaries);
         self.resize = resize::Attempt::of(app);
@@ -145,14 +161,27 @@ impl Workload {
         self.save(cx);
     }
 
-    /// Stops all instances for good.
-    pub fn remove(&mut self, cx: &mut Context) {
-        (self.record, self.stable) = (Workload::new(self.app()).record, None);
+    /// Stops all instances for good. `goal` decides the fate of their volumes.
+    pub fn remove(&mut self, goal: Goal, cx: &mut Context) {
+        if self.record.removed {
+            return;
+        }
+        self.record = Workload::new(self.app()).record;
+        self.stable = None;
         for id in self.instances.ids(|_| true) {
-            self.instances.stop(&id, Goal::Decommissioned, cx);
+            self.instances.stop(&id, goal, cx);
         }
         self.set_schedule_timer(cx);
         self.save(cx);
+    }
+
+    /// Keeps the volumes that would be destroyed when their tasks end.
+    pub fn keep_volumes(&mut self, cx: &mut Context) {
+        let is_doomed =
+            |instance: &Instance| instance.is_resident() && instance.goal == Goal::Decommissioned;
+        for id in self.instances.ids(is_doomed) {
+            self.instances.edit(&id, cx, |instance| instance.goal = Goal::Kept);
+        }
     }
 
     /// Returns whether nothing is left of a removed app.
@@ -201,13 +230,9 @@ impl Workload {
             let capacity = self.capacity();
             rollout::converge(&mut self.instances, capacity, cx);
         }
+        self.update_stable(cx);
         let is_complete = self.kind() == Kind::Job || self.capacity().is_reached(&self.instances);
         let done = self.instances.count(Mark::Done);
-        let works = is_complete || (self.stable.is_none() && done > 0);
-        if works && self.record.stable != Some(self.app().version) {
-            self.stable = Some(self.app().clone());
-            self.save(cx);
-        }
         if is_complete {
             if self.record.pause.is_some() {
                 self.set_pause(None, cx);
@@ -226,7 +251,7 @@ impl Workload {
         match timer {
             AppTimer::Backoff => {}
             AppTimer::Resize => {
-                if self.resize.take_if(|attempt| *attempt == resize::Attempt::Sent).is_some() {
+                if self.resize.take_if(|attempt| attempt.awaits_agents()).is_some() {
                     self.aim_at(self.app().clone(), cx);
                     self.restart_deadline(cx);
                 }
@@ -235,7 +260,7 @@ impl Workload {
                 // The new version is not to blame while it waits for a user, a master, or the end of old tasks.
                 let is_excused = self.awaits_promotion()
                     || !cx.is_subscribed()
-                    || self.resize == Some(resize::Attempt::Sent)
+                    || self.resize.as_ref().is_some_and(resize::Attempt::awaits_agents)
                     || self.instances.counts().unconfirmed > 0
                     || self.instances.count(Mark::Done)
                         >= self.capacity().desired.max(self.app().instances.min(1));
@@ -256,8 +281,14 @@ impl Workload {
     }
 
     fn capacity(&self) -> Capacity {
-        let canaries = self.app().mezzo.canary.filter(|_| self.record.pause == Some(Pause::Canaries));
+        let canaries =
+            self.app().mezzo.canary.filter(|_| self.record.pause == Some(Pause::Canaries));
         Capacity::new(&self.instances, canaries.unwrap_or(0))
+    }
+
+    /// Returns whether an instance has the target's configuration and receives requests.
+    fn serves(&self, instance: &Instance) -> bool {
+        instance.is_ready() && self.instances.target().matches(&instance.app)
     }
 
     fn awaits_promotion(&self) -> bool {
@@ -284,7 +315,7 @@ impl Workload {
             if self.is_update(&app) { wanted } else { wanted.min(FIRST_HEALTHY_TIME_MAX) };
         let fallback =
             self.record.pause.as_ref().map(|_| self.stable.as_ref().unwrap_or(&app).clone());
-        let fallback = fallback.or_else(|| self.resize.map(|_| app.clone()));
+        let fallback = fallback.or_else(|| self.resize.as_ref().map(|_| app.clone()));
         self.instances.set_target(Target::new(app, fallback), min_healthy_time);
         self.set_schedule_timer(cx);
     }
@@ -295,7 +326,10 @@ impl Workload {
         self.set_timer(AppTimer::ProgressDeadline, delay, cx);
     }
 
-    fn set_schedule_timer(&self, cx: &mut Context) {
+    fn set_schedule_timer(&mut self, cx: &mut Context) {
+        if let Some(job) = &self.instances.target().app.mezzo.job {
+            self.record.runs.correct_clock_jump(job, cx.time());
+        }
         let delay = self.record.runs.due().map(|due| due.since(cx.time()).min(SCHEDULE_WAIT_MAX));
         self.set_timer(AppTimer::Schedule, delay, cx);
     }

@@ -27,7 +27,8 @@ impl Workload {
     /// Returns the versions of the app that the workload's records refer to.
     pub fn versions(&self) -> impl Iterator<Item = Timestamp> {
         let launched = self.instances().map(|instance| &instance.app);
-        launched.chain([self.app()]).chain(&self.stable).map(|app| app.version)
+        let loaded = launched.chain([self.app()]).chain(&self.stable);
+        loaded.map(|app| app.version).chain(self.record.earlier.iter().copied())
     }
 
     pub fn runs(&self) -> &[api::Run] {
@@ -83,7 +84,8 @@ impl Workload {
         let is_round_lost = (1..=self.record.failures.never_healthy()).contains(&round);
         let is_over_max =
             settings.max_failures.is_some_and(|max| is_round_lost || (1..=failures).contains(&max));
-        if self.gave_up() || (is_over_max && self.watch.is_some()) {
+        // The failures of a configuration that is known to work say nothing about the deployment.
+        if self.gave_up() || (is_over_max && self.watch.is_some() && !self.is_proven()) {
             return Some(format!("{} failed", counted(failures, "new instance")));
         }
         let deadline =
@@ -93,7 +95,10 @@ impl Workload {
 
     /// Returns the likely cause of a failed deployment.
     pub fn cause(&self, rejections: Option<&Rejections>) -> Option<String> {
-        self.failure_phrase().or_else(|| rejections?.summary()).or_else(|| self.checks_phrase())
+        (self.failure_phrase())
+            .or_else(|| self.room_phrase(rejections))
+            .or_else(|| rejections?.summary())
+            .or_else(|| self.checks_phrase())
     }
 
     /// Returns the reason why instances are missing, unless they are just starting.
@@ -104,7 +109,7 @@ impl Workload {
             return Some(format!("gave up after {failures}{failure}"));
         }
         let Some(need) = self.need(now).filter(|need| need.count > 0 || self.desired() == 0) else {
-            return self.checks_phrase();
+            return self.room_phrase(rejections).or_else(|| self.checks_phrase());
         };
         let instances = counted(need.count.max(1), "instance");
         if need.is_delayed {
@@ -140,9 +145,7 @@ impl Workload {
                 .map_or(String::new(), |due| format!("; the next run starts at {due}"));
             return format!("{} running{next}", counted(self.instances.counts().tasks, "task"));
         }
-        let is_current = |instance: &&Instance| self.instances.target().matches(&instance.app);
-        let ready =
-            self.instances().filter(is_current).filter(|instance| instance.is_ready()).count();
+        let ready = self.instances().filter(|instance| self.serves(instance)).count();
         let pause = match self.paused_state() {
             Some((_, Some(reason))) => format!("; the update is paused: {reason}"),
             Some(_) => "; the update waits for its promotion".to_owned(),

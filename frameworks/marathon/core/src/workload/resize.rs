@@ -1,5 +1,7 @@
 //! `resizeInPlace`. The rolling update pauses while the outdated tasks are resized. A resized task counts as a task of the
 //! new definition, and the update then replaces the other tasks as usual. A refusal therefore needs no handling.
+//!
+//! Less memory or CPU can break a task. Tasks therefore shrink in steps, and each step must last for `minHealthyTime`.
 
 use std::time::Duration;
 
@@ -18,37 +20,54 @@ use crate::{Instance, InstanceId, calls};
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The attempt to resize the tasks of one update. It is not stored, because a new scheduler can simply repeat it.
-#[derive(Clone, Copy, PartialEq)]
-pub(super) enum Attempt {
-    Due,
-    Sent,
+#[derive(Default)]
+pub(super) struct Attempt {
+    /// The instances of the current step that may not have reported their new size yet.
+    sent: Vec<InstanceId>,
 }
 
 impl Attempt {
     pub fn of(app: &App) -> Option<Attempt> {
-        (app.mezzo.resize_in_place == Some(true)).then_some(Attempt::Due)
+        (app.mezzo.resize_in_place == Some(true)).then(Attempt::default)
     }
 
-    /// Sends the calls once the states of the tasks are known. Returns false if the attempt is over.
+    pub fn awaits_agents(&self) -> bool {
+        !self.sent.is_empty()
+    }
+
+    /// Sends the calls of the next step when that is safe. Returns false if the attempt is over.
     pub fn advance(&mut self, instances: &Instances, cx: &mut Context) -> bool {
-        if *self == Attempt::Sent || !cx.is_subscribed() || instances.counts().unconfirmed > 0 {
-            return instances.count(Mark::Stale) > 0;
-        }
         let app = &instances.target().app;
         // An outdated task of the right size is being restarted on request.
-        for instance in instances
-            .iter()
-            .filter(|instance| differs(&instance.app, app) && is_resizable(instance, app))
-        {
-            cx.call(calls::resize(&instance.task_id(), request(app)));
-            *self = Attempt::Sent;
+        let is_due =
+            |instance: &Instance| differs(&instance.app, app) && is_resizable(instance, app);
+        while self.sent.pop_if(|id| !instances.get(id).is_some_and(is_due)).is_some() {}
+        if self.awaits_agents() || !cx.is_subscribed() || instances.counts().unconfirmed > 0 {
+            return instances.count(Mark::Stale) > 0;
         }
-        cx.set_timer(
-            Timer::App(app.id.clone(), AppTimer::Resize),
-            (*self == Attempt::Sent).then_some(TIMEOUT),
-        );
-        *self == Attempt::Sent
+        let stale = instances.marked(Mark::Stale).flat_map(|key| instances.slot(key));
+        let mut due = stale.filter(|instance| is_due(instance)).peekable();
+        let Some(first) = due.peek() else { return false };
+        let is_last_step_unproven = instances.count(Mark::Vacant) > 0
+            || instances.count(Mark::Current) > instances.count(Mark::Done);
+        let step = match shrinks(&first.app, app) {
+            true if is_last_step_unproven => return true,
+            true => shrink_step(app),
+            false => usize::MAX,
+        };
+        for instance in due.take(step) {
+            cx.call(calls::resize(&instance.task_id(), request(app)));
+            self.sent.push(instance.id.clone());
+        }
+        cx.set_timer(Timer::App(app.id.clone(), AppTimer::Resize), Some(TIMEOUT));
+        true
     }
+}
+
+/// Returns the number of instances that the upgrade strategy allows to be unhealthy, but at least 1.
+fn shrink_step(app: &App) -> usize {
+    let share = 1.0 - app.upgrade_strategy.minimum_health_capacity;
+    ((f64::from(app.instances) * share) as usize).max(1)
 }
 
 /// Handles the size that a task reports.
@@ -64,7 +83,10 @@ pub(super) fn observe(
     };
     if amounts(&size.resources) == amounts(&request(&app)) {
         if differs(&instance.app, &app) {
-            instances.edit(id, cx, |instance| instance.app = app);
+            instances.edit(id, cx, |instance| {
+                instance.task.available &= !shrinks(&instance.app, &app);
+                instance.app = app;
+            });
         }
     } else if amounts(&size.resources) != amounts(&request(&instance.app)) {
         // The definition changed again during the resize, for example by a rollback.
@@ -78,6 +100,10 @@ fn is_resizable(instance: &Instance, app: &App) -> bool {
 
 fn differs(old: &App, new: &App) -> bool {
     (old.cpus, old.mem) != (new.cpus, new.mem)
+}
+
+fn shrinks(old: &App, new: &App) -> bool {
+    new.cpus < old.cpus || new.mem < old.mem
 }
 
 fn request(app: &App) -> Vec<v1::Resource> {

@@ -9,7 +9,7 @@ use mezzo_marathon_model::{App, KillSelection};
 use mezzo_toolkit::{Constraint, Operator, Placement};
 
 use super::instances::Instances;
-use super::slots::{SlotKey, Slots};
+use super::slots::{Counts, SlotKey, Slots};
 use super::target::{Kind, Mark};
 use crate::context::Context;
 use crate::instance::Phase;
@@ -92,6 +92,9 @@ pub(super) fn converge(instances: &mut Instances, capacity: Capacity, cx: &mut C
     for id in Vec::from_iter(resumed.map(|instance| instance.id.clone())) {
         instances.edit(&id, cx, |instance| instance.goal = Goal::Running);
     }
+    if instances.target().kind == Kind::Resident && capacity.missing_slots(instances) > 0 {
+        reclaim_kept_volumes(instances, capacity, cx);
+    }
     // An instance that is stored as healthy may have failed since.
     if instances.counts().unconfirmed > 0 && capacity.desired > 0 {
         return;
@@ -101,6 +104,20 @@ pub(super) fn converge(instances: &mut Instances, capacity: Capacity, cx: &mut C
     }
     while let Some(id) = next_to_stop(instances, capacity).map(|instance| instance.id.clone()) {
         instances.stop(&id, Goal::Running, cx);
+    }
+}
+
+/// Fills the missing slots with the volumes that an earlier app with the same id has left.
+fn reclaim_kept_volumes(instances: &mut Instances, capacity: Capacity, cx: &mut Context) {
+    let app = instances.target().app.clone();
+    let fitting = cx.kept.fitting(&app).into_iter().map(|kept| kept.instance.clone());
+    for id in Vec::from_iter(fitting.take(capacity.missing_slots(instances) as usize)) {
+        let Some(kept) = cx.kept.remove(&id, &mut cx.store) else { continue };
+        let mut instance = kept.into_instance(&app);
+        if instances.slot((None, instance.index)).iter().any(|other| other.goal == Goal::Running) {
+            (_, instance.index) = instances.free_slot();
+        }
+        instances.launch(instance, cx);
     }
 }
 
@@ -116,9 +133,17 @@ fn next_to_stop(slots: &Slots, capacity: Capacity) -> Option<&Instance> {
         let slot = slots.slot(slots.marked(mark).next()?);
         slot.iter().find(|instance| slots.target().reason_to_stop(instance, slot) == Some(mark))
     };
-    let can_spare = slots.counts().healthy > capacity.min_healthy;
-    let ready = [Mark::Superseded, Mark::Replaceable].into_iter().filter(|_| can_spare);
-    [Mark::Useless].into_iter().chain(ready).find_map(first)
+    let Counts { healthy, recovering, .. } = slots.counts();
+    let can_spare_ready = healthy > capacity.min_healthy;
+    // A short fault that all instances share must not cost more instances than the strategy allows.
+    let can_spare_recovering = healthy + recovering > capacity.min_healthy;
+    let order = [
+        (Mark::Useless, true),
+        (Mark::Recovering, can_spare_recovering),
+        (Mark::Superseded, can_spare_ready),
+        (Mark::Replaceable, can_spare_ready),
+    ];
+    order.into_iter().filter(|(_, is_allowed)| *is_allowed).find_map(|(mark, _)| first(mark))
 }
 
 /// Chooses the slots for scaling down: by health, then by the balance of `GROUP_BY`, then by `killSelection`.

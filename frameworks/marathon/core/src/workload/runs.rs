@@ -1,6 +1,7 @@
 //! The runs of a job.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use mezzo_marathon_model::api::{Run, RunState};
 use mezzo_marathon_model::{Job, Overlap, Timestamp};
@@ -15,6 +16,8 @@ use crate::context::Context;
 const ACTIVE_MAX: usize = 32;
 /// Number of ended runs that are kept.
 const ENDED_MAX: usize = 20;
+/// A clock that is set back by less than this time repeats no run.
+const CLOCK_TOLERANCE: Duration = Duration::from_secs(60);
 
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct Runs {
@@ -41,6 +44,15 @@ impl Runs {
         self.end(instances, cx, |run| outcome(job, run));
         if is_new && job.schedule.is_none() {
             self.start(cx.time());
+        }
+    }
+
+    /// Brings the next run forward if it was scheduled while the clock was ahead.
+    pub fn correct_clock_jump(&mut self, job: &Job, time: Timestamp) {
+        let Some(schedule) = &job.schedule else { return };
+        let latest = schedule.next_after(time.plus(CLOCK_TOLERANCE));
+        if latest.is_some() && self.due > latest {
+            self.due = schedule.next_after(time);
         }
     }
 

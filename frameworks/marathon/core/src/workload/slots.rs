@@ -20,6 +20,8 @@ pub(super) struct Counts {
     pub tasks: u32,
     /// Instances that count toward the minimum health.
     pub healthy: u32,
+    /// Instances that would count toward the minimum health again if they recovered.
+    pub recovering: u32,
     /// Instances whose state may be out of date.
     pub unconfirmed: u32,
 }
@@ -158,6 +160,7 @@ impl Slots {
         for (count, applies) in [
             (&mut self.counts.tasks, has_task),
             (&mut self.counts.healthy, self.target.counts_as_healthy(instance)),
+            (&mut self.counts.recovering, self.target.counts_as_recovering(instance)),
             (&mut self.counts.unconfirmed, !instance.confirmed),
         ] {
             *count =

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use mezzo_marathon_model::App;
+use mezzo_toolkit::Demand;
 
 use crate::instance::Phase;
 use crate::{Goal, Instance};
@@ -27,6 +28,8 @@ pub(super) enum Mark {
     Member,
     /// The slot is no member, but keeps volumes.
     Suspended,
+    /// The slot has a task of a removed app, whose volumes will be kept.
+    Keeping,
     /// The slot needs a launch, because it has no task.
     Vacant,
     /// The slot needs a launch, because its task must leave its agent.
@@ -39,8 +42,14 @@ pub(super) enum Mark {
     Done,
     /// The slot has a task of an earlier configuration, with or without a replacement.
     Stale,
+    /// That task stays until its agent has reserved the additional resources of the target.
+    NeedsRoom,
+    /// The slot has an available task of the target's configuration, and its reservation may be too large.
+    Surplus,
     /// The slot has a task that must go and is not ready.
     Useless,
+    /// The slot has a task that must go and [may recover](Instance::may_recover), but no available replacement.
+    Recovering,
     /// The slot has a ready task whose replacement is available.
     Superseded,
     /// The slot has a ready task that must go, but no available replacement.
@@ -94,12 +103,32 @@ impl Target {
         instance.is_ready() && (instance.task.available || self.tier(instance) != Tier::Current)
     }
 
+    /// Returns whether an instance would count toward the minimum health again if it recovered.
+    pub fn counts_as_recovering(&self, instance: &Instance) -> bool {
+        instance.may_recover() && self.tier(instance) != Tier::Current
+    }
+
+    /// Returns the resources that an outdated instance with volumes lacks for the target, unless they are reserved.
+    pub fn missing_room(&self, instance: &Instance) -> Option<Demand> {
+        let must_grow_here = self.kind == Kind::Resident
+            && self.fallback.is_none()
+            && self.tier(instance) == Tier::Outdated;
+        if !must_grow_here || instance.has_room_for == Some(self.app.config_version()) {
+            return None;
+        }
+        let held = instance.app.demand();
+        let extra = self.app.demand().beyond(&held, &instance.task.ports, &instance.disks);
+        (!extra.is_empty()).then_some(extra)
+    }
+
     pub fn marks(&self, slot: &[Instance]) -> Vec<Mark> {
         let has_goal = |goal| slot.iter().any(|instance| instance.goal == goal);
+        let mut marks = Vec::from_iter(has_goal(Goal::Kept).then_some(Mark::Keeping));
         if !has_goal(Goal::Running) {
-            return Vec::from_iter(has_goal(Goal::Stopped).then_some(Mark::Suspended));
+            marks.extend(has_goal(Goal::Stopped).then_some(Mark::Suspended));
+            return marks;
         }
-        let mut marks = vec![Mark::Member];
+        marks.push(Mark::Member);
         let is_movable = self.kind == Kind::Movable;
         marks.extend(match active(slot).map(|instance| self.tier(instance)).max() {
             None => (is_movable || slot.iter().any(Instance::is_idle)).then_some(Mark::Vacant),
@@ -112,12 +141,14 @@ impl Target {
                 self.tier(instance) == Tier::Current && instance.phase() == Phase::Available;
             marks.extend(is_done.then_some(Mark::Done));
             marks.extend((!self.matches(&instance.app)).then_some(Mark::Stale));
+            marks.extend((is_done && instance.has_surplus).then_some(Mark::Surplus));
+            marks.extend(self.missing_room(instance).map(|_| Mark::NeedsRoom));
             marks.extend(self.reason_to_stop(instance, slot));
         }
         marks
     }
 
-    /// Returns `Useless`, `Superseded` or `Replaceable` if the instance's task must go.
+    /// Returns `Useless`, `Recovering`, `Superseded` or `Replaceable` if the instance's task must go.
     pub fn reason_to_stop(&self, instance: &Instance, slot: &[Instance]) -> Option<Mark> {
         let tier = self.tier(instance);
         let rank = |instance: &Instance| {
@@ -130,15 +161,19 @@ impl Target {
             tier == Tier::Evacuating || (tier == Tier::Outdated && self.fallback.is_none());
         let replaces =
             |other: &Instance| self.tier(other) > tier && other.phase() == Phase::Available;
-        if !is_active(instance) || !(is_duplicate || is_unwanted) {
-            None
-        } else if !instance.is_ready() {
-            Some(Mark::Useless)
-        } else if is_duplicate || slot.iter().any(replaces) {
-            Some(Mark::Superseded)
-        } else {
-            Some(Mark::Replaceable)
+        if !is_active(instance)
+            || !(is_duplicate || is_unwanted)
+            || self.missing_room(instance).is_some()
+        {
+            return None;
         }
+        let is_replaced = is_duplicate || slot.iter().any(replaces);
+        Some(match (instance.is_ready(), is_replaced) {
+            (true, true) => Mark::Superseded,
+            (true, false) => Mark::Replaceable,
+            (false, false) if instance.may_recover() => Mark::Recovering,
+            (false, _) => Mark::Useless,
+        })
     }
 
     fn tier(&self, instance: &Instance) -> Tier {

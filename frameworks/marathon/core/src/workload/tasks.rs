@@ -3,6 +3,7 @@
 use mezzo_proto::v1::task_status::Reason;
 use mezzo_proto::v1::{TaskState, TaskStatus};
 
+use super::failures::is_failed_start;
 use super::instances::{ask_master, is_agent_lost};
 use super::target::Kind;
 use super::{Workload, resize, rollout};
@@ -118,10 +119,13 @@ impl Workload {
             if is_relaunched
                 && matches!(state, TaskFailed | TaskFinished | TaskError | TaskDropped | TaskGone)
             {
-                failures.increase_delay(&app, cx.now);
+                failures.increase_delay(&app, &instance.task, cx.now);
             }
             if is_own_fault && target.matches(&instance.app) {
                 failures.blame(&app, &instance.task.health, cx.time());
+            }
+            if is_own_fault && is_relaunched && is_failed_start(&instance.task, cx.time()) {
+                self.failed_starts.record(&instance.agent.id, cx.now);
             }
         } else {
             return;

@@ -7,6 +7,7 @@ use mezzo_marathon_core::Input;
 use mezzo_marathon_model::App;
 use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::scheduler::Call;
+use mezzo_types::Scalar;
 
 use crate::cluster::Cluster;
 use crate::task::Task;
@@ -18,12 +19,19 @@ type Slot = (String, u32);
 pub struct Checker {
     /// Health of each task, according to its latest status in this subscription.
     healthy: BTreeMap<String, bool>,
+    /// The latest state of each task in this subscription.
+    states: BTreeMap<String, TaskState>,
+    /// The tasks that have received requests.
+    served: BTreeSet<String>,
+    /// The tasks that the scheduler has begun to stop.
+    replaced: BTreeSet<String>,
     /// The tasks that receive requests, by app.
     pub published: BTreeMap<String, BTreeSet<String>>,
     /// For each app, the lowest minimum health of the definitions that may be in effect.
     minimums: BTreeMap<String, usize>,
     launched: BTreeMap<String, Task>,
     owners: BTreeMap<String, Slot>,
+    volume_sizes: BTreeMap<String, Scalar>,
     /// The volumes of the tasks that have run.
     data: BTreeMap<Slot, String>,
     /// Beginnings of the ids of the tasks that a user has killed, and of the volumes that a user has given up.
@@ -48,8 +56,12 @@ impl Checker {
 
     pub fn input(&mut self, input: &Input) {
         match input {
-            Input::Subscribed { .. } | Input::Disconnected => self.healthy.clear(),
+            Input::Subscribed { .. } | Input::Disconnected => {
+                self.healthy.clear();
+                self.states.clear();
+            }
             Input::Update(status) => {
+                self.states.insert(status.task_id.value.clone(), status.state());
                 // An update from before the first health check can follow a newer answer to RECONCILE.
                 let healthy = self.healthy.entry(status.task_id.value.clone()).or_default();
                 *healthy =
@@ -70,7 +82,39 @@ impl Checker {
                 "minimum-health: {healthy} of {minimum} without {task}"
             );
         }
+        self.served.extend(tasks.iter().cloned());
         self.published.insert(app.to_owned(), tasks);
+    }
+
+    /// Checks the stop of a task whose index stays. A task that has worked and now fails its health check may recover, so it
+    /// counts toward the minimum health. `staying` are the app's other tasks.
+    pub fn replace(&mut self, id: &str, staying: &[String]) {
+        let is_running = |task: &str| self.states.get(task) == Some(&TaskState::TaskRunning);
+        let may_recover = self.served.contains(id) && is_running(id) && !self.healthy[id];
+        if !self.replaced.insert(id.to_owned()) || !may_recover || matches(&self.killed, id) {
+            return;
+        }
+        let task = &self.launched[id];
+        let is_twin =
+            |other: &String| is_running(other) && self.launched[other].index == task.index;
+        let served = staying.iter().filter(|other| self.served.contains(*other)).count();
+        let minimum = self.minimums[&task.app];
+        assert!(
+            served >= minimum || staying.iter().any(is_twin),
+            "retries-apply: {served} of {minimum} without {id}"
+        );
+    }
+
+    /// Returns the volumes with which tasks of the app were launched.
+    pub fn volumes_of(&self, app: &str) -> Vec<String> {
+        let of_app = self.owners.iter().filter(|(_, (owner, _))| owner == app);
+        of_app.map(|(volume, _)| volume.clone()).collect()
+    }
+
+    /// Returns whether a task of the app with this command has received requests.
+    pub fn has_worked(&self, app: &str, command: &str) -> bool {
+        let mut served = self.served.iter().filter_map(|id| self.launched.get(id));
+        served.any(|task| task.app == app && task.command == command)
     }
 
     pub fn call(&mut self, call: &Call, cluster: &Cluster) {
@@ -112,6 +156,9 @@ impl Checker {
             let is_mounted = cluster.live_tasks().any(|other| other.volume() == Some(volume));
             let owner = self.owners.entry(volume.to_owned()).or_insert(slot.clone());
             assert!(*owner == slot && !is_mounted, "one-owner: {volume}");
+            let size = task.resources.persistent_volumes().disk_mb();
+            let earlier = self.volume_sizes.insert(volume.to_owned(), size);
+            assert!(earlier <= Some(size), "no-data-lost: {volume} shrinks");
             assert!(
                 self.data.get(&slot).is_none_or(|data| data == volume),
                 "no-data-lost: {slot:?} starts empty"

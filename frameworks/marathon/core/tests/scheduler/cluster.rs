@@ -52,6 +52,11 @@ impl Cluster {
         self.tasks.values().filter(|task| task.is_live())
     }
 
+    /// Returns the reserved resources that no task uses.
+    pub fn unused_reservations(&self) -> Resources {
+        self.agents.iter().map(|agent| agent.free.without(&agent.free.unreserved())).sum()
+    }
+
     /// Starts a new stream. The events of the old stream are lost.
     pub fn subscribe(&mut self, framework: &str) {
         self.events =

@@ -223,3 +223,30 @@ fn scaling_down_balances_racks_and_their_agents() {
     remaining.sort_unstable();
     assert_eq!(remaining, [0, 1, 1, 2]);
 }
+
+#[test]
+fn retries_avoid_an_agent_on_which_starts_fail() {
+    let mut world = World::new(2);
+    world.put(&[app("/web", 4, json!({"cmd": "picky"}))]);
+    world.run(5.0);
+    assert_eq!((agents(&world, "/web"), world.checker.launches()), (vec![1; 4], 6));
+}
+
+#[test]
+fn failures_with_one_cause_delay_launches_once() {
+    let mut world = World::running(2, &[app("/web", 45, json!({"cpus": 0.1}))]);
+    world.ids("/web").iter().for_each(|task| world.cluster.report(task, TaskState::TaskGone));
+    world.run(1.5);
+    assert_eq!(world.checker.published["/web"].len(), 45);
+}
+
+#[test]
+fn rare_crashes_do_not_add_up_to_a_long_delay() {
+    let mut world = World::running(1, &[app("/web", 1, json!({"backoffFactor": 10}))]);
+    for _ in 0..3 {
+        world.run(100.0);
+        world.cluster.report(&world.ids("/web")[0], TaskState::TaskFailed);
+        world.run(1.5);
+        assert_eq!(world.checker.published["/web"].len(), 1);
+    }
+}

@@ -1,5 +1,7 @@
 //! One-off and scheduled jobs.
 
+use std::time::Duration;
+
 use mezzo_marathon_core::Command;
 use mezzo_marathon_model::api::RunState::{self, Active, Failed, Stopped, Succeeded};
 use serde_json::json;
@@ -55,4 +57,21 @@ fn missed_times_cause_one_run_and_history_is_bounded() {
     assert_eq!(runs(&world), [Succeeded]);
     world.run(1800.0);
     assert_eq!(runs(&world), [Succeeded; 20]);
+}
+
+#[test]
+fn schedule_continues_after_the_clock_returns_from_the_future() {
+    for fails_over in [false, true] {
+        let schedule = json!({"schedule": {"cron": "* * * * *"}});
+        let mut world = World::running(1, &[job(schedule, "exit")]);
+        world.clock_error = Duration::from_secs(30 * 86_400);
+        world.run(60.0);
+        world.clock_error = Duration::ZERO;
+        if fails_over {
+            world.fail_over();
+        }
+        let before = runs(&world).len();
+        world.run(180.0);
+        assert!(runs(&world).len() >= before + 2, "{:?}", runs(&world));
+    }
 }

@@ -1,9 +1,10 @@
 //! Updates with `resizeInPlace`.
 
-use mezzo_marathon_model::api::DeploymentState::Succeeded;
+use mezzo_marathon_model::api::DeploymentState::{Failed, Succeeded};
+use mezzo_proto::v1::TaskState;
 use serde_json::json;
 
-use crate::world::{World, app};
+use crate::world::{World, app, id};
 
 #[test]
 fn tasks_are_kept_only_if_a_resize_is_wanted_sufficient_and_successful() {
@@ -35,4 +36,23 @@ fn new_scheduler_finishes_the_resize() {
     world.fail_over();
     world.run(5.0);
     assert_eq!((world.state(&plan), world.ids("/web")), (Succeeded, before));
+}
+
+#[test]
+fn tasks_shrink_in_steps_and_a_failure_rolls_back() {
+    let settings = json!({"resizeInPlace": true, "minHealthyTime": 60, "maxFailures": 1});
+    let mut world = World::running(2, &[app("/web", 3, json!({"mezzo": settings}))]);
+    let resized = |world: &World| world.tasks("/web", |task| task.status.size.is_some());
+    let before = world.ids("/web");
+    let plan = world.put(&[json!({"id": "/web", "mem": 64})]);
+    world.run(59.0);
+    assert_eq!(resized(&world), [true, false, false]);
+    world.run(2.0);
+    assert_eq!(resized(&world), [true, true, false]);
+
+    world.cluster.report(&before[1], TaskState::TaskFailed);
+    world.run(30.0);
+    assert_eq!((world.state(&plan), world.scheduler.deployments().count()), (Failed, 0));
+    assert_eq!(world.scheduler.catalog().app(&id("/web")).unwrap().mem, 128.0);
+    assert_eq!((&world.ids("/web")[2], resized(&world)[2]), (&before[2], false));
 }

@@ -3,16 +3,16 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use mezzo_marathon_core::{Change, Command, Config};
+use mezzo_marathon_core::{Command, Config};
 use mezzo_marathon_model::api::RunState;
 use mezzo_proto::v1::TaskState;
 use serde_json::{Value, json};
 
-use crate::world::{World, app, id, job, resident};
+use crate::requests::{BROKEN, TOO_LARGE, User};
+use crate::world::{World, app, id, job, resident, with_volume};
 
 const AGENTS: usize = 3;
 const ACTIONS: usize = 16;
-const BROKEN: [&str; 2] = ["crash", "sick"];
 
 #[test]
 fn promises_hold_for_seeds_0_to_499() {
@@ -45,12 +45,13 @@ fn simulate(seed: u64) -> World {
     let config = Config { batch_bytes_max: 3000, versions_max: 2, ..Config::default() };
     let mut world = World::with(AGENTS, seed, config);
     let apps = apps(&mut world);
-    world.put(&apps);
+    let mut user = User::default();
+    user.put(&mut world, &apps);
     let head_start = pick(&mut world, &[0.0, 3.0, 3.0]);
     world.run(head_start);
     for _ in 0..ACTIONS {
         if world.below(2) == 0 {
-            request(&mut world, &apps)
+            user.request(&mut world, &apps)
         } else {
             fault(&mut world)
         }
@@ -60,12 +61,13 @@ fn simulate(seed: u64) -> World {
             world.step(end_ms);
         }
     }
+    user.check(&world);
     heal(&mut world);
     check_final_state(&world);
     world
 }
 
-fn pick<T: Clone>(world: &mut World, choices: &[T]) -> T {
+pub fn pick<T: Clone>(world: &mut World, choices: &[T]) -> T {
     choices[world.below(choices.len())].clone()
 }
 
@@ -74,7 +76,11 @@ fn apps(world: &mut World) -> [Value; 2] {
     let other = match world.below(4) {
         0 => app("/node", 1, json!({"mezzo": {"instances": "every"}})),
         1 => job(json!({"completions": 3, "parallelism": 2, "retries": 1}), "exit"),
-        _ => resident("/db", 2),
+        2 => resident("/db", 2),
+        _ => {
+            let settings = json!({"progressDeadline": 5, "maxFailures": 2});
+            app("/db", 2, json!({"container": with_volume(10), "mezzo": settings}))
+        }
     };
     let patient = json!({"inactiveAfterSeconds": 1, "expungeAfterSeconds": 10});
     let fields = json!({
@@ -90,37 +96,11 @@ fn apps(world: &mut World) -> [Value; 2] {
             json!({"progressDeadline": 5, "minHealthyTime": 1, "preStop": {"wait": 2}}),
             json!({"maxFailures": 2, "onFailure": "pause"}),
             json!({"canary": 1}),
+            json!({"resizeInPlace": true, "minHealthyTime": 1, "maxFailures": 2}),
             json!({"canary": 2, "promote": "auto", "maxFailures": 2}),
         ]),
     });
     [app("/web", 3, fields), other]
-}
-
-/// Makes a request, which the scheduler may refuse.
-fn request(world: &mut World, apps: &[Value; 2]) {
-    let chosen = &apps[world.below(3) / 2];
-    let name = id(chosen["id"].as_str().unwrap());
-    let deployment =
-        world.scheduler.deployment_of(&name).map(|deployment| deployment.plan().clone());
-    let command = pick(world, &["v1", "v2", "v3", "v4", BROKEN[0], BROKEN[1]]);
-    let (instances, force) = (1 + world.below(4), world.below(4) > 0);
-    let change = match (world.below(12), deployment) {
-        _ if world.scheduler.catalog().app(&name).is_none() => world.define(apps),
-        _ if name == id("/job") => return drop(world.execute(Command::StartRun(name))),
-        (0, Some(plan)) => return drop(world.execute(Command::Cancel(plan.id))),
-        (1 | 2, Some(plan)) if plan.apps.values().all(|app| app.old.is_some()) => {
-            Change::RollBack(plan.id)
-        }
-        (3, Some(_)) => return drop(world.execute(Command::Promote(name))),
-        (4, _) => return drop(random_task(world).map(|task| world.kill(&task, !force))),
-        (5, _) if name == id("/web") && !force => Change::RemoveApp(name),
-        (5, _) => Change::Restart(name),
-        (6, _) => world.define(apps),
-        (7, _) => world.define(&[json!({"id": name, "instances": instances - 1})]),
-        (8, _) => world.define(&[json!({"id": name, "instances": instances, "cmd": command})]),
-        _ => world.define(&[json!({"id": name, "cmd": command})]),
-    };
-    _ = world.try_change(change, force);
 }
 
 fn fault(world: &mut World) {
@@ -157,12 +137,12 @@ fn fault(world: &mut World) {
     }
 }
 
-fn random_task(world: &mut World) -> Option<String> {
+pub fn random_task(world: &mut World) -> Option<String> {
     let tasks = Vec::from_iter(world.cluster.live_tasks().map(|task| task.id.clone()));
     (!tasks.is_empty()).then(|| pick(world, &tasks))
 }
 
-/// Ends the faults, and makes the deployments satisfiable: replaces broken commands, and promotes canaries.
+/// Ends the faults, and makes the deployments satisfiable: replaces broken commands and sizes, and promotes canaries.
 fn heal(world: &mut World) {
     world.crash_after = None;
     for agent in 0..AGENTS {
@@ -173,9 +153,14 @@ fn heal(world: &mut World) {
     }
     for seconds in [30.0, 30.0, 60.0] {
         for app in Vec::from_iter(world.scheduler.catalog().apps(&id("/")).cloned()) {
+            let mut repair = json!({"id": app.id, "mem": app.mem.min(512.0)});
             if BROKEN.contains(&app.cmd.as_deref().unwrap()) {
-                world.put(&[json!({"id": app.id, "cmd": "repaired"})]);
+                repair["cmd"] = json!("repaired");
             }
+            if app.persistent_volumes().any(|(_, volume)| volume.size == u64::from(TOO_LARGE)) {
+                repair["container"] = with_volume(50);
+            }
+            world.put(&[repair]);
             _ = world.execute(Command::Promote(app.id.clone()));
         }
         world.run(seconds);
@@ -204,7 +189,15 @@ fn check_final_state(world: &World) {
         assert_eq!(BTreeSet::from_iter(places).len(), count, "exact-instances: {name} has doubles");
         assert_eq!(world.checker.published[name], BTreeSet::from_iter(world.ids(name)));
         assert!(world.scheduler.runs(&app.id).iter().all(|run| run.state != RunState::Active));
+        for volume in world.tasks(name, |task| task.resources.persistent_volumes()) {
+            let defined: u64 = app.persistent_volumes().map(|(_, volume)| volume.size).sum();
+            assert!(volume.disk_mb().to_f64() >= defined as f64, "exact-size: {name}");
+        }
         total += count;
+    }
+    let unused = format!("{:?}", Vec::from_iter(world.cluster.unused_reservations().iter()));
+    for instance in world.scheduler.all_instances() {
+        assert!(!unused.contains(&instance.id.to_string()), "exact-size: {unused}");
     }
     assert_eq!(world.cluster.live_tasks().count(), total, "exact-instances: tasks without an app");
 }

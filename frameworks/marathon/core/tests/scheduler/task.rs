@@ -6,6 +6,7 @@
 //! | `sick` | Fails its health check, and keeps running |
 //! | `exit` | Finishes after two seconds |
 //! | `hang` | Never starts |
+//! | `picky` | Fails on the first agent, and works on the others |
 //! | any other | Becomes healthy, and keeps running |
 
 use std::collections::VecDeque;
@@ -65,6 +66,7 @@ impl Task {
             (TaskStaging, "exit") => self.next_step_ms = Some(now_ms + 2000),
             (TaskStaging, _) => self.next_step_ms = Some(now_ms + 200),
             (_, "crash") => return TaskFailed,
+            (_, "picky") if self.agent == 0 => return TaskFailed,
             (_, "exit") => return TaskFinished,
             (_, command) => self.status.healthy = Some(command != "sick"),
         }

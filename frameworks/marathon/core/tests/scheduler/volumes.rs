@@ -1,35 +1,46 @@
 //! Resident apps.
 
-use mezzo_marathon_core::Change;
+use std::sync::Arc;
+
+use mezzo_marathon_core::{Change, Command, Plan};
+use mezzo_marathon_model::api::VolumeState::{self, Kept, Used};
 use mezzo_proto::v1::TaskState;
 use serde_json::json;
 
-use crate::world::{World, id, resident};
-
-fn volumes(world: &World) -> Vec<(usize, String)> {
-    world.tasks("/db", |task| (task.agent, task.volume().unwrap().to_owned()))
-}
+use crate::world::{World, app, id, resident};
 
 fn has_unused_reservation(world: &World) -> bool {
-    world.cluster.agents.iter().any(|agent| agent.free != agent.free.unreserved())
+    !world.cluster.unused_reservations().is_empty()
+}
+
+fn states(world: &World) -> Vec<VolumeState> {
+    world.scheduler.volumes(&id("/")).iter().map(|volume| volume.state).collect()
+}
+
+/// Returns a world in which the deployment that created `/db` still waits for `/web`.
+fn unfinished_creation() -> (World, Arc<Plan>) {
+    let mut world = World::new(2);
+    let plan = world.put(&[resident("/db", 2), app("/web", 1, json!({"cmd": "sick"}))]);
+    world.run(5.0);
+    (world, plan)
 }
 
 #[test]
 fn volumes_survive_update_and_scaling() {
     let mut world = World::running(2, &[resident("/db", 2)]);
-    let before = volumes(&world);
+    let before = world.volumes("/db");
     for (command, instances) in [("v2", 2), ("v2", 0), ("v3", 2)] {
         world.put(&[json!({"id": "/db", "cmd": command, "instances": instances})]);
         world.run(60.0);
         assert_eq!(world.commands("/db"), vec![command; instances]);
     }
-    assert_eq!(volumes(&world), before);
+    assert_eq!(world.volumes("/db"), before);
 }
 
 #[test]
 fn instance_waits_for_its_volume_under_new_agent_and_framework_ids() {
     let mut world = World::running(2, &[resident("/db", 1)]);
-    let before = volumes(&world);
+    let before = world.volumes("/db");
     world.cluster.rejoin(0);
     world.cluster.set_unreachable(0, true);
     world.fail_over();
@@ -38,7 +49,7 @@ fn instance_waits_for_its_volume_under_new_agent_and_framework_ids() {
     assert!(world.explain("/db").ends_with("the volumes of instance 0 are on host0"));
     world.cluster.set_unreachable(0, false);
     world.run(1.0);
-    assert_eq!(volumes(&world), before);
+    assert_eq!(world.volumes("/db"), before);
 }
 
 #[test]
@@ -61,10 +72,10 @@ fn failed_start_keeps_its_reservation_during_long_delay() {
     let mut world = World::running(1, &[resident("/db", 0)]);
     world.put(&[json!({"id": "/db", "instances": 1, "backoffSeconds": 60})]);
     world.run(0.0);
-    let before = volumes(&world);
+    let before = world.volumes("/db");
     world.cluster.report(&world.ids("/db")[0], TaskState::TaskFailed);
     world.run(61.0);
-    assert_eq!(volumes(&world), before);
+    assert_eq!(world.volumes("/db"), before);
 }
 
 #[test]
@@ -76,6 +87,76 @@ fn removal_destroys_volumes() {
     assert!(world.cluster.tasks.is_empty() && !has_unused_reservation(&world));
     world.run(700.0);
     assert!(world.cluster.is_suppressed);
+}
+
+#[test]
+fn rollback_keeps_volumes_for_the_next_app_with_the_same_id() {
+    for pause in [0.0, 1000.0] {
+        let (mut world, plan) = unfinished_creation();
+        let before = world.volumes("/db");
+        world.change(Change::RollBack(plan.id));
+        world.run(pause);
+        world.fail_over();
+        assert_eq!(states(&world), [if pause > 0.0 { Kept } else { Used }; 2]);
+        world.put(&[resident("/db", 2)]);
+        world.run(60.0);
+        assert_eq!((world.volumes("/db"), states(&world)), (before, vec![Used; 2]));
+    }
+}
+
+#[test]
+fn kept_volumes_outlast_a_different_app_until_they_are_deleted() {
+    let (mut world, plan) = unfinished_creation();
+    world.change(Change::RollBack(plan.id));
+    world.put(&[app("/db", 2, json!({}))]);
+    world.run(5.0);
+    assert_eq!(world.tasks("/db", |task| task.volume().is_none()), [true; 2]);
+    world.change(Change::RemoveApp(id("/db")));
+    world.run(5.0);
+    assert_eq!(states(&world), [Kept; 2]);
+
+    world.checker.wiped.push("db.".to_owned());
+    world.execute(Command::DeleteKeptVolumes(id("/db"))).unwrap();
+    world.run(1.0);
+    assert!(states(&world).is_empty() && !has_unused_reservation(&world));
+}
+
+#[test]
+fn return_to_an_earlier_version_of_a_group_keeps_volumes() {
+    let mut world = World::new(1);
+    let first = world.put(&[app("/web", 0, json!({}))]);
+    world.put(&[resident("/db", 1)]);
+    world.run(5.0);
+    world.change(Change::RevertGroup(id("/"), first.version));
+    world.run(5.0);
+    assert_eq!(states(&world), [Kept]);
+}
+
+#[test]
+fn cancelled_removal_keeps_the_volumes_that_still_exist() {
+    let mut world = World::running(1, &[resident("/db", 1)]);
+    let before = world.volumes("/db");
+    let removal = world.change(Change::RemoveApp(id("/db")));
+    world.change(Change::RollBack(removal.id));
+    world.run(5.0);
+    assert_eq!(world.volumes("/db"), before);
+
+    let removal = world.change(Change::RemoveApp(id("/db")));
+    world.execute(Command::Cancel(removal.id)).unwrap();
+    world.run(5.0);
+    assert_eq!(states(&world), [Kept]);
+}
+
+#[test]
+fn app_that_is_created_during_its_removal_starts_empty() {
+    let mut world = World::running(1, &[resident("/db", 1)]);
+    let before = world.volumes("/db");
+    world.checker.wiped.push(before[0].1.clone());
+    world.change(Change::RemoveApp(id("/db")));
+    world.put(&[resident("/db", 1)]);
+    world.run(5.0);
+    assert_ne!(world.volumes("/db"), before);
+    assert_eq!(states(&world), [Used]);
 }
 
 #[test]

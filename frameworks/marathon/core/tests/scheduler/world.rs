@@ -5,10 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_marathon_core::{
-    Change, Command, Config, Effect, Error, Event, Input, InstanceId, Plan, Scheduler,
+    Change, Command, Config, Effect, Error, Event, Goal, Input, InstanceId, Plan, Scheduler,
 };
 use mezzo_marathon_model::api::DeploymentState;
 use mezzo_marathon_model::{Definitions, Parser, PathId, Settings};
+use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::scheduler::Call;
 use mezzo_types::{IdSource, Now};
 use serde_json::{Value, json};
@@ -37,8 +38,13 @@ pub fn app(id: &str, instances: u32, fields: Value) -> Value {
 }
 
 pub fn resident(id: &str, instances: u32) -> Value {
-    let volume = json!({"containerPath": "data", "mode": "RW", "persistent": {"size": 10}});
-    app(id, instances, json!({"container": {"type": "MESOS", "volumes": [volume]}}))
+    app(id, instances, json!({"container": with_volume(10)}))
+}
+
+/// Returns the field `container` with one persistent volume.
+pub fn with_volume(size_mb: u32) -> Value {
+    let volume = json!({"containerPath": "data", "mode": "RW", "persistent": {"size": size_mb}});
+    json!({"type": "MESOS", "volumes": [volume]})
 }
 
 pub fn job(settings: Value, command: &str) -> Value {
@@ -58,6 +64,8 @@ pub struct World {
     pub crash_after: Option<usize>,
     /// Highest number of simultaneous tasks.
     pub peak_tasks: usize,
+    /// Time by which the scheduler's wall clock is ahead.
+    pub clock_error: Duration,
     config: Config,
     random: IdSource,
 }
@@ -79,6 +87,7 @@ impl World {
             calls: VecDeque::new(),
             crash_after: None,
             peak_tasks: 0,
+            clock_error: Duration::ZERO,
             config,
             random: IdSource::new([seed, 2]),
         };
@@ -98,7 +107,9 @@ impl World {
     }
 
     pub fn now(&self) -> Now {
-        START.advanced(Duration::from_millis(self.cluster.now_ms))
+        let mut now = START.advanced(Duration::from_millis(self.cluster.now_ms));
+        now.unix_ns += self.clock_error.as_nanos() as i64;
+        now
     }
 
     pub fn below(&mut self, bound: usize) -> usize {
@@ -165,6 +176,17 @@ impl World {
 
     pub fn commands(&self, app: &str) -> Vec<String> {
         self.tasks(app, |task| task.command)
+    }
+
+    /// Returns the agent and the volume of each of the app's live tasks.
+    pub fn volumes(&self, app: &str) -> Vec<(usize, String)> {
+        self.tasks(app, |task| (task.agent, task.volume().unwrap().to_owned()))
+    }
+
+    /// Reports the result of a health check.
+    pub fn probe(&mut self, task: &str, is_healthy: bool) {
+        self.cluster.tasks.get_mut(task).unwrap().status.healthy = Some(is_healthy);
+        self.cluster.report(task, TaskState::TaskRunning);
     }
 
     /// Breaks the stream, as a failover of the master does.
@@ -261,6 +283,13 @@ impl World {
                     app.as_str(),
                     ready.map(|instance| instance.task_id().to_string()).collect(),
                 );
+                let (stopping, staying): (Vec<_>, Vec<_>) =
+                    self.scheduler.instances(&app).partition(|instance| instance.task.stopping);
+                let staying =
+                    Vec::from_iter(staying.iter().map(|other| other.task_id().to_string()));
+                for instance in stopping.iter().filter(|instance| instance.goal == Goal::Running) {
+                    self.checker.replace(instance.task_id().as_str(), &staying);
+                }
             }
             Effect::Event(event) => {
                 if let Event::DeploymentSucceeded(plan) = &event {

@@ -94,7 +94,7 @@ fn each_port<'a>(
     });
 }
 
-pub(super) fn ports_path(app: &App) -> &'static str {
+fn ports_path(app: &App) -> &'static str {
     if app.is_pod() {
         "/containers"
     } else if app.uses_host_network() {

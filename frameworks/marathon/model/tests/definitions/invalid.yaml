@@ -67,7 +67,7 @@
 - [/container/volumes(0)/containerPath, {role: shop, container: {type: MESOS, volumes: [{containerPath: /a, persistent: {size: 1}}]}}]
 - [/role, {role: "*", container: &resident {type: MESOS, volumes: [{containerPath: a, persistent: {size: 1}}]}}]
 - [/unreachableStrategy, {role: shop, container: *resident, unreachableStrategy: {}}]
-- [/mem, {role: shop, container: *resident}, {mem: 256}]
+- [/container/volumes, {role: shop, container: *resident}, {container: {type: MESOS, volumes: [{containerPath: b, persistent: {size: 1}}]}}]
 - [/container/volumes, {role: shop, container: *resident}, {container: {type: MESOS}}]
 
 # The key mezzo

@@ -1,0 +1,52 @@
+//! The effects of a plan that the changed fields of its definitions do not show.
+
+use mezzo_marathon_model::App;
+
+use super::Scheduler;
+use crate::Plan;
+
+impl Scheduler {
+    /// Returns one sentence for each effect. The sentences name only the apps and groups of `plan`.
+    pub fn effects(&self, plan: &Plan, force: bool) -> Vec<String> {
+        let mut effects = Vec::new();
+        for (id, group) in &plan.groups {
+            if group.old.is_some() && group.new.is_some() {
+                effects.push(format!("the settings of the group {id} change"));
+            }
+        }
+        for (id, transition) in &plan.apps {
+            if let Some(running) = self.deployments.of(id) {
+                let others = running.plan().apps.keys().any(|app| !plan.apps.contains_key(app));
+                let outcome = match (force || plan.reverts.is_some(), others) {
+                    (false, _) => "prevents this change, unless the change is forced",
+                    (true, false) => "ends",
+                    (true, true) => "ends for this app, and continues for its other apps",
+                };
+                effects.push(format!("the running deployment of {id} {outcome}"));
+            }
+            if let Some(app) = &transition.new {
+                effects.extend(self.effects_on_volumes(transition.old.as_deref(), app));
+            }
+        }
+        effects
+    }
+
+    fn effects_on_volumes(&self, old: Option<&App>, app: &App) -> Vec<String> {
+        let (id, mut effects) = (&app.id, Vec::new());
+        let added = app.instances.saturating_sub(old.map_or(0, |old| old.instances));
+        for kept in self.cx.kept.fitting(app).into_iter().take(added as usize) {
+            effects.push(format!("{id} gets its kept volumes on {} back", kept.agent.hostname));
+        }
+        if old.is_none() && self.cx.kept.of_app(id).any(|kept| !kept.fits(app)) {
+            effects.push(format!(
+                "{id} does not get its kept volumes, because they have another role or other names"
+            ));
+        }
+        if old.is_some_and(|old| !old.persistent_volumes().eq(app.persistent_volumes())) {
+            for (name, size_mb) in self.larger_volumes(app) {
+                effects.push(format!("the volume {name} of {id} keeps its size of {size_mb} MiB"));
+            }
+        }
+        effects
+    }
+}
