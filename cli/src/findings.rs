@@ -28,7 +28,7 @@ pub(crate) struct Finding {
     /// The daemon whose settings were checked; null for the machine or the cluster as a whole.
     pub(crate) daemon: Option<String>,
     check: String,
-    level: Level,
+    pub(crate) level: Level,
     message: String,
     /// Null unless the level is `warning` or `error`.
     remedy: Option<String>,

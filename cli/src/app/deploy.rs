@@ -9,7 +9,7 @@ use mezzo_marathon_model::{AppChange, ChangeKind, FieldChange, PathId};
 use serde_json::{Value, json};
 
 use super::client::Client;
-use super::{progress, show, volumes};
+use super::{holds, progress, show, volumes};
 use crate::failure::{Failure, note};
 use crate::quantity::parse_duration;
 
@@ -143,7 +143,13 @@ pub(super) async fn remove(
     id: &PathId,
     flags: &DeployFlags,
 ) -> Result<(), Failure> {
-    let status = client.status(id).await?;
+    let status = match client.status(id).await {
+        Ok(status) => status,
+        Err(error) => {
+            return holds::discard(client, &holds::undefined(client, id, error).await?, flags)
+                .await;
+        }
+    };
     if status.app.is_resident() && !flags.force {
         return Err(Failure::new(format!(
             "removing {id} would delete the data in its persistent volumes"

@@ -35,6 +35,7 @@ impl AppRow {
             .filter(|instance| instance.state == InstanceState::Ready)
             .count();
         let state = match status.deployment.as_ref().map(|deployment| deployment.state) {
+            _ if status.held => "held",
             Some(DeploymentState::AwaitingPromotion) => "canary",
             Some(DeploymentState::Paused) => "paused",
             _ if status.gave_up => "failed",

@@ -6,6 +6,7 @@ mod deploy;
 mod events;
 mod file;
 mod flags;
+mod holds;
 mod job;
 mod list;
 mod logs;
@@ -136,6 +137,14 @@ enum CommonCommand {
         #[arg(default_value = "/")]
         name: RelativeId,
     },
+    /// End the hold after a restore of the masters, and replace the tasks that the backup lacks.
+    #[command(mut_arg("force", |flag| flag.hide(true)))]
+    Adopt {
+        #[command(flatten)]
+        app: Name,
+        #[command(flatten)]
+        deploy: DeployFlags,
+    },
     /// Stop all instances, and delete the definition and the persistent volumes.
     #[command(alias = "remove", alias = "delete")]
     #[command(mut_arg("force", |flag| flag.help("Confirm the deletion of persistent volumes")))]
@@ -240,6 +249,9 @@ async fn common(client: &Client, command: CommonCommand) -> Result<(), Failure> 
         }
         CommonCommand::Events { name } => {
             events::follow(client, &name.resolve(&client.global)?).await
+        }
+        CommonCommand::Adopt { app, deploy } => {
+            holds::adopt(client, &app.id(client)?, &deploy).await
         }
         CommonCommand::Rm { app, deploy } => {
             deploy::remove(client, &app.id(client)?, &deploy).await

@@ -26,6 +26,11 @@ const SINGLE_READS_MAX: usize = 8;
 pub(super) async fn deployment(client: &Client, id: &str) -> Result<(), Failure> {
     let mut lines = Lines::new();
     let (ended, statuses) = follow(client, id, &mut lines).await?;
+    if let Some(held) = statuses.iter().find(|status| status.held) {
+        let id = &held.app.id;
+        return Err(Failure::new(format!("the deployment waits, because {id} is held"))
+            .hint(format!("continue with `mezzo app adopt {id}`")));
+    }
     let name = if let [id] = &ended.apps[..] { id.as_str() } else { "NAME" };
     let choice = format!(
         "continue with `mezzo app promote {name}`, or undo with `mezzo app rollback {name}`"
@@ -77,7 +82,9 @@ async fn follow(
         for status in statuses.iter().filter(|status| status.app.mezzo.job.is_none()) {
             lines.report(status, deployment.version, instance_counts(status));
         }
-        Ok((deployment.state != DeploymentState::Running).then_some((deployment, statuses)))
+        let is_waiting = statuses.iter().any(|status| status.held);
+        let has_ended = deployment.state != DeploymentState::Running;
+        Ok((has_ended || is_waiting).then_some((deployment, statuses)))
     })
     .await
 }

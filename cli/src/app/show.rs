@@ -6,6 +6,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::client::Client;
+use super::holds;
 use super::list::{self, AppRow, JobRow, or_dash, relative, word};
 use super::logs::short_task_id;
 use crate::failure::Failure;
@@ -37,7 +38,13 @@ pub(super) async fn status(client: &Client, id: &PathId) -> Result<(), Failure> 
 }
 
 pub(super) async fn explain(client: &Client, id: &PathId) -> Result<(), Failure> {
-    let explanation: Explanation = client.get(&format!("{PREFIX}/explain{id}")).await?;
+    let explanation = match client.get(&format!("{PREFIX}/explain{id}")).await {
+        Ok(explanation) => explanation,
+        Err(error) => {
+            let summary = holds::undefined(client, id, error).await?.reason;
+            Explanation { summary, agents: Vec::new() }
+        }
+    };
     print(
         client,
         &explanation,

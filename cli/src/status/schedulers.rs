@@ -2,7 +2,7 @@
 
 use hyper::StatusCode;
 use mezzo_access::SchedulerKind;
-use mezzo_marathon_model::api::{AppStatus, PREFIX};
+use mezzo_marathon_model::api::{AppStatus, Held, PREFIX};
 use mezzo_sdk::v1::master::response::GetFrameworks;
 use mezzo_services_core::api::ServiceStatus;
 use serde::de::DeserializeOwned;
@@ -29,13 +29,32 @@ impl<T> From<Finding> for Summary<T> {
 pub(super) async fn apps(global: &Global, frameworks: &GetFrameworks) -> Summary<AppStatus> {
     let check = Check("apps");
     let summarize = |statuses: &[AppStatus]| {
-        let mut tally = Tally::new(&["degraded", "failed", "waiting"]);
+        let mut tally = Tally::new(&["degraded", "failed", "paused", "waiting"]);
         for status in statuses.iter().filter(|status| status.app.mezzo.job.is_none()) {
             tally.add(AppRow::new(status).state, &status.app.id.to_string());
         }
         tally.finding(check, "`mezzo app explain APP` gives the reason")
     };
-    ask(global, frameworks, check, SchedulerKind::APPS, &format!("{PREFIX}/apps"), summarize).await
+    let kind = SchedulerKind::APPS;
+    // This list also has jobs, and apps without a definition.
+    let summarize_held = |held: &[Held]| {
+        let mut tally = Tally::new(&["held"]);
+        held.iter().for_each(|held| tally.add("held", held.id.as_str()));
+        tally.finding(
+            check,
+            "`mezzo app explain APP` gives the reason, and `mezzo app adopt APP` ends the hold",
+        )
+    };
+    let apps = ask(global, frameworks, check, kind, &format!("{PREFIX}/apps"), summarize).await;
+    if !matches!(apps.finding.level, Level::Ok | Level::Warning) {
+        return apps;
+    }
+    let held =
+        ask(global, frameworks, check, kind, &format!("{PREFIX}/held"), summarize_held).await;
+    match held.finding.level {
+        Level::Warning => Summary { finding: held.finding, ..apps },
+        _ => apps,
+    }
 }
 
 pub(super) async fn services(

@@ -10,6 +10,7 @@ mod deployments;
 mod error;
 mod explain;
 mod groups;
+mod holds;
 mod info;
 mod native;
 mod permissions;

@@ -1,10 +1,10 @@
 //! The addresses at which the instances of an app serve.
 
 use std::cell::LazyCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
-use mezzo_marathon_core::{Instance, Scheduler};
+use mezzo_marathon_core::{AgentProfile, Instance, Scheduler};
 use mezzo_marathon_model::PathId;
 use mezzo_scheduler_shell::join_host_port;
 use serde::{Deserialize, Serialize};
@@ -26,6 +26,19 @@ pub(crate) enum Update {
     },
     /// All apps that existed at the start of the stream have been sent.
     Synced,
+    /// The masters were restored from a backup. The current backends stay until `Verified` names their hosts.
+    Recovering,
+    /// The updates so far include all tasks on these hosts.
+    Verified {
+        hosts: BTreeSet<String>,
+    },
+    /// The updates so far include all tasks.
+    Recovered,
+    /// The app has tasks, but no definition. Its routes keep the backends that have these addresses.
+    Undefined {
+        id: PathId,
+        addresses: BTreeSet<String>,
+    },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -50,7 +63,14 @@ impl Update {
     /// Describes the current state of an app.
     pub(crate) fn of(core: &Scheduler, id: &PathId) -> Update {
         if core.catalog().app(id).is_none() {
-            return Update::Removed { id: id.clone() };
+            let addresses =
+                BTreeSet::from_iter(core.strays(id).flat_map(|(agent, ports)| {
+                    ports.iter().map(|port| host_address(agent, *port))
+                }));
+            return match core.is_held(id) {
+                true => Update::Undefined { id: id.clone(), addresses },
+                false => Update::Removed { id: id.clone() },
+            };
         }
         let instances = core.instances(id).map(|instance| Endpoint {
             task_id: instance.task_id().to_string(),
@@ -91,13 +111,16 @@ pub(crate) fn backends(core: &Scheduler, id: &PathId) -> Backends {
 pub(crate) fn addresses(instance: &Instance) -> Vec<Option<String>> {
     let Instance { app, agent, task, .. } = instance;
     let own_ip = LazyCell::new(|| task.addresses.first().filter(|_| app.has_routable_address()));
-    let ports =
-        app.assigned_ports(&task.ports).into_iter().map(|port| match (port.host_port, agent.ip) {
-            (Some(port), Some(ip)) if !ip.is_unspecified() => {
-                Some(SocketAddr::new(ip, port).to_string())
-            }
-            (Some(port), _) => Some(join_host_port(&agent.hostname, port)),
-            (None, _) => own_ip.map(|ip| SocketAddr::new(*ip, port.container_port).to_string()),
-        });
+    let ports = app.assigned_ports(&task.ports).into_iter().map(|port| match port.host_port {
+        Some(port) => Some(host_address(agent, port)),
+        None => own_ip.map(|ip| SocketAddr::new(*ip, port.container_port).to_string()),
+    });
     ports.collect()
+}
+
+fn host_address(agent: &AgentProfile, port: u16) -> String {
+    match agent.ip.filter(|ip| !ip.is_unspecified()) {
+        Some(ip) => SocketAddr::new(ip, port).to_string(),
+        None => join_host_port(&agent.hostname, port),
+    }
 }

@@ -3,12 +3,14 @@
 mod state;
 mod subscribers;
 
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use mezzo_access::SchedulerLeader;
-use mezzo_marathon_core::{Effect, InstanceId, Scheduler};
+use mezzo_marathon_core::{Effect, Input, InstanceId, Scheduler};
 use mezzo_marathon_model::PathId;
 use mezzo_scheduler_shell::{Framework, ShellError, Term};
 use mezzo_sdk::state::{Entry, StateError};
@@ -16,7 +18,8 @@ use mezzo_sdk::v1::framework_info::capability::Type as Capability;
 use mezzo_sdk::v1::scheduler::Call;
 use mezzo_sdk::v1::state::Name;
 use mezzo_sdk::{Event, v1};
-use tokio::time::Instant;
+use mezzo_telemetry::chain;
+use tokio::time::{Instant, timeout};
 
 pub(crate) use self::state::State;
 pub(crate) use self::subscribers::{KEEP_ALIVE, Topic};
@@ -25,12 +28,17 @@ use crate::routes::Routes;
 use crate::server::Node;
 use crate::{standby, view};
 
+/// Maximum time for which a round waits for the master's state.
+const INVENTORY_TIMEOUT: Duration = Duration::from_secs(10);
+
 pub(crate) type Handle = mezzo_scheduler_shell::Handle<State>;
 
 pub(crate) struct Apps {
     pub(crate) node: Arc<Node>,
     /// Outlives leaders, so that the router keeps serving between them.
     pub(crate) routes: Routes,
+    /// The agents that have first appeared in an inventory of this round.
+    pub(crate) new_hosts: BTreeSet<String>,
 }
 
 impl Framework for Apps {
@@ -39,10 +47,13 @@ impl Framework for Apps {
     fn restore(
         &mut self,
         entries: Vec<Entry>,
-        _is_from_backup: bool,
+        is_from_backup: bool,
     ) -> Result<(State, v1::FrameworkInfo), ShellError> {
-        let state = State::restore(Arc::clone(&self.node), entries)
+        let state = State::restore(Arc::clone(&self.node), entries, is_from_backup)
             .map_err(|error| ShellError::Restore(error.into()))?;
+        if state.core.is_recovering(state.now()) {
+            self.routes.apply(&Update::Recovering);
+        }
         self.routes.retain(|id| state.core.catalog().app(id).is_some());
         let flags = &self.node.flags;
         let framework = mezzo_sdk::Framework::new(&flags.framework_name, &flags.mesos_user)
@@ -62,6 +73,7 @@ impl Framework for Apps {
         while let Some(effect) = state.core.poll_effect() {
             self.carry_out(state, effect, term).await?;
         }
+        self.update_recovery(state);
         state.finish_round();
         Ok(())
     }
@@ -102,6 +114,7 @@ impl Apps {
                 term.connection.push_roles(roles, suppressed);
             }
             Effect::EndpointsChanged(id) => self.publish_endpoints(state, &id, term),
+            Effect::TakeInventory => self.take_inventory(state, term).await,
             Effect::Event(event) => {
                 state.node.metrics.count(&event);
                 if state.subscribers.want_events() {
@@ -125,13 +138,50 @@ impl Apps {
     }
 
     fn publish_endpoints(&mut self, state: &mut State, id: &PathId, term: &mut Term) {
-        self.routes.set(id, &endpoints::backends(&state.core, id));
+        match state.core.catalog().app(id) {
+            Some(_) => self.routes.set(id, &endpoints::backends(&state.core, id)),
+            None => self.routes.apply(&Update::of(&state.core, id)),
+        }
         term.names.set(&id.discovery_name(), dns_records(&state.core, id));
         state.subscribers.send_endpoints(id, || Update::of(&state.core, id));
+    }
+
+    async fn take_inventory(&mut self, state: &mut State, term: &Term) {
+        let inventory = match timeout(INVENTORY_TIMEOUT, term.master.state()).await {
+            Ok(Ok(inventory)) => inventory,
+            Ok(Err(error)) => {
+                return tracing::warn!(error = %chain(&error), "could not list the running tasks");
+            }
+            Err(_) => return tracing::warn!("the master did not list the running tasks in time"),
+        };
+        let agents = inventory.get_agents.iter().flat_map(|list| &list.agents);
+        let connected = agents.filter(|agent| agent.disconnected_time.is_none());
+        let hosts = connected.map(|agent| agent.agent_info.hostname.clone());
+        self.new_hosts.extend(hosts.filter(|host| !state.verified_hosts.contains(host)));
+        state.core.handle(state.now(), Input::Inventory(Box::new(inventory)));
+    }
+
+    /// Drops the backends from before a restore that the endpoints of this round have not confirmed.
+    fn update_recovery(&mut self, state: &mut State) {
+        let hosts = std::mem::take(&mut self.new_hosts);
+        let update = match state.core.is_recovering(state.now()) {
+            false if self.routes.is_recovering() => Update::Recovered,
+            true if !hosts.is_empty() => {
+                state.verified_hosts.extend(hosts.iter().cloned());
+                Update::Verified { hosts }
+            }
+            _ => return,
+        };
+        self.routes.apply(&update);
+        state.subscribers.send_recovery(&update);
     }
 }
 
 fn dns_records(core: &Scheduler, id: &PathId) -> Option<Name> {
+    // Without a published name, DNS lists all running tasks of the app, also those that the core has not found yet.
+    if core.is_held(id) {
+        return None;
+    }
     // Keep an empty name while a removed app has tasks, because DNS would otherwise list those tasks again.
     let exists = core.catalog().app(id).is_some() || core.instances(id).next().is_some();
     let ready = core.instances(id).filter(|instance| instance.is_ready());

@@ -46,6 +46,7 @@ impl Instruments {
         };
         set("marathon/elected", |_| 1);
         set("marathon/apps_active", |core| core.catalog().apps(&PathId::root()).count());
+        set("marathon/apps_held", |core| core.held().count());
         set("marathon/deployments_active", |core| core.deployments().count());
         set("marathon/instances_running", |core| {
             core.all_instances()

@@ -85,7 +85,11 @@ impl Server {
     ) -> Result<(), ShellError> {
         let Server { node, shell, router_listener } = self;
         let router = Router::new(mezzo_router::Limits::default());
-        let apps = Apps { node: Arc::clone(&node), routes: Routes::new(router.clone()) };
+        let apps = Apps {
+            node: Arc::clone(&node),
+            routes: Routes::new(router.clone()),
+            new_hosts: Default::default(),
+        };
         // Dropping the set closes the router's port.
         let mut routing = JoinSet::new();
         let ready = |address| {

@@ -12,7 +12,7 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt};
 use tokio::time::timeout;
 use tokio_util::io::StreamReader;
 
-use crate::endpoints::{self, Update};
+use crate::endpoints::{self, Endpoints, Update};
 use crate::leader::KEEP_ALIVE;
 use crate::routes::Routes;
 
@@ -31,6 +31,7 @@ pub(crate) async fn mirror(
     let body = get_from_leader(leader, replica, endpoints::PATH).await?;
     let mut stream = StreamReader::new(body.into_data_stream().map_err(io::Error::other));
     let mut snapshot = Some(BTreeSet::new());
+    let mut is_recovering = false;
     loop {
         let mut line = String::new();
         timeout(SILENCE_MAX, (&mut stream).take(LINE_BYTES_MAX).read_line(&mut line)).await??;
@@ -38,20 +39,23 @@ pub(crate) async fn mirror(
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         let Some(data) = line.strip_prefix("data: ") else { continue };
-        match serde_json::from_str(data)? {
-            Update::App(endpoints) => {
-                routes.set(&endpoints.id, &endpoints.routes);
-                if let Some(apps) = &mut snapshot {
-                    apps.insert(endpoints.id);
-                }
+        let update = serde_json::from_str(data)?;
+        routes.apply(&update);
+        match (update, &mut snapshot) {
+            (Update::App(Endpoints { id, .. }) | Update::Undefined { id, .. }, Some(apps)) => {
+                apps.insert(id);
             }
-            Update::Removed { id } => routes.remove(&id),
-            Update::Synced => {
-                if let Some(apps) = snapshot.take() {
-                    routes.retain(|id| apps.contains(id));
-                    synced();
+            (Update::Recovering, _) => is_recovering = true,
+            (Update::Synced, Some(apps)) => {
+                routes.retain(|id| apps.contains(id));
+                // The recovery may have ended while this copy had no leader.
+                if !is_recovering {
+                    routes.apply(&Update::Recovered);
                 }
+                snapshot = None;
+                synced();
             }
+            _ => {}
         }
     }
 }

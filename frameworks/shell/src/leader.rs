@@ -24,6 +24,7 @@ const JOBS_PER_ROUND: usize = 64;
 /// The means to carry out a core's effects. Calls and names are sent at the end of the round.
 pub struct Term {
     lease: Lease,
+    pub master: Master,
     pub connection: Connection,
     pub names: Names,
 }
@@ -69,9 +70,10 @@ impl<'a, F: Framework> Leader<'a, F> {
 
         let shared = Arc::new(RwLock::new(Shared { state, is_stored: true }));
         let (sender, jobs) = mpsc::channel(JOBS_PER_ROUND);
-        let handle = Handle { peer, master, shared: Arc::clone(&shared), jobs: sender };
+        let handle =
+            Handle { peer, master: master.clone(), shared: Arc::clone(&shared), jobs: sender };
         let mut leader =
-            Leader { framework, shared, jobs, term: Term { lease, connection, names } };
+            Leader { framework, shared, jobs, term: Term { lease, master, connection, names } };
         let subscribed = leader.term.connection.events.next().await?;
         leader.round(Some(subscribed), None).await?;
         // Written last, because its old version is the only sign of a restore until the core has stored the fact.

@@ -3,6 +3,8 @@
 mod files;
 mod jobs;
 mod lifecycle;
+mod restore;
+mod volumes;
 
 use std::io::{BufRead, BufReader};
 use std::process::Output;

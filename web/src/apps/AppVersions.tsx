@@ -5,7 +5,7 @@ import { Button } from "../components/Button";
 import { Loaded } from "../components/Loaded";
 import { Time } from "../components/Time";
 import { AppAction } from "./actions/AppAction";
-import { apply, type AppProps, useScheduler, useSchedulerOnce } from "./api";
+import { type AppProps, request, useScheduler, useSchedulerOnce } from "./api";
 import { Diff } from "./Diff";
 import { differences } from "./json";
 import { type App, type AppStatus, definitionOf, kindOf, type Timestamp } from "./model";
@@ -103,7 +103,7 @@ function RollBack({ status, to }: { status: AppStatus; to: App }) {
   if (changes.length === 0) return null;
 
   async function rollBack(force: boolean) {
-    await apply({ definition, mode: "replace", force });
+    await request("POST", `/mezzo/v1/rollback${to.id}`, { version: to.version, force });
     navigate(appPath(to.id, kindOf(to)));
   }
 

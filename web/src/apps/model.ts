@@ -53,6 +53,7 @@ export interface AppStatus {
   instances: Instance[];
   deployment: Deployment | null;
   waiting: string | null;
+  held: boolean;
   gaveUp: boolean;
   lastFailure: { taskId: string; host: string; message: string; time: Timestamp } | null;
   routerPort: number | null;
@@ -112,7 +113,7 @@ export interface Apply {
 
 export interface AppChange {
   id: string;
-  kind: "create" | "restart" | "resize" | "scale" | "configure" | "unchanged";
+  kind: "create" | "restart" | "revert" | "resize" | "scale" | "configure" | "unchanged";
   fields: FieldChange[];
 }
 

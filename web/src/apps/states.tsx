@@ -22,6 +22,7 @@ export function StateBadge({ state }: { state: State }) {
 }
 
 export function AppBadge({ status }: { status: AppStatus }) {
+  if (status.held) return <Badge tone="warning">Held</Badge>;
   const [tone, word] = status.app.mezzo.job ? jobState(status) : appState(status);
   return <Badge tone={tone}>{word}</Badge>;
 }

@@ -9,6 +9,7 @@ use mezzo_toolkit::{BackoffPolicy, Retries};
 use mezzo_types::{AgentId, IdSource, Now, TaskId};
 
 use crate::agents::Agents;
+use crate::holds::Holds;
 use crate::kept::KeptVolumes;
 use crate::kills::Kills;
 use crate::releases::Releases;
@@ -34,6 +35,7 @@ pub(crate) struct Context {
     pub ids: IdSource,
     pub store: Store,
     pub agents: Agents,
+    pub holds: Holds,
     pub kept: KeptVolumes,
     pub kills: Kills,
     pub releases: Releases,
@@ -43,6 +45,8 @@ pub(crate) struct Context {
     /// Instances to write at the end of the round, so that several changes are encoded once.
     pub changed_instances: BTreeSet<InstanceId>,
     pub changed_endpoints: BTreeSet<PathId>,
+    /// True if the shell must be asked for the master's list of tasks.
+    pub needs_inventory: bool,
     subscribed: bool,
     timers: Timers,
     effects: VecDeque<Effect>,
@@ -57,6 +61,7 @@ impl Context {
             ids: IdSource::new(seed),
             store,
             agents: Agents::default(),
+            holds: Holds::default(),
             kept: KeptVolumes::default(),
             kills: Kills::default(),
             releases: Releases::default(),
@@ -64,6 +69,7 @@ impl Context {
             reconciliation: Retries::new(RECONCILIATION_RETRIES),
             changed_instances: BTreeSet::new(),
             changed_endpoints: BTreeSet::new(),
+            needs_inventory: false,
             subscribed: false,
             timers: Timers::default(),
             effects: VecDeque::new(),
@@ -117,6 +123,9 @@ impl Context {
         }
         if let Some(app) = self.changed_endpoints.pop_first() {
             return Some(Effect::EndpointsChanged(app));
+        }
+        if self.subscribed && std::mem::take(&mut self.needs_inventory) {
+            return Some(Effect::TakeInventory);
         }
         if let Some(update) = self.roles.poll_filters() {
             return Some(update);

@@ -10,7 +10,7 @@ use crate::catalog::VersionCache;
 use crate::context::Context;
 use crate::plan::PlanRecord;
 use crate::store::{Snapshot, Table};
-use crate::{ActionKind, DeploymentId, Event, Plan, RestoreError};
+use crate::{ActionKind, DeploymentId, Event, Plan};
 
 /// Number of ended deployments whose results the leader remembers, for clients that wait for them.
 const ENDED_MAX: usize = 1000;
@@ -81,18 +81,23 @@ pub(crate) struct Deployments {
 
 impl Deployments {
     pub fn restore(
-        snapshot: &Snapshot,
+        snapshot: &mut Snapshot,
         versions: &mut VersionCache,
-    ) -> Result<Deployments, RestoreError> {
+        cx: &mut Context,
+    ) -> Deployments {
         let mut deployments = Deployments::default();
+        let steps = BTreeMap::from_iter(snapshot.read::<(DeploymentId, usize)>(Table::Steps));
         for record in snapshot.read::<PlanRecord>(Table::Plans) {
-            deployments.insert(Arc::new(record?.restore(versions)?));
+            let plan = Arc::new(record.restore(versions));
+            // Steps can be repeated, so a plan without a readable step starts over.
+            let step = steps.get(&plan.id).copied().unwrap_or(0);
+            let deployment = deployments.insert(plan.clone());
+            deployment.enter(step);
+            if deployment.pending.is_empty() {
+                deployments.advance(plan.id, step, cx);
+            }
         }
-        for record in snapshot.read::<(DeploymentId, usize)>(Table::Steps) {
-            let (id, step) = record?;
-            deployments.running.entry(id).and_modify(|deployment| deployment.enter(step));
-        }
-        Ok(deployments)
+        deployments
     }
 
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &Deployment> {
@@ -148,9 +153,13 @@ impl Deployments {
         Some(failed)
     }
 
-    fn insert(&mut self, plan: Arc<Plan>) {
+    fn insert(&mut self, plan: Arc<Plan>) -> &mut Deployment {
         self.locks.extend(plan.apps.keys().map(|app| (app.clone(), plan.id)));
-        self.running.insert(plan.id, Deployment { plan, step: 0, pending: BTreeSet::new() });
+        self.running.entry(plan.id).or_insert(Deployment {
+            plan,
+            step: 0,
+            pending: BTreeSet::new(),
+        })
     }
 
     /// Moves to the first step from `first` on that has work, or ends the deployment.

@@ -23,6 +23,16 @@ pub enum Error {
     NothingToRollBack(PathId),
     #[error("App '{0}' has no kept volumes")]
     NoKeptVolumes(PathId),
+    #[error("'{0}' is held; adopt its tasks first, or remove it")]
+    Held(PathId),
+    #[error("'{0}' is not held")]
+    NotHeld(PathId),
+    #[error("'{0}' has no definition; apply its definition first, or remove it")]
+    Undefined(PathId),
+    #[error("'{0}' has a definition; adopt its tasks, or remove it")]
+    Defined(PathId),
+    #[error("'{0}' has tasks that cannot be adopted: {1}")]
+    NotAdoptable(PathId, Misfit),
     #[error("App '{0}' has no canaries and no paused deployment")]
     NothingToPromote(PathId),
     #[error("'{0}' is not a job, or its deployment has not reached it yet")]
@@ -35,6 +45,25 @@ pub enum Error {
     Invalid(#[from] Invalid),
     #[error("The apps would take {bytes} bytes of storage, and the limit is {max}; remove apps")]
     StoreFull { bytes: usize, max: usize },
+}
+
+/// The reason why a running task cannot become an instance of its app.
+#[derive(Clone, Copy, Debug, PartialEq, thiserror::Error)]
+pub enum Misfit {
+    #[error(
+        "the master has not listed them; check that the scheduler has the permission view_tasks"
+    )]
+    Unlisted,
+    #[error("they belong to an unknown run of a job; wait until they end")]
+    Job,
+    #[error(
+        "they have other containers than the definition; apply their definition, or remove the app"
+    )]
+    Containers,
+    #[error(
+        "they have other volumes than the definition; remove the app, which keeps these volumes, and create it again"
+    )]
+    Volumes,
 }
 
 /// The reason why the stored records cannot be used.

@@ -25,6 +25,8 @@ pub enum Input {
     Update(v1::TaskStatus),
     /// A FAILURE event without an executor.
     AgentRemoved(AgentId),
+    /// The answer to [`Effect::TakeInventory`].
+    Inventory(Box<v1::master::response::GetState>),
 }
 
 /// A request that changes definitions; see [`Scheduler::plan`](crate::Scheduler::plan).
@@ -59,6 +61,10 @@ pub enum Command {
     Kill { instances: Vec<InstanceId>, wipe: bool },
     /// Destroys the kept volumes of an app.
     DeleteKeptVolumes(PathId),
+    /// Ends the hold of an app. A deployment then replaces the instances that the records lacked.
+    Adopt(PathId),
+    /// Ends the hold of an app that has no definition: kills its tasks, and keeps its volumes.
+    Discard(PathId),
     /// Ends an app's launch delay, and resumes an app that has given up.
     ResetDelay(PathId),
     /// Continues an app's update after its canaries or a pause.
@@ -89,6 +95,9 @@ pub enum Effect {
     /// Updates DNS and the router: the app's definition or its [ready](crate::Instance::is_ready) instances changed, or an
     /// instance changed its health, began to stop or ended.
     EndpointsChanged(PathId),
+    /// Asks the master for its state, which describes the tasks and volumes that the records lack. The scheduler asks again
+    /// if no [`Input::Inventory`] follows.
+    TakeInventory,
     /// Informs the subscribers of the event stream.
     Event(Event),
 }

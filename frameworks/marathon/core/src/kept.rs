@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::catalog::within;
 use crate::instance::VolumeState;
 use crate::store::{Snapshot, Store, Table};
-use crate::{Goal, Instance, InstanceId, RestoreError, Task};
+use crate::{Goal, Instance, InstanceId, Task};
 
 /// The reservation of a former instance. It refers to no definition, so it outlasts the history of its app.
 #[derive(Serialize, Deserialize)]
@@ -50,7 +50,7 @@ impl Kept {
     pub fn into_instance(self, app: &Arc<App>) -> Instance {
         let id = self.instance;
         Instance {
-            volumes: self.disks.iter().map(|disk| format!("{id}#{}", disk.name)).collect(),
+            volumes: self.disks.iter().map(|disk| disk.persistence_id(&id.to_string())).collect(),
             id,
             index: self.index,
             run: None,
@@ -64,6 +64,7 @@ impl Kept {
                 ..Task::default()
             },
             volume_state: self.volume_state,
+            is_foreign: false,
             has_surplus: false,
             has_room_for: None,
             confirmed: true,
@@ -78,11 +79,14 @@ pub(crate) struct KeptVolumes {
 }
 
 impl KeptVolumes {
-    pub fn restore(&mut self, snapshot: &Snapshot) -> Result<(), RestoreError> {
+    pub fn restore(&mut self, snapshot: &mut Snapshot) {
         for kept in snapshot.read(Table::Kept) {
-            self.insert(kept?);
+            self.insert(kept);
         }
-        Ok(())
+    }
+
+    pub fn get(&self, id: &InstanceId) -> Option<&Kept> {
+        self.by_app.get(&id.app)?.get(&id.uuid)
     }
 
     pub fn keep(&mut self, kept: Kept, store: &mut Store) {

@@ -15,6 +15,7 @@
 //! | `kills` | Tasks that must end |
 //! | `releases` | Volumes that must be destroyed |
 //! | `kept` | Volumes that wait for their app to return |
+//! | `holds` | Apps that wait for an operator, because their records may be incomplete |
 //! | `store` | Changed records |
 
 mod agents;
@@ -24,6 +25,7 @@ mod context;
 mod deployments;
 mod error;
 mod event;
+mod holds;
 mod instance;
 mod io;
 mod kept;
@@ -44,10 +46,11 @@ use mezzo_toolkit::calls;
 pub use catalog::{Catalog, Group, GroupSettings};
 pub use config::Config;
 pub use deployments::Deployment;
-pub use error::{Error, RestoreError, Violation};
+pub use error::{Error, Misfit, RestoreError, Violation};
 pub use event::Event;
 pub use instance::{ContainerTask, Goal, Health, Instance, InstanceId, Task};
 pub use io::{Batch, Change, Command, Effect, Input};
+pub use mezzo_toolkit::AgentProfile;
 pub use plan::{Action, ActionKind, DeploymentId, GroupTransition, Plan, Transition};
 pub use queue::{OfferStatistics, QueueEntry, UnusedOffer};
 pub use scheduler::Scheduler;

@@ -10,10 +10,10 @@ use mezzo_toolkit::OfferPool;
 use mezzo_types::{AgentId, Now};
 use serde::{Deserialize, Serialize};
 
+use crate::InstanceId;
 use crate::kept::Kept;
 use crate::roles::Roles;
 use crate::store::{Snapshot, Store, Table};
-use crate::{InstanceId, RestoreError};
 
 /// Maximum number of requests. Requests for agents that never return would otherwise accumulate.
 const RELEASES_MAX: usize = 100_000;
@@ -37,11 +37,10 @@ pub(crate) struct Releases {
 }
 
 impl Releases {
-    pub fn restore(&mut self, snapshot: &Snapshot, roles: &mut Roles) -> Result<(), RestoreError> {
+    pub fn restore(&mut self, snapshot: &mut Snapshot, roles: &mut Roles) {
         for release in snapshot.read(Table::Releases) {
-            self.insert(release?, roles);
+            self.insert(release, roles);
         }
-        Ok(())
     }
 
     pub fn request(&mut self, kept: Kept, store: &mut Store, roles: &mut Roles) {

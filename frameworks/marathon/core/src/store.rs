@@ -3,13 +3,14 @@
 //! A large value is split into the parts `KEY`, `KEY#000001` and so on. Changes that exceed one batch use a write-ahead
 //! log: they are written below `staged/`, committed with a single key, and then moved to their own keys.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Display;
 
+use mezzo_marathon_model::PathId;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::{Batch, RestoreError};
+use crate::{Batch, InstanceId, RestoreError};
 
 /// Prefix of the write-ahead log. An empty value stands for a deletion.
 const STAGED: &str = "staged/";
@@ -21,7 +22,7 @@ const ENTRY_BYTES: usize = 256;
 const KEY_PREFIX_BYTES: usize = 64;
 
 /// A kind of record. Values are JSON; give new fields a default, so that older records stay readable.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq)]
 pub(crate) enum Table {
     Framework,
     Versions,
@@ -32,6 +33,8 @@ pub(crate) enum Table {
     Instances,
     Releases,
     Kept,
+    Holds,
+    Recovery,
 }
 
 impl Table {
@@ -46,26 +49,65 @@ impl Table {
             Table::Instances => "instance",
             Table::Releases => "release",
             Table::Kept => "kept",
+            Table::Holds => "hold",
+            Table::Recovery => "recovery",
         };
         format!("{table}:{name}")
     }
 }
 
+/// A record that this version cannot use.
+pub(crate) struct Unreadable {
+    pub table: Table,
+    pub key: String,
+    pub error: RestoreError,
+}
+
+impl Unreadable {
+    /// Returns the app whose state is incomplete without the record.
+    pub fn app(&self) -> Option<PathId> {
+        let (_, name) = self.key.split_once(':')?;
+        match self.table {
+            Table::Versions => name.split_once('@')?.0.parse().ok(),
+            Table::Workloads | Table::Holds => name.parse().ok(),
+            Table::Instances | Table::Kept => Some(InstanceId::parse(name)?.app),
+            _ => None,
+        }
+    }
+}
+
 /// The records at the start of the scheduler.
-pub(crate) struct Snapshot(BTreeMap<String, Vec<u8>>);
+pub(crate) struct Snapshot {
+    records: BTreeMap<String, Vec<u8>>,
+    pub unreadable: Vec<Unreadable>,
+}
 
 impl Snapshot {
-    /// Returns the records of a table, ordered by name.
-    pub fn read<T: DeserializeOwned>(
-        &self,
+    /// Passes the records of a table to `restore`, ordered by name. Sets the records aside that cannot be used.
+    pub fn load<T: DeserializeOwned>(
+        &mut self,
         table: Table,
-    ) -> impl Iterator<Item = Result<T, RestoreError>> {
+        mut restore: impl FnMut(T) -> Result<(), RestoreError>,
+    ) {
         let prefix = table.key("");
-        let records = self.0.range(prefix.clone()..);
-        records.take_while(move |(key, _)| key.starts_with(&prefix)).map(|(key, value)| {
-            serde_json::from_slice(value)
-                .map_err(|source| RestoreError::Unreadable { key: key.clone(), source })
-        })
+        let records = self.records.range(prefix.clone()..);
+        for (key, value) in records.take_while(|(key, _)| key.starts_with(&prefix)) {
+            let record = serde_json::from_slice(value)
+                .map_err(|source| RestoreError::Unreadable { key: key.clone(), source });
+            if let Err(error) = record.and_then(&mut restore) {
+                self.unreadable.push(Unreadable { table, key: key.clone(), error });
+            }
+        }
+    }
+
+    /// Returns the readable records of a table, ordered by name.
+    pub fn read<T: DeserializeOwned>(&mut self, table: Table) -> Vec<T> {
+        let mut records = Vec::new();
+        self.load(table, |record| {
+            records.push(record);
+            Ok(())
+        });
+        records
     }
 }
 
@@ -77,6 +119,8 @@ pub(crate) struct Store {
     sizes: BTreeMap<String, usize>,
     bytes: usize,
     changes: BTreeMap<String, Option<Vec<u8>>>,
+    /// Keys of unreadable records. They stay as they are, for a version that can read them.
+    protected: BTreeSet<String>,
     /// Writes in an order that can be cut off anywhere.
     writes: VecDeque<(String, Option<Vec<u8>>)>,
 }
@@ -108,7 +152,7 @@ impl Store {
             store.bytes += stored_bytes(&key, part.len());
             store.sizes.insert(key, part.len());
         }
-        (store, Snapshot(values))
+        (store, Snapshot { records: values, unreadable: Vec::new() })
     }
 
     /// Returns the size of all records, as the masters count it.
@@ -124,7 +168,20 @@ impl Store {
         self.replace(&table.key(name), &[]);
     }
 
+    pub fn protect(&mut self, key: &str) {
+        self.protected.insert(key.to_owned());
+    }
+
+    /// Deletes an unreadable record, and allows writes to its key again.
+    pub fn discard(&mut self, key: &str) {
+        self.protected.remove(key);
+        self.replace(key, &[]);
+    }
+
     fn replace(&mut self, key: &str, value: &[u8]) {
+        if self.protected.contains(key) {
+            return;
+        }
         let mut parts = value.chunks(self.batch_bytes_max / 2);
         for number in 0.. {
             let key = if number == 0 { key.to_owned() } else { format!("{key}#{number:06}") };

@@ -10,7 +10,7 @@ use crate::context::Context;
 use crate::instance::InstanceRecord;
 use crate::store::{Snapshot, Table};
 use crate::workload::Workload;
-use crate::{Deployment, Event, Goal, Instance, InstanceId, RestoreError};
+use crate::{Deployment, Event, Goal, Instance, InstanceId};
 
 /// Workloads by app. Mutable access marks a workload as changed, and only changed workloads are examined.
 #[derive(Default)]
@@ -21,21 +21,25 @@ pub(crate) struct Workloads {
 
 impl Workloads {
     pub fn restore(
-        snapshot: &Snapshot,
+        snapshot: &mut Snapshot,
         versions: &mut VersionCache,
         cx: &mut Context,
-    ) -> Result<Workloads, RestoreError> {
+    ) -> Workloads {
         let mut workloads = Workloads::default();
-        for record in snapshot.read(Table::Workloads) {
-            let workload = Workload::restore(record?, versions, cx)?;
+        snapshot.load(Table::Workloads, |record| {
+            let workload = Workload::restore(record, versions, cx)?;
             workloads.changed.insert(workload.id().clone());
             workloads.by_app.insert(workload.id().clone(), Box::new(workload));
-        }
-        for record in snapshot.read::<InstanceRecord>(Table::Instances) {
-            let instance = record?.restore(versions)?;
+            Ok(())
+        });
+        snapshot.load(Table::Instances, |record: InstanceRecord| {
+            let instance = record.restore(versions)?;
+            // A version that could not read this record may have found its volumes.
+            cx.kept.remove(&instance.id, &mut cx.store);
             workloads.get_or_create(&instance.app).restore_instance(instance, cx);
-        }
-        Ok(workloads)
+            Ok(())
+        });
+        workloads
     }
 
     pub fn get(&self, id: &PathId) -> Option<&Workload> {
@@ -87,15 +91,19 @@ impl Workloads {
         }
     }
 
-    /// Returns the next changed app with its workload. A workload that has ended is dropped first.
-    pub fn pop_changed(&mut self, cx: &mut Context) -> Option<(PathId, Option<&mut Workload>)> {
+    /// Returns the next changed app. Drops its workload if that has ended.
+    pub fn pop_changed(&mut self, cx: &mut Context) -> Option<PathId> {
         let id = self.changed.pop_first()?;
         if self.get(&id).is_some_and(Workload::has_ended) {
             self.by_app.remove(&id);
             cx.store.delete(Table::Workloads, &id);
             cx.emit(Event::AppTerminated(id.clone()));
         }
-        let workload = self.by_app.get_mut(&id).map(Box::as_mut);
-        Some((id, workload))
+        Some(id)
+    }
+
+    /// Returns the workload of an app that is being examined, without marking it as changed.
+    pub fn get_mut(&mut self, id: &PathId) -> Option<&mut Workload> {
+        self.by_app.get_mut(id).map(Box::as_mut)
     }
 }

@@ -12,6 +12,9 @@
 //! | `POST /rollback/ID` with [`Rollback`] | [`Plan`] |
 //! | `GET /volumes/GROUP` | List of [`Volume`], of the apps in a group or of one app |
 //! | `DELETE /volumes/ID` | List of the kept [`Volume`]s that are now deleted |
+//! | `GET /held` | List of [`Held`] |
+//! | `POST /adopt/ID` with [`Adopt`] | [`Plan`] |
+//! | `DELETE /held/ID` | 204; kills the tasks of an app without a definition |
 //! | `GET /runs/ID` | List of [`Run`], oldest first |
 //! | `POST /runs/ID` | [`Run`] that was started |
 //! | `DELETE /runs/ID` | 204; stops the active runs |
@@ -61,6 +64,22 @@ pub struct Rollback {
     pub force: bool,
     /// True to return the plan without changing anything.
     pub dry_run: bool,
+}
+
+/// A request to end the hold of an app.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+pub struct Adopt {
+    /// True to return the plan without changing anything.
+    pub dry_run: bool,
+}
+
+/// An app or job of which nothing is started or stopped, because its records come from a backup or are unreadable.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Held {
+    pub id: PathId,
+    /// One sentence with the cause and the next step.
+    pub reason: String,
 }
 
 /// The effects of a request.
@@ -114,6 +133,9 @@ pub struct AppStatus {
     pub deployment: Option<Deployment>,
     /// One sentence that says why instances are missing, unless they are just starting.
     pub waiting: Option<String>,
+    /// True if the app is [`Held`].
+    #[serde(default)]
+    pub held: bool,
     /// True if `mezzo.restart` forbids further replacements.
     pub gave_up: bool,
     pub last_failure: Option<TaskFailure>,

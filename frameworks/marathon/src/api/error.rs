@@ -93,6 +93,11 @@ fn core_status(error: &Error) -> StatusCode {
         | Error::NoKeptVolumes(_)
         | Error::UnknownInstance(_) => StatusCode::NOT_FOUND,
         Error::Locked(_)
+        | Error::Held(_)
+        | Error::NotHeld(_)
+        | Error::Defined(_)
+        | Error::Undefined(_)
+        | Error::NotAdoptable(..)
         | Error::NothingToPromote(_)
         | Error::NothingToRollBack(_)
         | Error::NotAJob(_)

@@ -1,15 +1,17 @@
 //! `/v2/events`, `/mezzo/v1/endpoints` and `/mezzo/v1/changes`.
 
+use std::collections::BTreeSet;
+
 use axum::response::IntoResponse;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use mezzo_authorization::Action;
 use serde_json::json;
 
 use super::response::EVENT_STREAM;
-use super::{Call, Reply};
+use super::{Call, Permissions, Reply};
 use crate::endpoints::Update;
 use crate::leader::{State, Topic};
-use crate::view::Notification;
+use crate::view::{Audience, Notification};
 
 /// Maximum number of `event_type` parameters that count. Marathon has 29 types.
 const EVENT_TYPES_MAX: usize = 64;
@@ -25,8 +27,15 @@ pub(super) fn events(state: &mut State, call: &Call) -> Reply {
 }
 
 pub(super) fn endpoints(state: &mut State, call: &Call) -> Reply {
-    let apps = call.visible_apps(state)?.into_iter().map(|app| Update::of(&state.core, &app.id));
-    let snapshot = apps.chain([Update::Synced]).collect();
+    let core = &state.core;
+    let mut apps = BTreeSet::from_iter(call.visible_apps(state)?.iter().map(|app| app.id.clone()));
+    apps.extend(core.held().map(|held| held.id).filter(|id| call.caller.may_view(id)));
+    let mut snapshot = Vec::from_iter(apps.iter().map(|id| Update::of(core, id)));
+    if core.is_recovering(state.now()) && call.caller.belongs_to(&Audience::AllApps) {
+        snapshot.insert(0, Update::Recovering);
+        snapshot.push(Update::Verified { hosts: state.verified_hosts.clone() });
+    }
+    snapshot.push(Update::Synced);
     open(state, call, Topic::Endpoints, snapshot)
 }
 

@@ -5,7 +5,9 @@ use http::Method;
 use mezzo_http_server::percent_decoded;
 
 use self::Handler::{Explain, Read, Stream, Write};
-use super::{ApiError, Call, Reply, apps, deployments, groups, info, native, pods, streams, tasks};
+use super::{
+    ApiError, Call, Reply, apps, deployments, groups, holds, info, native, pods, streams, tasks,
+};
 use crate::endpoints;
 use crate::leader::State;
 
@@ -78,6 +80,9 @@ const ENDPOINTS: &[(&str, &str, Handler)] = &[
     ("POST", "/mezzo/v1/rollback/APP", Write(native::roll_back)),
     ("GET", "/mezzo/v1/volumes/GROUP", Read(native::volumes)),
     ("DELETE", "/mezzo/v1/volumes/APP", Write(native::delete_kept_volumes)),
+    ("GET", "/mezzo/v1/held", Read(holds::list)),
+    ("DELETE", "/mezzo/v1/held/APP", Write(holds::discard)),
+    ("POST", "/mezzo/v1/adopt/APP", Write(holds::adopt)),
     ("GET", "/mezzo/v1/runs/APP", Read(native::runs)),
     ("POST", "/mezzo/v1/runs/APP", Write(native::start_run)),
     ("DELETE", "/mezzo/v1/runs/APP", Write(native::stop_runs)),

@@ -1,5 +1,6 @@
 //! The state that the leader's loop shares with request handlers.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use mezzo_marathon_core::{Config, Input, RestoreError, Scheduler};
@@ -7,6 +8,7 @@ use mezzo_marathon_model::Settings;
 use mezzo_scheduler_shell::{Clock, join_host_port};
 use mezzo_sdk::state::Entry;
 use mezzo_sdk::{Event, v1};
+use mezzo_telemetry::chain;
 use mezzo_types::Now;
 use serde_json::json;
 use tokio::time::Instant;
@@ -22,6 +24,8 @@ pub(crate) struct State {
     /// `host:port` of the master while the scheduler is subscribed.
     pub(crate) master: Option<String>,
     pub(crate) subscribers: Subscribers,
+    /// The agents whose tasks the core has seen since a restore of the masters.
+    pub(crate) verified_hosts: BTreeSet<String>,
     /// Events of the current round.
     pub(crate) events: Vec<Notification>,
     /// True if the leadership ends after the current round.
@@ -30,7 +34,11 @@ pub(crate) struct State {
 }
 
 impl State {
-    pub(super) fn restore(node: Arc<Node>, entries: Vec<Entry>) -> Result<Self, RestoreError> {
+    pub(super) fn restore(
+        node: Arc<Node>,
+        entries: Vec<Entry>,
+        is_from_backup: bool,
+    ) -> Result<Self, RestoreError> {
         let flags = &node.flags;
         let config = Config {
             default_role: flags.mesos_role.clone(),
@@ -49,8 +57,13 @@ impl State {
         };
         let (clock, seed) = (Clock::start(), uuid::Uuid::new_v4().as_u64_pair().into());
         let records = entries.into_iter().map(|entry| (entry.key, entry.value.into()));
+        let core = Scheduler::restore(config, clock.now(), seed, records, is_from_backup)?;
+        for error in core.unreadable_records() {
+            tracing::error!(error = %chain(error), "the app scheduler continues without a record");
+        }
         Ok(Self {
-            core: Scheduler::restore(config, clock.now(), seed, records)?,
+            core,
+            verified_hosts: BTreeSet::new(),
             node,
             settings,
             master: None,

@@ -18,7 +18,7 @@ use tokio::time::timeout;
 
 use crate::api::{ApiError, Permissions};
 use crate::endpoints::Update;
-use crate::view::Notification;
+use crate::view::{Audience, Notification};
 
 /// Interval of the empty lines that keep proxies from closing a quiet stream.
 pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(10);
@@ -138,6 +138,18 @@ impl Subscribers {
         let frame = LazyCell::new(|| Bytes::from(endpoints_frame(&update())));
         for subscriber in &self.all {
             if subscriber.topic == Topic::Endpoints && subscriber.caller.refreshed().may_view(app) {
+                subscriber.send(&frame);
+            }
+        }
+    }
+
+    /// Sends an update that concerns all apps.
+    pub(super) fn send_recovery(&self, update: &Update) {
+        let frame = Bytes::from(endpoints_frame(update));
+        for subscriber in &self.all {
+            if subscriber.topic == Topic::Endpoints
+                && subscriber.caller.refreshed().belongs_to(&Audience::AllApps)
+            {
                 subscriber.send(&frame);
             }
         }

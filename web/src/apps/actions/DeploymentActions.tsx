@@ -11,13 +11,13 @@ interface DeploymentActionsProps {
 
 export function DeploymentActions({ status, deployment, plan }: DeploymentActionsProps) {
   const { id } = status.app;
-  // Undoing the first deployment would remove the app.
-  const createsApp = plan?.steps.some(({ actions }) =>
-    actions.some(({ action, app }) => action === "StartApplication" && app === id),
+  // A new app has no earlier configuration, and scaling is not a release.
+  const isRelease = plan?.steps.some(({ actions }) =>
+    actions.some(({ action, app, pod }) => action.startsWith("Restart") && (app ?? pod) === id),
   );
   return (
     <>
-      {plan && !createsApp && (
+      {plan && isRelease && (
         // The key closes the dialog if another deployment, such as a rollback, takes over.
         <AppAction
           key={plan.id}
@@ -25,11 +25,11 @@ export function DeploymentActions({ status, deployment, plan }: DeploymentAction
           label="Roll back"
           icon={Undo2}
           command={`mezzo app rollback ${id}`}
-          run={() => request("DELETE", `/v2/deployments/${plan.id}`)}
+          run={() => request("POST", `/mezzo/v1/rollback${id}`, {})}
         >
           <p>
-            Returns {[...plan.affectedApps, ...plan.affectedPods].join(", ")} to the state before
-            this deployment.
+            Returns to the last configuration that worked. Other apps, volumes and the number of
+            instances stay as they are.
           </p>
         </AppAction>
       )}

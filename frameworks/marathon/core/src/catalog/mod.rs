@@ -103,18 +103,26 @@ impl Catalog {
         &self.claims
     }
 
-    pub(crate) fn restore(snapshot: &Snapshot, time: Timestamp) -> Result<Catalog, RestoreError> {
+    pub(crate) fn restore(snapshot: &mut Snapshot, time: Timestamp) -> Catalog {
         let mut catalog = Catalog::default();
-        catalog.groups.insert(PathId::root(), Group { versions: vec![time], ..Group::default() });
+        catalog.add_missing_group(PathId::root(), time);
         for group in snapshot.read::<Group>(Table::Groups) {
-            let group = group?;
             catalog.groups.insert(group.id.clone(), group);
         }
-        for record in snapshot.read::<(PathId, Timestamp, Option<App>)>(Table::Versions) {
-            let (id, version, app) = record?;
+        snapshot.load(Table::Versions, |(id, version, app): (PathId, Timestamp, Option<App>)| {
             catalog.set_app(&id, version, app.map(Arc::new));
+            Ok(())
+        });
+        // An unreadable group gets the default settings.
+        for id in BTreeSet::from_iter(catalog.apps.keys().flat_map(PathId::ancestors)) {
+            catalog.add_missing_group(id, time);
         }
-        Ok(catalog)
+        catalog
+    }
+
+    fn add_missing_group(&mut self, id: PathId, time: Timestamp) {
+        let group = Group { id: id.clone(), versions: vec![time], ..Group::default() };
+        self.groups.entry(id).or_insert(group);
     }
 
     /// Stores the definitions of a plan. `in_use` returns the versions of an app that other records refer to.
@@ -222,6 +230,11 @@ pub(crate) struct VersionCache<'a> {
 impl VersionCache<'_> {
     pub fn new(catalog: &Catalog) -> VersionCache<'_> {
         VersionCache { catalog, apps: BTreeMap::new() }
+    }
+
+    /// Returns the version of an app's current definition.
+    pub fn current(&self, id: &PathId) -> Option<Timestamp> {
+        self.catalog.app(id).map(|app| app.version)
     }
 
     pub fn get(&mut self, id: &PathId, version: Timestamp) -> Result<Arc<App>, RestoreError> {

@@ -1,10 +1,17 @@
 //! Ids of instances and their tasks, in Marathon's format.
 
 use std::fmt;
+use std::ops::Range;
 
 use mezzo_marathon_model::PathId;
 use mezzo_types::{TaskId, Uuid16};
 use serde::{Deserialize, Serialize};
+
+/// The byte of a UUID whose upper half is its version, and the version for custom layouts (RFC 9562).
+const VERSION_BYTE: usize = 6;
+const CUSTOM_VERSION: u8 = 8;
+/// The bytes of a custom UUID that hold the instance's index.
+const INDEX_BYTES: Range<usize> = 9..12;
 
 /// The id of an instance, written as `shop_web.instance-UUID`. Its tasks add `._app.1`, `._app.2` and so on. In a pod, the
 /// name of the container replaces `_app`.
@@ -16,11 +23,32 @@ pub struct InstanceId {
 }
 
 impl InstanceId {
+    /// Creates an id from a random UUID. The id contains the index, because nothing else tells the index of a task or
+    /// volume whose record is lost.
+    pub(crate) fn new(app: PathId, mut uuid: Uuid16, index: u32) -> InstanceId {
+        uuid.0[VERSION_BYTE] = (CUSTOM_VERSION << 4) | (uuid.0[VERSION_BYTE] & 0x0f);
+        uuid.0[INDEX_BYTES].copy_from_slice(&index.to_be_bytes()[1..]);
+        InstanceId { app, uuid }
+    }
+
+    /// Returns the index with which the instance was created. The ids of older versions have no index.
+    pub(crate) fn first_index(&self) -> Option<u32> {
+        let mut index = [0; 4];
+        index[1..].copy_from_slice(&self.uuid.0[INDEX_BYTES]);
+        (self.uuid.0[VERSION_BYTE] >> 4 == CUSTOM_VERSION).then(|| u32::from_be_bytes(index))
+    }
+
     /// Parses the id of an instance or of one of its tasks.
     pub fn parse(text: &str) -> Option<InstanceId> {
         let (app, rest) = text.rsplit_once(".instance-")?;
         let uuid = Uuid16::parse(rest.split('.').next()?)?;
         Some(InstanceId { app: PathId::from_safe_name(app).ok()?, uuid })
+    }
+
+    /// Returns the container and the incarnation in the id of a task.
+    pub(crate) fn split_task(task: &TaskId) -> Option<(&str, u64)> {
+        let (rest, incarnation) = task.as_str().rsplit_once('.')?;
+        Some((rest.rsplit_once('.')?.1, incarnation.parse().ok()?))
     }
 
     pub(crate) fn task_id(&self, container: Option<&str>, incarnation: u64) -> TaskId {

@@ -38,6 +38,8 @@ pub struct Instance {
     pub goal: Goal,
     pub task: Task,
     pub(crate) volume_state: VolumeState,
+    /// True if the task was found running, so that its configuration is unknown, and `app` is only a guess.
+    pub(crate) is_foreign: bool,
     /// True if the instance's reservation may hold more than its task uses.
     pub(crate) has_surplus: bool,
     /// Configuration version of a larger definition for which the reservation is known to suffice.
@@ -156,7 +158,10 @@ impl Instance {
         let is_unchecked =
             self.app.health_checks.is_empty() && task.checked_containers().next().is_none();
         let is_healthy = is_unchecked || task.health.healthy == Some(true);
-        let passes_checks = is_healthy && (self.app.readiness_checks.is_empty() || task.ready);
+        let passes_checks = match self.is_foreign {
+            true => task.health.healthy != Some(false),
+            false => is_healthy && (self.app.readiness_checks.is_empty() || task.ready),
+        };
         match task.state {
             state if has_ended(state) => Phase::Idle,
             _ if task.stopping => Phase::Stopping,
@@ -178,7 +183,7 @@ impl Instance {
             Phase::NotReady => {
                 task.state == TaskState::TaskRunning
                     && task.health.healthy == Some(false)
-                    && task.health.first_success.is_some()
+                    && (task.health.first_success.is_some() || self.is_foreign)
             }
             _ => false,
         }
@@ -205,6 +210,7 @@ impl Instance {
             task: self.task.clone(),
             volume_state: self.volume_state,
             has_surplus: self.has_surplus,
+            is_foreign: self.is_foreign,
         }
     }
 }
@@ -225,6 +231,8 @@ pub(crate) struct InstanceRecord {
     volume_state: VolumeState,
     #[serde(default)]
     has_surplus: bool,
+    #[serde(default)]
+    is_foreign: bool,
 }
 
 impl InstanceRecord {
@@ -244,6 +252,7 @@ impl InstanceRecord {
             disks,
             has_surplus: self.has_surplus,
             has_room_for: None,
+            is_foreign: self.is_foreign,
             id: self.id,
             index: self.index,
             run: self.run,

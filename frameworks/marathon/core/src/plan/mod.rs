@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) use draft::Draft;
 
 use crate::catalog::VersionCache;
-use crate::{GroupSettings, InstanceId, RestoreError};
+use crate::{GroupSettings, InstanceId};
 
 /// The id of a deployment, written as a UUID.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -103,6 +103,17 @@ impl ActionKind {
 }
 
 impl Plan {
+    /// Returns a plan that changes no definition, and only follows the instances of `app` on their way to it.
+    pub(crate) fn follow(app: &Arc<App>) -> Plan {
+        let (old, new) = (Some(app.clone()), Some(app.clone()));
+        Plan {
+            version: app.version,
+            apps: [(app.id.clone(), Transition { old, new, stable: None, restores: None })].into(),
+            steps: vec![vec![Action { kind: ActionKind::Restart, app: app.id.clone() }]],
+            ..Plan::default()
+        }
+    }
+
     /// Returns whether the plan undoes a running deployment, which needs no force.
     pub fn is_rollback(&self) -> bool {
         self.reverts.is_some()
@@ -138,16 +149,25 @@ impl PlanRecord {
         PlanRecord { id, version, apps, groups, steps, reverts, restores }
     }
 
-    pub fn restore(self, cache: &mut VersionCache) -> Result<Plan, RestoreError> {
+    /// Leaves out the apps whose versions are unreadable. They are held, and the other apps continue.
+    pub fn restore(self, cache: &mut VersionCache) -> Plan {
         let PlanRecord { id, version, apps, groups, steps, reverts, restores } = self;
         let mut plan = Plan { id, version, groups, steps, reverts, ..Plan::default() };
         for (id, versions) in apps {
-            let [old, new, stable] =
+            let apps =
                 versions.map(|version| version.map(|version| cache.get(&id, version)).transpose());
             // Older records name no restored versions.
             let restores = restores.get(&id).copied().or(reverts.map(|_| version));
-            plan.apps.insert(id, Transition { old: old?, new: new?, stable: stable?, restores });
+            // A version that could not read this plan may have changed the app since.
+            if let [Ok(old), Ok(new), Ok(stable)] = apps
+                && new.as_ref().map(|app| app.version) == cache.current(&id)
+            {
+                plan.apps.insert(id, Transition { old, new, stable, restores });
+            }
         }
-        Ok(plan)
+        for step in &mut plan.steps {
+            step.retain(|action| plan.apps.contains_key(&action.app));
+        }
+        plan
     }
 }

@@ -24,6 +24,10 @@ impl Scheduler {
                 };
                 effects.push(format!("the running deployment of {id} {outcome}"));
             }
+            if self.is_held(id) {
+                effects
+                    .push(format!("{id} is held, so its instances change only after its adoption"));
+            }
             if let Some(app) = &transition.new {
                 effects.extend(self.effects_on_volumes(transition.old.as_deref(), app));
             }

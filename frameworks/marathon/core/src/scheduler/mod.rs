@@ -1,6 +1,8 @@
 //! The scheduler, which passes inputs to its parts.
 
 mod effects;
+mod holds;
+mod inventory;
 mod requests;
 mod rollback;
 mod views;
@@ -27,6 +29,8 @@ use crate::{Catalog, Config, Effect, Event, Input, InstanceId, RestoreError, Vio
 
 /// Interval of the search for tasks that belong to no instance, as in Marathon.
 const RECONCILIATION_INTERVAL: Duration = Duration::from_secs(600);
+/// The same interval after a restore and during holds, because agents return at different times.
+const RECOVERY_INTERVAL: Duration = Duration::from_secs(15);
 
 /// The state of the leading scheduler.
 pub struct Scheduler {
@@ -37,31 +41,46 @@ pub struct Scheduler {
     deployments: Deployments,
     workloads: Workloads,
     queue: Queue,
+    unreadable: Vec<RestoreError>,
     cx: Context,
 }
 
 impl Scheduler {
     /// Continues from the stored records, which are empty at the first start. `seed` must be random.
+    ///
+    /// Holds all apps if the records are `from_backup`, and otherwise the apps that have unreadable records.
     pub fn restore(
         config: Config,
         now: Now,
         seed: [u64; 2],
         records: impl IntoIterator<Item = (String, Vec<u8>)>,
+        from_backup: bool,
     ) -> Result<Scheduler, RestoreError> {
-        let (store, snapshot) = Store::open(config.batch_bytes_max, records);
+        let (store, mut snapshot) = Store::open(config.batch_bytes_max, records);
         let mut cx = Context::new(config, now, seed, store);
-        cx.releases.restore(&snapshot, &mut cx.roles)?;
-        cx.kept.restore(&snapshot)?;
-        let ids = snapshot.read::<[String; 2]>(Table::Framework).next().transpose()?;
-        let framework_ids = ids.map(|ids| ids.map(FrameworkId::from));
-        let catalog = Catalog::restore(&snapshot, now.into())?;
+        cx.releases.restore(&mut snapshot, &mut cx.roles);
+        cx.kept.restore(&mut snapshot);
+        cx.holds.restore(&mut snapshot);
+        let ids = snapshot.read::<[String; 2]>(Table::Framework).pop();
+        let catalog = Catalog::restore(&mut snapshot, now.into());
         cx.changed_endpoints.extend(catalog.apps(&PathId::root()).map(|app| app.id.clone()));
         let mut versions = VersionCache::new(&catalog);
-        let deployments = Deployments::restore(&snapshot, &mut versions)?;
-        let mut workloads = Workloads::restore(&snapshot, &mut versions, &mut cx)?;
-        deployments.iter().for_each(|deployment| workloads.begin_step(deployment, &mut cx));
-        let queue = Queue::default();
-        let mut scheduler = Scheduler { framework_ids, catalog, deployments, workloads, queue, cx };
+        let mut scheduler = Scheduler {
+            framework_ids: ids.map(|ids| ids.map(FrameworkId::from)),
+            deployments: Deployments::restore(&mut snapshot, &mut versions, &mut cx),
+            workloads: Workloads::restore(&mut snapshot, &mut versions, &mut cx),
+            catalog,
+            queue: Queue::default(),
+            unreadable: Vec::new(),
+            cx,
+        };
+        scheduler.hold_unreadable(snapshot.unreadable)?;
+        if from_backup {
+            scheduler.hold_all();
+        }
+        for deployment in scheduler.deployments.iter() {
+            scheduler.workloads.begin_step(deployment, &mut scheduler.cx);
+        }
         scheduler.settle();
         Ok(scheduler)
     }
@@ -85,6 +104,7 @@ impl Scheduler {
             Input::InverseOffers(offers) => offers.iter().for_each(|offer| self.start_drain(offer)),
             Input::InverseRescinded(id) => self.cancel_drains(|inverse_offer| *inverse_offer == id),
             Input::Update(status) => self.update(status),
+            Input::Inventory(state) => self.take_inventory(*state),
             Input::AgentRemoved(agent) => {
                 self.queue.forget_agent(&agent);
                 for id in self.cx.agents.instances(&agent) {
@@ -137,9 +157,10 @@ impl Scheduler {
             while let Some(timer) = self.cx.pop_due_timer() {
                 self.fire(timer);
             }
-            let cx = &mut self.cx;
-            let Some((id, workload)) = self.workloads.pop_changed(cx) else { return };
-            let (progress, need) = match workload {
+            let Some(id) = self.workloads.pop_changed(&mut self.cx) else { return };
+            let (is_held, cx) = (self.review_hold(&id), &mut self.cx);
+            let (progress, need) = match self.workloads.get_mut(&id) {
+                Some(_) if is_held => (Progress::Ongoing, None),
                 Some(workload) => (workload.converge(cx), workload.need(cx.now)),
                 None => (Progress::Complete, None),
             };
@@ -167,7 +188,14 @@ impl Scheduler {
             }
             Timer::Reconciliation => {
                 cx.call(calls::reconcile(&[]));
-                cx.set_timer(timer, Some(RECONCILIATION_INTERVAL));
+                let is_recovering = cx.holds.is_recovering(cx.time());
+                cx.needs_inventory =
+                    is_recovering || cx.holds.iter().any(|(_, hold)| hold.lacks_facts());
+                let is_urgent = is_recovering || cx.holds.iter().next().is_some();
+                cx.set_timer(
+                    timer,
+                    Some(if is_urgent { RECOVERY_INTERVAL } else { RECONCILIATION_INTERVAL }),
+                );
             }
         }
     }
@@ -209,7 +237,7 @@ impl Scheduler {
         {
             cx.emit(Event::UnknownInstanceTerminated { id, condition: condition_of(state) });
         }
-        let is_known = id.and_then(|id| {
+        let is_known = id.clone().and_then(|id| {
             self.workloads.change(&id.app, |workload| workload.update(&id, &status, cx))
         });
         if let Some(key) = status.agent_id.as_ref().map(|agent| (task.clone(), agent.into())) {
@@ -226,11 +254,18 @@ impl Scheduler {
         if has_ended(state) || matches!(state, TaskState::TaskKilling | TaskState::TaskUnreachable)
         {
             cx.kills.answered(&task);
+            if let Some(id) = id.filter(|id| cx.holds.contains(&id.app)) {
+                cx.holds.forget_task(&id, &task);
+                cx.changed_endpoints.insert(id.app);
+            }
         } else if is_known != Some(true) {
-            cx.kills.request(task);
+            match id.filter(|id| self.is_stray(id, &task)) {
+                Some(id) => self.record_stray(&id, &status),
+                None => self.cx.kills.request(task),
+            }
         }
         if let Some(call) = calls::acknowledge(status) {
-            cx.call(call);
+            self.cx.call(call);
         }
     }
 

@@ -68,6 +68,9 @@ impl Scheduler {
         } else {
             "a forced change replaced it"
         };
+        if plan.destroys_volumes {
+            plan.apps.keys().for_each(|id| self.kill_strays(id));
+        }
         let plan = self.start(plan, reason);
         self.settle();
         Ok(plan)
@@ -78,6 +81,8 @@ impl Scheduler {
         self.cx.now = now;
         match command {
             Command::Cancel(id) => self.cancel(id)?,
+            Command::Adopt(id) => self.adopt(&id)?,
+            Command::Discard(id) => self.discard(&id)?,
             Command::DeleteKeptVolumes(id) => self.delete_kept_volumes(&id)?,
             Command::Kill { instances, wipe } => {
                 instances.iter().try_for_each(|id| self.existing_instance(id).map(drop))?;
@@ -90,6 +95,7 @@ impl Scheduler {
             Command::Promote(id) => {
                 self.command(&id, Workload::promote)?.ok_or(Error::NothingToPromote(id))??
             }
+            Command::StartRun(id) if self.is_held(&id) => return Err(Error::Held(id)),
             Command::StartRun(id) => {
                 self.command(&id, Workload::start_run)?.ok_or(Error::NotAJob(id))??
             }
@@ -177,10 +183,15 @@ impl Scheduler {
         }
         let remainder = failed.remainder(leaves);
         if !remainder.apps.is_empty() {
-            let plan = Arc::new(Plan { id: DeploymentId(cx.ids.next_uuid().0), ..remainder });
-            if let Some(deployment) = deployments.start(&plan, cx) {
-                workloads.begin_step(deployment, cx);
-            }
+            self.begin_deployment(remainder);
+        }
+    }
+
+    /// Starts the deployment of a plan whose definitions are already stored.
+    pub(super) fn begin_deployment(&mut self, plan: Plan) {
+        let plan = Arc::new(Plan { id: DeploymentId(self.cx.ids.next_uuid().0), ..plan });
+        if let Some(deployment) = self.deployments.start(&plan, &mut self.cx) {
+            self.workloads.begin_step(deployment, &mut self.cx);
         }
     }
 

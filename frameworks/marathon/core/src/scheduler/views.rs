@@ -111,6 +111,7 @@ impl Scheduler {
                 .map(|running| self.status_of(running, vec![id.clone()])),
             ready: self.instances(id).filter(|instance| instance.is_ready()).count(),
             waiting: self.obstacle(now, app, may_view),
+            held: self.is_held(id),
             gave_up: workload.is_some_and(Workload::gave_up),
             last_failure: last_failure.map(|Failure { task_id, host, message, time, .. }| {
                 api::TaskFailure { task_id, host, message, time }
@@ -140,6 +141,9 @@ impl Scheduler {
     }
 
     fn obstacle(&self, now: Now, app: &App, may_view: impl Fn(&PathId) -> bool) -> Option<String> {
+        if let Some(hold) = self.cx.holds.get(&app.id) {
+            return Some(self.describe_hold(&app.id, hold));
+        }
         let (workload, rejections) = (self.workloads.get(&app.id), self.queue.rejections(&app.id));
         if let Some(deployment) = self.deployments.of(&app.id)
             && workload.is_none_or(|workload| workload.app().version != app.version)

@@ -24,6 +24,10 @@ impl Scheduler {
     }
 
     pub(super) fn delete_kept_volumes(&mut self, app: &PathId) -> Result<(), Error> {
+        // The tasks of a held app may still use these volumes.
+        if self.is_held(app) {
+            return Err(Error::Held(app.clone()));
+        }
         let cx = &mut self.cx;
         let ids = Vec::from_iter(cx.kept.of_app(app).map(|kept| kept.instance.clone()));
         if ids.is_empty() {

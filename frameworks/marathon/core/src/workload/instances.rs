@@ -141,7 +141,7 @@ impl Instances {
             return self.expunge(id, cx);
         }
         // The agent ends the rest of a pod by itself, unless only the master has given up on the container.
-        if instance.task.has_lost_container() {
+        if instance.task.has_lost_container() && !cx.holds.contains(&id.app) {
             let running = instance
                 .task
                 .live_containers()

@@ -131,7 +131,10 @@ impl Workload {
             self.relaunch(attempt, &instance, offer, cx)?;
         } else {
             self.check_agent(attempt, offer, cx)?;
-            let new_id = InstanceId { app: self.id().clone(), uuid: cx.ids.next_uuid() };
+            // Choosing the slot of a job uses the slot up, so that must wait until the offer fits.
+            let index = if self.kind() == Kind::Job { 0 } else { self.next_slot().1 };
+            let uuid = cx.holds.mark(cx.ids.next_uuid());
+            let new_id = InstanceId::new(self.id().clone(), uuid, index);
             let allocation = offer.take(&attempt.demand, &new_id, cx)?;
             let key = self.next_slot();
             let id = self.idle_instance(key).map_or(new_id, |idle| idle.id.clone());
@@ -259,6 +262,7 @@ impl Workload {
         let instance = Instance {
             has_surplus: attempt.app.is_resident() && offer.has_surplus(&id),
             has_room_for: None,
+            is_foreign: false,
             disks: offer.disks(&allocation),
             id,
             index,

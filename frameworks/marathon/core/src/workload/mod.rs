@@ -1,6 +1,7 @@
 //! The controller of one app or job. It compares the instances with the definition that is in effect, stops surplus
 //! instances, and reports the missing instances to the launch queue.
 
+mod adoption;
 mod failed_starts;
 mod failures;
 mod growth;
@@ -26,6 +27,7 @@ use failed_starts::FailedStarts;
 pub use failures::Failure;
 use failures::Failures;
 use instances::Instances;
+pub(crate) use report::counted;
 use rollout::Capacity;
 use runs::Runs;
 use target::{Kind, Mark, Target};
@@ -151,14 +153,20 @@ impl Workload {
             self.record.runs.define(job, is_new, &mut self.instances, cx);
         }
         self.aim_at(app.clone(), cx);
-        if self.kind() == Kind::PerAgent {
-            let rules =
-                Placement::new([app.plain_constraints(), app.pattern_constraints()].concat());
-            for id in self.instances.ids(|instance| !rules.check(&instance.agent, 1).is_empty()) {
-                self.instances.stop(&id, Goal::Decommissioned, cx);
-            }
-        }
+        self.leave_excluded_agents(cx);
         self.save(cx);
+    }
+
+    /// Stops the instances of an app with one instance per agent that its constraints no longer allow.
+    fn leave_excluded_agents(&mut self, cx: &mut Context) {
+        if self.kind() != Kind::PerAgent || cx.holds.contains(self.id()) {
+            return;
+        }
+        let app = self.app();
+        let rules = Placement::new([app.plain_constraints(), app.pattern_constraints()].concat());
+        for id in self.instances.ids(|instance| !rules.check(&instance.agent, 1).is_empty()) {
+            self.instances.stop(&id, Goal::Decommissioned, cx);
+        }
     }
 
     /// Stops all instances for good. `goal` decides the fate of their volumes.
@@ -182,6 +190,10 @@ impl Workload {
         for id in self.instances.ids(is_doomed) {
             self.instances.edit(&id, cx, |instance| instance.goal = Goal::Kept);
         }
+    }
+
+    pub fn is_removed(&self) -> bool {
+        self.record.removed
     }
 
     /// Returns whether nothing is left of a removed app.
@@ -249,6 +261,7 @@ impl Workload {
 
     pub fn handle_timer(&mut self, timer: AppTimer, cx: &mut Context) {
         match timer {
+            _ if cx.holds.contains(self.id()) => {}
             AppTimer::Backoff => {}
             AppTimer::Resize => {
                 if self.resize.take_if(|attempt| attempt.awaits_agents()).is_some() {
@@ -288,7 +301,7 @@ impl Workload {
 
     /// Returns whether an instance has the target's configuration and receives requests.
     fn serves(&self, instance: &Instance) -> bool {
-        instance.is_ready() && self.instances.target().matches(&instance.app)
+        instance.is_ready() && self.instances.target().is_current(instance)
     }
 
     fn awaits_promotion(&self) -> bool {
@@ -311,8 +324,10 @@ impl Workload {
 
     fn aim_at(&mut self, app: Arc<App>, cx: &mut Context) {
         let wanted = app.mezzo.min_healthy_time.unwrap_or_default().0;
+        let replaces_instances =
+            self.is_update(&app) || self.instances.iter().any(|instance| instance.is_foreign);
         let min_healthy_time =
-            if self.is_update(&app) { wanted } else { wanted.min(FIRST_HEALTHY_TIME_MAX) };
+            if replaces_instances { wanted } else { wanted.min(FIRST_HEALTHY_TIME_MAX) };
         let fallback =
             self.record.pause.as_ref().map(|_| self.stable.as_ref().unwrap_or(&app).clone());
         let fallback = fallback.or_else(|| self.resize.as_ref().map(|_| app.clone()));

@@ -43,6 +43,11 @@ impl Workload {
         self.record.failures.last()
     }
 
+    /// Returns the number of instances whose tasks the master has yet to report.
+    pub fn unconfirmed(&self) -> u32 {
+        self.instances.counts().unconfirmed
+    }
+
     pub fn gave_up(&self) -> bool {
         self.record.failures.gave_up()
     }
@@ -188,7 +193,7 @@ impl Workload {
                 index: instance.index,
                 task_id: instance.task_id().to_string(),
                 version: instance.app.config_version(),
-                outdated: !self.instances.target().matches(&instance.app),
+                outdated: !self.instances.target().is_current(instance),
                 host: instance.agent.hostname.clone(),
                 ports: instance.task.ports.clone(),
                 started_at: instance.task.started_at,
@@ -217,6 +222,6 @@ fn state_of(instance: &Instance) -> Option<InstanceState> {
     })
 }
 
-fn counted(count: u32, noun: &str) -> String {
+pub(crate) fn counted(count: u32, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }

@@ -95,7 +95,7 @@ pub(super) fn observe(
 }
 
 fn is_resizable(instance: &Instance, app: &App) -> bool {
-    instance.phase() >= Phase::NotReady && app.can_resize(&instance.app)
+    instance.phase() >= Phase::NotReady && !instance.is_foreign && app.can_resize(&instance.app)
 }
 
 fn differs(old: &App, new: &App) -> bool {

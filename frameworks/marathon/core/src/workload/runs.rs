@@ -40,11 +40,16 @@ impl Runs {
 
     /// Adopts a new definition, which also applies to the remaining tasks of active runs.
     pub fn define(&mut self, job: &Job, is_new: bool, instances: &mut Instances, cx: &mut Context) {
-        self.due = job.schedule.as_ref().and_then(|schedule| schedule.next_after(cx.time()));
+        self.skip_missed(job, cx.time());
         self.end(instances, cx, |run| outcome(job, run));
         if is_new && job.schedule.is_none() {
             self.start(cx.time());
         }
+    }
+
+    /// Schedules the next run after `time`, and drops the times that have passed.
+    pub fn skip_missed(&mut self, job: &Job, time: Timestamp) {
+        self.due = job.schedule.as_ref().and_then(|schedule| schedule.next_after(time));
     }
 
     /// Brings the next run forward if it was scheduled while the clock was ahead.

@@ -171,7 +171,7 @@ impl Slots {
             return;
         }
         let is_pinned = self.target.is_pinned() && instance.goal == Goal::Running;
-        let is_current = self.target.matches(&instance.app);
+        let is_current = self.target.is_current(instance);
         let change = if is_added { Placement::add } else { Placement::remove };
         for (placement, applies) in [
             (&mut self.current, is_pinned || (is_active(instance) && is_current)),

@@ -52,6 +52,11 @@ impl Workload {
         self.save(cx);
     }
 
+    /// Declares that no definition is known to work, so that only a user can start a rollback.
+    pub(super) fn forget_stable(&mut self) {
+        self.record.earlier.extend(self.stable.take().map(|stable| stable.version));
+    }
+
     /// A release works when it has replaced the instances of the stable definition. Further instances are a matter of
     /// scaling, which is never undone. A definition without instances proves nothing.
     fn has_worked(&self) -> bool {

@@ -98,6 +98,11 @@ impl Target {
         self.kind == Kind::Job || app.config_version() == self.app.config_version()
     }
 
+    /// Returns whether an instance is known to have the target's configuration.
+    pub fn is_current(&self, instance: &Instance) -> bool {
+        self.matches(&instance.app) && !instance.is_foreign
+    }
+
     /// Returns whether an instance counts toward the minimum health. Only new instances must prove themselves.
     pub fn counts_as_healthy(&self, instance: &Instance) -> bool {
         instance.is_ready() && (instance.task.available || self.tier(instance) != Tier::Current)
@@ -140,7 +145,7 @@ impl Target {
             let is_done =
                 self.tier(instance) == Tier::Current && instance.phase() == Phase::Available;
             marks.extend(is_done.then_some(Mark::Done));
-            marks.extend((!self.matches(&instance.app)).then_some(Mark::Stale));
+            marks.extend((!self.is_current(instance)).then_some(Mark::Stale));
             marks.extend((is_done && instance.has_surplus).then_some(Mark::Surplus));
             marks.extend(self.missing_room(instance).map(|_| Mark::NeedsRoom));
             marks.extend(self.reason_to_stop(instance, slot));
@@ -177,7 +182,7 @@ impl Target {
     }
 
     fn tier(&self, instance: &Instance) -> Tier {
-        match (instance.evacuating, self.matches(&instance.app)) {
+        match (instance.evacuating, self.is_current(instance)) {
             (true, _) => Tier::Evacuating,
             (false, false) => Tier::Outdated,
             (false, true) => Tier::Current,

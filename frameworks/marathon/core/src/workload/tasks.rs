@@ -64,6 +64,7 @@ impl Workload {
         let Some(instance) = self.instances.get(id).cloned() else { return };
         let staged = cx.time().since(instance.task.staged_at);
         match instance.phase() {
+            phase if phase != Phase::Stopping && cx.holds.contains(self.id()) => {}
             // The volumes were probably never created. If they were, they may hold data, so they are not released.
             Phase::Idle => self.instances.forget(id, cx),
             Phase::Unreachable => {
@@ -102,7 +103,9 @@ impl Workload {
         cx: &mut Context,
     ) {
         use TaskState::{TaskDropped, TaskError, TaskFailed, TaskFinished, TaskGone, TaskKilled};
-        if instance.task.stopping {
+        // A task that is missing after a restore has not failed.
+        let is_held = cx.holds.contains(self.id());
+        if instance.task.stopping || (is_held && instance.task.state != TaskFinished) {
             return;
         }
         let (app, state) = (self.app().clone(), instance.task.state);
@@ -115,13 +118,13 @@ impl Workload {
             let (target, failures) = (self.instances.target(), &mut self.record.failures);
             failures.set_last(instance, message, cx.time());
             // The failures of an old version must not delay the version that repairs it.
-            let is_relaunched = target.matches(&instance.app) || target.fallback.is_some();
+            let is_relaunched = target.is_current(instance) || target.fallback.is_some();
             if is_relaunched
                 && matches!(state, TaskFailed | TaskFinished | TaskError | TaskDropped | TaskGone)
             {
                 failures.increase_delay(&app, &instance.task, cx.now);
             }
-            if is_own_fault && target.matches(&instance.app) {
+            if is_own_fault && target.is_current(instance) {
                 failures.blame(&app, &instance.task.health, cx.time());
             }
             if is_own_fault && is_relaunched && is_failed_start(&instance.task, cx.time()) {
@@ -170,9 +173,16 @@ impl Workload {
         self.instances.stop(id, if wipes { Goal::Decommissioned } else { Goal::Running }, cx);
     }
 
-    /// Stops an instance and gives up its index.
+    /// Stops an instance and gives up its index. If another instance of that index is ready, the app gives up its least
+    /// healthy index instead.
     pub fn retire(&mut self, id: &InstanceId, cx: &mut Context) {
-        if let Some(key) = self.instances.get(id).map(|instance| (instance.run, instance.index)) {
+        let Some(key) = self.instances.get(id).map(|instance| (instance.run, instance.index))
+        else {
+            return;
+        };
+        if self.instances.slot(key).iter().any(|other| other.id != *id && other.is_ready()) {
+            self.instances.stop(id, Goal::Stopped, cx);
+        } else {
             rollout::retire(&mut self.instances, key, cx);
         }
     }

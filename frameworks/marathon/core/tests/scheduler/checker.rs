@@ -67,6 +67,12 @@ impl Checker {
                 *healthy =
                     status.state() == TaskState::TaskRunning && status.healthy.unwrap_or(*healthy);
             }
+            Input::Inventory(state) => {
+                let tasks = state.get_tasks.iter().flat_map(|list| &list.tasks);
+                for status in tasks.flat_map(|task| &task.statuses) {
+                    self.input(&Input::Update(status.clone()));
+                }
+            }
             _ => {}
         }
     }
@@ -103,6 +109,13 @@ impl Checker {
             served >= minimum || staying.iter().any(is_twin),
             "retries-apply: {served} of {minimum} without {id}"
         );
+    }
+
+    /// Allows the ids of ended tasks again, because a scheduler cannot know them after a restore.
+    pub fn forget_task_ids(&mut self, cluster: &Cluster) {
+        self.launched.retain(|id, _| cluster.tasks.contains_key(id));
+        self.served.retain(|id| cluster.tasks.contains_key(id));
+        self.replaced.clear();
     }
 
     /// Returns the volumes with which tasks of the app were launched.

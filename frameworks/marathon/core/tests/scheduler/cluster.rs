@@ -6,6 +6,7 @@ use mezzo_marathon_core::Input;
 use mezzo_proto::v1::TaskState::{
     TaskDropped, TaskGone, TaskKilling, TaskUnknown, TaskUnreachable,
 };
+use mezzo_proto::v1::master::response::{GetState, get_agents};
 use mezzo_proto::v1::scheduler::Call;
 use mezzo_proto::v1::{self, TaskState};
 use mezzo_types::{ResourceOperation, Resources};
@@ -55,6 +56,36 @@ impl Cluster {
     /// Returns the reserved resources that no task uses.
     pub fn unused_reservations(&self) -> Resources {
         self.agents.iter().map(|agent| agent.free.without(&agent.free.unreserved())).sum()
+    }
+
+    /// Returns the answer to GET_STATE.
+    pub fn state(&self) -> GetState {
+        let mut state = GetState::default();
+        for (index, agent) in
+            self.agents.iter().enumerate().filter(|(_, agent)| !agent.is_unreachable)
+        {
+            let tasks = Vec::from_iter(self.live_tasks().filter(|task| task.agent == index));
+            let total =
+                tasks.iter().fold(agent.free.clone(), |total, task| &total + &task.resources);
+            let (id, hostname) = (Some(agent.id.clone()), format!("host{index}"));
+            state.get_agents.get_or_insert_default().agents.push(get_agents::Agent {
+                agent_info: v1::AgentInfo { id, hostname, ..Default::default() },
+                total_resources: total.unallocated().to_proto(),
+                ..Default::default()
+            });
+            state.get_tasks.get_or_insert_default().tasks.extend(tasks.iter().map(|task| {
+                v1::Task {
+                    task_id: task.status.task_id.clone(),
+                    framework_id: v1::FrameworkId { value: "framework".to_owned() },
+                    agent_id: agent.id.clone(),
+                    state: task.status.state,
+                    statuses: vec![task.status.clone()],
+                    discovery: task.discovery.clone(),
+                    ..Default::default()
+                }
+            }));
+        }
+        state
     }
 
     /// Starts a new stream. The events of the old stream are lost.

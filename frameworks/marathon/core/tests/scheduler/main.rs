@@ -10,6 +10,7 @@ mod jobs;
 mod records;
 mod requests;
 mod resize;
+mod restore;
 mod rollback;
 mod simulation;
 mod task;

@@ -3,25 +3,23 @@
 //! Each file in `records/` has the keys and values that a version wrote for [`scenario`]. Never change these files. After
 //! adding a field, make the scenario use it, and add a file: `MEZZO_RECORD_TO=FILE cargo test -p mezzo-marathon-core records::`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use mezzo_marathon_core::Change;
+use mezzo_marathon_core::{Change, Command};
 use mezzo_marathon_model::api::DeploymentState;
 use serde_json::{Value, json};
 
-use crate::world::{World, app, id, job, resident};
+use crate::world::{Records, World, app, id, job, resident};
 
-type Records = BTreeMap<String, Vec<u8>>;
-
-const SAMPLES: [&str; 1] = [include_str!("records/1.tsv")];
+const SAMPLES: [&str; 2] = [include_str!("records/1.tsv"), include_str!("records/2.tsv")];
 
 fn parse(sample: &str) -> Records {
     let records = sample.lines().map(|line| line.split_once('\t').unwrap());
     records.map(|(key, value)| (key.to_owned(), value.into())).collect()
 }
 
-/// Returns a world that has stored every kind of record.
-fn scenario() -> World {
+/// Returns records of every kind.
+fn scenario() -> Records {
     let schedule = json!({"cron": "0 3 * * *", "timeZone": "Europe/Berlin"});
     let mut world = World::running(
         2,
@@ -34,7 +32,10 @@ fn scenario() -> World {
             job(json!({"timeout": 60, "schedule": schedule}), "endless"),
         ],
     );
-    world.execute(mezzo_marathon_core::Command::StartRun(id("/job"))).unwrap();
+    let creation = world.put(&[resident("/kept", 1), app("/sick", 1, json!({"cmd": "sick"}))]);
+    world.run(5.0);
+    world.change(Change::RollBack(creation.id));
+    world.execute(Command::StartRun(id("/job"))).unwrap();
     world.put(&[json!({"id": "/canary", "cmd": "v2"})]);
     world.put(&[json!({"id": "/paused", "cmd": "crash"})]);
     let complete = include_str!("../../../model/tests/definitions/complete.json");
@@ -53,7 +54,9 @@ fn scenario() -> World {
     while world.scheduler.instances(&id("/pod")).next().is_none() {
         assert!(world.step(world.cluster.now_ms));
     }
-    world
+    let backup = world.records.clone();
+    world.restore(&backup);
+    world.records.into_iter().chain(backup).collect()
 }
 
 /// Returns the paths of all values, such as `instance/task/state`.
@@ -78,7 +81,7 @@ fn fields(records: &Records) -> BTreeSet<String> {
 
 #[test]
 fn every_stored_field_has_a_sample_and_keeps_its_name() {
-    let records = scenario().records;
+    let records = scenario();
     if let Some(path) = std::env::var_os("MEZZO_RECORD_TO") {
         let lines = records.iter().flat_map(|(key, value)| [key.as_bytes(), b"\t", value, b"\n"]);
         #[expect(clippy::disallowed_methods, reason = "a developer records a sample")]
@@ -96,6 +99,7 @@ fn scheduler_continues_from_each_sample() {
         world.records = parse(sample);
         world.fail_over();
         world.scheduler.check_invariants().unwrap();
+        assert!(world.scheduler.unreadable_records().is_empty());
         let status = |name| world.scheduler.status(world.now(), &id(name), |_| true).unwrap();
         for (name, instances) in
             [("/canary", 3), ("/node", 2), ("/db", 1), ("/job", 1), ("/pod", 1)]
@@ -106,5 +110,54 @@ fn scheduler_continues_from_each_sample() {
         assert_eq!(status("/paused").deployment.unwrap().state, DeploymentState::Paused);
         assert_eq!(status("/shop/web").app.image(), Some("shop/web:2"));
         assert!(status("/job").next_run_at.is_some());
+    }
+}
+
+#[test]
+fn unreadable_record_holds_only_its_app_until_it_is_readable_or_adopted() {
+    for table in ["version", "workload", "instance", "plan"] {
+        for is_adopted in [false, true] {
+            let canary = json!({"mezzo": {"canary": 1}});
+            let mut world = World::running(2, &[resident("/db", 1), app("/web", 1, canary)]);
+            let (volumes, broken) = (world.volumes("/db"), "{\"newer\": true}".as_bytes());
+            world.put(&[json!({"id": "/db", "mem": 9000})]);
+            world.run(5.0);
+            let is_of_db = |key: &&String| key.contains("db") || table == "plan";
+            let key = world.records.keys().filter(|key| key.starts_with(table)).find(is_of_db);
+            let (key, tasks) = (key.unwrap().clone(), world.ids("/db"));
+            let original = world.records.insert(key.clone(), broken.to_vec()).unwrap();
+
+            world.fail_over();
+            world.put(&[json!({"id": "/web", "instances": 2})]);
+            world.run(1000.0);
+            assert_eq!(
+                (world.held(), world.ids("/web").len()),
+                (vec!["/db".to_owned()], 2),
+                "{key}"
+            );
+            assert!(
+                world.explain("/db").contains("is unreadable") && world.records[&key] == broken
+            );
+            assert_eq!(world.checker.published["/db"], tasks.into_iter().collect(), "{key}");
+
+            world.put(&[json!({"id": "/db", "mem": 256})]);
+            match is_adopted {
+                true => world.execute(Command::Adopt(id("/db"))).unwrap(),
+                false => _ = world.records.insert(key.clone(), original),
+            }
+            world.fail_over();
+            world.run(60.0);
+            assert!(
+                world.held().is_empty() && world.scheduler.unreadable_records().is_empty(),
+                "{key}"
+            );
+            assert_eq!(world.volumes("/db"), volumes, "{key}");
+            assert_eq!(
+                world.tasks("/db", |task| task.resources.mem_mb().to_f64()),
+                [256.0],
+                "{key}"
+            );
+            assert_eq!(world.scheduler.volumes(&id("/db")).len(), 1, "{key}");
+        }
     }
 }

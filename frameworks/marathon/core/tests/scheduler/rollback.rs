@@ -129,7 +129,9 @@ fn configuration_without_instances_has_not_worked() {
 #[test]
 fn scaling_beyond_the_room_is_not_undone() {
     for (command, first) in [("v1", 1), ("v1", 0), ("v2", 1)] {
-        let fields = json!({"cpus": 4, "mezzo": {"progressDeadline": 20}});
+        let strategy = json!({"minimumHealthCapacity": 0.5});
+        let fields =
+            json!({"cpus": 4, "upgradeStrategy": strategy, "mezzo": {"progressDeadline": 20}});
         let mut world = World::running(1, &[app("/web", first, fields)]);
         let plan = world.put(&web(json!({"instances": 5, "cmd": command})));
         world.run(60.0);

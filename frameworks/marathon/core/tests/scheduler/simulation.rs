@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use mezzo_marathon_core::{Command, Config};
+use mezzo_marathon_core::{Action, Change, Command, Config};
 use mezzo_marathon_model::api::RunState;
+use mezzo_marathon_model::{App, Definitions};
 use mezzo_proto::v1::TaskState;
 use serde_json::{Value, json};
 
 use crate::requests::{BROKEN, TOO_LARGE, User};
-use crate::world::{World, app, id, job, resident, with_volume};
+use crate::world::{Records, World, app, id, job, resident, with_volume};
 
 const AGENTS: usize = 3;
 const ACTIONS: usize = 16;
@@ -49,7 +50,11 @@ fn simulate(seed: u64) -> World {
     user.put(&mut world, &apps);
     let head_start = pick(&mut world, &[0.0, 3.0, 3.0]);
     world.run(head_start);
-    for _ in 0..ACTIONS {
+    let (mut backup, backup_at) = (None, world.below(4 * ACTIONS));
+    for action in 0..ACTIONS {
+        if action == backup_at {
+            backup = Some(world.records.clone());
+        }
         if world.below(2) == 0 {
             user.request(&mut world, &apps)
         } else {
@@ -64,7 +69,40 @@ fn simulate(seed: u64) -> World {
     user.check(&world);
     heal(&mut world);
     check_final_state(&world);
+    if let Some(backup) = backup.filter(|records| records.contains_key("framework:ids")) {
+        check_restore(&mut world, &backup);
+    }
     world
+}
+
+/// Restores the masters, and then applies the latest definitions and adopts the tasks, as an operator would.
+fn check_restore(world: &mut World, backup: &Records) {
+    let tasks =
+        |world: &World| Vec::from_iter(world.cluster.live_tasks().map(|task| task.id.clone()));
+    let latest: Vec<App> =
+        world.scheduler.catalog().apps(&id("/")).map(|app| App::clone(app)).collect();
+    let before = tasks(world);
+    world.restore(backup);
+    world.run(40.0);
+    assert_eq!(tasks(world), before, "restore-kills-nothing");
+
+    let names = BTreeSet::from_iter(latest.iter().map(|app| app.id.clone()));
+    world.change(Change::Define(Definitions { apps: latest, groups: Vec::new() }));
+    for app in Vec::from_iter(world.scheduler.catalog().apps(&id("/")).cloned()) {
+        if !names.contains(&app.id) {
+            world.change(Change::RemoveApp(app.id.clone()));
+        } else if world.scheduler.is_held(&app.id) {
+            world.execute(Command::Adopt(app.id.clone())).unwrap();
+        }
+    }
+    // An instance waits for its volume even if that was wiped after the backup.
+    let resources = format!("{:?}", world.cluster.state());
+    let mut wiped =
+        Vec::from_iter(world.scheduler.reservations(&id("/db")).map(|idle| idle.id.to_string()));
+    wiped.retain(|instance| !resources.contains(instance));
+    wiped.iter().for_each(|instance| world.kill(instance, true).unwrap());
+    heal(world);
+    check_final_state(world);
 }
 
 pub fn pick<T: Clone>(world: &mut World, choices: &[T]) -> T {
@@ -171,7 +209,12 @@ fn check_final_state(world: &World) {
     let running = Vec::from_iter(
         world.scheduler.deployments().map(|running| &running.plan().steps[running.step()]),
     );
-    assert!(running.is_empty(), "deployments-end: {running:?}");
+    let explain = |step: &&Vec<Action>| world.explain(step[0].app.as_str());
+    assert!(
+        running.is_empty(),
+        "deployments-end: {:?}",
+        Vec::from_iter(running.iter().map(explain))
+    );
     let mut total = 0;
     for app in world.scheduler.catalog().apps(&id("/")) {
         let is_per_agent = app.mezzo.instances.is_some() && app.instances > 0;

@@ -25,6 +25,7 @@ pub struct Task {
     pub command: String,
     pub agent: usize,
     pub resources: Resources,
+    pub discovery: Option<v1::DiscoveryInfo>,
     pub status: TaskStatus,
     /// Updates that have not been acknowledged. Only the first is sent.
     pub updates: VecDeque<TaskStatus>,
@@ -44,6 +45,7 @@ impl Task {
             command: command.value().to_owned(),
             agent,
             resources: Resources::from_proto(&info.resources).unwrap(),
+            discovery: info.discovery.clone(),
             status: status(&info.task_id, Some(info.agent_id.clone()), TaskStaging),
             updates: VecDeque::new(),
             next_step_ms: (command.value() != "hang").then_some(start_ms),

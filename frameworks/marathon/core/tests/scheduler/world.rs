@@ -23,6 +23,8 @@ const START: Now = Now { mono_ns: 0, unix_ns: 1_798_761_600_000_000_000 };
 /// More steps in one call of [`World::run`] mean that the scheduler is in a loop.
 const STEPS_MAX: usize = 100_000;
 
+pub type Records = BTreeMap<String, Vec<u8>>;
+
 pub fn id(text: &str) -> PathId {
     text.parse().unwrap()
 }
@@ -55,7 +57,7 @@ pub struct World {
     pub scheduler: Scheduler,
     pub cluster: Cluster,
     pub checker: Checker,
-    pub records: BTreeMap<String, Vec<u8>>,
+    pub records: Records,
     pub written_bytes: usize,
     pub events: Vec<Event>,
     /// Calls on their way to the master.
@@ -78,7 +80,7 @@ impl World {
     pub fn with(agents: usize, seed: u64, config: Config) -> World {
         let config = Config { default_role: ROLE.to_owned(), ..config };
         let mut world = World {
-            scheduler: Scheduler::restore(config.clone(), START, [seed, 1], []).unwrap(),
+            scheduler: Scheduler::restore(config.clone(), START, [seed, 1], [], false).unwrap(),
             cluster: Cluster::default(),
             checker: Checker::default(),
             records: BTreeMap::new(),
@@ -183,6 +185,10 @@ impl World {
         self.tasks(app, |task| (task.agent, task.volume().unwrap().to_owned()))
     }
 
+    pub fn held(&self) -> Vec<String> {
+        self.scheduler.held().map(|held| held.id.to_string()).collect()
+    }
+
     /// Reports the result of a health check.
     pub fn probe(&mut self, task: &str, is_healthy: bool) {
         self.cluster.tasks.get_mut(task).unwrap().status.healthy = Some(is_healthy);
@@ -198,10 +204,21 @@ impl World {
 
     /// Replaces the scheduler with a new leader.
     pub fn fail_over(&mut self) {
+        self.start_leader(false);
+    }
+
+    /// Restores the masters from a backup with these records.
+    pub fn restore(&mut self, backup: &Records) {
+        self.records = backup.clone();
+        self.checker.forget_task_ids(&self.cluster);
+        self.start_leader(true);
+    }
+
+    fn start_leader(&mut self, from_backup: bool) {
         let seed = [self.random.next_u64(), self.random.next_u64()];
+        let (config, records) = (self.config.clone(), self.records.clone());
         self.scheduler =
-            Scheduler::restore(self.config.clone(), self.now(), seed, self.records.clone())
-                .unwrap();
+            Scheduler::restore(config, self.now(), seed, records, from_backup).unwrap();
         self.checker.published.clear();
         self.reconnect();
     }
@@ -291,6 +308,7 @@ impl World {
                     self.checker.replace(instance.task_id().as_str(), &staying);
                 }
             }
+            Effect::TakeInventory => self.deliver(Input::Inventory(Box::new(self.cluster.state()))),
             Effect::Event(event) => {
                 if let Event::DeploymentSucceeded(plan) = &event {
                     for (app, transition) in &plan.apps {

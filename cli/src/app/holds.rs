@@ -1,0 +1,47 @@
+//! `mezzo app adopt`, and the apps that are held without a definition.
+
+use hyper::{Method, StatusCode};
+use mezzo_marathon_model::PathId;
+use mezzo_marathon_model::api::{Adopt, Held, PREFIX};
+use serde_json::json;
+
+use super::client::{Client, RequestError};
+use super::deploy::{self, DeployFlags};
+use super::show;
+use crate::failure::{Failure, note};
+
+pub(super) async fn adopt(
+    client: &Client,
+    id: &PathId,
+    flags: &DeployFlags,
+) -> Result<(), Failure> {
+    let request = json!(Adopt { dry_run: flags.dry_run });
+    deploy::request(client, &format!("{PREFIX}/adopt{id}"), request, flags).await
+}
+
+/// Returns the hold of an app if `error` says that the app has no definition. Otherwise returns the error.
+pub(super) async fn undefined(
+    client: &Client,
+    id: &PathId,
+    error: RequestError,
+) -> Result<Held, RequestError> {
+    if !matches!(error, RequestError::Refused(StatusCode::NOT_FOUND, _)) {
+        return Err(error);
+    }
+    let all: Vec<Held> = client.get(&format!("{PREFIX}/held")).await.unwrap_or_default();
+    all.into_iter().find(|held| held.id == *id).ok_or(error)
+}
+
+pub(super) async fn discard(
+    client: &Client,
+    held: &Held,
+    flags: &DeployFlags,
+) -> Result<(), Failure> {
+    let id = &held.id;
+    if flags.dry_run {
+        note("dry run: nothing was changed");
+    } else {
+        client.call::<()>(Method::DELETE, &format!("{PREFIX}/held{id}"), None).await?;
+    }
+    show::print(client, held, &format!("{id}: kill the tasks, and keep any volumes\n"))
+}

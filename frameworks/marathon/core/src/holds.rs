@@ -1,0 +1,141 @@
+//! The apps whose records may be incomplete, because they come from a backup or are unreadable.
+//!
+//! The scheduler starts, stops and schedules nothing of a held app. No timer ends a hold.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use mezzo_marathon_model::{PathId, Timestamp};
+use mezzo_proto::v1::TaskStatus;
+use mezzo_toolkit::AgentProfile;
+use mezzo_types::{IdSource, TaskId, Uuid16};
+use serde::{Deserialize, Serialize};
+
+use crate::InstanceId;
+use crate::store::{Snapshot, Store, Table};
+
+/// Time after a restore in which agents are expected to return; the masters' `--agent-reregister-timeout`.
+const RECOVERY_TIME: Duration = Duration::from_secs(600);
+/// Number of bytes at the end of a UUID that show that its instance was created after the last restore.
+const MARKER_BYTES: usize = 4;
+
+/// The last restore of the masters.
+#[derive(Serialize, Deserialize)]
+struct Recovery {
+    marker: [u8; MARKER_BYTES],
+    started_at: Timestamp,
+}
+
+/// The reasons why an app is held.
+#[derive(Default)]
+pub(crate) struct Hold {
+    /// True until the app's tasks match the records from the backup. Only this reason is stored.
+    pub is_from_backup: bool,
+    /// Keys of the app's unreadable records.
+    pub unreadable: Vec<String>,
+    pub strays: BTreeMap<InstanceId, Stray>,
+}
+
+impl Hold {
+    /// Returns whether the master's state may tell more about the app.
+    pub fn lacks_facts(&self) -> bool {
+        !self.unreadable.is_empty() || self.strays.values().any(|stray| stray.location.is_none())
+    }
+}
+
+/// An instance that runs, but is not part of a workload.
+#[derive(Default)]
+pub(crate) struct Stray {
+    /// The latest status of each live task. Only a pod has several tasks.
+    pub statuses: BTreeMap<TaskId, TaskStatus>,
+    /// The agent and the host ports, once the master has listed the tasks.
+    pub location: Option<(AgentProfile, Vec<u16>)>,
+}
+
+#[derive(Default)]
+pub(crate) struct Holds {
+    by_app: BTreeMap<PathId, Hold>,
+    recovery: Option<Recovery>,
+}
+
+impl Holds {
+    pub fn restore(&mut self, snapshot: &mut Snapshot) {
+        self.recovery = snapshot.read(Table::Recovery).pop();
+        for app in snapshot.read(Table::Holds) {
+            self.by_app.entry(app).or_default().is_from_backup = true;
+        }
+    }
+
+    pub fn begin_recovery(&mut self, started_at: Timestamp, ids: &mut IdSource, store: &mut Store) {
+        let recovery = Recovery { marker: (ids.next_u64() as u32).to_be_bytes(), started_at };
+        store.put(Table::Recovery, "last", &recovery);
+        self.recovery = Some(recovery);
+    }
+
+    pub fn is_recovering(&self, time: Timestamp) -> bool {
+        let started_at = self.recovery.as_ref().map(|recovery| recovery.started_at);
+        started_at.is_some_and(|start| (start..start.plus(RECOVERY_TIME)).contains(&time))
+    }
+
+    /// Marks the UUID of a new instance. If that instance is unknown later, the scheduler has given it up itself.
+    pub fn mark(&self, mut uuid: Uuid16) -> Uuid16 {
+        if let Some(recovery) = &self.recovery {
+            uuid.0[16 - MARKER_BYTES..].copy_from_slice(&recovery.marker);
+        }
+        uuid
+    }
+
+    /// Returns whether the records may lack an instance, or its latest task, that a user still needs.
+    pub fn may_lack(&self, id: &InstanceId) -> bool {
+        let predates_restore = |recovery: &Recovery| !id.uuid.0.ends_with(&recovery.marker);
+        self.recovery.as_ref().is_some_and(predates_restore)
+            || self.get(&id.app).is_some_and(|hold| !hold.unreadable.is_empty())
+    }
+
+    pub fn get(&self, app: &PathId) -> Option<&Hold> {
+        self.by_app.get(app)
+    }
+
+    pub fn contains(&self, app: &PathId) -> bool {
+        self.by_app.contains_key(app)
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (&PathId, &Hold)> {
+        self.by_app.iter()
+    }
+
+    /// Returns the hold of an app, and begins it if necessary. [`release`](Self::release) ends a hold without reasons.
+    pub fn entry(&mut self, app: &PathId) -> &mut Hold {
+        self.by_app.entry(app.clone()).or_default()
+    }
+
+    pub fn set_from_backup(&mut self, app: &PathId, is_from_backup: bool, store: &mut Store) {
+        if std::mem::replace(&mut self.entry(app).is_from_backup, is_from_backup) == is_from_backup
+        {
+            return;
+        }
+        match is_from_backup {
+            true => store.put(Table::Holds, app, app),
+            false => store.delete(Table::Holds, app),
+        }
+    }
+
+    pub fn forget_task(&mut self, id: &InstanceId, task: &TaskId) {
+        if let Some(hold) = self.by_app.get_mut(&id.app)
+            && let Some(stray) = hold.strays.get_mut(id)
+        {
+            stray.statuses.remove(task);
+            if stray.statuses.is_empty() {
+                hold.strays.remove(id);
+            }
+        }
+    }
+
+    /// Ends a hold, and deletes its unreadable records. Returns the tasks of its strays.
+    pub fn release(&mut self, app: &PathId, store: &mut Store) -> Vec<TaskId> {
+        let hold = self.by_app.remove(app).unwrap_or_default();
+        hold.unreadable.iter().for_each(|key| store.discard(key));
+        store.delete(Table::Holds, app);
+        hold.strays.into_values().flat_map(|stray| stray.statuses.into_keys()).collect()
+    }
+}

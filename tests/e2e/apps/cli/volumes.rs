@@ -1,0 +1,53 @@
+//! Persistent volumes in rollbacks and updates.
+
+use serde_json::json;
+
+use super::assert_contains;
+use crate::apps::{Fixture, sleeper, wait, with};
+use crate::images::assert_failed;
+
+#[test]
+fn database_outlives_rollbacks_and_grows_with_its_data() {
+    let fixture = Fixture::start();
+    let volume = json!({ "containerPath": "data", "mode": "RW", "persistent": { "size": 16 } });
+    let fields = json!({
+        "cmd": "printf x >> data/starts; cat data/starts; exec sleep 1000",
+        "container": { "type": "MESOS", "volumes": [volume] },
+        "mezzo": { "minHealthyTime": 0 },
+    });
+    let database = with(sleeper("/db", 1), fields);
+    let unplaceable = with(sleeper("/web", 1), json!({ "cpus": 1000 }));
+    let file = fixture.scratch_file("shop.json", &json!([database, unplaceable]).to_string());
+    let wait_for_starts = |starts| {
+        wait(starts, || {
+            (fixture.try_cli("app logs db").stdout.trim_ascii() == starts.as_bytes()).then_some(())
+        })
+    };
+    let volumes = || fixture.cli_json("app volumes ls");
+
+    let deployment = fixture.cli_json(&format!("app apply -f {file}"))["deploymentId"].clone();
+    wait_for_starts("x");
+    let path = format!("/v2/deployments/{}", deployment.as_str().unwrap());
+    fixture.expect(200, "DELETE", &path, &json!(null));
+    fixture.wait_until_deployed();
+    assert_eq!(volumes()[0]["state"], "kept");
+    assert_failed(&fixture.try_cli("app volumes rm db"), "would delete the data");
+
+    let file = fixture.scratch_file("db.json", &database.to_string());
+    assert_contains(&fixture.cli(&format!("app apply -f {file} --wait")), "gets its kept volumes");
+    wait_for_starts("xx");
+
+    let tasks = fixture.task_ids("/db");
+    fixture.cli("app update db --cpus 1000");
+    wait("the reason", || fixture.cli("app explain db").contains("not enough cpus").then_some(()));
+    fixture.cli("app rollback db --wait");
+    assert_eq!(fixture.task_ids("/db"), tasks);
+
+    fixture.cli("app update db --mem 64 --persistent-volume data:48M --wait");
+    wait_for_starts("xxx");
+    assert_contains(&fixture.cli("app rollback db --wait"), "keeps its size of 48 MiB");
+    wait_for_starts("xxxx");
+    assert_eq!(volumes()[0]["sizeMb"], 48.0);
+    assert_failed(&fixture.try_cli("app update db --persistent-volume data:32M"), "cannot shrink");
+    assert_contains(&fixture.cli("app rm db --force --dry-run"), "delete the volume data");
+}
