@@ -7,7 +7,7 @@ use mezzo_tests::{JoinedCluster, Machine, eventually, http_request, retry};
 use nix::sys::signal::{Signal, kill};
 use serde_json::Value;
 
-const EXAMPLE_PACKAGE: &str =
+pub(crate) const EXAMPLE_PACKAGE: &str =
     concat!(env!("CARGO_MANIFEST_DIR"), "/../frameworks/services/example");
 
 fn words(line: &str) -> Vec<&str> {

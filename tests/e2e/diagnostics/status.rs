@@ -1,13 +1,14 @@
 //! `mezzo status`.
 
-use anyhow::Result;
-use mezzo_tests::{Cluster, Disk, Marathon, Masters, Options};
+use anyhow::{Result, ensure};
+use mezzo_tests::{Cluster, Disk, JoinedCluster, Marathon, Masters, Options, retry};
 use nix::sys::signal::Signal::SIGKILL;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::Report;
 use crate::disks::faults::SMALL_DISK_MIB;
 use crate::images::succeeded;
+use crate::setup::EXAMPLE_PACKAGE;
 
 const STATUS: [&str; 2] = ["status", "--output=json"];
 
@@ -57,6 +58,35 @@ fn shows_waiting_app_full_volume_dead_scheduler_and_lost_agent() -> Result<()> {
         "mezzo doctor",
     );
     until(&mut cluster, "volumes", "skipped", "1 silent (127.0.0.1)")?;
+    Ok(())
+}
+
+#[test]
+fn shows_full_volume_of_service_only_to_its_role() -> Result<()> {
+    let mut cluster = JoinedCluster::init(&["--agent"])?;
+    let ann = cluster.add_user("ann", &["--role", "shop"])?;
+    let bob = cluster.add_user("bob", &["--role", "bank"])?;
+    let flags =
+        "--name pages --profile dev --set role=shop --set runtime=host --set servers=1 --wait";
+    let create = ["service", "create", EXAMPLE_PACKAGE].into_iter().chain(flags.split(' '));
+    retry("the service scheduler", || ann.run(&["service", "ls"]))?;
+    cluster.first.run(&Vec::from_iter(create))?;
+    let service: Value =
+        serde_json::from_str(&ann.run(&["service", "status", "pages", "--output=json"])?)?;
+    let task = service["nodes"][0]["task"].as_str().unwrap();
+    ann.run(&["exec", task, "--", "fallocate", "-l", "60M", "data/table"])?;
+
+    let report = retry("the warning", || {
+        let report = Report::parse(&ann.mezzo(&STATUS)?)?;
+        ensure!(report.find("volumes", "warning", "").is_some(), "{report:#?}");
+        Ok(report)
+    })?;
+    report.assert("volumes", "warning", "-0 of the service pages", "mezzo service update pages");
+    let report = Report::parse(&bob.mezzo(&STATUS)?)?;
+    assert!(
+        report.find("volumes", "ok", "none").is_some_and(|finding| finding["message"] == "none"),
+        "{report:#?}"
+    );
     Ok(())
 }
 
