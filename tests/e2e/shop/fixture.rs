@@ -62,7 +62,8 @@ impl Shop {
 
     /// Returns the ids of the [running tasks](Self::tasks) of an app.
     pub(super) fn task_ids(&self, app: &str) -> Result<BTreeSet<String>> {
-        Ok(self.tasks(app)?.iter().map(|row| row["task_id"].to_string()).collect())
+        let rows = self.tasks(app)?;
+        Ok(rows.iter().filter_map(|row| row["task_id"].as_str()).map(str::to_owned).collect())
     }
 
     /// Returns the finding of the developer's `mezzo status` for `check` that has this `level`.

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Output;
 
 use anyhow::{Context, Result};
 use mezzo_tests::{JoinedCluster, Machine, eventually, retry};
@@ -83,7 +84,11 @@ impl Machines {
             text += &format!("log of {}:\n{tail}\n\n", machine.ip());
         }
         for command in [&["status"][..], &["ps", "--all"], &["app", "ls"]] {
-            let output = self.operator().run(command).unwrap_or_else(|error| format!("{error:#}"));
+            // `mezzo status` prints its report also when it fails.
+            let Ok(Output { stdout, stderr, .. }) = self.operator().mezzo(command) else {
+                continue;
+            };
+            let output = String::from_utf8_lossy(&stdout) + String::from_utf8_lossy(&stderr);
             text += &format!("mezzo {}:\n{output}\n", command.join(" "));
         }
         text

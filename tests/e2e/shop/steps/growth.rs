@@ -18,7 +18,7 @@ fn database_grows_and_keeps_its_orders() -> Result<()> {
 
         shop.run(&format!("{command} --mem 512 --wait"))?;
         let mark = shop.customers.wait_until_served()?;
-        let (database, tasks) = (shop.task_ids("db")?, shop.tasks("db")?);
+        let tasks = shop.tasks("db")?;
         ensure!(tasks.len() == 1 && tasks[0]["mem_mb"] == 512.0, "{tasks:#?}");
 
         // The agent would kill the database if the old size were still the limit.
@@ -30,7 +30,9 @@ fn database_grows_and_keeps_its_orders() -> Result<()> {
         })?;
         shop.finding("volumes", "ok")?;
         shop.customers.check_no_failure_since(mark)?;
-        ensure!(shop.task_ids("db")? == database, "the database has restarted again");
+        let mut starts = shop.machines.laptop.rows(&["ps", "--all"])?;
+        starts.retain(|task| task["name"] == "db.shop");
+        ensure!(starts.len() == 2, "the database must restart exactly once: {starts:#?}");
         ensure!(shop.task_ids("web")? == web, "the web app has restarted");
         Ok(())
     })

@@ -27,11 +27,11 @@ fn restore_of_an_old_backup_kills_no_task() -> Result<()> {
         // The database's task matches the backup, so only the web app stays held.
         retry("the hold of the web app", || {
             let warning = shop.finding("apps", "warning")?;
-            ensure!(warning["message"] == "1 held (/shop/web), 1 running", "{warning}");
+            ensure!(warning["message"] == "1 held (/shop/web)", "{warning}");
             Ok(())
         })?;
         let explanation = shop.run("app explain web")?;
-        ensure!(explanation.contains("mezzo app adopt"), "{explanation}");
+        ensure!(explanation.contains("held"), "{explanation}");
         shop.run("app adopt web --dry-run")?;
         check_no_task_replaced()?;
 

@@ -10,6 +10,8 @@ const BROKEN_UPDATE: &str = "app update web -e PGPASSWORD=wrong --wait";
 fn broken_update_is_rolled_back_without_a_failed_order() -> Result<()> {
     run_step(|shop| {
         let mark = shop.customers.wait_until_served()?;
+        let first_release = shop.json("app show web --definition")?;
+        shop.run("app update web -e RELEASE=2 --wait")?;
         let working = shop.json("app show web --definition")?;
         let (database, web) = (shop.task_ids("db")?, shop.task_ids("web")?);
         let check_unchanged = || {
@@ -27,6 +29,12 @@ fn broken_update_is_rolled_back_without_a_failed_order() -> Result<()> {
         let error = shop.error_of(&format!("{BROKEN_UPDATE} --on-failure pause"))?;
         ensure!(error.contains("the deployment is paused"), "{error}");
         shop.run("app rollback web --wait")?;
-        check_unchanged()
+        check_unchanged()?;
+
+        // The broken configurations are newer than the first release, but have never worked.
+        shop.run("app rollback web --wait")?;
+        let definition = shop.json("app show web --definition")?;
+        ensure!(definition == first_release, "{definition:#} differs from {first_release:#}");
+        shop.customers.check_no_failure_since(mark)
     })
 }
