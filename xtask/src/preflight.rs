@@ -14,6 +14,8 @@ use crate::{apt, host};
 pub enum Requirement {
     /// Root with the right to create namespaces, mounts and cgroups.
     Privileges,
+    /// The right to set the agent's extended attributes. Root uses the namespace `trusted`, which needs `CAP_SYS_ADMIN`.
+    ExtendedAttributes,
     LoopDevices,
     /// The kernel's driver for a type of file system.
     FileSystem(&'static str),
@@ -27,7 +29,7 @@ impl Requirement {
     pub fn check(self) -> Result<()> {
         match self {
             Requirement::Privileges => {
-                ensure!(geteuid().is_root(), "this command does not run as root");
+                ensure!(geteuid().is_root(), "this command was not run as root");
                 ensure!(
                     can_create_namespaces(),
                     "root cannot create namespaces here, as in a container without privileges"
@@ -37,6 +39,10 @@ impl Requirement {
                     "root cannot create cgroups here, as in a container without privileges"
                 );
             }
+            Requirement::ExtendedAttributes => ensure!(
+                !geteuid().is_root() || can_create_namespaces(),
+                "root cannot set trusted extended attributes here, as in a container without privileges"
+            ),
             Requirement::LoopDevices => {
                 ensure!(host::succeeds("losetup", &["--find"]), "no loop device is available");
             }

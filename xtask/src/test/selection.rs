@@ -73,6 +73,12 @@ const PRIVILEGED: &[Group] = &[
             | package(mezzo-store) & test(/^(writes_wait|lack_of_inodes|exceeded_quota|kill_9_on_full|a_read_only)/)
             | package(mezzo-tests) & test(cuts_each_direction)",
     },
+    Group {
+        description: "the unit tests of log rotation and of stored disk limits",
+        requirement: Requirement::ExtendedAttributes,
+        filterset: "package(mezzo-agent-containerizer)
+            & test(/^sandbox::(log|rotation)::tests::|::limit_of_executor_grows/)",
+    },
 ];
 
 /// Further requirements of the tests in [`PRIVILEGED`].

@@ -88,7 +88,7 @@ impl Suite {
             "this suite accepts no filter; remove {filters:?}"
         );
         if !matches!(self, Suite::DeliberateBugs | Suite::Ebpf) {
-            Requirement::Privileges.check()?;
+            Requirement::Privileges.check().context("this suite needs root with all privileges")?;
         }
         match self {
             Suite::Ecosystem => {
