@@ -6,7 +6,7 @@ use std::process::Stdio;
 
 use anyhow::{Context, Result, ensure};
 
-use super::cluster::{Cluster, TIMEOUT};
+use super::cluster::Cluster;
 
 const HOST: &str = "web.localhost";
 const SERVER: &str = "echo $TEXT > index.html; exec busybox httpd -f -p 127.0.0.1:$PORT0";
@@ -15,7 +15,7 @@ const SERVER: &str = "echo $TEXT > index.html; exec busybox httpd -f -p 127.0.0.
 pub fn create(cluster: &mut Cluster) -> Result<String> {
     let flags = "app create web --instances 3 -e TEXT=one --min-healthy-time 1s --wait --route";
     let create = cluster.mezzo(flags.split(' ').chain([HOST, "--", "sh", "-c", SERVER]));
-    let output = cluster.output(create, TIMEOUT)?;
+    let output = cluster.output(create, cluster.timeout())?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());
     Ok(format!("3 instances answer {:?} at http://{HOST}:{}", get(cluster)?, cluster.router_port()))
 }
@@ -27,8 +27,10 @@ pub fn update(cluster: &mut Cluster) -> Result<String> {
 
 /// Deploys a version that crashes, and then removes the app.
 pub fn roll_back(cluster: &mut Cluster) -> Result<String> {
+    println!("  This version exits at once, so the update is expected to report an error.");
     let outcome = update_under_load(cluster, &["--", "false"], false);
-    let output = cluster.output(cluster.mezzo(["app", "rm", "web", "--wait"]), TIMEOUT)?;
+    let output =
+        cluster.output(cluster.mezzo(["app", "rm", "web", "--wait"]), cluster.timeout())?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());
     outcome
 }
@@ -60,7 +62,7 @@ fn update_under_load(
 
 fn get(cluster: &Cluster) -> Result<String> {
     let mut stream = TcpStream::connect(("127.0.0.1", cluster.router_port()))?;
-    stream.set_read_timeout(Some(TIMEOUT))?;
+    stream.set_read_timeout(Some(cluster.timeout()))?;
     write!(stream, "GET / HTTP/1.0\r\nHost: {HOST}\r\n\r\n")?;
     let mut response = String::new();
     stream.read_to_string(&mut response)?;

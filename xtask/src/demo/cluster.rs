@@ -21,9 +21,8 @@ use super::processes;
 
 /// Interval between checks of a condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// Time limit for a condition, such as a daemon being ready or a cgroup being empty. It suffices for an emulated
-/// processor.
-pub const TIMEOUT: Duration = Duration::from_secs(120);
+/// Time limit for a condition, such as a daemon being ready or a cgroup being empty.
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Number of log lines to print after a failure.
 const LOG_LINES: usize = 30;
 
@@ -36,6 +35,7 @@ pub struct Cluster {
     agent_port: u16,
     router_port: u16,
     cgroup: String,
+    timeout: Duration,
     daemons: Vec<(&'static str, Child)>,
     interrupted: Arc<AtomicBool>,
 }
@@ -48,11 +48,7 @@ impl Cluster {
             signal_hook::flag::register(signal, Arc::clone(&interrupted))
                 .context("cannot watch for signals")?;
         }
-        // A lax umask would make the directory writable by other users, and the daemons refuse such a directory.
-        let permissions = Permissions::from_mode(0o755);
-        let directory =
-            tempfile::Builder::new().prefix("mezzo-demo-").permissions(permissions).tempdir();
-        let directory = directory.context("cannot create a temporary directory")?;
+        let directory = create_directory().context("cannot create a temporary directory")?;
         let mezzo = mode.provide_programs(binaries, directory.path())?;
         Ok(Cluster {
             directory,
@@ -62,6 +58,7 @@ impl Cluster {
             agent_port: free_port()?,
             router_port: free_port()?,
             cgroup: format!("mezzo-demo-{}", std::process::id()),
+            timeout: TIMEOUT * time_scale()?,
             daemons: Vec::new(),
             interrupted,
         })
@@ -69,6 +66,11 @@ impl Cluster {
 
     pub fn directory(&self) -> &Path {
         self.directory.path()
+    }
+
+    /// Returns the time limit for one step of a scenario.
+    pub fn timeout(&self) -> Duration {
+        self.timeout
     }
 
     /// # Errors
@@ -233,7 +235,7 @@ impl Cluster {
         description: &str,
         mut poll: impl FnMut(&mut Cluster) -> Result<Option<T>>,
     ) -> Result<T> {
-        let deadline = Instant::now() + TIMEOUT;
+        let deadline = Instant::now() + self.timeout;
         while Instant::now() < deadline {
             if let Some(value) = poll(self)? {
                 return Ok(value);
@@ -241,7 +243,7 @@ impl Cluster {
             self.check_alive()?;
             std::thread::sleep(POLL_INTERVAL);
         }
-        bail!("waited {} s for {description}", TIMEOUT.as_secs())
+        bail!("waited {} s for {description}", self.timeout.as_secs())
     }
 
     /// Sleeps for `time`, but fails early if a daemon exits or the demo is interrupted.
@@ -303,7 +305,7 @@ impl Cluster {
             let _ = daemon.wait();
         }
         // Tasks and their launcher outlive the agent by design, so the demo must kill them itself.
-        let deadline = Instant::now() + TIMEOUT;
+        let deadline = Instant::now() + self.timeout;
         loop {
             let mut remaining = processes::in_cgroup(&self.cgroup);
             remaining.extend(processes::with_path_below(self.directory.path()));
@@ -407,6 +409,23 @@ impl Drop for Cluster {
             eprintln!("error: {error:#}");
         }
     }
+}
+
+/// Creates a directory that all users can read and only its owner can ever write, whatever the umask is.
+fn create_directory() -> std::io::Result<TempDir> {
+    let private = Permissions::from_mode(0o700);
+    let directory =
+        tempfile::Builder::new().prefix("mezzo-demo-").permissions(private).tempdir()?;
+    std::fs::set_permissions(directory.path(), Permissions::from_mode(0o755))?;
+    Ok(directory)
+}
+
+/// Returns the factor for time limits on slow machines, such as emulators.
+fn time_scale() -> Result<u32> {
+    let Ok(scale) = std::env::var("MEZZO_TEST_TIME_SCALE") else { return Ok(1) };
+    scale.parse().ok().filter(|scale| *scale > 0).with_context(|| {
+        format!("invalid MEZZO_TEST_TIME_SCALE {scale:?}: must be a positive integer")
+    })
 }
 
 /// Removes a cgroup tree, children first. Retries because a cgroup stays busy briefly after its last process is killed.

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 
-use super::cluster::{Cluster, TIMEOUT, free_port};
+use super::cluster::{Cluster, free_port};
 use crate::registry;
 
 /// Checks that a task runs in an image, and that root in the image is not the host's root.
@@ -17,7 +17,7 @@ pub fn run(cluster: &mut Cluster) -> Result<String> {
         let script = "echo $(cat /greeting) $(id -un) $(cat /proc/self/uid_map)";
         let (run, start) =
             (cluster.mezzo(["run", "--image", &image, "--", "sh", "-c", script]), Instant::now());
-        let output = cluster.output(run, TIMEOUT)?;
+        let output = cluster.output(run, cluster.timeout())?;
         ensure!(
             output.status.success(),
             "the task failed: {}",

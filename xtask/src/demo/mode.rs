@@ -72,8 +72,9 @@ impl Mode {
         }
         // Root writes its logs into `directory`, so the user must not be able to put symbolic links there.
         let data = directory.join(ROOTLESS_DATA);
-        std::fs::set_permissions(directory, Permissions::from_mode(0o755))
-            .and_then(|()| DirBuilder::new().mode(0o700).create(&data))
+        DirBuilder::new()
+            .mode(0o700)
+            .create(&data)
             .and_then(|()| chown(&data, Some(NOBODY), Some(NOBODY)))
             .with_context(|| format!("cannot give {} to the user nobody", data.display()))?;
         Ok(directory.join("mezzo"))

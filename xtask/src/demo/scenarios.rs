@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
-use super::cluster::{Cluster, TIMEOUT};
+use super::cluster::Cluster;
 use super::processes::{self, Process};
 
 /// Time over which CPU usage is measured: about thirty periods of the CPU bandwidth controller.
@@ -63,7 +63,7 @@ pub fn hog(cluster: &mut Cluster) -> Result<String> {
         "tail",
         "/dev/zero",
     ]);
-    let output = cluster.output(run, TIMEOUT)?;
+    let output = cluster.output(run, cluster.timeout())?;
     let stderr = String::from_utf8_lossy(&output.stderr);
     let reason = "REASON_CONTAINER_LIMITATION_MEMORY";
     ensure!(stderr.contains(reason), "expected {reason} in the output: {}", stderr.trim());
@@ -118,7 +118,7 @@ pub fn survivor(cluster: &mut Cluster) -> Result<String> {
     ensure!(after.is_some(), "process {} did not survive", before.pid);
 
     std::fs::write(&finish_file, "").context("cannot ask the demo task to finish")?;
-    let status = cluster.wait_child(&mut run, TIMEOUT)?;
+    let status = cluster.wait_child(&mut run, cluster.timeout())?;
     if !status.success() {
         bail!("`mezzo run` ended with {status}: {}", read_log().trim());
     }
@@ -146,7 +146,7 @@ pub fn batch(cluster: &mut Cluster) -> Result<String> {
         "--",
         "true",
     ]);
-    let output = cluster.output(run, 4 * TIMEOUT)?;
+    let output = cluster.output(run, 4 * cluster.timeout())?;
     let stderr = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "the batch failed with {}: {}", output.status, stderr.trim());
     let summary: Value =
@@ -162,7 +162,7 @@ pub fn batch(cluster: &mut Cluster) -> Result<String> {
 }
 
 fn run_checked(cluster: &mut Cluster, command: std::process::Command) -> Result<()> {
-    let output = cluster.output(command, TIMEOUT)?;
+    let output = cluster.output(command, cluster.timeout())?;
     if !output.status.success() {
         let stderr = String::from_utf8_lossy(&output.stderr);
         bail!("mezzo ended with {}: {}", output.status, stderr.trim());
