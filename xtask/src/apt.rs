@@ -74,16 +74,16 @@ pub fn install(required: &[Package], optional: &[Package]) -> Result<()> {
 
 /// Returns the end of a sentence that tells the user how to install the packages `names`.
 fn manual_advice(names: &[&str]) -> String {
-    let command = format!("\n\n    apt-get install --no-install-recommends {}\n", names.join(" "));
+    let mut command = format!("apt-get install --no-install-recommends {}", names.join(" "));
     if !host::on_path("apt-get") {
-        return format!("run your system's equivalent of this command:{command}");
+        return format!("run your system's equivalent of this command:\n\n    {command}\n");
     }
-    let mut advice =
-        format!("run this command as root, after updating apt's package lists:{command}");
+    // The registry would listen on all addresses. An administrator must not use `SERVICE_GUARDS` against that, because
+    // root would run scripts that the owner of the checkout can change.
     if names.contains(&"docker-registry") {
-        advice.push_str("\nThat starts a registry on port 5000. Stop it with `systemctl disable --now docker-registry`.");
+        command.insert_str(0, "systemctl mask docker-registry   # keeps its service off\n    ");
     }
-    advice
+    format!("run this as root, after `apt-get update`:\n\n    {command}\n")
 }
 
 fn apt_get(arguments: &[&str]) -> Result<()> {
