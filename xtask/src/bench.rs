@@ -52,10 +52,11 @@ pub struct Options {
 /// When building or a bench fails, or a result cannot be read or written.
 pub fn run(options: &Options) -> Result<()> {
     let Options { names, quick, release, against, json } = options;
-    host::prepare(&[EXAMPLES, IMAGES, PODMAN, LIBMESOS, BENCHMARKS])?;
     if against.is_none() && (names.is_empty() || names.iter().any(|name| name == "web")) {
-        host::prepare_to_test(&[CLIENTS, BROWSER])?;
+        host::prepare_to_test(&[PODMAN, LIBMESOS, BENCHMARKS, CLIENTS, BROWSER])?;
         web::prepare()?;
+    } else {
+        host::prepare(&[EXAMPLES, IMAGES, PODMAN, LIBMESOS, BENCHMARKS])?;
     }
     let profile = if *release { RELEASE_PROFILE } else { DEFAULT_PROFILE };
     let arguments = ["build", "--locked", "--profile", profile];
