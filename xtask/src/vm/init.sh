@@ -61,9 +61,12 @@ port() {
 }
 output=$(port output)
 code=$(port code)
-[ -n "$output" ] && [ -n "$code" ] || die "no ports"
+heartbeat=$(port heartbeat)
+[ -n "$output" ] && [ -n "$code" ] && [ -n "$heartbeat" ] || die "no ports"
 cp /command /root/run/command
+# Each heartbeat needs an answer from virtiofsd, because the kernel does not cache statfs.
 cat > /root/run/first <<END
+while :; do stat --file-system --format=%b /lib/modules/$release; sleep 10; done >/dev/$heartbeat &
 cd / && bash /run/command </dev/null >/dev/$output 2>&1
 echo \$? >/dev/$code
 /bin/busybox poweroff -f

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use tempfile::TempDir;
 
@@ -21,12 +21,17 @@ use crate::cargo;
 /// Guest memory. It also holds the writable overlay and the cache of the host's files.
 const MEMORY: &str = "3072M";
 const PROCESSORS: &str = "2";
+const KERNEL_PARAMETERS: &str = "console=ttyS0 panic=-1 quiet mitigations=off cgroup_no_v1=all \
+                                 sysctl.kernel.hung_task_timeout_secs=60";
 /// Size of the guest's disk, a sparse file.
 const DISK_BYTES: u64 = 8 << 30;
 /// Paths of virtiofsd in the QEMU package and in the `virtiofsd` package.
 const FILE_SERVERS: [&str; 2] = ["/usr/lib/qemu/virtiofsd", "/usr/libexec/virtiofsd"];
 /// Time limit for virtiofsd to create its socket.
 const SERVER_START_TIMEOUT: Duration = Duration::from_secs(20);
+/// Time without a heartbeat after which the guest counts as frozen. `init.sh` sends a heartbeat every ten seconds. The
+/// limit also covers a slow boot, and the kernel's report of a blocked process.
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(150);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Environment variables that are passed to the guest.
 const PASSED_VARIABLES: [&str; 7] =
@@ -46,8 +51,8 @@ impl Machine {
     /// stdout and returns its exit code.
     ///
     /// # Errors
-    /// When the machine does not start, takes longer than `limit`, or stops without reporting an exit code. In the last
-    /// case, the error includes the last lines of the machine's console.
+    /// When the machine does not start, freezes, takes longer than `limit`, or stops without reporting an exit code.
+    /// The error includes the last lines of the machine's console.
     pub fn run(&self, line: &str, limit: Duration) -> Result<u8> {
         let interrupted = Arc::new(AtomicBool::new(false));
         for signal in [SIGINT, SIGTERM, SIGHUP] {
@@ -75,12 +80,13 @@ impl Machine {
             KillOnDrop(self.qemu(&work_dir, &accelerator).spawn().context("cannot start QEMU")?);
         let stdout = qemu.0.stdout.take().context("QEMU's stdout is not piped")?;
         let copier = std::thread::spawn(move || copy(stdout));
-        let wait_result = wait_for_exit(&mut qemu.0, limit, &interrupted);
+        let wait_result = wait_for_exit(&mut qemu.0, &path.join("heartbeat"), limit, &interrupted);
         drop(qemu);
         // The thread ends when QEMU's pipe closes.
         let _ = copier.join();
-        let status = wait_result
-            .with_context(|| format!("the virtual machine was stopped{}", console_tail(path)))?;
+        let status = wait_result.map_err(|error| {
+            anyhow!("stopped the virtual machine: {error:#}{}", console_tail(path))
+        })?;
         let code = std::fs::read_to_string(path.join("code")).unwrap_or_default();
         match code.trim().parse() {
             Ok(code) => Ok(code),
@@ -119,7 +125,7 @@ impl Machine {
             "virtio-blk-pci,drive=disk",
         ]);
         qemu.args(["-serial", &format!("file:{}", path("console"))]);
-        // The command's output goes to a pipe, and its exit code to a file.
+        // The command's output goes to a pipe, and its exit code and the heartbeats to files.
         qemu.args([
             "-device",
             "virtio-serial-pci",
@@ -131,9 +137,13 @@ impl Machine {
             &format!("file,id=code,path={}", path("code")),
             "-device",
             "virtserialport,chardev=code,name=code",
+            "-chardev",
+            &format!("file,id=heartbeat,path={}", path("heartbeat")),
+            "-device",
+            "virtserialport,chardev=heartbeat,name=heartbeat",
         ]);
         qemu.arg("-kernel").arg(&self.kernel.image).args(["-initrd", &path("boot.cpio")]);
-        qemu.args(["-append", "console=ttyS0 panic=-1 quiet mitigations=off cgroup_no_v1=all"]);
+        qemu.args(["-append", KERNEL_PARAMETERS]);
         qemu.stdin(Stdio::null()).stdout(Stdio::piped());
         qemu
     }
@@ -168,20 +178,25 @@ impl Accelerator {
     fn arguments(&self) -> [&'static str; 4] {
         match self {
             Accelerator::Kvm => ["-accel", "kvm", "-cpu", "host"],
+            // With a thread for each CPU, QEMU 7.2 can keep the translation of a breakpoint that the kernel has already
+            // removed from its code. The guest then loops forever. The kernel patches its code with such breakpoints
+            // whenever it switches a static key, for example for the first CPU limit.
             Accelerator::Emulation => {
-                ["-accel", "tcg,thread=multi,tb-size=512", "-cpu", "max,la57=off"]
+                ["-accel", "tcg,thread=single,tb-size=512", "-cpu", "max,la57=off"]
             }
         }
     }
 }
 
-/// Waits for QEMU to end by itself.
+/// Waits for QEMU to end by itself, as long as the file `heartbeat` keeps growing.
 fn wait_for_exit(
     qemu: &mut Child,
+    heartbeat: &Path,
     limit: Duration,
     interrupted: &AtomicBool,
 ) -> Result<ExitStatus> {
     let start = Instant::now();
+    let (mut heartbeat_bytes, mut last_heartbeat) = (0, start);
     loop {
         if let Some(status) = qemu.try_wait().context("cannot wait for QEMU")? {
             return Ok(status);
@@ -191,6 +206,15 @@ fn wait_for_exit(
         }
         if start.elapsed() > limit {
             bail!("timed out after {} s", limit.as_secs());
+        }
+        let bytes = heartbeat.metadata().map_or(0, |metadata| metadata.len());
+        if bytes > heartbeat_bytes {
+            (heartbeat_bytes, last_heartbeat) = (bytes, Instant::now());
+        } else if last_heartbeat.elapsed() > HEARTBEAT_TIMEOUT {
+            bail!(
+                "no heartbeat for {} s, so its kernel, QEMU or virtiofsd has frozen (see docs/development/vm.md)",
+                HEARTBEAT_TIMEOUT.as_secs()
+            );
         }
         std::thread::sleep(POLL_INTERVAL);
     }
@@ -281,6 +305,9 @@ fn console_tail(work_dir: &Path) -> String {
     let bytes = std::fs::read(work_dir.join("console")).unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);
     let lines = Vec::from_iter(text.lines());
+    if lines.is_empty() {
+        return "; its console is empty".to_owned();
+    }
     let mut message = String::from("; its console ends with:");
     for line in &lines[lines.len().saturating_sub(30)..] {
         message.push_str("\n  ");

@@ -11,9 +11,9 @@ use super::quoted;
 use crate::{cargo, nextest};
 
 /// Time limit of the whole suite, including the boot.
-const LIMIT: Duration = Duration::from_secs(5400);
+const LIMIT: Duration = Duration::from_secs(3 * 3600);
 /// Time limit of one test binary.
-const PROGRAM_LIMIT_S: u32 = 2400;
+const PROGRAM_LIMIT_S: u32 = 5400;
 /// Factor for the tests' timeouts, because the processor may be emulated.
 const TIME_SCALE: &str = "5";
 
