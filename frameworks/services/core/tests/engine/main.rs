@@ -4,5 +4,6 @@ mod checker;
 mod cluster;
 mod packages;
 mod plans;
+mod records;
 mod simulation;
 mod world;

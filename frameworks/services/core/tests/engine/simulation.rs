@@ -4,7 +4,7 @@ use mezzo_services_core::Command;
 use mezzo_services_core::api::{NodeAction, PlanAction};
 
 use crate::cluster::{AGENTS, Condition, agent_resources};
-use crate::world::{MANIFEST, World};
+use crate::world::{MANIFEST, Store, World};
 
 const DISTURBANCES: usize = 10;
 
@@ -30,8 +30,19 @@ fn run_all(seeds: impl Iterator<Item = u64>) {
     assert!(failed.is_empty(), "failed seeds: {failed:?}");
 }
 
-fn run(seed: u64) {
+/// Returns the store after each write of a run.
+pub fn stores(seed: u64) -> Vec<Store> {
     let mut world = World::new(seed, MANIFEST);
+    world.snapshots = Some(Vec::new());
+    simulate(&mut world, seed);
+    world.snapshots.unwrap()
+}
+
+fn run(seed: u64) {
+    simulate(&mut World::new(seed, MANIFEST), seed);
+}
+
+fn simulate(world: &mut World, seed: u64) {
     world.failover_percent = world.random(8);
     // Half of the seeds disturb the first deployment.
     if seed.is_multiple_of(2) {
@@ -40,12 +51,12 @@ fn run(seed: u64) {
     for _ in 0..DISTURBANCES {
         (0..world.random(12)).for_each(|_| world.tick());
         match world.random(2) {
-            0 => request(&mut world),
-            _ => fault(&mut world),
+            0 => request(world),
+            _ => fault(world),
         }
     }
-    converge(&mut world);
-    delete(&mut world);
+    converge(world);
+    delete(world);
 }
 
 fn request(world: &mut World) {

@@ -20,6 +20,8 @@ pub const MANIFEST: &str = include_str!("package.yaml");
 /// The version whose servers never become ready.
 pub const BROKEN: u64 = 0;
 
+pub type Store = BTreeMap<String, Vec<u8>>;
+
 pub struct World {
     pub scheduler: Scheduler,
     pub cluster: Cluster,
@@ -30,7 +32,9 @@ pub struct World {
     /// Probability with which the scheduler crashes between a write and its calls.
     pub failover_percent: u64,
     pub now: Now,
-    store: BTreeMap<String, Vec<u8>>,
+    pub store: Store,
+    /// The store after each write, if a test asks for it.
+    pub snapshots: Option<Vec<Store>>,
     seed: u64,
 }
 
@@ -61,6 +65,7 @@ impl World {
             failover_percent: 0,
             now,
             store,
+            snapshots: None,
             seed,
         };
         world.cluster.subscribe();
@@ -209,6 +214,9 @@ impl World {
                     for (key, value) in batch {
                         self.store.remove(&key);
                         self.store.extend(value.map(|value| (key, value)));
+                    }
+                    if let Some(snapshots) = &mut self.snapshots {
+                        snapshots.push(self.store.clone());
                     }
                 }
                 Effect::Call(call) => {

@@ -1,0 +1,113 @@
+//! Stored records of earlier versions. Each line of `records.jsonl` is a whole store. Never change or remove a line.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use mezzo_services_core::api::{Changes, ServiceState};
+use mezzo_services_core::{Command, Config, Scheduler};
+use mezzo_types::Now;
+use serde_json::Value;
+
+use crate::simulation;
+use crate::world::{MANIFEST, Store, World};
+
+const SAMPLES: &str = include_str!("records.jsonl");
+
+/// Number of seeds of the simulation whose records must have samples.
+const SEEDS: u64 = 8;
+
+type Sample = BTreeMap<String, Value>;
+
+fn samples() -> impl Iterator<Item = Sample> {
+    SAMPLES.lines().map(|line| serde_json::from_str(line).unwrap())
+}
+
+fn restore(sample: &Sample) -> Scheduler {
+    let records = sample.iter().map(|(key, value)| (key.clone(), value.to_string().into_bytes()));
+    Scheduler::restore(Config::default(), Now { mono_ns: 1, unix_ns: 1 }, &records.collect())
+        .unwrap()
+}
+
+fn sample_of(store: &Store) -> Sample {
+    let parse = |bytes: &[u8]| serde_json::from_slice(bytes).unwrap();
+    store.iter().map(|(key, bytes)| (key.clone(), parse(bytes))).collect()
+}
+
+/// Returns whether `new` has every field of `old`, with the same value.
+fn contains(new: &Value, old: &Value) -> bool {
+    match (new, old) {
+        (Value::Object(new), Value::Object(old)) => {
+            old.iter().all(|(key, old)| new.get(key).is_some_and(|new| contains(new, old)))
+        }
+        (Value::Array(new), Value::Array(old)) => {
+            new.len() == old.len() && new.iter().zip(old).all(|(new, old)| contains(new, old))
+        }
+        _ => new == old,
+    }
+}
+
+/// Collects the names of the fields that have values, and the names of variants.
+fn collect_names(value: &Value, names: &mut BTreeSet<String>) {
+    let is_name = |text: &str| text.chars().all(|c| c.is_ascii_alphabetic() || c == '_');
+    match value {
+        Value::Object(fields) => {
+            for (key, value) in fields.iter().filter(|(_, value)| !value.is_null()) {
+                if is_name(key) {
+                    names.insert(key.clone());
+                }
+                collect_names(value, names);
+            }
+        }
+        Value::Array(items) => items.iter().for_each(|item| collect_names(item, names)),
+        Value::String(text) if is_name(text) && text.starts_with(char::is_uppercase) => {
+            names.insert(text.clone());
+        }
+        _ => {}
+    }
+}
+
+fn names_in(sample: &Sample) -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
+    sample.values().for_each(|record| collect_names(record, &mut names));
+    names
+}
+
+#[test]
+fn samples_are_read_without_loss() {
+    for (index, sample) in samples().enumerate() {
+        let scheduler = restore(&sample);
+        let service = serde_json::to_value(scheduler.service("db").unwrap()).unwrap();
+        assert!(contains(&service, &sample["service/db"]), "line {}: {service}", index + 1);
+    }
+}
+
+#[test]
+fn empty_update_after_an_upgrade_restarts_nothing() {
+    let scheduler = restore(&samples().next().unwrap());
+    let draft = scheduler.draft("db", Command::Update(Changes::default()), &mut || 0).unwrap();
+    assert_eq!(scheduler.status(&draft.service).state, ServiceState::Ready);
+}
+
+/// With `MEZZO_RECORD=1`, appends the missing samples.
+#[test]
+#[expect(clippy::disallowed_methods, reason = "records samples")]
+fn every_stored_field_has_a_sample() {
+    let mut world = World::new(0, MANIFEST);
+    world.set("schedule", "0 3 * * *").unwrap();
+    world.finish();
+    let mut missing = Vec::new();
+    let mut known = BTreeSet::from_iter(samples().flat_map(|sample| names_in(&sample)));
+    let stores = (0..SEEDS).flat_map(simulation::stores);
+    for store in [world.store].into_iter().chain(stores) {
+        let sample = sample_of(&store);
+        let names = names_in(&sample);
+        if !names.is_subset(&known) {
+            known.extend(names);
+            missing.push(serde_json::to_string(&sample).unwrap() + "\n");
+        }
+    }
+    if std::env::var("MEZZO_RECORD").is_ok() {
+        let text = SAMPLES.to_owned() + &missing.concat();
+        return std::fs::write("tests/engine/records.jsonl", text).unwrap();
+    }
+    assert!(missing.is_empty(), "new fields have no samples; run this test with MEZZO_RECORD=1");
+}
