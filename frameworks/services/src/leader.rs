@@ -12,6 +12,7 @@ use mezzo_sdk::state::{Entry, StateError};
 use mezzo_sdk::v1::state::Name;
 use mezzo_sdk::{Event, v1};
 use mezzo_services_core::{Config, Effect, Input, Scheduler};
+use mezzo_telemetry::chain;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -43,6 +44,9 @@ impl Framework for Services {
         let records = entries.into_iter().map(|entry| (entry.key, entry.value.into())).collect();
         let core = Scheduler::restore(config, clock.now(), &records)
             .map_err(|error| ShellError::Restore(error.into()))?;
+        for error in core.restore_errors() {
+            tracing::error!(error = %chain(error), "leaving a service as it is");
+        }
         // The core adds its roles afterwards, so that a denied role cannot prevent the subscription.
         let framework = mezzo_sdk::Framework::new(&daemon.replica.name, &daemon.user);
         let info = v1::FrameworkInfo {
@@ -90,6 +94,7 @@ impl Framework for Services {
                 Effect::Roles { roles, suppressed } => {
                     term.connection.push_roles(roles, suppressed)
                 }
+                Effect::KeepNames(service) => term.names.keep_below(&service),
                 Effect::Name(name, ip) => term.names.set(
                     &name,
                     ip.map(|ip| Name { addresses: vec![ip.to_string()], ..Name::default() }),

@@ -42,6 +42,12 @@ impl Names {
         self.pending.insert(label.clone(), records.map(|records| Name { name: label, ..records }));
     }
 
+    /// Revokes the removal of the names that end with `.domain`.
+    pub fn keep_below(&mut self, domain: &str) {
+        let suffix = dns_label(&format!("x.{domain}")).split_off(1);
+        self.pending.retain(|label, name| name.is_some() || !label.ends_with(&suffix));
+    }
+
     /// Sends the changes. After an error, a name is sent again with its next change.
     pub(crate) async fn flush(&mut self, lease: &Lease) {
         let mut changes = std::mem::take(&mut self.pending);

@@ -73,6 +73,9 @@ pub struct ServiceStatus {
     pub state: ServiceState,
     /// Sentences that explain any other state than `ready`.
     pub reasons: Vec<String>,
+    /// Short phrases for the conditions that need an operator's attention, in any state.
+    #[serde(default)]
+    pub problems: Vec<String>,
     /// Passwords are masked.
     pub parameters: Values,
     pub nodes: Vec<NodeStatus>,
@@ -80,6 +83,25 @@ pub struct ServiceStatus {
     pub plans: Vec<PlanStatus>,
     /// Unix time in seconds at which each of the package's plans last succeeded.
     pub last_success: BTreeMap<String, i64>,
+}
+
+impl ServiceStatus {
+    /// Returns the status of a service whose definition is not known.
+    pub(crate) fn empty(name: &str, role: String, state: ServiceState) -> ServiceStatus {
+        ServiceStatus {
+            name: name.to_owned(),
+            package: "unknown".to_owned(),
+            version: String::new(),
+            role,
+            state,
+            reasons: Vec::new(),
+            problems: Vec::new(),
+            parameters: Values::new(),
+            nodes: Vec::new(),
+            plans: Vec::new(),
+            last_success: BTreeMap::new(),
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -90,7 +112,7 @@ pub enum ServiceState {
     Busy,
     /// A node is neither ready nor stopped on request.
     Degraded,
-    /// A step has failed.
+    /// A step has failed, or the record is unreadable.
     Failed,
     /// Only the volumes are left.
     Deleted,

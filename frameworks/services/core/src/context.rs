@@ -10,6 +10,7 @@ use mezzo_toolkit::Owner;
 use mezzo_types::{AgentId, FrameworkId, Now, OfferId};
 
 use crate::node::Node;
+use crate::records::Unreadable;
 use crate::{Config, Effect, Service};
 
 pub(crate) type Services = BTreeMap<String, Service>;
@@ -21,6 +22,7 @@ pub(crate) struct Context {
     pub framework_ids: Option<[FrameworkId; 2]>,
     /// All services, except the service that is being changed.
     pub services: Services,
+    pub unreadable: BTreeMap<String, Unreadable>,
     /// The unanswered inverse offers.
     pub drains: BTreeMap<AgentId, Drain>,
     pub effects: VecDeque<Effect>,

@@ -42,6 +42,9 @@ impl Draft {
         command: Command,
         random: &mut dyn FnMut() -> u128,
     ) -> Result<Draft, Error> {
+        if cx.unreadable.contains_key(name) {
+            return Err(Error::Unreadable(name.to_owned()));
+        }
         let mut drafter = Drafter { cx, is_local, root: name, random, dependencies: Vec::new() };
         let mut service = match command {
             Command::Create(_) => drafter.blank(name)?,
@@ -57,6 +60,9 @@ impl Draft {
                     cx.services.values().filter(|other| other.uses().any(|used| used == name));
                 if let Some(user) = users.find(|user| data || !user.is_deleted()) {
                     return Err(Error::InUse(user.name().to_owned()));
+                }
+                if let Some((user, _)) = cx.unreadable.iter().find(|(_, user)| user.may_use(name)) {
+                    return Err(Error::InUse(user.clone()));
                 }
                 service.delete(data, force);
             }
@@ -91,6 +97,9 @@ impl Drafter<'_> {
     fn blank(&mut self, name: &str) -> Result<Service, Error> {
         if let Some(mut service) = self.cx.services.get(name).cloned() {
             return service.revive().map(|()| service);
+        }
+        if self.cx.unreadable.contains_key(name) {
+            return Err(Error::Exists(name.to_owned()));
         }
         if name.len() > NAME_BYTES_MAX
             || !name.starts_with(char::is_lowercase)

@@ -29,6 +29,10 @@ pub enum Error {
         "the service '{0}' was deleted; `create` starts it with its data, and `delete --data` deletes the data"
     )]
     Deleted(String),
+    #[error(
+        "the record of the service '{0}' is unreadable; run the version of Mezzo that wrote it"
+    )]
+    Unreadable(String),
     #[error("the service '{0}' uses this service; delete or change it first")]
     InUse(String),
     #[error("{0} accepts clients without a password; pass --insecure if you trust the network")]

@@ -73,4 +73,6 @@ pub enum Effect {
     Roles { roles: Vec<String>, suppressed: Vec<String> },
     /// Publishes or removes a DNS name, such as `broker-2.events`.
     Name(String, Option<IpAddr>),
+    /// Keeps the DNS names that an earlier leader has published for this service.
+    KeepNames(String),
 }

@@ -7,7 +7,8 @@
 //! | `node`, `pod` | a node's identity and volume, and its tasks |
 //! | `plan` | plans, phases, steps, and the actions of each operation |
 //! | `service` | one service: derives plans, runs their steps, and uses offers |
-//! | `scheduler`, `draft` | all services: inputs, storage, and requests |
+//! | `scheduler`, `draft` | all services: inputs and requests |
+//! | `records` | the stored form of the services |
 //! | [`api`] | the bodies of requests and responses |
 //!
 //! Each input changes a service's state. The service then *settles*: it carries out actions until each step waits.
@@ -24,6 +25,7 @@ mod node;
 mod package;
 mod plan;
 mod pod;
+mod records;
 mod scheduler;
 mod service;
 

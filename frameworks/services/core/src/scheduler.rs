@@ -1,23 +1,16 @@
 //! Passes inputs to the services, and stores their state.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 use mezzo_proto::v1::{self, TaskState};
 use mezzo_toolkit::{OfferPool, calls};
 use mezzo_types::{AgentId, FrameworkId, Now, is_terminal};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 
 use crate::api::{Endpoints, ServiceStatus};
 use crate::context::Context;
+use crate::records::{FRAMEWORK_KEY, SERVICE_PREFIX, ServiceRecords, encode, read, read_service};
 use crate::service::REFUSAL;
-use crate::{Command, Config, Draft, Effect, Error, Input, Package, RestoreError, Service};
-
-/// The keys of the records. The name of a service follows each prefix.
-const FRAMEWORK_KEY: &str = "framework";
-const SERVICE_PREFIX: &str = "service/";
-const PACKAGE_PREFIX: &str = "package/";
+use crate::{Command, Config, Draft, Effect, Error, Input, RestoreError, Service};
 
 /// The state of the leading scheduler.
 pub struct Scheduler {
@@ -29,12 +22,11 @@ pub struct Scheduler {
     deadlines: BTreeMap<String, u64>,
     /// The services that may differ from their records.
     changed: BTreeSet<String>,
-    /// The stored record and package of each service.
-    stored: BTreeMap<String, (Vec<u8>, Arc<Package>)>,
+    stored: BTreeMap<String, ServiceRecords>,
 }
 
 impl Scheduler {
-    /// Continues from the stored records, which are empty at the first start.
+    /// Continues from the stored records, which are empty at the first start. Fails only for the framework's id.
     pub fn restore(
         config: Config,
         now: Now,
@@ -46,18 +38,23 @@ impl Scheduler {
             now,
             framework_ids: ids.map(|ids| ids.map(FrameworkId::from)),
             services: [].into(),
+            unreadable: [].into(),
             drains: [].into(),
             effects: [].into(),
             wake_at_ns: u64::MAX.into(),
         };
         let mut stored = BTreeMap::new();
-        for (key, record) in records {
-            let Some(name) = key.strip_prefix(SERVICE_PREFIX) else { continue };
-            let package = Arc::new(read(records, &format!("{PACKAGE_PREFIX}{name}"))?);
-            let mut service: Service = read(records, key)?;
-            service.definition_mut().package = Arc::clone(&package);
-            cx.services.insert(name.to_owned(), service);
-            stored.insert(name.to_owned(), (record.clone(), package));
+        for name in records.keys().filter_map(|key| key.strip_prefix(SERVICE_PREFIX)) {
+            match read_service(records, name) {
+                Ok(service) => {
+                    stored.insert(name.to_owned(), ServiceRecords::of(&service));
+                    cx.services.insert(name.to_owned(), service);
+                }
+                Err(unreadable) => {
+                    cx.unreadable.insert(name.to_owned(), unreadable);
+                    cx.effects.push_back(Effect::KeepNames(name.to_owned()));
+                }
+            }
         }
         Ok(Scheduler {
             cx,
@@ -84,6 +81,24 @@ impl Scheduler {
 
     pub fn service(&self, name: &str) -> Result<&Service, Error> {
         self.cx.services.get(name).ok_or_else(|| Error::UnknownService(name.to_owned()))
+    }
+
+    /// Returns the reasons why services could not be read.
+    pub fn restore_errors(&self) -> impl Iterator<Item = &RestoreError> {
+        self.cx.unreadable.values().map(|unreadable| unreadable.error())
+    }
+
+    /// Returns the names of all services, including those without a readable record.
+    pub fn names(&self) -> BTreeSet<&str> {
+        self.cx.services.keys().chain(self.cx.unreadable.keys()).map(String::as_str).collect()
+    }
+
+    /// Describes a service that [`names`](Self::names) lists.
+    pub fn status_of(&self, name: &str) -> Option<ServiceStatus> {
+        match self.cx.services.get(name) {
+            Some(service) => Some(self.status(service)),
+            None => Some(self.cx.unreadable.get(name)?.status(name)),
+        }
     }
 
     /// Describes an existing service, or a service of a [`Draft`].
@@ -159,20 +174,10 @@ impl Scheduler {
     /// Returns the next effect. The writes come first.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         while let Some(name) = self.changed.pop_first() {
-            let service = self.cx.services.get(&name);
-            let new =
-                service.map(|service| (encode(service), Arc::clone(&service.definition().package)));
-            let (old_record, old_package) = self.stored.remove(&name).unzip();
-            let (record, package) = new.clone().unzip();
-            let mut batch = Vec::from_iter(
-                (record != old_record).then(|| (format!("{SERVICE_PREFIX}{name}"), record)),
-            );
-            if package.as_ref().map(Arc::as_ptr) != old_package.as_ref().map(Arc::as_ptr) {
-                batch.push((
-                    format!("{PACKAGE_PREFIX}{name}"),
-                    package.map(|package| encode(&package.files)),
-                ));
-            }
+            let old = self.stored.remove(&name).unwrap_or_default();
+            let new = self.cx.services.get(&name).map(ServiceRecords::of);
+            let batch =
+                new.as_ref().unwrap_or(&ServiceRecords::default()).changes_since(&old, &name);
             self.stored.extend(new.map(|new| (name, new)));
             if !batch.is_empty() {
                 return Some(Effect::Persist(batch));
@@ -264,7 +269,8 @@ impl Scheduler {
         // The master answers a kill in these states with the same state.
         let is_beyond_kill =
             matches!(status.state(), TaskState::TaskUnknown | TaskState::TaskUnreachable);
-        if !is_known && !is_beyond_kill && !is_terminal(status.state()) {
+        let is_protected = self.cx.unreadable.contains_key(name);
+        if !is_known && !is_protected && !is_beyond_kill && !is_terminal(status.state()) {
             self.cx.call(calls::kill(&(&status.task_id).into()));
         }
         self.cx.effects.extend(calls::acknowledge(status).map(Effect::Call));
@@ -290,16 +296,4 @@ impl Scheduler {
 fn parts(id: &str) -> [&str; 3] {
     let mut parts = id.split('.');
     std::array::from_fn(|_| parts.next().unwrap_or_default())
-}
-
-fn read<T: DeserializeOwned>(
-    records: &BTreeMap<String, Vec<u8>>,
-    key: &str,
-) -> Result<T, RestoreError> {
-    serde_json::from_slice(records.get(key).map_or(b"null", |record| &record[..]))
-        .map_err(|source| RestoreError { key: key.to_owned(), source })
-}
-
-fn encode(record: &impl Serialize) -> Vec<u8> {
-    serde_json::to_vec(record).expect("the maps of a record should have strings as keys")
 }

@@ -9,7 +9,7 @@ use futures::stream;
 use http::Uri;
 use http::header::CONTENT_TYPE;
 use mezzo_access::{AuditGuard, Caller};
-use mezzo_authorization::Action;
+use mezzo_authorization::{Action, Object};
 use mezzo_services_core::{Error, Package, Service};
 use tokio::time::timeout;
 
@@ -30,6 +30,11 @@ pub(super) fn answer(state: &State, caller: &Caller, uri: &Uri) -> Reply {
             .filter(may_view)
             .ok_or_else(|| Error::UnknownService(name.to_owned()))
     };
+    let visible_status = |name: &str| {
+        let status = core.status_of(name)?;
+        caller.check_on(Action::ViewServices, Object::new(name, &status.role)).ok()?;
+        Some(status)
+    };
     match segments(uri)[..] {
         ["v1", "packages"] => {
             let packages = packages::built_in().into_values().flat_map(Package::try_from);
@@ -40,10 +45,11 @@ pub(super) fn answer(state: &State, caller: &Caller, uri: &Uri) -> Reply {
             Ok(changes(state))
         }
         ["v1", "services"] => {
-            let services = core.services().filter(may_view);
-            json(&Vec::from_iter(services.map(|service| core.status(service))))
+            json(&Vec::from_iter(core.names().into_iter().filter_map(visible_status)))
         }
-        ["v1", "services", name] => json(&core.status(visible(name)?)),
+        ["v1", "services", name] => {
+            json(&visible_status(name).ok_or_else(|| Error::UnknownService(name.to_owned()))?)
+        }
         ["v1", "services", name, "endpoints"] => {
             let (service, with_secrets) = (visible(name)?, flag(uri, "secrets")?);
             if with_secrets {

@@ -173,13 +173,10 @@ impl Service {
         node: &Node,
         scope: &Scope,
         cx: &Context,
-    ) -> Result<(Sizes, Setup), PackageError> {
+    ) -> Result<(Sizes, Setup), Error> {
         let mut setup = self.definition.setup(node, scope)?;
-        for (parameter, used) in self
-            .definition
-            .uses()
-            .filter_map(|(parameter, name)| Some((parameter, cx.services.get(name)?)))
-        {
+        for (parameter, name) in self.definition.uses() {
+            let used = cx.services.get(name).ok_or_else(|| Error::Unreadable(name.to_owned()))?;
             setup.add_files(
                 &format!("uses/{parameter}"),
                 &used.endpoints(Some(&cx.services))?.files,

@@ -110,6 +110,11 @@ impl Service {
         &mut self.definition
     }
 
+    /// Returns whether the package describes all nodes.
+    pub(crate) fn fits_package(&self) -> bool {
+        self.nodes.values().all(|node| self.definition.package.types.contains(&node.kind))
+    }
+
     pub(crate) fn is_deployed(&self) -> bool {
         self.is_deployed
     }

@@ -23,6 +23,7 @@ impl Service {
             role: self.role(),
             state: self.state(),
             reasons: self.reasons(services),
+            problems: Vec::new(),
             parameters: self.definition.masked().parameters,
             nodes: nodes.map(|node| self.node_status(node)).collect(),
             plans: self.plans.iter().map(plan_status).chain(self.history.iter().cloned()).collect(),
@@ -30,10 +31,11 @@ impl Service {
         }
     }
 
-    /// Returns the used service that must be deployed before this service.
+    /// Returns the used service that must be deployed before this service, or whose record is unreadable.
     pub(super) fn awaited_service(&self, services: &Services) -> Option<&str> {
-        self.uses().find(|name| {
-            !self.is_deployed && !services.get(*name).is_some_and(Service::is_deployed)
+        self.uses().find(|name| match services.get(*name) {
+            Some(used) => !self.is_deployed && !used.is_deployed,
+            None => true,
         })
     }
 

@@ -8,7 +8,7 @@ use mezzo_types::Now;
 use serde_json::Value;
 
 use crate::simulation;
-use crate::world::{MANIFEST, Store, World};
+use crate::world::{MANIFEST, Store, World, creation};
 
 const SAMPLES: &str = include_str!("records.jsonl");
 
@@ -110,4 +110,31 @@ fn every_stored_field_has_a_sample() {
         return std::fs::write("tests/engine/records.jsonl", text).unwrap();
     }
     assert!(missing.is_empty(), "new fields have no samples; run this test with MEZZO_RECORD=1");
+}
+
+#[test]
+fn unreadable_record_holds_only_its_service() {
+    let damages =
+        [("service/db", "\"Running\"", "\"Flying\""), ("package/db", "count: 2", "cost: 2")];
+    for (key, old, new) in damages {
+        let mut world = World::deployed();
+        let other = Command::Create(creation(MANIFEST));
+        world
+            .scheduler
+            .commit(world.now, world.scheduler.draft("other", other, &mut || 7).unwrap());
+        world.tick();
+        let intact = world.store[key].clone();
+        let damaged = String::from_utf8_lossy(&intact).replace(old, new).into_bytes();
+        world.store.insert(key.to_owned(), damaged.clone());
+        world.fail_over();
+        (0..60).for_each(|_| world.tick());
+
+        let status = world.scheduler.status_of("db").unwrap();
+        assert!(status.state == ServiceState::Failed && status.reasons[0].contains(key));
+        assert_eq!(world.scheduler.status_of("other").unwrap().state, ServiceState::Busy);
+        assert!(world.command(Command::Create(creation(MANIFEST))).is_err());
+        assert_eq!(world.store.insert(key.to_owned(), intact), Some(damaged));
+        world.fail_over();
+        assert_eq!(world.finish(), "");
+    }
 }

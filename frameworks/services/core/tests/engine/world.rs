@@ -228,6 +228,7 @@ impl World {
                 Effect::Roles { suppressed, .. } => {
                     self.cluster.is_suppressed = !suppressed.is_empty()
                 }
+                Effect::KeepNames(_) => {}
                 Effect::Name(name, ip) => _ = self.names.insert(name, ip),
             }
         }

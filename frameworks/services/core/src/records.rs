@@ -1,0 +1,113 @@
+//! The records in the masters' store. `tests/engine/records.jsonl` has samples that every version must read.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use crate::api::{ServiceState, ServiceStatus};
+use crate::{Package, RestoreError, Service};
+
+pub(crate) const FRAMEWORK_KEY: &str = "framework";
+
+/// The name of a service follows each prefix.
+pub(crate) const SERVICE_PREFIX: &str = "service/";
+const PACKAGE_PREFIX: &str = "package/";
+
+pub(crate) type Records = BTreeMap<String, Vec<u8>>;
+
+/// Keys with their new values. `None` deletes a key.
+pub(crate) type Batch = Vec<(String, Option<Vec<u8>>)>;
+
+/// The records of one service.
+#[derive(Default)]
+pub(crate) struct ServiceRecords {
+    service: Option<Vec<u8>>,
+    /// Packages by key.
+    packages: BTreeMap<String, Arc<Package>>,
+}
+
+impl ServiceRecords {
+    pub fn of(service: &Service) -> ServiceRecords {
+        let key = format!("{PACKAGE_PREFIX}{}", service.name());
+        let packages = BTreeMap::from([(key, Arc::clone(&service.definition().package))]);
+        ServiceRecords { service: Some(encode(service)), packages }
+    }
+
+    /// Returns the writes that turn the records `old` of the service `name` into these records.
+    pub fn changes_since(&self, old: &ServiceRecords, name: &str) -> Batch {
+        let mut batch = Batch::new();
+        if self.service != old.service {
+            batch.push((format!("{SERVICE_PREFIX}{name}"), self.service.clone()));
+        }
+        for (key, package) in &self.packages {
+            if !old.packages.get(key).is_some_and(|old| Arc::ptr_eq(old, package)) {
+                batch.push((key.clone(), Some(encode(&package.files))));
+            }
+        }
+        for key in old.packages.keys().filter(|key| !self.packages.contains_key(*key)) {
+            batch.push((key.clone(), None));
+        }
+        batch
+    }
+}
+
+/// A service whose records this version cannot read. The scheduler leaves its tasks, volumes and records alone.
+pub(crate) struct Unreadable {
+    error: RestoreError,
+    /// The parameters, if that part of the record is valid JSON.
+    parameters: BTreeMap<String, Value>,
+}
+
+impl Unreadable {
+    /// Returns whether a parameter may name the service `other`.
+    pub fn may_use(&self, other: &str) -> bool {
+        self.parameters.values().any(|value| value == other)
+    }
+
+    pub fn status(&self, name: &str) -> ServiceStatus {
+        let parent = self.parameters.get("role").and_then(Value::as_str).unwrap_or("services");
+        // The parser's message can quote a password, so only the log has it.
+        let reason = format!("{}; its nodes keep running, but are not restarted", self.error);
+        ServiceStatus {
+            problems: vec!["its record is unreadable".to_owned()],
+            reasons: vec![reason],
+            ..ServiceStatus::empty(name, format!("{parent}/{name}"), ServiceState::Failed)
+        }
+    }
+
+    pub fn error(&self) -> &RestoreError {
+        &self.error
+    }
+}
+
+pub(crate) fn read_service(records: &Records, name: &str) -> Result<Service, Unreadable> {
+    let key = format!("{SERVICE_PREFIX}{name}");
+    parse_service(records, &key, name).map_err(|error| {
+        let record: Value = read(records, &key).unwrap_or_default();
+        let parameters = record["definition"]["parameters"].as_object().cloned();
+        Unreadable { error, parameters: parameters.into_iter().flatten().collect() }
+    })
+}
+
+fn parse_service(records: &Records, key: &str, name: &str) -> Result<Service, RestoreError> {
+    let mut service: Service = read(records, key)?;
+    service.definition_mut().package = Arc::new(read(records, &format!("{PACKAGE_PREFIX}{name}"))?);
+    if service.name() != name || !service.fits_package() {
+        let source = serde::de::Error::custom("the record does not match its key or its package");
+        return Err(RestoreError { key: key.to_owned(), source });
+    }
+    Ok(service)
+}
+
+/// Reads a missing record as `null`.
+pub(crate) fn read<T: DeserializeOwned>(records: &Records, key: &str) -> Result<T, RestoreError> {
+    serde_json::from_slice(records.get(key).map_or(b"null", |record| &record[..]))
+        .map_err(|source| RestoreError { key: key.to_owned(), source })
+}
+
+pub(crate) fn encode(record: &impl Serialize) -> Vec<u8> {
+    serde_json::to_vec(record).expect("the maps of a record should have strings as keys")
+}
