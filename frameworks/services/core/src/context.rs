@@ -9,6 +9,7 @@ use mezzo_proto::v1;
 use mezzo_toolkit::Owner;
 use mezzo_types::{AgentId, FrameworkId, Now, OfferId};
 
+use crate::ids::VolumeId;
 use crate::node::Node;
 use crate::records::Unreadable;
 use crate::{Config, Effect, Service};
@@ -91,8 +92,16 @@ impl Context {
         })
     }
 
-    pub fn owner(&self, volume: &str) -> Owner {
-        let framework = self.framework_ids.as_ref().map_or("".into(), |[first, _]| first.clone());
-        Owner { framework, instance: volume.to_owned(), principal: self.config.principal.clone() }
+    /// Returns the id that reservations carry.
+    pub fn first_framework_id(&self) -> FrameworkId {
+        self.framework_ids.as_ref().map_or("".into(), |[first, _]| first.clone())
+    }
+
+    pub fn owner(&self, volume: VolumeId) -> Owner {
+        Owner {
+            framework: self.first_framework_id(),
+            instance: volume.to_string(),
+            principal: self.config.principal.clone(),
+        }
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use crate::api::{Changes, PackageSource};
 use crate::context::Context;
 use crate::definition::Definition;
+use crate::ids::ServiceId;
 use crate::package::{default_image, text_of};
 use crate::plan::Origin;
 use crate::{Command, Error, Package, ParameterType, Service, ValueError, Values};
@@ -112,8 +113,7 @@ impl Drafter<'_> {
             self.cx.services.len() + self.dependencies.len() + 1,
             SERVICES_MAX,
         )?;
-        let mut id = format!("{:032x}", (self.random)());
-        [20, 16, 12, 8].into_iter().for_each(|position| id.insert(position, '-'));
+        let id = ServiceId((self.random)());
         Ok(Service::new(Definition { name: name.to_owned(), id, ..Definition::default() }))
     }
 

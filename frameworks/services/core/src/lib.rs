@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `package` | the format of packages: parsing, parameters and templates |
 //! | `definition`, `launch` | a package with values for its parameters, and its translation into tasks |
+//! | `ids` | the ids of services, volumes, operations and tasks |
 //! | `node`, `pod` | a node's identity and volume, and its tasks |
 //! | `plan` | plans, phases, steps, and the actions of each operation |
 //! | `service` | one service: derives plans, runs their steps, and uses offers |
@@ -19,6 +20,7 @@ mod context;
 mod definition;
 mod draft;
 mod error;
+mod ids;
 mod io;
 mod launch;
 mod node;

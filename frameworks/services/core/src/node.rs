@@ -7,6 +7,7 @@ use mezzo_types::AgentId;
 use serde::{Deserialize, Serialize};
 
 use crate::api::NodeState;
+use crate::ids::VolumeId;
 use crate::pod::{Pod, Readiness, Task};
 use crate::{Operation, Values};
 
@@ -79,7 +80,7 @@ pub(crate) struct Claim {
 /// A reservation with its persistent volume.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Volume {
-    pub id: String,
+    pub id: VolumeId,
     pub agent: AgentProfile,
     pub stage: Stage,
     /// True if the agent is gone, or has not created the volume.
@@ -110,6 +111,10 @@ impl Node {
             settings,
             ..Node::default()
         }
+    }
+
+    pub fn has_volume(&self, id: VolumeId) -> bool {
+        self.volume.as_ref().is_some_and(|volume| volume.id == id)
     }
 
     pub fn created_volume(&self) -> Option<&Volume> {

@@ -8,6 +8,7 @@ use mezzo_types::{AgentId, FrameworkId, Now, is_terminal};
 
 use crate::api::{Endpoints, ServiceStatus};
 use crate::context::Context;
+use crate::ids::{OperationId, TaskName};
 use crate::records::{FRAMEWORK_KEY, SERVICE_PREFIX, ServiceRecords, encode, read, read_service};
 use crate::service::REFUSAL;
 use crate::{Command, Config, Draft, Effect, Error, Input, RestoreError, Service};
@@ -261,11 +262,9 @@ impl Scheduler {
     }
 
     fn task_updated(&mut self, status: v1::TaskStatus) {
-        let [name, node, _] = parts(&status.task_id.value);
-        let is_known = self
-            .change(name, |service, cx| service.task_updated(node, &status, cx))
-            .flatten()
-            .is_some();
+        let TaskName { service: name, node } = TaskName::parse(&status.task_id.value);
+        let is_known =
+            self.change(name, |service, cx| service.task_updated(node, &status, cx)) == Some(true);
         // The master answers a kill in these states with the same state.
         let is_beyond_kill =
             matches!(status.state(), TaskState::TaskUnknown | TaskState::TaskUnreachable);
@@ -277,8 +276,9 @@ impl Scheduler {
     }
 
     fn operation_updated(&mut self, status: v1::OperationStatus) {
-        let [name, verb, volume] = parts(status.operation_id.as_ref().map_or("", |id| &id.value));
-        self.change(name, |service, cx| service.operation_updated(verb, volume, &status, cx));
+        if let Some(id) = status.operation_id.as_ref().and_then(OperationId::parse) {
+            self.change(id.service, |service, cx| service.operation_updated(id, &status, cx));
+        }
         self.cx.effects.extend(calls::acknowledge_operation(status).map(Effect::Call));
     }
 
@@ -290,10 +290,4 @@ impl Scheduler {
             vacated.map(|(_, drain)| Effect::Call(calls::accept_inverse_offer(&drain.offer))),
         );
     }
-}
-
-/// Returns the first parts of the id of a task or operation. The first part names the service.
-fn parts(id: &str) -> [&str; 3] {
-    let mut parts = id.split('.');
-    std::array::from_fn(|_| parts.next().unwrap_or_default())
 }

@@ -15,6 +15,7 @@ use serde_json::{Value, json};
 
 pub(crate) use self::rendering::{Setup, Sizes};
 pub(crate) use self::secrets::{MASK, mask_urls, passwords, redact};
+use crate::ids::ServiceId;
 use crate::node::Node;
 use crate::package::{NodeType, Scope, accept_all, complete};
 use crate::{Error, Package, ParameterType, ValueError, Values};
@@ -22,8 +23,7 @@ use crate::{Error, Package, ParameterType, ValueError, Values};
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Definition {
     pub name: String,
-    /// A random UUID.
-    pub id: String,
+    pub id: ServiceId,
     /// Has a value for each parameter of the package.
     pub parameters: Values,
     /// Has its own record, because it rarely changes.
@@ -129,7 +129,7 @@ impl Definition {
             (name, (!service.is_empty()).then(|| Value::from_iter(fields)))
         });
         context! {
-            service => context! { name => self.name.clone(), id => self.id.clone(), domain => self.domain() },
+            service => context! { name => self.name.clone(), id => self.id.to_string(), domain => self.domain() },
             parameters => Serde(&self.parameters),
             nodes => Serde(Value::from_iter(self.package.types.iter().map(|kind| (kind, of_type(kind.as_str()))))),
             uses => Serde(Value::from_iter(uses)),

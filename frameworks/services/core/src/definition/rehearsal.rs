@@ -8,11 +8,12 @@ use mezzo_toolkit::{AgentProfile, next_cron_time};
 use serde_json::json;
 
 use super::Definition;
+use crate::ids::ServiceId;
 use crate::node::{Mode, Node, Stage, Volume};
 use crate::package::{Scope, Texts};
 use crate::{Error, Package, ValueError, Values};
 
-const SAMPLE_ID: &str = "00000000-0000-4000-8000-000000000000";
+const SAMPLE_ID: ServiceId = ServiceId(0x0000_0000_0000_4000_8000_0000_0000_0000);
 const SAMPLE_COUNT: u32 = 3;
 
 impl Package {
@@ -24,7 +25,7 @@ impl Package {
         let samples =
             Values::from_iter(required.map(|(name, parameter)| (name.clone(), parameter.sample())));
         for profile in [&Values::new()].into_iter().chain(package.spec.profiles.values()) {
-            let (name, id) = ("sample".to_owned(), SAMPLE_ID.to_owned());
+            let (name, id) = ("sample".to_owned(), SAMPLE_ID);
             let parameters = Values::from([("insecure".to_owned(), true.into())]);
             let mut definition = Definition { name, id, parameters, package: Arc::clone(&package) };
             definition.set(&samples.clone().into_iter().chain(profile.clone()).collect())?;
@@ -152,7 +153,7 @@ impl Definition {
             ..AgentProfile::of(&v1::Offer::default())
         };
         let volume =
-            Volume { id: SAMPLE_ID.to_owned(), agent, stage: Stage::Initialized, is_lost: false };
+            Volume { id: SAMPLE_ID.volume(0), agent, stage: Stage::Initialized, is_lost: false };
         Node {
             ports: self.package.spec.nodes[kind].ports.keys().cloned().zip(1..=u16::MAX).collect(),
             previous: (mode == Mode::Replace).then(|| volume.clone()),

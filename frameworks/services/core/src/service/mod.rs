@@ -5,18 +5,22 @@
 //! | `commands`, `planning` | turn requests, drains and schedules into plans |
 //! | `turns` | decides which step may begin |
 //! | `steps`, `hooks` | carry out the actions of a step |
-//! | `offers` | reserves volumes and launches tasks |
-//! | `supervision` | follows and kills tasks, and follows volumes |
+//! | `offers`, `placement`, `launches` | use offers to reserve volumes and to launch tasks |
+//! | `supervision`, `volumes`, `audit` | follow tasks and volumes, and repeat lost calls |
 //! | `status` | describes the service |
 
+mod audit;
 mod commands;
 mod hooks;
+mod launches;
 mod offers;
+mod placement;
 mod planning;
 mod status;
 mod steps;
 mod supervision;
 mod turns;
+mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::IpAddr;
@@ -32,7 +36,7 @@ use crate::definition::{Definition, MASK};
 use crate::node::{Node, Volume};
 use crate::package::Scope;
 use crate::plan::{Plan, Step};
-use crate::{Effect, PackageError};
+use crate::{Effect, Operation, PackageError};
 
 /// The state of a service, which is stored as one record.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -208,6 +212,11 @@ impl Service {
 
     fn steps(&self) -> impl Iterator<Item = &Step> {
         self.plans.iter().flat_map(Plan::steps)
+    }
+
+    fn has_open_step(&self, node: &str, operation: Operation) -> bool {
+        self.steps()
+            .any(|step| step.node == node && step.is_open() && step.operation == Some(operation))
     }
 
     fn next_serial(&mut self) -> u64 {

@@ -147,7 +147,7 @@ impl Service {
             state: node.state(),
             leader: node.is_leader(),
             host: format!("{}.{}", node.name, self.definition.domain()),
-            id: node.location().map(|volume| volume.id.clone()),
+            id: node.location().map(|volume| volume.id.to_string()),
             agent: node.location().map(|volume| volume.agent.hostname.clone()),
             address: node.location().map(Volume::address),
             ports: node.ports.clone(),

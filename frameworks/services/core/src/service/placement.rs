@@ -1,0 +1,116 @@
+//! Chooses the agent and the ports for a new volume, and reserves them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use mezzo_toolkit::{Mismatch, OfferPool, Placement};
+
+use super::Service;
+use super::offers::Offer;
+use crate::context::Context;
+use crate::definition::Sizes;
+use crate::node::{Node, Stage, Volume};
+use crate::{Error, launch};
+
+/// No new volume goes to an agent whose maintenance begins within this time.
+const MAINTENANCE_LEAD: Duration = Duration::from_secs(300);
+
+type Ports = BTreeMap<String, u16>;
+
+impl Service {
+    /// Reserves a new volume on the least crowded agent.
+    pub(super) fn reserve_volume(
+        &mut self,
+        name: &str,
+        offers: &mut [Offer],
+        cx: &Context,
+    ) -> Result<(), Error> {
+        let mut node = self.nodes[name].clone();
+        let scope = self.definition.focus(&self.scope(&cx.services), &node);
+        let sizes = self.definition.sizes(&node, &scope)?;
+        let placement = self.placement(&node)?;
+        self.rank_offers(offers, &node, &placement);
+        let id = self.definition.id.volume(self.serial + 1);
+        for offer in offers.iter_mut().filter(|offer| offer.has_capacity()) {
+            let mut pool = offer.pool.clone();
+            let agent = pool.agent().as_ref().clone();
+            let ports = if node.ports.is_empty() {
+                choose_ports(&sizes, &pool, &self.taken_ports(cx))
+            } else {
+                node.ports.clone()
+            };
+            let count = self.definition.count(self.definition.type_of(&node));
+            let mut mismatches = placement.check(&agent, count as u32);
+            mismatches.extend(pool.check_maintenance(cx.now, MAINTENANCE_LEAD));
+            if ports.len() < sizes.ports.len() {
+                let needed = sizes.ports.len() as u64;
+                mismatches.push(Mismatch::Ports { needed, offered: ports.len() as u64 });
+            }
+            if mismatches.is_empty() {
+                let pod = launch::pod_demand(self.role(), &sizes, ports.values().copied());
+                let demand = launch::reservation(pod, &sizes);
+                mismatches = pool.reserve(&demand, &cx.owner(id)).err().unwrap_or_default();
+            }
+            if !mismatches.is_empty() {
+                node.rejections.record(&agent, mismatches);
+                continue;
+            }
+            offer.commit(pool);
+            node.volume = Some(Volume { id, agent, stage: Stage::Requested, is_lost: false });
+            node.ports = ports;
+            node.rejections.clear();
+            self.serial += 1;
+            break;
+        }
+        self.nodes.insert(name.to_owned(), node);
+        Ok(())
+    }
+
+    /// Returns the node's constraints, with the agents of its peers.
+    fn placement(&self, node: &Node) -> Result<Placement, Error> {
+        let mut placement = Placement::new(self.definition.constraints(node)?);
+        for volume in self.of_type(&node.kind).flat_map(|peer| &peer.volume) {
+            placement.add(&volume.agent);
+        }
+        Ok(placement)
+    }
+
+    /// Puts the best offer first. The agents of the node's earlier volumes come last.
+    fn rank_offers(&self, offers: &mut [Offer], node: &Node, placement: &Placement) {
+        offers.sort_by_cached_key(|offer| {
+            let agent = offer.pool.agent();
+            let was_here = node.retired.iter().any(|old| old.agent.id == agent.id);
+            let neighbours = self.nodes.values().filter(|other| other.agent() == Some(&agent.id));
+            (was_here, placement.crowding(agent), neighbours.count())
+        });
+    }
+
+    /// Returns the ports of the nodes of all services.
+    fn taken_ports(&self, cx: &Context) -> BTreeSet<u16> {
+        let nodes = cx.services.values().chain([self]).flat_map(|service| service.nodes.values());
+        nodes.flat_map(|node| node.ports.values().copied()).collect()
+    }
+}
+
+/// A replacement needs the same ports on another agent. So this prefers ports that no other node has `taken`, and
+/// begins with the highest port, whereas other frameworks begin with the lowest.
+fn choose_ports(sizes: &Sizes, pool: &OfferPool, taken: &BTreeSet<u16>) -> Ports {
+    let unreserved =
+        pool.remaining().filter(|resource| resource.reservation_role() != Some(pool.role()));
+    let ranges = Vec::from_iter(unreserved.ports().iter());
+    let offered = ranges.iter().rev().flat_map(|(first, last)| {
+        let last = u64::from(u16::MAX).min(*last);
+        (*first..=last).rev().map(|port| port as u16)
+    });
+    let free = offered.filter(|port| !sizes.ports.values().any(|fixed| *fixed == Some(*port)));
+    let preferred = free.clone().filter(|port| !taken.contains(port));
+    let mut candidates = preferred.chain(free.filter(|port| taken.contains(port)));
+
+    let mut ports = Ports::new();
+    for (name, fixed) in &sizes.ports {
+        if let Some(port) = fixed.or_else(|| candidates.next()) {
+            ports.insert(name.clone(), port);
+        }
+    }
+    ports
+}
