@@ -10,7 +10,7 @@ use serde_json::Value;
 use tokio::time::sleep;
 
 use super::flags::Target;
-use super::show;
+use super::{last_error, show};
 use crate::failure::{Failure, note, warn};
 use crate::output::{Format, print_text};
 use crate::scheduler::{Client, RequestError};
@@ -52,6 +52,9 @@ impl Change {
             Format::Json => return show::print_json(&status),
             Format::Table if mode.wait => note(&format!("{name} is {}", status.state)),
             Format::Table if mode.dry_run => {
+                for effect in &status.effects {
+                    print_text(&format!("{effect}\n"))?;
+                }
                 print_text(&show::steps(&status))?;
                 note("the request is valid; nothing was changed");
             }
@@ -98,6 +101,9 @@ async fn wait(
         client.relocate().await;
     }
     if has(status, &[PlanState::Failed]) {
+        for line in last_error::of_nodes(client, status).await {
+            note(&line);
+        }
         let hint =
             format!("remove the cause, and then run `mezzo service plan retry {}`", status.name);
         return Err(Failure::new(format!("a step of {} has failed", status.name)).hint(hint));

@@ -46,6 +46,8 @@ pub(super) enum ServiceCommand {
         #[command(flatten)]
         settings: Settings,
     },
+    /// Return to the last configuration that worked. Nodes and volumes are kept.
+    Rollback(Target),
     /// List services.
     #[command(alias = "list")]
     Ls,
@@ -189,7 +191,7 @@ pub(super) struct Mode {
     /// Show the progress until the service's plans have ended.
     #[arg(long)]
     pub(super) wait: bool,
-    /// Check the request and show its steps, but change nothing.
+    /// Check the request and show its effects and steps, but change nothing.
     #[arg(long, conflicts_with = "wait")]
     pub(super) dry_run: bool,
 }

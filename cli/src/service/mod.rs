@@ -2,6 +2,7 @@
 
 mod change;
 mod flags;
+mod last_error;
 mod package;
 mod show;
 
@@ -39,6 +40,9 @@ pub(crate) async fn service(global: &Global, arguments: ServiceArguments) -> Res
             let package = package.map(package::source).transpose()?;
             let changes = Changes { package, profile: None, parameters: settings.values() };
             Change::new(target, Method::PATCH, "", json!(changes))
+        }
+        ServiceCommand::Rollback(target) => {
+            Change::new(target, Method::POST, "/rollback", json!({}))
         }
         ServiceCommand::Delete { target, data, force } => {
             Change::new(target, Method::DELETE, "", json!({}))

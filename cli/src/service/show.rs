@@ -3,6 +3,7 @@
 use mezzo_services_core::api::{Endpoints, NodeState, NodeStatus, ServiceState, ServiceStatus};
 use serde::Serialize;
 
+use super::last_error;
 use crate::failure::{Failure, note};
 use crate::output::{self, Format, Row, print_text, table};
 use crate::scheduler::{Client, RequestError};
@@ -80,16 +81,20 @@ pub(super) async fn list(client: &Client) -> Result<(), Failure> {
 }
 
 pub(super) async fn status(client: &Client, name: &str) -> Result<(), Failure> {
-    let status = fetch(client, name).await?;
+    let mut status = fetch(client, name).await?;
     if client.global.output == Format::Json {
         return print_json(&status);
     }
+    let errors = last_error::of_nodes(client, &status).await;
+    status.reasons.extend(errors);
     let sections = [explanation(&status), table(&status.nodes), steps(&status)];
     print_text(&format!("{}\n", sections.join("\n").trim_end()))
 }
 
 pub(super) async fn explain(client: &Client, name: &str) -> Result<(), Failure> {
-    let status = fetch(client, name).await?;
+    let mut status = fetch(client, name).await?;
+    let errors = last_error::of_nodes(client, &status).await;
+    status.reasons.extend(errors);
     match client.global.output {
         Format::Json => print_json(&status.reasons),
         Format::Table => print_text(&explanation(&status)),

@@ -83,6 +83,9 @@ pub struct ServiceStatus {
     pub plans: Vec<PlanStatus>,
     /// Unix time in seconds at which each of the package's plans last succeeded.
     pub last_success: BTreeMap<String, i64>,
+    /// Phrases for the effects of a request. Only the response to a dry run has them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub effects: Vec<String>,
 }
 
 impl ServiceStatus {
@@ -100,6 +103,7 @@ impl ServiceStatus {
             nodes: Vec::new(),
             plans: Vec::new(),
             last_success: BTreeMap::new(),
+            effects: Vec::new(),
         }
     }
 }
@@ -133,6 +137,9 @@ pub struct NodeStatus {
     pub ports: BTreeMap<String, u16>,
     /// The id of the server's task.
     pub task: Option<String>,
+    /// The id of the task that failed last, until the server is ready again.
+    #[serde(default)]
+    pub failed_task: Option<String>,
     pub settings: Values,
     pub outputs: Values,
 }

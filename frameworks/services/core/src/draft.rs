@@ -57,8 +57,7 @@ impl Draft {
         };
         match command {
             Command::Delete { data, force } => {
-                let mut users =
-                    cx.services.values().filter(|other| other.uses().any(|used| used == name));
+                let mut users = cx.services.values().filter(|other| other.depends_on(name));
                 if let Some(user) = users.find(|user| data || !user.is_deleted()) {
                     return Err(Error::InUse(user.name().to_owned()));
                 }
@@ -69,8 +68,12 @@ impl Draft {
             }
             _ if service.is_deleted() => return Err(Error::Deleted(name.to_owned())),
             Command::Create(changes) | Command::Update(changes) => {
+                if !only_scales(&changes, &service.definition().package) {
+                    service.releases_mut().is_cancelled = false;
+                }
                 drafter.configure(&mut service, changes)?
             }
+            Command::Rollback => drafter.roll_back(&mut service)?,
             Command::AddNodes(new) => {
                 service.add_nodes(&new).and_then(|()| service.configure(&Values::new()))?
             }
@@ -151,6 +154,16 @@ impl Drafter<'_> {
         self.check_uses(service.definition(), 0)
     }
 
+    fn roll_back(&self, service: &mut Service) -> Result<(), Error> {
+        let before = service.definition().clone();
+        let (package, parameters) = service.begin_rollback()?;
+        check_successor(&before.package, &package)?;
+        service.definition_mut().package = package;
+        service.configure(&parameters)?;
+        check_counts(&before, service.definition(), &Values::new())?;
+        self.check_uses(service.definition(), 0)
+    }
+
     fn package(
         &self,
         current: &Arc<Package>,
@@ -167,18 +180,10 @@ impl Drafter<'_> {
                 .cloned()
                 .ok_or_else(|| Error::unknown("package", &name, built_in.keys()))?,
         })?;
-        // Under another type, the status would show a password. A dropped password would be lost for a rollback.
-        let keeps_passwords = current.parameters_of(ParameterType::Password).all(|(name, _)| {
-            package.parameters_of(ParameterType::Password).any(|(other, _)| other == name)
-        });
-        let is_successor = keeps_passwords
-            && package.spec.name == current.spec.name
-            && current.types.iter().all(|kind| package.types.contains(kind));
-        if is_new || is_successor {
-            Ok(Arc::new(package))
-        } else {
-            Err(Error::OtherPackage(current.spec.name.clone()))
+        if !is_new {
+            check_successor(current, &package)?;
         }
+        Ok(Arc::new(package))
     }
 
     /// Creates the required services that `values` does not name, from built-in packages.
@@ -241,6 +246,26 @@ impl Drafter<'_> {
             };
             self.check_uses(used.ok_or_else(unsuitable)?, depth + 1)
         })
+    }
+}
+
+/// Returns whether `changes` names numbers of nodes, and nothing else.
+fn only_scales(changes: &Changes, package: &Package) -> bool {
+    changes.package.is_none()
+        && !changes.parameters.is_empty()
+        && changes.parameters.keys().all(|name| package.is_count(name))
+}
+
+fn check_successor(current: &Package, new: &Package) -> Result<(), Error> {
+    // Under another type, the status would show a password. A dropped password would be lost for a rollback.
+    let keeps_passwords = current.parameters_of(ParameterType::Password).all(|(name, _)| {
+        new.parameters_of(ParameterType::Password).any(|(other, _)| other == name)
+    });
+    let keeps_types = current.types.iter().all(|kind| new.types.contains(kind));
+    if keeps_passwords && keeps_types && new.spec.name == current.spec.name {
+        Ok(())
+    } else {
+        Err(Error::OtherPackage(current.spec.name.clone()))
     }
 }
 

@@ -57,6 +57,10 @@ pub enum Error {
     PlanExists(String),
     #[error("none of these nodes is stopped; `mezzo service status` shows their states")]
     NotStopped,
+    #[error(
+        "the service '{0}' has no earlier configuration that worked; change it with `mezzo service update`"
+    )]
+    NoRelease(String),
     #[error("too many {0}: the limit is {1}")]
     Limit(&'static str, usize),
 }

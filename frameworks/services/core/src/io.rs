@@ -39,6 +39,8 @@ pub enum Input {
 pub enum Command {
     Create(Changes),
     Update(Changes),
+    /// Returns to the last configuration that worked, and keeps the numbers of nodes.
+    Rollback,
     /// Stops all nodes. `data` also deletes the volumes. `force` stops waiting for an earlier deletion of the volumes.
     Delete {
         data: bool,

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `package` | the format of packages: parsing, parameters and templates |
 //! | `definition`, `launch` | a package with values for its parameters, and its translation into tasks |
+//! | `release` | the configurations that nodes run, and that a rollback returns to |
 //! | `ids` | the ids of services, volumes, operations and tasks |
 //! | `node`, `pod` | a node's identity and volume, and its tasks |
 //! | `plan` | plans, phases, steps, and the actions of each operation |
@@ -28,6 +29,7 @@ mod package;
 mod plan;
 mod pod;
 mod records;
+mod release;
 mod scheduler;
 mod service;
 

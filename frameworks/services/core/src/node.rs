@@ -9,7 +9,11 @@ use serde::{Deserialize, Serialize};
 use crate::api::NodeState;
 use crate::ids::VolumeId;
 use crate::pod::{Pod, Readiness, Task};
+use crate::release::AppliedRelease;
 use crate::{Operation, Values};
+
+/// Number of failed starts after which a server is unlikely to start without help.
+const CRASH_LOOP_FAILURES: u32 = 3;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Node {
@@ -18,8 +22,10 @@ pub(crate) struct Node {
     pub index: u32,
     /// Parameters that differ from those of the service.
     pub settings: Values,
-    /// Hash of the settings whose change needs a restart.
+    /// Hash of those settings of the newest release whose change needs a restart.
     pub fingerprint: u64,
+    #[serde(default)]
+    pub applied: AppliedRelease,
     pub ports: BTreeMap<String, u16>,
     pub mode: Mode,
     pub goal: Goal,
@@ -44,6 +50,18 @@ pub(crate) struct Node {
     pub backoff: Backoff,
     #[serde(skip)]
     pub rejections: Rejections,
+    #[serde(skip)]
+    pub starts: Starts,
+}
+
+/// The attempts to start a server since it was last ready.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Starts {
+    pub failures: u32,
+    /// The id of the task that failed last.
+    pub failed_task: Option<String>,
+    /// The time at which a step stops waiting for the running server.
+    pub deadline_ns: Option<u64>,
 }
 
 /// The way in which a server must find its cluster.
@@ -184,9 +202,39 @@ impl Node {
     }
 
     pub fn is_outdated(&self) -> bool {
-        self.pod
-            .as_ref()
-            .is_some_and(|pod| pod.server().is_some() && pod.fingerprint != self.fingerprint)
+        self.applied.fingerprint != self.fingerprint
+    }
+
+    /// Returns whether the node should run, but has never been ready with its release.
+    pub fn is_on_trial(&self) -> bool {
+        self.goal == Goal::Running && !self.applied.has_worked
+    }
+
+    pub fn is_crash_looping(&self) -> bool {
+        self.starts.failures >= CRASH_LOOP_FAILURES
+    }
+
+    /// Returns whether the node is to be removed, and has never been ready.
+    pub fn is_abandoned(&self) -> bool {
+        self.is_leaving && matches!(self.mode, Mode::Bootstrap | Mode::Join)
+    }
+
+    /// Makes the node start with the newest release, which has the given number. Ends a server that it affects.
+    pub fn apply(&mut self, number: u64) {
+        if self.is_outdated() {
+            self.applied.has_worked = false;
+            self.forget_failures();
+            if let Some(pod) = self.pod.as_mut().filter(|pod| pod.server().is_some()) {
+                pod.is_broken = true;
+            }
+        }
+        self.applied.number = number;
+        self.applied.fingerprint = self.fingerprint;
+    }
+
+    pub fn forget_failures(&mut self) {
+        self.backoff.reset();
+        self.starts = Starts::default();
     }
 
     /// Returns the operation that acts on the node or keeps it stopped.

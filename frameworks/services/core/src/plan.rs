@@ -62,7 +62,7 @@ pub(crate) struct Phase {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Work {
     Reserve,
-    /// A restart, if the node is still outdated.
+    /// A restart with the newest release, if the node still needs it.
     Update,
     Operation(Operation),
     Task(TaskSpec),
@@ -123,6 +123,8 @@ pub(crate) enum Action {
     Prepare(Invocation),
     Run(Invocation),
     Stop(Goal),
+    /// Gives the stopped node the newest release.
+    ApplyRelease,
     RetireVolume,
     Reserve,
     MarkInitialized,
@@ -148,14 +150,8 @@ impl Operation {
     }
 
     pub(crate) fn actions(self, node: &Node) -> Vec<Action> {
-        use Action::{
-            Commit, DeleteNode, DeleteRetiredVolumes, Guard, Reserve, RetireVolume, Stop,
-        };
+        use Action::{Commit, DeleteNode, DeleteRetiredVolumes, Reserve, RetireVolume, Stop};
         let hook = Action::Hook;
-        // The situation can change while the gate runs, so the guard is repeated.
-        let stop = |preparation, goal| {
-            vec![Guard, hook(Hook::Gate), Guard, Commit, hook(preparation), Stop(goal)]
-        };
         match self {
             Operation::Deploy | Operation::Add | Operation::Start => {
                 [vec![Commit], start(node.is_initialized(), node.mode)].concat()
@@ -179,6 +175,18 @@ impl Operation {
             }
         }
     }
+}
+
+/// Returns the actions of [`Work::Update`].
+pub(crate) fn update_actions(node: &Node) -> Vec<Action> {
+    [stop(Hook::BeforeStop, Goal::Held), vec![Action::ApplyRelease], start(true, node.mode)]
+        .concat()
+}
+
+fn stop(preparation: Hook, goal: Goal) -> Vec<Action> {
+    use Action::{Commit, Guard, Stop};
+    // The situation can change while the gate runs, so the guard is repeated.
+    vec![Guard, Action::Hook(Hook::Gate), Guard, Commit, Action::Hook(preparation), Stop(goal)]
 }
 
 fn start(is_initialized: bool, mode: Mode) -> Vec<Action> {

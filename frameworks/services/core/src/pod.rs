@@ -15,7 +15,7 @@ const EXIT_LEADER: i32 = 10;
 pub(crate) struct Pod {
     #[serde(serialize_with = "serialize_executor", deserialize_with = "deserialize_executor")]
     pub executor: v1::ExecutorInfo,
-    /// The node's fingerprint at the launch.
+    /// The fingerprint of the node's release at the launch.
     pub fingerprint: u64,
     pub readiness: Readiness,
     /// True if all tasks must end, to make way for a new pod.

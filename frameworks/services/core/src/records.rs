@@ -31,8 +31,15 @@ pub(crate) struct ServiceRecords {
 
 impl ServiceRecords {
     pub fn of(service: &Service) -> ServiceRecords {
+        let current = &service.definition().package;
         let key = format!("{PACKAGE_PREFIX}{}", service.name());
-        let packages = BTreeMap::from([(key, Arc::clone(&service.definition().package))]);
+        let mut packages = BTreeMap::from([(key, Arc::clone(current))]);
+        for release in service.releases().by_number.values() {
+            if release.package_hash != current.hash {
+                let key = earlier_package_key(service.name(), release.package_hash);
+                packages.insert(key, Arc::clone(&release.package));
+            }
+        }
         ServiceRecords { service: Some(encode(service)), packages }
     }
 
@@ -43,7 +50,7 @@ impl ServiceRecords {
             batch.push((format!("{SERVICE_PREFIX}{name}"), self.service.clone()));
         }
         for (key, package) in &self.packages {
-            if !old.packages.get(key).is_some_and(|old| Arc::ptr_eq(old, package)) {
+            if !old.packages.get(key).is_some_and(|old| old.hash == package.hash) {
                 batch.push((key.clone(), Some(encode(&package.files))));
             }
         }
@@ -94,12 +101,25 @@ pub(crate) fn read_service(records: &Records, name: &str) -> Result<Service, Unr
 
 fn parse_service(records: &Records, key: &str, name: &str) -> Result<Service, RestoreError> {
     let mut service: Service = read(records, key)?;
-    service.definition_mut().package = Arc::new(read(records, &format!("{PACKAGE_PREFIX}{name}"))?);
+    let current: Arc<Package> = Arc::new(read(records, &format!("{PACKAGE_PREFIX}{name}"))?);
+    for release in service.releases_mut().by_number.values_mut() {
+        release.package = if release.package_hash == current.hash {
+            Arc::clone(&current)
+        } else {
+            Arc::new(read(records, &earlier_package_key(name, release.package_hash))?)
+        };
+    }
+    service.definition_mut().package = current;
     if service.name() != name || !service.fits_package() {
         let source = serde::de::Error::custom("the record does not match its key or its package");
         return Err(RestoreError { key: key.to_owned(), source });
     }
+    service.add_first_release();
     Ok(service)
+}
+
+fn earlier_package_key(service: &str, hash: u64) -> String {
+    format!("{PACKAGE_PREFIX}{service}/{hash:016x}")
 }
 
 /// Reads a missing record as `null`.

@@ -107,6 +107,15 @@ impl Scheduler {
         service.status(&self.cx.services)
     }
 
+    /// Describes the service of a draft, with the draft's effects.
+    pub fn preview(&self, draft: &Draft) -> ServiceStatus {
+        let mut status = self.status(&draft.service);
+        for service in draft.dependencies.iter().chain([&draft.service]) {
+            status.effects.extend(service.effects_since(self.cx.services.get(service.name())));
+        }
+        status
+    }
+
     /// Renders the values and files for clients. Passwords are masked unless `with_secrets` is true.
     pub fn endpoints(&self, service: &Service, with_secrets: bool) -> Result<Endpoints, Error> {
         Ok(service.endpoints(with_secrets.then_some(&self.cx.services))?)

@@ -37,6 +37,7 @@ impl IntoResponse for ApiError {
                 Error::Exists(_)
                 | Error::Deleted(_)
                 | Error::InUse(_)
+                | Error::NoRelease(_)
                 | Error::Unreadable(_)
                 | Error::PlanExists(_)
                 | Error::NotStopped,

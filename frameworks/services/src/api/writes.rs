@@ -62,6 +62,7 @@ fn parse(method: &Method, uri: &Uri, body: &[u8]) -> Result<Command, ApiError> {
         ("POST", []) => Command::Create(from_slice(body)?),
         ("PATCH", []) => Command::Update(from_slice(body)?),
         ("DELETE", []) => Command::Delete { data: flag(uri, "data")?, force },
+        ("POST", ["rollback"]) => Command::Rollback,
         ("POST", ["nodes", "add"]) => Command::AddNodes(from_slice(body)?),
         ("POST", &["nodes", action]) => Command::Nodes {
             action: from_value(action.into())?,
@@ -99,10 +100,11 @@ fn apply(
     } else {
         check_draft(daemon, core, caller, &draft)?;
     }
-    let status = core.status(&draft.service);
-    if !is_dry_run {
-        core.commit(clock.now(), draft);
+    if is_dry_run {
+        return json(&core.preview(&draft));
     }
+    let status = core.status(&draft.service);
+    core.commit(clock.now(), draft);
     json(&status)
 }
 

@@ -61,7 +61,7 @@ impl Definition {
             let parameter = &spec.parameters[*name];
             parameter.is_fixed()
                 || parameter.r#type == ParameterType::Service
-                || spec.nodes.values().any(|kind| kind.count == **name)
+                || self.package.is_count(name)
         };
         match settings.keys().find(is_shared) {
             Some(name) => Err(Error::Parameter(name.clone(), ValueError::NotPerNode)),

@@ -10,7 +10,7 @@ use serde_json::json;
 use super::Definition;
 use crate::ids::ServiceId;
 use crate::node::{Mode, Node, Stage, Volume};
-use crate::package::{Scope, Texts};
+use crate::package::{Scope, Texts, stable_hash};
 use crate::{Error, Package, ValueError, Values};
 
 const SAMPLE_ID: ServiceId = ServiceId(0x0000_0000_0000_4000_8000_0000_0000_0000);
@@ -100,7 +100,7 @@ impl Definition {
             kind.grace,
             sidecars
         ]);
-        Ok(fingerprint(settings.to_string().as_bytes()))
+        Ok(stable_hash(settings.to_string().as_bytes()))
     }
 
     /// Checks the form of the software's sources. Only an agent can tell whether they exist.
@@ -161,11 +161,4 @@ impl Definition {
             ..Node::new(kind, index, mode, Values::new())
         }
     }
-}
-
-/// Returns the FNV-1a hash. Unlike the standard library's hash, it is the same in every version.
-fn fingerprint(bytes: &[u8]) -> u64 {
-    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
-        (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3)
-    })
 }

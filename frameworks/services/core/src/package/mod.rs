@@ -42,6 +42,8 @@ pub(crate) type Scope = minijinja::Value;
 #[serde(try_from = "Files")]
 pub struct Package {
     pub(crate) files: Files,
+    /// Hash of `files`.
+    pub(crate) hash: u64,
     pub(crate) spec: Spec,
     /// The node types in the order of the file.
     pub(crate) types: Vec<String>,
@@ -80,7 +82,8 @@ impl TryFrom<Files> for Package {
             .entry("placement".to_owned())
             .or_insert("".into());
         let templates = compile(&files)?;
-        let package = Package { files, spec, types, templates };
+        let hash = stable_hash(serde_json::json!(files).to_string().as_bytes());
+        let package = Package { files, hash, spec, types, templates };
         if let Some(name) = redefined {
             return Err(package
                 .error(&["parameters", &name], "every package already has this parameter")
@@ -111,6 +114,11 @@ impl Package {
         kind: ParameterType,
     ) -> impl Iterator<Item = (&String, &Parameter)> {
         self.spec.parameters.iter().filter(move |(_, parameter)| parameter.r#type == kind)
+    }
+
+    /// Returns whether a parameter is the number of nodes of a type.
+    pub(crate) fn is_count(&self, parameter: &str) -> bool {
+        self.spec.nodes.values().any(|kind| kind.count == parameter)
     }
 
     /// Returns the files that tasks need.
@@ -190,6 +198,13 @@ impl Package {
         let line = text.bytes().take(offset + 1).filter(|byte| *byte == b'\n').count();
         PackageError::new(MANIFEST, line, message)
     }
+}
+
+/// Returns the FNV-1a hash. Unlike the standard library's hash, it is the same in every version.
+pub(crate) fn stable_hash(bytes: &[u8]) -> u64 {
+    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
+        (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3)
+    })
 }
 
 fn parse_yaml<'a, T: Deserialize<'a>>(text: &'a str) -> Result<T, PackageError> {

@@ -20,7 +20,7 @@ impl Service {
     /// Changes parameters, and plans the steps that bring the nodes in line with them.
     pub(crate) fn configure(&mut self, changes: &Values) -> Result<(), Error> {
         self.redefine(changes)?;
-        self.nodes.values_mut().for_each(|node| node.backoff.reset());
+        self.nodes.values_mut().for_each(Node::forget_failures);
         // The change may be the cure for a failed step.
         self.plans
             .iter_mut()
@@ -49,10 +49,10 @@ impl Service {
             node.settings = self.definition.accept_settings(&node.settings)?;
             node.fingerprint = self.definition.rehearse_node(node)?;
         }
-        Ok(())
+        self.record_release()
     }
 
-    fn staying(&self, kind: &str) -> usize {
+    pub(super) fn staying(&self, kind: &str) -> usize {
         self.of_type(kind).filter(|node| !node.is_leaving).count()
     }
 
@@ -212,6 +212,7 @@ impl Service {
                 PlanAction::Retry => {
                     plan.header.force |= force;
                     plan.retry();
+                    self.nodes.values_mut().for_each(Node::forget_failures);
                 }
                 PlanAction::Cancel => self.cancel(plan, force),
             }
@@ -232,6 +233,9 @@ impl Service {
     /// started instead, so that `after_start` can undo the preparations for the stop.
     fn cancel(&mut self, plan: &mut Plan, force: bool) {
         plan.is_cancelled = true;
+        if plan.header.origin == Origin::Configuration {
+            self.releases.is_cancelled = true;
+        }
         plan.keep_committed_steps();
         for phase in &mut plan.phases {
             for step in

@@ -10,7 +10,7 @@ use super::Service;
 use super::steps::{Obstacle, Progress};
 use crate::api::NewNodes;
 use crate::context::Context;
-use crate::definition::{Setup, Sizes};
+use crate::definition::{Definition, Setup, Sizes};
 use crate::launch::{self, Blueprint};
 use crate::node::{Goal, Node};
 use crate::package::{Hook, Scope, text_of};
@@ -170,19 +170,20 @@ impl Service {
     /// Renders a node's settings, with the client files of the used services.
     pub(super) fn render(
         &self,
+        definition: &Definition,
         node: &Node,
         scope: &Scope,
         cx: &Context,
     ) -> Result<(Sizes, Setup), Error> {
-        let mut setup = self.definition.setup(node, scope)?;
-        for (parameter, name) in self.definition.uses() {
+        let mut setup = definition.setup(node, scope)?;
+        for (parameter, name) in definition.uses() {
             let used = cx.services.get(name).ok_or_else(|| Error::Unreadable(name.to_owned()))?;
             setup.add_files(
                 &format!("uses/{parameter}"),
                 &used.endpoints(Some(&cx.services))?.files,
             );
         }
-        Ok((self.definition.sizes(node, scope)?, setup))
+        Ok((definition.sizes(node, scope)?, setup))
     }
 
     pub(super) fn hook_blueprint(
@@ -194,7 +195,7 @@ impl Service {
         cx: &Context,
     ) -> Result<(Sizes, Blueprint), Error> {
         let (definition, scope) = (&self.definition, self.task_scope(plan, step, Some(host), cx));
-        let (sizes, mut setup) = self.render(host, &scope, cx)?;
+        let (sizes, mut setup) = self.render(definition, host, &scope, cx)?;
         setup.env.insert("OPERATION".to_owned(), operation_name(plan, step));
         setup.env.extend(
             self.subject(step).into_iter().flat_map(|node| definition.variables("SUBJECT", node)),

@@ -25,9 +25,10 @@ impl Service {
         let Some(offer) = offers.iter_mut().find(|offer| offer.suits(node, cx)) else {
             return Ok(());
         };
-        let scope = self.definition.focus(&self.scope(&cx.services), node);
-        let (sizes, setup) = self.render(node, &scope, cx)?;
-        let group = launch::servers(node, self.definition.type_of(node), &sizes, &setup);
+        let (definition, node) = self.as_applied(node);
+        let scope = definition.focus(&self.scope_of(&definition, &cx.services), &node);
+        let (sizes, setup) = self.render(&definition, &node, &scope, cx)?;
+        let group = launch::servers(&node, definition.type_of(&node), &sizes, &setup);
         self.launch(name, &sizes, group, offer, cx);
         Ok(())
     }
@@ -120,7 +121,7 @@ impl Service {
                     resources: pool.take_reserved(&demand, owner)?.resources.to_proto(),
                     ..Default::default()
                 };
-                Pod { executor, fingerprint: node.fingerprint, ..Pod::default() }
+                Pod { executor, fingerprint: node.applied.fingerprint, ..Pod::default() }
             }
         };
         let mut tasks = Vec::new();

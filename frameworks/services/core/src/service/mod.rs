@@ -4,10 +4,11 @@
 //! |---|---|
 //! | `commands`, `planning` | turn requests, drains and schedules into plans |
 //! | `turns` | decides which step may begin |
-//! | `steps`, `hooks` | carry out the actions of a step |
+//! | `rollout` | decides which release each node runs |
+//! | `steps`, `hooks`, `starts` | carry out the actions of a step |
 //! | `offers`, `placement`, `launches` | use offers to reserve volumes and to launch tasks |
 //! | `supervision`, `volumes`, `audit` | follow tasks and volumes, and repeat lost calls |
-//! | `status` | describes the service |
+//! | `status`, `preview` | describe the service, and the effects of a command |
 
 mod audit;
 mod commands;
@@ -16,6 +17,9 @@ mod launches;
 mod offers;
 mod placement;
 mod planning;
+mod preview;
+mod rollout;
+mod starts;
 mod status;
 mod steps;
 mod supervision;
@@ -35,13 +39,16 @@ use crate::context::{Context, Services};
 use crate::definition::{Definition, MASK};
 use crate::node::{Node, Volume};
 use crate::package::Scope;
-use crate::plan::{Plan, Step};
+use crate::plan::{Origin, Plan, Step};
+use crate::release::Releases;
 use crate::{Effect, Operation, PackageError};
 
 /// The state of a service, which is stored as one record.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Service {
     definition: Definition,
+    #[serde(default)]
+    releases: Releases,
     nodes: BTreeMap<String, Node>,
     /// The lowest unused index of each node type.
     next_indexes: BTreeMap<String, u32>,
@@ -114,9 +121,16 @@ impl Service {
         &mut self.definition
     }
 
-    /// Returns whether the package describes all nodes.
+    /// Returns whether the releases exist, and their packages describe the nodes.
     pub(crate) fn fits_package(&self) -> bool {
-        self.nodes.values().all(|node| self.definition.package.types.contains(&node.kind))
+        let releases = &self.releases;
+        let mut numbers = [releases.stable, releases.previous].into_iter().flatten();
+        let describes =
+            |definition: &Definition, node: &Node| definition.package.types.contains(&node.kind);
+        numbers.all(|number| releases.by_number.contains_key(&number))
+            && self.nodes.values().all(|node| {
+                describes(&self.definition, node) && describes(&self.as_applied(node).0, node)
+            })
     }
 
     pub(crate) fn is_deployed(&self) -> bool {
@@ -145,11 +159,13 @@ impl Service {
     pub(crate) fn settle(&mut self, cx: &mut Context) {
         self.sweep();
         if !self.is_deleted() {
+            self.settle_releases();
             self.trigger_plans(cx);
             // This ends: each repetition advances a step, and a plan cannot be triggered twice at the same time.
             while self.advance_plans(cx) {
                 self.trigger_plans(cx);
             }
+            self.settle_releases();
             self.sweep();
         }
         self.kill_unwanted_tasks(cx);
@@ -190,7 +206,11 @@ impl Service {
     }
 
     fn scope(&self, services: &Services) -> Scope {
-        self.definition.scope(self.nodes.values(), |service, key| {
+        self.scope_of(&self.definition, services)
+    }
+
+    fn scope_of(&self, definition: &Definition, services: &Services) -> Scope {
+        definition.scope(self.nodes.values(), |service, key| {
             let used = services.get(service)?;
             let package = &used.definition.package;
             package
@@ -212,6 +232,10 @@ impl Service {
 
     fn steps(&self) -> impl Iterator<Item = &Step> {
         self.plans.iter().flat_map(Plan::steps)
+    }
+
+    fn has_plan(&self, origin: Origin) -> bool {
+        self.plans.iter().any(|plan| plan.header.origin == origin)
     }
 
     fn has_open_step(&self, node: &str, operation: Operation) -> bool {

@@ -45,14 +45,24 @@ impl Service {
                 is_waiting(node) && node.mode == Mode::Restart
             }),
         );
+        let is_updating = !self.releases.is_cancelled;
+        // A release that has failed on one node must work there before it reaches another node.
+        let is_retried = |node: &Node| {
+            node.is_on_trial()
+                && node.mode == Mode::Restart
+                && node.claim.is_none()
+                && !node.is_leaving
+        };
+        plan.phases.extend(self.phases(Work::Update, |node| is_updating && is_retried(node)));
         plan.phases.extend(self.phases(work(Operation::Deploy), |node| {
             is_waiting(node) && node.mode == Mode::Bootstrap
         }));
         plan.phases.extend(self.phases(work(Operation::Add), |node| {
             is_waiting(node) && matches!(node.mode, Mode::Join | Mode::Replace)
         }));
-        plan.phases
-            .extend(self.phases(Work::Update, |node| node.is_outdated() && !node.is_leaving));
+        plan.phases.extend(self.phases(Work::Update, |node| {
+            is_updating && node.is_outdated() && !node.is_leaving && !is_retried(node)
+        }));
         plan.phases.extend(self.phases(work(Operation::Remove), |node| node.is_leaving));
         plan.phases.retain(|phase| !phase.steps.is_empty());
 
@@ -152,7 +162,7 @@ impl Service {
     }
 
     pub(super) fn trigger_plans(&mut self, cx: &Context) {
-        if std::mem::take(&mut self.session.has_grown) {
+        if std::mem::take(&mut self.session.has_grown) || self.needs_update() {
             self.plan_configuration();
         }
         for agent in cx.drains.keys() {

@@ -10,7 +10,7 @@ use crate::api::{
 use crate::context::Services;
 use crate::definition::mask_urls;
 use crate::node::{Node, Volume};
-use crate::plan::{Action, Invocation, Plan, Step};
+use crate::plan::{Action, Invocation, Origin, Plan, Step};
 
 impl Service {
     pub(crate) fn status(&self, services: &Services) -> ServiceStatus {
@@ -28,6 +28,7 @@ impl Service {
             nodes: nodes.map(|node| self.node_status(node)).collect(),
             plans: self.plans.iter().map(plan_status).chain(self.history.iter().cloned()).collect(),
             last_success: self.last_success.clone(),
+            effects: Vec::new(),
         }
     }
 
@@ -102,6 +103,14 @@ impl Service {
             .filter(|(_, message)| !message.is_empty());
         let mut reasons =
             Vec::from_iter(messages.map(|(node, message)| format!("{name} {node}: {message}")));
+        let is_failed_update =
+            plan.header.origin == Origin::Configuration && plan.has(StepState::Failed);
+        if is_failed_update && !self.releases.is_stable() && self.releases.stable.is_some() {
+            reasons.push(format!(
+                "`mezzo service rollback {}` returns to the last configuration that worked",
+                self.name()
+            ));
+        }
         if plan.is_paused {
             reasons.push(format!(
                 "{name} is paused; `mezzo service plan resume {}` continues",
@@ -152,6 +161,7 @@ impl Service {
             address: node.location().map(Volume::address),
             ports: node.ports.clone(),
             task: node.server().map(|(id, _)| id.clone()),
+            failed_task: node.starts.failed_task.clone(),
             settings: mask_urls(&node.settings),
             outputs: node.outputs.clone(),
         }

@@ -50,6 +50,9 @@ impl Service {
     pub(super) fn drive(&mut self, plan: &Header, step: &mut Step, cx: &Context) {
         while step.state == StepState::Running {
             step.host = None;
+            if let Err(error) = self.check_start(step, cx) {
+                return step.fail(error.to_string());
+            }
             let Some(action) = step.actions.pop_front() else {
                 return step.reset(StepState::Complete);
             };
@@ -96,21 +99,16 @@ impl Service {
             Action::Stop(goal) => return stop(node, *goal, plan.force && step.gives_up_volume()),
             Action::Reserve if node.created_volume().is_none() => return Progress::Underway,
             // A new node that cannot start must not block its own removal.
-            Action::AwaitReady
-                if !node.is_ready()
-                    && node.is_leaving
-                    && matches!(node.mode, Mode::Bootstrap | Mode::Join) =>
-            {
-                step.actions.clear()
-            }
+            Action::AwaitReady if !node.is_ready() && node.is_abandoned() => step.actions.clear(),
             Action::AwaitReady if !node.is_ready() => return Progress::Underway,
+            Action::ApplyRelease => node.apply(self.releases.newest),
             Action::RetireVolume => node.retire_volume(),
             Action::MarkInitialized => {
                 node.volume.iter_mut().for_each(|volume| volume.stage = Stage::Initialized)
             }
             Action::Start => {
                 node.goal = Goal::Running;
-                node.backoff.reset();
+                node.forget_failures();
                 node.claim.iter_mut().for_each(|claim| claim.expects_exit = false);
             }
             Action::DeleteRetiredVolumes => self.doomed.append(&mut node.retired),

@@ -11,7 +11,7 @@ use super::Service;
 use super::hooks::Outcome;
 use crate::context::Context;
 use crate::definition::{passwords, redact};
-use crate::node::{Goal, Mode, Node};
+use crate::node::{Goal, Mode, Node, Starts};
 use crate::plan::Plan;
 use crate::pod::{Readiness, TaskRole};
 use crate::{Operation, StepState};
@@ -77,6 +77,10 @@ impl Service {
         if pod.readiness > Readiness::Starting {
             node.mode = Mode::Restart;
             node.message.clear();
+        }
+        if !pod.is_broken && node.is_ready() {
+            node.applied.has_worked = true;
+            node.starts = Starts::default();
         }
         true
     }
@@ -145,14 +149,7 @@ impl Service {
         let attempts = BTreeSet::from_iter(self.steps().filter_map(|step| step.attempt.clone()));
         let lingering = self.lingering_types();
         for node in self.nodes.values_mut() {
-            // A step that waits for a server with a bad configuration can only continue with the new configuration.
-            let is_awaited =
-                node.claim.is_some_and(|claim| !claim.expects_exit) && node.is_confirmed();
-            let is_superseded = is_awaited && node.is_outdated();
             let Some(pod) = &mut node.pod else { continue };
-            if is_superseded && pod.readiness == Readiness::Starting {
-                pod.is_broken = true;
-            }
             // A new server needs a new pod.
             if node.goal == Goal::Running && pod.server().is_none() {
                 pod.is_broken = true;
@@ -183,6 +180,8 @@ fn server_ended(node: &mut Node, status: &v1::TaskStatus, cause: &str, cx: &Cont
         pod.is_broken = true;
     }
     node.message = format!("its task ended: {cause}; see `mezzo logs {}`", status.task_id.value);
+    node.starts.failures += 1;
+    node.starts.failed_task = Some(status.task_id.value.clone());
     node.backoff.fail(cx.now, &CRASH_BACKOFF);
 }
 

@@ -10,7 +10,7 @@ use super::Service;
 use crate::api::{PlanState, PlanStatus};
 use crate::context::Context;
 use crate::node::{Goal, Mode, Node};
-use crate::plan::{Action, Header, Invocation, Origin, Plan, Step, Work};
+use crate::plan::{Action, Header, Invocation, Origin, Plan, Step, Work, update_actions};
 use crate::{Operation, StepState};
 
 /// Number of ended plans in the status.
@@ -58,7 +58,11 @@ impl Service {
 
     fn continue_steps(&mut self, plan: &mut Plan, cx: &Context) -> bool {
         for phase in &mut plan.phases {
-            for step in phase.steps.iter_mut().filter(|step| step.state == StepState::Running) {
+            for step in &mut phase.steps {
+                self.resume_if_ready(step);
+                if step.state != StepState::Running {
+                    continue;
+                }
                 let was_committed = step.is_committed;
                 // A gate's result is outdated after a pause, and the reason for a stop can vanish while its gate runs.
                 let is_at_gate = !was_committed && step.operation.is_some_and(Operation::stops);
@@ -127,6 +131,8 @@ impl Service {
             Some((Operation::Replace, node)) => {
                 has_turn || !node.is_serving() || node.claim.is_some()
             }
+            // The step only reserves resources, and starts may follow it.
+            None if plan.origin == Origin::Configuration => true,
             _ => has_turn || plan.origin == Origin::Recovery,
         }
     }
@@ -142,7 +148,10 @@ impl Service {
                 })];
             }
             (Work::Reserve, Some(_)) => return vec![Action::Reserve],
-            (Work::Update, Some(node)) if node.is_outdated() => (Operation::Restart, node),
+            (Work::Update, Some(node)) if node.is_outdated() || node.is_on_trial() => {
+                let is_needed = node.goal == Goal::Running || node.claim.is_some();
+                return if is_needed { update_actions(node) } else { Vec::new() };
+            }
             (Work::Operation(operation), Some(node)) => (*operation, node),
             _ => return Vec::new(),
         };

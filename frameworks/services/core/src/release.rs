@@ -1,0 +1,101 @@
+//! The configurations that nodes run, and those to which a rollback can return.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Package, Values};
+
+/// A package with the values of its parameters.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Release {
+    pub parameters: Values,
+    /// The own settings of each node.
+    pub settings: BTreeMap<String, Values>,
+    /// Part of the key of the package's record.
+    pub package_hash: u64,
+    #[serde(skip)]
+    pub package: Arc<Package>,
+}
+
+/// The releases of a service. Other fields and the nodes refer to them by number.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Releases {
+    pub by_number: BTreeMap<u64, Release>,
+    /// The release of the service's definition.
+    pub newest: u64,
+    /// The latest release with which all nodes were ready.
+    pub stable: Option<u64>,
+    /// The stable release before `stable`.
+    pub previous: Option<u64>,
+    /// True if the user has cancelled the update to `newest`.
+    pub is_cancelled: bool,
+}
+
+/// The release with which a node starts, also after a crash.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct AppliedRelease {
+    pub number: u64,
+    pub fingerprint: u64,
+    /// True once the server has been ready with this fingerprint.
+    pub has_worked: bool,
+}
+
+impl Release {
+    /// Returns whether the releases differ only in the set of their nodes.
+    pub fn equals_except_for_scale(&self, other: &Release) -> bool {
+        let is_same_parameter = |(name, value): (&String, _)| {
+            self.package.is_count(name) || other.parameters.get(name) == Some(value)
+        };
+        let is_same_node = |(name, settings): (&String, _)| {
+            other.settings.get(name).is_none_or(|other| other == settings)
+        };
+        self.package_hash == other.package_hash
+            && self.parameters.iter().all(is_same_parameter)
+            && self.settings.iter().all(is_same_node)
+    }
+}
+
+impl Releases {
+    /// Makes `release` the newest release.
+    pub fn push(&mut self, release: Release) {
+        // A change of the scale updates the newest release in place.
+        let newest = self.by_number.get(&self.newest);
+        if !newest.is_some_and(|newest| newest.equals_except_for_scale(&release)) {
+            self.newest += 1;
+            self.is_cancelled = false;
+        }
+        self.by_number.insert(self.newest, release);
+    }
+
+    pub fn is_stable(&self) -> bool {
+        self.stable == Some(self.newest)
+    }
+
+    /// Records that all nodes work with the newest release.
+    pub fn promote(&mut self) {
+        if self.stable.is_some_and(|stable| !self.equals_newest(stable)) {
+            self.previous = self.stable;
+        }
+        self.stable = Some(self.newest);
+    }
+
+    /// Returns the last release that worked before the newest release.
+    pub fn rollback_target(&self) -> Option<u64> {
+        if self.is_stable() { self.previous } else { self.stable }
+    }
+
+    /// Forgets the releases that neither a node nor a rollback needs.
+    pub fn prune(&mut self, mut applied: BTreeSet<u64>) {
+        applied.extend([Some(self.newest), self.stable, self.previous].into_iter().flatten());
+        self.by_number.retain(|number, _| applied.contains(number));
+    }
+
+    fn equals_newest(&self, number: u64) -> bool {
+        match (self.by_number.get(&number), self.by_number.get(&self.newest)) {
+            (Some(release), Some(newest)) => release.equals_except_for_scale(newest),
+            _ => false,
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//! Decides which release each node runs. A node keeps its release until its own step of an update begins.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::Service;
+use crate::definition::Definition;
+use crate::node::{Goal, Mode, Node};
+use crate::plan::Origin;
+use crate::release::{AppliedRelease, Release, Releases};
+use crate::{Error, Package, Values};
+
+/// Maximum number of releases in a service's record. Only unfinished updates leave more than three releases.
+const RELEASES_MAX: usize = 16;
+
+impl Service {
+    pub(crate) fn releases(&self) -> &Releases {
+        &self.releases
+    }
+
+    pub(crate) fn releases_mut(&mut self) -> &mut Releases {
+        &mut self.releases
+    }
+
+    /// Returns the definition and the node as they were in the node's release.
+    pub(super) fn as_applied(&self, node: &Node) -> (Definition, Node) {
+        let mut definition = self.definition.clone();
+        let mut node = node.clone();
+        if node.applied.number != self.releases.newest
+            && let Some(release) = self.releases.by_number.get(&node.applied.number)
+        {
+            definition.package = Arc::clone(&release.package);
+            definition.parameters.clone_from(&release.parameters);
+            node.settings = release.settings.get(&node.name).cloned().unwrap_or_default();
+        }
+        (definition, node)
+    }
+
+    /// Returns whether the definition, or the release of a node, uses the service `other`.
+    pub(crate) fn depends_on(&self, other: &str) -> bool {
+        let names_other =
+            |definition: &Definition| definition.uses().any(|(_, name)| name == other);
+        names_other(&self.definition)
+            || self.nodes.values().any(|node| names_other(&self.as_applied(node).0))
+    }
+
+    /// Makes the definition the newest release.
+    pub(super) fn record_release(&mut self) -> Result<(), Error> {
+        self.releases.push(self.snapshot());
+        for node in self.nodes.values_mut().filter(|node| !node.is_outdated()) {
+            node.apply(self.releases.newest);
+        }
+        self.advance_idle_nodes();
+        self.prune_releases();
+        Error::check_limit("configurations in use", self.releases.by_number.len(), RELEASES_MAX)
+    }
+
+    fn snapshot(&self) -> Release {
+        let settings = self.nodes.values().map(|node| (node.name.clone(), node.settings.clone()));
+        Release {
+            parameters: self.definition.parameters.clone(),
+            settings: settings.collect(),
+            package_hash: self.definition.package.hash,
+            package: Arc::clone(&self.definition.package),
+        }
+    }
+
+    /// Completes a record from a version without releases. Its nodes can only restart with the definition.
+    pub(crate) fn add_first_release(&mut self) {
+        if !self.releases.by_number.is_empty() {
+            return;
+        }
+        self.releases.push(self.snapshot());
+        let is_updating = self.has_plan(Origin::Configuration);
+        for node in self.nodes.values_mut() {
+            let running = node.pod.as_ref().filter(|pod| pod.server().is_some());
+            let fingerprint = running.map_or(node.fingerprint, |pod| pod.fingerprint);
+            let is_settled = node.mode == Mode::Restart && node.claim.is_none();
+            let has_worked = node.is_serving() || is_settled;
+            node.applied = AppliedRelease { number: self.releases.newest, fingerprint, has_worked };
+        }
+        self.releases.is_cancelled = !is_updating && self.nodes.values().any(Node::is_outdated);
+    }
+
+    pub(super) fn settle_releases(&mut self) {
+        if !self.releases.is_stable() && self.works_with_newest_release() {
+            self.releases.promote();
+        }
+        self.advance_idle_nodes();
+        self.prune_releases();
+    }
+
+    /// A node that does not run cannot try the release, so a peer with the same settings stands in for it.
+    fn works_with_newest_release(&self) -> bool {
+        let works = |node: &Node| node.applied.has_worked && !node.is_outdated();
+        let has_working_peer = |node: &Node| {
+            self.of_type(&node.kind).any(|peer| works(peer) && peer.settings == node.settings)
+        };
+        let mut staying = self.nodes.values().filter(|node| !node.is_leaving);
+        staying.all(|node| works(node) || (node.goal != Goal::Running && has_working_peer(node)))
+    }
+
+    /// Gives the newest release to the nodes that have no working server to lose.
+    fn advance_idle_nodes(&mut self) {
+        let is_failing = |node: &Node| {
+            !node.is_outdated() && !node.applied.has_worked && node.starts.failures > 0
+        };
+        let is_suspect = self.releases.is_cancelled || self.nodes.values().any(is_failing);
+        for node in self.nodes.values_mut().filter(|node| node.is_outdated()) {
+            let is_awaited = node.claim.is_some_and(|claim| !claim.expects_exit);
+            let advances = match node.goal {
+                Goal::Running if node.is_serving() || !node.is_confirmed() => false,
+                Goal::Running if is_awaited && !node.applied.has_worked => true,
+                // The nodes of a broken cluster may need the cure together, to form a majority.
+                Goal::Running => node.is_crash_looping() && !is_suspect,
+                _ => !node.applied.has_worked || self.releases.is_stable(),
+            };
+            if advances {
+                node.apply(self.releases.newest);
+            }
+        }
+    }
+
+    fn prune_releases(&mut self) {
+        let applied = BTreeSet::from_iter(self.nodes.values().map(|node| node.applied.number));
+        self.releases.prune(applied);
+    }
+
+    /// Returns whether running nodes lack the newest release, although no update is planned or cancelled.
+    pub(super) fn needs_update(&self) -> bool {
+        let is_left_behind =
+            |node: &Node| node.goal == Goal::Running && node.is_outdated() && !node.is_leaving;
+        !self.releases.is_cancelled
+            && !self.has_plan(Origin::Configuration)
+            && self.nodes.values().any(is_left_behind)
+    }
+
+    /// Prepares the return to the last release that worked. Returns its package and its parameters, with the present
+    /// numbers of nodes.
+    pub(crate) fn begin_rollback(&mut self) -> Result<(Arc<Package>, Values), Error> {
+        let is_unfinished = |node: &Node| node.is_outdated() || node.is_on_trial();
+        let number = match self.releases.rollback_target() {
+            Some(number) => number,
+            // A repeated command continues the rollback.
+            None if self.releases.is_stable() && self.nodes.values().any(is_unfinished) => {
+                self.releases.newest
+            }
+            None => return Err(Error::NoRelease(self.name().to_owned())),
+        };
+        let release = self.releases.by_number[&number].clone();
+        // The rejected release is forgotten, so that no later rollback returns to it.
+        self.releases.stable = Some(number);
+        self.releases.previous = None;
+        self.releases.is_cancelled = false;
+        for plan in self.plans.iter_mut().filter(|plan| plan.header.origin == Origin::Configuration)
+        {
+            plan.is_paused = false;
+        }
+        for (name, settings) in release.settings {
+            if let Some(node) = self.nodes.get_mut(&name) {
+                node.settings = settings;
+            }
+        }
+        let mut parameters = release.parameters;
+        for (name, kind) in &release.package.spec.nodes {
+            if let Some(count) = parameters.get_mut(&kind.count) {
+                *count = self.staying(name).into();
+            }
+        }
+        Ok((release.package, parameters))
+    }
+}
