@@ -52,6 +52,9 @@ pub(crate) struct Node {
     pub rejections: Rejections,
     #[serde(skip)]
     pub starts: Starts,
+    /// The plan that has last launched a task on the node.
+    #[serde(skip)]
+    pub latest_plan: Option<u64>,
 }
 
 /// The attempts to start a server since it was last ready.

@@ -95,6 +95,9 @@ pub(crate) struct Step {
     pub attempt: Option<String>,
     /// The reason why the step waits or has failed.
     pub message: String,
+    /// True if the step has failed because its node ended. Only the user may then repeat the plan.
+    #[serde(default)]
+    pub has_killed_node: bool,
     /// The node on which the first action waits to be launched.
     #[serde(skip)]
     pub host: Option<String>,
@@ -254,6 +257,7 @@ impl Plan {
     pub fn retry(&mut self) {
         for step in self.steps_mut() {
             step.retry_at_ns = 0;
+            step.has_killed_node = false;
             match step.state {
                 StepState::Failed if step.is_committed => step.state = StepState::Running,
                 StepState::Failed => step.reset(StepState::Pending),

@@ -25,6 +25,7 @@ impl Service {
         self.plans
             .iter_mut()
             .filter(|plan| plan.header.origin <= Origin::Sequel)
+            .filter(|plan| !plan.steps().any(|step| step.has_killed_node))
             .for_each(Plan::retry);
         self.plan_configuration();
         Ok(())

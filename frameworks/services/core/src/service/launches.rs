@@ -47,10 +47,16 @@ impl Service {
         let Some(offer) = offers.iter_mut().find(|offer| offer.suits(node, cx)) else {
             return Ok(());
         };
+        let plan_id = plan.id;
         let launched = match self.hook_blueprint(invocation, plan, step, node, cx) {
             Ok((sizes, hook)) => Ok(self.launch(name, &sizes, vec![hook], offer, cx)),
             Err(error) => Err(error),
         };
+        if let Ok(Some(_)) = launched
+            && let Some(node) = self.nodes.get_mut(name)
+        {
+            node.latest_plan = Some(plan_id);
+        }
         if let Some(step) = self.plans.iter_mut().flat_map(Plan::steps_mut).nth(index) {
             match &launched {
                 Ok(task) => step.attempt.clone_from(task),

@@ -11,6 +11,7 @@
 //! | `status`, `preview` | describe the service, and the effects of a command |
 
 mod audit;
+mod blame;
 mod commands;
 mod hooks;
 mod launches;

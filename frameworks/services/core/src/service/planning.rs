@@ -128,6 +128,9 @@ impl Service {
         let is_same = |plan: &Plan| plan.header.origin.is_package() && plan.header.name == name;
         // A sequel starts over, because it must cover the latest operation. A user's request overrides the schedule.
         let is_replaced = |plan: &Plan| {
+            if plan.steps().any(|step| step.has_killed_node) {
+                return origin == Origin::Manual;
+            }
             plan.has(StepState::Failed)
                 || origin == Origin::Sequel
                 || (origin, plan.header.origin) == (Origin::Manual, Origin::Schedule)

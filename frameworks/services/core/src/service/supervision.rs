@@ -92,8 +92,15 @@ impl Service {
             Some(line) if !line.is_empty() && status.reason.is_none() => line.clone(),
             _ => self.line(status.message().as_bytes(), cx),
         };
+        let pod = self.nodes.get(name).and_then(|node| node.pod.as_ref());
+        let Some(task) = pod.and_then(|pod| pod.tasks.get(id)).cloned() else { return };
+        self.blame_step(name, &task, status, &cause);
         let Some(node) = self.nodes.get_mut(name) else { return };
-        let Some(task) = node.pod.as_mut().and_then(|pod| pod.tasks.remove(id)) else { return };
+        let Some(pod) = &mut node.pod else { return };
+        pod.tasks.remove(id);
+        // The first task that ends breaks the pod, so the other tasks end for the same cause.
+        let is_news = !pod.is_broken
+            && (!task.is_killed || status.reason() == Reason::ContainerLimitationDisk);
         node.pod.take_if(|pod| pod.tasks.is_empty());
         node.download.clear();
         let volume = node.volume.as_ref().map(|volume| volume.id);
@@ -106,7 +113,7 @@ impl Service {
                 Outcome::Interrupted(cause)
             };
             self.hook_ended(id, name, outcome, cx);
-        } else if !task.is_killed {
+        } else if is_news {
             server_ended(node, status, &cause, cx);
         }
         if let Some(volume) = volume
@@ -169,7 +176,7 @@ impl Service {
     }
 }
 
-/// Handles the end of a server or sidecar that was not killed.
+/// Handles the end of a server or sidecar that the scheduler did not ask for.
 fn server_ended(node: &mut Node, status: &v1::TaskStatus, cause: &str, cx: &Context) {
     let expects_exit = node.claim.is_some_and(|claim| claim.expects_exit);
     if expects_exit && status.state() == TaskState::TaskFinished {
