@@ -4,7 +4,7 @@ use hyper::StatusCode;
 use mezzo_access::SchedulerKind;
 use mezzo_marathon_model::api::{AppStatus, Held, PREFIX};
 use mezzo_sdk::v1::master::response::GetFrameworks;
-use mezzo_services_core::api::ServiceStatus;
+use mezzo_services_core::api::{ServiceState, ServiceStatus};
 use serde::de::DeserializeOwned;
 
 use super::tally::Tally;
@@ -12,6 +12,9 @@ use crate::app::AppRow;
 use crate::arguments::Global;
 use crate::findings::{Check, Finding, Level, in_time};
 use crate::scheduler::{Client, RequestError};
+
+/// Maximum number of services whose problems are listed, which keeps the report on one screen.
+const SERVICES_MAX: usize = 5;
 
 /// The answer of a scheduler.
 pub(super) struct Summary<T> {
@@ -63,11 +66,34 @@ pub(super) async fn services(
 ) -> Summary<ServiceStatus> {
     let check = Check("services");
     let summarize = |statuses: &[ServiceStatus]| {
-        let mut tally = Tally::new(&["degraded", "failed"]);
+        let mut tally = Tally::new(&[]);
         statuses.iter().for_each(|status| tally.add(&status.state.to_string(), &status.name));
-        tally.finding(check, "`mezzo service explain NAME` gives the reason")
+        match service_problems(statuses) {
+            Some(problems) => check.warning(
+                format!("{tally}; {problems}"),
+                "`mezzo service explain NAME` gives the reason",
+            ),
+            None => check.ok(tally.to_string()),
+        }
     };
     ask(global, frameworks, check, SchedulerKind::SERVICES, "/v1/services", summarize).await
+}
+
+/// Returns text such as `db: backup has failed, 1 of 3 nodes is down`.
+fn service_problems(statuses: &[ServiceStatus]) -> Option<String> {
+    let mut parts = Vec::new();
+    for ServiceStatus { name, state, problems, .. } in statuses {
+        if !problems.is_empty() {
+            parts.push(format!("{name}: {}", problems.join(", ")));
+        } else if matches!(state, ServiceState::Degraded | ServiceState::Failed) {
+            parts.push(format!("{name}: {state}"));
+        }
+    }
+    if parts.len() > SERVICES_MAX {
+        let omitted = parts.split_off(SERVICES_MAX).len();
+        parts.push(format!("{omitted} more"));
+    }
+    (!parts.is_empty()).then(|| parts.join("; "))
 }
 
 /// Gets `path` from a scheduler, if that scheduler is among the `frameworks`.

@@ -16,6 +16,17 @@ pub(crate) struct Plan {
     pub operations: BTreeSet<Operation>,
     pub is_paused: bool,
     pub is_cancelled: bool,
+    #[serde(skip)]
+    pub patience: Patience,
+}
+
+/// The progress of a plan's wait for another plan.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Patience {
+    #[default]
+    Unused,
+    EndsAtNs(u64),
+    Exhausted,
 }
 
 /// The part of a plan that its steps read.
@@ -246,6 +257,10 @@ impl Plan {
     /// Returns whether other plans must wait. A plan that waits at a gate or for resources lets them go ahead.
     pub fn holds_turn(&self) -> bool {
         self.steps().any(|step| step.is_committed || step.attempt.is_some() || step.host.is_some())
+    }
+
+    pub fn has_task(&self) -> bool {
+        self.steps().any(|step| step.attempt.is_some())
     }
 
     /// Drops all steps except those that must be finished.

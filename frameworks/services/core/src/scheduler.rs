@@ -104,7 +104,7 @@ impl Scheduler {
 
     /// Describes an existing service, or a service of a [`Draft`].
     pub fn status(&self, service: &Service) -> ServiceStatus {
-        service.status(&self.cx.services)
+        service.status(&self.cx)
     }
 
     /// Describes the service of a draft, with the draft's effects.

@@ -36,7 +36,7 @@ impl Service {
         let schedules = self.definition.rehearse()?;
         self.schedules.retain(|plan, schedule| schedules.get(plan) == Some(&schedule.cron));
         for (plan, cron) in schedules {
-            self.schedules.entry(plan).or_insert(Schedule { cron, next_unix_ms: None });
+            self.schedules.entry(plan).or_insert(Schedule::new(cron));
         }
         let package = Arc::clone(&self.definition.package);
         self.last_success.retain(|plan, _| package.spec.plans.contains_key(plan));

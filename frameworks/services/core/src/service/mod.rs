@@ -2,13 +2,13 @@
 //!
 //! | Module | Contents |
 //! |---|---|
-//! | `commands`, `planning` | turn requests, drains and schedules into plans |
+//! | `commands`, `planning`, `schedules` | turn requests, drains and schedules into plans |
 //! | `turns` | decides which step may begin |
 //! | `rollout` | decides which release each node runs |
 //! | `steps`, `hooks`, `starts` | carry out the actions of a step |
 //! | `offers`, `placement`, `launches` | use offers to reserve volumes and to launch tasks |
 //! | `supervision`, `volumes`, `audit` | follow tasks and volumes, and repeat lost calls |
-//! | `status`, `preview` | describe the service, and the effects of a command |
+//! | `status`, `problems`, `preview` | describe the service, and the effects of a command |
 
 mod audit;
 mod blame;
@@ -19,7 +19,9 @@ mod offers;
 mod placement;
 mod planning;
 mod preview;
+mod problems;
 mod rollout;
+mod schedules;
 mod starts;
 mod status;
 mod steps;
@@ -35,6 +37,7 @@ use serde::{Deserialize, Serialize};
 
 use self::offers::Need;
 pub(crate) use self::offers::REFUSAL;
+use self::schedules::Schedule;
 use crate::api::{Endpoints, PlanStatus};
 use crate::context::{Context, Services};
 use crate::definition::{Definition, MASK};
@@ -68,12 +71,6 @@ pub struct Service {
     serial: u64,
     #[serde(skip)]
     session: Session,
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-struct Schedule {
-    cron: String,
-    next_unix_ms: Option<i64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

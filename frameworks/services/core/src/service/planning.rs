@@ -4,8 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mezzo_toolkit::next_cron_time;
-
 use super::Service;
 use crate::context::Context;
 use crate::node::{Goal, Mode, Node};
@@ -186,21 +184,6 @@ impl Service {
         if self.nodes.values().any(|node| node.mode == Mode::Restart) {
             self.trigger_recoveries(cx);
         }
-    }
-
-    /// Each next run is computed from the present, so missed runs collapse into one run.
-    fn trigger_schedules(&mut self, cx: &Context) {
-        let is_due = |unix_ms: i64| cx.is_due(cx.deadline(unix_ms.saturating_mul(1_000_000)));
-        let mut due = Vec::new();
-        for (plan, schedule) in &mut self.schedules {
-            while schedule.next_unix_ms.is_none_or(is_due) {
-                due.extend(schedule.next_unix_ms.map(|_| plan.clone()));
-                schedule.next_unix_ms =
-                    next_cron_time(&schedule.cron, "UTC", cx.now.unix_ns / 1_000_000)
-                        .or(Some(i64::MAX));
-            }
-        }
-        due.iter().for_each(|plan| self.trigger(plan, Origin::Schedule));
     }
 
     fn trigger_recoveries(&mut self, cx: &Context) {

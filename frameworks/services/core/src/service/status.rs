@@ -7,13 +7,13 @@ use crate::api::{
     NodeState, NodeStatus, PhaseStatus, PlanState, PlanStatus, ServiceState, ServiceStatus,
     StepStatus,
 };
-use crate::context::Services;
+use crate::context::{Context, Services};
 use crate::definition::mask_urls;
 use crate::node::{Node, Volume};
 use crate::plan::{Action, Invocation, Origin, Plan, Step};
 
 impl Service {
-    pub(crate) fn status(&self, services: &Services) -> ServiceStatus {
+    pub(crate) fn status(&self, cx: &Context) -> ServiceStatus {
         let package = &self.definition.package;
         let nodes = package.types.iter().flat_map(|kind| self.of_type(kind));
         ServiceStatus {
@@ -22,8 +22,8 @@ impl Service {
             version: package.spec.version.clone(),
             role: self.role(),
             state: self.state(),
-            reasons: self.reasons(services),
-            problems: Vec::new(),
+            reasons: self.reasons(cx),
+            problems: self.problems(cx.now),
             parameters: self.definition.masked().parameters,
             nodes: nodes.map(|node| self.node_status(node)).collect(),
             plans: self.plans.iter().map(plan_status).chain(self.history.iter().cloned()).collect(),
@@ -60,8 +60,8 @@ impl Service {
         }
     }
 
-    fn reasons(&self, services: &Services) -> Vec<String> {
-        if let Some(name) = self.awaited_service(services).filter(|_| !self.is_deleted()) {
+    fn reasons(&self, cx: &Context) -> Vec<String> {
+        if let Some(name) = self.awaited_service(&cx.services).filter(|_| !self.is_deleted()) {
             return vec![format!(
                 "waiting for the service {name}; `mezzo service explain {name}` shows its progress"
             )];
@@ -70,10 +70,14 @@ impl Service {
             .doomed
             .iter()
             .map(|volume| format!("deleting a volume on {}", volume.agent.hostname));
+        let overdue = self.overdue_plans(cx.now).into_iter().map(|plan| {
+            format!("{plan} is overdue; `mezzo service run {} {plan}` starts it", self.name())
+        });
         let nodes = self.nodes.values().filter_map(|node| self.node_reason(node));
         self.plans
             .iter()
             .flat_map(|plan| self.plan_reasons(plan))
+            .chain(overdue)
             .chain(nodes)
             .chain(volumes)
             .chain(self.single_agent_hint())

@@ -5,16 +5,20 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::Service;
 use crate::api::{PlanState, PlanStatus};
 use crate::context::Context;
 use crate::node::{Goal, Mode, Node};
-use crate::plan::{Action, Header, Invocation, Origin, Plan, Step, Work, update_actions};
+use crate::plan::{Action, Header, Invocation, Origin, Patience, Plan, Step, Work, update_actions};
 use crate::{Operation, StepState};
 
 /// Number of ended plans in the status.
 const HISTORY_MAX: usize = 20;
+
+/// Time after which a backup stops waiting for a step that runs no task. It exceeds the usual duration of a restart.
+const PATIENCE: Duration = Duration::from_secs(600);
 
 impl Service {
     /// Returns true if a step or a plan has changed its state, so that another call may get further.
@@ -90,6 +94,9 @@ impl Service {
             (plans[*index].steps().map(|step| step.retry_at_ns).max(), plans[*index].header.origin)
         });
         order.into_iter().any(|index| {
+            if blocker(plans, &plans[index]).is_some() {
+                spend_patience(&mut plans[index], cx);
+            }
             let has_turn = blocker(plans, &plans[index]).is_none();
             self.begin_step(&mut plans[index], has_turn, cx)
         })
@@ -172,9 +179,12 @@ impl Service {
     fn finish(&mut self, plan: Plan, cx: &Context) {
         let Header { id, name, origin, .. } = plan.header;
         if !plan.is_cancelled {
-            self.last_success.extend(
-                origin.is_package().then(|| (name.clone(), cx.now.unix_ns / 1_000_000_000)),
-            );
+            if origin.is_package() {
+                self.last_success.insert(name.clone(), cx.now.unix_ns / 1_000_000_000);
+                if let Some(schedule) = self.schedules.get_mut(&name) {
+                    schedule.unfinished_since_unix_ms = None;
+                }
+            }
             for (sequel, spec) in &Arc::clone(&self.definition.package).spec.plans {
                 if spec.after.iter().any(|operation| plan.operations.contains(operation)) {
                     self.trigger(sequel, Origin::Sequel);
@@ -187,11 +197,28 @@ impl Service {
     }
 }
 
-/// Returns the plan for which `plan` must wait. Plans that start by themselves also wait for all planned changes.
+/// Returns the plan for which `plan` must wait. A sequel also waits for all planned changes. Backups and similar plans
+/// overtake a plan that is stuck.
 pub(super) fn blocker<'a>(plans: &'a [Plan], plan: &Plan) -> Option<&'a Plan> {
-    let yields = matches!(plan.header.origin, Origin::Sequel | Origin::Schedule);
+    let is_exhausted = plan.patience == Patience::Exhausted;
     let mut others = plans.iter().filter(|other| other.header.id != plan.header.id);
-    others.find(|other| {
-        other.holds_turn() || (yields && other.header.origin == Origin::Configuration)
+    others.find(|other| match plan.header.origin {
+        Origin::Sequel => other.holds_turn() || other.header.origin == Origin::Configuration,
+        Origin::Manual | Origin::Schedule => {
+            let is_stuck = !other.has_task() && (is_exhausted || other.has(StepState::Failed));
+            other.holds_turn() && !is_stuck
+        }
+        _ => other.holds_turn(),
     })
+}
+
+fn spend_patience(plan: &mut Plan, cx: &Context) {
+    if plan.patience == Patience::Unused {
+        plan.patience = Patience::EndsAtNs(cx.now.plus(PATIENCE));
+    }
+    if let Patience::EndsAtNs(end) = plan.patience
+        && cx.is_due(end)
+    {
+        plan.patience = Patience::Exhausted;
+    }
 }

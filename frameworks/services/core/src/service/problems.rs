@@ -1,0 +1,42 @@
+//! Finds the conditions that need an operator's attention, for `mezzo status`.
+
+use mezzo_types::Now;
+
+use super::Service;
+use crate::StepState;
+use crate::api::NodeState;
+use crate::node::Node;
+
+impl Service {
+    pub(super) fn problems(&self, now: Now) -> Vec<String> {
+        let mut problems = Vec::new();
+        if self.is_deleted() {
+            return problems;
+        }
+        for plan in self.plans.iter().filter(|plan| plan.has(StepState::Failed)) {
+            problems.push(format!("{} has failed", plan.header.name));
+        }
+        for plan in self.overdue_plans(now) {
+            problems.push(format!("{plan} is overdue"));
+        }
+        let down = self.nodes.values().filter(|node| self.is_unexpectedly_down(node)).count();
+        if down > 0 {
+            let verb = if down == 1 { "is" } else { "are" };
+            problems.push(format!("{down} of {} nodes {verb} down", self.nodes.len()));
+        }
+        problems
+    }
+
+    /// A node may be down during its own step or before its first start, if nothing is wrong and other nodes serve.
+    fn is_unexpectedly_down(&self, node: &Node) -> bool {
+        match node.state() {
+            NodeState::Ready | NodeState::Stopped => false,
+            NodeState::Lost | NodeState::Unreachable | NodeState::Maintenance => true,
+            _ => {
+                let is_planned = node.claim.is_some() || node.is_blank();
+                let has_trouble = !node.message.is_empty() || node.rejections.summary().is_some();
+                !is_planned || has_trouble || !self.nodes.values().any(Node::is_ready)
+            }
+        }
+    }
+}
