@@ -30,6 +30,9 @@ pub(crate) struct Node {
     pub mode: Mode,
     pub goal: Goal,
     pub volume: Option<Volume>,
+    /// The empty volume that a replacement has reserved. The node keeps `volume` until it has stopped.
+    #[serde(default)]
+    pub replacement: Option<Volume>,
     /// The volume before the latest replacement.
     pub previous: Option<Volume>,
     /// Replaced volumes, which are kept until the node has caught up.
@@ -135,7 +138,14 @@ impl Node {
     }
 
     pub fn has_volume(&self, id: VolumeId) -> bool {
-        self.volume.as_ref().is_some_and(|volume| volume.id == id)
+        self.volume.iter().chain(&self.replacement).any(|volume| volume.id == id)
+    }
+
+    /// Returns whether the node has data that it must not give up yet.
+    pub fn lacks_replacement(&self) -> bool {
+        let is_reserved =
+            self.replacement.as_ref().is_some_and(|volume| volume.stage != Stage::Requested);
+        self.is_initialized() && !self.is_lost() && !is_reserved
     }
 
     pub fn created_volume(&self) -> Option<&Volume> {
@@ -255,6 +265,7 @@ impl Node {
             (self.mode, self.previous) = (Mode::Replace, self.volume.clone());
         }
         self.retired.extend(self.volume.take());
+        self.volume = self.replacement.take();
     }
 
     pub fn state(&self) -> NodeState {

@@ -112,8 +112,16 @@ pub(crate) struct Step {
     /// The node on which the first action waits to be launched.
     #[serde(skip)]
     pub host: Option<String>,
+    /// The reservation for which the step waits. Before its commit, such a step lets other plans go ahead.
+    #[serde(skip)]
+    pub shortage: Option<Shortage>,
     #[serde(skip)]
     pub retry_at_ns: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Shortage {
+    Replacement,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -139,6 +147,8 @@ pub(crate) enum Action {
     Stop(Goal),
     /// Gives the stopped node the newest release.
     ApplyRelease,
+    /// Waits until a node with data has a reserved replacement for its volume.
+    ReserveReplacement,
     RetireVolume,
     Reserve,
     MarkInitialized,
@@ -164,7 +174,10 @@ impl Operation {
     }
 
     pub(crate) fn actions(self, node: &Node) -> Vec<Action> {
-        use Action::{Commit, DeleteNode, DeleteRetiredVolumes, Reserve, RetireVolume, Stop};
+        use Action::{
+            Commit, DeleteNode, DeleteRetiredVolumes, Reserve, ReserveReplacement, RetireVolume,
+            Stop,
+        };
         let hook = Action::Hook;
         match self {
             Operation::Deploy | Operation::Add | Operation::Start => {
@@ -184,8 +197,11 @@ impl Operation {
                 vec![Commit, Stop(Goal::Held), RetireVolume, Reserve, DeleteRetiredVolumes]
             }
             Operation::Replace => {
-                let forget = vec![hook(Hook::Forget), RetireVolume];
-                [stop(Hook::BeforeStop, Goal::Held), forget, start(false, Mode::Replace)].concat()
+                // The replacement's agent can be lost at any time, so the action is repeated.
+                let reserve = vec![ReserveReplacement];
+                let forget = vec![hook(Hook::Forget), ReserveReplacement, RetireVolume];
+                let stop = stop(Hook::BeforeStop, Goal::Held);
+                [reserve.clone(), stop, reserve, forget, start(false, Mode::Replace)].concat()
             }
         }
     }
@@ -293,6 +309,7 @@ impl Step {
         self.actions.clear();
         if !self.is_open() {
             (self.message, self.retry_at_ns) = (String::new(), 0);
+            self.shortage = None;
         }
     }
 

@@ -44,6 +44,9 @@ impl Service {
                     calls.push(calls::kill(&id.as_str().into()));
                 }
             }
+            if let Some(replacement) = &node.replacement {
+                calls.extend(self.reconcile_volume(replacement));
+            }
             // Without a task, only this question reveals that a volume's agent is gone.
             if node.pod.is_none() && !self.is_deleted() {
                 calls.extend(self.reconcile_volume(volume));

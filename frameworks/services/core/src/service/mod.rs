@@ -249,7 +249,7 @@ impl Service {
     /// Forgets a node, and destroys its volumes.
     fn delete_node(&mut self, name: &str) {
         if let Some(node) = self.nodes.remove(name) {
-            self.doomed.extend(node.retired.into_iter().chain(node.volume));
+            self.doomed.extend(node.retired.into_iter().chain(node.volume).chain(node.replacement));
         }
     }
 
@@ -263,6 +263,14 @@ impl Service {
             Vec::from_iter(self.nodes.values().filter(is_obsolete).map(|node| node.name.clone()))
         {
             self.delete_node(&name);
+        }
+        let is_unused = |node: &&Node| {
+            node.replacement.is_some() && !self.has_open_step(&node.name, Operation::Replace)
+        };
+        for name in
+            Vec::from_iter(self.nodes.values().filter(is_unused).map(|node| node.name.clone()))
+        {
+            self.doomed.extend(self.nodes.get_mut(&name).and_then(|node| node.replacement.take()));
         }
         self.doomed.retain(|volume| !volume.is_lost);
     }

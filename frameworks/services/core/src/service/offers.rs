@@ -11,7 +11,7 @@ use crate::Operation;
 use crate::context::Context;
 use crate::ids::{OperationId, VolumeId, VolumeOperation};
 use crate::node::{Goal, Node};
-use crate::plan::{Action, Origin, Step};
+use crate::plan::{Action, Origin, Shortage, Step};
 
 /// Time for which the master keeps back resources that the service cannot use. A new need revives the offers.
 pub(crate) const REFUSAL: Duration = Duration::from_secs(30);
@@ -40,6 +40,18 @@ pub(super) enum Need {
     Destruction {
         volume: VolumeId,
     },
+}
+
+impl Need {
+    fn node(&self) -> Option<&String> {
+        match self {
+            Need::Server { node }
+            | Need::Hook { node, .. }
+            | Need::Volume { node }
+            | Need::Return { node } => Some(node),
+            Need::Destruction { .. } => None,
+        }
+    }
 }
 
 pub(super) struct Offer {
@@ -83,6 +95,11 @@ impl Service {
         } else if needs.is_empty() && self.needs_offers() {
             cx.call(calls::suppress(vec![self.role()]));
         }
+        for node in self.nodes.values_mut().filter(|node| node.pod.is_some()) {
+            if !needs.iter().any(|need| need.node() == Some(&node.name)) {
+                node.rejections.clear();
+            }
+        }
         self.session.needs = needs;
     }
 
@@ -105,12 +122,14 @@ impl Service {
             return Some(Need::Hook { node: host.clone(), step: index });
         }
         let node = self.nodes.get(&step.node)?;
-        match step.actions.front()? {
-            Action::Reserve if node.volume.is_none() && is_due(node, cx) => {
-                Some(Need::Volume { node: node.name.clone() })
+        let needs_volume = match (step.shortage, step.actions.front()) {
+            (Some(Shortage::Replacement), _) => {
+                node.lacks_replacement() && node.replacement.is_none()
             }
-            _ => None,
-        }
+            (None, Some(Action::Reserve)) => node.volume.is_none(),
+            _ => false,
+        };
+        (needs_volume && is_due(node, cx)).then(|| Need::Volume { node: node.name.clone() })
     }
 
     pub(crate) fn use_offers(&mut self, pools: Vec<OfferPool>, cx: &mut Context) {

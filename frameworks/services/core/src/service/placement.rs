@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use mezzo_toolkit::{Mismatch, OfferPool, Placement};
+use mezzo_toolkit::{Demand, Mismatch, OfferPool, Placement};
 
 use super::Service;
 use super::offers::Offer;
@@ -18,7 +18,7 @@ const MAINTENANCE_LEAD: Duration = Duration::from_secs(300);
 type Ports = BTreeMap<String, u16>;
 
 impl Service {
-    /// Reserves a new volume on the least crowded agent.
+    /// Reserves a new volume on the least crowded agent. If the node has a volume, the new volume is its replacement.
     pub(super) fn reserve_volume(
         &mut self,
         name: &str,
@@ -48,7 +48,12 @@ impl Service {
             }
             if mismatches.is_empty() {
                 let pod = launch::pod_demand(self.role(), &sizes, ports.values().copied());
-                let demand = launch::reservation(pod, &sizes);
+                // On its own agent, the node takes its ports and other resources along when it has stopped.
+                let demand = if node.agent() == Some(&agent.id) {
+                    Demand { role: pod.role, volumes: pod.volumes, ..Demand::default() }
+                } else {
+                    launch::reservation(pod, &sizes)
+                };
                 mismatches = pool.reserve(&demand, &cx.owner(id)).err().unwrap_or_default();
             }
             if !mismatches.is_empty() {
@@ -56,7 +61,8 @@ impl Service {
                 continue;
             }
             offer.commit(pool);
-            node.volume = Some(Volume { id, agent, stage: Stage::Requested, is_lost: false });
+            let slot = if node.volume.is_some() { &mut node.replacement } else { &mut node.volume };
+            *slot = Some(Volume { id, agent, stage: Stage::Requested, is_lost: false });
             node.ports = ports;
             node.rejections.clear();
             self.serial += 1;
@@ -69,17 +75,20 @@ impl Service {
     /// Returns the node's constraints, with the agents of its peers.
     fn placement(&self, node: &Node) -> Result<Placement, Error> {
         let mut placement = Placement::new(self.definition.constraints(node)?);
-        for volume in self.of_type(&node.kind).flat_map(|peer| &peer.volume) {
-            placement.add(&volume.agent);
+        for peer in self.of_type(&node.kind).filter(|peer| peer.name != node.name) {
+            for volume in peer.volume.iter().chain(&peer.replacement) {
+                placement.add(&volume.agent);
+            }
         }
         Ok(placement)
     }
 
-    /// Puts the best offer first. The agents of the node's earlier volumes come last.
+    /// Puts the best offer first. The agents of the node's other volumes come last.
     fn rank_offers(&self, offers: &mut [Offer], node: &Node, placement: &Placement) {
         offers.sort_by_cached_key(|offer| {
             let agent = offer.pool.agent();
-            let was_here = node.retired.iter().any(|old| old.agent.id == agent.id);
+            let was_here =
+                node.retired.iter().chain(&node.volume).any(|old| old.agent.id == agent.id);
             let neighbours = self.nodes.values().filter(|other| other.agent() == Some(&agent.id));
             (was_here, placement.crowding(agent), neighbours.count())
         });

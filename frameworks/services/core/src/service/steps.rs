@@ -4,7 +4,7 @@ use super::Service;
 use crate::context::Context;
 use crate::node::{Claim, Goal, Mode, Node, Stage};
 use crate::package::Hook;
-use crate::plan::{Action, Header, Invocation, Step};
+use crate::plan::{Action, Header, Invocation, Shortage, Step};
 use crate::{Error, Operation, StepState};
 
 /// The result of an attempt to carry out an action.
@@ -37,6 +37,8 @@ pub(super) enum Obstacle {
     Down(String),
     #[error("no other suitable node of the type {0} is running")]
     NoPeer(String),
+    #[error("{0} keeps its volume until a replacement is reserved")]
+    Replacement(String),
 }
 
 impl From<Option<Obstacle>> for Progress {
@@ -86,6 +88,9 @@ impl Service {
             (_, None) if step.operation.is_some() => Progress::Done,
             (Action::Prepare(invocation), _) => self.prepare(invocation, plan, step, cx)?,
             (Action::Run(invocation), _) => self.choose_host(invocation, plan, step, cx)?,
+            (Action::ReserveReplacement, Some(node)) => {
+                await_reservation(step, Shortage::Replacement, node.lacks_replacement())
+            }
             (Action::Guard, Some(node)) if !plan.force => self.guard(node, step).into(),
             (Action::Hook(hook), Some(node)) => self.expand(*hook, node, plan, step),
             _ => self.change_node(action, plan, step),
@@ -179,6 +184,19 @@ impl Service {
             .find(|peer| !peer.is_ready() || !peer.is_confirmed())
             .map(|peer| Obstacle::Unready(peer.name.clone()))
     }
+}
+
+fn await_reservation(step: &mut Step, shortage: Shortage, is_missing: bool) -> Progress {
+    if !is_missing {
+        if step.shortage.take().is_some() {
+            step.message.clear();
+        }
+        return Progress::Done;
+    }
+    step.shortage = Some(shortage);
+    Progress::Blocked(match shortage {
+        Shortage::Replacement => Obstacle::Replacement(step.node.clone()),
+    })
 }
 
 fn commit(node: &mut Node, plan: &Header, step: &mut Step) -> Progress {

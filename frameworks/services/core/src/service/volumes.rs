@@ -51,6 +51,7 @@ impl Service {
         volume.is_lost = true;
         for node in self.nodes.values_mut() {
             node.volume.take_if(|volume| volume.id == id && volume.stage == Stage::Requested);
+            node.replacement.take_if(|volume| volume.id == id);
         }
         if !self.is_deleted() {
             self.plan_lost_nodes(|node| node.has_volume(id));
@@ -59,7 +60,9 @@ impl Service {
 
     fn volume_mut(&mut self, id: VolumeId) -> Option<&mut Volume> {
         let nodes = self.nodes.values_mut();
-        let of_nodes = nodes.flat_map(|node| node.volume.iter_mut().chain(&mut node.retired));
+        let of_nodes = nodes.flat_map(|node| {
+            node.volume.iter_mut().chain(&mut node.replacement).chain(&mut node.retired)
+        });
         of_nodes.chain(&mut self.doomed).find(|volume| volume.id == id)
     }
 }
