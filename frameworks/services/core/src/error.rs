@@ -45,7 +45,9 @@ pub enum Error {
         "the new package would delete nodes of the type '{0}'; make their count a parameter, and pass it with --set"
     )]
     FewerNodes(String),
-    #[error("the ports of {0} cannot change, because its peers and clients rely on them")]
+    #[error(
+        "the package has a new port, which the existing node {0} cannot get; create a new service instead"
+    )]
     Ports(String),
     #[error("the package fixes the number of nodes of the type '{0}'")]
     FixedCount(String),

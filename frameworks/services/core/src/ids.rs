@@ -69,6 +69,12 @@ impl VolumeId {
         let (id, _path) = resource.disk.as_ref()?.persistence.as_ref()?.id.split_once('#')?;
         id.parse().ok()
     }
+
+    /// Returns the size of this volume, if it is among `resources`.
+    pub fn size_mb(self, resources: &[v1::Resource]) -> Option<f64> {
+        let volume = resources.iter().find(|resource| VolumeId::of(resource) == Some(self))?;
+        Some(volume.scalar?.value)
+    }
 }
 
 impl<'a> OperationId<'a> {

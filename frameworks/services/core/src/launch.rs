@@ -25,7 +25,7 @@ const TIMEOUT: Duration = Duration::from_secs(600);
 const CHECK_INTERVAL_SECONDS: f64 = 2.0;
 
 /// The volume's path in each sandbox.
-const DATA: &str = "data";
+pub(crate) const DATA: &str = "data";
 
 /// A task that lacks its id, agent and resources.
 pub(crate) struct Blueprint {
@@ -62,6 +62,18 @@ pub(crate) fn reservation(mut pod: Demand, sizes: &Sizes) -> Demand {
         (pod.cpus, pod.mem_mb) = (pod.cpus.saturating_add(cpus), pod.mem_mb.saturating_add(mem_mb));
     }
     pod
+}
+
+/// Returns the part of a reservation that a running server uses.
+pub(crate) fn without_hook(mut reservation: Demand, sizes: &Sizes) -> Demand {
+    let hook = hook_demand(sizes);
+    reservation.cpus = reservation.cpus.saturating_sub(hook.cpus);
+    reservation.mem_mb = reservation.mem_mb.saturating_sub(hook.mem_mb);
+    reservation
+}
+
+pub(crate) fn hook_demand(sizes: &Sizes) -> Demand {
+    demand(helper_cpus(sizes), sizes.hook_mem_mb)
 }
 
 /// Returns the server and its sidecars.
@@ -116,7 +128,7 @@ pub(crate) fn hook(
         max_completion_time,
         ..task(format!("{}.{name}", node.name), command, setup)
     };
-    Blueprint { role: TaskRole::Hook, demand: demand(helper_cpus(sizes), sizes.hook_mem_mb), info }
+    Blueprint { role: TaskRole::Hook, demand: hook_demand(sizes), info }
 }
 
 /// Returns the guaranteed CPU share of a sidecar or hook: a tenth of the server's share, so that a gate finishes

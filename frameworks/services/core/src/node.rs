@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::api::NodeState;
 use crate::ids::VolumeId;
 use crate::pod::{Pod, Readiness, Task};
-use crate::release::AppliedRelease;
+use crate::release::{AppliedRelease, Layout};
 use crate::{Operation, Values};
 
 /// Number of failed starts after which a server is unlikely to start without help.
@@ -26,6 +26,18 @@ pub(crate) struct Node {
     pub fingerprint: u64,
     #[serde(default)]
     pub applied: AppliedRelease,
+    /// The layout in the newest release.
+    #[serde(default)]
+    pub layout: Layout,
+    /// The size of the volume when it was last offered.
+    #[serde(default)]
+    pub volume_mb: Option<f64>,
+    /// True if the reservation may be larger than the node needs.
+    #[serde(default)]
+    pub may_have_surplus: bool,
+    /// The release whose additional resources are reserved.
+    #[serde(skip)]
+    pub room: Option<u64>,
     pub ports: BTreeMap<String, u16>,
     pub mode: Mode,
     pub goal: Goal,
@@ -64,6 +76,8 @@ pub(crate) struct Node {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Starts {
     pub failures: u32,
+    /// Number of attempts to enlarge the volume.
+    pub growths: u32,
     /// The id of the task that failed last.
     pub failed_task: Option<String>,
     /// The time at which a step stops waiting for the running server.
@@ -157,6 +171,11 @@ impl Node {
         self.created_volume().or(self.previous.as_ref())
     }
 
+    /// Returns the size of the volume in the node's pod.
+    pub fn mounted_volume_mb(&self) -> Option<f64> {
+        self.volume.as_ref()?.id.size_mb(&self.pod.as_ref()?.executor.resources)
+    }
+
     pub fn agent(&self) -> Option<&AgentId> {
         Some(&self.volume.as_ref()?.agent.id)
     }
@@ -215,7 +234,13 @@ impl Node {
     }
 
     pub fn is_outdated(&self) -> bool {
+        let is_moved = |(name, port)| self.ports.get(name).is_some_and(|old| old != port);
+        let grows = self
+            .volume_mb
+            .is_some_and(|size_mb| self.layout.volume_mb > size_mb.max(self.applied.volume_mb));
         self.applied.fingerprint != self.fingerprint
+            || grows
+            || self.layout.fixed_ports.iter().any(is_moved)
     }
 
     /// Returns whether the node should run, but has never been ready with its release.
@@ -243,6 +268,10 @@ impl Node {
         }
         self.applied.number = number;
         self.applied.fingerprint = self.fingerprint;
+        self.applied.volume_mb = self.layout.volume_mb;
+        for (name, port) in &mut self.ports {
+            *port = self.layout.fixed_ports.get(name).copied().unwrap_or(*port);
+        }
     }
 
     pub fn forget_failures(&mut self) {

@@ -122,6 +122,7 @@ pub(crate) struct Step {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Shortage {
     Replacement,
+    Room,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -145,6 +146,8 @@ pub(crate) enum Action {
     Prepare(Invocation),
     Run(Invocation),
     Stop(Goal),
+    /// Waits until the additional resources for the newest release are reserved.
+    ReserveRoom,
     /// Gives the stopped node the newest release.
     ApplyRelease,
     /// Waits until a node with data has a reserved replacement for its volume.
@@ -209,8 +212,8 @@ impl Operation {
 
 /// Returns the actions of [`Work::Update`].
 pub(crate) fn update_actions(node: &Node) -> Vec<Action> {
-    [stop(Hook::BeforeStop, Goal::Held), vec![Action::ApplyRelease], start(true, node.mode)]
-        .concat()
+    let stop = stop(Hook::BeforeStop, Goal::Held);
+    [vec![Action::ReserveRoom], stop, vec![Action::ApplyRelease], start(true, node.mode)].concat()
 }
 
 fn stop(preparation: Hook, goal: Goal) -> Vec<Action> {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::definition::Sizes;
 use crate::{Package, Values};
 
 /// A package with the values of its parameters.
@@ -38,8 +39,24 @@ pub(crate) struct Releases {
 pub(crate) struct AppliedRelease {
     pub number: u64,
     pub fingerprint: u64,
-    /// True once the server has been ready with this fingerprint.
+    #[serde(default)]
+    pub volume_mb: f64,
+    /// True once the server has been ready with this release.
     pub has_worked: bool,
+}
+
+/// The sizes of a node that need a new pod, and that its fingerprint does not cover.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Layout {
+    pub volume_mb: f64,
+    pub fixed_ports: BTreeMap<String, u16>,
+}
+
+impl Layout {
+    pub fn of(sizes: &Sizes) -> Layout {
+        let ports = sizes.ports.iter().filter_map(|(name, port)| Some((name.clone(), (*port)?)));
+        Layout { volume_mb: sizes.volume_mb.to_f64(), fixed_ports: ports.collect() }
+    }
 }
 
 impl Release {

@@ -54,9 +54,8 @@ knows_leader() {
 
 # Rounds up. Kafka can delete a segment while `du` runs.
 volume_percent() {
-  local used size
+  local used size=$VOLUME_MB
   read -r used _ < <(du -sm "$DATA/log")
-  size=$(<"$DATA/volume_mb")
   echo $(((used * 100 + size - 1) / size))
 }
 

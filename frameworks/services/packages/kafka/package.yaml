@@ -95,8 +95,8 @@ nodes:
     grace: 10mins
     hooks:
       init:
-        - run: format_volume; echo "$VOLUME_MB" >"$DATA/volume_mb"
-          env: {SERVICE_ID: "{{ service.id }}", VOLUME_MB: "{{ parameters.disk }}"}
+        - run: format_volume
+          env: {SERVICE_ID: "{{ service.id }}"}
       gate: admin gate "$SUBJECT_INDEX"
       after_start:
         - run: admin restore-leaders "$SUBJECT_INDEX"
@@ -123,7 +123,10 @@ plans:
     description: Add a broker if the volumes are too full
     schedule: "{{ '* * * * *' if parameters.brokers < parameters.autoscale_max else '' }}"
     phases:
-      - {each: broker, run: volume_percent, output: volume_percent}
+      - each: broker
+        run: volume_percent
+        env: {VOLUME_MB: "{{ node.volume_mb }}"}
+        output: volume_percent
       # The average falls as soon as the new broker exists, so a slow rebalance does not add further brokers.
       - add: broker
         when: >-

@@ -157,6 +157,7 @@ impl Definition {
             "id": node.location().map(|volume| &volume.id),
             "rack": agent.and_then(|agent| agent.field("rack").or(agent.field("@zone"))).unwrap_or("default"),
             "attributes": agent.map(|agent| &agent.attributes),
+            "volume_mb": node.volume_mb.unwrap_or(node.layout.volume_mb) as u64,
             "mode": node.mode,
             "previous": node.previous.as_ref().map(|volume| json!({ "address": volume.address(), "id": volume.id })),
             "running": node.is_running(),

@@ -7,7 +7,7 @@ use mezzo_proto::v1;
 use mezzo_toolkit::{AgentProfile, next_cron_time};
 use serde_json::json;
 
-use super::Definition;
+use super::{Definition, Sizes};
 use crate::ids::ServiceId;
 use crate::node::{Mode, Node, Stage, Volume};
 use crate::package::{Scope, Texts, stable_hash};
@@ -67,8 +67,8 @@ impl Definition {
         Ok(schedules)
     }
 
-    /// Checks a node with its own settings, and returns its fingerprint.
-    pub fn rehearse_node(&self, node: &Node) -> Result<u64, Error> {
+    /// Checks a node with its own settings, and returns its fingerprint and its sizes.
+    pub fn rehearse_node(&self, node: &Node) -> Result<(u64, Sizes), Error> {
         let sample = Node {
             settings: node.settings.clone(),
             ..self.sample_node(&node.kind, node.index, Mode::Restart)
@@ -79,10 +79,8 @@ impl Definition {
         self.check_sources(node)?;
         self.constraints(node)?;
         let sizes = self.sizes(&sample, &scope)?;
-        let is_kept = |(name, wanted): (&String, &Option<u16>)| {
-            node.ports.get(name).is_some_and(|port| wanted.unwrap_or(*port) == *port)
-        };
-        if (node.volume.is_some() || !node.ports.is_empty()) && !sizes.ports.iter().all(is_kept) {
+        let has_ports = node.volume.is_some() || !node.ports.is_empty();
+        if has_ports && !sizes.ports.keys().all(|name| node.ports.contains_key(name)) {
             return Err(Error::Ports(node.name.clone()));
         }
         let amounts = Vec::from_iter(
@@ -100,7 +98,7 @@ impl Definition {
             kind.grace,
             sidecars
         ]);
-        Ok(stable_hash(settings.to_string().as_bytes()))
+        Ok((stable_hash(settings.to_string().as_bytes()), sizes))
     }
 
     /// Checks the form of the software's sources. Only an agent can tell whether they exist.

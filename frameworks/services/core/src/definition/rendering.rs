@@ -23,6 +23,12 @@ pub(crate) struct Sizes {
     pub ports: BTreeMap<String, Option<u16>>,
 }
 
+impl Sizes {
+    pub fn fixed_port(&self, name: &str) -> Option<u16> {
+        self.ports.get(name).copied().flatten()
+    }
+}
+
 /// The surroundings of a command.
 #[derive(Debug, Serialize)]
 pub(crate) struct Setup {

@@ -7,6 +7,7 @@ use super::{Deletion, Schedule, Service};
 use crate::api::{NewNodes, NodeAction, NodeSelection, PlanAction};
 use crate::node::{Goal, Mode, Node};
 use crate::plan::{Origin, Plan, Work};
+use crate::release::Layout;
 use crate::{Error, Operation, StepState, Values};
 
 /// Limits that keep a service's record within the masters' limit for a value.
@@ -48,7 +49,9 @@ impl Service {
                 package.spec.tasks().any(|task| task.output.as_ref() == Some(name))
             });
             node.settings = self.definition.accept_settings(&node.settings)?;
-            node.fingerprint = self.definition.rehearse_node(node)?;
+            let (fingerprint, sizes) = self.definition.rehearse_node(node)?;
+            node.fingerprint = fingerprint;
+            node.layout = Layout::of(&sizes);
         }
         self.record_release()
     }

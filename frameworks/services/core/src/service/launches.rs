@@ -25,7 +25,10 @@ impl Service {
         let Some(offer) = offers.iter_mut().find(|offer| offer.suits(node, cx)) else {
             return Ok(());
         };
-        let (definition, node) = self.as_applied(node);
+        if !self.fit_reservation(name, offer, cx)? {
+            return Ok(());
+        }
+        let (definition, node) = self.as_applied(&self.nodes[name]);
         let scope = definition.focus(&self.scope_of(&definition, &cx.services), &node);
         let (sizes, setup) = self.render(&definition, &node, &scope, cx)?;
         let group = launch::servers(&node, definition.type_of(&node), &sizes, &setup);
@@ -42,11 +45,15 @@ impl Service {
         cx: &Context,
     ) -> Result<(), Error> {
         let node = &self.nodes[name];
-        let Some((plan, step)) = self.nth_step(index) else { return Ok(()) };
-        let Some(invocation) = step.invocation() else { return Ok(()) };
         let Some(offer) = offers.iter_mut().find(|offer| offer.suits(node, cx)) else {
             return Ok(());
         };
+        if !self.fit_reservation(name, offer, cx)? {
+            return Ok(());
+        }
+        let node = &self.nodes[name];
+        let Some((plan, step)) = self.nth_step(index) else { return Ok(()) };
+        let Some(invocation) = step.invocation() else { return Ok(()) };
         let plan_id = plan.id;
         let launched = match self.hook_blueprint(invocation, plan, step, node, cx) {
             Ok((sizes, hook)) => Ok(self.launch(name, &sizes, vec![hook], offer, cx)),

@@ -6,7 +6,7 @@
 //! | `turns` | decides which step may begin |
 //! | `rollout` | decides which release each node runs |
 //! | `steps`, `hooks`, `starts` | carry out the actions of a step |
-//! | `offers`, `placement`, `launches` | use offers to reserve volumes and to launch tasks |
+//! | `offers`, `placement`, `sizing`, `launches` | use offers to reserve and resize nodes, and to launch tasks |
 //! | `supervision`, `volumes`, `audit` | follow tasks and volumes, and repeat lost calls |
 //! | `status`, `problems`, `preview` | describe the service, and the effects of a command |
 
@@ -22,6 +22,7 @@ mod preview;
 mod problems;
 mod rollout;
 mod schedules;
+mod sizing;
 mod starts;
 mod status;
 mod steps;

@@ -7,6 +7,7 @@ use mezzo_proto::v1;
 use mezzo_toolkit::{OfferPool, calls};
 
 use super::Service;
+use super::sizing::offered_volume_mb;
 use crate::Operation;
 use crate::context::Context;
 use crate::ids::{OperationId, VolumeId, VolumeOperation};
@@ -40,6 +41,12 @@ pub(super) enum Need {
     Destruction {
         volume: VolumeId,
     },
+    Room {
+        node: String,
+    },
+    Surplus {
+        node: String,
+    },
 }
 
 impl Need {
@@ -48,6 +55,8 @@ impl Need {
             Need::Server { node }
             | Need::Hook { node, .. }
             | Need::Volume { node }
+            | Need::Room { node }
+            | Need::Surplus { node }
             | Need::Return { node } => Some(node),
             Need::Destruction { .. } => None,
         }
@@ -66,6 +75,10 @@ impl Offer {
         self.uses < USES_MAX
     }
 
+    pub fn has_reservation(&self, volume: VolumeId) -> bool {
+        self.volumes.contains(&volume)
+    }
+
     /// Continues with a copy of the pool that has one more reservation or launch.
     pub fn commit(&mut self, pool: OfferPool) {
         self.pool = pool;
@@ -78,7 +91,7 @@ impl Offer {
         let is_for_node = match node.pod {
             // A second hook uses unreserved resources.
             Some(_) => volume.agent.id == self.pool.agent().id,
-            None => self.volumes.contains(&volume.id),
+            None => self.has_reservation(volume.id),
         };
         is_for_node
             && self.has_capacity()
@@ -107,6 +120,9 @@ impl Service {
         let mut needs = BTreeSet::new();
         for node in self.nodes.values() {
             needs.extend(need_of_node(node, cx));
+            if self.can_free_surplus(node) {
+                needs.insert(Need::Surplus { node: node.name.clone() });
+            }
         }
         for (index, step) in self.steps().enumerate() {
             needs.extend(self.need_of_step(step, index, cx));
@@ -122,6 +138,9 @@ impl Service {
             return Some(Need::Hook { node: host.clone(), step: index });
         }
         let node = self.nodes.get(&step.node)?;
+        if step.shortage == Some(Shortage::Room) && node.room != Some(self.releases.newest) {
+            return Some(Need::Room { node: node.name.clone() });
+        }
         let needs_volume = match (step.shortage, step.actions.front()) {
             (Some(Shortage::Replacement), _) => {
                 node.lacks_replacement() && node.replacement.is_none()
@@ -140,6 +159,8 @@ impl Service {
                 Need::Server { node } => (node, self.launch_server(node, &mut offers, cx)),
                 Need::Hook { node, step } => (node, self.launch_hook(node, *step, &mut offers, cx)),
                 Need::Volume { node } => (node, self.reserve_volume(node, &mut offers, cx)),
+                Need::Room { node } => (node, self.reserve_room(node, &mut offers, cx)),
+                Need::Surplus { node } => (node, self.free_surplus(node, &mut offers, cx)),
                 Need::Return { node } => {
                     if offers.iter().any(|offer| offer.suits(&self.nodes[node], cx)) {
                         returned.insert(node.clone());
@@ -173,6 +194,11 @@ impl Service {
                 pool.release(&cx.owner(*id));
             } else if !self.nodes.values().any(|node| node.has_volume(*id)) {
                 pool.unreserve(&cx.owner(*id));
+            }
+        }
+        for node in self.nodes.values_mut() {
+            if node.volume.as_ref().is_some_and(|volume| volumes.contains(&volume.id)) {
+                node.volume_mb = offered_volume_mb(node, &pool).or(node.volume_mb);
             }
         }
         // An agent that leaves the cluster and joins again keeps its volumes, but gets a new id.

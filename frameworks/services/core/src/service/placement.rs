@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use mezzo_toolkit::{Demand, Mismatch, OfferPool, Placement};
+use mezzo_types::Scalar;
 
 use super::Service;
 use super::offers::Offer;
@@ -26,8 +27,7 @@ impl Service {
         cx: &Context,
     ) -> Result<(), Error> {
         let mut node = self.nodes[name].clone();
-        let scope = self.definition.focus(&self.scope(&cx.services), &node);
-        let sizes = self.definition.sizes(&node, &scope)?;
+        let sizes = self.sizes_for_new_volume(&node, cx)?;
         let placement = self.placement(&node)?;
         self.rank_offers(offers, &node, &placement);
         let id = self.definition.id.volume(self.serial + 1);
@@ -70,6 +70,20 @@ impl Service {
         }
         self.nodes.insert(name.to_owned(), node);
         Ok(())
+    }
+
+    /// A replacement can move a node to an agent that has room for an update. No replacement is smaller than the data.
+    fn sizes_for_new_volume(&self, node: &Node, cx: &Context) -> Result<Sizes, Error> {
+        let mut sizes = if node.volume.is_some() && !self.releases.is_cancelled {
+            self.newest_sizes(node, cx)?
+        } else {
+            self.applied_sizes(node, cx)?
+        };
+        let old_mb = node.volume_mb.and_then(|size_mb| Scalar::from_f64(size_mb).ok());
+        if let Some(old_mb) = old_mb.filter(|_| !node.is_blank()) {
+            sizes.volume_mb = sizes.volume_mb.max(old_mb);
+        }
+        Ok(sizes)
     }
 
     /// Returns the node's constraints, with the agents of its peers.

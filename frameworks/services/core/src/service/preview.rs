@@ -55,8 +55,15 @@ impl Service {
             if before.goal == Goal::Running {
                 effects.push(format!("stop {name}"));
             }
-        } else if is_updated && !node.is_blank() && !node.is_leaving {
+        } else if is_updated && !node.is_blank() && !(node.is_leaving && node.applied.has_worked) {
             effects.push(format!("give {name} the new configuration"));
+        }
+        if let Some(size_mb) =
+            node.volume_mb.filter(|size_mb| is_updated && *size_mb < node.layout.volume_mb)
+        {
+            let new_mb = node.layout.volume_mb;
+            effects
+                .push(format!("enlarge the volume of {name} from {size_mb} MiB to {new_mb} MiB"));
         }
         if self.deletion == Some(Deletion::DeleteData) || node.is_leaving {
             effects.push(format!("delete {name} with its volume"));

@@ -77,7 +77,9 @@ impl Service {
             let fingerprint = running.map_or(node.fingerprint, |pod| pod.fingerprint);
             let is_settled = node.mode == Mode::Restart && node.claim.is_none();
             let has_worked = node.is_serving() || is_settled;
-            node.applied = AppliedRelease { number: self.releases.newest, fingerprint, has_worked };
+            let number = self.releases.newest;
+            node.applied = AppliedRelease { number, fingerprint, volume_mb: 0.0, has_worked };
+            node.volume_mb = node.mounted_volume_mb();
         }
         self.releases.is_cancelled = !is_updating && self.nodes.values().any(Node::is_outdated);
     }
@@ -116,6 +118,7 @@ impl Service {
                 _ => !node.applied.has_worked || self.releases.is_stable(),
             };
             if advances {
+                node.may_have_surplus |= !node.is_blank();
                 node.apply(self.releases.newest);
             }
         }

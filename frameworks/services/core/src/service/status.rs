@@ -148,6 +148,9 @@ impl Service {
             (state, _) if is_unplanned && (state == NodeState::Pending || node.is_outdated()) => {
                 "its plan was cancelled; `mezzo service update` continues"
             }
+            _ if node.volume_mb.is_some_and(|size_mb| size_mb < node.applied.volume_mb) => {
+                "its volume could not grow; allow the scheduler `resize_volumes`, and restart the node"
+            }
             _ => return None,
         };
         Some(format!("{}: {reason}", node.name))

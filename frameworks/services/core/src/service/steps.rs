@@ -39,6 +39,8 @@ pub(super) enum Obstacle {
     NoPeer(String),
     #[error("{0} keeps its volume until a replacement is reserved")]
     Replacement(String),
+    #[error("{0} is not stopped until its agent has room for the new sizes")]
+    Room(String),
 }
 
 impl From<Option<Obstacle>> for Progress {
@@ -91,6 +93,15 @@ impl Service {
             (Action::ReserveReplacement, Some(node)) => {
                 await_reservation(step, Shortage::Replacement, node.lacks_replacement())
             }
+            (Action::ReserveRoom, Some(_)) => {
+                let is_missing = self.lacks_room(&step.node, cx)?;
+                await_reservation(step, Shortage::Room, is_missing)
+            }
+            // A later update may need more than the step has reserved. That update gets its own step.
+            (Action::ApplyRelease, Some(_)) => match self.lacks_room(&step.node, cx)? {
+                true => Progress::Done,
+                false => self.change_node(action, plan, step),
+            },
             (Action::Guard, Some(node)) if !plan.force => self.guard(node, step).into(),
             (Action::Hook(hook), Some(node)) => self.expand(*hook, node, plan, step),
             _ => self.change_node(action, plan, step),
@@ -196,6 +207,7 @@ fn await_reservation(step: &mut Step, shortage: Shortage, is_missing: bool) -> P
     step.shortage = Some(shortage);
     Progress::Blocked(match shortage {
         Shortage::Replacement => Obstacle::Replacement(step.node.clone()),
+        Shortage::Room => Obstacle::Room(step.node.clone()),
     })
 }
 

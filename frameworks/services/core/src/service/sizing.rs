@@ -1,0 +1,172 @@
+//! Fits the reservation and the volume of a node to the sizes of its release.
+//!
+//! An update reserves the additional resources while the old server runs. The volume grows between the old pod and the
+//! new pod. Surplus is freed only after the update, so that a rollback needs no new resources.
+
+use mezzo_toolkit::{Demand, OfferPool, OwnedVolume};
+
+use super::Service;
+use super::offers::Offer;
+use crate::context::Context;
+use crate::definition::Sizes;
+use crate::node::Node;
+use crate::plan::Origin;
+use crate::pod::TaskRole;
+use crate::{Error, launch};
+
+/// Number of attempts to enlarge a volume. The master may refuse, and the node must then start anyway.
+const GROWTH_ATTEMPTS_MAX: u32 = 5;
+
+impl Service {
+    pub(super) fn applied_sizes(&self, node: &Node, cx: &Context) -> Result<Sizes, Error> {
+        let (definition, node) = self.as_applied(node);
+        let scope = definition.focus(&self.scope_of(&definition, &cx.services), &node);
+        Ok(definition.sizes(&node, &scope)?)
+    }
+
+    pub(super) fn newest_sizes(&self, node: &Node, cx: &Context) -> Result<Sizes, Error> {
+        let scope = self.definition.focus(&self.scope(&cx.services), node);
+        Ok(self.definition.sizes(node, &scope)?)
+    }
+
+    /// Returns the whole reservation of a node with these sizes.
+    fn reservation(&self, node: &Node, sizes: &Sizes) -> Demand {
+        let ports = node.ports.iter().map(|(name, port)| sizes.fixed_port(name).unwrap_or(*port));
+        launch::reservation(launch::pod_demand(self.role(), sizes, ports), sizes)
+    }
+
+    /// Returns whether the newest release needs resources that are not yet reserved.
+    pub(super) fn lacks_room(&mut self, name: &str, cx: &Context) -> Result<bool, Error> {
+        let node = &self.nodes[name];
+        let old = self.reservation(node, &self.applied_sizes(node, cx)?);
+        let new = self.reservation(node, &self.newest_sizes(node, cx)?);
+        let ports = Vec::from_iter(node.ports.values().copied());
+        let grows = !new.beyond(&old, &ports, &owned_volumes(node)).is_empty();
+        let is_reserved = node.room == Some(self.releases.newest);
+        if let Some(node) = self.nodes.get_mut(name) {
+            node.may_have_surplus |= grows || new != old;
+        }
+        Ok(grows && !is_reserved)
+    }
+
+    /// Reserves the additional resources for the newest release. The next offer confirms the reservation.
+    pub(super) fn reserve_room(
+        &mut self,
+        name: &str,
+        offers: &mut [Offer],
+        cx: &Context,
+    ) -> Result<(), Error> {
+        let node = &self.nodes[name];
+        let Some(volume) = node.volume.as_ref().filter(|_| !has_hook(node)) else { return Ok(()) };
+        let Some(offer) = offers.iter_mut().find(|offer| offer.suits(node, cx)) else {
+            return Ok(());
+        };
+        let (mut used, mut ports) = (Demand::default(), Vec::new());
+        if node.pod.is_some() {
+            let sizes = self.applied_sizes(node, cx)?;
+            used = launch::without_hook(self.reservation(node, &sizes), &sizes);
+            ports.extend(node.ports.values());
+        }
+        let needed = self.reservation(node, &self.newest_sizes(node, cx)?);
+        let extra = needed.beyond(&used, &ports, &owned_volumes(node));
+        let mut pool = offer.pool.clone();
+        let outcome = pool.reserve_more(&extra, &cx.owner(volume.id));
+        let Some(node) = self.nodes.get_mut(name) else { return Ok(()) };
+        match outcome {
+            Ok(true) => node.room = Some(self.releases.newest),
+            Ok(false) => offer.commit(pool),
+            Err(mismatches) => node.rejections.record(pool.agent(), mismatches),
+        }
+        Ok(())
+    }
+
+    /// Completes the reservation of a node without a pod. Returns whether the offer can start the next pod.
+    pub(super) fn fit_reservation(
+        &mut self,
+        name: &str,
+        offer: &mut Offer,
+        cx: &Context,
+    ) -> Result<bool, Error> {
+        let node = &self.nodes[name];
+        let Some(volume) = node.volume.as_ref().filter(|_| node.pod.is_none()) else {
+            return Ok(true);
+        };
+        let owner = cx.owner(volume.id);
+        let mut demand = self.reservation(node, &self.applied_sizes(node, cx)?);
+        let Some(node) = self.nodes.get_mut(name) else { return Ok(false) };
+        let mut pool = offer.pool.clone();
+        match pool.take_grown(&demand, &owner) {
+            Ok(None) if node.starts.growths < GROWTH_ATTEMPTS_MAX => {
+                node.starts.growths += 1;
+                offer.commit(pool);
+                return Ok(false);
+            }
+            Err(mismatches) if !node.applied.has_worked => {
+                node.rejections.record(pool.agent(), mismatches);
+                return Ok(false);
+            }
+            _ => {}
+        }
+        demand.volumes.clear();
+        // A node that has worked may start with an incomplete reservation. The launch reports a shortage.
+        let _ = offer.pool.reserve_more(&demand, &owner);
+        Ok(true)
+    }
+
+    /// Returns whether the node's unused reservation can be cut to the size of one hook.
+    pub(super) fn can_free_surplus(&self, node: &Node) -> bool {
+        node.may_have_surplus
+            && node.is_ready()
+            && node.is_confirmed()
+            && node.claim.is_none()
+            && !has_hook(node)
+            && !self.has_plan(Origin::Configuration)
+    }
+
+    pub(super) fn free_surplus(
+        &mut self,
+        name: &str,
+        offers: &mut [Offer],
+        cx: &Context,
+    ) -> Result<(), Error> {
+        let node = &self.nodes[name];
+        let Some(volume) = node.volume.as_ref().filter(|_| self.can_free_surplus(node)) else {
+            return Ok(());
+        };
+        let Some(offer) = offers.iter_mut().find(|offer| offer.has_reservation(volume.id)) else {
+            return Ok(());
+        };
+        let spare =
+            Demand { role: self.role(), ..launch::hook_demand(&self.applied_sizes(node, cx)?) };
+        let owner = cx.owner(volume.id);
+        let mut pool = offer.pool.clone();
+        let mut is_done = true;
+        if pool.take_reserved(&spare, &owner).is_ok() {
+            let unused = pool.remaining().clone();
+            pool.unreserve(&owner);
+            is_done = *pool.remaining() == unused;
+        }
+        if !is_done {
+            offer.commit(pool);
+        }
+        if let Some(node) = self.nodes.get_mut(name) {
+            node.may_have_surplus = !is_done;
+            node.room = None;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the size of the node's volume, if the offer has that volume.
+pub(super) fn offered_volume_mb(node: &Node, pool: &OfferPool) -> Option<f64> {
+    node.volume.as_ref()?.id.size_mb(&pool.remaining().to_proto())
+}
+
+fn owned_volumes(node: &Node) -> Vec<OwnedVolume> {
+    let volume = |size_mb| OwnedVolume { name: launch::DATA.to_owned(), size_mb, root: None };
+    Vec::from_iter(node.volume_mb.map(volume))
+}
+
+fn has_hook(node: &Node) -> bool {
+    node.tasks().any(|(_, task)| task.role == TaskRole::Hook)
+}
