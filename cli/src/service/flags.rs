@@ -48,6 +48,14 @@ pub(super) enum ServiceCommand {
     },
     /// Return to the last configuration that worked. Nodes and volumes are kept.
     Rollback(Target),
+    /// Take over the running tasks of a service that is held after a restore of the masters.
+    Adopt {
+        #[command(flatten)]
+        target: Target,
+        /// Start the nodes whose data is not found on empty volumes.
+        #[arg(long)]
+        force: bool,
+    },
     /// List services.
     #[command(alias = "list")]
     Ls,

@@ -44,6 +44,9 @@ pub(crate) async fn service(global: &Global, arguments: ServiceArguments) -> Res
         ServiceCommand::Rollback(target) => {
             Change::new(target, Method::POST, "/rollback", json!({}))
         }
+        ServiceCommand::Adopt { target, force } => {
+            Change::new(target, Method::POST, "/adopt", json!({})).with("force", force)
+        }
         ServiceCommand::Delete { target, data, force } => {
             Change::new(target, Method::DELETE, "", json!({}))
                 .with("data", data)

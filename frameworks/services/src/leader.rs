@@ -36,14 +36,17 @@ impl Framework for Services {
     fn restore(
         &mut self,
         entries: Vec<Entry>,
-        _is_from_backup: bool,
+        is_from_backup: bool,
     ) -> Result<(State, v1::FrameworkInfo), ShellError> {
         let (daemon, clock) = (Arc::clone(&self.0), Clock::start());
         let principal = daemon.replica.principal.as_ref().map(ToString::to_string);
         let config = Config { principal, packages: packages::built_in() };
         let records = entries.into_iter().map(|entry| (entry.key, entry.value.into())).collect();
-        let core = Scheduler::restore(config, clock.now(), &records)
+        let mut core = Scheduler::restore(config, clock.now(), &records)
             .map_err(|error| ShellError::Restore(error.into()))?;
+        if is_from_backup {
+            core.hold_after_restore();
+        }
         for error in core.restore_errors() {
             tracing::error!(error = %chain(error), "leaving a service as it is");
         }

@@ -12,6 +12,7 @@ use mezzo_types::{AgentId, FrameworkId, Now, OfferId};
 use crate::ids::VolumeId;
 use crate::node::Node;
 use crate::records::Unreadable;
+use crate::unmanaged::Unmanaged;
 use crate::{Config, Effect, Service};
 
 pub(crate) type Services = BTreeMap<String, Service>;
@@ -24,6 +25,9 @@ pub(crate) struct Context {
     /// All services, except the service that is being changed.
     pub services: Services,
     pub unreadable: BTreeMap<String, Unreadable>,
+    pub unmanaged: Unmanaged,
+    /// True if the masters were ever restored from a backup, so that an unknown task may be wanted.
+    pub was_restored: bool,
     /// The unanswered inverse offers.
     pub drains: BTreeMap<AgentId, Drain>,
     pub effects: VecDeque<Effect>,

@@ -46,6 +46,9 @@ impl Draft {
         if cx.unreadable.contains_key(name) {
             return Err(Error::Unreadable(name.to_owned()));
         }
+        if cx.unmanaged.has(name) {
+            return Err(Error::Unmanaged(name.to_owned()));
+        }
         let mut drafter = Drafter { cx, is_local, root: name, random, dependencies: Vec::new() };
         let mut service = match command {
             Command::Create(_) => drafter.blank(name)?,
@@ -65,6 +68,12 @@ impl Draft {
                     return Err(Error::InUse(user.clone()));
                 }
                 service.delete(data, force);
+            }
+            Command::Adopt { executors, force } => service.adopt(&executors, force, cx)?,
+            Command::AddNodes(_) | Command::Nodes { .. } | Command::Run { .. }
+                if service.is_held() =>
+            {
+                return Err(Error::Held(name.to_owned()));
             }
             _ if service.is_deleted() => return Err(Error::Deleted(name.to_owned())),
             Command::Create(changes) | Command::Update(changes) => {
@@ -102,7 +111,7 @@ impl Drafter<'_> {
         if let Some(mut service) = self.cx.services.get(name).cloned() {
             return service.revive().map(|()| service);
         }
-        if self.cx.unreadable.contains_key(name) {
+        if self.cx.unreadable.contains_key(name) || self.cx.unmanaged.has(name) {
             return Err(Error::Exists(name.to_owned()));
         }
         if name.len() > NAME_BYTES_MAX

@@ -11,6 +11,16 @@ use crate::ParameterType;
 pub enum Error {
     #[error(transparent)]
     Package(#[from] PackageError),
+    #[error(transparent)]
+    Adoption(#[from] AdoptionError),
+    #[error(
+        "the service '{0}' is held after a restore of the masters; run `mezzo service adopt` first"
+    )]
+    Held(String),
+    #[error(
+        "tasks of a service '{0}' are running that the masters' backup lacks; `mezzo service delete` without --data kills them, and keeps their volumes"
+    )]
+    Unmanaged(String),
     #[error("invalid parameter '{0}': {1}")]
     Parameter(String, ValueError),
     #[error("unknown {kind} '{name}'; available: {known}")]
@@ -81,6 +91,21 @@ impl Error {
     pub(crate) fn check_limit(what: &'static str, count: usize, max: usize) -> Result<(), Self> {
         if count > max { Err(Error::Limit(what, max)) } else { Ok(()) }
     }
+}
+
+/// The reason why a hold cannot end.
+#[derive(Debug, thiserror::Error)]
+pub enum AdoptionError {
+    #[error("the service '{0}' is not held, so it has no tasks to adopt")]
+    NotHeld(String),
+    #[error(
+        "could not find the pod or the agent of the task {0}; wait until its agent has registered, and check that the scheduler has the permission view_executors"
+    )]
+    Pod(String),
+    #[error(
+        "{0} would start on an empty volume, but may have data that is newer than the backup; wait until all agents have registered, or pass --force"
+    )]
+    EmptyVolume(String),
 }
 
 /// The reason why a parameter cannot have a value.

@@ -45,11 +45,14 @@ pub(crate) struct OperationId<'a> {
 pub(crate) struct TaskName<'a> {
     pub service: &'a str,
     pub node: &'a str,
+    /// The name of a sidecar or hook. The id of a pod has the same form, with the name `pod`.
+    pub helper: Option<&'a str>,
+    suffix: &'a str,
 }
 
 impl ServiceId {
     pub fn volume(self, serial: u64) -> VolumeId {
-        // A service would need more than a century to count beyond 32 bits.
+        // A restore raises the serial number to the Unix time, which fits 32 bits until the year 2106.
         VolumeId { serial: serial as u32, service_tail: tail(self.0) }
     }
 
@@ -60,6 +63,12 @@ impl ServiceId {
     /// Returns the last part of the ids of a launch's pod and tasks.
     pub fn launch_suffix(self, serial: u64) -> String {
         format!("{:08x}-{serial}", self.0 >> TAIL_BITS)
+    }
+
+    /// Returns the serial number of a task's launch, if the task belongs to this service.
+    pub fn launch_serial(self, task: TaskName) -> Option<u64> {
+        let serial = task.suffix.split_once('-')?.1.parse().ok()?;
+        (self.launch_suffix(serial) == task.suffix).then_some(serial)
     }
 }
 
@@ -104,7 +113,12 @@ impl<'a> TaskName<'a> {
         let mut parts = id.split('.');
         let service = parts.next().unwrap_or_default();
         let node = parts.next().unwrap_or_default();
-        TaskName { service, node }
+        let suffix = parts.next_back().unwrap_or_default();
+        TaskName { service, node, helper: parts.next(), suffix }
+    }
+
+    pub fn node_type(self) -> Option<&'a str> {
+        Some(self.node.rsplit_once('-')?.0)
     }
 }
 

@@ -6,8 +6,8 @@ use std::net::IpAddr;
 use mezzo_proto::v1;
 use mezzo_types::{FrameworkId, OfferId};
 
-use crate::Files;
 use crate::api::{Changes, NewNodes, NodeAction, NodeSelection, PlanAction};
+use crate::{Executor, Files};
 
 /// Settings of the scheduler.
 #[derive(Clone, Debug, Default)]
@@ -41,6 +41,12 @@ pub enum Command {
     Update(Changes),
     /// Returns to the last configuration that worked, and keeps the numbers of nodes.
     Rollback,
+    /// Ends the hold after a restore of the masters. `executors` is the master's answer to GET_EXECUTORS. `force` lets
+    /// nodes start on empty volumes.
+    Adopt {
+        executors: Vec<Executor>,
+        force: bool,
+    },
     /// Stops all nodes. `data` also deletes the volumes. `force` stops waiting for an earlier deletion of the volumes.
     Delete {
         data: bool,

@@ -9,8 +9,8 @@
 //! | `node`, `pod` | a node's identity and volume, and its tasks |
 //! | `plan` | plans, phases, steps, and the actions of each operation |
 //! | `service` | one service: derives plans, runs their steps, and uses offers |
-//! | `scheduler`, `draft` | all services: inputs and requests |
-//! | `records` | the stored form of the services |
+//! | `scheduler`, `draft`, `watch` | all services: inputs, requests and timers |
+//! | `records`, `unmanaged` | the stored form of the services, and the tasks of services without a readable record |
 //! | [`api`] | the bodies of requests and responses |
 //!
 //! Each input changes a service's state. The service then *settles*: it carries out actions until each step waits.
@@ -32,11 +32,13 @@ mod records;
 mod release;
 mod scheduler;
 mod service;
+mod unmanaged;
+mod watch;
 
 pub use draft::Draft;
-pub use error::{Error, PackageError, RestoreError, ValueError};
+pub use error::{AdoptionError, Error, PackageError, RestoreError, ValueError};
 pub use io::{Command, Config, Effect, Input};
 pub use package::{Files, Package, Parameter, ParameterType, Values};
 pub use plan::{Operation, StepState};
 pub use scheduler::Scheduler;
-pub use service::Service;
+pub use service::{Executor, Service};

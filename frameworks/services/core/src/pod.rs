@@ -71,8 +71,10 @@ impl Pod {
         self.tasks.iter().find(|(_, task)| task.role == TaskRole::Server)
     }
 
-    /// Applies a result of the command `ready`.
-    pub fn checked(&mut self, exit_code: Option<i32>, unix_ns: i64) {
+    /// Applies the result of the command `ready`, if the status has a result.
+    pub fn apply_check(&mut self, status: &v1::TaskStatus, unix_ns: i64) {
+        let Some(check) = &status.check_status else { return };
+        let exit_code = check.command.and_then(|command| command.exit_code);
         self.readiness = match (exit_code, self.readiness) {
             (Some(0), _) => Readiness::Ready,
             (Some(EXIT_LEADER), leader @ Readiness::Leader { .. }) => leader,

@@ -8,13 +8,20 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::api::{ServiceState, ServiceStatus};
+use crate::unmanaged::UNKNOWN_ROLE;
 use crate::{Package, RestoreError, Service};
 
 pub(crate) const FRAMEWORK_KEY: &str = "framework";
 
+/// Exists if the masters were ever restored from a backup. Its value is not read.
+pub(crate) const RESTORED_KEY: &str = "restored";
+
 /// The name of a service follows each prefix.
 pub(crate) const SERVICE_PREFIX: &str = "service/";
 const PACKAGE_PREFIX: &str = "package/";
+
+/// Marks a service that was unreadable at a restore, and that must be held once it is readable. Its value is not read.
+pub(crate) const HOLD_PREFIX: &str = "hold/";
 
 pub(crate) type Records = BTreeMap<String, Vec<u8>>;
 
@@ -75,13 +82,16 @@ impl Unreadable {
     }
 
     pub fn status(&self, name: &str) -> ServiceStatus {
-        let parent = self.parameters.get("role").and_then(Value::as_str).unwrap_or("services");
+        let role = match self.parameters.get("role").and_then(Value::as_str) {
+            Some(parent) => format!("{parent}/{name}"),
+            None => UNKNOWN_ROLE.to_owned(),
+        };
         // The parser's message can quote a password, so only the log has it.
         let reason = format!("{}; its nodes keep running, but are not restarted", self.error);
         ServiceStatus {
             problems: vec!["its record is unreadable".to_owned()],
             reasons: vec![reason],
-            ..ServiceStatus::empty(name, format!("{parent}/{name}"), ServiceState::Failed)
+            ..ServiceStatus::empty(name, role, ServiceState::Failed)
         }
     }
 

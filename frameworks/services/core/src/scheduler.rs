@@ -9,8 +9,13 @@ use mezzo_types::{AgentId, FrameworkId, Now, is_terminal};
 use crate::api::{Endpoints, ServiceStatus};
 use crate::context::Context;
 use crate::ids::{OperationId, TaskName};
-use crate::records::{FRAMEWORK_KEY, SERVICE_PREFIX, ServiceRecords, encode, read, read_service};
+use crate::records::{
+    FRAMEWORK_KEY, HOLD_PREFIX, RESTORED_KEY, SERVICE_PREFIX, ServiceRecords, encode, read,
+    read_service,
+};
 use crate::service::REFUSAL;
+use crate::unmanaged::Unmanaged;
+use crate::watch::Watch;
 use crate::{Command, Config, Draft, Effect, Error, Input, RestoreError, Service};
 
 /// The state of the leading scheduler.
@@ -24,6 +29,7 @@ pub struct Scheduler {
     /// The services that may differ from their records.
     changed: BTreeSet<String>,
     stored: BTreeMap<String, ServiceRecords>,
+    watch: Watch,
 }
 
 impl Scheduler {
@@ -40,6 +46,8 @@ impl Scheduler {
             framework_ids: ids.map(|ids| ids.map(FrameworkId::from)),
             services: [].into(),
             unreadable: [].into(),
+            unmanaged: Unmanaged::default(),
+            was_restored: records.contains_key(RESTORED_KEY),
             drains: [].into(),
             effects: [].into(),
             wake_at_ns: u64::MAX.into(),
@@ -47,8 +55,13 @@ impl Scheduler {
         let mut stored = BTreeMap::new();
         for name in records.keys().filter_map(|key| key.strip_prefix(SERVICE_PREFIX)) {
             match read_service(records, name) {
-                Ok(service) => {
+                Ok(mut service) => {
                     stored.insert(name.to_owned(), ServiceRecords::of(&service));
+                    let marker = format!("{HOLD_PREFIX}{name}");
+                    if records.contains_key(&marker) {
+                        service.hold_after_restore(now);
+                        cx.effects.push_back(Effect::Persist(vec![(marker, None)]));
+                    }
                     cx.services.insert(name.to_owned(), service);
                 }
                 Err(unreadable) => {
@@ -58,13 +71,38 @@ impl Scheduler {
             }
         }
         Ok(Scheduler {
+            changed: cx.services.keys().cloned().collect(),
+            watch: Watch::default(),
             cx,
             is_subscribed: false,
             is_local: false,
             deadlines: [].into(),
-            changed: [].into(),
             stored,
         })
+    }
+
+    /// Holds all services, because the records come from a backup. Call this before any input.
+    pub fn hold_after_restore(&mut self) {
+        for service in self.cx.services.values_mut() {
+            service.hold_after_restore(self.cx.now);
+        }
+        let markers = self.cx.unreadable.keys().map(|name| format!("{HOLD_PREFIX}{name}"));
+        let keys = markers.chain([RESTORED_KEY.to_owned()]);
+        let batch = keys.map(|key| (key, Some(encode(&true)))).collect();
+        self.cx.effects.push_back(Effect::Persist(batch));
+        self.cx.was_restored = true;
+        self.watch.extend(self.cx.now);
+    }
+
+    /// Returns whether `name` is a service that runs, but that is newer than the masters' backup.
+    pub fn is_unmanaged(&self, name: &str) -> bool {
+        self.cx.unmanaged.has(name) && !self.cx.unreadable.contains_key(name)
+    }
+
+    /// Kills the tasks of a service for which [`is_unmanaged`](Self::is_unmanaged) is true.
+    pub fn kill_unmanaged(&mut self, name: &str) {
+        let kills = self.cx.unmanaged.tasks_of(name).map(|id| calls::kill(&id.as_str().into()));
+        self.cx.effects.extend(kills.map(Effect::Call));
     }
 
     /// Returns the id with which to subscribe.
@@ -91,14 +129,16 @@ impl Scheduler {
 
     /// Returns the names of all services, including those without a readable record.
     pub fn names(&self) -> BTreeSet<&str> {
-        self.cx.services.keys().chain(self.cx.unreadable.keys()).map(String::as_str).collect()
+        let stored = self.cx.services.keys().chain(self.cx.unreadable.keys());
+        stored.map(String::as_str).chain(self.cx.unmanaged.services()).collect()
     }
 
     /// Describes a service that [`names`](Self::names) lists.
     pub fn status_of(&self, name: &str) -> Option<ServiceStatus> {
-        match self.cx.services.get(name) {
-            Some(service) => Some(self.status(service)),
-            None => Some(self.cx.unreadable.get(name)?.status(name)),
+        match (self.cx.services.get(name), self.cx.unreadable.get(name)) {
+            (Some(service), _) => Some(self.status(service)),
+            (_, Some(unreadable)) => Some(unreadable.status(name)),
+            _ => self.cx.unmanaged.status(name),
         }
     }
 
@@ -174,11 +214,22 @@ impl Scheduler {
             .deadlines
             .extract_if(.., |_, deadline| self.is_subscribed && now.reached(*deadline));
         Vec::from_iter(due).iter().for_each(|(name, _)| self.settle(name));
+        if self.services().any(Service::is_held) {
+            self.watch.extend(now);
+        }
+        if self.is_subscribed && self.watch.fire(now) {
+            self.cx.call(calls::reconcile(&[]));
+        }
     }
 
     /// Returns the next deadline in monotonic nanoseconds.
     pub fn poll_timeout(&self) -> Option<u64> {
-        self.deadlines.values().copied().min().filter(|_| self.is_subscribed)
+        self.deadlines
+            .values()
+            .copied()
+            .chain(self.watch.deadline())
+            .min()
+            .filter(|_| self.is_subscribed)
     }
 
     /// Returns the next effect. The writes come first.
@@ -271,14 +322,16 @@ impl Scheduler {
     }
 
     fn task_updated(&mut self, status: v1::TaskStatus) {
-        let TaskName { service: name, node } = TaskName::parse(&status.task_id.value);
-        let is_known =
-            self.change(name, |service, cx| service.task_updated(node, &status, cx)) == Some(true);
+        let TaskName { service: name, node, .. } = TaskName::parse(&status.task_id.value);
+        let is_wanted = self.change(name, |service, cx| {
+            service.task_updated(node, &status, cx) || service.unknown_task_updated(&status, cx)
+        });
         // The master answers a kill in these states with the same state.
-        let is_beyond_kill =
-            matches!(status.state(), TaskState::TaskUnknown | TaskState::TaskUnreachable);
-        let is_protected = self.cx.unreadable.contains_key(name);
-        if !is_known && !is_protected && !is_beyond_kill && !is_terminal(status.state()) {
+        let is_beyond_kill = is_terminal(status.state())
+            || matches!(status.state(), TaskState::TaskUnknown | TaskState::TaskUnreachable);
+        if is_wanted.is_none() && (self.cx.was_restored || self.cx.unreadable.contains_key(name)) {
+            self.cx.unmanaged.update(&status);
+        } else if is_wanted != Some(true) && !is_beyond_kill {
             self.cx.call(calls::kill(&(&status.task_id).into()));
         }
         self.cx.effects.extend(calls::acknowledge(status).map(Effect::Call));
@@ -292,9 +345,10 @@ impl Scheduler {
     }
 
     fn accept_drains(&mut self) {
-        let Context { drains, services, effects, .. } = &mut self.cx;
-        let vacated = drains
-            .extract_if(.., |agent, _| !services.values().any(|service| service.runs_on(agent)));
+        let Context { drains, services, unmanaged, effects, .. } = &mut self.cx;
+        let vacated = drains.extract_if(.., |agent, _| {
+            !unmanaged.runs_on(agent) && !services.values().any(|service| service.runs_on(agent))
+        });
         effects.extend(
             vacated.map(|(_, drain)| Effect::Call(calls::accept_inverse_offer(&drain.offer))),
         );

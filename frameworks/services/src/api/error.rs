@@ -5,6 +5,7 @@ use http::StatusCode;
 use mezzo_authorization::AccessDenied;
 use mezzo_http_server::BodyError;
 use mezzo_scheduler_shell::{DispatchError, refusal};
+use mezzo_sdk::OperatorError;
 use mezzo_services_core::Error;
 
 #[derive(Debug, thiserror::Error)]
@@ -17,6 +18,8 @@ pub(super) enum ApiError {
     Body(#[from] BodyError),
     #[error(transparent)]
     Dispatch(#[from] DispatchError),
+    #[error("could not list the pods on the master: {0}")]
+    Master(#[from] OperatorError),
     #[error("invalid request: {0}")]
     Json(#[from] serde_json::Error),
     #[error("invalid query parameter '{0}': must be true or false")]
@@ -37,12 +40,16 @@ impl IntoResponse for ApiError {
                 Error::Exists(_)
                 | Error::Deleted(_)
                 | Error::InUse(_)
+                | Error::Adoption(_)
+                | Error::Held(_)
+                | Error::Unmanaged(_)
                 | Error::NoRelease(_)
                 | Error::Unreadable(_)
                 | Error::PlanExists(_)
                 | Error::NotStopped,
             ) => StatusCode::CONFLICT,
             Self::Core(_) => StatusCode::UNPROCESSABLE_ENTITY,
+            Self::Master(_) => StatusCode::SERVICE_UNAVAILABLE,
             Self::Denied(_) => StatusCode::FORBIDDEN,
             Self::Body(error) => error.status(),
             Self::Dispatch(error) => error.status(),

@@ -44,7 +44,11 @@ pub(super) async fn answer(
             .map(|memory| (memory, parse(&head.method, &head.uri, &bytes)))
     });
     let (_memory, command) = parsing.await.map_err(BodyError::from)?;
-    let (command, caller) = (command?, caller.refreshed());
+    let mut command = command?;
+    if let Command::Adopt { executors, .. } = &mut command {
+        *executors = leader.master.executors().await?.executors;
+    }
+    let caller = caller.refreshed();
     leader.write(move |state| apply(state, &caller, &name, command, is_dry_run)).await?
 }
 
@@ -63,6 +67,7 @@ fn parse(method: &Method, uri: &Uri, body: &[u8]) -> Result<Command, ApiError> {
         ("PATCH", []) => Command::Update(from_slice(body)?),
         ("DELETE", []) => Command::Delete { data: flag(uri, "data")?, force },
         ("POST", ["rollback"]) => Command::Rollback,
+        ("POST", ["adopt"]) => Command::Adopt { executors: Vec::new(), force },
         ("POST", ["nodes", "add"]) => Command::AddNodes(from_slice(body)?),
         ("POST", &["nodes", action]) => Command::Nodes {
             action: from_value(action.into())?,
@@ -92,6 +97,18 @@ fn apply(
     check_command(core, caller, name, &command)?;
     if !core.is_subscribed() {
         return Err(DispatchError::NoMaster.into());
+    }
+    if matches!(command, Command::Delete { data: false, .. })
+        && core.is_unmanaged(name)
+        && let Some(mut status) = core.status_of(name)
+    {
+        caller.check_on(Action::ManageServices, Object::new(name, &status.role))?;
+        if is_dry_run {
+            status.effects.push(format!("kill the tasks of {name}"));
+        } else {
+            core.kill_unmanaged(name);
+        }
+        return json(&status);
     }
     let is_deletion = matches!(command, Command::Delete { .. });
     let draft = core.draft(name, command, &mut || Uuid::new_v4().as_u128())?;
@@ -128,6 +145,7 @@ fn check_command(
             require(Action::UploadServicePackages)
         }
         Command::Delete { force, .. }
+        | Command::Adopt { force, .. }
         | Command::Nodes { force, .. }
         | Command::Plan { force, .. }
             if *force =>

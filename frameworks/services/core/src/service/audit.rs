@@ -40,7 +40,7 @@ impl Service {
                 if !task.is_confirmed || !task.is_running() {
                     calls.push(calls::reconcile(&[(id.as_str().into(), volume.agent.id.clone())]));
                 }
-                if task.is_killed {
+                if task.is_killed && !self.is_held() {
                     calls.push(calls::kill(&id.as_str().into()));
                 }
             }

@@ -97,7 +97,7 @@ impl Service {
     }
 
     /// Returns the changes that make the count parameters match the nodes.
-    fn counts(&self) -> Result<Values, Error> {
+    pub(super) fn counts(&self) -> Result<Values, Error> {
         let spec = &self.definition.package.spec;
         let changed = spec
             .nodes
@@ -268,6 +268,7 @@ impl Service {
         self.deletion =
             self.deletion.max(Some(if data { Deletion::DeleteData } else { Deletion::KeepData }));
         self.plans.clear();
+        self.restore.take_if(|restore| restore.is_held);
         self.nodes.values_mut().for_each(|node| (node.goal, node.claim) = (Goal::Held, None));
     }
 

@@ -7,12 +7,15 @@
 //! | `rollout` | decides which release each node runs |
 //! | `steps`, `hooks`, `starts` | carry out the actions of a step |
 //! | `offers`, `placement`, `sizing`, `launches` | use offers to reserve and resize nodes, and to launch tasks |
-//! | `supervision`, `volumes`, `audit` | follow tasks and volumes, and repeat lost calls |
+//! | `supervision`, `blame`, `volumes`, `audit` | follow tasks and volumes, and repeat lost calls |
+//! | `hold`, `adoption` | protect and adopt the tasks that a backup of the masters lacks |
 //! | `status`, `problems`, `preview` | describe the service, and the effects of a command |
 
+mod adoption;
 mod audit;
 mod blame;
 mod commands;
+mod hold;
 mod hooks;
 mod launches;
 mod offers;
@@ -36,6 +39,8 @@ use std::net::IpAddr;
 use mezzo_types::AgentId;
 use serde::{Deserialize, Serialize};
 
+pub use self::adoption::Executor;
+use self::hold::{Inventory, Restore};
 use self::offers::Need;
 pub(crate) use self::offers::REFUSAL;
 use self::schedules::Schedule;
@@ -68,6 +73,9 @@ pub struct Service {
     /// True once the first deployment and the plans that follow it have ended.
     is_deployed: bool,
     deletion: Option<Deletion>,
+    /// The latest restore of the masters.
+    #[serde(default)]
+    restore: Option<Restore>,
     /// Counts the ids of plans, volumes and tasks.
     serial: u64,
     #[serde(skip)]
@@ -91,6 +99,7 @@ struct Session {
     audit_at_ns: Option<u64>,
     /// True if a step has added a node, which needs a plan.
     has_grown: bool,
+    inventory: Inventory,
 }
 
 impl Service {
@@ -144,6 +153,7 @@ impl Service {
         self.deletion == Some(Deletion::DeleteData)
             && self.nodes.is_empty()
             && self.doomed.is_empty()
+            && !self.is_held()
     }
 
     pub(crate) fn needs_offers(&self) -> bool {
@@ -151,11 +161,23 @@ impl Service {
     }
 
     pub(crate) fn runs_on(&self, agent: &AgentId) -> bool {
+        let mut strays = self.session.inventory.strays.values();
         self.nodes.values().any(|node| node.pod.is_some() && node.agent() == Some(agent))
+            || strays.any(|task| task.agent_id == Some(agent.to_proto()))
     }
 
     /// Does everything that needs no further input.
     pub(crate) fn settle(&mut self, cx: &mut Context) {
+        self.review_hold(cx);
+        if !self.is_held() {
+            self.act(cx);
+        }
+        self.request_offers(cx);
+        self.audit(cx);
+        self.publish_names(cx);
+    }
+
+    fn act(&mut self, cx: &mut Context) {
         self.sweep();
         if !self.is_deleted() {
             self.settle_releases();
@@ -168,9 +190,6 @@ impl Service {
             self.sweep();
         }
         self.kill_unwanted_tasks(cx);
-        self.request_offers(cx);
-        self.audit(cx);
-        self.publish_names(cx);
     }
 
     fn publish_names(&mut self, cx: &mut Context) {
@@ -184,6 +203,9 @@ impl Service {
         names.extend(self.nodes.iter().chain(leaders).filter_map(|(label, node)| {
             Some((format!("{label}.{}", self.name()), node.location()?.agent.ip?))
         }));
+        for (label, ip) in self.stray_labels() {
+            names.insert(format!("{label}.{}", self.name()), ip);
+        }
         let old = std::mem::replace(&mut self.session.names, names);
         let new = &self.session.names;
         let changed = BTreeSet::from_iter(

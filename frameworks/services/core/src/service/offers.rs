@@ -47,6 +47,8 @@ pub(super) enum Need {
     Surplus {
         node: String,
     },
+    /// Offers describe the agents of the tasks that a backup lacks.
+    Inventory,
 }
 
 impl Need {
@@ -58,7 +60,7 @@ impl Need {
             | Need::Room { node }
             | Need::Surplus { node }
             | Need::Return { node } => Some(node),
-            Need::Destruction { .. } => None,
+            Need::Destruction { .. } | Need::Inventory => None,
         }
     }
 }
@@ -117,6 +119,9 @@ impl Service {
     }
 
     fn needs(&self, cx: &Context) -> BTreeSet<Need> {
+        if self.is_held() {
+            return BTreeSet::from([Need::Inventory]);
+        }
         let mut needs = BTreeSet::new();
         for node in self.nodes.values() {
             needs.extend(need_of_node(node, cx));
@@ -167,7 +172,7 @@ impl Service {
                     }
                     continue;
                 }
-                Need::Destruction { .. } => continue,
+                Need::Destruction { .. } | Need::Inventory => continue,
             };
             if let Err(error) = outcome
                 && let Some(node) = self.nodes.get_mut(name)
@@ -188,11 +193,15 @@ impl Service {
     fn receive(&mut self, mut pool: OfferPool, cx: &Context) -> Offer {
         let owners = pool.owners(&cx.first_framework_id());
         let volumes: BTreeSet<VolumeId> = owners.iter().flat_map(|id| id.parse()).collect();
+        let service = self.definition.id;
         // The offer can also have the volumes of a service whose role is a parent of this service's role.
-        for id in volumes.iter().filter(|id| self.definition.id.owns(**id)) {
-            if self.doomed.iter().any(|volume| volume.id == *id) {
+        for id in volumes.iter().filter(|id| service.owns(**id)) {
+            if self.is_held() {
+                let agent = pool.agent().as_ref().clone();
+                self.session.inventory.agents.insert(agent.id.clone(), agent);
+            } else if self.doomed.iter().any(|volume| volume.id == *id) {
                 pool.release(&cx.owner(*id));
-            } else if !self.nodes.values().any(|node| node.has_volume(*id)) {
+            } else if !self.needs_reservation(*id) {
                 pool.unreserve(&cx.owner(*id));
             }
         }
@@ -209,6 +218,12 @@ impl Service {
             }
         }
         Offer { pool, volumes, uses: 0 }
+    }
+
+    fn needs_reservation(&self, id: VolumeId) -> bool {
+        let is_retired = |node: &Node| node.retired.iter().any(|volume| volume.id == id);
+        self.nodes.values().any(|node| node.has_volume(id))
+            || (self.is_newer_than_backup(id) && !self.nodes.values().any(is_retired))
     }
 
     fn answer(&self, offer: Offer, cx: &mut Context) {

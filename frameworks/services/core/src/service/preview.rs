@@ -25,6 +25,10 @@ impl Service {
         }
         let before = old.definition.masked().parameters;
         effects.extend(changes(&before, &self.definition.masked().parameters, ""));
+        if !self.is_deleted() && !self.is_held() {
+            let strays = old.session.inventory.strays.keys();
+            effects.extend(strays.map(|id| format!("adopt the task {id}")));
+        }
         for plan in old.plans.iter().filter(|plan| !plan.is_cancelled) {
             let kept = self.plans.iter().find(|kept| kept.header.id == plan.header.id);
             match kept {

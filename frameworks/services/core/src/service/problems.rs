@@ -10,6 +10,9 @@ use crate::node::Node;
 impl Service {
     pub(super) fn problems(&self, now: Now) -> Vec<String> {
         let mut problems = Vec::new();
+        if self.is_held() {
+            return vec!["it is held after a restore of the masters".to_owned()];
+        }
         if self.is_deleted() {
             return problems;
         }

@@ -43,6 +43,7 @@ impl Service {
     fn state(&self) -> ServiceState {
         let mut nodes = self.nodes.values();
         match self.deletion {
+            _ if self.is_held() => ServiceState::Degraded,
             Some(Deletion::KeepData) if nodes.all(|node| node.pod.is_none()) => {
                 ServiceState::Deleted
             }
@@ -61,6 +62,9 @@ impl Service {
     }
 
     fn reasons(&self, cx: &Context) -> Vec<String> {
+        if self.is_held() {
+            return self.hold_reasons();
+        }
         if let Some(name) = self.awaited_service(&cx.services).filter(|_| !self.is_deleted()) {
             return vec![format!(
                 "waiting for the service {name}; `mezzo service explain {name}` shows its progress"

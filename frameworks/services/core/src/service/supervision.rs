@@ -8,6 +8,7 @@ use mezzo_proto::v1::{self, TaskState};
 use mezzo_toolkit::{BackoffPolicy, Transition, calls};
 
 use super::Service;
+use super::hold::Inventory;
 use super::hooks::Outcome;
 use crate::context::Context;
 use crate::definition::{passwords, redact};
@@ -41,6 +42,7 @@ impl Service {
             }
         }
         self.session.audit_at_ns = Some(0);
+        self.session.inventory = Inventory::default();
     }
 
     /// Applies the status of a task of the node `name`. Returns false if the task is unknown.
@@ -61,14 +63,10 @@ impl Service {
             self.task_ended(name, status, cx);
             return true;
         }
-        match (status.state(), &status.check_status) {
-            (TaskState::TaskKilling, _) => task.is_killed = true,
-            (TaskState::TaskStarting, _) if status.source() != Source::Master => {
-                node.download = message;
-            }
-            (TaskState::TaskRunning, Some(check)) => {
-                pod.checked(check.command.and_then(|command| command.exit_code), cx.now.unix_ns);
-            }
+        match status.state() {
+            TaskState::TaskKilling => task.is_killed = true,
+            TaskState::TaskStarting if status.source() != Source::Master => node.download = message,
+            TaskState::TaskRunning => pod.apply_check(status, cx.now.unix_ns),
             _ => {}
         }
         if transition == Transition::Running {
