@@ -1,17 +1,40 @@
-//! The invariants. The checker sees only the scheduler's inputs and calls.
+//! The invariants. The checker sees only the scheduler's inputs, calls and statuses.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_proto::v1::scheduler::Call;
-use mezzo_proto::v1::{TaskState, TaskStatus};
+use mezzo_proto::v1::task_status::Reason;
+use mezzo_proto::v1::{self, TaskState, TaskStatus};
+use mezzo_services_core::api::{NodeState, ServiceStatus};
 use mezzo_types::is_terminal;
 
 use crate::cluster::Task;
+use crate::world::{BROKEN, CRASHING};
 
 #[derive(Default)]
 pub struct Checker {
-    /// True after `--force` or `delete`, which may stop nodes together.
+    /// True during `delete`, which stops nodes together.
     pub allows_stops: bool,
+    /// True if the package does not take the version from the parameter.
+    pub allows_any_version: bool,
+    /// The ids of the plans that were given `--force`.
+    pub forced_plans: BTreeSet<u64>,
+    /// The nodes that have a step in a forced plan, and all nodes that ever had such a step.
+    forced_nodes: BTreeSet<String>,
+    ever_forced: BTreeSet<String>,
+    /// The commands of the plans that have killed a node, until the user repeats or cancels the plans.
+    pub deadly: BTreeSet<String>,
+    /// The versions with which a server was ready.
+    pub working_versions: BTreeSet<u64>,
+    /// The effects that dry runs have listed, each with the version of its node.
+    announced: BTreeSet<(String, u64)>,
+    /// The version of each node's latest server.
+    versions: BTreeMap<String, u64>,
+    /// The nodes that have lost a working version to a bad version, until the user gives up on them.
+    pub spoiled: BTreeSet<String>,
+    /// The size of each node's latest volume.
+    sizes: BTreeMap<String, f64>,
+    newest_volume: String,
     /// True after `delete --data`.
     pub allows_deletion: bool,
     /// The agents that were ever asked to drain.
@@ -23,7 +46,7 @@ pub struct Checker {
     killed: BTreeSet<String>,
     ready: BTreeSet<String>,
     /// The agents of the nodes that the scheduler has stopped, and that have not been ready since.
-    stopped: BTreeMap<String, usize>,
+    pub stopped: BTreeMap<String, usize>,
     /// The node of each volume on which a server was launched. Newer volumes have higher ids.
     volumes: BTreeMap<String, String>,
     /// The volume with which each node was last ready.
@@ -33,6 +56,28 @@ pub struct Checker {
 }
 
 impl Checker {
+    /// Notes the answer to a dry run.
+    pub fn announce(&mut self, status: &ServiceStatus) {
+        for node in &status.nodes {
+            let version = node.settings.get("version").unwrap_or(&status.parameters["version"]);
+            for effect in status.effects.iter().filter(|effect| effect.contains(&node.name)) {
+                self.announced.insert((effect.clone(), version.as_u64().unwrap()));
+            }
+        }
+    }
+
+    /// Notes the exceptions that the user has asked for.
+    pub fn observe(&mut self, status: &ServiceStatus) {
+        let plans = status.plans.iter().filter(|plan| self.forced_plans.contains(&plan.id));
+        let steps = plans.flat_map(|plan| &plan.phases).flat_map(|phase| &phase.steps);
+        self.forced_nodes = steps.map(|step| step.node.clone()).collect();
+        self.ever_forced.extend(self.forced_nodes.clone());
+        // Only the package's gate considers the nodes that the user has stopped.
+        for node in status.nodes.iter().filter(|node| node.state == NodeState::Stopped) {
+            self.stopped.remove(&node.name);
+        }
+    }
+
     pub fn update(&mut self, status: &TaskStatus) {
         let id = &status.task_id.value;
         let Some(task) = self.tasks.get(id) else { return };
@@ -43,12 +88,19 @@ impl Checker {
         {
             self.ready.insert(id.clone());
             self.stopped.remove(node);
+            self.working_versions.insert(task.env["VERSION"].parse().unwrap());
             self.caught_up.insert(node.clone(), task.env["NODE_ID"].clone());
         }
         if status.state() == TaskState::TaskFinished {
             self.history.push(format!("{} {node}", task.command));
             self.passed.insert(format!("{} {node}", task.command));
             self.stopped.retain(|other, _| other != node || task.command != "removed");
+        }
+        if status.reason() == Reason::ContainerLimitationDisk
+            && task.command == "measure"
+            && !self.killed.contains(id)
+        {
+            self.deadly.insert(task.command.clone());
         }
         if is_terminal(status.state()) {
             self.tasks.remove(id);
@@ -60,21 +112,19 @@ impl Checker {
             self.kill(&kill.task_id.value);
         }
         for operation in call.accept.iter().flat_map(|accept| &accept.operations) {
-            for info in operation.launch_group.iter().flat_map(|group| &group.task_group.tasks) {
-                self.launch(&info.task_id.value, Task::new(info, ""));
+            for volume in operation.create.iter().flat_map(|create| &create.volumes) {
+                self.newest_volume = volume_id(volume).unwrap().to_owned();
+            }
+            if let Some(group) = &operation.launch_group {
+                let mut resources = group.executor.resources.iter();
+                let volume = resources.find(|resource| volume_id(resource).is_some()).unwrap();
+                for info in &group.task_group.tasks {
+                    let size_mb = volume.scalar.unwrap().value;
+                    self.launch(&info.task_id.value, Task::new(info, ""), size_mb);
+                }
             }
             for volume in operation.destroy.iter().flat_map(|destroy| &destroy.volumes) {
-                self.destroy(
-                    volume
-                        .disk
-                        .as_ref()
-                        .unwrap()
-                        .persistence
-                        .as_ref()
-                        .unwrap()
-                        .id
-                        .trim_end_matches("#data"),
-                );
+                self.destroy(volume_id(volume).unwrap());
             }
         }
     }
@@ -86,6 +136,9 @@ impl Checker {
         let Some(task) = self.tasks.get(id).filter(|_| is_planned) else { return };
         let node = &task.env["NODE_NAME"];
         self.history.push(format!("stop {node}"));
+        if self.forced_nodes.contains(node) {
+            return;
+        }
         assert!(
             self.passed.remove(&format!("gate {node}")) || node.starts_with("meta"),
             "{node} stops without a gate"
@@ -96,14 +149,22 @@ impl Checker {
     }
 
     /// One bootstrap, and one server per node.
-    fn launch(&mut self, id: &str, task: Task) {
+    fn launch(&mut self, id: &str, task: Task, volume_mb: f64) {
         let (node, volume, mode) =
             (&task.env["NODE_NAME"], &task.env["NODE_ID"], &task.env["NODE_MODE"]);
         assert!(
             task.command != "init" || !self.volumes.contains_key(volume),
             "init of {node} meets data"
         );
+        assert!(!self.deadly.contains(&task.command), "a task that killed a node runs on {node}");
+        if task.command == "before_stop" && task.env["OPERATION"] == "replace" {
+            let has_replacement = self.newest_volume > task.env["SUBJECT_ID"];
+            assert!(has_replacement, "{node} stops before its replacement is reserved");
+        }
         if task.command == "server" {
+            self.check_version(node, task.env["VERSION"].parse().unwrap());
+            let old_mb = self.sizes.insert(node.clone(), volume_mb);
+            assert!(old_mb <= Some(volume_mb), "the volume of {node} shrinks");
             let has_moved =
                 self.volumes.iter().any(|(other, owner)| owner == node && other != volume);
             assert!(
@@ -112,11 +173,43 @@ impl Checker {
             );
             let is_twin =
                 |other: &Task| other.command == "server" && other.env["NODE_NAME"] == *node;
-            assert!(self.allows_stops || !self.tasks.values().any(is_twin), "{node} runs twice");
+            assert!(
+                self.allows_stops
+                    || self.ever_forced.contains(node)
+                    || !self.tasks.values().any(is_twin),
+                "{node} runs twice"
+            );
             self.history.push(format!("{mode} {node}"));
             self.volumes.insert(volume.clone(), node.clone());
         }
         self.tasks.insert(id.to_owned(), task);
+    }
+
+    /// A node changes its version only as announced, and a bad version takes only one working node down.
+    fn check_version(&mut self, node: &str, version: u64) {
+        let is_bad = |version| version == BROKEN || version == CRASHING;
+        if !is_bad(version) {
+            self.spoiled.remove(node);
+        }
+        let Some(old) = self.versions.insert(node.to_owned(), version) else { return };
+        if old == version {
+            return;
+        }
+        // A node whose removal is aborted starts with the configuration of its peers.
+        let effects = [
+            format!("give {node} the new configuration"),
+            format!("delete {node} with its volume"),
+        ];
+        let is_announced =
+            effects.into_iter().any(|effect| self.announced.contains(&(effect, version)));
+        assert!(
+            self.allows_any_version || is_announced,
+            "{node} gets the version {version} unannounced"
+        );
+        if is_bad(version) && !is_bad(old) && self.caught_up.contains_key(node) {
+            self.spoiled.insert(node.to_owned());
+            assert!(self.spoiled.len() == 1, "a bad version spreads to {:?}", self.spoiled);
+        }
     }
 
     /// No volume with data is deleted unasked.
@@ -130,6 +223,13 @@ impl Checker {
             self.allows_deletion || is_removed || is_replaced,
             "the data of {node} is deleted unasked"
         );
+        let mut effects = self.announced.iter().map(|(effect, _)| effect);
+        let is_announced = effects.any(|effect| effect.contains(node) && effect.contains("delete"));
+        assert!(is_announced, "the data of {node} is deleted unannounced");
         self.history.push(format!("destroy {node}"));
     }
+}
+
+fn volume_id(resource: &v1::Resource) -> Option<&str> {
+    Some(resource.disk.as_ref()?.persistence.as_ref()?.id.trim_end_matches("#data"))
 }

@@ -7,7 +7,7 @@ use mezzo_proto::v1::TaskState::{self, *};
 use mezzo_proto::v1::offer::operation::LaunchGroup;
 use mezzo_proto::v1::scheduler::Call;
 use mezzo_proto::v1::{self, task_status};
-use mezzo_services_core::Input;
+use mezzo_services_core::{Executor, Input};
 use mezzo_types::{ResourceOperation, Resources, is_terminal};
 
 const ROLE: &str = "services/db";
@@ -37,7 +37,7 @@ pub struct Task {
     pub command: String,
     pub env: BTreeMap<String, String>,
     pub status: v1::TaskStatus,
-    pod: String,
+    pub pod: String,
     resources: Resources,
 }
 
@@ -49,7 +49,7 @@ pub struct Cluster {
     /// Events on their way to the scheduler.
     pub events: VecDeque<Input>,
     pub accepted_drains: usize,
-    pods: BTreeMap<String, Resources>,
+    pub pods: BTreeMap<String, Executor>,
     /// The unacknowledged updates by UUID.
     unacknowledged: BTreeMap<Vec<u8>, Input>,
     pub is_suppressed: bool,
@@ -138,7 +138,8 @@ impl Cluster {
             agent.is_refused = false;
             agent.free += task.resources;
             if self.tasks.values().all(|other| other.pod != task.pod) {
-                agent.free += self.pods.remove(&task.pod).unwrap();
+                let pod = self.pods.remove(&task.pod).unwrap().executor_info;
+                agent.free += Resources::from_proto(&pod.resources).unwrap();
             }
         }
     }
@@ -156,6 +157,32 @@ impl Cluster {
             Some(task_status::Termination { exit_code: Some(code), ..Default::default() });
         status.data = Some(output.into());
         self.report(id, if code == 0 { TaskFinished } else { TaskFailed });
+    }
+
+    /// Ends the pod of the task `first` because its volume is overfull. The agent begins to kill the other tasks when
+    /// the first task has ended, but reports the limit for all tasks.
+    pub fn overfill(&mut self, first: &str) {
+        let pod = &self.tasks[first].pod;
+        let others = self.tasks.iter().filter(|(id, task)| task.pod == *pod && *id != first);
+        let others = Vec::from_iter(others.map(|(id, _)| id.clone()));
+        self.exceed_disk_limit(first);
+        others.iter().for_each(|id| self.report(id, TaskKilling));
+        others.iter().for_each(|id| self.exceed_disk_limit(id));
+    }
+
+    fn exceed_disk_limit(&mut self, id: &str) {
+        let status = &mut self.tasks.get_mut(id).unwrap().status;
+        status.set_reason(task_status::Reason::ContainerLimitationDisk);
+        status.message = Some("Disk limit exceeded".to_owned());
+        self.report(id, TaskFailed);
+    }
+
+    /// Returns the id of a task with this command, on a node whose name begins with `node`.
+    pub fn find(&self, command: &str, node: &str) -> Option<String> {
+        let mut tasks = self.tasks.iter();
+        let found = tasks
+            .find(|(_, task)| task.command == command && task.env["NODE_NAME"].starts_with(node));
+        found.map(|(id, _)| id.clone())
     }
 
     pub fn allocate(&mut self) {
@@ -282,7 +309,9 @@ impl Cluster {
         if !self.pods.contains_key(pod) {
             let resources = Resources::from_proto(&group.executor.resources).unwrap();
             *free = free.checked_sub(&resources).expect("the volume should be free");
-            self.pods.insert(pod.clone(), resources);
+            let executor =
+                Executor { executor_info: group.executor.clone(), agent_id: agent_id(index) };
+            self.pods.insert(pod.clone(), executor);
         }
         for info in &group.task_group.tasks {
             let task = Task::new(info, pod);

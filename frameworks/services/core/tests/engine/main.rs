@@ -2,8 +2,13 @@
 
 mod checker;
 mod cluster;
+mod faults;
 mod packages;
 mod plans;
 mod records;
+mod releases;
+mod requests;
+mod restores;
 mod simulation;
+mod sizes;
 mod world;

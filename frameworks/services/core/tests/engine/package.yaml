@@ -2,6 +2,9 @@ name: model
 parameters:
   nodes: {type: integer, default: 3, min: 2, max: 5}
   version: {type: integer, default: 1}
+  mem: {type: integer, default: 64}
+  disk: {type: integer, default: 1024}
+  port: {default: auto}
   password: {type: password}
   schedule: {default: ""}
 env: {VERSION: "{{ parameters.version }}"}
@@ -9,12 +12,12 @@ nodes:
   meta:
     count: 2
     parallel: true
-    resources: &resources {cpus: 1, mem: 64, volume: 1GB}
+    resources: &resources {cpus: 1, mem: "{{ parameters.mem }}", volume: "{{ parameters.disk }}"}
     run: server
   data:
     count: nodes
     resources: *resources
-    ports: {client: auto}
+    ports: {client: "{{ parameters.port }}"}
     env: {PEERS: "{{ nodes.data | length }}"}
     run: server
     leader: primary
@@ -34,5 +37,5 @@ plans:
     schedule: "{{ parameters.schedule }}"
     phases:
       - {any: data, run: measure, expect: output.percent > 0, output: disk}
-      - {add: data, when: "nodes.data[1].outputs.disk.percent > 80 and parameters.nodes < 4"}
+      - {add: data, when: "nodes.data | map(attribute='outputs.disk') | select | list and parameters.nodes < 4"}
 endpoints: {password: "{{ parameters.password }}"}

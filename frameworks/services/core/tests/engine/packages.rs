@@ -15,7 +15,7 @@ fn mistakes_are_reported_with_name_and_line() {
         ("parallel:", "paralel:", "unknown field `paralel`"),
         ("count: nodes", "count: knots", "nodes.data.count"),
         ("nodes.data | length", "parameters.typo", "undefined value"),
-        ("client: auto", "client: 70000", "'70000' is neither a port"),
+        ("{{ parameters.port }}", "70000", "'70000' is neither a port"),
         ("forget: forget", "forgot: forget", "unknown variant `forgot`"),
         ("each: data", "each: date", "unknown node type"),
         ("parameters.nodes <", "parameters.knots <", "parameters.knots"),

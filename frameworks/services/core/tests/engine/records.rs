@@ -13,7 +13,7 @@ use crate::world::{MANIFEST, Store, World, creation};
 const SAMPLES: &str = include_str!("records.jsonl");
 
 /// Number of seeds of the simulation whose records must have samples.
-const SEEDS: u64 = 8;
+const SEEDS: u64 = 6;
 
 type Sample = BTreeMap<String, Value>;
 

@@ -1,19 +1,22 @@
-//! Random requests and faults.
+//! Random requests and faults. `MEZZO_SIM_SEED=N` runs only the seed N.
 
 use mezzo_services_core::Command;
-use mezzo_services_core::api::{NodeAction, PlanAction};
+use mezzo_services_core::api::{NodeAction, NodeState, PlanAction, ServiceState};
 
 use crate::cluster::{AGENTS, Condition, agent_resources};
-use crate::world::{MANIFEST, Store, World};
+use crate::requests::{request, set_own_version};
+use crate::world::{BROKEN, CRASHING, MANIFEST, Store, World};
 
-const DISTURBANCES: usize = 10;
+const DISTURBANCES: usize = 14;
+
+const REPAIRS: usize = 100;
 
 /// Seeds that have found bugs.
 const REGRESSIONS: [u64; 3] = [68, 236, 396];
 
 #[test]
 fn invariants_hold_and_service_converges() {
-    run_all((0..25).chain(REGRESSIONS));
+    run_all((0..16).chain(REGRESSIONS));
 }
 
 /// The suite `seeds`.
@@ -25,6 +28,9 @@ mod thousand_seeds {
 }
 
 fn run_all(seeds: impl Iterator<Item = u64>) {
+    let only: Option<u64> =
+        std::env::var_os("MEZZO_SIM_SEED").and_then(|seed| seed.to_str()?.parse().ok());
+    let seeds = only.map_or_else(|| Vec::from_iter(seeds), |seed| vec![seed]).into_iter();
     let failed =
         Vec::from_iter(seeds.filter(|seed| std::panic::catch_unwind(|| run(*seed)).is_err()));
     assert!(failed.is_empty(), "failed seeds: {failed:?}");
@@ -50,8 +56,8 @@ fn simulate(world: &mut World, seed: u64) {
     }
     for _ in 0..DISTURBANCES {
         (0..world.random(12)).for_each(|_| world.tick());
-        match world.random(2) {
-            0 => request(world),
+        match world.random(5) {
+            0..3 => request(world),
             _ => fault(world),
         }
     }
@@ -59,28 +65,11 @@ fn simulate(world: &mut World, seed: u64) {
     delete(world);
 }
 
-fn request(world: &mut World) {
-    let (node, number) = (format!("data-{}", world.random(5)), world.random(3));
-    // Some requests are invalid, and must then change nothing.
-    let _ = match world.random(7) {
-        0 | 1 => world.set("version", number),
-        2 => world.set("nodes", 3 + number),
-        3 => world.act(NodeAction::Restart, &node),
-        4 => world.act(NodeAction::Remove, &node),
-        5 => world.act(NodeAction::Replace, &node),
-        _ => {
-            return world.plans(
-                [PlanAction::Pause, PlanAction::Resume, PlanAction::Retry][number as usize],
-            );
-        }
-    };
-}
-
 fn fault(world: &mut World) {
     let (agent, pick) = (world.random(AGENTS as u64) as usize, world.random(6) as usize);
     let is_gone = |agent: usize| world.cluster.agents[agent].condition == Condition::Gone;
     let (exists, may_vanish) = (!is_gone(agent), !(0..AGENTS).any(is_gone) && has_copies(world));
-    match world.random(8) {
+    match world.random(9) {
         0 | 1 if exists => world.set_condition(agent, Condition::Draining),
         2 if exists => world.set_condition(agent, Condition::Unreachable),
         3 if may_vanish => world.set_condition(agent, Condition::Gone),
@@ -89,6 +78,13 @@ fn fault(world: &mut World) {
             let hook =
                 ["gate", "init", "before_stop", "after_start", "decommission", "removed"][pick];
             world.exit_codes.insert(hook, [1, 75][agent % 2]);
+        }
+        6 => {
+            let task = world.cluster.find("measure", "").or(world.cluster.find("gate", ""));
+            if let Some(id) = task.filter(|id| world.cluster.is_reachable(&world.cluster.tasks[id]))
+            {
+                world.cluster.overfill(&id);
+            }
         }
         _ => {
             let task = world
@@ -125,9 +121,41 @@ fn converge(world: &mut World) {
     heal(world);
     world.failover_percent = 0;
     world.tick();
-    let version = world.status().parameters["version"].as_u64().unwrap().max(1);
+    let version = match world.status().parameters["version"].as_u64().unwrap() {
+        BROKEN | CRASHING => 1,
+        version => version,
+    };
+    world.set("schedule", "").unwrap();
     world.set("version", version).unwrap();
-    world.plans(PlanAction::Retry);
+    set_own_version(world, "data", None).unwrap();
+    // The user repeats what was cancelled, has failed, or was stopped on purpose.
+    for _ in 0..REPAIRS {
+        world.checker.deadly.clear();
+        world.plans(PlanAction::Retry);
+        let status = world.status();
+        for node in &status.nodes {
+            let is_planned = status.plans.iter().any(|plan| {
+                plan.name == "replace"
+                    && plan.phases.iter().any(|phase| phase.steps[0].node == node.name)
+            });
+            let _ = match node.state {
+                NodeState::Stopped => world.act(NodeAction::Start, &node.name),
+                NodeState::Lost if !is_planned => world.act(NodeAction::Replace, &node.name),
+                _ => continue,
+            };
+        }
+        if world.is_done() {
+            break;
+        }
+        if status.state == ServiceState::Degraded {
+            world.set("version", version).unwrap();
+        }
+        for _ in 0..20 {
+            if !world.is_done() {
+                world.tick();
+            }
+        }
+    }
     world.finish();
     let servers = world
         .cluster

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use mezzo_proto::v1::TaskState::*;
 use mezzo_services_core::api::{
-    Changes, NodeAction, NodeSelection, PackageSource, PlanAction, ServiceState, ServiceStatus,
+    Changes, NodeAction, NodeSelection, NodeState, NodeStatus, PackageSource, PlanAction,
+    ServiceState, ServiceStatus,
 };
 use mezzo_services_core::{Command, Config, Effect, Error, Files, Input, Scheduler};
 use mezzo_types::Now;
@@ -19,6 +20,9 @@ pub const MANIFEST: &str = include_str!("package.yaml");
 
 /// The version whose servers never become ready.
 pub const BROKEN: u64 = 0;
+
+/// The version whose servers exit at their start.
+pub const CRASHING: u64 = 9;
 
 pub type Store = BTreeMap<String, Vec<u8>>;
 
@@ -90,7 +94,11 @@ impl World {
     }
 
     pub fn command(&mut self, command: Command) -> Result<(), Error> {
+        let description = format!("{command:?}");
         let draft = self.scheduler.draft("db", command, &mut || u128::MAX / 7)?;
+        // The output of a failed test shows the order of commands and events.
+        println!("after {:?}: {description:.150}", self.checker.history.last());
+        self.checker.announce(&self.scheduler.preview(&draft));
         self.scheduler.commit(self.now, draft);
         self.flush();
         Ok(())
@@ -133,8 +141,46 @@ impl World {
             .unwrap()
     }
 
+    /// Returns the version of each server.
+    pub fn versions(&self) -> Vec<u64> {
+        let servers = self.cluster.tasks.values().filter(|task| task.command == "server");
+        servers.map(|task| task.env["VERSION"].parse().unwrap()).collect()
+    }
+
+    pub fn crash(&mut self, node: &str) {
+        let id = self.cluster.find("server", node).unwrap();
+        self.cluster.exit(&id, 1, "crashed");
+    }
+
+    pub fn wait(&mut self, seconds: u64) {
+        (0..seconds).for_each(|_| self.tick());
+    }
+
+    #[track_caller]
+    pub fn wait_for_failure(&mut self) {
+        self.run_until(|world| world.status().state == ServiceState::Failed);
+    }
+
     pub fn fail_over(&mut self) {
         self.scheduler = Scheduler::restore(Config::default(), self.now, &self.store).unwrap();
+        self.subscribe();
+    }
+
+    /// Restores the masters from a backup.
+    pub fn restore(&mut self, backup: &Store) {
+        self.store.clone_from(backup);
+        self.names.clear();
+        self.scheduler = Scheduler::restore(Config::default(), self.now, &self.store).unwrap();
+        self.scheduler.hold_after_restore();
+        self.subscribe();
+    }
+
+    pub fn adopt(&mut self, force: bool) -> Result<(), Error> {
+        let executors = self.cluster.pods.values().cloned().collect();
+        self.command(Command::Adopt { executors, force })
+    }
+
+    fn subscribe(&mut self) {
         self.cluster.subscribe();
         self.scheduler.handle(self.now, self.cluster.events.pop_front().unwrap());
         self.flush();
@@ -175,13 +221,21 @@ impl World {
         self.run_until(|world| world.status().reasons.iter().any(|reason| reason.contains(text)));
     }
 
+    pub fn is_done(&self) -> bool {
+        if !self.cluster.events.is_empty() {
+            return false;
+        }
+        let status = self.status();
+        let is_ready = |node: &NodeStatus| node.state == NodeState::Ready;
+        status.state == ServiceState::Ready
+            && status.reasons.is_empty()
+            && status.nodes.iter().all(is_ready)
+    }
+
     /// Runs until nothing is left to do, and returns the history since the last call.
     #[track_caller]
     pub fn finish(&mut self) -> String {
-        let is_done = |status: ServiceStatus| {
-            status.state == ServiceState::Ready && status.reasons.is_empty()
-        };
-        self.run_until(|world| world.cluster.events.is_empty() && is_done(world.status()));
+        self.run_until(World::is_done);
         std::mem::take(&mut self.checker.history).join(", ")
     }
 
@@ -191,7 +245,11 @@ impl World {
         match (task.status.state(), task.command.as_str()) {
             _ if is_slow || !self.cluster.is_reachable(task) => {}
             (TaskKilling, _) => self.cluster.report(id, TaskKilled),
-            (TaskStaging, "server") => self.cluster.report(id, TaskRunning),
+            (TaskStaging, "server" | "sidecar") => self.cluster.report(id, TaskRunning),
+            (_, "sidecar") => {}
+            (_, "server") if task.env["VERSION"] == CRASHING.to_string() => {
+                self.cluster.exit(id, 1, "bad setting")
+            }
             (_, "server")
                 if task.status.check_status.is_some()
                     || task.env["VERSION"] == BROKEN.to_string() => {}
@@ -220,6 +278,11 @@ impl World {
                     }
                 }
                 Effect::Call(call) => {
+                    if call.kill.is_some()
+                        && let Some(status) = self.scheduler.status_of("db")
+                    {
+                        self.checker.observe(&status);
+                    }
                     self.checker.call(&call);
                     if !has_crashed {
                         self.cluster.call(call);
