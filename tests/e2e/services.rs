@@ -9,12 +9,14 @@ mod kafka;
 mod ledger;
 mod mysql;
 mod packages;
+mod updates;
 mod yarn;
 mod zookeeper;
 
 use serde_json::Value;
 
 pub const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../frameworks/services/example");
+const GROWING: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/services/growing");
 const PROBE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/services/probe");
 
 /// Returns the nodes of a type from the status of a service.

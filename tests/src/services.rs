@@ -17,7 +17,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Settings of a [`ServiceCluster`].
 #[derive(Clone, Debug, Default)]
 pub struct ServiceOptions {
-    /// Number of agents. Agent N has the host name `agentN`, and is in one of three racks.
+    /// Number of agents. Agent N is in one of three racks, and has the host name `agentN` unless `agent_flags` names a host.
     pub agents: usize,
     /// Gives each agent its own network namespace and address. Otherwise all agents share loopback.
     pub separate_hosts: bool,
@@ -55,10 +55,10 @@ impl ServiceCluster {
 
         let mut agents = Vec::new();
         for number in 0..options.agents {
-            let names = vec![
-                format!("--hostname=agent{number}"),
-                format!("--attributes=rack:rack{}", number % 3),
-            ];
+            let mut names = vec![format!("--attributes=rack:rack{}", number % 3)];
+            if !options.agent_flags.iter().any(|flag| flag.starts_with("--hostname=")) {
+                names.push(format!("--hostname=agent{number}"));
+            }
             let agent_flags = [listen(number + 1), names, options.agent_flags.clone()].concat();
             let resources = "cpus:8;mem:16384;disk:65536;ports:[1024-32000]".to_owned();
             let mut agent =
