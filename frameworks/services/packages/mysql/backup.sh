@@ -1,10 +1,20 @@
 # A backup is a directory with `data.tar.gz` and `manifest`. The manifest is uploaded last, and has the format of
 # sha256sum. Its comment lists GTIDs that the backup is sure to contain.
 
+# The agent would kill a server whose volume is overfull. A clone omits the numbered binary and relay logs.
+check_space() {
+  local used copied
+  read -r used _ < <(du -sm "$DATA/mysql")
+  read -r copied _ < <(du -sm --exclude='*.[0-9][0-9][0-9][0-9][0-9][0-9]' "$DATA/mysql")
+  ((used + copied < VOLUME_MB)) ||
+    fail "a snapshot needs $copied MiB, but $used of the volume's $VOLUME_MB MiB are in use; raise the parameter disk"
+}
+
 # Prints the snapshot's name.
 take_snapshot() {
   local datadir gtids
   rm -rf "$DATA/snapshot"
+  check_space
   mkdir "$DATA/snapshot"
   # The server sees the volume at another path.
   datadir=$(sql "$SELF" 'SELECT @@datadir')

@@ -86,7 +86,12 @@ plans:
     schedule: "{{ parameters.backup_schedule if parameters.hdfs else '' }}"
     phases:
       - {any: server, when: not parameters.hdfs, run: fail 'a backup needs the parameter hdfs'}
-      - {any: server, where: node.ready, run: take_snapshot, output: snapshot, timeout: 24hrs}
+      - any: server
+        where: node.ready
+        run: take_snapshot
+        env: {VOLUME_MB: "{{ node.volume_mb }}"}
+        output: snapshot
+        timeout: 24hrs
       - any: server
         where: node.outputs.snapshot == nodes.server | map(attribute='outputs.snapshot') | select | max
         run: upload_snapshot
