@@ -7,7 +7,7 @@
 //! | `release` | the configurations that nodes run, and that a rollback returns to |
 //! | `ids` | the ids of services, volumes, operations and tasks |
 //! | `node`, `pod` | a node's identity and volume, and its tasks |
-//! | `plan` | plans, phases, steps, and the actions of each operation |
+//! | `plan`, `action` | plans, phases, steps, and the actions of each operation |
 //! | `service` | one service: derives plans, runs their steps, and uses offers |
 //! | `scheduler`, `draft`, `watch` | all services: inputs, requests and timers |
 //! | `records`, `unmanaged` | the stored form of the services, and the tasks of services without a readable record |
@@ -16,6 +16,7 @@
 //! Each input changes a service's state. The service then *settles*: it carries out actions until each step waits.
 //! The state is stored before any resulting call is sent, so a new scheduler continues at the same action.
 
+mod action;
 pub mod api;
 mod context;
 mod definition;

@@ -5,8 +5,8 @@ use std::collections::{BTreeSet, VecDeque};
 use serde::{Deserialize, Serialize};
 
 use crate::Values;
-use crate::node::{Goal, Mode, Node};
-use crate::package::{Hook, TaskSpec};
+use crate::action::{Action, Invocation};
+use crate::package::TaskSpec;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Plan {
@@ -133,105 +133,6 @@ pub enum StepState {
     Running,
     Failed,
     Complete,
-}
-
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum Action {
-    /// Waits until no other planned stop is in effect.
-    Guard,
-    Commit,
-    /// Becomes one `Prepare` for each task of the hook.
-    Hook(Hook),
-    /// Evaluates `when` and `each`, and becomes `Run`.
-    Prepare(Invocation),
-    Run(Invocation),
-    Stop(Goal),
-    /// Waits until the additional resources for the newest release are reserved.
-    ReserveRoom,
-    /// Gives the stopped node the newest release.
-    ApplyRelease,
-    /// Waits until a node with data has a reserved replacement for its volume.
-    ReserveReplacement,
-    RetireVolume,
-    Reserve,
-    MarkInitialized,
-    Start,
-    AwaitReady,
-    DeleteRetiredVolumes,
-    DeleteNode,
-}
-
-/// A task of a package in a step.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Invocation {
-    /// `None` in a plan of the package.
-    pub hook: Option<Hook>,
-    pub task: TaskSpec,
-    /// The nodes on which a task with `each` has yet to run.
-    pub remaining: VecDeque<String>,
-}
-
-impl Operation {
-    pub(crate) fn stops(self) -> bool {
-        !matches!(self, Operation::Deploy | Operation::Add | Operation::Start)
-    }
-
-    pub(crate) fn actions(self, node: &Node) -> Vec<Action> {
-        use Action::{
-            Commit, DeleteNode, DeleteRetiredVolumes, Reserve, ReserveReplacement, RetireVolume,
-            Stop,
-        };
-        let hook = Action::Hook;
-        match self {
-            Operation::Deploy | Operation::Add | Operation::Start => {
-                [vec![Commit], start(node.is_initialized(), node.mode)].concat()
-            }
-            Operation::Restart => {
-                [stop(Hook::BeforeStop, Goal::Held), start(true, node.mode)].concat()
-            }
-            Operation::Stop => stop(Hook::BeforeStop, Goal::Stopped),
-            Operation::Drain => stop(Hook::BeforeStop, Goal::Maintenance),
-            Operation::Remove => {
-                [stop(Hook::Decommission, Goal::Held), vec![hook(Hook::Removed), DeleteNode]]
-                    .concat()
-            }
-            // The interrupted deployment starts the node.
-            Operation::Replace if node.is_blank() => {
-                vec![Commit, Stop(Goal::Held), RetireVolume, Reserve, DeleteRetiredVolumes]
-            }
-            Operation::Replace => {
-                // The replacement's agent can be lost at any time, so the action is repeated.
-                let reserve = vec![ReserveReplacement];
-                let forget = vec![hook(Hook::Forget), ReserveReplacement, RetireVolume];
-                let stop = stop(Hook::BeforeStop, Goal::Held);
-                [reserve.clone(), stop, reserve, forget, start(false, Mode::Replace)].concat()
-            }
-        }
-    }
-}
-
-/// Returns the actions of [`Work::Update`].
-pub(crate) fn update_actions(node: &Node) -> Vec<Action> {
-    let stop = stop(Hook::BeforeStop, Goal::Held);
-    [vec![Action::ReserveRoom], stop, vec![Action::ApplyRelease], start(true, node.mode)].concat()
-}
-
-fn stop(preparation: Hook, goal: Goal) -> Vec<Action> {
-    use Action::{Commit, Guard, Stop};
-    // The situation can change while the gate runs, so the guard is repeated.
-    vec![Guard, Action::Hook(Hook::Gate), Guard, Commit, Action::Hook(preparation), Stop(goal)]
-}
-
-fn start(is_initialized: bool, mode: Mode) -> Vec<Action> {
-    let mut actions = Vec::new();
-    if !is_initialized {
-        actions.extend([Action::Reserve, Action::Hook(Hook::Init), Action::MarkInitialized]);
-    }
-    actions.extend([Action::Hook(Hook::BeforeStart), Action::Start]);
-    actions.extend((mode != Mode::Restart).then_some(Action::Hook(Hook::Join)));
-    actions.extend([Action::AwaitReady, Action::Hook(Hook::AfterStart)]);
-    actions.extend((mode == Mode::Replace).then_some(Action::DeleteRetiredVolumes));
-    actions
 }
 
 impl Work {

@@ -8,13 +8,14 @@ use serde_json::Value;
 
 use super::Service;
 use super::steps::{Obstacle, Progress};
+use crate::action::{Action, Invocation};
 use crate::api::NewNodes;
 use crate::context::Context;
 use crate::definition::{Definition, Setup, Sizes};
 use crate::launch::{self, Blueprint};
 use crate::node::{Goal, Node};
 use crate::package::{Hook, Scope, text_of};
-use crate::plan::{Action, Header, Invocation, Plan, Step};
+use crate::plan::{Header, Plan, Step};
 use crate::{Error, Operation, PackageError, ValueError};
 
 /// Pause before a task is repeated. A gate often starts a JVM, which costs seconds of CPU time.

@@ -9,10 +9,11 @@ use mezzo_toolkit::{OfferPool, calls};
 use super::Service;
 use super::sizing::offered_volume_mb;
 use crate::Operation;
+use crate::action::Action;
 use crate::context::Context;
 use crate::ids::{OperationId, VolumeId, VolumeOperation};
 use crate::node::{Goal, Node};
-use crate::plan::{Action, Origin, Shortage, Step};
+use crate::plan::{Origin, Shortage, Step};
 
 /// Time for which the master keeps back resources that the service cannot use. A new need revives the offers.
 pub(crate) const REFUSAL: Duration = Duration::from_secs(30);

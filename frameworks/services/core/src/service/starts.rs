@@ -4,10 +4,11 @@ use std::time::Duration;
 
 use super::Service;
 use crate::StepState;
+use crate::action::Action;
 use crate::context::Context;
 use crate::node::Mode;
 use crate::package::Hook;
-use crate::plan::{Action, Step};
+use crate::plan::Step;
 
 /// Number of failed starts of a new node. Such a node may exit until its peers are up, and this allows three minutes.
 const FIRST_START_FAILURES_MAX: u32 = 8;

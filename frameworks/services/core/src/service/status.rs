@@ -3,6 +3,7 @@
 use super::turns::blocker;
 use super::{Deletion, Service};
 use crate::StepState;
+use crate::action::{Action, Invocation};
 use crate::api::{
     NodeState, NodeStatus, PhaseStatus, PlanState, PlanStatus, ServiceState, ServiceStatus,
     StepStatus,
@@ -10,7 +11,7 @@ use crate::api::{
 use crate::context::{Context, Services};
 use crate::definition::mask_urls;
 use crate::node::{Node, Volume};
-use crate::plan::{Action, Invocation, Origin, Plan, Step};
+use crate::plan::{Origin, Plan, Step};
 
 impl Service {
     pub(crate) fn status(&self, cx: &Context) -> ServiceStatus {

@@ -1,10 +1,11 @@
 //! Carries out the actions of a step.
 
 use super::Service;
+use crate::action::{Action, Invocation};
 use crate::context::Context;
 use crate::node::{Claim, Goal, Mode, Node, Stage};
 use crate::package::Hook;
-use crate::plan::{Action, Header, Invocation, Shortage, Step};
+use crate::plan::{Header, Shortage, Step};
 use crate::{Error, Operation, StepState};
 
 /// The result of an attempt to carry out an action.

@@ -8,10 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Service;
+use crate::action::{Action, Invocation, update_actions};
 use crate::api::{PlanState, PlanStatus};
 use crate::context::Context;
 use crate::node::{Goal, Mode, Node};
-use crate::plan::{Action, Header, Invocation, Origin, Patience, Plan, Step, Work, update_actions};
+use crate::plan::{Header, Origin, Patience, Plan, Step, Work};
 use crate::{Operation, StepState};
 
 /// Number of ended plans in the status.
