@@ -229,7 +229,11 @@ impl Service {
                 .map(|step| step.node.clone()),
         );
         self.nodes.values_mut().for_each(|node| node.is_leaving &= removals.contains(&node.name));
-        self.definition.parameters.extend(self.counts()?);
+        // Nodes that were added in the meantime can bring the count above its limit. The next update then removes a node.
+        let counts = self.counts()?;
+        if self.definition.clone().set(&counts).is_ok() {
+            self.definition.parameters.extend(counts);
+        }
         Ok(())
     }
 

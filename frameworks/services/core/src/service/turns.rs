@@ -136,6 +136,8 @@ impl Service {
     fn may_begin(&self, plan: &Header, step: &Step, has_turn: bool) -> bool {
         match step.operation.zip(self.nodes.get(&step.node)) {
             Some((Operation::Start, _)) => true,
+            // A removal during the first deployment may wait for a peer of its node.
+            Some((Operation::Deploy, node)) if node.claim.is_none() && !node.is_leaving => true,
             Some((Operation::Replace, node)) => {
                 has_turn || !node.is_serving() || node.claim.is_some()
             }

@@ -12,7 +12,7 @@ const DISTURBANCES: usize = 14;
 const REPAIRS: usize = 100;
 
 /// Seeds that have found bugs.
-const REGRESSIONS: [u64; 3] = [68, 236, 396];
+const REGRESSIONS: [u64; 5] = [68, 236, 396, 713, 880];
 
 #[test]
 fn invariants_hold_and_service_converges() {

@@ -98,6 +98,9 @@ impl World {
         let draft = self.scheduler.draft("db", command, &mut || u128::MAX / 7)?;
         // The output of a failed test shows the order of commands and events.
         println!("after {:?}: {description:.150}", self.checker.history.last());
+        if let Some(status) = self.scheduler.status_of("db") {
+            self.checker.observe(&status);
+        }
         self.checker.announce(&self.scheduler.preview(&draft));
         self.scheduler.commit(self.now, draft);
         self.flush();
