@@ -82,11 +82,14 @@ pub(super) struct JobRow {
     pub(super) next_run_at: Option<Timestamp>,
     last_run_at: Option<Timestamp>,
     last_run_state: Option<RunState>,
+    held: bool,
     program: String,
 }
 
 impl JobRow {
-    pub(super) fn new(AppStatus { app, last_run, next_run_at, .. }: &AppStatus) -> Option<JobRow> {
+    pub(super) fn new(
+        AppStatus { app, last_run, next_run_at, held, .. }: &AppStatus,
+    ) -> Option<JobRow> {
         let schedule = app.mezzo.job.as_ref()?.schedule.as_ref();
         Some(JobRow {
             id: app.id.clone(),
@@ -97,6 +100,7 @@ impl JobRow {
             next_run_at: *next_run_at,
             last_run_at: last_run.as_ref().map(|run| run.started_at),
             last_run_state: last_run.as_ref().map(|run| run.state),
+            held: *held,
             program: program(app),
         })
     }
@@ -112,7 +116,7 @@ impl Row for JobRow {
             or_dash(self.schedule.clone()),
             or_dash(self.next_run_at.map(relative)),
             or_dash(self.last_run_at.map(relative)),
-            or_dash(self.last_run_state.map(word)),
+            if self.held { "held".to_owned() } else { or_dash(self.last_run_state.map(word)) },
             output::truncated(&self.program, PROGRAM_CHARS_MAX),
         ]
     }

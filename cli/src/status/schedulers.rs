@@ -31,33 +31,30 @@ impl<T> From<Finding> for Summary<T> {
 
 pub(super) async fn apps(global: &Global, frameworks: &GetFrameworks) -> Summary<AppStatus> {
     let check = Check("apps");
-    let summarize = |statuses: &[AppStatus]| {
-        let mut tally = Tally::new(&["degraded", "failed", "paused", "waiting"]);
-        for status in statuses.iter().filter(|status| status.app.mezzo.job.is_none()) {
-            tally.add(AppRow::new(status).state, &status.app.id.to_string());
-        }
-        tally.finding(check, "`mezzo app explain APP` gives the reason")
-    };
     let kind = SchedulerKind::APPS;
-    // This list also has jobs, and apps without a definition.
-    let summarize_held = |held: &[Held]| {
-        let mut tally = Tally::new(&["held"]);
-        held.iter().for_each(|held| tally.add("held", held.id.as_str()));
-        tally.finding(
-            check,
-            "`mezzo app explain APP` gives the reason, and `mezzo app adopt APP` ends the hold",
-        )
-    };
+    let summarize = |statuses: &[AppStatus]| summarize_apps(check, statuses, &[]);
     let apps = ask(global, frameworks, check, kind, &format!("{PREFIX}/apps"), summarize).await;
     if !matches!(apps.finding.level, Level::Ok | Level::Warning) {
         return apps;
     }
-    let held =
-        ask(global, frameworks, check, kind, &format!("{PREFIX}/held"), summarize_held).await;
-    match held.finding.level {
-        Level::Warning => Summary { finding: held.finding, ..apps },
-        _ => apps,
+    // This list also has jobs, and apps without a definition.
+    let summarize = |held: &[Held]| summarize_apps(check, &apps.items, held);
+    let held = ask(global, frameworks, check, kind, &format!("{PREFIX}/held"), summarize).await;
+    // An older scheduler has no such list.
+    if held.items.is_empty() { apps } else { Summary { finding: held.finding, ..apps } }
+}
+
+fn summarize_apps(check: Check, statuses: &[AppStatus], held: &[Held]) -> Finding {
+    let mut tally = Tally::new(&["degraded", "failed", "held", "paused", "waiting"]);
+    let is_counted =
+        |status: &&AppStatus| status.app.mezzo.job.is_none() && (!status.held || held.is_empty());
+    for status in statuses.iter().filter(is_counted) {
+        tally.add(AppRow::new(status).state, &status.app.id.to_string());
     }
+    for held in held {
+        tally.add("held", held.id.as_str());
+    }
+    tally.finding(check, "`mezzo app explain APP` gives the reason")
 }
 
 pub(super) async fn services(

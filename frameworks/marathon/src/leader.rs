@@ -156,8 +156,15 @@ impl Apps {
         };
         let agents = inventory.get_agents.iter().flat_map(|list| &list.agents);
         let connected = agents.filter(|agent| agent.disconnected_time.is_none());
-        let hosts = connected.map(|agent| agent.agent_info.hostname.clone());
-        self.new_hosts.extend(hosts.filter(|host| !state.verified_hosts.contains(host)));
+        let mut hosts =
+            BTreeSet::from_iter(connected.map(|agent| agent.agent_info.hostname.clone()));
+        // Backends have IP addresses, which the master does not list.
+        for agent in state.core.all_instances().map(|instance| &instance.agent) {
+            if hosts.contains(&agent.hostname) {
+                hosts.extend(agent.ip.map(|ip| ip.to_string()));
+            }
+        }
+        self.new_hosts.extend(hosts.difference(&state.verified_hosts).cloned());
         state.core.handle(state.now(), Input::Inventory(Box::new(inventory)));
     }
 

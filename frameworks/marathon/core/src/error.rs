@@ -1,6 +1,7 @@
 //! Errors of the scheduler.
 
 use mezzo_marathon_model::{Invalid, PathId, Timestamp};
+use mezzo_types::TaskId;
 
 use crate::{DeploymentId, InstanceId};
 
@@ -21,6 +22,8 @@ pub enum Error {
     Locked(Vec<DeploymentId>),
     #[error("App '{0}' has no earlier configuration that is known to work; name a version")]
     NothingToRollBack(PathId),
+    #[error("App '{0}' is already being rolled back; wait until that ends, or name a version")]
+    RollingBack(PathId),
     #[error("App '{0}' has no kept volumes")]
     NoKeptVolumes(PathId),
     #[error("'{0}' is held; adopt its tasks first, or remove it")]
@@ -48,7 +51,7 @@ pub enum Error {
 }
 
 /// The reason why a running task cannot become an instance of its app.
-#[derive(Clone, Copy, Debug, PartialEq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum Misfit {
     #[error(
         "the master has not listed them; check that the scheduler has the permission view_tasks"
@@ -64,6 +67,12 @@ pub enum Misfit {
         "they have other volumes than the definition; remove the app, which keeps these volumes, and create it again"
     )]
     Volumes,
+    /// The tasks, with their hosts.
+    #[error(
+        "{} on {} and {} on {} have the same index but different volumes; stop the wrong task with `mezzo kill`, which keeps its volumes",
+        .0[0].0, .0[0].1, .0[1].0, .0[1].1
+    )]
+    Rivals(Box<[(TaskId, String); 2]>),
 }
 
 /// The reason why the stored records cannot be used.

@@ -5,9 +5,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mezzo_marathon_model::{PathId, Timestamp};
+use mezzo_marathon_model::{PathId, PodResources, Timestamp};
 use mezzo_proto::v1::TaskStatus;
-use mezzo_toolkit::AgentProfile;
+use mezzo_toolkit::{AgentProfile, OwnedVolume};
 use mezzo_types::{IdSource, TaskId, Uuid16};
 use serde::{Deserialize, Serialize};
 
@@ -16,6 +16,8 @@ use crate::store::{Snapshot, Store, Table};
 
 /// Time after a restore in which agents are expected to return; the masters' `--agent-reregister-timeout`.
 const RECOVERY_TIME: Duration = Duration::from_secs(600);
+/// Time in which the agents that are newer than the backup reconnect. The masters do not know that they are missing.
+const RECONNECT_TIME: Duration = Duration::from_secs(30);
 /// Number of bytes at the end of a UUID that show that its instance was created after the last restore.
 const MARKER_BYTES: usize = 4;
 
@@ -37,9 +39,12 @@ pub(crate) struct Hold {
 }
 
 impl Hold {
-    /// Returns whether the master's state may tell more about the app.
-    pub fn lacks_facts(&self) -> bool {
-        !self.unreadable.is_empty() || self.strays.values().any(|stray| stray.location.is_none())
+    pub fn has_unlisted_stray(&self) -> bool {
+        self.strays.values().any(|stray| stray.location.is_none())
+    }
+
+    pub fn stray_tasks(&self) -> impl Iterator<Item = &TaskId> {
+        self.strays.values().flat_map(|stray| stray.statuses.keys())
     }
 }
 
@@ -48,19 +53,32 @@ impl Hold {
 pub(crate) struct Stray {
     /// The latest status of each live task. Only a pod has several tasks.
     pub statuses: BTreeMap<TaskId, TaskStatus>,
-    /// The agent and the host ports, once the master has listed the tasks.
-    pub location: Option<(AgentProfile, Vec<u16>)>,
+    /// `None` until the master has listed the tasks.
+    pub location: Option<Location>,
+}
+
+/// The agent of a [`Stray`], and the resources that it has there.
+pub(crate) struct Location {
+    pub agent: AgentProfile,
+    pub ports: Vec<u16>,
+    pub size: PodResources,
+    pub disks: Vec<OwnedVolume>,
 }
 
 #[derive(Default)]
 pub(crate) struct Holds {
     by_app: BTreeMap<PathId, Hold>,
     recovery: Option<Recovery>,
+    /// The last incarnation of each instance from before the restore that was given up with its agent since then.
+    abandoned: BTreeMap<InstanceId, u64>,
+    /// True if the master has reported that it waits for no agent.
+    has_all_agents: bool,
 }
 
 impl Holds {
     pub fn restore(&mut self, snapshot: &mut Snapshot) {
         self.recovery = snapshot.read(Table::Recovery).pop();
+        self.abandoned.extend(snapshot.read::<(InstanceId, u64)>(Table::Abandoned));
         for app in snapshot.read(Table::Holds) {
             self.by_app.entry(app).or_default().is_from_backup = true;
         }
@@ -70,11 +88,37 @@ impl Holds {
         let recovery = Recovery { marker: (ids.next_u64() as u32).to_be_bytes(), started_at };
         store.put(Table::Recovery, "last", &recovery);
         self.recovery = Some(recovery);
+        for id in std::mem::take(&mut self.abandoned).into_keys() {
+            store.delete(Table::Abandoned, id);
+        }
     }
 
     pub fn is_recovering(&self, time: Timestamp) -> bool {
         let started_at = self.recovery.as_ref().map(|recovery| recovery.started_at);
         started_at.is_some_and(|start| (start..start.plus(RECOVERY_TIME)).contains(&time))
+    }
+
+    pub fn set_has_all_agents(&mut self, has_all_agents: bool) {
+        self.has_all_agents = has_all_agents;
+    }
+
+    /// Returns whether an agent that has not returned since the restore may still bring unknown volumes.
+    pub fn awaits_agents(&self, time: Timestamp) -> bool {
+        let is_early = |recovery: &Recovery| time.since(recovery.started_at) < RECONNECT_TIME;
+        self.is_recovering(time)
+            && (!self.has_all_agents || self.recovery.as_ref().is_some_and(is_early))
+    }
+
+    /// Remembers a task that the scheduler gives up with its agent, so that the task is no stray if the agent returns.
+    pub fn abandon(&mut self, id: &InstanceId, incarnation: u64, store: &mut Store) {
+        if self.may_lack(id) && !self.contains(&id.app) {
+            self.abandoned.insert(id.clone(), incarnation);
+            store.put(Table::Abandoned, id, &(id, incarnation));
+        }
+    }
+
+    pub fn abandoned(&self, id: &InstanceId) -> Option<u64> {
+        self.abandoned.get(id).copied()
     }
 
     /// Marks the UUID of a new instance. If that instance is unknown later, the scheduler has given it up itself.
@@ -136,6 +180,6 @@ impl Holds {
         let hold = self.by_app.remove(app).unwrap_or_default();
         hold.unreadable.iter().for_each(|key| store.discard(key));
         store.delete(Table::Holds, app);
-        hold.strays.into_values().flat_map(|stray| stray.statuses.into_keys()).collect()
+        hold.stray_tasks().cloned().collect()
     }
 }

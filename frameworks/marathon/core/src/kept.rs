@@ -65,6 +65,7 @@ impl Kept {
             },
             volume_state: self.volume_state,
             is_foreign: false,
+            found_size: None,
             has_surplus: false,
             has_room_for: None,
             confirmed: true,

@@ -35,6 +35,7 @@ pub(crate) enum Table {
     Kept,
     Holds,
     Recovery,
+    Abandoned,
 }
 
 impl Table {
@@ -51,6 +52,7 @@ impl Table {
             Table::Kept => "kept",
             Table::Holds => "hold",
             Table::Recovery => "recovery",
+            Table::Abandoned => "abandoned",
         };
         format!("{table}:{name}")
     }

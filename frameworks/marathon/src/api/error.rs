@@ -100,6 +100,7 @@ fn core_status(error: &Error) -> StatusCode {
         | Error::NotAdoptable(..)
         | Error::NothingToPromote(_)
         | Error::NothingToRollBack(_)
+        | Error::RollingBack(_)
         | Error::NotAJob(_)
         | Error::TooManyRuns(_) => StatusCode::CONFLICT,
         Error::TooManyDeployments(_) => StatusCode::FORBIDDEN,

@@ -113,7 +113,7 @@ impl Catalog {
             catalog.set_app(&id, version, app.map(Arc::new));
             Ok(())
         });
-        // An unreadable group gets the default settings.
+        // An unreadable group gets the default settings, and its apps are held.
         for id in BTreeSet::from_iter(catalog.apps.keys().flat_map(PathId::ancestors)) {
             catalog.add_missing_group(id, time);
         }

@@ -6,7 +6,7 @@ mod task;
 
 use std::sync::Arc;
 
-use mezzo_marathon_model::{App, Timestamp};
+use mezzo_marathon_model::{App, PodResources, Timestamp};
 use mezzo_proto::v1::{TaskState, TaskStatus};
 use mezzo_toolkit::{AgentProfile, OwnedVolume};
 use mezzo_types::TaskId;
@@ -40,6 +40,8 @@ pub struct Instance {
     pub(crate) volume_state: VolumeState,
     /// True if the task was found running, so that its configuration is unknown, and `app` is only a guess.
     pub(crate) is_foreign: bool,
+    /// The resources with which a foreign task was found, without its volumes.
+    pub(crate) found_size: Option<PodResources>,
     /// True if the instance's reservation may hold more than its task uses.
     pub(crate) has_surplus: bool,
     /// Configuration version of a larger definition for which the reservation is known to suffice.
@@ -211,6 +213,7 @@ impl Instance {
             volume_state: self.volume_state,
             has_surplus: self.has_surplus,
             is_foreign: self.is_foreign,
+            found_size: self.found_size,
         }
     }
 }
@@ -233,6 +236,7 @@ pub(crate) struct InstanceRecord {
     has_surplus: bool,
     #[serde(default)]
     is_foreign: bool,
+    found_size: Option<PodResources>,
 }
 
 impl InstanceRecord {
@@ -253,6 +257,7 @@ impl InstanceRecord {
             has_surplus: self.has_surplus,
             has_room_for: None,
             is_foreign: self.is_foreign,
+            found_size: self.found_size,
             id: self.id,
             index: self.index,
             run: self.run,

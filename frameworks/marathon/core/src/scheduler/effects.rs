@@ -20,11 +20,13 @@ impl Scheduler {
                 let outcome = match (force || plan.reverts.is_some(), others) {
                     (false, _) => "prevents this change, unless the change is forced",
                     (true, false) => "ends",
-                    (true, true) => "ends for this app, and continues for its other apps",
+                    (true, true) => {
+                        "ends for this app; its other apps continue, except that dependent updates pause"
+                    }
                 };
                 effects.push(format!("the running deployment of {id} {outcome}"));
             }
-            if self.is_held(id) {
+            if self.is_held(id) && transition.new.is_some() {
                 effects
                     .push(format!("{id} is held, so its instances change only after its adoption"));
             }

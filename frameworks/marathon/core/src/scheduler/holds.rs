@@ -35,12 +35,10 @@ impl Scheduler {
     }
 
     /// Returns the agents and the host ports of an app's running tasks that belong to no instance.
-    pub fn strays(
-        &self,
-        app: &PathId,
-    ) -> impl Iterator<Item = &(AgentProfile, Vec<u16>)> + use<'_> {
+    pub fn strays(&self, app: &PathId) -> impl Iterator<Item = (&AgentProfile, &[u16])> + use<'_> {
         let strays = self.cx.holds.get(app).into_iter().flat_map(|hold| hold.strays.values());
-        strays.filter_map(|stray| stray.location.as_ref())
+        let locations = strays.filter_map(|stray| stray.location.as_ref());
+        locations.map(|location| (&location.agent, &location.ports[..]))
     }
 
     /// Returns one sentence for each effect of [`Command::Adopt`](crate::Command::Adopt).
@@ -52,10 +50,9 @@ impl Scheduler {
             hold.unreadable.iter().map(|key| format!("delete the unreadable record '{key}'")),
         );
         if let Some(workload) = self.workloads.get(id) {
-            let mut strays = hold.strays.iter();
-            if let Some(misfit) =
-                strays.find_map(|(id, stray)| workload.misfit(id, stray, &self.cx))
-            {
+            let misfit =
+                hold.strays.iter().find_map(|(id, stray)| workload.misfit(id, stray, &self.cx));
+            if let Some(misfit) = misfit.or_else(|| workload.rival_volumes()) {
                 return Err(Error::NotAdoptable(id.clone(), misfit));
             }
             steps.extend(workload.adoption_steps());
@@ -114,6 +111,7 @@ impl Scheduler {
             let apps = match record.table {
                 Table::Framework => return Err(record.error),
                 Table::Plans => self.apps_without_their_deployment(),
+                Table::Groups => self.apps_of_group(&record.key),
                 _ => BTreeSet::from_iter(record.app()),
             };
             if record.table == Table::Plans && apps.is_empty() {
@@ -134,6 +132,14 @@ impl Scheduler {
             }
         }
         Ok(())
+    }
+
+    /// Returns the apps that the settings in a group's record apply to. The root group has only versions.
+    fn apps_of_group(&self, key: &str) -> BTreeSet<PathId> {
+        let group = key.split_once(':').and_then(|(_, id)| id.parse::<PathId>().ok());
+        let apps =
+            group.filter(|id| !id.is_root()).into_iter().flat_map(|id| self.catalog.apps(&id));
+        apps.map(|app| app.id.clone()).collect()
     }
 
     /// Returns the apps whose definitions have not proven themselves, although no deployment watches them.
@@ -191,21 +197,21 @@ impl Scheduler {
         if let Some(key) = hold.unreadable.first() {
             return format!(
                 "held, because the record '{key}' is unreadable; run the version of Mezzo that wrote it, or apply the \
-                 current definition and adopt the running tasks"
+                 current definition and run `mezzo app adopt`"
             );
         }
         let unconfirmed = self.workloads.get(id).map_or(0, Workload::unconfirmed);
         if self.catalog.app(id).is_none() {
             let strays = counted(hold.strays.len() as u32, "running instance");
             format!(
-                "held, because the backup has no definition for its {strays}; apply the definition and adopt them, or remove the app"
+                "held, because the backup has no definition for its {strays}; apply the definition and run `mezzo app adopt`, or remove the app"
             )
         } else if unconfirmed > 0 {
             let instances = counted(unconfirmed, "instance");
             format!("held after a restore of the masters, until the agents of {instances} return")
         } else {
             "held after a restore of the masters, because it may have changed since the backup; apply the current \
-             definition and adopt the running tasks, or remove it"
+             definition and run `mezzo app adopt`, or remove it"
                 .to_owned()
         }
     }

@@ -2,21 +2,56 @@
 
 use std::collections::BTreeMap;
 
+use mezzo_marathon_model::PodResources;
 use mezzo_proto::v1::master::response::GetState;
 use mezzo_proto::v1::{self, TaskStatus};
 use mezzo_toolkit::{AgentProfile, OwnedVolume};
-use mezzo_types::{AgentId, Resource, TaskId};
+use mezzo_types::{AgentId, FrameworkId, Resource, Resources, TaskId};
 
 use super::Scheduler;
 use crate::InstanceId;
-use crate::instance::VolumeState;
+use crate::holds::Location;
+use crate::instance::{VolumeState, has_ended};
 use crate::kept::Kept;
+
+/// The master's records of the tasks and the executor of one stray.
+#[derive(Default)]
+struct Listing {
+    agent: Option<AgentProfile>,
+    ports: Vec<u16>,
+    resources: Resources,
+}
+
+impl Listing {
+    fn add(&mut self, resources: &[v1::Resource], discovery: Option<&v1::DiscoveryInfo>) {
+        self.resources += Resources::from_iter(resources.iter().flat_map(Resource::from_proto));
+        self.ports.extend(discovery.into_iter().flat_map(host_ports));
+    }
+
+    fn into_location(self, framework: &FrameworkId) -> Option<Location> {
+        let Listing { agent, ports, resources } = self;
+        let size = PodResources {
+            cpus: resources.cpus().to_f64(),
+            mem: resources.mem_mb().to_f64(),
+            disk: resources.without(&resources.persistent_volumes()).disk_mb().to_f64(),
+            gpus: resources.gpus().to_f64() as u32,
+        };
+        let volumes = resources.iter().filter_map(|resource| OwnedVolume::of(resource, framework));
+        Some(Location {
+            agent: agent?,
+            ports,
+            size,
+            disks: volumes.map(|(_, disk)| disk).collect(),
+        })
+    }
+}
 
 impl Scheduler {
     /// Returns whether an unknown task may be newer than the records, and must therefore keep running.
     pub(super) fn is_stray(&self, id: &InstanceId, task: &TaskId) -> bool {
         let stored = self.workloads.instance(id).map(|instance| instance.task.incarnation);
         let stored = stored.or(self.cx.kept.get(id).map(|kept| kept.incarnation));
+        let stored = stored.or(self.cx.holds.abandoned(id));
         let incarnation = InstanceId::split_task(task).map(|(_, incarnation)| incarnation);
         self.cx.holds.may_lack(id) && incarnation > stored && !self.cx.releases.contains(id)
     }
@@ -29,24 +64,20 @@ impl Scheduler {
     }
 
     pub(super) fn take_inventory(&mut self, state: GetState) {
-        let Some(framework) = self.framework_id().cloned() else { return };
+        let Some([first_id, framework]) = self.framework_ids.clone() else { return };
+        let listed = state.get_agents.unwrap_or_default();
+        let has_all_agents =
+            listed.recovered_agents.is_empty() && listed.unreachable_agents.is_empty();
+        self.cx.holds.set_has_all_agents(has_all_agents);
         let mut agents = BTreeMap::new();
-        for agent in state.get_agents.unwrap_or_default().agents {
+        for agent in listed.agents {
             if let Some(profile) = self.profile_of(agent.agent_info) {
                 self.keep_unknown_volumes(&profile, &agent.total_resources);
                 agents.insert(profile.id.clone(), profile);
             }
         }
-        let mut ports_of_pods = BTreeMap::new();
-        for executor in state.get_executors.unwrap_or_default().executors {
-            let info = executor.executor_info;
-            if info.framework_id.is_some_and(|id| framework == *id.value)
-                && let (Some(id), Some(discovery)) =
-                    (InstanceId::parse(&info.executor_id.value), info.discovery)
-            {
-                ports_of_pods.insert(id, host_ports(&discovery));
-            }
-        }
+
+        let mut strays: BTreeMap<InstanceId, Listing> = BTreeMap::new();
         for task in state.get_tasks.unwrap_or_default().tasks {
             let id = InstanceId::parse(&task.task_id.value);
             let Some(id) = id.filter(|_| framework == *task.framework_id.value) else { continue };
@@ -55,13 +86,27 @@ impl Scheduler {
             if is_stray || is_awaited {
                 self.update(latest_status(&task));
             }
-            if self.cx.holds.contains(&id.app)
-                && let Some(stray) = self.cx.holds.entry(&id.app).strays.get_mut(&id)
-                && let Some(agent) = agents.get(&AgentId::from(&task.agent_id))
+            if is_stray && !has_ended(task.state()) {
+                let listing = strays.entry(id).or_default();
+                listing.agent = agents.get(&AgentId::from(&task.agent_id)).cloned();
+                listing.add(&task.resources, task.discovery.as_ref());
+            }
+        }
+        // The ports and volumes of a pod belong to its executor.
+        for executor in state.get_executors.unwrap_or_default().executors {
+            let info = executor.executor_info;
+            let name = info.executor_id.value.trim_start_matches("marathon-");
+            if info.framework_id.is_some_and(|id| framework == *id.value)
+                && let Some(listing) = InstanceId::parse(name).and_then(|id| strays.get_mut(&id))
             {
-                let ports = task.discovery.as_ref().map(host_ports);
-                let ports = ports.or(ports_of_pods.get(&id).cloned()).unwrap_or_default();
-                stray.location = Some((agent.clone(), ports));
+                listing.add(&info.resources, info.discovery.as_ref());
+            }
+        }
+        for (id, listing) in strays {
+            if self.is_held(&id.app)
+                && let Some(stray) = self.cx.holds.entry(&id.app).strays.get_mut(&id)
+            {
+                stray.location = listing.into_location(&first_id);
                 self.cx.changed_endpoints.insert(id.app);
             }
         }
@@ -102,6 +147,8 @@ impl Scheduler {
             }
         }
         for kept in found.into_values() {
+            // An app that waits for new volumes takes these instead.
+            self.workloads.change(&kept.instance.app, |_| ());
             cx.kept.keep(kept, &mut cx.store);
         }
     }

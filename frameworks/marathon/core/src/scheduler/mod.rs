@@ -29,7 +29,7 @@ use crate::{Catalog, Config, Effect, Event, Input, InstanceId, RestoreError, Vio
 
 /// Interval of the search for tasks that belong to no instance, as in Marathon.
 const RECONCILIATION_INTERVAL: Duration = Duration::from_secs(600);
-/// The same interval after a restore and during holds, because agents return at different times.
+/// The same interval after a restore, because agents return at different times.
 const RECOVERY_INTERVAL: Duration = Duration::from_secs(15);
 
 /// The state of the leading scheduler.
@@ -188,14 +188,11 @@ impl Scheduler {
             }
             Timer::Reconciliation => {
                 cx.call(calls::reconcile(&[]));
-                let is_recovering = cx.holds.is_recovering(cx.time());
-                cx.needs_inventory =
-                    is_recovering || cx.holds.iter().any(|(_, hold)| hold.lacks_facts());
-                let is_urgent = is_recovering || cx.holds.iter().next().is_some();
-                cx.set_timer(
-                    timer,
-                    Some(if is_urgent { RECOVERY_INTERVAL } else { RECONCILIATION_INTERVAL }),
-                );
+                let is_urgent = cx.holds.is_recovering(cx.time())
+                    || cx.holds.iter().any(|(_, hold)| hold.has_unlisted_stray());
+                cx.needs_inventory = is_urgent || cx.holds.iter().next().is_some();
+                let interval = if is_urgent { RECOVERY_INTERVAL } else { RECONCILIATION_INTERVAL };
+                cx.set_timer(timer, Some(interval));
             }
         }
     }

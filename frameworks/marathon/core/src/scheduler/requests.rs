@@ -8,6 +8,7 @@ use mezzo_types::Now;
 
 use super::Scheduler;
 use crate::context::Context;
+use crate::holds::Hold;
 use crate::plan::Draft;
 use crate::store::encode;
 use crate::workload::Workload;
@@ -100,7 +101,10 @@ impl Scheduler {
                 self.command(&id, Workload::start_run)?.ok_or(Error::NotAJob(id))??
             }
             Command::StopRuns(id) => {
-                self.command(&id, Workload::stop_runs)?.ok_or(Error::NotAJob(id))??
+                self.command(&id, Workload::stop_runs)?.ok_or(Error::NotAJob(id.clone()))??;
+                for task in self.cx.holds.get(&id).into_iter().flat_map(Hold::stray_tasks) {
+                    self.cx.kills.request(task.clone());
+                }
             }
         }
         self.settle();
@@ -181,6 +185,7 @@ impl Scheduler {
                 }
             });
         }
+        self.pause_dependents(&failed, &leaves);
         let remainder = failed.remainder(leaves);
         if !remainder.apps.is_empty() {
             self.begin_deployment(remainder);

@@ -7,7 +7,7 @@ use mezzo_marathon_model::{OnFailure, PathId, Timestamp};
 use super::Scheduler;
 use crate::plan::Draft;
 use crate::workload::Workload;
-use crate::{Deployment, DeploymentId, Error, Plan};
+use crate::{Action, ActionKind, Deployment, DeploymentId, Error, Plan, Transition};
 
 impl Scheduler {
     /// Plans a rollback on request. Returns the running deployment that it undoes, which therefore needs no force.
@@ -18,6 +18,11 @@ impl Scheduler {
         version: Option<Timestamp>,
     ) -> Result<Option<DeploymentId>, Error> {
         let current = draft.existing_app(id)?;
+        let running = self.deployments.of(id).map(Deployment::plan);
+        // The configuration that the running rollback leaves still counts as stable.
+        if version.is_none() && running.is_some_and(|plan| plan.apps[id].restores.is_some()) {
+            return Err(Error::RollingBack(id.clone()));
+        }
         let workload = self.workloads.get(id);
         let stable = workload.and_then(Workload::stable).filter(|stable| {
             stable.config_version() != current.config_version()
@@ -31,10 +36,9 @@ impl Scheduler {
         let former = former.ok_or_else(|| Error::UnknownVersion(id.clone(), wanted))?;
         draft.put_back(&former, current.instances);
 
-        let undone = self.deployments.of(id).map(Deployment::plan).filter(|plan| {
-            let transition = &plan.apps[id];
-            let is_release = transition.restores.is_none()
-                && transition.old.as_ref().is_some_and(|old| !old.same_configuration(&current));
+        let undone = running.filter(|plan| {
+            let old = plan.apps[id].old.as_ref();
+            let is_release = old.is_some_and(|old| !old.same_configuration(&current));
             version.is_none() && (stable.is_some() || is_release)
         });
         Ok(undone.map(|plan| plan.id))
@@ -62,27 +66,49 @@ impl Scheduler {
         }
     }
 
-    /// Undoes a failed release, and the releases that wait for it because they depend on it. Scaling is not undone, and
-    /// an app that never worked stays, so that users can inspect it.
+    /// Undoes a failed release. Scaling is not undone, and an app that never worked stays, so that users can inspect it.
     fn plan_automatic_rollback(&self, failed: &Deployment, workload: &Workload) -> Option<Plan> {
-        if !workload.is_release() {
+        // Adopted instances may be newer than the stable definition.
+        if !workload.is_release() || workload.instances().any(|instance| instance.is_foreign) {
             return None;
         }
         let mut draft = Draft::new(&self.catalog, &self.cx.config, self.cx.time());
-        let with_groups = |id: &PathId| Vec::from_iter(id.ancestors().chain([id.clone()]));
-        let mut affected = BTreeSet::from_iter(with_groups(workload.id()));
-        let mut apps = vec![workload.id()];
-        for action in failed.plan().steps.iter().skip(failed.step() + 1).flatten() {
-            if draft.prerequisites(&action.app).iter().any(|id| affected.contains(id)) {
-                affected.extend(with_groups(&action.app));
-                apps.push(&action.app);
-            }
-        }
-        for id in apps {
-            if let Some(stable) = self.workloads.get(id).and_then(Workload::stable) {
-                draft.put_back(stable, self.catalog.app(id)?.instances);
-            }
-        }
+        draft.put_back(workload.stable()?, self.catalog.app(workload.id())?.instances);
         Some(Plan { reverts: Some(failed.plan().id), ..self.finish(draft).ok()? })
+    }
+
+    /// Pauses the updates that wait in a failed deployment for the release of an app that leaves it. Such an update may
+    /// not work without that release, so a user must decide.
+    pub(super) fn pause_dependents(
+        &mut self,
+        failed: &Deployment,
+        leaves: impl Fn(&PathId) -> bool,
+    ) {
+        let (plan, draft) = (
+            failed.remainder(|_| false),
+            Draft::new(&self.catalog, &self.cx.config, self.cx.time()),
+        );
+        let (mut missing, mut dependents) = (BTreeSet::new(), Vec::new());
+        for Action { kind, app: id } in plan.steps.iter().flatten() {
+            let Transition { old, new: Some(app), restores, .. } = &plan.apps[id] else { continue };
+            if *kind != ActionKind::Restart && old.is_some() {
+                continue;
+            }
+            let is_dependent = *kind == ActionKind::Restart
+                && draft.prerequisites(id).iter().any(|id| missing.contains(*id));
+            if leaves(id) || is_dependent {
+                missing.extend(id.ancestors().chain([id.clone()]));
+            }
+            if is_dependent && !leaves(id) {
+                dependents.push((app, *restores));
+            }
+        }
+        for (app, restores) in dependents {
+            let workload = self.workloads.get_or_create(app);
+            workload.set_target(app, restores, &mut self.cx);
+            let reason =
+                format!("{}: the update of one of its dependencies did not finish", app.id);
+            workload.pause(reason, &mut self.cx);
+        }
     }
 }

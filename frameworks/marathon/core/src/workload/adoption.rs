@@ -1,14 +1,12 @@
 //! A workload while its app is held, and the adoption of the instances that its records lacked.
 
-use std::sync::Arc;
-
 use mezzo_proto::v1::TaskState;
 
 use super::slots::SlotKey;
-use super::target::{Kind, Mark};
+use super::target::{Kind, Mark, is_active};
 use super::{Workload, counted};
 use crate::context::Context;
-use crate::holds::Stray;
+use crate::holds::{Location, Stray};
 use crate::instance::{Phase, VolumeState};
 use crate::kept::Kept;
 use crate::{Goal, Instance, InstanceId, Misfit, Task};
@@ -72,9 +70,26 @@ impl Workload {
         }
     }
 
+    /// Returns the hosts of two running instances that have the same index but different volumes.
+    pub fn rival_volumes(&self) -> Option<Misfit> {
+        self.instances().filter(|instance| instance.is_foreign && instance.is_resident()).find_map(
+            |found| {
+                let slot = self.instances.slot((None, found.index)).iter();
+                let running = Vec::from_iter(slot.filter(|instance| is_active(instance)));
+                let [first, second, ..] = running[..] else { return None };
+                let tasks =
+                    [first, second].map(|rival| (rival.task_id(), rival.agent.hostname.clone()));
+                Some(Misfit::Rivals(Box::new(tasks)))
+            },
+        )
+    }
+
     /// Makes a stray without a [`misfit`](Self::misfit) a foreign instance, which gets requests and counts as outdated.
     pub fn add_stray(&mut self, id: &InstanceId, stray: Stray, cx: &mut Context) {
-        let Stray { statuses, location: Some((agent, ports)) } = stray else { return };
+        let Stray { statuses, location: Some(Location { agent, ports, size, disks }) } = stray
+        else {
+            return;
+        };
         let tasks = Vec::from_iter(statuses.keys().filter_map(InstanceId::split_task));
         let incarnation = tasks.iter().map(|(_, number)| *number).max().unwrap_or_default();
         let app = self.app().clone();
@@ -84,18 +99,20 @@ impl Workload {
                 container.task.state = TaskState::TaskFinished;
             }
         }
-        let stored = self.instance(id).map(Kept::of);
-        let reservation = stored.unwrap_or_else(|| Kept {
+        cx.kept.remove(id, &mut cx.store);
+        let stored = self.instance(id).map(|instance| instance.index);
+        let reservation = Kept {
             instance: id.clone(),
-            index: id.first_index().unwrap_or_else(|| self.empty_slot().1),
+            index: stored.or(id.first_index()).unwrap_or_else(|| self.empty_slot().1),
             role: app.role.clone(),
-            agent: agent.clone(),
-            disks: cx.kept.remove(id, &mut cx.store).map(|kept| kept.disks).unwrap_or_default(),
+            agent,
+            disks,
             volume_state: VolumeState::Used,
             incarnation,
-        });
-        let (agent, stopped) = (Arc::new(agent), reservation.into_instance(&app));
-        self.instances.launch(Instance { agent, task, is_foreign: true, ..stopped }, cx);
+        };
+        let stopped = reservation.into_instance(&app);
+        self.instances
+            .launch(Instance { task, is_foreign: true, found_size: Some(size), ..stopped }, cx);
         for status in statuses.values() {
             self.update(id, status, cx);
         }
@@ -118,13 +135,14 @@ impl Workload {
             return stop.into_iter().chain(schedule).collect();
         }
         let (running, desired) = (self.instances.counts().tasks, self.desired());
+        let outdated = self.instances.count(Mark::Stale).min(desired);
+        let update = match self.record.pause {
+            Some(_) => "with an unknown or earlier configuration, when the update is promoted",
+            None => "with an unknown or earlier configuration, in a rolling update",
+        };
         let steps = [
             ("stop", running.saturating_sub(desired), "beyond the defined number"),
-            (
-                "replace",
-                self.instances.count(Mark::Stale).min(desired),
-                "with an unknown or earlier configuration, in a rolling update",
-            ),
+            ("replace", outdated, update),
             ("start", desired.saturating_sub(running), "without a task"),
             ("wait for", self.instances.counts().unconfirmed, "on agents that have not returned"),
         ];
@@ -146,12 +164,7 @@ impl Workload {
                 self.instances.forget(&id, cx);
             }
         }
-        let foreign = self.instances.ids(|instance| instance.is_foreign);
-        if !foreign.is_empty() {
-            self.forget_stable();
-            self.record.pause = None;
-        }
-        for id in foreign {
+        for id in self.instances.ids(|instance| instance.is_foreign) {
             self.claim_slot(&id, cx);
         }
         self.resume(cx);
@@ -164,13 +177,15 @@ impl Workload {
         };
         let mut rivals = self.instances.slot((None, instance.index)).to_vec();
         rivals.retain(|other| other.id != *id && other.goal <= Goal::Stopped);
-        if rivals.iter().all(Instance::is_idle) {
-            // The index was given to a newer instance, so a user has wiped these volumes.
-            rivals.iter().for_each(|rival| self.instances.forget(&rival.id, cx));
-        } else {
-            self.instances.forget(id, cx);
-            let index = self.empty_slot().1;
-            self.instances.launch(Instance { index, ..instance }, cx);
+        if instance.is_idle() && !rivals.iter().all(Instance::is_idle) {
+            return self.instances.stop(id, Goal::Kept, cx);
+        }
+        for rival in rivals {
+            // The volumes of a rival from the backup were wiped before a newer instance got its index.
+            match rival.is_idle() && !rival.is_foreign && cx.holds.may_lack(&rival.id) {
+                true => self.instances.forget(&rival.id, cx),
+                false => self.instances.stop(&rival.id, Goal::Kept, cx),
+            }
         }
     }
 

@@ -191,6 +191,9 @@ impl Instances {
         if let Some(inverse_offer) = cx.agents.task_ended(instance) {
             cx.call(calls::decline_inverse_offer(&inverse_offer));
         }
+        if is_agent_lost {
+            cx.holds.abandon(&instance.id, instance.task.incarnation, &mut cx.store);
+        }
         let mut slot = self.slot((instance.run, instance.index)).iter();
         let is_replaced = slot.any(|other| other.id != instance.id && other.goal == Goal::Running);
         // These states prove that the task never ran, so its volumes are empty or missing.

@@ -209,6 +209,11 @@ impl Workload {
         if !reuses_record && cx.store.bytes() > cx.config.stored_bytes_ceiling() {
             mismatches.push(Mismatch::Policy("the scheduler's full storage prevents a start"));
         }
+        if self.kind() == Kind::Resident && cx.holds.awaits_agents(cx.time()) {
+            mismatches.push(Mismatch::Policy(
+                "new volumes wait for the agents to return after the restore",
+            ));
+        }
         let is_remote = offer.agent().region.is_some() && offer.agent().region != cx.region;
         if is_remote && !app.may_leave_region() {
             mismatches.push(Mismatch::Policy("a remote region needs a constraint for @region"));
@@ -263,6 +268,7 @@ impl Workload {
             has_surplus: attempt.app.is_resident() && offer.has_surplus(&id),
             has_room_for: None,
             is_foreign: false,
+            found_size: None,
             disks: offer.disks(&allocation),
             id,
             index,

@@ -143,10 +143,14 @@ impl Workload {
         if !self.instances.iter().any(|instance| self.serves(instance)) {
             self.failed_starts = FailedStarts::default();
         }
-        let has_old_instances = self.is_update(app) && self.app().instances > 0;
-        let has_canaries = has_old_instances && restores.is_none() && app.mezzo.canary > Some(0);
-        let is_promoted = self.instances.target().matches(app) && self.record.pause.is_none();
-        self.record.pause = (has_canaries && !is_promoted).then_some(Pause::Canaries);
+        let has_canaries = app.mezzo.canary > Some(0);
+        if !self.instances.target().matches(app) {
+            let has_old_instances = self.is_update(app) && self.app().instances > 0;
+            let waits = has_canaries && has_old_instances && restores.is_none();
+            self.record.pause = waits.then_some(Pause::Canaries);
+        } else if !has_canaries {
+            self.record.pause.take_if(|pause| *pause == Pause::Canaries);
+        }
         self.resize = resize::Attempt::of(app);
         self.record.failures.reset();
         if let Some(job) = &app.mezzo.job {
@@ -246,7 +250,8 @@ impl Workload {
         let is_complete = self.kind() == Kind::Job || self.capacity().is_reached(&self.instances);
         let done = self.instances.count(Mark::Done);
         if is_complete {
-            if self.record.pause.is_some() {
+            // Without instances, the update has shown nothing.
+            if self.record.pause.is_some() && self.is_proven() {
                 self.set_pause(None, cx);
             }
             self.watch(false, cx);
@@ -306,6 +311,7 @@ impl Workload {
 
     fn awaits_promotion(&self) -> bool {
         self.record.pause == Some(Pause::Canaries)
+            && self.capacity().canaries > 0
             && self.instances.count(Mark::Done) >= self.capacity().canaries
     }
 

@@ -118,6 +118,7 @@ fn reclaim_kept_volumes(instances: &mut Instances, capacity: Capacity, cx: &mut 
             (_, instance.index) = instances.free_slot();
         }
         instances.launch(instance, cx);
+        cx.roles.revive(&app.role);
     }
 }
 

@@ -43,18 +43,15 @@ impl Workload {
         match (old, restores) {
             (None, _) => {}
             // A further rollback must not return to a configuration that a rollback has left.
-            (Some(_), Some(restored)) => earlier.retain(|version| *version < restored),
-            (Some(old), None) => {
+            (Some(_), Some(restored)) if earlier.last() >= Some(&restored) => {
+                earlier.retain(|version| *version < restored)
+            }
+            (Some(old), _) => {
                 earlier.push(old.version);
                 earlier.drain(..earlier.len().saturating_sub(EARLIER_MAX));
             }
         }
         self.save(cx);
-    }
-
-    /// Declares that no definition is known to work, so that only a user can start a rollback.
-    pub(super) fn forget_stable(&mut self) {
-        self.record.earlier.extend(self.stable.take().map(|stable| stable.version));
     }
 
     /// A release works when it has replaced the instances of the stable definition. Further instances are a matter of

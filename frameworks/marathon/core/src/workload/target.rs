@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use mezzo_marathon_model::App;
+use mezzo_marathon_model::{App, PodResources};
 use mezzo_toolkit::Demand;
 
 use crate::instance::Phase;
@@ -121,7 +121,12 @@ impl Target {
         if !must_grow_here || instance.has_room_for == Some(self.app.config_version()) {
             return None;
         }
-        let held = instance.app.demand();
+        let held = match instance.found_size {
+            Some(PodResources { cpus, mem, disk, gpus }) => {
+                App { cpus, mem, disk, gpus, ..App::default() }.demand()
+            }
+            None => instance.app.demand(),
+        };
         let extra = self.app.demand().beyond(&held, &instance.task.ports, &instance.disks);
         (!extra.is_empty()).then_some(extra)
     }

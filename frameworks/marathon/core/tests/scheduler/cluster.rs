@@ -61,6 +61,9 @@ impl Cluster {
     /// Returns the answer to GET_STATE.
     pub fn state(&self) -> GetState {
         let mut state = GetState::default();
+        let missing = self.agents.iter().filter(|agent| agent.is_unreachable);
+        state.get_agents.get_or_insert_default().recovered_agents =
+            vec![Default::default(); missing.count()];
         for (index, agent) in
             self.agents.iter().enumerate().filter(|(_, agent)| !agent.is_unreachable)
         {
@@ -81,6 +84,7 @@ impl Cluster {
                     state: task.status.state,
                     statuses: vec![task.status.clone()],
                     discovery: task.discovery.clone(),
+                    resources: task.resources.to_proto(),
                     ..Default::default()
                 }
             }));

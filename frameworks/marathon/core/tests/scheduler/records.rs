@@ -56,6 +56,12 @@ fn scenario() -> Records {
     }
     let backup = world.records.clone();
     world.restore(&backup);
+    world.run(1.0);
+    world.cluster.set_unreachable(0, true);
+    world.run(1.0);
+    world.records.retain(|key, _| {
+        ["hold", "recovery", "abandoned"].iter().any(|table| key.starts_with(table))
+    });
     world.records.into_iter().chain(backup).collect()
 }
 

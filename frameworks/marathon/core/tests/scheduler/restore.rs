@@ -6,7 +6,7 @@ use mezzo_types::Resources;
 use serde_json::json;
 
 use crate::cluster::ROLE;
-use crate::world::{World, app, id, job, resident};
+use crate::world::{World, app, id, job, resident, with_volume};
 
 fn all_tasks(world: &World) -> Vec<String> {
     world.cluster.live_tasks().map(|task| task.id.clone()).collect()
@@ -91,7 +91,7 @@ fn failed_adoption_keeps_the_unknown_tasks() {
 }
 
 #[test]
-fn newer_database_gets_its_volume_whether_or_not_its_task_runs() {
+fn newer_database_waits_for_its_volume_whether_or_not_its_task_runs() {
     for is_running in [true, false] {
         let mut world = World::running(2, &[app("/web", 1, json!({}))]);
         let backup = world.records.clone();
@@ -101,9 +101,12 @@ fn newer_database_gets_its_volume_whether_or_not_its_task_runs() {
         world.put(&[json!({"id": "/db", "instances": u32::from(is_running)})]);
         world.run(5.0);
 
+        world.cluster.set_unreachable(before[0].0, true);
         world.restore(&backup);
-        world.run(5.0);
         world.put(&[resident("/db", 1)]);
+        world.run(100.0);
+        world.cluster.set_unreachable(before[0].0, false);
+        world.run(20.0);
         if is_running {
             adopt(&mut world, "/db");
         }
@@ -147,15 +150,87 @@ fn task_on_a_late_agent_runs_until_a_user_removes_it() {
 
 #[test]
 fn tasks_that_were_given_up_after_the_restore_are_killed() {
-    let mut world = World::running(2, &[app("/web", 1, json!({}))]);
+    let mut world = World::running(2, &[app("/old", 2, json!({}))]);
     world.restore(&world.records.clone());
-    world.put(&[app("/new", 1, json!({}))]);
+    world.put(&[app("/new", 2, json!({}))]);
     world.run(5.0);
     world.cluster.set_unreachable(0, true);
     world.run(5.0);
-    world.change(Change::Restart(id("/new")));
+    for name in ["/old", "/new"] {
+        world.change(Change::Restart(id(name)));
+    }
     world.run(5.0);
+    world.fail_over();
     world.cluster.set_unreachable(0, false);
     world.run(60.0);
-    assert_eq!((world.held().len(), all_tasks(&world).len()), (0, 2));
+    assert_eq!((world.held().len(), all_tasks(&world).len()), (0, 4));
+}
+
+#[test]
+fn user_chooses_between_two_databases_with_the_same_index() {
+    let mut world = World::running(2, &[app("/web", 0, json!({}))]);
+    let backup = world.records.clone();
+    world.put(&[resident("/db", 1)]);
+    world.run(5.0);
+    let (before, task) = (world.volumes("/db"), world.ids("/db").remove(0));
+    world.cluster.set_unreachable(before[0].0, true);
+    world.restore(&backup);
+    world.checker.wiped.push("db.".to_owned());
+    world.put(&[resident("/db", 1)]);
+    world.run(700.0);
+    world.cluster.set_unreachable(before[0].0, false);
+    world.run(60.0);
+    let refusal = world.execute(Command::Adopt(id("/db")));
+    assert!(matches!(refusal, Err(Error::NotAdoptable(_, Misfit::Rivals(_)))), "{refusal:?}");
+
+    let empty = world.ids("/db").into_iter().find(|other| *other != task).unwrap();
+    world.cluster.report(&empty, TaskState::TaskKilled);
+    world.run(1.0);
+    adopt(&mut world, "/db");
+    assert_eq!((world.volumes("/db"), world.scheduler.volumes(&id("/db")).len()), (before, 2));
+}
+
+#[test]
+fn database_that_grew_after_the_backup_needs_no_further_room() {
+    let mut world = World::running(1, &[resident("/db", 1)]);
+    let backup = world.records.clone();
+    let larger = [json!({"id": "/db", "mem": 6000, "container": with_volume(800)})];
+    world.put(&larger);
+    world.run(20.0);
+    world.restore(&backup);
+    world.run(1.0);
+    world.put(&larger);
+    adopt(&mut world, "/db");
+    assert_eq!(world.explain("/db"), "1 of 1 instance ready");
+}
+
+#[test]
+fn adoption_promotes_no_canary_and_keeps_the_rollback() {
+    let mut world = World::running(2, &[app("/web", 3, json!({"mezzo": {"canary": 1}}))]);
+    world.put(&[json!({"id": "/web", "cmd": "bad"})]);
+    world.run(5.0);
+    let backup = world.records.clone();
+    world.cluster.report(&world.ids("/web")[3], TaskState::TaskFailed);
+    world.run(5.0);
+    world.restore(&backup);
+    world.run(5.0);
+    adopt(&mut world, "/web");
+    assert_eq!(world.commands("/web"), ["bad", "v1", "v1", "v1"]);
+    world.change(Change::RollBackApp(id("/web"), None));
+    world.run(5.0);
+    assert_eq!(world.commands("/web"), ["v1"; 3]);
+}
+
+#[test]
+fn stopping_a_held_job_kills_its_unknown_tasks() {
+    let mut world = World::running(1, &[job(json!({"schedule": {"cron": "0 0 1 6 *"}}), "v1")]);
+    let backup = world.records.clone();
+    world.execute(Command::StartRun(id("/job"))).unwrap();
+    world.run(5.0);
+    world.restore(&backup);
+    world.run(5.0);
+    world.execute(Command::StopRuns(id("/job"))).unwrap();
+    world.run(5.0);
+    adopt(&mut world, "/job");
+    assert!(all_tasks(&world).is_empty());
 }

@@ -1,6 +1,6 @@
 //! The scope and the destination of rollbacks.
 
-use mezzo_marathon_core::{Change, Config, Error};
+use mezzo_marathon_core::{Change, Command, Config, Error};
 use mezzo_marathon_model::api::DeploymentState::{AwaitingPromotion, Failed, Running, Succeeded};
 use mezzo_proto::v1::TaskState;
 use serde_json::{Value, json};
@@ -30,7 +30,9 @@ fn rollback_of_one_app_leaves_the_other_apps_of_its_deployment_alone() {
     let plan = world.scheduler.plan(world.now(), Change::RollBackApp(id("/web"), None)).unwrap();
     assert_eq!(
         world.scheduler.effects(&plan, false),
-        ["the running deployment of /web ends for this app, and continues for its other apps"]
+        [
+            "the running deployment of /web ends for this app; its other apps continue, except that dependent updates pause"
+        ]
     );
     roll_back(&mut world).unwrap();
     assert_eq!(world.commands("/web"), ["v1"]);
@@ -40,7 +42,7 @@ fn rollback_of_one_app_leaves_the_other_apps_of_its_deployment_alone() {
 }
 
 #[test]
-fn failed_update_rolls_back_only_its_app_and_the_apps_that_wait_for_it() {
+fn failed_update_rolls_back_only_its_app_and_pauses_the_updates_that_wait_for_it() {
     let limited = |name, dependencies: &[&str]| {
         app(name, 1, json!({"dependencies": dependencies, "mezzo": {"maxFailures": 2}}))
     };
@@ -54,8 +56,14 @@ fn failed_update_rolls_back_only_its_app_and_the_apps_that_wait_for_it() {
     let commands = [("/api", "crash"), ("/cache", "v2"), ("/mail", "v2"), ("/web", "v2")];
     let plan = world.put(&commands.map(|(name, command)| json!({"id": name, "cmd": command})));
     world.run(30.0);
-    assert_eq!((world.state(&plan), world.scheduler.deployments().count()), (Failed, 0));
+    assert_eq!(world.state(&plan), Failed);
     assert_eq!(commands.map(|(name, _)| world.commands(name)), [["v1"], ["v2"], ["v2"], ["v1"]]);
+    world.execute(Command::Promote(id("/web"))).unwrap();
+    world.run(5.0);
+    assert_eq!(
+        (world.commands("/web"), world.scheduler.deployments().count()),
+        (vec!["v2".to_owned()], 0)
+    );
 }
 
 #[test]
@@ -151,4 +159,73 @@ fn crashes_of_existing_instances_do_not_fail_scaling() {
     assert_eq!(world.state(&plan), Running);
     world.run(10.0);
     assert_eq!((world.state(&plan), world.ids("/web").len()), (Succeeded, 5));
+}
+
+#[test]
+fn update_pauses_if_its_dependency_never_works_or_leaves_the_deployment() {
+    for case in ["crash", "rollback", "scale"] {
+        let canary = json!({"mezzo": {"canary": 1}});
+        let mut world = World::running(2, &[app("/api", 1, canary), app("/web", 1, json!({}))]);
+        let dependency = match case {
+            "crash" => app("/db", 1, json!({"cmd": "crash", "mezzo": {"maxFailures": 2}})),
+            _ => json!({"id": "/api", "cmd": "v2"}),
+        };
+        let [update] = web(json!({"cmd": "v2", "dependencies": [dependency["id"]]}));
+        world.put(&[dependency, update]);
+        world.run(10.0);
+        match case {
+            "rollback" => _ = world.change(Change::RollBackApp(id("/api"), None)),
+            "scale" => _ = world.put(&[json!({"id": "/api", "instances": 2})]),
+            _ => {}
+        }
+        world.run(60.0);
+        assert_eq!(world.commands("/web"), ["v1"], "{case}");
+        assert!(world.explain("/web").contains("paused"), "{case}");
+        roll_back(&mut world).unwrap();
+    }
+}
+
+#[test]
+fn repeated_rollback_does_not_return_to_the_version_that_it_leaves() {
+    let mut world = World::running(2, &[app("/web", 1, json!({}))]);
+    world.put(&web(json!({"cmd": "bad"})));
+    world.run(5.0);
+    world.change(Change::RollBackApp(id("/web"), None));
+    assert!(matches!(roll_back(&mut world), Err(Error::RollingBack(_))));
+}
+
+#[test]
+fn rollback_after_a_return_to_a_newer_version_goes_back_one_step() {
+    let mut world = World::running(2, &[app("/web", 1, json!({}))]);
+    let [_, newest] = ["v2", "v3"].map(|command| {
+        let plan = world.put(&web(json!({"cmd": command})));
+        world.run(5.0);
+        plan.version
+    });
+    roll_back(&mut world).unwrap();
+    world.change(Change::RollBackApp(id("/web"), Some(newest)));
+    world.run(5.0);
+    roll_back(&mut world).unwrap();
+    assert_eq!(world.commands("/web"), ["v2"]);
+}
+
+#[test]
+fn scaling_promotes_no_update() {
+    let paused = json!({"onFailure": "pause", "maxFailures": 1, "minHealthyTime": 10});
+    for (settings, expected) in [(json!({"canary": 1}), 1), (paused, 0)] {
+        let mut world = World::running(2, &[app("/web", 1, json!({"mezzo": settings}))]);
+        world.put(&web(json!({"cmd": "bad"})));
+        world.run(1.0);
+        world.cluster.report(&world.ids("/web")[0], TaskState::TaskFailed);
+        for instances in [2, 0, 3] {
+            world.run(60.0);
+            world.put(&web(json!({"instances": instances})));
+        }
+        world.run(60.0);
+        let commands = world.commands("/web");
+        assert_eq!(
+            (commands.iter().filter(|cmd| *cmd == "bad").count(), commands.len()),
+            (expected, 3 + expected)
+        );
+    }
 }

@@ -83,7 +83,7 @@ fn check_restore(world: &mut World, backup: &Records) {
         world.scheduler.catalog().apps(&id("/")).map(|app| App::clone(app)).collect();
     let before = tasks(world);
     world.restore(backup);
-    world.run(40.0);
+    world.run(50.0);
     assert_eq!(tasks(world), before, "restore-kills-nothing");
 
     let names = BTreeSet::from_iter(latest.iter().map(|app| app.id.clone()));
