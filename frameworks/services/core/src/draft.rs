@@ -46,7 +46,7 @@ impl Draft {
         if cx.unreadable.contains_key(name) {
             return Err(Error::Unreadable(name.to_owned()));
         }
-        if cx.unmanaged.has(name) {
+        if cx.unmanaged.has(name) && !cx.services.contains_key(name) {
             return Err(Error::Unmanaged(name.to_owned()));
         }
         let mut drafter = Drafter { cx, is_local, root: name, random, dependencies: Vec::new() };

@@ -18,6 +18,10 @@ pub enum Error {
     )]
     Held(String),
     #[error(
+        "an update of the service '{0}' is cancelled; first continue it with `mezzo service update`, or undo it with `mezzo service rollback`"
+    )]
+    Cancelled(String),
+    #[error(
         "tasks of a service '{0}' are running that the masters' backup lacks; `mezzo service delete` without --data kills them, and keeps their volumes"
     )]
     Unmanaged(String),
@@ -106,6 +110,10 @@ pub enum AdoptionError {
         "{0} would start on an empty volume, but may have data that is newer than the backup; wait until all agents have registered, or pass --force"
     )]
     EmptyVolume(String),
+    #[error(
+        "the running tasks belong to another service '{0}' that is newer than the backup, and cannot be adopted; pass --force to start the service of the backup beside them"
+    )]
+    OtherService(String),
 }
 
 /// The reason why a parameter cannot have a value.

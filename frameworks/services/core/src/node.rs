@@ -243,6 +243,11 @@ impl Node {
             || self.layout.fixed_ports.iter().any(is_moved)
     }
 
+    /// Returns whether the server runs on a volume that is smaller than its release asks for.
+    pub fn has_failed_to_grow(&self) -> bool {
+        self.is_running() && self.volume_mb.is_some_and(|size_mb| size_mb < self.applied.volume_mb)
+    }
+
     /// Returns whether the node should run, but has never been ready with its release.
     pub fn is_on_trial(&self) -> bool {
         self.goal == Goal::Running && !self.applied.has_worked
@@ -295,6 +300,7 @@ impl Node {
         }
         self.retired.extend(self.volume.take());
         self.volume = self.replacement.take();
+        self.room = None;
     }
 
     pub fn state(&self) -> NodeState {

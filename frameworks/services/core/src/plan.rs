@@ -109,6 +109,13 @@ pub(crate) struct Step {
     /// True if the step has failed because its node ended. Only the user may then repeat the plan.
     #[serde(default)]
     pub has_killed_node: bool,
+    /// True if the step has last failed because its server did not start.
+    #[serde(default)]
+    pub has_failed_start: bool,
+    /// The node on which the step's task has ended without success, and the time until which the step is blamed for
+    /// a crash of that node.
+    #[serde(skip)]
+    pub blame: Option<(String, u64)>,
     /// The node on which the first action waits to be launched.
     #[serde(skip)]
     pub host: Option<String>,
@@ -193,6 +200,7 @@ impl Plan {
         for step in self.steps_mut() {
             step.retry_at_ns = 0;
             step.has_killed_node = false;
+            step.blame = None;
             match step.state {
                 StepState::Failed if step.is_committed => step.state = StepState::Running,
                 StepState::Failed => step.reset(StepState::Pending),
@@ -227,6 +235,7 @@ impl Step {
 
     pub fn fail(&mut self, reason: String) {
         (self.state, self.message, self.host) = (StepState::Failed, reason, None);
+        self.has_failed_start = false;
     }
 
     pub fn gives_up_volume(&self) -> bool {

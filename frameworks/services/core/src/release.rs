@@ -30,6 +30,9 @@ pub(crate) struct Releases {
     pub stable: Option<u64>,
     /// The stable release before `stable`.
     pub previous: Option<u64>,
+    /// The stable release that an unfinished rollback undoes.
+    #[serde(default)]
+    pub undone: Option<u64>,
     /// True if the user has cancelled the update to `newest`.
     pub is_cancelled: bool,
 }
@@ -60,17 +63,19 @@ impl Layout {
 }
 
 impl Release {
-    /// Returns whether the releases differ only in the set of their nodes.
+    /// Returns whether the releases differ only in the set of their nodes. A node that the later release `other` adds
+    /// must have no settings of its own.
     pub fn equals_except_for_scale(&self, other: &Release) -> bool {
         let is_same_parameter = |(name, value): (&String, _)| {
             self.package.is_count(name) || other.parameters.get(name) == Some(value)
         };
+        let no_settings = Values::new();
         let is_same_node = |(name, settings): (&String, _)| {
-            other.settings.get(name).is_none_or(|other| other == settings)
+            self.settings.get(name).unwrap_or(&no_settings) == settings
         };
         self.package_hash == other.package_hash
             && self.parameters.iter().all(is_same_parameter)
-            && self.settings.iter().all(is_same_node)
+            && other.settings.iter().all(is_same_node)
     }
 }
 
@@ -96,16 +101,34 @@ impl Releases {
             self.previous = self.stable;
         }
         self.stable = Some(self.newest);
+        self.undone = None;
     }
 
-    /// Returns the last release that worked before the newest release.
-    pub fn rollback_target(&self) -> Option<u64> {
-        if self.is_stable() { self.previous } else { self.stable }
+    /// Returns the last release that worked before the newest release. `has_failed` describes the current update.
+    pub fn rollback_target(&self, has_failed: bool) -> Option<u64> {
+        if self.is_stable() {
+            return self.previous;
+        }
+        let is_rolling_back = self.stable.is_some_and(|stable| self.equals_newest(stable));
+        self.undone.filter(|_| is_rolling_back && has_failed).or(self.stable)
+    }
+
+    /// Begins a rollback to the release `number`. Only a failure of this rollback leads back to the rejected release.
+    pub fn return_to(&mut self, number: u64) {
+        if self.is_stable() {
+            self.undone = self.stable;
+        }
+        self.undone.take_if(|undone| *undone == number);
+        self.stable = Some(number);
+        self.previous = None;
+        self.is_cancelled = false;
     }
 
     /// Forgets the releases that neither a node nor a rollback needs.
     pub fn prune(&mut self, mut applied: BTreeSet<u64>) {
-        applied.extend([Some(self.newest), self.stable, self.previous].into_iter().flatten());
+        applied.extend(
+            [Some(self.newest), self.stable, self.previous, self.undone].into_iter().flatten(),
+        );
         self.by_number.retain(|number, _| applied.contains(number));
     }
 

@@ -96,7 +96,9 @@ impl Scheduler {
 
     /// Returns whether `name` is a service that runs, but that is newer than the masters' backup.
     pub fn is_unmanaged(&self, name: &str) -> bool {
-        self.cx.unmanaged.has(name) && !self.cx.unreadable.contains_key(name)
+        self.cx.unmanaged.has(name)
+            && !self.cx.unreadable.contains_key(name)
+            && !self.cx.services.contains_key(name)
     }
 
     /// Kills the tasks of a service for which [`is_unmanaged`](Self::is_unmanaged) is true.
@@ -322,10 +324,18 @@ impl Scheduler {
     }
 
     fn task_updated(&mut self, status: v1::TaskStatus) {
-        let TaskName { service: name, node, .. } = TaskName::parse(&status.task_id.value);
+        let task = TaskName::parse(&status.task_id.value);
+        let name = task.service;
         let is_wanted = self.change(name, |service, cx| {
-            service.task_updated(node, &status, cx) || service.unknown_task_updated(&status, cx)
+            if service.task_updated(task.node, &status, cx) {
+                return Some(true);
+            }
+            // The task can belong to another service with the same name, which the backup lacks.
+            let is_foreign =
+                cx.was_restored && service.definition().id.launch_serial(task).is_none();
+            (!is_foreign).then(|| service.unknown_task_updated(&status))
         });
+        let is_wanted = is_wanted.flatten();
         // The master answers a kill in these states with the same state.
         let is_beyond_kill = is_terminal(status.state())
             || matches!(status.state(), TaskState::TaskUnknown | TaskState::TaskUnreachable);

@@ -44,6 +44,14 @@ impl Unmanaged {
         self.0.values().flatten().any(|other| other == agent)
     }
 
+    /// Describes the tasks that have the name of a recorded service, but the id of another service.
+    pub fn namesake_reason(&self, name: &str) -> Option<String> {
+        let count = self.tasks_of(name).count();
+        (count > 0).then(|| {
+            format!("{count} tasks belong to another service {name} that the masters' backup lacks; commands for this service leave them running")
+        })
+    }
+
     /// Describes a service that is newer than the masters' backup.
     pub fn status(&self, name: &str) -> Option<ServiceStatus> {
         let count = self.tasks_of(name).count();

@@ -42,6 +42,7 @@ impl IntoResponse for ApiError {
                 | Error::InUse(_)
                 | Error::Adoption(_)
                 | Error::Held(_)
+                | Error::Cancelled(_)
                 | Error::Unmanaged(_)
                 | Error::NoRelease(_)
                 | Error::Unreadable(_)

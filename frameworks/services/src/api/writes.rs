@@ -181,7 +181,12 @@ fn check_draft(
                 None => caller.check(Action::ViewServiceSecrets, Some(name))?,
             }
         }
+        let resizes =
+            core.service(service.name()).is_ok_and(|old| service.enlarges_volumes_of(old));
         for launcher in scheduler.iter().chain([caller]) {
+            if resizes {
+                launcher.check(Action::ResizeVolumes, Some(&service.role()))?;
+            }
             launcher.check_on(Action::RunTasks, Object::new(&daemon.user, &service.role()))?;
             for action in
                 [Action::RegisterFrameworks, Action::ReserveResources, Action::CreateVolumes]

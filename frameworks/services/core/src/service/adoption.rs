@@ -25,6 +25,9 @@ impl Service {
         cx: &Context,
     ) -> Result<(), Error> {
         let name = self.name().to_owned();
+        if self.is_held() && cx.unmanaged.has(&name) && !force {
+            return Err(AdoptionError::OtherService(name).into());
+        }
         let restore = self.restore.as_mut().filter(|restore| restore.is_held);
         restore.ok_or(AdoptionError::NotHeld(name))?.is_held = false;
         let mut by_node: BTreeMap<String, Vec<v1::TaskStatus>> = BTreeMap::new();

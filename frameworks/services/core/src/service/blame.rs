@@ -2,6 +2,7 @@
 
 use mezzo_proto::v1::task_status::Reason;
 use mezzo_proto::v1::{TaskState, TaskStatus};
+use mezzo_types::Now;
 
 use super::Service;
 use crate::plan::Origin;
@@ -9,7 +10,14 @@ use crate::pod::{Task, TaskRole};
 
 impl Service {
     /// Examines the end of a task of the node `name`. The node still has the task.
-    pub(super) fn blame_step(&mut self, name: &str, task: &Task, status: &TaskStatus, cause: &str) {
+    pub(super) fn blame_step(
+        &mut self,
+        name: &str,
+        task: &Task,
+        status: &TaskStatus,
+        cause: &str,
+        now: Now,
+    ) {
         let Some(node) = self.nodes.get(name) else { return };
         // The agent ends all tasks of a pod whose volume is overfull, in any order, and even while they are being killed.
         let is_overfull = status.reason() == Reason::ContainerLimitationDisk;
@@ -24,7 +32,12 @@ impl Service {
             let was_here = expects_servers && node.latest_plan == Some(plan.header.id);
             let culprit = plan.steps_mut().filter(|step| step.is_open()).find(|step| {
                 let is_here = node.tasks().any(|(id, _)| step.attempt.as_ref() == Some(id));
-                (is_here && has_crashed && expects_servers)
+                // The end of the step's task can be reported before the end of the server.
+                let has_just_ended = step
+                    .blame
+                    .as_ref()
+                    .is_some_and(|(host, end_ns)| host == name && !now.reached(*end_ns));
+                ((is_here || has_just_ended) && has_crashed && expects_servers)
                     || (is_overfull && (is_here || was_here))
             });
             if let Some(step) = culprit {

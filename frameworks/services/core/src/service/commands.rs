@@ -123,6 +123,9 @@ impl Service {
             return Err(Error::Indexes(next));
         }
         let settings = self.definition.accept_settings(&new.parameters)?;
+        if !settings.is_empty() {
+            self.check_not_cancelled(&BTreeSet::new())?;
+        }
         (first..=last).try_for_each(|index| self.insert_node(kind, index, settings.clone()))?;
         self.redefine(&self.counts()?)
     }
@@ -134,6 +137,9 @@ impl Service {
         force: bool,
     ) -> Result<(), Error> {
         let names = self.select(&selection.nodes)?;
+        if matches!(action, NodeAction::Update) {
+            self.check_not_cancelled(&names)?;
+        }
         let is_selected = |node: &Node| names.contains(&node.name);
         let mut selected = self.nodes.values_mut().filter(|node| is_selected(node));
         match action {
@@ -238,7 +244,8 @@ impl Service {
     }
 
     /// Lets the steps that have passed their gates finish. If such a step has failed, or with `force`, its node is
-    /// started instead, so that `after_start` can undo the preparations for the stop.
+    /// started instead, so that `after_start` can undo the preparations for the stop. A server that has failed to start
+    /// is not awaited again.
     fn cancel(&mut self, plan: &mut Plan, force: bool) {
         plan.is_cancelled = true;
         if plan.header.origin == Origin::Configuration {
@@ -251,10 +258,15 @@ impl Service {
             {
                 let was_stopping =
                     step.operation.replace(Operation::Start).is_some_and(Operation::stops);
+                let has_failed_start = step.state == StepState::Failed && step.has_failed_start;
                 step.reset(StepState::Complete);
                 let Some(node) = self.nodes.get_mut(&step.node) else { continue };
                 node.claim = None;
-                if was_stopping && node.mode == Mode::Restart && !node.is_lost() {
+                if was_stopping
+                    && !has_failed_start
+                    && node.mode == Mode::Restart
+                    && !node.is_lost()
+                {
                     phase.work = Work::Operation(Operation::Start);
                     (step.state, step.actions) =
                         (StepState::Running, Operation::Start.actions(node).into());

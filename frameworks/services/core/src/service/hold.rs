@@ -14,10 +14,11 @@ use mezzo_types::{AgentId, Now, is_terminal};
 use serde::{Deserialize, Serialize};
 
 use super::Service;
+use crate::Operation;
 use crate::context::Context;
 use crate::ids::{TaskName, VolumeId};
 use crate::node::{Goal, Node};
-use crate::plan::Step;
+use crate::plan::{Plan, Step};
 use crate::pod::{Pod, Readiness};
 
 /// Minimum distance between the serial numbers before and after a restore.
@@ -72,12 +73,12 @@ impl Service {
     }
 
     /// Notes the status of a task that no node has. Returns true if the task must not be killed.
-    pub(crate) fn unknown_task_updated(&mut self, status: &v1::TaskStatus, cx: &Context) -> bool {
+    pub(crate) fn unknown_task_updated(&mut self, status: &v1::TaskStatus) -> bool {
         let id = &status.task_id.value;
         let has_ended = is_terminal(status.state()) || status.state() == TaskState::TaskUnknown;
         if has_ended {
             self.session.inventory.strays.remove(id);
-        } else if self.is_stray(TaskName::parse(id), cx) {
+        } else if self.is_stray(TaskName::parse(id)) {
             // An agent that returns late can reveal such a task after the service has resumed.
             let restore = Restore { lost_serials: self.serial..self.serial, is_held: true };
             self.restore.get_or_insert(restore).is_held = true;
@@ -89,11 +90,8 @@ impl Service {
         self.is_held()
     }
 
-    fn is_stray(&self, task: TaskName, cx: &Context) -> bool {
-        let Some(serial) = self.definition.id.launch_serial(task) else {
-            // The task belongs to another service with the same name.
-            return cx.was_restored && (self.restore.is_some() || !self.is_deleted());
-        };
+    fn is_stray(&self, task: TaskName) -> bool {
+        let Some(serial) = self.definition.id.launch_serial(task) else { return false };
         let is_superseded = self.nodes.get(task.node).is_some_and(|node| {
             let pod = node.pod.as_ref().map(|pod| TaskName::parse(&pod.executor.executor_id.value));
             let pod_serial = pod.and_then(|pod| self.definition.id.launch_serial(pod));
@@ -116,7 +114,8 @@ impl Service {
             *self.session.inventory.resume_at_ns.get_or_insert(cx.now.plus(RESUME_DELAY));
         let matches = self.session.inventory.strays.is_empty()
             && self.nodes.values().all(|node| self.matches_record(node))
-            && !self.steps().any(Step::gives_up_volume);
+            && !self.steps().any(Step::gives_up_volume)
+            && !self.plans.iter().any(stops_nodes);
         if matches
             && cx.is_due(resume_at_ns)
             && let Some(restore) = &mut self.restore
@@ -172,6 +171,15 @@ impl Service {
         for node in self.nodes.values().filter(|node| !self.matches_record(node)) {
             reasons.push(format!("{} does not run as the backup has recorded", node.name));
         }
+        for plan in self.plans.iter().filter(|plan| stops_nodes(plan)) {
+            let name = &plan.header.name;
+            reasons.push(format!("the plan {name} may have been cancelled after the backup"));
+        }
         reasons
     }
+}
+
+/// Returns whether the plan has yet to stop a node. The user may have cancelled such a plan after the backup.
+fn stops_nodes(plan: &Plan) -> bool {
+    plan.steps().any(|step| step.is_open() && step.operation.is_some_and(Operation::stops))
 }

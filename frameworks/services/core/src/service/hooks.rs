@@ -159,13 +159,24 @@ impl Service {
     }
 
     fn task_scope(&self, plan: &Header, step: &Step, node: Option<&Node>, cx: &Context) -> Scope {
+        self.task_scope_of(&self.definition, plan, step, node, cx)
+    }
+
+    fn task_scope_of(
+        &self,
+        definition: &Definition,
+        plan: &Header,
+        step: &Step,
+        node: Option<&Node>,
+        cx: &Context,
+    ) -> Scope {
         let scope = context! {
-            subject => Serde(self.subject(step).map(|node| self.definition.view(node))),
+            subject => Serde(self.subject(step).map(|node| definition.view(node))),
             operation => operation_name(plan, step),
             arguments => Serde(&plan.arguments),
-            ..self.scope(&cx.services)
+            ..self.scope_of(definition, &cx.services)
         };
-        node.map_or(scope.clone(), |node| self.definition.focus(&scope, node))
+        node.map_or(scope.clone(), |node| definition.focus(&scope, node))
     }
 
     /// Renders a node's settings, with the client files of the used services.
@@ -195,8 +206,14 @@ impl Service {
         host: &Node,
         cx: &Context,
     ) -> Result<(Sizes, Blueprint), Error> {
-        let (definition, scope) = (&self.definition, self.task_scope(plan, step, Some(host), cx));
-        let (sizes, mut setup) = self.render(definition, host, &scope, cx)?;
+        let sizes = self.applied_sizes(host, &cx.services)?;
+        let (applied, applied_host) = self.as_applied(host);
+        // The task comes from the newest package, and needs the scripts and parameters of that package.
+        let is_same_package = applied.package.hash == self.definition.package.hash;
+        let (definition, host) =
+            if is_same_package { (&applied, &applied_host) } else { (&self.definition, host) };
+        let scope = self.task_scope_of(definition, plan, step, Some(host), cx);
+        let (_, mut setup) = self.render(definition, host, &scope, cx)?;
         setup.env.insert("OPERATION".to_owned(), operation_name(plan, step));
         setup.env.extend(
             self.subject(step).into_iter().flat_map(|node| definition.variables("SUBJECT", node)),
@@ -275,6 +292,8 @@ fn conclude(step: &mut Step, host: &str, outcome: Outcome, cx: &Context) {
         return;
     };
     let source = hook.map_or(format!("on {host}"), |hook| format!("{hook} on {host}"));
+    let has_succeeded = matches!(outcome, Outcome::Succeeded(_));
+    step.blame = (!has_succeeded).then(|| (host.to_owned(), cx.now.plus(RETRY_DELAY)));
     match outcome {
         Outcome::Succeeded(_) => {
             remaining.retain(|name| name != host);

@@ -132,7 +132,8 @@ impl Service {
     /// Returns whether the releases exist, and their packages describe the nodes.
     pub(crate) fn fits_package(&self) -> bool {
         let releases = &self.releases;
-        let mut numbers = [releases.stable, releases.previous].into_iter().flatten();
+        let mut numbers =
+            [releases.stable, releases.previous, releases.undone].into_iter().flatten();
         let describes =
             |definition: &Definition, node: &Node| definition.package.types.contains(&node.kind);
         numbers.all(|number| releases.by_number.contains_key(&number))
@@ -180,13 +181,13 @@ impl Service {
     fn act(&mut self, cx: &mut Context) {
         self.sweep();
         if !self.is_deleted() {
-            self.settle_releases();
+            self.settle_releases(&cx.services);
             self.trigger_plans(cx);
             // This ends: each repetition advances a step, and a plan cannot be triggered twice at the same time.
             while self.advance_plans(cx) {
                 self.trigger_plans(cx);
             }
-            self.settle_releases();
+            self.settle_releases(&cx.services);
             self.sweep();
         }
         self.kill_unwanted_tasks(cx);

@@ -126,6 +126,11 @@ impl Service {
         let mut needs = BTreeSet::new();
         for node in self.nodes.values() {
             needs.extend(need_of_node(node, cx));
+            // A node that keeps crashing gets the newest release without a step, but only with room for that release.
+            let lacks_room = node.room != Some(self.releases.newest);
+            if node.goal == Goal::Running && lacks_room && self.may_advance(node) {
+                needs.insert(Need::Room { node: node.name.clone() });
+            }
             if self.can_free_surplus(node) {
                 needs.insert(Need::Surplus { node: node.name.clone() });
             }

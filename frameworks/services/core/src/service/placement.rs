@@ -75,9 +75,9 @@ impl Service {
     /// A replacement can move a node to an agent that has room for an update. No replacement is smaller than the data.
     fn sizes_for_new_volume(&self, node: &Node, cx: &Context) -> Result<Sizes, Error> {
         let mut sizes = if node.volume.is_some() && !self.releases.is_cancelled {
-            self.newest_sizes(node, cx)?
+            self.newest_sizes(node, &cx.services)?
         } else {
-            self.applied_sizes(node, cx)?
+            self.applied_sizes(node, &cx.services)?
         };
         let old_mb = node.volume_mb.and_then(|size_mb| Scalar::from_f64(size_mb).ok());
         if let Some(old_mb) = old_mb.filter(|_| !node.is_blank()) {

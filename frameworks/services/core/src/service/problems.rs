@@ -22,6 +22,9 @@ impl Service {
         for plan in self.overdue_plans(now) {
             problems.push(format!("{plan} is overdue"));
         }
+        for node in self.nodes.values().filter(|node| node.has_failed_to_grow()) {
+            problems.push(format!("the volume of {} could not grow", node.name));
+        }
         let down = self.nodes.values().filter(|node| self.is_unexpectedly_down(node)).count();
         if down > 0 {
             let verb = if down == 1 { "is" } else { "are" };

@@ -7,7 +7,7 @@ use mezzo_toolkit::{Demand, OfferPool, OwnedVolume};
 
 use super::Service;
 use super::offers::Offer;
-use crate::context::Context;
+use crate::context::{Context, Services};
 use crate::definition::Sizes;
 use crate::node::Node;
 use crate::plan::Origin;
@@ -18,14 +18,14 @@ use crate::{Error, launch};
 const GROWTH_ATTEMPTS_MAX: u32 = 5;
 
 impl Service {
-    pub(super) fn applied_sizes(&self, node: &Node, cx: &Context) -> Result<Sizes, Error> {
+    pub(super) fn applied_sizes(&self, node: &Node, services: &Services) -> Result<Sizes, Error> {
         let (definition, node) = self.as_applied(node);
-        let scope = definition.focus(&self.scope_of(&definition, &cx.services), &node);
+        let scope = definition.focus(&self.scope_of(&definition, services), &node);
         Ok(definition.sizes(&node, &scope)?)
     }
 
-    pub(super) fn newest_sizes(&self, node: &Node, cx: &Context) -> Result<Sizes, Error> {
-        let scope = self.definition.focus(&self.scope(&cx.services), node);
+    pub(super) fn newest_sizes(&self, node: &Node, services: &Services) -> Result<Sizes, Error> {
+        let scope = self.definition.focus(&self.scope(services), node);
         Ok(self.definition.sizes(node, &scope)?)
     }
 
@@ -36,17 +36,34 @@ impl Service {
     }
 
     /// Returns whether the newest release needs resources that are not yet reserved.
-    pub(super) fn lacks_room(&mut self, name: &str, cx: &Context) -> Result<bool, Error> {
-        let node = &self.nodes[name];
-        let old = self.reservation(node, &self.applied_sizes(node, cx)?);
-        let new = self.reservation(node, &self.newest_sizes(node, cx)?);
+    pub(super) fn needs_more_room(&self, node: &Node, services: &Services) -> Result<bool, Error> {
+        let old = self.reservation(node, &self.applied_sizes(node, services)?);
+        let new = self.reservation(node, &self.newest_sizes(node, services)?);
         let ports = Vec::from_iter(node.ports.values().copied());
         let grows = !new.beyond(&old, &ports, &owned_volumes(node)).is_empty();
-        let is_reserved = node.room == Some(self.releases.newest);
+        Ok(grows && node.room != Some(self.releases.newest))
+    }
+
+    /// Returns whether a step of an update must wait for resources. Notes that the update may leave a surplus.
+    pub(super) fn lacks_room(&mut self, name: &str, cx: &Context) -> Result<bool, Error> {
+        let node = &self.nodes[name];
+        let old = self.reservation(node, &self.applied_sizes(node, &cx.services)?);
+        let new = self.reservation(node, &self.newest_sizes(node, &cx.services)?);
+        let is_missing = self.needs_more_room(node, &cx.services)?;
         if let Some(node) = self.nodes.get_mut(name) {
-            node.may_have_surplus |= grows || new != old;
+            node.may_have_surplus |= is_missing || new != old;
         }
-        Ok(grows && !is_reserved)
+        Ok(is_missing)
+    }
+
+    /// Returns whether this draft asks for a larger volume than the service `old` has or has asked for.
+    pub fn enlarges_volumes_of(&self, old: &Service) -> bool {
+        self.nodes.values().any(|node| {
+            let Some(before) = old.nodes.get(&node.name) else { return false };
+            let exceeds =
+                |size_mb: f64| node.layout.volume_mb > size_mb.max(before.layout.volume_mb);
+            node.volume_mb.is_some_and(exceeds)
+        })
     }
 
     /// Reserves the additional resources for the newest release. The next offer confirms the reservation.
@@ -63,18 +80,21 @@ impl Service {
         };
         let (mut used, mut ports) = (Demand::default(), Vec::new());
         if node.pod.is_some() {
-            let sizes = self.applied_sizes(node, cx)?;
+            let sizes = self.applied_sizes(node, &cx.services)?;
             used = launch::without_hook(self.reservation(node, &sizes), &sizes);
             ports.extend(node.ports.values());
         }
-        let needed = self.reservation(node, &self.newest_sizes(node, cx)?);
+        let needed = self.reservation(node, &self.newest_sizes(node, &cx.services)?);
         let extra = needed.beyond(&used, &ports, &owned_volumes(node));
         let mut pool = offer.pool.clone();
         let outcome = pool.reserve_more(&extra, &cx.owner(volume.id));
         let Some(node) = self.nodes.get_mut(name) else { return Ok(()) };
         match outcome {
             Ok(true) => node.room = Some(self.releases.newest),
-            Ok(false) => offer.commit(pool),
+            Ok(false) => {
+                node.may_have_surplus = true;
+                offer.commit(pool);
+            }
             Err(mismatches) => node.rejections.record(pool.agent(), mismatches),
         }
         Ok(())
@@ -92,7 +112,7 @@ impl Service {
             return Ok(true);
         };
         let owner = cx.owner(volume.id);
-        let mut demand = self.reservation(node, &self.applied_sizes(node, cx)?);
+        let mut demand = self.reservation(node, &self.applied_sizes(node, &cx.services)?);
         let Some(node) = self.nodes.get_mut(name) else { return Ok(false) };
         let mut pool = offer.pool.clone();
         match pool.take_grown(&demand, &owner) {
@@ -136,8 +156,10 @@ impl Service {
         let Some(offer) = offers.iter_mut().find(|offer| offer.has_reservation(volume.id)) else {
             return Ok(());
         };
-        let spare =
-            Demand { role: self.role(), ..launch::hook_demand(&self.applied_sizes(node, cx)?) };
+        let spare = Demand {
+            role: self.role(),
+            ..launch::hook_demand(&self.applied_sizes(node, &cx.services)?)
+        };
         let owner = cx.owner(volume.id);
         let mut pool = offer.pool.clone();
         let mut is_done = true;

@@ -57,11 +57,15 @@ impl Service {
         Ok(())
     }
 
-    /// Continues a failed step whose server has become ready after all.
+    /// Continues a failed step whose server has started after all.
     pub(super) fn resume_if_ready(&self, step: &mut Step) {
-        let awaits_server = matches!(step.actions.front(), Some(Action::AwaitReady));
-        let is_ready = self.nodes.get(&step.node).is_some_and(|node| node.is_ready());
-        if step.state == StepState::Failed && awaits_server && is_ready {
+        let Some(node) = self.nodes.get(&step.node) else { return };
+        let has_started = match step.actions.front() {
+            Some(Action::AwaitReady) => node.is_ready(),
+            // The server may need the hook `join` to become ready.
+            _ => step.has_failed_start && node.is_running(),
+        };
+        if step.state == StepState::Failed && has_started {
             step.state = StepState::Running;
         }
     }

@@ -17,14 +17,19 @@ impl Service {
     pub(crate) fn status(&self, cx: &Context) -> ServiceStatus {
         let package = &self.definition.package;
         let nodes = package.types.iter().flat_map(|kind| self.of_type(kind));
+        let foreign = cx.unmanaged.namesake_reason(self.name());
+        let mut problems = self.problems(cx.now);
+        if foreign.is_some() {
+            problems.push("tasks of another service with this name are running".to_owned());
+        }
         ServiceStatus {
             name: self.name().to_owned(),
             package: package.spec.name.clone(),
             version: package.spec.version.clone(),
             role: self.role(),
             state: self.state(),
-            reasons: self.reasons(cx),
-            problems: self.problems(cx.now),
+            reasons: self.reasons(cx).into_iter().chain(foreign).collect(),
+            problems,
             parameters: self.definition.masked().parameters,
             nodes: nodes.map(|node| self.node_status(node)).collect(),
             plans: self.plans.iter().map(plan_status).chain(self.history.iter().cloned()).collect(),
@@ -153,7 +158,7 @@ impl Service {
             (state, _) if is_unplanned && (state == NodeState::Pending || node.is_outdated()) => {
                 "its plan was cancelled; `mezzo service update` continues"
             }
-            _ if node.volume_mb.is_some_and(|size_mb| size_mb < node.applied.volume_mb) => {
+            _ if node.has_failed_to_grow() => {
                 "its volume could not grow; allow the scheduler `resize_volumes`, and restart the node"
             }
             _ => return None,

@@ -56,7 +56,9 @@ impl Service {
         while step.state == StepState::Running {
             step.host = None;
             if let Err(error) = self.check_start(step, cx) {
-                return step.fail(error.to_string());
+                step.fail(error.to_string());
+                step.has_failed_start = true;
+                return;
             }
             let Some(action) = step.actions.pop_front() else {
                 return step.reset(StepState::Complete);

@@ -92,7 +92,7 @@ impl Service {
         };
         let pod = self.nodes.get(name).and_then(|node| node.pod.as_ref());
         let Some(task) = pod.and_then(|pod| pod.tasks.get(id)).cloned() else { return };
-        self.blame_step(name, &task, status, &cause);
+        self.blame_step(name, &task, status, &cause, cx.now);
         let Some(node) = self.nodes.get_mut(name) else { return };
         let Some(pod) = &mut node.pod else { return };
         pod.tasks.remove(id);

@@ -1,6 +1,6 @@
 //! The masters are restored from a backup that lacks later changes.
 
-use mezzo_services_core::api::{NodeAction, ServiceState};
+use mezzo_services_core::api::{NodeAction, PlanAction, ServiceState};
 use mezzo_services_core::{AdoptionError, Command, Error};
 
 use crate::world::{MANIFEST, Store, World, creation};
@@ -122,4 +122,36 @@ fn service_that_is_unreadable_at_the_restore_is_held_later() {
     world.store.insert("service/db".to_owned(), intact);
     world.fail_over();
     world.wait_because("is newer than the backup");
+}
+
+#[test]
+fn restore_does_not_repeat_a_cancelled_stop() {
+    let mut world = World::deployed();
+    world.exit_codes.insert("gate", 1);
+    world.act(NodeAction::Stop, "data-1").unwrap();
+    world.wait(20);
+    let backup = world.store.clone();
+    world.plans(PlanAction::Cancel);
+    world.exit_codes.clear();
+    world.finish();
+    world.restore(&backup);
+    world.wait(90);
+    world.expect_ready("data-1");
+}
+
+#[test]
+fn tasks_of_a_recreated_service_survive_adoption_and_deletion() {
+    let mut world = World::deployed();
+    let mut backup = world.store.clone();
+    let old = String::from_utf8_lossy(&backup["service/db"]).replace("24924924-", "11111111-");
+    assert_ne!(old.as_bytes(), &backup["service/db"][..]);
+    backup.insert("service/db".to_owned(), old.into_bytes());
+    world.restore(&backup);
+    world.wait(60);
+    assert!(matches!(world.adopt(false), Err(Error::Adoption(AdoptionError::OtherService(_)))));
+    world.adopt(true).unwrap();
+    assert!(!world.scheduler.is_unmanaged("db"));
+    world.command(Command::Delete { data: false, force: false }).unwrap();
+    world.wait(60);
+    assert_eq!(world.versions(), [1; 5]);
 }

@@ -1,7 +1,7 @@
 //! Nodes that grow, shrink or move.
 
 use mezzo_services_core::Command;
-use mezzo_services_core::api::{NodeAction, NodeState, PlanAction};
+use mezzo_services_core::api::{Changes, NodeAction, NodeState, PlanAction};
 use mezzo_types::{ResourceName, Resources};
 
 use crate::cluster::{AGENTS, Condition};
@@ -120,4 +120,79 @@ fn busy_service_reports_its_unreachable_nodes() {
     world.set("version", 2).unwrap();
     world.wait(20);
     assert_eq!(world.status().problems, ["1 of 5 nodes is down"]);
+}
+
+fn waiting_for_room(name: &str) -> (World, Resources) {
+    let mut world = World::deployed();
+    let agent = world.agent_of(name);
+    let taken = fill(&mut world, agent);
+    world.set("mem", 2048).unwrap();
+    world.wait_because("not enough mem");
+    world.wait(20);
+    world.expect_ready(name);
+    (world, taken)
+}
+
+#[test]
+fn restarted_node_without_room_keeps_its_release() {
+    let (mut world, _) = waiting_for_room("data-0");
+    world.act(NodeAction::Restart, "data-0").unwrap();
+    world.wait(1200);
+    world.expect_ready("data-0");
+}
+
+#[test]
+fn restarted_node_does_not_get_a_cancelled_release() {
+    let (mut world, _) = waiting_for_room("data-0");
+    world.plans(PlanAction::Cancel);
+    world.wait(10);
+    world.act(NodeAction::Restart, "data-0").unwrap();
+    world.wait(300);
+    world.expect_ready("data-0");
+}
+
+#[test]
+fn drained_node_without_room_keeps_its_release() {
+    let (mut world, _) = waiting_for_room("data-0");
+    let agent = world.agent_of("data-0");
+    world.set_condition(agent, Condition::Draining);
+    world.wait(60);
+    world.set_condition(agent, Condition::Up);
+    world.wait(300);
+    world.expect_ready("data-0");
+}
+
+#[test]
+fn node_replaced_on_its_full_agent_keeps_its_release() {
+    let (mut world, taken) = waiting_for_room("data-0");
+    let own = world.agent_of("data-0");
+    for agent in 0..AGENTS {
+        fill(&mut world, agent);
+    }
+    world.cluster.agents[own].free += taken.filter(|free| free.name == ResourceName::DISK);
+    world.act(NodeAction::Replace, "data-0").unwrap();
+    world.wait(300);
+    world.expect_ready("data-0");
+}
+
+#[test]
+fn crashing_node_without_room_keeps_its_release() {
+    let (mut world, _) = waiting_for_room("meta-0");
+    world.crash_times("meta-0", 3);
+    world.wait(300);
+    world.expect_ready("meta-0");
+}
+
+#[test]
+fn only_a_larger_disk_counts_as_enlarging_volumes() {
+    let world = World::deployed();
+    for (parameter, value, enlarges) in
+        [("disk", 2048, true), ("disk", 512, false), ("mem", 2048, false)]
+    {
+        let parameters = [(parameter.to_owned(), value.into())].into();
+        let update = Command::Update(Changes { parameters, ..Changes::default() });
+        let draft = world.scheduler.draft("db", update, &mut || 0).unwrap();
+        let old = world.scheduler.service("db").unwrap();
+        assert_eq!(draft.service.enlarges_volumes_of(old), enlarges, "{parameter}={value}");
+    }
 }

@@ -155,6 +155,29 @@ impl World {
         self.cluster.exit(&id, 1, "crashed");
     }
 
+    /// Ends the next `count` servers of a node before they are ready.
+    pub fn crash_times(&mut self, node: &str, count: usize) {
+        for _ in 0..count {
+            if self.version(node).is_none() {
+                self.run_until(|world| world.version(node).is_some());
+            }
+            self.crash(node);
+        }
+    }
+
+    /// Returns the version of a node's server.
+    pub fn version(&self, node: &str) -> Option<u64> {
+        let id = self.cluster.find("server", node)?;
+        self.cluster.tasks[&id].env["VERSION"].parse().ok()
+    }
+
+    #[track_caller]
+    pub fn expect_ready(&self, name: &str) {
+        let status = self.status();
+        let node = status.nodes.iter().find(|node| node.name == name).unwrap();
+        assert_eq!(node.state, NodeState::Ready, "{:?}", status.reasons);
+    }
+
     pub fn wait(&mut self, seconds: u64) {
         (0..seconds).for_each(|_| self.tick());
     }
