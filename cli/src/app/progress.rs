@@ -58,6 +58,10 @@ pub(super) async fn deployment(client: &Client, id: &str) -> Result<(), Failure>
         (DeploymentState::Failed, None) => "failed",
         (DeploymentState::Failed, Some(rollback)) => {
             lines.print(&format!("rolling back {reason}"));
+            if ended.apps.len() > 1 {
+                lines
+                    .print("the apps that are not rolled back continue; `mezzo app ls` shows them");
+            }
             match follow(client, rollback, &mut lines).await?.0.state {
                 DeploymentState::Succeeded => "failed and was rolled back",
                 _ => "failed, and its rollback did not finish",

@@ -99,6 +99,13 @@ impl Context {
         self.timers.set(timer, delay.map(|delay| self.now.plus(delay)));
     }
 
+    /// Lets a running timer fire after at most `delay`.
+    pub fn shorten_timer(&mut self, timer: Timer, delay: Duration) {
+        if self.timers.deadline(&timer) > Some(self.now.plus(delay)) {
+            self.set_timer(timer, Some(delay));
+        }
+    }
+
     pub fn pop_due_timer(&mut self) -> Option<Timer> {
         self.timers.pop_due(self.now)
     }

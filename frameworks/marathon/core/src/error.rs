@@ -20,9 +20,13 @@ pub enum Error {
     UnknownInstance(InstanceId),
     #[error("App is locked by one or more deployments; wait until they end, or use force")]
     Locked(Vec<DeploymentId>),
-    #[error("App '{0}' has no earlier configuration that is known to work; name a version")]
+    #[error(
+        "App '{0}' has no earlier configuration that is known to work; name one of its versions with --to"
+    )]
     NothingToRollBack(PathId),
-    #[error("App '{0}' is already being rolled back; wait until that ends, or name a version")]
+    #[error(
+        "App '{0}' is already being rolled back; wait until that ends, or name one of its versions with --to"
+    )]
     RollingBack(PathId),
     #[error("App '{0}' has no kept volumes")]
     NoKeptVolumes(PathId),

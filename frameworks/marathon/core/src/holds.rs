@@ -94,8 +94,7 @@ impl Holds {
     }
 
     pub fn is_recovering(&self, time: Timestamp) -> bool {
-        let started_at = self.recovery.as_ref().map(|recovery| recovery.started_at);
-        started_at.is_some_and(|start| (start..start.plus(RECOVERY_TIME)).contains(&time))
+        self.restored_at().is_some_and(|start| (start..start.plus(RECOVERY_TIME)).contains(&time))
     }
 
     pub fn set_has_all_agents(&mut self, has_all_agents: bool) {
@@ -104,9 +103,16 @@ impl Holds {
 
     /// Returns whether an agent that has not returned since the restore may still bring unknown volumes.
     pub fn awaits_agents(&self, time: Timestamp) -> bool {
-        let is_early = |recovery: &Recovery| time.since(recovery.started_at) < RECONNECT_TIME;
-        self.is_recovering(time)
-            && (!self.has_all_agents || self.recovery.as_ref().is_some_and(is_early))
+        self.is_recovering(time) && (!self.has_all_agents || self.has_just_begun(time))
+    }
+
+    /// Returns whether the restore is so recent that even healthy agents may not have reconnected yet.
+    pub fn has_just_begun(&self, time: Timestamp) -> bool {
+        self.restored_at().is_some_and(|start| (start..start.plus(RECONNECT_TIME)).contains(&time))
+    }
+
+    pub fn restored_at(&self) -> Option<Timestamp> {
+        self.recovery.as_ref().map(|recovery| recovery.started_at)
     }
 
     /// Remembers a task that the scheduler gives up with its agent, so that the task is no stray if the agent returns.

@@ -43,6 +43,10 @@ impl Timers {
         }
     }
 
+    pub fn deadline(&self, timer: &Timer) -> Option<u64> {
+        self.deadlines.get(timer).copied()
+    }
+
     pub fn next_deadline(&self) -> Option<u64> {
         self.queue.first().map(|(deadline, _)| *deadline)
     }

@@ -104,10 +104,10 @@ impl ActionKind {
 
 impl Plan {
     /// Returns a plan that changes no definition, and only follows the instances of `app` on their way to it.
-    pub(crate) fn follow(app: &Arc<App>) -> Plan {
+    pub(crate) fn follow(app: &Arc<App>, version: Timestamp) -> Plan {
         let (old, new) = (Some(app.clone()), Some(app.clone()));
         Plan {
-            version: app.version,
+            version,
             apps: [(app.id.clone(), Transition { old, new, stable: None, restores: None })].into(),
             steps: vec![vec![Action { kind: ActionKind::Restart, app: app.id.clone() }]],
             ..Plan::default()

@@ -45,7 +45,12 @@ impl Scheduler {
     pub fn plan_adoption(&self, id: &PathId) -> Result<Vec<String>, Error> {
         let hold = self.cx.holds.get(id).ok_or_else(|| Error::NotHeld(id.clone()))?;
         let app = self.catalog.app(id).ok_or_else(|| Error::Undefined(id.clone()))?;
-        let mut steps = vec![format!("end the hold, and use the definition of {}", app.version)];
+        let definition =
+            match hold.is_from_backup && self.cx.holds.restored_at() > Some(app.version) {
+                true => "the definition from the backup, which lacks any later changes",
+                false => "the stored definition",
+            };
+        let mut steps = vec![format!("end the hold, and use {definition}")];
         steps.extend(
             hold.unreadable.iter().map(|key| format!("delete the unreadable record '{key}'")),
         );
@@ -71,7 +76,7 @@ impl Scheduler {
         self.cx.changed_endpoints.insert(id.clone());
         self.workloads.change(id, |workload| workload.adopt(&mut self.cx));
         if self.deployments.of(id).is_none() {
-            self.begin_deployment(Plan::follow(&app));
+            self.begin_deployment(Plan::follow(&app, self.cx.time()));
         }
         Ok(())
     }

@@ -31,6 +31,10 @@ use crate::{Catalog, Config, Effect, Event, Input, InstanceId, RestoreError, Vio
 const RECONCILIATION_INTERVAL: Duration = Duration::from_secs(600);
 /// The same interval after a restore, because agents return at different times.
 const RECOVERY_INTERVAL: Duration = Duration::from_secs(15);
+/// The same interval in the first seconds after a restore, when most agents return.
+const EARLY_INTERVAL: Duration = Duration::from_secs(2);
+/// Time from the first sign that an agent has returned until the search for its unknown tasks. Agents share a search.
+const RETURN_DELAY: Duration = Duration::from_secs(1);
 
 /// The state of the leading scheduler.
 pub struct Scheduler {
@@ -192,7 +196,8 @@ impl Scheduler {
                     || cx.holds.iter().any(|(_, hold)| hold.has_unlisted_stray());
                 cx.needs_inventory = is_urgent || cx.holds.iter().next().is_some();
                 let interval = if is_urgent { RECOVERY_INTERVAL } else { RECONCILIATION_INTERVAL };
-                cx.set_timer(timer, Some(interval));
+                let is_early = cx.holds.has_just_begun(cx.time());
+                cx.set_timer(timer, Some(if is_early { EARLY_INTERVAL } else { interval }));
             }
         }
     }
@@ -233,6 +238,11 @@ impl Scheduler {
             id.clone().filter(|id| is_terminal(state) && self.workloads.instance(id).is_none())
         {
             cx.emit(Event::UnknownInstanceTerminated { id, condition: condition_of(state) });
+        }
+        if let Some(id) = id.as_ref().filter(|id| cx.holds.contains(&id.app))
+            && self.workloads.instance(id).is_some_and(|stored| !stored.confirmed)
+        {
+            cx.shorten_timer(Timer::Reconciliation, RETURN_DELAY);
         }
         let is_known = id.clone().and_then(|id| {
             self.workloads.change(&id.app, |workload| workload.update(&id, &status, cx))

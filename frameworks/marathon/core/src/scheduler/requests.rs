@@ -32,6 +32,7 @@ impl Scheduler {
             }
             Change::RemoveApp(id) => draft.remove_app(&id)?,
             Change::RemoveGroup(id) => draft.remove_group(&id)?,
+            Change::Restart(id) if self.is_held(&id) => return Err(Error::Held(id)),
             Change::Restart(id) => draft.restart(&id)?,
             Change::ScaleGroup(id, factor) => draft.scale_group(&id, factor)?,
             Change::RevertGroup(id, version) => draft.revert_group(&id, version)?,

@@ -135,13 +135,14 @@ impl Workload {
             return stop.into_iter().chain(schedule).collect();
         }
         let (running, desired) = (self.instances.counts().tasks, self.desired());
-        let outdated = self.instances.count(Mark::Stale).min(desired);
+        let surplus = running.saturating_sub(desired);
+        let outdated = self.instances.count(Mark::Stale).saturating_sub(surplus);
         let update = match self.record.pause {
             Some(_) => "with an unknown or earlier configuration, when the update is promoted",
             None => "with an unknown or earlier configuration, in a rolling update",
         };
         let steps = [
-            ("stop", running.saturating_sub(desired), "beyond the defined number"),
+            ("stop", surplus, "beyond the defined number"),
             ("replace", outdated, update),
             ("start", desired.saturating_sub(running), "without a task"),
             ("wait for", self.instances.counts().unconfirmed, "on agents that have not returned"),

@@ -234,3 +234,19 @@ fn stopping_a_held_job_kills_its_unknown_tasks() {
     adopt(&mut world, "/job");
     assert!(all_tasks(&world).is_empty());
 }
+
+#[test]
+fn tasks_of_a_returning_agent_get_requests_within_seconds() {
+    let mut world = World::running(1, &[app("/web", 1, json!({}))]);
+    let backup = world.records.clone();
+    world.change(Change::Restart(id("/web")));
+    world.run(5.0);
+    // The master knows no task before the agent has registered, and does not announce the tasks afterwards.
+    let tasks = std::mem::take(&mut world.cluster.tasks);
+    world.restore(&backup);
+    world.run(3.0);
+    world.cluster.tasks = tasks;
+    world.run(2.0);
+    assert_eq!(world.checker.published["/web"].len(), 1);
+    assert!(matches!(world.try_change(Change::Restart(id("/web")), true), Err(Error::Held(_))));
+}
