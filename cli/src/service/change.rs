@@ -83,7 +83,8 @@ async fn wait(
     let is_over = |status: &ServiceStatus| match is_deletion {
         true => status.state != ServiceState::Busy,
         false => {
-            has(status, &[PlanState::Failed])
+            status.held
+                || has(status, &[PlanState::Failed])
                 || !has(status, &[PlanState::Waiting, PlanState::Running, PlanState::Paused])
         }
     };
@@ -100,12 +101,18 @@ async fn wait(
         sleep(RECONNECT_PAUSE).await;
         client.relocate().await;
     }
+    if status.held && has(status, &[PlanState::Waiting, PlanState::Running]) {
+        return Err(Failure::new(format!("the change waits, because {} is held", status.name))
+            .hint(format!("continue with `mezzo service adopt {}`", status.name)));
+    }
     if has(status, &[PlanState::Failed]) {
         for line in last_error::of_nodes(client, status).await {
             note(&line);
         }
-        let hint =
-            format!("remove the cause, and then run `mezzo service plan retry {}`", status.name);
+        let name = &status.name;
+        let hint = format!(
+            "remove the cause and run `mezzo service plan retry {name}`, or undo an update with `mezzo service rollback {name}`"
+        );
         return Err(Failure::new(format!("a step of {} has failed", status.name)).hint(hint));
     }
     Ok(())

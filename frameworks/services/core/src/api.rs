@@ -76,6 +76,9 @@ pub struct ServiceStatus {
     /// Short phrases for the conditions that need an operator's attention, in any state.
     #[serde(default)]
     pub problems: Vec<String>,
+    /// True if no plan proceeds until a user adopts the running tasks.
+    #[serde(default)]
+    pub held: bool,
     /// Passwords are masked.
     pub parameters: Values,
     pub nodes: Vec<NodeStatus>,
@@ -99,6 +102,7 @@ impl ServiceStatus {
             state,
             reasons: Vec::new(),
             problems: Vec::new(),
+            held: false,
             parameters: Values::new(),
             nodes: Vec::new(),
             plans: Vec::new(),

@@ -33,6 +33,7 @@ impl Service {
             parameters: self.definition.masked().parameters,
             nodes: nodes.map(|node| self.node_status(node)).collect(),
             plans: self.plans.iter().map(plan_status).chain(self.history.iter().cloned()).collect(),
+            held: self.is_held(),
             last_success: self.last_success.clone(),
             effects: Vec::new(),
         }
