@@ -57,7 +57,7 @@ impl ServiceRecords {
             batch.push((format!("{SERVICE_PREFIX}{name}"), self.service.clone()));
         }
         for (key, package) in &self.packages {
-            if !old.packages.get(key).is_some_and(|old| old.hash == package.hash) {
+            if old.packages.get(key).is_none_or(|old| old.hash != package.hash) {
                 batch.push((key.clone(), Some(encode(&package.files))));
             }
         }
