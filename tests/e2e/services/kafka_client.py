@@ -57,7 +57,11 @@ class Client:
         return set.intersection(*map(set, logs))
 
     def delete(self, number):
-        end = TopicPartition(TOPIC, 0, dict(self.records(0))[number] + 1)
+        offsets = dict(self.records(0))
+        # An earlier attempt can succeed without an answer.
+        if number not in offsets:
+            return
+        end = TopicPartition(TOPIC, 0, offsets[number] + 1)
         for deletion in self.admin.delete_records([end]).values():
             deletion.result(TIMEOUT_SECONDS)
 
