@@ -44,6 +44,13 @@ mod suite {
     }
 
     #[test]
+    fn change_of_the_client_port_keeps_quorum_writes() -> Result<()> {
+        let (cluster, mut ledger) = start()?;
+        ledger.operate(&cluster, "update ring --set cql_port=9043")?;
+        ledger.verify(&cluster)
+    }
+
+    #[test]
     fn faults_keep_quorum_writes() -> Result<()> {
         let (mut cluster, mut ledger) = start()?;
         faults::survive_all(&mut cluster, &mut ledger, "server", "heap=272")?;

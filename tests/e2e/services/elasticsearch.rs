@@ -29,8 +29,8 @@ mod suite {
     #[test]
     fn grows_from_one_node_and_shrinks() -> Result<()> {
         let (cluster, mut ledger) = start("--set nodes=1")?;
-        ledger.operate(&cluster, "node restart search node")?;
-        ledger.operate(&cluster, "update search --set nodes=3")?;
+        ledger.operate(&cluster, "update search --set port=9201")?;
+        ledger.operate(&cluster, "update search --set nodes=3 --set port=auto")?;
         ledger.operate(&cluster, "node remove search node-0")?;
         assert_eq!(nodes(&cluster.status("search")?, "node").len(), 2);
 

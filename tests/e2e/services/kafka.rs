@@ -91,6 +91,7 @@ mod suite {
     #[test]
     fn scales_and_moves_replicas() -> Result<()> {
         let (cluster, mut ledger) = start("")?;
+        ledger.operate(&cluster, "update events --set port=9093")?;
         ledger.operate(&cluster, "node add events broker 1000..1000")?;
         ledger.operate(&cluster, "run events rebalance --set topics=records --set replicas=4")?;
         assert_placement(&cluster, &[0, 1, 2, 1000], 4)?;

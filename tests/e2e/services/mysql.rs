@@ -62,6 +62,7 @@ mod suite {
         let mut ledger = create_and_write(&cluster, "--set servers=1")?;
         ledger.operate(&cluster, "node restart db server")?;
         ledger.operate(&cluster, "update db --set servers=3")?;
+        ledger.operate(&cluster, "update db --set port=3307")?;
 
         ledger.operate(&cluster, "node stop db server-1")?;
         cluster.mezzo("service node remove db server-0")?;

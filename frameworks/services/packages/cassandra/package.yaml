@@ -7,7 +7,7 @@ parameters:
   cpus: {type: number, default: 2, min: 0.01, description: CPUs of each node}
   heap: {type: integer, default: 4096, min: 256, description: Java heap in MiB}
   disk: {type: integer, default: 51200, min: 1024, description: Size of each volume in MiB}
-  cql_port: {type: integer, default: 9042, min: 0, max: 65535, fixed: true, description: "Port for clients, or 0 for any free ports"}
+  cql_port: {type: integer, default: 9042, min: 0, max: 65535, description: "Port for clients, or 0 for any free ports"}
   gossip_port: {type: integer, default: 7000, min: 0, max: 65535, fixed: true, description: "Port for peers, or 0 for any free ports"}
   datacenter: {default: datacenter1, fixed: true, description: Name of the data center}
   seeds: {type: integer, default: 3, min: 1, description: Number of seed nodes}

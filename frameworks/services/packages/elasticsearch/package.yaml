@@ -7,7 +7,7 @@ parameters:
   nodes: {type: integer, default: 3, min: 1, description: "Number of nodes, which all hold data and can be the master"}
   password: {type: password, description: Password of the superuser admin}
   transport_secret: {type: password, description: Source of the key for TLS between the nodes}
-  port: {default: auto, fixed: true, description: HTTP port}
+  port: {default: auto, description: HTTP port}
   cpus: {type: number, default: 2, min: 0.01, description: CPUs of each node}
   heap: {type: integer, default: 2048, min: 128, description: "Java heap in MiB; a node gets as much again for cached files"}
   disk: {type: integer, default: 51200, min: 256, description: Size of each volume in MiB}

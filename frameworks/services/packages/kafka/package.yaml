@@ -7,7 +7,7 @@ parameters:
   controllers: {type: integer, default: 3, choices: [1, 3, 5], fixed: true, description: Number of KRaft controllers}
   replicas: {type: integer, default: 3, min: 1, fixed: true, description: Default replication factor of new topics}
   password: {type: password, description: Password of the user admin}
-  port: {default: auto, fixed: true, description: Port of the brokers}
+  port: {default: auto, description: Port of the brokers}
   cpus: {type: number, default: 2, min: 0.02, description: "CPUs of each broker; a controller gets half as many, but at least 0.12"}
   heap: {type: integer, default: 2048, min: 128, description: Java heap of each broker in MiB}
   page_cache: {type: integer, default: 2048, min: 0, description: Memory for the cached files of each broker in MiB}

@@ -8,7 +8,7 @@ parameters:
   buffer_pool: {type: integer, default: 2048, min: 32, description: Size of InnoDB's buffer pool in MiB}
   max_connections: {type: integer, default: 200, min: 40, description: Maximum number of connections to each server}
   disk: {type: integer, default: 20480, min: 512, description: Space for data and logs in MiB. A volume is twice as large if hdfs is set}
-  port: {type: integer, default: 3306, min: 0, max: 65535, fixed: true, description: "Port of all servers, or 0 for any free ports"}
+  port: {type: integer, default: 3306, min: 0, max: 65535, description: "Port of all servers, or 0 for any free ports"}
   expel_timeout: {type: integer, default: 5, min: 0, max: 3600, description: Seconds until the group expels a member that it suspects}
   settings: {default: "", description: "Further options of mysqld, as NAME=VALUE;NAME=VALUE"}
   password: {type: password, description: Password of the user app}
