@@ -7,6 +7,7 @@ import type { DryRun } from "./useDryRun";
 const EFFECTS: Record<AppChange["kind"], string> = {
   create: "will be created",
   restart: "will replace its instances",
+  revert: "will return to an earlier configuration",
   resize: "will resize its instances in place",
   scale: "will be scaled",
   configure: "will change without a restart",
