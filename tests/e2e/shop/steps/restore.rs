@@ -27,7 +27,7 @@ fn restore_of_an_old_backup_kills_no_task() -> Result<()> {
         // The database's task matches the backup, so only the web app stays held.
         retry("the hold of the web app", || {
             let warning = shop.finding("apps", "warning")?;
-            ensure!(warning["message"] == "1 held (/shop/web)", "{warning}");
+            ensure!(warning["message"] == "1 held (/shop/web), 1 running", "{warning}");
             Ok(())
         })?;
         let explanation = shop.run("app explain web")?;
