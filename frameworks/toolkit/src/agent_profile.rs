@@ -25,31 +25,32 @@ pub struct AgentProfile {
 impl AgentProfile {
     /// Describes the agent of an offer. Of several attributes with the same name, the first counts.
     pub fn of(offer: &v1::Offer) -> Self {
-        let info = v1::AgentInfo {
-            hostname: offer.hostname.clone(),
-            attributes: offer.attributes.clone(),
-            domain: offer.domain.clone(),
-            ..v1::AgentInfo::default()
-        };
         let ip = offer.url.as_ref().and_then(|url| url.address.ip.as_ref()?.parse().ok());
-        Self::new(AgentId::from(&offer.agent_id), info, ip)
+        let id = AgentId::from(&offer.agent_id);
+        Self::new(id, offer.hostname.clone(), ip, offer.domain.as_ref(), &offer.attributes)
     }
 
     /// Describes an agent of the master's answer to GET_AGENTS. Its address is known only if it is also its host name.
     pub fn of_info(info: v1::AgentInfo) -> Option<Self> {
         let (id, ip) = (AgentId::from(info.id.as_ref()?), info.hostname.parse().ok());
-        Some(Self::new(id, info, ip))
+        Some(Self::new(id, info.hostname, ip, info.domain.as_ref(), &info.attributes))
     }
 
-    fn new(id: AgentId, info: v1::AgentInfo, ip: Option<IpAddr>) -> Self {
-        let domain = info.domain.as_ref().and_then(|domain| domain.fault_domain.as_ref());
+    fn new(
+        id: AgentId,
+        hostname: String,
+        ip: Option<IpAddr>,
+        domain: Option<&v1::DomainInfo>,
+        listed: &[v1::Attribute],
+    ) -> Self {
+        let domain = domain.and_then(|domain| domain.fault_domain.as_ref());
         let mut attributes = BTreeMap::new();
-        for attribute in Attributes::from_proto(&info.attributes).unwrap_or_default().iter() {
+        for attribute in Attributes::from_proto(listed).unwrap_or_default().iter() {
             attributes.entry(attribute.name.to_string()).or_insert(attribute.value.to_string());
         }
         AgentProfile {
             id,
-            hostname: info.hostname,
+            hostname,
             ip,
             region: domain.map(|domain| domain.region.name.clone()),
             zone: domain.map(|domain| domain.zone.name.clone()),
