@@ -37,19 +37,31 @@ impl Service {
 
     /// Returns whether the newest release needs resources that are not yet reserved.
     pub(super) fn needs_more_room(&self, node: &Node, services: &Services) -> Result<bool, Error> {
+        let (old, new) = self.applied_and_newest_reservations(node, services)?;
+        Ok(self.is_room_missing(node, &old, &new))
+    }
+
+    fn applied_and_newest_reservations(
+        &self,
+        node: &Node,
+        services: &Services,
+    ) -> Result<(Demand, Demand), Error> {
         let old = self.reservation(node, &self.applied_sizes(node, services)?);
         let new = self.reservation(node, &self.newest_sizes(node, services)?);
+        Ok((old, new))
+    }
+
+    fn is_room_missing(&self, node: &Node, old: &Demand, new: &Demand) -> bool {
         let ports = Vec::from_iter(node.ports.values().copied());
-        let grows = !new.beyond(&old, &ports, &owned_volumes(node)).is_empty();
-        Ok(grows && node.room != Some(self.releases.newest))
+        let grows = !new.beyond(old, &ports, &owned_volumes(node)).is_empty();
+        grows && node.room != Some(self.releases.newest)
     }
 
     /// Returns whether a step of an update must wait for resources. Notes that the update may leave a surplus.
     pub(super) fn lacks_room(&mut self, name: &str, cx: &Context) -> Result<bool, Error> {
         let node = &self.nodes[name];
-        let old = self.reservation(node, &self.applied_sizes(node, &cx.services)?);
-        let new = self.reservation(node, &self.newest_sizes(node, &cx.services)?);
-        let is_missing = self.needs_more_room(node, &cx.services)?;
+        let (old, new) = self.applied_and_newest_reservations(node, &cx.services)?;
+        let is_missing = self.is_room_missing(node, &old, &new);
         if let Some(node) = self.nodes.get_mut(name) {
             node.may_have_surplus |= is_missing || new != old;
         }
