@@ -42,7 +42,7 @@ pub(super) struct Volume {
 }
 
 impl Volume {
-    /// Returns `None` for a named volume, which has no size, and before the first measurement.
+    /// Skips named volumes, which have no size, and volumes that the agent has not measured yet.
     fn new(stored: StoredVolume, host: &str) -> Option<Self> {
         let resource = stored.resource?;
         let source = resource.disk.as_ref().and_then(|disk| disk.source.as_ref());
@@ -145,7 +145,7 @@ fn is_persistent_volume(resource: &Resource) -> bool {
     resource.disk.as_ref().is_some_and(|disk| disk.persistence.is_some())
 }
 
-/// Returns `None` if the agent does not answer.
+/// Returns the measured volumes of an agent, if the agent answers.
 async fn volumes_of(master: &Master, agent: &Agent) -> Option<Vec<Volume>> {
     if agent.disconnected_time.is_some() {
         return None;

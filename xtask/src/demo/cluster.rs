@@ -411,7 +411,7 @@ impl Drop for Cluster {
     }
 }
 
-/// Creates a directory that all users can read and only its owner can ever write, whatever the umask is.
+/// Creates a directory that all users can read and only its owner can ever write, regardless of the umask.
 fn create_directory() -> std::io::Result<TempDir> {
     let private = Permissions::from_mode(0o700);
     let directory =

@@ -53,7 +53,7 @@ impl Hold {
 pub(crate) struct Stray {
     /// The latest status of each live task. Only a pod has several tasks.
     pub statuses: BTreeMap<TaskId, TaskStatus>,
-    /// `None` until the master has listed the tasks.
+    /// The location is unknown until the master has listed the tasks.
     pub location: Option<Location>,
 }
 

@@ -58,7 +58,7 @@ pub enum ApplyMode {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 pub struct Rollback {
-    /// `None` for the last configuration that worked, other than the current configuration.
+    /// The version to return to. The default is the last configuration that worked, other than the current one.
     pub version: Option<Timestamp>,
     /// True to cancel a running deployment that the rollback does not undo.
     pub force: bool,

@@ -37,7 +37,7 @@ pub(crate) enum Action {
 /// A task of a package in a step.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Invocation {
-    /// `None` in a plan of the package.
+    /// The hook that is invoked. A plan of the package has no hook.
     pub hook: Option<Hook>,
     pub task: TaskSpec,
     /// The nodes on which a task with `each` has yet to run.

@@ -42,7 +42,7 @@ pub(super) enum Mark {
     Done,
     /// The slot has a task of an earlier configuration, with or without a replacement.
     Stale,
-    /// That task stays until its agent has reserved the additional resources of the target.
+    /// The outdated task stays until its agent has reserved the additional resources of the target.
     NeedsRoom,
     /// The slot has an available task of the target's configuration, and its reservation may be too large.
     Surplus,

@@ -17,7 +17,7 @@ use crate::{AdoptionError, Error, Values};
 pub type Executor = v1::master::response::get_executors::Executor;
 
 impl Service {
-    /// Removes no node that may have data, whatever the parameters say.
+    /// Ends the hold. Keeps every node that may have data, even if the parameters ask for fewer nodes.
     pub(crate) fn adopt(
         &mut self,
         executors: &[Executor],

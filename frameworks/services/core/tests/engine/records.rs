@@ -87,7 +87,7 @@ fn empty_update_after_an_upgrade_restarts_nothing() {
     assert_eq!(scheduler.status(&draft.service).state, ServiceState::Ready);
 }
 
-/// With `MEZZO_RECORD=1`, appends the missing samples.
+/// This test appends the missing samples if `MEZZO_RECORD=1` is set.
 #[test]
 #[expect(clippy::disallowed_methods, reason = "records samples")]
 fn every_stored_field_has_a_sample() {
