@@ -24,6 +24,7 @@ const BOXED: &[&str] = &[
     "mezzo.v1.Offer.Operation.resize",
     "mezzo.v1.TaskStatus.size",
     "mezzo.v1.scheduler.Call.commit",
+    "mezzo.v1.scheduler.Call.demand",
     "mezzo.v1.scheduler.Call.resize",
     "mezzo.v1.scheduler.Call.subscribe",
     "mezzo.v1.scheduler.Call.update_framework",

@@ -114,6 +114,7 @@ fn claim_to_wire(now: Now, claim: Claim) -> wire::Claim {
         before,
         weight: claim.weight,
         commits: None,
+        offer_holders: Vec::new(),
         dominant_resource,
         dominant_share,
         held: amounts(claim.held.iter()),

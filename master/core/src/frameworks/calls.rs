@@ -176,7 +176,7 @@ impl Master {
                         .to_owned(),
                 ));
             }
-            Some(Type::Unknown) | None => {
+            Some(Type::Unknown | Type::Demand) | None => {
                 return Err(Refusal::NotImplemented(format!(
                     "call type {} is unknown",
                     call.r#type.unwrap_or_default()

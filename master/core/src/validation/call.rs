@@ -36,6 +36,7 @@ pub fn scheduler_call(call: &Call) -> Result<(), String> {
         Type::UpdateFramework => Some(("update_framework", call.update_framework.is_some())),
         Type::Commit => Some(("commit", call.commit.is_some())),
         Type::Resize => Some(("resize", call.resize.is_some())),
+        Type::Demand => Some(("demand", call.demand.is_some())),
         // These call types need no body.
         Type::Teardown | Type::Revive | Type::Suppress | Type::Unknown => None,
     };
