@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `table` | all known frameworks, with their indexes and budgets |
 //! | `subscribe` | subscription, resubscription and updates |
+//! | `generation` | the order of a framework's schedulers |
 //! | `calls` | validation and dispatch of scheduler calls |
 //! | `throttle` | rate limits for calls |
 //! | `heartbeat` | heartbeats to connected frameworks |
@@ -14,6 +15,7 @@
 
 mod calls;
 mod disconnected;
+mod generation;
 mod heartbeat;
 mod removal;
 mod subscribe;

@@ -49,6 +49,7 @@ def subscribed_event(heartbeat=15.0):
     event = Event(type=Event.SUBSCRIBED)
     event.subscribed.framework_id.value = "framework-1"
     event.subscribed.heartbeat_interval_seconds = heartbeat
+    event.subscribed.generation = 7
     return event
 
 
@@ -115,6 +116,15 @@ class Subscription(unittest.TestCase):
         session.send(update("a"))
         self.assertEqual(self.scheduler.next(), ("update", "a"))
 
+    def test_declines_offers_of_refused_accept(self):
+        driver = self.driver()
+        session = self.accept()
+        session.responses.put((413, b"too many operations"))
+        with self.assertRaisesRegex(CallRefused, "refused ACCEPT with status 413"):
+            driver.accept([v1.OfferID(value="offer-1")], [])
+        self.assertEqual(session.call().type, Call.ACCEPT)
+        self.assertEqual([offer.value for offer in session.call().decline.offer_ids], ["offer-1"])
+
     def test_resubscribes_when_master_reports_not_subscribed(self):
         driver = self.driver()
         session = self.accept()
@@ -139,6 +149,7 @@ class Subscription(unittest.TestCase):
         self.assertEqual(session.framework_id, "framework-1")
         self.assertEqual(session.subscribe.framework_info.id.value, "framework-1")
         self.assertEqual(list(session.subscribe.suppressed_roles), ["*"])
+        self.assertEqual(session.subscribe.generation, 7)
         driver.revive()
         self.assertEqual(session.call().type, Call.REVIVE)
 

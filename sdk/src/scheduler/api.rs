@@ -12,7 +12,8 @@ use mezzo_access::AuthChannel;
 
 pub(crate) struct Api;
 
-/// A call whose effect the SDK must remember, because it changes whether or how the SDK resubscribes.
+/// A call whose effect the SDK must remember, because it changes whether or how the SDK resubscribes, or because the
+/// SDK must clean up after a refusal.
 #[derive(Debug)]
 pub(crate) enum TrackedCall {
     Teardown,
@@ -20,6 +21,10 @@ pub(crate) enum TrackedCall {
     /// A SUPPRESS call for these roles. An empty list means all roles.
     Suppress(Vec<String>),
     Revive(Vec<String>),
+    /// An ACCEPT call, with the DECLINE call to send if the master refuses it.
+    Accept {
+        decline: Box<Call>,
+    },
 }
 
 impl link::Api for Api {
@@ -76,7 +81,22 @@ impl link::Api for Api {
             call::Type::Revive => {
                 Some(TrackedCall::Revive(call.revive.clone().unwrap_or_default().roles))
             }
+            call::Type::Accept => {
+                Some(TrackedCall::Accept { decline: Box::new(decline_for(call)?) })
+            }
             _ => None,
         }
     }
+}
+
+/// Builds the DECLINE call for the offers of an ACCEPT call. It has the default filter, because the filter of the
+/// ACCEPT call may be invalid, or so short that the scheduler would repeat the refused call without a pause.
+fn decline_for(accept: &Call) -> Option<Call> {
+    let offer_ids = accept.accept.as_ref()?.offer_ids.clone();
+    Some(Call {
+        framework_id: accept.framework_id.clone(),
+        r#type: Some(call::Type::Decline as i32),
+        decline: Some(call::Decline { offer_ids, filters: None }),
+        ..Call::default()
+    })
 }

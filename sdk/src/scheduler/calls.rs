@@ -74,7 +74,8 @@ impl Calls {
     }
 
     /// Applies operations to offers, which must all be from one agent. The master does not offer the unused resources
-    /// to this framework again for the duration `refuse` (default: 5 s).
+    /// to this framework again for the duration `refuse` (default: 5 s). If the master refuses the call, the SDK
+    /// declines the offers.
     pub async fn accept(
         &self,
         offer_ids: Vec<v1::OfferId>,

@@ -100,6 +100,8 @@ impl Connection {
 
     async fn serve(&mut self, subscribed: Subscribed) -> SessionEnd {
         let Subscribed { link, first_event, event, .. } = subscribed;
+        self.subscription.generation =
+            first_event.subscribed.as_ref().and_then(|subscribed| subscribed.generation);
         let mut session = Session::new(link, &first_event);
         if let Some(end) = self.forward(event) {
             return end;
@@ -137,6 +139,13 @@ impl Connection {
                 }
                 Ok(Step::Answered { context: call, accepted: true }) => {
                     self.subscription.apply_accepted_call(call)
+                }
+                // The offers of a refused call stay open, although the application has used them up.
+                Ok(Step::Answered {
+                    context: TrackedCall::Accept { decline },
+                    accepted: false,
+                }) => {
+                    session.enqueue("DECLINE", *decline);
                 }
                 Ok(Step::Answered { accepted: false, .. }) => {}
                 Err(LinkError::Lost(reason)) => return SessionEnd::Lost(reason),

@@ -12,6 +12,9 @@
 //! is dropped. The application sees `Disconnected`, then `Subscribed`. Calls made in between fail
 //! immediately. Calls that were in flight have an unknown outcome; use [`Events::reconcile`] to
 //! find out.
+//!
+//! If another scheduler has taken the framework over in the meantime, the master refuses the resubscription with
+//! "Framework failed over". That needs gRPC or protobuf, because Mesos' JSON has no field for the scheduler's generation.
 
 mod api;
 pub(crate) mod calls;

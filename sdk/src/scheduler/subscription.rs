@@ -13,6 +13,9 @@ pub(crate) struct Subscription {
     suppressed: BTreeSet<String>,
     constraints: Option<OfferConstraints>,
     pub(super) fence: Option<v1::state::Fence>,
+    /// The generation from the last SUBSCRIBED event. With it, the master refuses this scheduler once another scheduler
+    /// has taken the framework over.
+    pub(super) generation: Option<u64>,
 }
 
 impl Subscription {
@@ -22,7 +25,7 @@ impl Subscription {
         constraints: Option<OfferConstraints>,
     ) -> Self {
         let suppressed = suppressed.into_iter().collect();
-        Subscription { framework, suppressed, constraints, fence: None }
+        Subscription { framework, suppressed, constraints, fence: None, generation: None }
     }
 
     pub(crate) fn call(&self) -> Call {
@@ -34,6 +37,7 @@ impl Subscription {
                 suppressed_roles: self.suppressed.iter().cloned().collect(),
                 offer_constraints: self.constraints.clone(),
                 fence: self.fence.clone(),
+                generation: self.generation,
             })),
             ..Default::default()
         }
@@ -48,7 +52,7 @@ impl Subscription {
     /// includes the change.
     pub(crate) fn apply_accepted_call(&mut self, call: TrackedCall) {
         match call {
-            TrackedCall::Teardown => {}
+            TrackedCall::Teardown | TrackedCall::Accept { .. } => {}
             TrackedCall::UpdateFramework(update) => {
                 let id = self.framework.id.take();
                 self.framework = update.framework_info;

@@ -14,7 +14,7 @@ use mezzo_sdk::{
     ServerKind, SubscriptionEnd, Transport,
 };
 
-use self::fake_master::{FakeMaster, Session, start_redirecting_to};
+use self::fake_master::{FakeMaster, GENERATION, Session, start_redirecting_to};
 
 const TRANSPORTS: [Transport; 3] = [Transport::Grpc, Transport::Http, Transport::HttpJson];
 
@@ -224,6 +224,28 @@ async fn refused_call_fails_but_keeps_subscription() {
 }
 
 #[tokio::test]
+async fn declines_offers_of_refused_accept() {
+    for transport in TRANSPORTS {
+        let mut master = FakeMaster::start().await;
+        let builder = scheduler(&master.address, transport);
+        let (calls, _events, mut session) = subscribe(&mut master, builder).await;
+        let offer_ids = |id: &str| vec![v1::OfferId { value: id.to_owned() }];
+        for (offer, code) in [("used", 202), ("refused", 413)] {
+            let accept = calls.accept(offer_ids(offer), Vec::new(), Some(Duration::ZERO));
+            let (result, ()) = tokio::join!(accept, async {
+                let (seq, _) = session.next_call().await;
+                session.answer(seq, code, "").await;
+            });
+            assert_eq!(result.is_ok(), code == 202);
+        }
+        let call = session.expect(call::Type::Decline).await;
+        assert_eq!(call.framework_id.as_ref(), Some(calls.framework_id()));
+        let expected = call::Decline { offer_ids: offer_ids("refused"), filters: None };
+        assert_eq!(call.decline, Some(expected));
+    }
+}
+
+#[tokio::test]
 async fn resubscribes_with_same_framework_id() {
     for transport in TRANSPORTS {
         let mut master = FakeMaster::start().await;
@@ -248,6 +270,8 @@ async fn resubscribes_with_same_framework_id() {
         let (mut session, subscribe) = master.accept_subscription("framework-1").await;
         let id = subscribe.framework_info.id.map(|id| id.value);
         assert_eq!(id.as_deref(), Some("framework-1"));
+        let has_generation = transport != Transport::HttpJson;
+        assert_eq!(subscribe.generation, has_generation.then_some(GENERATION));
         assert!(matches!(events.next().await, Ok(Event::Subscribed { .. })));
 
         session.update("a", TaskState::TaskRunning, Some(1)).await;

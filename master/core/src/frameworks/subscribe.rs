@@ -15,6 +15,7 @@ use mezzo_types::deliberate_bug::{Bug, is_on};
 use mezzo_types::{FrameworkId, Now, Position, Principal, Quantities, ResourceName, Scalar};
 use prost::Message;
 
+use super::generation::Generation;
 use super::unclaimed::NEVER_SUBSCRIBED;
 use crate::authorization::{may_subscribe, put_principal};
 use crate::frameworks::{Framework, FrameworkBytes, has_capability, roles_of};
@@ -32,6 +33,9 @@ pub(crate) const FULL_DISK_BYTES_MAX: usize = 256 << 10;
 /// Estimated bytes that a subscription writes besides the `FrameworkInfo`: the rest of its log entry and of the
 /// framework's registry record.
 const RECORD_OVERHEAD_BYTES: usize = 256;
+
+/// The error for a scheduler that another scheduler has replaced. Mesos' clients recognize this text.
+const FAILED_OVER: &str = "Framework failed over";
 
 impl Master {
     /// Handles SUBSCRIBE for a new or known framework. Errors are sent as ERROR events, because the stream is already
@@ -57,6 +61,9 @@ impl Master {
             Ok(constraints) => constraints,
             Err(message) => return self.send_error(stream, message),
         };
+        let Some(generation) = self.generation_of(&subscribe) else {
+            return self.send_error(stream, FAILED_OVER.to_owned());
+        };
         let info = &subscribe.framework_info;
         if !self.has_space_for(info, principal.as_deref()) {
             // Send no ERROR event, because frameworks treat that event as fatal. They retry after a closed stream.
@@ -66,7 +73,7 @@ impl Master {
             None => {
                 let (id, position) = self.next_framework_id(now);
                 self.admit(now, id.clone(), *subscribe, principal, constraints, now.unix_ns);
-                self.connect(now, &id, stream, position);
+                self.connect(now, &id, stream, generation, position);
             }
             Some(id) => {
                 let id = FrameworkId::from(id);
@@ -78,8 +85,20 @@ impl Master {
                     // also admits such a framework.
                     self.admit(now, id.clone(), *subscribe, principal, constraints, now.unix_ns);
                 }
-                self.connect(now, &id, stream, Position(0));
+                self.connect(now, &id, stream, generation, Position(0));
             }
+        }
+    }
+
+    /// Returns the generation of the scheduler that subscribes, or `None` if a later scheduler has replaced it.
+    fn generation_of(&self, subscribe: &call::Subscribe) -> Option<Generation> {
+        let id = subscribe.framework_info.id.as_ref();
+        let existing = id.and_then(|id| self.frameworks.get(id.value.as_str()));
+        let latest = existing.map(|framework| framework.generation).unwrap_or_default();
+        match subscribe.generation.map(Generation) {
+            None => Some(latest.next(self.term)),
+            Some(generation) if generation < latest => None,
+            Some(generation) => Some(generation),
         }
     }
 
@@ -226,7 +245,7 @@ impl Master {
     ) {
         let old_stream = self.frameworks.stream_of(id);
         if let Some(old_stream) = old_stream {
-            self.send_error(old_stream, "Framework failed over".to_owned());
+            self.send_error(old_stream, FAILED_OVER.to_owned());
             self.disconnect(now, id);
         }
         let suppressed = &subscribe.suppressed_roles;
@@ -305,7 +324,14 @@ impl Master {
     }
 
     /// Attaches the stream, sends SUBSCRIBED and resends unacknowledged updates.
-    fn connect(&mut self, now: Now, id: &FrameworkId, stream: StreamId, after: Position) {
+    fn connect(
+        &mut self,
+        now: Now,
+        id: &FrameworkId,
+        stream: StreamId,
+        generation: Generation,
+        after: Position,
+    ) {
         let due = now.plus(self.config.heartbeat_interval);
         let Some(framework) = self.frameworks.connect(id, stream) else { return };
         if let Some(principal) = &framework.info().principal {
@@ -314,6 +340,7 @@ impl Master {
         self.statistics.framework_subscribed(id);
         framework.heartbeat_due_ns = due;
         framework.recovered = false;
+        framework.generation = generation;
         match framework.registered_unix_ns {
             NEVER_SUBSCRIBED => framework.registered_unix_ns = now.unix_ns,
             _ => framework.reregistered_unix_ns = Some(now.unix_ns),
@@ -338,6 +365,7 @@ impl Master {
             framework_id: id.into(),
             heartbeat_interval_seconds: Some(self.config.heartbeat_interval.as_secs_f64()),
             master_info: Some(self.config.master_info.clone()),
+            generation: Some(generation.0),
         };
         let event = Event {
             r#type: Some(event::Type::Subscribed as i32),

@@ -297,14 +297,22 @@ impl Cluster {
         principal: Option<&str>,
         info: v1::FrameworkInfo,
     ) -> StreamId {
+        self.subscribe_with(
+            principal,
+            call::Subscribe { framework_info: info, ..Default::default() },
+        )
+    }
+
+    pub(crate) fn subscribe_with(
+        &mut self,
+        principal: Option<&str>,
+        subscribe: call::Subscribe,
+    ) -> StreamId {
         let stream = StreamId(self.next_id());
         let call = Call {
-            framework_id: info.id.clone(),
+            framework_id: subscribe.framework_info.id.clone(),
             r#type: Some(call::Type::Subscribe as i32),
-            subscribe: Some(Box::new(call::Subscribe {
-                framework_info: info,
-                ..Default::default()
-            })),
+            subscribe: Some(Box::new(subscribe)),
             ..Call::default()
         };
         let principal = principal.map(str::to_owned);

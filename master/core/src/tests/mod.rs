@@ -18,6 +18,7 @@ mod ending;
 mod executors;
 mod formats;
 mod framework_budgets;
+mod generations;
 mod graceful_drains;
 mod large_offers;
 mod lending;

@@ -1,5 +1,6 @@
 """Schedulers: the part of a framework that decides what runs where."""
 
+import contextlib
 import logging
 import threading
 from typing import Dict, Iterable, List, Optional, Sequence, Tuple
@@ -9,7 +10,7 @@ from mezzo.addresses import MASTER_PORT, Detector
 from mezzo.backoff import Backoff
 from mezzo.connection import Connection, open_any
 from mezzo.driver import Driver
-from mezzo.errors import Disconnected, Ended, MezzoError
+from mezzo.errors import CallRefused, Disconnected, Ended, MezzoError
 from mezzo.identity import Identity
 from mezzo.reconciliation import Reconciliation
 from mezzo.state import Lease
@@ -119,6 +120,8 @@ class SchedulerDriver(Driver):
         self._detector = Detector(master, MASTER_PORT)
         self._identity = identity
         self._lease = lease
+        # Lets the master refuse this scheduler once another scheduler has taken the framework over.
+        self._generation: Optional[int] = None
         self._acknowledge = acknowledge
         self._framework = v1.FrameworkInfo()
         self._framework.CopyFrom(framework)
@@ -182,12 +185,19 @@ class SchedulerDriver(Driver):
         """Applies operations to offers, which must all be from one agent.
 
         Unused resources are not offered again for `refuse_seconds` (the master's default is 5).
+        If the master refuses the call, the driver declines the offers and raises `CallRefused`.
         """
         call = Call(type=Call.ACCEPT)
         call.accept.offer_ids.extend(offer_ids)
         call.accept.operations.extend(operations)
         _set_filter(call.accept, refuse_seconds)
-        self._send(call)
+        try:
+            self._send(call)
+        except CallRefused:
+            # The offers of a refused call stay open. The first refusal is the error to report.
+            with contextlib.suppress(MezzoError):
+                self.decline(call.accept.offer_ids)
+            raise
 
     def decline(
         self, offer_ids: Iterable[v1.OfferID], refuse_seconds: Optional[float] = None
@@ -397,6 +407,8 @@ class SchedulerDriver(Driver):
         if self._lease is not None:
             call.subscribe.fence.namespace = self._lease.name
             call.subscribe.fence.epoch = self._lease.epoch
+        if self._generation is not None:
+            call.subscribe.generation = self._generation
         if self._framework.HasField("id"):
             call.framework_id.CopyFrom(self._framework.id)
         connection = open_any(
@@ -416,6 +428,7 @@ class SchedulerDriver(Driver):
             subscribed = event.subscribed
             connection.expect_heartbeats(subscribed.heartbeat_interval_seconds or _HEARTBEAT_S)
             self._framework.id.CopyFrom(subscribed.framework_id)
+            self._generation = subscribed.generation if subscribed.HasField("generation") else None
             self._backoff.reset()
             self._reconciliation.subscribed()
             master = subscribed.master_info if subscribed.HasField("master_info") else None

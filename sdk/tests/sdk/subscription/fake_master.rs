@@ -22,6 +22,9 @@ use tokio_stream::StreamExt;
 use tokio_stream::wrappers::{ReceiverStream, TcpListenerStream};
 use tonic::{Request, Response, Status, Streaming};
 
+/// The generation in every SUBSCRIBED event.
+pub const GENERATION: u64 = 7;
+
 /// Speaks gRPC and HTTP on one port, as a master does.
 pub struct FakeMaster {
     pub address: String,
@@ -274,6 +277,7 @@ impl Session {
         let subscribed = event::Subscribed {
             framework_id: v1::FrameworkId { value: id.to_owned() },
             heartbeat_interval_seconds: Some(seconds),
+            generation: Some(GENERATION),
             ..Default::default()
         };
         let event = Event { subscribed: Some(Box::new(subscribed)), ..Default::default() };

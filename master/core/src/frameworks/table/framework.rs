@@ -11,6 +11,7 @@ use mezzo_types::{AgentId, ExecutorId, FrameworkId, Position, Principal, TaskId}
 
 use super::{FrameworkBytes, Frameworks};
 use crate::effect::ViewChange;
+use crate::frameworks::generation::Generation;
 use crate::input::StreamId;
 use crate::offers::OfferIds;
 use crate::operations::OperationsOfFramework;
@@ -32,6 +33,8 @@ pub(crate) struct Framework {
     pub(in crate::frameworks) offer_constraints: Arc<OfferConstraints>,
     /// Stream of events, while the framework is connected.
     pub(super) stream: Option<StreamId>,
+    /// Generation of the latest scheduler that has subscribed to this master.
+    pub(in crate::frameworks) generation: Generation,
     /// Monotonic time of the next HEARTBEAT, while the framework is connected.
     pub(in crate::frameworks) heartbeat_due_ns: u64,
     /// Monotonic time at which a disconnected framework is removed.
@@ -68,6 +71,7 @@ impl Framework {
             principal,
             offer_constraints: Arc::clone(&constraints.original),
             stream: None,
+            generation: Generation::default(),
             heartbeat_due_ns: 0,
             failover_due_ns: None,
             disconnected_ns: None,
