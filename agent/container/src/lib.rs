@@ -6,6 +6,7 @@
 //! ```
 //!
 //! - [`ContainerSpec`], [`Workload`]: the container that a framework asked for;
+//! - [`Tenant`]: the key of caches and limits;
 //! - [`ProcessSpec`], [`Namespaces`], [`Confinement`], [`Rootfs`], [`Mount`]: the same container in the kernel's terms;
 //! - [`ContainerEvent`], [`CommandExit`], [`Limitation`], [`LaunchStage`]: the outcome;
 //! - [`Check`], [`Probe`], [`CheckOutcome`]: health checks;
@@ -25,6 +26,7 @@ mod rootfs;
 mod signal;
 mod spec;
 mod subcontainer;
+mod tenant;
 
 pub use check::{Check, CheckKind, CheckOutcome, Probe};
 pub use confinement::{Confinement, path_bytes};
@@ -42,3 +44,4 @@ pub use rootfs::{
 pub use signal::signal_name;
 pub use spec::{ContainerSpec, Workload, short_principal};
 pub use subcontainer::{limit_owner, subcontainer_id};
+pub use tenant::Tenant;

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use mezzo_proto::v1;
 use mezzo_types::{AgentId, ContainerId, ExecutorId, FrameworkId, Resources, UNRESERVED_ROLE};
 
+use crate::Tenant;
+
 /// Maximum length of the framework principal that is stored with each container. The limit is needed because, without
 /// authentication, a framework can claim a principal of any length.
 const PRINCIPAL_BYTES_MAX: usize = 256;
@@ -54,6 +56,11 @@ impl ContainerSpec {
         let framework_role = self.framework.roles.first().or(self.framework.role.as_ref());
         let role = allocated.first().map(|role| &**role).or(framework_role.map(String::as_str));
         role.unwrap_or(UNRESERVED_ROLE).to_owned()
+    }
+
+    /// Returns the tenant whose caches and limits apply to the container.
+    pub fn tenant(&self) -> Tenant {
+        Tenant { principal: short_principal(&self.framework), role: self.role() }
     }
 
     pub fn task(&self) -> Option<&v1::TaskInfo> {

@@ -6,7 +6,7 @@ use std::os::fd::AsFd;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use mezzo_agent_container::{Namespaces, limit_owner};
+use mezzo_agent_container::{Namespaces, Tenant, limit_owner};
 use mezzo_agent_sys::in_mount_namespace;
 use mezzo_types::ContainerId;
 
@@ -21,8 +21,8 @@ pub(crate) const HOST_ROOTFS: &str = "/";
 #[derive(Clone, Debug)]
 pub struct Container {
     pub id: ContainerId,
-    /// Principal of the container's framework. Empty for an orphan, and if the framework has no principal.
-    pub principal: String,
+    /// The container's principal and role. Both are empty for an orphan.
+    pub tenant: Tenant,
     /// The container's resources and limits. After an agent restart, this field lacks the CPU and memory limits and the
     /// seccomp setting of a recovered container.
     pub demand: ContainerDemand,

@@ -21,8 +21,9 @@ use crate::checks::{EnterError, EnterRequest, ReportSocket, Session, Target};
 use crate::sandbox::SandboxId;
 use crate::shared::Shared;
 
-/// Maximum number of commands in the containers of one framework. Each command takes a socket and its buffers.
-pub(crate) const EXECS_PER_FRAMEWORK: usize = 512;
+/// Maximum number of commands in the containers of one top-level role of a framework. Each command takes a socket and
+/// its buffers.
+pub(crate) const EXECS_PER_ROLE: usize = 512;
 /// Time that a command waits for a place among those commands.
 const PERMIT_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -42,7 +43,7 @@ pub enum ExecError {
     #[error("the container is not running")]
     NotRunning,
     #[error(
-        "too many commands run in containers of this framework; the limit is {EXECS_PER_FRAMEWORK}"
+        "too many commands run in containers of this framework and role; the limit is {EXECS_PER_ROLE}"
     )]
     TooMany,
     #[error(transparent)]
@@ -87,7 +88,7 @@ impl Exec {
         spec: ExecSpec,
     ) -> Result<Exec, ExecError> {
         let target = target(shared, id).ok_or(ExecError::NotRunning)?;
-        let permits = shared.exec_permits.acquire(&target.framework, &target.principal);
+        let permits = shared.exec_permits.acquire(&target.framework, &target.tenant);
         let permits = timeout(PERMIT_TIMEOUT, permits).await.map_err(|_| ExecError::TooMany)?;
         let ExecSpec { command, terminal, executable } = spec;
         let program = if command.shell() { "/bin/sh" } else { command.value() }.to_owned();

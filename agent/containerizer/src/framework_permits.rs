@@ -1,71 +1,69 @@
-//! Concurrency limits per framework and per principal, for example for checks.
+//! Concurrency limits per role of a framework and per principal, for example for checks.
 
-use mezzo_permits::Permits;
-use mezzo_types::{FrameworkId, Principal};
-use tokio::sync::OwnedSemaphorePermit;
+use mezzo_agent_container::Tenant;
+use mezzo_permits::{NestedPermit, NestedPermits};
+use mezzo_types::FrameworkId;
 
-/// Number of frameworks of one principal that can use all their permits at the same time.
-const FRAMEWORKS_PER_PRINCIPAL: usize = 2;
+/// Number of roles of one principal that can use all their permits at the same time.
+const ROLES_PER_PRINCIPAL: usize = 2;
 
-/// Limits concurrent operations, such as launches or checks, per framework and per principal. Each operation needs a
-/// permit from the semaphores of both. So a busy framework cannot take the permits of other frameworks, and a principal
-/// cannot get unlimited permits by registering many frameworks.
+/// Limits concurrent operations, such as launches or checks, per top-level role of a framework and per principal. So a
+/// busy team cannot take the permits of the other teams that use its framework, and a principal cannot get unlimited
+/// permits by using many frameworks or roles.
 #[derive(Debug)]
-pub(crate) struct FrameworkPermits {
-    frameworks: Permits<FrameworkId>,
-    principals: Permits<Option<Principal>>,
-}
+pub(crate) struct FrameworkPermits(NestedPermits<String, (FrameworkId, String)>);
 
 impl FrameworkPermits {
-    pub(crate) fn new(per_framework: usize) -> Self {
-        FrameworkPermits {
-            frameworks: Permits::new(per_framework),
-            principals: Permits::new(FRAMEWORKS_PER_PRINCIPAL * per_framework),
-        }
+    pub(crate) fn new(per_role: usize) -> Self {
+        FrameworkPermits(NestedPermits::new(ROLES_PER_PRINCIPAL * per_role, per_role))
     }
 
-    /// Waits for a permit of the framework, and then for a permit of its principal. All frameworks without a principal
-    /// count as the empty principal. Cancel-safe.
-    pub(crate) async fn acquire(
-        &self,
-        framework: &FrameworkId,
-        principal: &str,
-    ) -> [OwnedSemaphorePermit; 2] {
-        let framework_permit = self.frameworks.acquire(framework.clone(), 1).await;
-        [framework_permit, self.principals.acquire(Principal::non_empty(principal), 1).await]
+    /// Waits for a permit of the framework's role, and then for a permit of its principal. Cancel-safe.
+    pub(crate) async fn acquire(&self, framework: &FrameworkId, tenant: &Tenant) -> NestedPermit {
+        let Tenant { principal, role } = tenant.top_level();
+        self.0.acquire(principal, (framework.clone(), role)).await
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
+    use futures::FutureExt;
 
     use super::*;
 
-    /// A framework whose checks never end must not use up the permits of other frameworks.
-    #[tokio::test]
-    async fn framework_with_endless_checks_delays_only_itself() {
-        let permits = FrameworkPermits::new(2);
-        let (slow, other) = (FrameworkId::from("slow"), FrameworkId::from("other"));
-        let try_acquire = async |framework| {
-            tokio::time::timeout(Duration::from_millis(20), permits.acquire(framework, "")).await
-        };
-        let held = [permits.acquire(&slow, "").await, permits.acquire(&slow, "").await];
-        try_acquire(&slow).await.expect_err("no permit should be free");
-        let _other = try_acquire(&other).await.expect("another framework should get a permit");
-        drop(held);
-        let _slow = try_acquire(&slow).await.expect("the permits should be released");
+    fn try_acquire(
+        permits: &FrameworkPermits,
+        [principal, framework, role]: [&str; 3],
+    ) -> Option<NestedPermit> {
+        let tenant = Tenant { principal: principal.to_owned(), role: role.to_owned() };
+        permits.acquire(&framework.into(), &tenant).now_or_never()
     }
 
-    #[tokio::test]
-    async fn principal_with_many_frameworks_delays_only_itself() {
+    #[test]
+    fn framework_with_endless_checks_delays_only_itself() {
         let permits = FrameworkPermits::new(1);
-        let [a, b, c, d] = ["a", "b", "c", "d"].map(FrameworkId::from);
-        let _held = [permits.acquire(&a, "many").await, permits.acquire(&b, "many").await];
-        let timeout = Duration::from_millis(20);
-        let third = tokio::time::timeout(timeout, permits.acquire(&c, "many")).await;
-        assert!(third.is_err(), "the principal has no permit left");
-        let other = tokio::time::timeout(timeout, permits.acquire(&d, "other")).await;
-        assert!(other.is_ok(), "another principal has its own permits");
+        let held = try_acquire(&permits, ["", "slow", "*"]).unwrap();
+        assert!(try_acquire(&permits, ["", "slow", "*"]).is_none());
+        assert!(try_acquire(&permits, ["", "other", "*"]).is_some());
+        drop(held);
+        assert!(try_acquire(&permits, ["", "slow", "*"]).is_some());
+    }
+
+    #[test]
+    fn role_with_endless_checks_delays_only_itself_and_its_sub_roles() {
+        let permits = FrameworkPermits::new(1);
+        let _held = try_acquire(&permits, ["marathon", "apps", "shop"]).unwrap();
+        assert!(try_acquire(&permits, ["marathon", "apps", "shop/more"]).is_none());
+        assert!(try_acquire(&permits, ["marathon", "apps", "bank"]).is_some());
+    }
+
+    #[test]
+    fn principal_with_many_frameworks_or_roles_delays_only_itself() {
+        let permits = FrameworkPermits::new(1);
+        let _first = try_acquire(&permits, ["many", "a", "x"]).unwrap();
+        let _second = try_acquire(&permits, ["many", "a", "y"]).unwrap();
+        assert!(try_acquire(&permits, ["many", "a", "z"]).is_none());
+        assert!(try_acquire(&permits, ["many", "b", "x"]).is_none());
+        assert!(try_acquire(&permits, ["other", "c", "x"]).is_some());
     }
 }

@@ -109,14 +109,13 @@ pub(crate) async fn launch(
     // Wait for the container's GPUs, which a container that is being destroyed may still hold.
     unless_cancelled(&cancellation, shared.gpus().wait_until_ready(&spec.container_id)).await?;
 
-    let limits = &shared.launch_limits;
+    let (limits, tenant) = (&shared.launch_limits, spec.tenant());
     let context =
         || (Arc::clone(&shared), Arc::clone(&spec), Arc::clone(&launch), cancellation.clone());
     // Downloads and secret resolvers have their own limit, so that slow servers delay only the launches that need them.
     let mut prepared = None;
     if !spec.uris().is_empty() || (shared.config.secrets.may_be_slow() && spec.has_secrets()) {
-        let acquire_slot =
-            limits.fetches.acquire(&spec.framework_id, spec.framework.principal.as_deref());
+        let acquire_slot = limits.fetches.acquire(&spec.framework_id, &tenant);
         let _fetch_slot = unless_cancelled(&cancellation, acquire_slot).await?;
         let prepare = {
             let (shared, spec, launch, cancellation) = context();
@@ -127,7 +126,7 @@ pub(crate) async fn launch(
 
     let has_volumes = !launch.request.volumes.is_empty()
         || spec.resources.iter().any(|resource| resource.persistence_id().is_some());
-    let permits = || limits.acquire(&spec.framework_id, spec.framework.principal(), has_volumes);
+    let permits = || limits.acquire(&spec.framework_id, &tenant, has_volumes);
     let (shared, spec, launch, cancellation) = context();
     let start = async move {
         let Shared { cgroups, provisioner, user_namespaces, device_access, .. } = &*shared;

@@ -2,6 +2,7 @@
 
 mod fetch_slots;
 
+use mezzo_agent_container::Tenant;
 use mezzo_types::FrameworkId;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 
@@ -17,8 +18,8 @@ const LAUNCHES_AT_ONCE: usize = 8;
 #[derive(Debug)]
 pub(crate) struct LaunchLimits {
     total: Semaphore,
-    /// Limits how many launches of each framework and principal may hold or wait for a permit of the `total` semaphore.
-    /// Otherwise a thousand launches of one framework would delay all other frameworks.
+    /// Limits how many launches of each role and principal may hold or wait for a permit of the `total` semaphore.
+    /// Otherwise a thousand launches of one team would delay all other teams.
     per_framework: FrameworkPermits,
     pub(crate) fetches: FetchSlots,
 }
@@ -41,11 +42,11 @@ impl LaunchLimits {
     pub(crate) async fn acquire(
         &self,
         framework: &FrameworkId,
-        principal: &str,
+        tenant: &Tenant,
         has_volumes: bool,
     ) -> ([OwnedSemaphorePermit; 2], Option<SemaphorePermit<'_>>) {
         // Acquiring cannot fail, because the semaphores are never closed.
-        let framework_permits = self.per_framework.acquire(framework, principal).await;
+        let framework_permits = self.per_framework.acquire(framework, tenant).await;
         (framework_permits, if has_volumes { None } else { self.total.acquire().await.ok() })
     }
 }
@@ -60,9 +61,10 @@ mod tests {
     fn launches_with_volumes_delay_only_their_framework() {
         let limits = LaunchLimits::default();
         let (blocked, other) = (FrameworkId::from("blocked"), FrameworkId::from("other"));
-        let acquire = || limits.acquire(&blocked, "blocked", true).now_or_never();
+        let tenant = Tenant::default();
+        let acquire = || limits.acquire(&blocked, &tenant, true).now_or_never();
         let held = Vec::from_iter((0..=LAUNCHES_AT_ONCE).map_while(|_| acquire()));
         assert_eq!(held.len(), LAUNCHES_AT_ONCE);
-        assert!(limits.acquire(&other, "other", false).now_or_never().is_some());
+        assert!(limits.acquire(&other, &tenant, false).now_or_never().is_some());
     }
 }

@@ -241,17 +241,12 @@ impl ContainerTask {
     async fn update(&mut self, update: Update) {
         let resize_seq = update.resize_seq;
         let (framework, has_volumes) = (update.framework.clone(), update.has_volumes());
-        let principal =
-            self.container().map(|container| container.principal.clone()).unwrap_or_default();
+        let tenant = self.container().map(|container| container.tenant.clone()).unwrap_or_default();
         let limits = &self.shared.launch_limits;
         // Linking volumes blocks a thread for as long as the executor keeps its sandbox locked. An update with volumes
         // therefore counts towards the same concurrency limits as a launch.
         let permits = || async {
-            if has_volumes {
-                Some(limits.acquire(&framework, &principal, true).await)
-            } else {
-                None
-            }
+            if has_volumes { Some(limits.acquire(&framework, &tenant, true).await) } else { None }
         };
         let apply = update.apply(Arc::clone(&self.shared), self.id.clone());
         let applying = blocking::run_limited(apply, permits);

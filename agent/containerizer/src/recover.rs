@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError};
 
 use mezzo_agent_accounting::Grant;
-use mezzo_agent_container::{CommandExit, ObservedState};
+use mezzo_agent_container::{CommandExit, ObservedState, Tenant};
 use mezzo_agent_launcher::{self as launcher, ClientError, ContainerState};
 use mezzo_proto::plugin;
 use mezzo_proto::storage::v1::ContainerRecord;
-use mezzo_types::{ContainerId, Resources};
+use mezzo_types::{ContainerId, Resources, UNRESERVED_ROLE};
 
 use crate::accounts::AccountOwner;
 use crate::cgroups::ContainerCgroup;
@@ -87,9 +87,8 @@ pub(crate) async fn recover(
     *shared.recovered_accounts.lock().unwrap_or_else(PoisonError::into_inner) = accounts;
     for entry in &mut recovered {
         add_missed_events(&shared, entry);
-        let principal =
-            shared.containers.get(&entry.id).map(|container| container.principal.clone());
-        shared.sandboxes.adopt(&entry.id, principal.unwrap_or_default(), &entry.sandbox);
+        let tenant = shared.containers.get(&entry.id).map(|container| container.tenant.clone());
+        shared.sandboxes.adopt(&entry.id, tenant.unwrap_or_default(), &entry.sandbox);
     }
     Ok(recovered)
 }
@@ -207,10 +206,12 @@ fn find(
         let privileged = layer.as_ref().is_some_and(|layer| layer.is_privileged);
         // Containers are found in the order of their ids, so a pod precedes its tasks.
         let parent = id.parent().and_then(|parent| shared.containers.get(&parent));
+        // The record of a nested container may have no role.
+        let inherited = parent.as_ref().map(|parent| parent.tenant.clone());
         let pod_ports = parent.map(|parent| parent.demand.resources.ports()).unwrap_or_default();
         shared.containers.insert(Container {
             id: id.clone(),
-            principal: record.map(|record| record.principal.clone()).unwrap_or_default(),
+            tenant: inherited.or_else(|| record.map(tenant)).unwrap_or_default(),
             demand: ContainerDemand {
                 privileged,
                 is_pod,
@@ -281,6 +282,12 @@ fn observe_without_launcher(
 fn demand(record: &ContainerRecord) -> ContainerDemand {
     let resources = Resources::from_proto(&record.resources).unwrap_or_default();
     ContainerDemand { resources, gpu_ids: record.gpus.clone(), ..ContainerDemand::default() }
+}
+
+fn tenant(record: &ContainerRecord) -> Tenant {
+    let mut allocations = record.resources.iter().flat_map(|resource| &resource.allocation_info);
+    let role = allocations.find_map(|allocation| allocation.role.as_deref());
+    Tenant { principal: record.principal.clone(), role: role.unwrap_or(UNRESERVED_ROLE).to_owned() }
 }
 
 fn account(

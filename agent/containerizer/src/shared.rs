@@ -20,7 +20,7 @@ use crate::container::Containers;
 use crate::device_guard::DeviceAccess;
 use crate::disks::Disks;
 use crate::event_routes::EventRoutes;
-use crate::exec::EXECS_PER_FRAMEWORK;
+use crate::exec::EXECS_PER_ROLE;
 use crate::fetcher::{self, Fetcher};
 use crate::framework_permits::FrameworkPermits;
 use crate::gpus::Gpus;
@@ -169,7 +169,7 @@ impl Shared {
             user_namespaces: Arc::default(),
             networks: ContainerNetworks::default(),
             launch_limits: LaunchLimits::default(),
-            exec_permits: FrameworkPermits::new(EXECS_PER_FRAMEWORK),
+            exec_permits: FrameworkPermits::new(EXECS_PER_ROLE),
             destroy_permits: Semaphore::new(DESTROYS_AT_ONCE),
             removal_permits: Semaphore::new(REMOVALS_AT_ONCE),
             destroy_errors: Counter::default(),

@@ -65,6 +65,7 @@ mod operations;
 mod output;
 mod recovery;
 mod revocable;
+mod role_shares;
 mod statistics;
 mod tasks;
 mod time;

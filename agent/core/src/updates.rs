@@ -11,7 +11,7 @@ use mezzo_proto::v1::task_status::Source;
 use mezzo_status_updates::AcknowledgeOutcome;
 use mezzo_types::{Now, Position, Uuid16, is_terminal};
 
-pub(crate) use self::backlog::{UpdateRecords, Updates};
+pub(crate) use self::backlog::{UpdateOwner, UpdateRecords, Updates};
 pub(crate) use self::nesting::limit_nesting;
 use crate::core::Core;
 use crate::effect::Change;
@@ -84,9 +84,13 @@ impl Core {
         let Some(state_changed) = self.update_task(key, |task| task.apply_status(&status)) else {
             return false;
         };
-        let principal = self.frameworks.principal(&key.0);
+        let Some(task) = self.tasks.get(key) else { return false };
+        let owner = UpdateOwner {
+            principal: self.frameworks.principal(&key.0),
+            role: task.top_level_role(),
+        };
         let separate_record =
-            self.updates.push(now, key, principal, status, self.output.position().next());
+            self.updates.push(now, key, owner, status, self.output.position().next());
         let in_task_record = separate_record.is_none();
         changes.extend(separate_record);
         in_task_record || state_changed

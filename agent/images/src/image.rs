@@ -23,7 +23,7 @@ pub struct Image {
     pub(crate) content: Arc<Content>,
     /// Counts this image against the memory budget of the tenant that requested it. `None` until `Images::pull` returns
     /// the image, and for an image that was recovered after a restart.
-    pub(crate) _charge: Option<Arc<Charge>>,
+    pub(crate) _charge: Option<[Arc<Charge>; 2]>,
 }
 
 /// The identity of a stored image.

@@ -6,6 +6,8 @@ use std::fs::File;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, OnceLock};
 
+use mezzo_types::top_level_role;
+
 use crate::budget::Budgets;
 use crate::config::ImagesConfig;
 use crate::image::Image;
@@ -56,7 +58,7 @@ impl Images {
     /// Fails if the source refuses the request or stays unavailable after several retries, if the image is invalid,
     /// if the disk is still full after garbage collection, or if the tenant uses too many images.
     pub async fn pull(&self, request: PullRequest) -> Result<Image, PullError> {
-        let PullRequest { reference, always_pull, credentials, owner, progress } = request;
+        let PullRequest { reference, always_pull, credentials, owner, role, progress } = request;
         let store = match self.0.store.get() {
             Some(store) => store.clone(),
             None => {
@@ -65,17 +67,18 @@ impl Images {
             }
         };
         let reference = Arc::new(self.qualify(reference));
-        let access = Access::of(credentials.as_deref());
+        let access = Access::of(&role, credentials.as_deref());
+        let role = top_level_role(&role);
         if !always_pull
             && let Some(image) = store.cached_image(&reference, access)
             && !image.content.wants_refresh()
         {
-            return self.0.budgets.charge(owner, image);
+            return self.0.budgets.charge(&owner, role, image);
         }
         let config = self.0.config.clone();
         let pull = Pull { config, store, reference, always_pull, credentials, access };
-        let image = self.0.flights.join(pull, owner.clone(), progress).await?;
-        self.0.budgets.charge(owner, image)
+        let image = self.0.flights.join(pull, &owner, role, progress).await?;
+        self.0.budgets.charge(&owner, role, image)
     }
 
     /// Protects `images` from garbage collection with a persistent lease. `holder` names the lease's owner, for example

@@ -5,7 +5,8 @@
 
 use std::net::ToSocketAddrs;
 
-use mezzo_permits::Permits;
+use mezzo_permits::NestedPermits;
+use mezzo_types::top_level_role;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
 
 use crate::sync::{blocking, with_permit};
@@ -14,6 +15,8 @@ use crate::sync::{blocking, with_permit};
 /// request counts until its lookup ends. The limit is twice the number of fetches that a principal may run, so only
 /// cancelled requests can cause a principal to reach it.
 const REQUESTS_PER_PRINCIPAL: usize = 64;
+/// Maximum number of a principal's concurrent requests for one top-level role. The rest is left for the other roles.
+const REQUESTS_PER_ROLE: usize = 48;
 
 /// The system's resolver for host names. The image pull or [`LookupLimits::run`] call that starts a lookup counts
 /// against its concurrency limit until the lookup ends, even if the pull or call is cancelled.
@@ -31,18 +34,20 @@ impl Resolve for NameResolver {
 }
 
 /// Limits the lookups of each principal's file downloads. Image pulls have their own limit.
-pub struct LookupLimits<P>(Permits<P>);
+pub struct LookupLimits(NestedPermits<String, String>);
 
-impl<P: Ord> Default for LookupLimits<P> {
+impl Default for LookupLimits {
     fn default() -> Self {
-        LookupLimits(Permits::new(REQUESTS_PER_PRINCIPAL))
+        LookupLimits(NestedPermits::new(REQUESTS_PER_PRINCIPAL, REQUESTS_PER_ROLE))
     }
 }
 
-impl<P: Ord> LookupLimits<P> {
-    /// Waits until `principal` is below its limit, and then runs `request`, whose client must use [`NameResolver`].
-    pub async fn run<F: Future>(&self, principal: P, request: F) -> F::Output {
-        with_permit(self.0.acquire(principal, 1).await, request).await
+impl LookupLimits {
+    /// Waits until `principal` and its `role` are below their limits, and then runs `request`, whose client must use
+    /// [`NameResolver`].
+    pub async fn run<F: Future>(&self, principal: &str, role: &str, request: F) -> F::Output {
+        let permit = self.0.acquire(principal.to_owned(), top_level_role(role).to_owned()).await;
+        with_permit(permit, request).await
     }
 }
 
@@ -61,19 +66,20 @@ mod tests {
     }
 
     #[test]
-    fn lookups_of_cancelled_requests_delay_only_their_principal() {
+    fn lookups_of_cancelled_requests_delay_only_their_role() {
         let runtime = Builder::new_current_thread().max_blocking_threads(1).build().unwrap();
         let _context = runtime.enter();
         // Occupy the only blocking thread, so that no lookup can end.
         let (release, released) = mpsc::channel::<()>();
         runtime.spawn_blocking(move || released.recv().is_ok());
         let limits = LookupLimits::default();
-        for _ in 0..REQUESTS_PER_PRINCIPAL {
-            assert_eq!(limits.run(Some("a"), resolves_localhost()).now_or_never(), None);
+        for _ in 0..REQUESTS_PER_ROLE {
+            assert_eq!(limits.run("a", "shop", resolves_localhost()).now_or_never(), None);
         }
-        assert_eq!(limits.run(Some("a"), ready(())).now_or_never(), None);
-        assert_eq!(limits.run(Some("b"), ready(())).now_or_never(), Some(()));
+        assert_eq!(limits.run("a", "shop/more", ready(())).now_or_never(), None);
+        assert_eq!(limits.run("a", "bank", ready(())).now_or_never(), Some(()));
+        assert_eq!(limits.run("b", "shop", ready(())).now_or_never(), Some(()));
         drop(release);
-        assert!(runtime.block_on(limits.run(Some("a"), resolves_localhost())));
+        assert!(runtime.block_on(limits.run("a", "shop", resolves_localhost())));
     }
 }

@@ -6,12 +6,12 @@ use std::hash::Hash;
 use std::panic::resume_unwind;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-use tokio::sync::OwnedSemaphorePermit;
+use mezzo_permits::NestedPermit;
 use tokio::task::spawn_blocking;
 
 tokio::task_local! {
     /// The permit of the enclosing call of `with_permit`.
-    static PERMIT: Arc<OwnedSemaphorePermit>;
+    static PERMIT: Arc<NestedPermit>;
 }
 
 /// Locks `mutex`, even if a thread panicked while holding it.
@@ -22,7 +22,7 @@ pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 /// Runs `future`, and keeps `permit` until the future and all of its [`blocking`] work have ended. Cancelling the
 /// future therefore does not free the permit while a thread still works for that future.
 pub(crate) fn with_permit<F: Future>(
-    permit: OwnedSemaphorePermit,
+    permit: NestedPermit,
     future: F,
 ) -> impl Future<Output = F::Output> {
     PERMIT.scope(Arc::new(permit), future)
@@ -84,20 +84,20 @@ mod tests {
     use std::sync::mpsc;
 
     use futures::FutureExt;
-    use tokio::sync::Semaphore;
+    use mezzo_permits::NestedPermits;
 
     use super::*;
 
     /// Regression test: a tenant could occupy all blocking threads by starting and cancelling slow pulls.
     #[tokio::test]
     async fn cancelled_future_keeps_its_permit_until_its_blocking_work_ends() {
-        let permits = Arc::new(Semaphore::new(1));
-        let permit = Arc::clone(&permits).acquire_owned().await.unwrap();
+        let permits = NestedPermits::new(1, 1);
+        let permit = permits.acquire((), ()).await;
         let (release, released) = mpsc::channel::<()>();
         let work = async move { blocking(move || released.recv().is_ok()).await };
         assert!(with_permit(permit, work).now_or_never().is_none());
-        assert_eq!(permits.available_permits(), 0);
+        assert!(permits.acquire((), ()).now_or_never().is_none());
         drop(release);
-        assert!(permits.acquire().await.is_ok());
+        drop(permits.acquire((), ()).await);
     }
 }

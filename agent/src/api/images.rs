@@ -52,6 +52,7 @@ pub(super) fn pull(
         always_pull: true,
         credentials: None,
         owner: caller.name().unwrap_or_default().to_owned(),
+        role: String::new(),
         progress: Some(progress),
     };
     let (images, (reports, receiver)) = (images.clone(), mpsc::channel(1));

@@ -1,9 +1,13 @@
 //! Limits on the concurrent work of each tenant, so that one tenant cannot delay all other tenants.
 
+mod nested;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+pub use nested::{NestedPermit, NestedPermits};
 
 /// One semaphore per holder, such as a principal or a framework, each with the same number of permits.
 #[derive(Debug)]

@@ -56,7 +56,7 @@ impl Checks {
         launcher: impl FnOnce() -> Option<Arc<LauncherClient>> + Send + 'static,
     ) -> Result<ReportSocket, EnterError> {
         let _framework_permits =
-            self.framework_starts.acquire(&target.framework, &target.principal).await;
+            self.framework_starts.acquire(&target.framework, &target.tenant).await;
         let _start_permit = self.starts.acquire().await;
         let checks = Arc::clone(self);
         task::spawn_blocking(move || enter(&checks, &target, &request, permits, launcher))

@@ -37,7 +37,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mezzo_agent_container::{CheckOutcome, Probe};
+use mezzo_agent_container::{CheckOutcome, Probe, Tenant};
 use mezzo_agent_launcher::LauncherClient;
 use mezzo_types::{ContainerId, FrameworkId};
 use tokio::sync::Semaphore;
@@ -52,17 +52,18 @@ use crate::framework_permits::FrameworkPermits;
 use crate::networks::published_addresses;
 use crate::shared::Shared;
 
-/// Maximum number of check commands that one framework may run at the same time. Each command needs a process in the
-/// task's cgroups and a socket in the agent. Further commands wait, and the wait does not count towards their timeout.
-const COMMANDS_PER_FRAMEWORK: usize = 512;
+/// Maximum number of check commands that one top-level role of a framework may run at the same time. Each command needs
+/// a process in the task's cgroups and a socket in the agent. Further commands wait, and the wait does not count towards
+/// their timeout.
+const COMMANDS_PER_ROLE: usize = 512;
 /// Maximum number of commands being started concurrently. Each start opens a dozen cgroup files.
 const STARTS_AT_ONCE: usize = 8;
-/// Maximum number of commands that one framework may be starting concurrently. Without this limit, the checks of other
-/// frameworks would queue behind hundreds of starts.
-const STARTS_PER_FRAMEWORK: usize = 2;
-/// Maximum number of TCP and HTTP checks that one framework may run at the same time. Each check uses one file
+/// Maximum number of commands that one such role may be starting concurrently. Without this limit, the checks of other
+/// roles would queue behind hundreds of starts.
+const STARTS_PER_ROLE: usize = 2;
+/// Maximum number of TCP and HTTP checks that one such role may run at the same time. Each check uses one file
 /// descriptor of the agent.
-const CONNECTIONS_PER_FRAMEWORK: usize = 1024;
+const CONNECTIONS_PER_ROLE: usize = 1024;
 
 /// State shared by all checks.
 #[derive(Debug)]
@@ -83,8 +84,7 @@ pub(crate) struct Checks {
 pub(crate) struct Target {
     pub(crate) container: ContainerId,
     pub(crate) framework: FrameworkId,
-    /// Principal of the framework; empty if it has no principal.
-    pub(crate) principal: String,
+    pub(crate) tenant: Tenant,
     /// Pid and start time, in ticks, of the container's first process.
     pub(crate) process: (i32, u64),
     pub(crate) cgroup: Option<ContainerCgroup>,
@@ -112,7 +112,7 @@ impl Target {
         Target {
             container: id.clone(),
             framework,
-            principal: container.map(|container| container.principal.clone()).unwrap_or_default(),
+            tenant: container.map(|container| container.tenant.clone()).unwrap_or_default(),
             process: (process.pid, process.start_time_ticks),
             cgroup: container.map(|container| container.cgroup.clone()),
             sandbox,
@@ -128,10 +128,10 @@ impl Checks {
     pub(crate) fn new() -> io::Result<Checks> {
         let null = OpenOptions::new().read(true).write(true).open("/dev/null")?;
         Ok(Checks {
-            commands: FrameworkPermits::new(COMMANDS_PER_FRAMEWORK),
+            commands: FrameworkPermits::new(COMMANDS_PER_ROLE),
             starts: Semaphore::new(STARTS_AT_ONCE),
-            framework_starts: FrameworkPermits::new(STARTS_PER_FRAMEWORK),
-            connections: FrameworkPermits::new(CONNECTIONS_PER_FRAMEWORK),
+            framework_starts: FrameworkPermits::new(STARTS_PER_ROLE),
+            connections: FrameworkPermits::new(CONNECTIONS_PER_ROLE),
             null: null.into(),
         })
     }
@@ -149,7 +149,7 @@ impl Checks {
             Probe::Command(_) => &self.commands,
             Probe::Http { .. } | Probe::Tcp { .. } => &self.connections,
         };
-        let permits = limiter.acquire(&target.framework, &target.principal).await;
+        let permits = limiter.acquire(&target.framework, &target.tenant).await;
         match probe {
             Probe::Command(command) => {
                 command::run_probe(Arc::clone(self), target, command, timeout, permits, launcher)

@@ -13,7 +13,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use crate::blocking::spawn_detached;
 
-/// The permits of a check's framework and principal.
+/// The permits of a check's role and principal.
 pub(crate) type Permits = [OwnedSemaphorePermit; 2];
 
 /// A socket that never closes a passed descriptor on the calling thread. Dropping it kills the check's command.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::task::{Context, Waker};
 use std::time::{Duration, Instant};
 
-use mezzo_agent_container::{CheckOutcome, Probe};
+use mezzo_agent_container::{CheckOutcome, Probe, Tenant};
 use nix::sched::{CloneFlags, unshare};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
@@ -43,7 +43,7 @@ fn target_of(task: &TestProcess) -> Target {
     Target {
         container: "c".into(),
         framework: "f".into(),
-        principal: String::new(),
+        tenant: Tenant::default(),
         process: (pid, ticks),
         cgroup: None,
         sandbox: "/".into(),

@@ -2,6 +2,7 @@
 
 use std::fs::File;
 
+use mezzo_agent_container::Tenant;
 use mezzo_agent_images::{CacheError, Images};
 use mezzo_agent_sys::FileAccess;
 use sha2::{Digest, Sha256};
@@ -22,9 +23,10 @@ pub(super) fn download(
     user: Option<FileAccess<'_>>,
     context: &Context<'_>,
 ) -> Result<u32, FetchFault> {
-    // The key includes user and principal, so that one tenant cannot plant an outdated file for another tenant. The key
-    // is hashed because the URI may contain a password.
-    let key = Sha256::digest(format!("{:?}", (user.map(|user| user.uid), context.principal, uri)));
+    // The key includes the user and the whole tenant, so that one tenant cannot plant an outdated file for another
+    // tenant. The key is hashed because the URI may contain a password.
+    let Tenant { principal, role } = context.tenant;
+    let key = Sha256::digest(format!("{:?}", (user.map(|user| user.uid), principal, role, uri)));
     let is_cancelled = || context.check_cancelled().is_err();
     let fill = |entry: &File| {
         download::download(source, Destination::Cache(entry), user, context).map(drop)

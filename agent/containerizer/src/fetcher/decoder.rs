@@ -158,7 +158,7 @@ impl LargeArchives {
     /// Waits until the framework's principal has no other archive open with the higher memory limits, then returns the
     /// permit to use those limits.
     fn acquire(&self, context: &Context<'_>) -> Result<Permit, FetchFault> {
-        let principal = context.principal.map(Principal::new);
+        let principal = Principal::non_empty(&context.tenant.principal);
         let mut principals = self.0.principals();
         while !principals.insert(principal.clone()) {
             context.check_cancelled()?;
@@ -189,6 +189,7 @@ mod tests {
     use std::io::{Seek, Write};
     use std::sync::mpsc;
 
+    use mezzo_agent_container::Tenant;
     use tokio_util::sync::CancellationToken;
 
     use super::*;
@@ -220,11 +221,11 @@ mod tests {
     #[test]
     fn a_principal_has_one_large_archive_at_a_time() {
         let (large_archives, cancel) = (LargeArchives::default(), CancellationToken::new());
-        let open = |principal, file| {
+        let open = |principal: &str, file| {
+            let tenant = &Tenant { principal: principal.to_owned(), ..Tenant::default() };
             let (limits, hidden) = (Limits::default(), &[][..]);
             let (cancel, large_archives) = (&cancel, &large_archives);
-            let context =
-                Context { limits, hidden, cancel, principal: Some(principal), large_archives };
+            let context = Context { limits, hidden, cancel, tenant, large_archives };
             let mut content = Vec::new();
             let mut archive = open(Input::new(file, &CancellationToken::new()), &context)?;
             archive.read_to_end(&mut content).expect("decompresses");

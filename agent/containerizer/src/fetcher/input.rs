@@ -53,6 +53,8 @@ mod tests {
     use std::io::Write;
     use std::path::Path;
 
+    use mezzo_agent_container::Tenant;
+
     use super::*;
     use crate::fetcher::archive::{self, Kind};
     use crate::fetcher::decoder::{self, LargeArchives};
@@ -72,7 +74,8 @@ mod tests {
         cancel: &'a CancellationToken,
         large_archives: &'a LargeArchives,
     ) -> Context<'a> {
-        Context { limits: Limits::default(), hidden: &[], cancel, principal: None, large_archives }
+        static TENANT: Tenant = Tenant { principal: String::new(), role: String::new() };
+        Context { limits: Limits::default(), hidden: &[], cancel, tenant: &TENANT, large_archives }
     }
 
     #[test]

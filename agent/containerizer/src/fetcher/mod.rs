@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `source` | reads a URI: where from, which checksum, which file name |
 //! | `download` | copies a local file or a web resource, hashing as it goes |
-//! | `cache` | downloads a URI with `cache: true` once for all tasks of a user |
+//! | `cache` | downloads a URI with `cache: true` once for all tasks of a tenant and user |
 //! | `local` | opens local files, as the task's user |
 //! | `web`, `pace` | makes HTTP requests, and aborts downloads that are too slow |
 //! | `archive`, `decoder` | unpacks what was fetched |
@@ -43,6 +43,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use mezzo_agent_container::Tenant;
 use mezzo_agent_images::Images;
 use mezzo_agent_sys::FileAccess;
 use mezzo_proto::v1::command_info::Uri;
@@ -115,8 +116,7 @@ struct Context<'a> {
     limits: Limits,
     hidden: &'a [PathBuf],
     cancel: &'a CancellationToken,
-    /// Principal of the task's framework.
-    principal: Option<&'a str>,
+    tenant: &'a Tenant,
     large_archives: &'a LargeArchives,
 }
 
@@ -148,7 +148,7 @@ impl Fetcher {
     /// Fetches each URI into `sandbox`, in order, and returns the paths relative to the sandbox.
     ///
     /// `user` (`None`: the agent's user) becomes the owner of the files and must be able to read local sources.
-    /// `principal` is the framework's principal. Cancelling the token `cancel` aborts the call within about 250 ms.
+    /// `tenant` selects the cache and the limits. Cancelling the token `cancel` aborts the call within about 250 ms.
     ///
     /// # Errors
     /// Returns the error of the first URI that fails. Files fetched earlier stay in the sandbox.
@@ -157,14 +157,14 @@ impl Fetcher {
         uris: impl IntoIterator<Item = &'a Uri>,
         sandbox: &Path,
         user: Option<FileAccess<'_>>,
-        principal: Option<&str>,
+        tenant: &Tenant,
         cancel: &CancellationToken,
     ) -> Result<Vec<PathBuf>, FetchError> {
         let context = Context {
             limits: self.limits,
             hidden: &self.hidden,
             cancel,
-            principal,
+            tenant,
             large_archives: &self.large_archives,
         };
         let owner = user.map(|user| FileOwner { uid: user.uid, gid: user.gid });

@@ -1,4 +1,5 @@
 mod archives;
+mod caching;
 mod eviction;
 
 use std::fs::{self, File};
@@ -84,7 +85,13 @@ impl Fixture {
     }
 
     fn fetch(&self, uri: Uri) -> Result<Vec<PathBuf>, FetchError> {
-        self.fetcher.fetch(&[uri], &self.sandbox(), None, None, &CancellationToken::new())
+        self.fetcher.fetch(
+            &[uri],
+            &self.sandbox(),
+            None,
+            &Tenant::default(),
+            &CancellationToken::new(),
+        )
     }
 
     fn fetch_as(&self, path: &str, user: FileAccess<'_>) -> Result<Vec<PathBuf>, FetchError> {
@@ -92,7 +99,7 @@ impl Fixture {
             &[uri(path)],
             &self.sandbox(),
             Some(user),
-            None,
+            &Tenant::default(),
             &CancellationToken::new(),
         )
     }
@@ -121,7 +128,7 @@ fn write_errors_name_the_destination() {
         limits: Limits::default(),
         hidden: &[],
         cancel: &CancellationToken::new(),
-        principal: None,
+        tenant: &Tenant::default(),
         large_archives: &LargeArchives::default(),
     };
     for (to, expected) in [
@@ -162,11 +169,14 @@ fn copies_local_files_and_marks_executables() {
 fn counts_only_non_empty_fetches() {
     let fixture = Fixture::new();
     let file = fixture.source("x", b"x");
-    fixture.fetcher.fetch(&[], &fixture.sandbox(), None, None, &CancellationToken::new()).unwrap();
+    fixture
+        .fetcher
+        .fetch(&[], &fixture.sandbox(), None, &Tenant::default(), &CancellationToken::new())
+        .unwrap();
     let uris = [uri(&file), Uri { output_file: Some("y".into()), ..uri(&file) }];
     fixture
         .fetcher
-        .fetch(&uris, &fixture.sandbox(), None, None, &CancellationToken::new())
+        .fetch(&uris, &fixture.sandbox(), None, &Tenant::default(), &CancellationToken::new())
         .unwrap();
     fixture.fetch_error(uri("/nonexistent/x"));
     let fetches = fixture.fetcher.fetches();
@@ -376,7 +386,7 @@ fn a_cancelled_fetch_ends_though_the_server_is_silent() {
                 &[uri(&format!("{server}/x"))],
                 &fixture.sandbox(),
                 None,
-                None,
+                &Tenant::default(),
                 &cancel,
             )
         });
@@ -391,7 +401,7 @@ fn a_cancelled_fetch_ends_though_the_server_is_silent() {
     assert!(
         fixture
             .fetcher
-            .fetch(&[uri("/etc/hosts")], &fixture.sandbox(), None, None, &cancel)
+            .fetch(&[uri("/etc/hosts")], &fixture.sandbox(), None, &Tenant::default(), &cancel)
             .is_err()
     );
 }
@@ -487,7 +497,7 @@ fn refuses_files_on_procfs_and_links_of_procfs() {
                     &uris,
                     &fixture.sandbox(),
                     user,
-                    None,
+                    &Tenant::default(),
                     &CancellationToken::new(),
                 ),
             )
@@ -527,7 +537,13 @@ fn refuses_files_of_the_agent_by_every_path() {
     let fetch = |path: &str| {
         let uris = [uri(path_of(path).to_str().unwrap())];
         fetcher
-            .fetch(&uris, &path_of("sandbox"), Some(TASK_USER), None, &CancellationToken::new())
+            .fetch(
+                &uris,
+                &path_of("sandbox"),
+                Some(TASK_USER),
+                &Tenant::default(),
+                &CancellationToken::new(),
+            )
             .map_err(|e| e.fault)
     };
     let fetch_via_bind_mount = |from: &str, path: &str| {
@@ -565,8 +581,13 @@ fn refuses_paths_in_any_bpffs() {
     let bpffs = fixture.directory.path().join("bpf");
     mezzo_agent_accounting::mount_bpffs(&bpffs).unwrap();
     let uris = [uri(bpffs.to_str().unwrap())];
-    let fetched =
-        fixture.fetcher.fetch(&uris, &fixture.sandbox(), None, None, &CancellationToken::new());
+    let fetched = fixture.fetcher.fetch(
+        &uris,
+        &fixture.sandbox(),
+        None,
+        &Tenant::default(),
+        &CancellationToken::new(),
+    );
     umount(&bpffs).unwrap();
     let fault = fetched.unwrap_err().fault;
     assert!(matches!(fault, FetchFault::Hidden), "{fault}");

@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use mezzo_agent_images::{LookupLimits, NameResolver, https_config};
-use mezzo_types::Principal;
 use reqwest::redirect::Policy;
 use reqwest::{Client, Response};
 use tokio::runtime::{Builder, Runtime};
@@ -28,7 +27,7 @@ const REDIRECTS_MAX: u32 = 10;
 const CANCEL_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The limits on name lookups. All fetches share them, because a lookup can outlive its fetch.
-static LOOKUPS: LazyLock<LookupLimits<Option<Principal>>> = LazyLock::new(LookupLimits::default);
+static LOOKUPS: LazyLock<LookupLimits> = LazyLock::new(LookupLimits::default);
 
 /// A response body with blocking reads. Read errors wrap [`FetchFault`]s.
 pub(super) struct WebResponse<'a> {
@@ -47,7 +46,7 @@ impl<'a> WebResponse<'a> {
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| FetchFault::Request(error.to_string()))?;
         let request = async { client()?.get(url).send().await.map_err(request_fault) };
-        let request = LOOKUPS.run(context.principal.map(Principal::new), request);
+        let request = LOOKUPS.run(&context.tenant.principal, &context.tenant.role, request);
         let response = match runtime.block_on(with_stall_timeout(context, request)) {
             Ok(response) if response.status().is_success() => Ok(response),
             Ok(response) => Err(FetchFault::Status { status: response.status().as_u16() }),

@@ -38,18 +38,18 @@ impl MemoryIsolator {
         self.leftovers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn add(&self, Container { principal, id, cgroup, .. }: &Container) {
-        self.leftovers().add(principal, id, cgroup.clone());
+    fn add(&self, Container { tenant, id, cgroup, .. }: &Container) {
+        self.leftovers().add(tenant, id, cgroup.clone());
     }
 
-    /// Returns whether ended containers of this container's principal have left more shared memory allocated than is
+    /// Returns whether ended containers of this container's tenant have left more shared memory allocated than is
     /// tolerated. If so, this container is suspected of keeping that memory alive.
-    fn may_hold_leftovers(&self, Container { principal, cgroup, .. }: &Container) -> bool {
-        self.leftovers().is_over_limit(principal) && {
+    fn may_hold_leftovers(&self, Container { tenant, cgroup, .. }: &Container) -> bool {
+        self.leftovers().is_over_limit(tenant) && {
             let total = cgroup.total_shared_memory().unwrap_or(u64::MAX);
             let mut leftovers = self.leftovers();
-            leftovers.cap(principal, total);
-            leftovers.is_over_limit(principal)
+            leftovers.cap(tenant, total);
+            leftovers.is_over_limit(tenant)
         }
     }
 }
@@ -157,22 +157,23 @@ impl Isolator for MemoryIsolator {
         Ok(())
     }
 
-    /// Records the shared memory that outlives the container. If its principal has left too much, the principal's other
+    /// Records the shared memory that outlives the container. If its tenant has left too much, the tenant's other
     /// containers become the first victims of the OOM killer.
     async fn cleanup(&self, container: &Container) -> Result<(), BoxError> {
-        let Container { principal, id, cgroup, .. } = container;
+        let Container { tenant, id, cgroup, .. } = container;
         // A launch that failed early may have no memory cgroup.
         let bytes = cgroup.shared_memory().unwrap_or(0);
-        self.leftovers().remove(principal, id, bytes);
+        self.leftovers().remove(tenant, id, bytes);
         if bytes == 0 || !self.may_hold_leftovers(container) {
             return Ok(());
         }
-        let suspects = self.leftovers().take_suspects(principal);
+        let suspects = self.leftovers().take_suspects(tenant);
         if !suspects.is_empty() {
             tracing::warn!(
-                principal,
+                principal = %tenant.principal,
+                role = %tenant.role,
                 containers = suspects.len(),
-                "ended tasks left shared memory behind; the other tasks of their principal \
+                "ended tasks left shared memory behind; the other tasks of their principal and role \
                  will be killed first if the machine runs out of memory"
             );
         }

@@ -5,9 +5,7 @@ use std::collections::BTreeMap;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::Path;
 
-use mezzo_agent_container::{
-    ContainerEvent, ContainerSpec, LaunchStage, SANDBOX_IN_IMAGE, short_principal,
-};
+use mezzo_agent_container::{ContainerEvent, ContainerSpec, LaunchStage, SANDBOX_IN_IMAGE};
 use mezzo_agent_images::Image;
 use mezzo_agent_sys::FileAccess;
 use mezzo_types::{ContainerRequest, NetworkMode, SeccompRequest};
@@ -165,14 +163,13 @@ pub(super) fn prepare(
 
     if !spec.uris().is_empty() {
         let access = FileAccess { uid: user.uid, gid: user.gid, groups: &user.groups };
-        let principal = spec.framework.principal.as_deref();
         services
             .fetcher
             .fetch(
                 reporting_progress(spec, &services.events),
                 &sandbox.path,
                 Some(access),
-                principal,
+                &spec.tenant(),
                 cancellation,
             )
             .map_err(|e| LaunchError { stage: LaunchStage::Fetch, message: e.to_string() })?;
@@ -244,8 +241,7 @@ fn create_sandbox(
         executor: spec.executor_id.clone(),
         container: spec.container_id.clone(),
     };
-    let principal = short_principal(&spec.framework);
-    let sandbox = sandboxes.create(&ids, principal, Some(owner)).map_err(sandbox_error)?;
+    let sandbox = sandboxes.create(&ids, spec.tenant(), Some(owner)).map_err(sandbox_error)?;
     mezzo_fault_points::hit!("agent.launch.sandboxed");
     Ok(sandbox)
 }

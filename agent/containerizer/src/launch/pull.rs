@@ -69,6 +69,7 @@ async fn pull(
         always_pull: image.always_pull,
         credentials: credentials(services, spec, image).await?,
         owner: spec.framework.principal.clone().unwrap_or_else(|| spec.framework_id.to_string()),
+        role: spec.role(),
         progress: Some(progress),
     };
     let mut pull = pin!(services.images.pull(request));
@@ -91,7 +92,7 @@ async fn credentials(
     let Some(secret) = image.credentials.clone() else { return Ok(None) };
     // Count this lookup towards the limit on concurrent downloads, because a secret resolver may be just as slow.
     let slots = services.fetch_slots;
-    let _fetch_slot = slots.acquire(&spec.framework_id, spec.framework.principal.as_deref()).await;
+    let _fetch_slot = slots.acquire(&spec.framework_id, &spec.tenant()).await;
     let (secrets, spec) = (services.secrets.clone(), Arc::clone(spec));
     // End the lookup when this future is dropped. Otherwise the lookup would occupy a thread without holding a slot.
     let cancellation = CancellationToken::new();

@@ -9,7 +9,7 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
-use mezzo_agent_container::{ContainerSpec, LaunchStage, OVERLAY_UPPER, short_principal};
+use mezzo_agent_container::{ContainerSpec, LaunchStage, OVERLAY_UPPER};
 use mezzo_agent_launcher::{
     Failure, LaunchFiles, LauncherClient, Step, create_exit_file, write_context_file,
 };
@@ -132,7 +132,7 @@ pub(super) async fn isolate(
     let cgroup = cgroup.and_then(|cgroup| services.cgroups.limit_io(cgroup, &demand.io));
     let container = services.containers.insert(Container {
         id: spec.container_id.clone(),
-        principal: short_principal(&spec.framework),
+        tenant: spec.tenant(),
         demand,
         cgroup: cgroup.map_err(isolation_error)?,
         sandbox: Some(sandbox.path.clone()),

@@ -1,39 +1,44 @@
 //! Limits the number of launches that wait for a download or a secret resolver.
 //!
-//! Each such launch needs a *slot*. A download can last hours, so one framework must not be able to take all slots.
+//! Each such launch needs a *slot*. A download can last hours, so one role must not be able to take all slots.
 //! Three thresholds on the number of slots in use prevent that:
 //!
-//! - below [`SHARED_SLOTS`], any launch gets a slot; frameworks with the fewest slots go first;
-//! - below [`FRAMEWORK_SLOTS`], a launch gets a slot if its framework has no slot yet;
+//! - below [`SHARED_SLOTS`], any launch gets a slot; roles with the fewest slots go first;
+//! - below [`ROLE_SLOTS`], a launch gets a slot if its role has no slot yet;
 //! - below [`TOTAL_SLOTS`], a launch gets a slot if its principal has no slot yet.
 //!
-//! One principal can register many frameworks. That is the reason for the third threshold, and for [`PRINCIPAL_SLOTS`].
+//! A role is a top-level role of one framework here. One principal can use many frameworks and roles.
+//! That is the reason for the third threshold, and for [`PRINCIPAL_SLOTS`].
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use mezzo_agent_container::Tenant;
 use mezzo_limits::Budget;
 use mezzo_types::{FrameworkId, Principal};
 use tokio::sync::oneshot;
 
-/// A framework that already has a download slot gets another slot only while fewer than this many are in use.
+/// A role that already has a download slot gets another slot only while fewer than this many are in use.
 const SHARED_SLOTS: usize = 8;
-/// A framework without a download slot gets its first slot while fewer than this many slots are in use.
-const FRAMEWORK_SLOTS: usize = 64;
-/// Maximum number of slots of one principal. The rest of [`FRAMEWORK_SLOTS`] is left for the frameworks of other
+/// A role without a download slot gets its first slot while fewer than this many slots are in use.
+const ROLE_SLOTS: usize = 64;
+/// Maximum number of slots of one principal. The rest of [`ROLE_SLOTS`] is left for the roles of other
 /// principals.
-const PRINCIPAL_SLOTS: usize = FRAMEWORK_SLOTS / 2;
-/// Maximum number of download slots; each slot in use occupies a thread. Once `FRAMEWORK_SLOTS` slots are in use
+const PRINCIPAL_SLOTS: usize = ROLE_SLOTS / 2;
+/// Maximum number of download slots; each slot in use occupies a thread. Once `ROLE_SLOTS` slots are in use
 /// in total, only a principal that has no slot yet gets another.
 const TOTAL_SLOTS: usize = 128;
 
 /// Identifies a launch that has or awaits a download slot. A later launch has a higher number.
 type Ticket = u64;
 
-/// The launches of one framework.
+/// A top-level role of a framework.
+type Role = (FrameworkId, String);
+
+/// The launches of one role.
 #[derive(Debug, Default)]
 struct Launches {
-    /// The framework's principal. All unauthenticated frameworks have `None`, and so count as one principal.
+    /// The role's principal. All unauthenticated frameworks have `None`, and so count as one principal.
     principal: Option<Principal>,
     running: usize,
     waiting: BTreeSet<Ticket>,
@@ -42,66 +47,66 @@ struct Launches {
 /// Chooses the launch that gets the next slot. Memory use is proportional to the number of running and queued launches.
 #[derive(Debug, Default)]
 struct Queue {
-    /// Frameworks with running or queued launches.
-    frameworks: BTreeMap<FrameworkId, Launches>,
-    /// Frameworks with queued launches, least recently served first.
-    order: VecDeque<FrameworkId>,
+    /// Roles with running or queued launches.
+    roles: BTreeMap<Role, Launches>,
+    /// Roles with queued launches, least recently served first.
+    order: VecDeque<Role>,
     /// Number of slots of each principal that has any.
     principals: Budget<Option<Principal>>,
 }
 
 impl Queue {
     /// Adds a launch to the queue.
-    fn enqueue(&mut self, framework: &FrameworkId, principal: Option<&str>, ticket: Ticket) {
-        let launches = self.frameworks.entry(framework.clone()).or_insert_with(|| Launches {
-            principal: principal.map(Principal::new),
+    fn enqueue(&mut self, role: &Role, principal: &str, ticket: Ticket) {
+        let launches = self.roles.entry(role.clone()).or_insert_with(|| Launches {
+            principal: Principal::non_empty(principal),
             ..Launches::default()
         });
         if launches.waiting.is_empty() {
-            self.order.push_back(framework.clone());
+            self.order.push_back(role.clone());
         }
         launches.waiting.insert(ticket);
     }
 
     /// Removes a launch, whether it waits or has a slot.
-    fn remove(&mut self, framework: &FrameworkId, ticket: Ticket) {
-        let Some(launches) = self.frameworks.get_mut(framework) else { return };
+    fn remove(&mut self, role: &Role, ticket: Ticket) {
+        let Some(launches) = self.roles.get_mut(role) else { return };
         if !launches.waiting.remove(&ticket) {
             launches.running = launches.running.saturating_sub(1);
             self.principals.release(&launches.principal, 1);
         } else if launches.waiting.is_empty() {
-            self.order.retain(|queued| queued != framework);
+            self.order.retain(|queued| queued != role);
         }
         if launches.running == 0 && launches.waiting.is_empty() {
-            self.frameworks.remove(framework);
+            self.roles.remove(role);
         }
     }
 
     /// Gives a slot to the next eligible launch. Call it until it returns `None`.
     fn poll_start(&mut self) -> Option<Ticket> {
-        let priority = |framework: &FrameworkId| {
-            let launches = self.frameworks.get(framework)?;
+        let priority = |role: &Role| {
+            let launches = self.roles.get(role)?;
             let principal_slots = self.principals.usage(&launches.principal);
             (principal_slots < PRINCIPAL_SLOTS).then_some((principal_slots > 0, launches.running))
         };
         let waiting = self.order.iter().enumerate();
         let ((principal_has_slot, running), index) =
-            waiting.filter_map(|(index, framework)| Some((priority(framework)?, index))).min()?;
+            waiting.filter_map(|(index, role)| Some((priority(role)?, index))).min()?;
         let slot_limit = match (principal_has_slot, running) {
             (false, _) => TOTAL_SLOTS,
-            (true, 0) => FRAMEWORK_SLOTS,
+            (true, 0) => ROLE_SLOTS,
             (true, _) => SHARED_SLOTS,
         };
         if self.principals.total() >= slot_limit {
             return None;
         }
-        let framework = self.order.remove(index)?;
-        let launches = self.frameworks.get_mut(&framework)?;
+        let role = self.order.remove(index)?;
+        let launches = self.roles.get_mut(&role)?;
         let ticket = launches.waiting.pop_first()?;
         launches.running += 1;
         self.principals.take(&launches.principal, 1);
         if !launches.waiting.is_empty() {
-            self.order.push_back(framework);
+            self.order.push_back(role);
         }
         Some(ticket)
     }
@@ -132,23 +137,25 @@ impl State {
 #[derive(Debug)]
 pub(crate) struct Slot {
     slots: FetchSlots,
-    framework: FrameworkId,
+    role: Role,
     ticket: Ticket,
 }
 
 impl FetchSlots {
-    /// Waits until a launch of this framework may start a download or call a secret resolver. Dropping the result frees
+    /// Waits until a launch of this role may start a download or call a secret resolver. Dropping the result frees
     /// the slot for another launch. Cancel-safe.
-    pub(crate) async fn acquire(&self, framework: &FrameworkId, principal: Option<&str>) -> Slot {
+    pub(crate) async fn acquire(&self, framework: &FrameworkId, tenant: &Tenant) -> Slot {
+        let Tenant { principal, role } = tenant.top_level();
+        let role = (framework.clone(), role);
         let (grant_sender, grant_receiver) = oneshot::channel();
         let slot = {
             let mut state = self.state();
             let ticket = state.next_ticket;
             state.next_ticket += 1;
             state.waiting.insert(ticket, grant_sender);
-            state.queue.enqueue(framework, principal, ticket);
+            state.queue.enqueue(&role, &principal, ticket);
             state.grant_slots();
-            Slot { slots: self.clone(), framework: framework.clone(), ticket }
+            Slot { slots: self.clone(), role, ticket }
         };
         // This cannot fail: the sender is dropped only after it was used, or when `slot` is dropped.
         let _ = grant_receiver.await;
@@ -164,7 +171,7 @@ impl Drop for Slot {
     fn drop(&mut self) {
         let mut state = self.slots.state();
         state.waiting.remove(&self.ticket);
-        state.queue.remove(&self.framework, self.ticket);
+        state.queue.remove(&self.role, self.ticket);
         state.grant_slots();
     }
 }
@@ -173,6 +180,7 @@ impl Drop for Slot {
 mod tests {
     use std::time::Duration;
 
+    use futures::FutureExt;
     use proptest::prelude::*;
     use tokio::time::error::Elapsed;
 
@@ -208,14 +216,14 @@ mod tests {
                 match step {
                     Step::Enter(framework) => {
                         let principal = principal(framework).to_string();
-                        queue.enqueue(&framework.to_string().into(), Some(&principal), ticket);
+                        queue.enqueue(&(framework.to_string().into(), String::new()), &principal, ticket);
                         launches.push((ticket, framework, false));
                     }
                     Step::Leave(_) if launches.is_empty() => {}
                     Step::Leave(index) => {
                         let (ticket, framework, _) =
                             launches.remove(index.index(launches.len()));
-                        queue.remove(&framework.to_string().into(), ticket);
+                        queue.remove(&(framework.to_string().into(), String::new()), ticket);
                     }
                 }
                 while let Some(started) = queue.poll_start() {
@@ -231,7 +239,7 @@ mod tests {
                     let principal_running =
                         now_running.filter(|(_, owner, _)| principal(*owner) == principal(framework));
                     prop_assert!(running < SHARED_SLOTS || framework_running.count() == 1);
-                    prop_assert!(running < FRAMEWORK_SLOTS || principal_running.count() == 1);
+                    prop_assert!(running < ROLE_SLOTS || principal_running.count() == 1);
                 }
                 let running: Vec<u8> =
                     launches.iter().filter(|(.., runs)| *runs).map(|launch| launch.1).collect();
@@ -243,20 +251,28 @@ mod tests {
                 for (_, framework, _) in launches.iter().filter(|(.., runs)| !*runs) {
                     prop_assert!(running >= SHARED_SLOTS, "a slot is free");
                     let has_slot = frameworks.contains(framework);
-                    prop_assert!(has_slot || running >= FRAMEWORK_SLOTS, "framework has no slot");
+                    prop_assert!(has_slot || running >= ROLE_SLOTS, "framework has no slot");
                     let has_slot = principals.contains(&principal(*framework));
                     prop_assert!(has_slot || running == TOTAL_SLOTS, "principal has no slot");
                 }
                 if launches.is_empty() {
-                    prop_assert!(queue.frameworks.is_empty() && queue.order.is_empty());
+                    prop_assert!(queue.roles.is_empty() && queue.order.is_empty());
                     prop_assert_eq!(queue.principals.holders(), 0);
                 }
             }
         }
     }
 
+    fn tenant(principal: &str, role: &str) -> Tenant {
+        Tenant { principal: principal.to_owned(), role: role.to_owned() }
+    }
+
     async fn try_acquire(slots: &FetchSlots, framework: &FrameworkId) -> Result<Slot, Elapsed> {
-        tokio::time::timeout(Duration::from_millis(20), slots.acquire(framework, None)).await
+        tokio::time::timeout(
+            Duration::from_millis(20),
+            slots.acquire(framework, &Tenant::default()),
+        )
+        .await
     }
 
     /// A principal must not be able to take all download slots by registering many frameworks whose downloads never
@@ -267,19 +283,19 @@ mod tests {
         let framework = |number: usize| FrameworkId::new(number.to_string());
         let try_acquire_as = async |number, principal| {
             let (framework, wait) = (framework(number), Duration::from_millis(20));
-            tokio::time::timeout(wait, slots.acquire(&framework, Some(principal))).await
+            tokio::time::timeout(wait, slots.acquire(&framework, &tenant(principal, "*"))).await
         };
         let mut held = Vec::new();
         for number in 0..PRINCIPAL_SLOTS {
-            held.push(slots.acquire(&framework(number), Some("slow")).await);
+            held.push(slots.acquire(&framework(number), &tenant("slow", "*")).await);
         }
         try_acquire_as(PRINCIPAL_SLOTS, "slow").await.expect_err("the principal has its slots");
-        for number in PRINCIPAL_SLOTS..FRAMEWORK_SLOTS {
+        for number in PRINCIPAL_SLOTS..ROLE_SLOTS {
             held.push(
                 try_acquire_as(number, "other").await.expect("the first slot of a framework"),
             );
         }
-        try_acquire_as(FRAMEWORK_SLOTS, "third").await.expect("the first slot of a principal");
+        try_acquire_as(ROLE_SLOTS, "third").await.expect("the first slot of a principal");
     }
 
     /// A framework whose downloads never end must not take all download slots.
@@ -289,7 +305,7 @@ mod tests {
         let (slow, other) = (FrameworkId::from("slow"), FrameworkId::from("other"));
         let mut held = Vec::new();
         for _ in 0..SHARED_SLOTS {
-            held.push(slots.acquire(&slow, None).await);
+            held.push(slots.acquire(&slow, &Tenant::default()).await);
         }
         try_acquire(&slots, &slow).await.expect_err("all slots are taken");
         let first =
@@ -300,6 +316,15 @@ mod tests {
         held.pop();
         try_acquire(&slots, &slow).await.expect("a cancelled launch should release its slot");
         drop(held);
-        assert!(slots.state().queue.frameworks.is_empty() && slots.state().waiting.is_empty());
+        assert!(slots.state().queue.roles.is_empty() && slots.state().waiting.is_empty());
+    }
+
+    #[test]
+    fn a_role_with_slow_downloads_delays_only_itself_and_its_sub_roles() {
+        let (slots, framework) = (FetchSlots::default(), FrameworkId::from("apps"));
+        let acquire = |role| slots.acquire(&framework, &tenant("marathon", role)).now_or_never();
+        let _held = Vec::from_iter((0..SHARED_SLOTS).map(|_| acquire("shop").unwrap()));
+        assert!(acquire("shop/more").is_none());
+        assert!(acquire("bank").is_some());
     }
 }

@@ -680,7 +680,7 @@ mod tests {
                 for run in 0..200 {
                     let ids = sandbox_id("a", "e", &format!("c{creator}-{run}"));
                     sandboxes
-                        .create(&ids, String::new(), None)
+                        .create(&ids, mezzo_agent_container::Tenant::default(), None)
                         .expect("creation should succeed during removals");
                     Handle::current().block_on(sandboxes.mark_ended(&ids.container));
                 }

@@ -16,6 +16,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, mpsc};
 use std::time::{Duration, Instant};
 
+use mezzo_agent_container::Tenant;
 use mezzo_types::{ContainerId, FrameworkId};
 use nix::sys::inotify::{AddWatchFlags, InotifyEvent, WatchDescriptor};
 use tokio::runtime::Handle;
@@ -42,11 +43,11 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The files that tasks' output goes to.
 pub const OUTPUTS: [&str; 2] = ["stdout", "stderr"];
 
-/// The framework and the principal of a container. Their rotations take turns with those of other owners.
+/// The framework and the tenant of a container. Their rotations take turns with those of other owners.
 #[derive(Clone, Debug)]
 pub(crate) struct LogOwner {
     pub(crate) framework: FrameworkId,
-    pub(crate) principal: String,
+    pub(crate) tenant: Tenant,
 }
 
 /// Rotates the output of running containers. Cheap to clone.
@@ -70,7 +71,7 @@ struct Rotator {
     /// Wakes the rotation loop when a file needs a size check without an inotify event, for example a newly added file.
     due: Notify,
     rotation_permits: Arc<Semaphore>,
-    /// Limits how many rotations of each framework and principal may hold or wait for one of
+    /// Limits how many rotations of each role and principal may hold or wait for one of
     /// `rotation_permits`. Otherwise the files of a thousand tasks would delay all other frameworks' rotations.
     per_framework: FrameworkPermits,
 }
@@ -383,8 +384,8 @@ impl Rotator {
 
     async fn rotate_with_permits(self: Arc<Self>, key: u64, watched: Arc<WatchedFile>) {
         tokio::time::sleep(watched.backoff()).await;
-        let LogOwner { framework, principal } = &watched.owner;
-        let _framework_permits = self.per_framework.acquire(framework, principal).await;
+        let LogOwner { framework, tenant } = &watched.owner;
+        let _framework_permits = self.per_framework.acquire(framework, tenant).await;
         // The semaphore is never closed.
         let Ok(_permit) = Arc::clone(&self.rotation_permits).acquire_owned().await else { return };
         let file = Arc::clone(&watched);

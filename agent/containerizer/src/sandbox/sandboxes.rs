@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use mezzo_agent_container::Tenant;
 use mezzo_agent_disk::Reserve;
 use mezzo_types::ContainerId;
 use tokio::task::AbortHandle;
@@ -75,7 +76,7 @@ impl Sandboxes {
     pub(crate) fn create(
         &self,
         ids: &SandboxId,
-        principal: String,
+        tenant: Tenant,
         owner: Option<FileOwner>,
     ) -> Result<Sandbox, SandboxError> {
         self.collector.mark_live(&ids.container, Some(ids.clone()));
@@ -83,7 +84,7 @@ impl Sandboxes {
             let _guard = self.collector.layout_lock.read().unwrap_or_else(PoisonError::into_inner);
             Sandbox::create(&self.work_dir, ids, owner)?
         };
-        let log_owner = LogOwner { framework: ids.framework.clone(), principal };
+        let log_owner = LogOwner { framework: ids.framework.clone(), tenant };
         let outputs = [&sandbox.stdout, &sandbox.stderr];
         self.rotation.watch(&ids.container, &log_owner, &sandbox.path, outputs);
         Ok(sandbox)
@@ -91,10 +92,10 @@ impl Sandboxes {
 
     /// Resumes log rotation in the sandbox of a recovered container, and protects the sandbox from garbage collection.
     /// `sandbox` is empty if the path is unknown. Blocks briefly.
-    pub(crate) fn adopt(&self, container: &ContainerId, principal: String, sandbox: &Path) {
+    pub(crate) fn adopt(&self, container: &ContainerId, tenant: Tenant, sandbox: &Path) {
         let ids = SandboxId::from_path(&self.work_dir, sandbox);
         if let Some(ids) = &ids {
-            let owner = LogOwner { framework: ids.framework.clone(), principal };
+            let owner = LogOwner { framework: ids.framework.clone(), tenant };
             self.rotation.resume(container, owner, sandbox);
         }
         self.collector.mark_live(container, ids);

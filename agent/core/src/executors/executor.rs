@@ -21,6 +21,7 @@ use crate::effect::{Change, Effect, ExecutorEvent, ExecutorView};
 use crate::input::ExecutorStreamId;
 use crate::invariants::Violation;
 use crate::output::Output;
+use crate::role_shares::TopLevelRole;
 use crate::tasks::{Failure, Task, Tasks, exit_message};
 use crate::time::duration;
 
@@ -163,6 +164,10 @@ impl Executor {
     /// Returns the number of bytes that the `ExecutorInfo` occupies in the agent's memory.
     pub(crate) fn bytes(&self) -> usize {
         self.info_bytes
+    }
+
+    pub(super) fn top_level_role(&self) -> TopLevelRole {
+        TopLevelRole::of(&self.role)
     }
 
     pub(crate) fn container(&self) -> &ContainerId {

@@ -17,6 +17,7 @@ use crate::containers::ContainerOwner;
 use crate::core::Core;
 use crate::effect::Change;
 use crate::input::LinkId;
+use crate::role_shares::TopLevelRole;
 use crate::tasks::{Assignment, Failure, ReceivedTask, Task, TaskKey, command_user};
 
 /// The fields that the launch of a single task and the launch of a task group share.
@@ -125,7 +126,8 @@ impl Core {
         let bytes = tasks.iter().map(|(_, task)| task.bytes()).sum();
         let batch = Batch { tasks: ids.clone(), group: launch.group };
         let count = ids.len() + usize::from(launch.launch_executor);
-        let admitted = self.check_admission(&key.0, &launch.framework, count, bytes);
+        let role = TopLevelRole::of(&launch.role);
+        let admitted = self.check_admission(&key.0, &launch.framework, &role, count, bytes);
         match target.and_then(|target| admitted.map(|()| target)) {
             Ok(Target::New { user }) => self.start_executor(now, &key, launch, user, batch, tasks),
             Ok(Target::Running { container }) => {

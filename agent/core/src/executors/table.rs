@@ -45,7 +45,7 @@ impl Executors {
         executor: Executor,
         frameworks: &mut Frameworks,
     ) {
-        frameworks.add_member(&key.0, executor.bytes());
+        frameworks.add_member(&key.0, &executor.top_level_role(), executor.bytes());
         self.timers.reschedule(None, executor.due_ns(), || key.clone());
         self.by_key.insert(key, executor);
     }
@@ -69,7 +69,7 @@ impl Executors {
         frameworks: &mut Frameworks,
     ) -> Option<Executor> {
         let executor = self.by_key.remove(key)?;
-        frameworks.remove_member(&key.0, executor.bytes());
+        frameworks.remove_member(&key.0, &executor.top_level_role(), executor.bytes());
         self.timers.reschedule(executor.due_ns(), None, || key.clone());
         Some(executor)
     }

@@ -12,8 +12,9 @@ use mezzo_types::{FrameworkId, Now, TaskId, Uuid16, essential_status, is_termina
 
 use super::{ExecutorKey, ExecutorRefusal};
 use crate::core::Core;
+use crate::role_shares::TopLevelRole;
 use crate::tasks::{KillCause, Task, TaskKey};
-use crate::updates::limit_nesting;
+use crate::updates::{UpdateOwner, limit_nesting};
 
 /// Maximum number of resent status updates that the agent acknowledges for one SUBSCRIBE call of an executor. A small
 /// update can cause an ACKNOWLEDGED event and a rewrite of the task's checkpoint record, which can be a thousand times
@@ -25,9 +26,9 @@ impl Core {
     /// updates of tasks that have ended, are unknown or belong to a removed framework.
     ///
     /// # Errors
-    /// Fails if the framework has reached its memory limit for unacknowledged updates; the executor must then resend
-    /// the update later. A terminal update is always accepted, because the framework has no other way to learn how the
-    /// task ended.
+    /// Fails if the framework or role has reached its memory limit for unacknowledged updates; the executor must then
+    /// resend the update later. A terminal update is always accepted, because the framework has no other way to learn
+    /// how the task ended.
     pub(super) fn executor_update(
         &mut self,
         now: Now,
@@ -45,7 +46,7 @@ impl Core {
             self.statistics.updates_valid += 1;
             let is_new = !task.has_ended() && !self.updates.is_duplicate(&task_key, uuid);
             if is_new && !task.is_abandoned() {
-                let mut status = self.fit_into_backlog(&key.0, status)?;
+                let mut status = self.fit_into_backlog(&key.0, task.top_level_role(), status)?;
                 self.complete_status(now, &task_key, &mut status);
                 self.report_with_uuid(now, &task_key, uuid, status, Vec::new());
             } else if is_new && is_terminal(status.state()) {
@@ -63,9 +64,11 @@ impl Core {
     fn fit_into_backlog(
         &self,
         framework: &FrameworkId,
+        role: &TopLevelRole,
         status: v1::TaskStatus,
     ) -> Result<v1::TaskStatus, ExecutorRefusal> {
-        if self.updates.fits(framework, self.frameworks.principal(framework), &status) {
+        let owner = UpdateOwner { principal: self.frameworks.principal(framework), role };
+        if self.updates.fits(framework, owner, &status) {
             return Ok(status);
         }
         let bytes = self.updates.backlog_bytes(framework);

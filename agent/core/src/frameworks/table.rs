@@ -14,6 +14,7 @@ use crate::executors::Executors;
 use crate::invariants::Violation;
 use crate::memory_budget::FrameworkBudget;
 use crate::output::Output;
+use crate::role_shares::{RoleShares, TopLevelRole};
 use crate::tasks::Tasks;
 
 /// Maximum memory that the agent uses to store the descriptions of all tasks and executors. A typical task takes 5 KiB.
@@ -27,7 +28,7 @@ const FRAMEWORK_BYTES_MAX: usize = 96 << 20;
 /// bounds the size of the `Register` message, and the number of status updates that the agent resends after
 /// registering.
 ///
-/// One principal may use about half of what the other principals leave free; see [`Frameworks::check_count`].
+/// One principal may use about half of what the other principals leave free; see [`Frameworks::check_principal_count`].
 const MEMBERS_MAX: usize = 16_000;
 
 #[derive(Debug)]
@@ -36,6 +37,8 @@ pub(crate) struct Frameworks {
     memory: FrameworkBudget,
     /// Number of tasks and executors of all frameworks.
     members: usize,
+    memory_by_role: RoleShares,
+    members_by_role: RoleShares,
 }
 
 #[derive(Debug)]
@@ -54,6 +57,8 @@ impl Frameworks {
             by_id: BTreeMap::new(),
             memory: FrameworkBudget::new(ALL_BYTES_MAX, FRAMEWORK_BYTES_MAX),
             members: 0,
+            memory_by_role: RoleShares::default(),
+            members_by_role: RoleShares::default(),
         }
     }
 
@@ -131,52 +136,94 @@ impl Frameworks {
     }
 
     /// Counts a new task or executor that uses `bytes` of memory.
-    pub(crate) fn add_member(&mut self, id: &FrameworkId, bytes: usize) {
+    pub(crate) fn add_member(&mut self, id: &FrameworkId, role: &TopLevelRole, bytes: usize) {
         let Some(framework) = self.by_id.get_mut(id) else { return };
         framework.members += 1;
         self.members += 1;
         self.memory.take(id, framework.info.principal.as_deref(), bytes);
+        self.members_by_role.take(id, role, 1);
+        self.memory_by_role.take(id, role, bytes);
     }
 
-    pub(crate) fn resize_member(&mut self, id: &FrameworkId, old_bytes: usize, new_bytes: usize) {
+    pub(crate) fn resize_member(
+        &mut self,
+        id: &FrameworkId,
+        role: &TopLevelRole,
+        old_bytes: usize,
+        new_bytes: usize,
+    ) {
         if old_bytes != new_bytes {
             let principal =
                 self.by_id.get(id).and_then(|framework| framework.info.principal.as_deref());
             self.memory.release(id, old_bytes);
             self.memory.take(id, principal, new_bytes);
+            self.memory_by_role.release(id, role, old_bytes);
+            self.memory_by_role.take(id, role, new_bytes);
         }
     }
 
-    pub(crate) fn remove_member(&mut self, id: &FrameworkId, bytes: usize) {
+    pub(crate) fn remove_member(&mut self, id: &FrameworkId, role: &TopLevelRole, bytes: usize) {
         let Some(framework) = self.by_id.get_mut(id) else { return };
         framework.members -= 1;
         self.members -= 1;
         self.memory.release(id, bytes);
+        self.members_by_role.release(id, role, 1);
+        self.memory_by_role.release(id, role, bytes);
     }
 
-    /// Checks that new tasks of this size fit into the framework's share of the memory.
+    /// Checks that new tasks of this size fit into the memory that the framework and the role may use.
     pub(crate) fn check_memory(
         &self,
         id: &FrameworkId,
         info: &v1::FrameworkInfo,
+        role: &TopLevelRole,
         bytes: usize,
     ) -> Result<(), String> {
-        if self.memory.fits(id, info.principal.as_deref(), bytes) {
+        let free = FRAMEWORK_BYTES_MAX.saturating_sub(self.memory.usage(id));
+        let (holder, used) = if !self.memory.fits(id, info.principal.as_deref(), bytes) {
+            ("the framework".to_owned(), self.memory.usage(id))
+        } else if !self.memory_by_role.fits(id, role, bytes, free) {
+            (format!("role '{}'", role.as_str()), self.memory_by_role.usage(id, role))
+        } else {
             return Ok(());
-        }
+        };
         Err(format!(
-            "the framework's task descriptions already use {} MiB of the agent's memory, and \
+            "the task descriptions of {holder} already use {} MiB of the agent's memory, and \
              another {} KiB would exceed the limit; launch the task again when other tasks have \
              ended or have been delivered to their executors",
-            self.memory.usage(id) >> 20,
+            used >> 20,
             bytes.div_ceil(1024)
         ))
     }
 
-    /// Checks that a framework may add `count` tasks and executors. The agent has `MEMBERS_MAX` slots, and each task or
+    /// Checks that a framework may add `count` tasks and executors in a role.
+    pub(crate) fn check_count(
+        &self,
+        id: &FrameworkId,
+        info: &v1::FrameworkInfo,
+        role: &TopLevelRole,
+        count: usize,
+    ) -> Result<(), String> {
+        self.check_principal_count(info, count)?;
+        let members = self.by_id.get(id).map_or(0, |framework| framework.members);
+        // The framework reaches its limit when it has as many slots as are free.
+        let free = MEMBERS_MAX.saturating_sub(self.members + members) / 2;
+        if self.members_by_role.fits(id, role, count, free) {
+            return Ok(());
+        }
+        Err(format!(
+            "role '{}' already has {} tasks and executors of the framework on this agent, and \
+             {count} more would exceed its share of the agent's task limit; launch the task again \
+             when other tasks have ended and their status updates are acknowledged",
+            role.as_str(),
+            self.members_by_role.usage(id, role)
+        ))
+    }
+
+    /// Checks that a principal may add `count` tasks and executors. The agent has `MEMBERS_MAX` slots, and each task or
     /// executor takes one. The slots of the framework's principal, plus `count`, must not exceed the number of free
     /// slots. One principal can therefore take only about half of the slots.
-    pub(crate) fn check_count(&self, info: &v1::FrameworkInfo, count: usize) -> Result<(), String> {
+    fn check_principal_count(&self, info: &v1::FrameworkInfo, count: usize) -> Result<(), String> {
         let free = MEMBERS_MAX.saturating_sub(self.members);
         if self.members + count <= free {
             return Ok(());

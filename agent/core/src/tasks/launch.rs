@@ -16,6 +16,8 @@ use crate::core::Core;
 use crate::effect::Change;
 use crate::executors::ExecutorLaunch;
 use crate::input::LinkId;
+use crate::role_shares::TopLevelRole;
+use crate::updates::UpdateOwner;
 
 impl Core {
     /// Launches a task, unless the launch is a duplicate.
@@ -65,7 +67,8 @@ impl Core {
         received.drop_data();
         let mut task = Task::new(received, None);
         let workload = Workload::Task(task.deliver().info);
-        let admitted = self.check_admission(&key.0, &framework, 1, task.bytes());
+        let admitted =
+            self.check_admission(&key.0, &framework, task.top_level_role(), 1, task.bytes());
         let (user, resources) = match (validated, admitted) {
             (Ok(valid), Ok(())) => valid,
             (Err(failure), _) | (_, Err(failure)) => {
@@ -134,14 +137,16 @@ impl Core {
         &self,
         framework: &FrameworkId,
         info: &v1::FrameworkInfo,
+        role: &TopLevelRole,
         count: usize,
         bytes: usize,
     ) -> Result<(), Failure> {
+        let owner = UpdateOwner { principal: info.principal.as_deref(), role };
         self.frameworks
             .check_user(framework, info)
-            .and_then(|()| self.updates.check_capacity(framework, info.principal.as_deref()))
-            .and_then(|()| self.frameworks.check_memory(framework, info, bytes))
-            .and_then(|()| self.frameworks.check_count(info, count))
+            .and_then(|()| self.updates.check_capacity(framework, owner))
+            .and_then(|()| self.frameworks.check_memory(framework, info, role, bytes))
+            .and_then(|()| self.frameworks.check_count(framework, info, role, count))
             .map_err(|message| Failure::dropped(Reason::ContainerLaunchFailed, message))
     }
 
@@ -155,12 +160,13 @@ impl Core {
         failure: &Failure,
         mut changes: Vec<Change>,
     ) {
-        task.shrink(|bytes| self.frameworks.check_memory(&key.0, &framework, bytes).is_ok());
-        let within_task_limit = self.frameworks.check_count(&framework, 1).is_ok();
+        let role = task.top_level_role().clone();
+        task.shrink(|bytes| self.frameworks.check_memory(&key.0, &framework, &role, bytes).is_ok());
+        let within_task_limit = self.frameworks.check_count(&key.0, &framework, &role, 1).is_ok();
         self.insert_task(key.clone(), task, framework);
         let status = self.failure_status(now, key, failure);
-        let principal = self.frameworks.principal(&key.0);
-        if within_task_limit && self.updates.check_capacity(&key.0, principal).is_ok() {
+        let owner = UpdateOwner { principal: self.frameworks.principal(&key.0), role: &role };
+        if within_task_limit && self.updates.check_capacity(&key.0, owner).is_ok() {
             return self.report(now, key, status, changes);
         }
         // The framework has reached its limit of tasks or unacknowledged updates, so send this rejection once without

@@ -26,7 +26,7 @@ use crate::containers::{ContainerOwner, Process};
 use crate::core::Core;
 use crate::effect::Change;
 use crate::identity::Startup;
-use crate::updates::{UpdateRecords, limit_nesting};
+use crate::updates::{UpdateOwner, UpdateRecords, limit_nesting};
 
 impl Core {
     pub(crate) fn recover_task(
@@ -55,13 +55,14 @@ impl Core {
         if startup == Startup::NewAgent {
             return self.output.persist(vec![Change::DeleteTask(key.0, key.1)]);
         }
+        let role = task.top_level_role().clone();
         self.insert_task(key.clone(), task, self.descriptions.framework_or(&key.0, framework));
         if startup == Startup::Reboot && self.tasks.live(&key).is_some() {
             // The caller moves the task to the history, after the other tasks of its framework are recovered.
             return self.publish_task(&key);
         }
-        let principal = self.frameworks.principal(&key.0);
-        let invalid_updates = self.updates.recover(now, &key, principal, record.updates, updates);
+        let owner = UpdateOwner { principal: self.frameworks.principal(&key.0), role: &role };
+        let invalid_updates = self.updates.recover(now, &key, owner, record.updates, updates);
         let lost_description = record.summarized;
         self.statistics.recovery_errors += invalid_updates + u64::from(lost_description);
         // The latest status in the task record may be outdated, because the record is not rewritten for every update.

@@ -53,7 +53,7 @@ impl Tasks {
     }
 
     pub(super) fn insert(&mut self, key: TaskKey, task: Task, frameworks: &mut Frameworks) {
-        frameworks.add_member(&key.0, task.bytes());
+        frameworks.add_member(&key.0, task.top_level_role(), task.bytes());
         reschedule(&mut self.timers, &key, Deadlines::default(), task.deadlines());
         self.by_key.insert(key, task);
     }
@@ -69,14 +69,14 @@ impl Tasks {
         let task = self.by_key.get_mut(key)?;
         let (bytes, deadlines) = (task.bytes(), task.deadlines());
         let result = change(task);
-        frameworks.resize_member(&key.0, bytes, task.bytes());
+        frameworks.resize_member(&key.0, task.top_level_role(), bytes, task.bytes());
         reschedule(&mut self.timers, key, deadlines, task.deadlines());
         Some(result)
     }
 
     pub(super) fn remove(&mut self, key: &TaskKey, frameworks: &mut Frameworks) -> Option<Task> {
         let task = self.by_key.remove(key)?;
-        frameworks.remove_member(&key.0, task.bytes());
+        frameworks.remove_member(&key.0, task.top_level_role(), task.bytes());
         reschedule(&mut self.timers, key, task.deadlines(), Deadlines::default());
         Some(task)
     }

@@ -14,10 +14,12 @@ use mezzo_types::{ContainerId, ExecutorId, essential_status, is_terminal, push_s
 use self::kill::Kill;
 pub(crate) use self::kill::KillCause;
 use super::{ReceivedTask, TaskKey, TaskSpec};
+use crate::allocation::role_of;
 use crate::checks::Checks;
 use crate::containers::Containers;
 use crate::effect::{TaskForExecutor, TaskStage, TaskView};
 use crate::executors::ExecutorKey;
+use crate::role_shares::TopLevelRole;
 
 /// Memory limit for the latest status, which the agent keeps as long as the task.
 const STATUS_BYTES_MAX: usize = 64 << 10;
@@ -25,6 +27,8 @@ const STATUS_BYTES_MAX: usize = 64 << 10;
 #[derive(Debug)]
 pub(crate) struct Task {
     spec: TaskSpec,
+    /// Stored separately, because a rejected task may lose its resources.
+    top_level_role: TopLevelRole,
     /// The task's executor, unless it is a command task.
     assignment: Option<Assignment>,
     /// The task's container, unless the task was rejected.
@@ -73,6 +77,7 @@ pub(super) struct Deadlines {
 impl Task {
     pub(crate) fn new(received: ReceivedTask, assignment: Option<Assignment>) -> Self {
         Task {
+            top_level_role: TopLevelRole::of(role_of(&received.info.resources)),
             spec: TaskSpec::new(received),
             assignment,
             container: None,
@@ -96,6 +101,10 @@ impl Task {
 
     pub(crate) fn info(&self) -> &v1::TaskInfo {
         self.spec.info()
+    }
+
+    pub(crate) fn top_level_role(&self) -> &TopLevelRole {
+        &self.top_level_role
     }
 
     pub(crate) fn assignment(&self) -> Option<&Assignment> {

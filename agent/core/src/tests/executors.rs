@@ -11,6 +11,7 @@ mod memory;
 mod pods;
 mod registration;
 mod restarts;
+mod role_shares;
 
 use mezzo_agent_container::{CommandExit, ContainerEvent, LaunchStage, Limitation, ObservedState};
 use mezzo_proto::internal::v1::{

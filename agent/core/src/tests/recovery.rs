@@ -371,7 +371,9 @@ fn detects_broken_invariants() {
         core.update_task(&("f".into(), "t".into()), |task| task.apply_status(&status));
     });
     assert!(matches!(wrong_latest, Err(Violation::NewestUpdate(_))));
-    let wrong_count = check_after(|core| core.frameworks.add_member(&"f".into(), 0));
+    let wrong_count = check_after(|core| {
+        core.frameworks.add_member(&"f".into(), &crate::role_shares::TopLevelRole::of("*"), 0)
+    });
     assert!(matches!(wrong_count, Err(Violation::FrameworkCount { .. })));
     let future_position = check_after(|core| {
         let after = core.output.position().next();

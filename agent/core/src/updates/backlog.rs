@@ -23,6 +23,7 @@ use crate::input::LinkId;
 use crate::invariants::Violation;
 use crate::memory_budget::FrameworkBudget;
 use crate::output::Output;
+use crate::role_shares::{RoleShares, TopLevelRole};
 use crate::tasks::{Task, TaskKey, Tasks};
 
 /// Memory limit for the updates of a single framework. It holds about 20,000 typical updates, so an executor can report for days
@@ -44,6 +45,14 @@ const TASK_RECORD_BYTES_MAX: usize = 64 << 10;
 pub(crate) struct Updates {
     streams: UpdateStreams<TaskKey, PendingUpdate>,
     memory: FrameworkBudget,
+    memory_by_role: RoleShares,
+}
+
+/// The principal and the role that a task's updates are charged to.
+#[derive(Clone, Copy)]
+pub(crate) struct UpdateOwner<'a> {
+    pub(crate) principal: Option<&'a str>,
+    pub(crate) role: &'a TopLevelRole,
 }
 
 #[derive(Clone, Debug)]
@@ -56,6 +65,7 @@ struct PendingUpdate {
     number: Option<u64>,
     /// Memory that the update uses.
     bytes: usize,
+    role: TopLevelRole,
 }
 
 impl Updates {
@@ -63,6 +73,7 @@ impl Updates {
         Updates {
             streams: UpdateStreams::new(backoff),
             memory: FrameworkBudget::new(ALL_BYTES_MAX, FRAMEWORK_BYTES_MAX),
+            memory_by_role: RoleShares::default(),
         }
     }
 
@@ -82,10 +93,16 @@ impl Updates {
     pub(crate) fn fits(
         &self,
         framework: &FrameworkId,
-        principal: Option<&str>,
+        owner: UpdateOwner<'_>,
         status: &v1::TaskStatus,
     ) -> bool {
-        self.memory.fits(framework, principal, memory_of(status))
+        self.has_room(framework, owner, memory_of(status))
+    }
+
+    fn has_room(&self, framework: &FrameworkId, owner: UpdateOwner<'_>, bytes: usize) -> bool {
+        let free = FRAMEWORK_BYTES_MAX.saturating_sub(self.memory.usage(framework));
+        self.memory.fits(framework, owner.principal, bytes)
+            && self.memory_by_role.fits(framework, owner.role, bytes, free)
     }
 
     /// Checks that the framework's memory limit for unacknowledged status updates has room for the updates of one more
@@ -93,9 +110,9 @@ impl Updates {
     pub(crate) fn check_capacity(
         &self,
         framework: &FrameworkId,
-        principal: Option<&str>,
+        owner: UpdateOwner<'_>,
     ) -> Result<(), String> {
-        if self.memory.fits(framework, principal, TASK_BYTES) {
+        if self.has_room(framework, owner, TASK_BYTES) {
             return Ok(());
         }
         Err(format!(
@@ -117,7 +134,7 @@ impl Updates {
         &mut self,
         now: Now,
         key: &TaskKey,
-        principal: Option<&str>,
+        owner: UpdateOwner<'_>,
         status: v1::TaskStatus,
         after: Position,
     ) -> Option<Change> {
@@ -128,7 +145,7 @@ impl Updates {
             status: Some(status.clone()),
         });
         let was_evicted = status.reason() == v1::task_status::Reason::ContainerPreempted;
-        let queued = self.enqueue(now, key, principal, status, after, number);
+        let queued = self.enqueue(now, key, owner, status, after, number);
         if was_evicted {
             // Each update carries the task's latest state. Without this retry, a framework could delay a preemption by not
             // acknowledging an earlier update.
@@ -162,18 +179,25 @@ impl Updates {
         &mut self,
         now: Now,
         key: &TaskKey,
-        principal: Option<&str>,
+        owner: UpdateOwner<'_>,
         status: v1::TaskStatus,
         after: Position,
         number: Option<u64>,
     ) -> bool {
         let Some(uuid) = status.uuid.as_deref().and_then(Uuid16::from_slice) else { return false };
         let (terminal, bytes) = (is_terminal(status.state()), memory_of(&status));
-        let body = PendingUpdate { status: Box::new(status), after, number, bytes };
+        let body = PendingUpdate {
+            status: Box::new(status),
+            after,
+            number,
+            bytes,
+            role: owner.role.clone(),
+        };
         let queued = self.streams.push(now, key.clone(), Update { uuid, terminal, body })
             == Ok(PushOutcome::Queued);
         if queued {
-            self.memory.take(&key.0, principal, bytes);
+            self.memory.take(&key.0, owner.principal, bytes);
+            self.memory_by_role.take(&key.0, owner.role, bytes);
         }
         queued
     }
@@ -183,7 +207,7 @@ impl Updates {
         &mut self,
         now: Now,
         key: &TaskKey,
-        principal: Option<&str>,
+        owner: UpdateOwner<'_>,
         inline: Vec<v1::TaskStatus>,
         records: &mut UpdateRecords,
     ) -> u64 {
@@ -197,8 +221,7 @@ impl Updates {
             inline.partition(|(_, status)| is_terminal(status.state()));
         let mut invalid = 0;
         for (number, status) in non_terminal.into_iter().chain(separate).chain(terminal) {
-            invalid +=
-                u64::from(!self.enqueue(now, key, principal, status, Position::NONE, number));
+            invalid += u64::from(!self.enqueue(now, key, owner, status, Position::NONE, number));
         }
         invalid
     }
@@ -213,10 +236,13 @@ impl Updates {
         changes: &mut Vec<Change>,
     ) -> Option<AcknowledgeOutcome> {
         let first = self.streams.pending(key).next().map(|update| &update.body);
-        let (number, bytes) = first.map_or((None, 0), |first| (first.number, first.bytes));
+        let first = first.map(|first| (first.number, first.bytes, first.role.clone()));
         let outcome = self.streams.acknowledge(now, key, Uuid16::from_slice(uuid)?).ok()?;
-        if outcome != AcknowledgeOutcome::Duplicate {
+        if outcome != AcknowledgeOutcome::Duplicate
+            && let Some((number, bytes, role)) = first
+        {
             self.memory.release(&key.0, bytes);
+            self.memory_by_role.release(&key.0, &role, bytes);
             changes.extend(number.map(|number| delete_update(key, number)));
         }
         Some(outcome)
@@ -228,6 +254,7 @@ impl Updates {
         let mut changes = Vec::new();
         for update in self.streams.pending(key) {
             bytes += update.body.bytes;
+            self.memory_by_role.release(&key.0, &update.body.role, update.body.bytes);
             changes.extend(update.body.number.map(|number| delete_update(key, number)));
         }
         self.streams.forget(key);

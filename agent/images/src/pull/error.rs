@@ -51,12 +51,12 @@ pub enum PullError {
     DiskFull { directory: PathBuf, download_bytes: u64, available_bytes: u64 },
 
     #[error(
-        "the framework's principal uses too many images on this agent: their metadata \
+        "the task's {holder} uses too many images on this agent: their metadata \
          (configuration, /etc/passwd and /etc/group) needs more than {} MiB of the agent's memory; \
          use fewer different images at a time",
         limit_bytes >> 20
     )]
-    TooManyImages { limit_bytes: usize },
+    TooManyImages { holder: &'static str, limit_bytes: usize },
 
     #[error(transparent)]
     Store(#[from] StoreError),

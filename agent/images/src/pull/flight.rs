@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared};
-use mezzo_permits::Permits;
-use tokio::sync::{OwnedSemaphorePermit, watch};
+use mezzo_permits::{NestedPermit, NestedPermits};
+use tokio::sync::watch;
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -24,6 +24,8 @@ use crate::sync::{WeakMap, with_permit};
 ///
 /// A cancelled pull counts until it has stopped and its host name lookups have ended.
 const PULLS_PER_OWNER: usize = 4;
+/// Maximum number of an owner's running pulls for one top-level role. The rest is left for the other roles.
+const PULLS_PER_ROLE: usize = 3;
 
 /// Minimum interval between two progress reports to a request. Reports are throttled because a thousand requests
 /// may wait for one pull.
@@ -37,7 +39,8 @@ pub(crate) struct Flights {
     /// Requests share a pull if they have the same reference, the same credentials ([`Access`]) and the same
     /// `always_pull`.
     flights: WeakMap<(Arc<Reference>, Access, bool), Flight>,
-    permits_by_owner: Permits<String>,
+    /// Permits by owner and top-level role.
+    permits: NestedPermits<String, String>,
 }
 
 #[derive(Default)]
@@ -50,19 +53,23 @@ struct Flight {
 
 impl Flights {
     pub(crate) fn new() -> Flights {
-        Flights { flights: WeakMap::default(), permits_by_owner: Permits::new(PULLS_PER_OWNER) }
+        Flights {
+            flights: WeakMap::default(),
+            permits: NestedPermits::new(PULLS_PER_OWNER, PULLS_PER_ROLE),
+        }
     }
 
     /// Waits for the result of `pull`, or of an equal pull that is already waiting or running.
     pub(crate) async fn join(
         &self,
         pull: Pull,
-        owner: String,
+        owner: &str,
+        top_level_role: &str,
         progress: Option<watch::Sender<Progress>>,
     ) -> Result<Image, PullError> {
         let key = (pull.reference.clone(), pull.access, pull.always_pull);
         let flight = self.flights.share(key, |flight| !flight.is_finished(), Flight::default);
-        let permit = self.permits_by_owner.acquire(owner, 1);
+        let permit = self.permits.acquire(owner.to_owned(), top_level_role.to_owned());
         let Some(progress) = progress else { return flight.result(pull, permit).await };
         let mut updates = flight.reporter.subscribe();
         let result = tokio::select! {
@@ -84,7 +91,7 @@ impl Flight {
     async fn result(
         &self,
         pull: Pull,
-        permit: impl Future<Output = OwnedSemaphorePermit>,
+        permit: impl Future<Output = NestedPermit>,
     ) -> Result<Image, PullError> {
         let mut outcome = self.outcome.subscribe();
         let started = async { outcome.wait_for(Option::is_some).await.is_ok() };
@@ -97,7 +104,7 @@ impl Flight {
         outcome.ok_or(PullError::Interrupted)?.await
     }
 
-    fn start(&self, pull: Pull, permit: OwnedSemaphorePermit) {
+    fn start(&self, pull: Pull, permit: NestedPermit) {
         self.outcome.send_modify(|outcome| {
             outcome.get_or_insert_with(|| {
                 let reporter = self.reporter.clone();

@@ -20,6 +20,9 @@ pub struct PullRequest {
     /// The tenant that makes the request, such as a framework's principal. The limits on concurrent pulls and on the
     /// memory of images apply to each tenant separately.
     pub owner: String,
+    /// The role that makes the request. Its top-level role gets only a part of the owner's limits. The cache serves an
+    /// image that was pulled with `credentials` only to the same role.
+    pub role: String,
     /// Receives progress updates, at most ten per second. No updates are sent if the image is already cached.
     pub progress: Option<watch::Sender<Progress>>,
 }
@@ -28,8 +31,15 @@ impl PullRequest {
     /// Returns a request with the default settings: a cached image is accepted, and there are no task credentials, no
     /// tenant and no progress reports.
     pub fn new(reference: Reference) -> PullRequest {
-        let owner = String::new();
-        PullRequest { reference, always_pull: false, credentials: None, owner, progress: None }
+        let (owner, role) = (String::new(), String::new());
+        PullRequest {
+            reference,
+            always_pull: false,
+            credentials: None,
+            owner,
+            role,
+            progress: None,
+        }
     }
 }
 
@@ -40,6 +50,7 @@ impl fmt::Debug for PullRequest {
             .field("always_pull", &self.always_pull)
             .field("has_credentials", &self.credentials.is_some())
             .field("owner", &self.owner)
+            .field("role", &self.role)
             .finish_non_exhaustive()
     }
 }

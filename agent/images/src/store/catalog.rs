@@ -20,19 +20,22 @@ const TAGS_MAX: usize = 64;
 const CREDENTIALS_MAX: usize = 64;
 
 /// Identifies the credentials that an image pull uses for the registry. A cached private image is served only to
-/// requests with credentials that the registry has accepted for that image.
+/// requests with credentials that the registry has accepted for that image and for the same role. So a role cannot use
+/// revoked credentials just because another role has used them earlier.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Access {
     /// The request has no task credentials. It reads anonymously or with the agent's own credentials, which every task
     /// may use.
     Public,
-    /// The credentials of a task, identified by their digest.
+    /// The credentials and the role of a task, identified by their digest.
     Task(Digest),
 }
 
 impl Access {
-    pub(crate) fn of(credentials: Option<&[u8]>) -> Access {
-        credentials.map_or(Access::Public, |credentials| Access::Task(Digest::of(credentials)))
+    pub(crate) fn of(role: &str, credentials: Option<&[u8]>) -> Access {
+        let Some(credentials) = credentials else { return Access::Public };
+        // A role contains no space, so the separator is unambiguous.
+        Access::Task(Digest::of([role.as_bytes(), b" ", credentials].concat()))
     }
 }
 

@@ -66,24 +66,36 @@ async fn pull_continues_after_its_first_request_is_cancelled() {
 }
 
 #[tokio::test]
-async fn stalled_pulls_of_one_owner_do_not_block_another_owner() {
+async fn stalled_pulls_of_one_role_or_owner_do_not_block_another() {
     let (agent, registry) = (Agent::new(), Registry::start());
     let image = TestImage::of_files(&[("a", b"1")]);
-    let wanted = registry.push("wanted", &image);
+    let (wanted, of_bank) = (registry.push("wanted", &image), registry.push("bank", &image));
     let stalled = Vec::from_iter((0..20).map(|n| registry.push(&format!("stalled{n}"), &image)));
     registry.filter(|request, response| match request.is_get_of("stalled") {
         true => response.deliver(Delivery::Stall(0)),
         false => response,
     });
-    let pull_as =
-        |owner: &str, name| agent.send(PullRequest { owner: owner.into(), ..request(name) });
-    let greedy = join_all(stalled.iter().map(|name| pull_as("greedy", name)));
+    let pull_as = |owner: &str, role: &str, name| {
+        agent.send(PullRequest { owner: owner.into(), role: role.into(), ..request(name) })
+    };
+    let (of_shop, of_others) = stalled.split_at(10);
+    let greedy = async {
+        let shop =
+            join_all(of_shop.iter().map(|name| pull_as("greedy", &format!("shop/{name}"), name)));
+        let others = async {
+            wait_until(|| registry.count_gets("stalled") == 3).await;
+            pull_as("greedy", "bank", &of_bank).await.unwrap();
+            join_all(of_others.iter().map(|name| pull_as("greedy", &name.replace('/', "-"), name)))
+                .await
+        };
+        tokio::join!(shop, others)
+    };
     let modest = async {
         wait_until(|| registry.count_gets("stalled") == 4).await;
         // The tenant "greedy" asks for the image first, but cannot start the pull, because it has reached its limit of
         // concurrent pulls. The request of "modest" must start the pull for both.
         let (first, second) =
-            tokio::join!(biased; pull_as("greedy", &wanted), pull_as("modest", &wanted));
+            tokio::join!(biased; pull_as("greedy", "*", &wanted), pull_as("modest", "*", &wanted));
         first.and(second).unwrap();
     };
     tokio::select! {

@@ -75,6 +75,23 @@ async fn cache_serves_a_private_image_only_for_the_same_credentials() {
 }
 
 #[tokio::test]
+async fn another_role_cannot_use_a_cached_image_with_revoked_credentials() {
+    let fixture = TenantFixture::new();
+    let pull_in = |role: &str| {
+        let credentials = Some(docker_config(&fixture.registry.host(), "alice", "secret"));
+        fixture.agent.send(PullRequest {
+            credentials,
+            role: role.into(),
+            ..request(&fixture.reference)
+        })
+    };
+    pull_in("bank").await.unwrap();
+    fixture.registry.filter(|_, _| Response::new(403, ""));
+    assert_fails(pull_in("shop").await, "denied access");
+    pull_in("bank").await.unwrap();
+}
+
+#[tokio::test]
 async fn stores_no_credentials() {
     let fixture = TenantFixture::new();
     fixture.pull_as("alice").await.unwrap();

@@ -17,7 +17,7 @@ use mezzo_proto::v1;
 use mezzo_types::{AgentId, FrameworkId, Now, Principal, TaskId};
 
 use self::bans::Bans;
-use self::budget::FrameworkBudgets;
+use self::budget::{FrameworkBudgets, share_key};
 pub(crate) use self::budget::{FrameworkBytes, describe_owner};
 #[cfg(test)]
 pub(crate) use self::disconnected::DISCONNECTED_MAX;
@@ -148,6 +148,7 @@ impl Frameworks {
     pub(crate) fn insert_task(&mut self, task: Task) {
         let Some(framework) = self.by_id.get_mut(&task.framework) else { return };
         self.budgets.charge(&framework.principal, &mut framework.bytes, task.bytes());
+        framework.bytes_by_role.take(&share_key(&task.role), task.bytes());
         framework.tasks.insert(task);
     }
 
@@ -156,6 +157,7 @@ impl Frameworks {
         let framework = self.by_id.get_mut(framework)?;
         let task = framework.tasks.remove(id)?;
         self.budgets.discharge(&framework.principal, &mut framework.bytes, task.bytes());
+        framework.bytes_by_role.release(&share_key(&task.role), task.bytes());
         Some(task)
     }
 
@@ -167,10 +169,13 @@ impl Frameworks {
         id: &TaskId,
         info: &v1::TaskInfo,
     ) -> Option<TaskMut<'_>> {
-        let Framework { principal, bytes, tasks, .. } = self.by_id.get_mut(framework)?;
+        let Framework { principal, bytes, bytes_by_role, tasks, .. } =
+            self.by_id.get_mut(framework)?;
         let mut task = tasks.get_mut(id)?;
         self.budgets.discharge(principal, bytes, task.bytes());
+        bytes_by_role.release(&share_key(&task.role), task.bytes());
         task.describe(info);
+        bytes_by_role.take(&share_key(&task.role), task.bytes());
         self.budgets.charge(principal, bytes, task.bytes());
         Some(task)
     }
@@ -180,11 +185,13 @@ impl Frameworks {
         &mut self,
         (framework, id): &ExecutorKey,
         agent: &AgentId,
+        role: &str,
         bytes: usize,
     ) -> bool {
         let Some(framework) = self.by_id.get_mut(framework) else { return false };
         framework.executors.insert((agent.clone(), id.clone()));
         self.budgets.charge(&framework.principal, &mut framework.bytes, bytes);
+        framework.bytes_by_role.take(&share_key(role), bytes);
         true
     }
 
@@ -193,11 +200,13 @@ impl Frameworks {
         &mut self,
         (framework, id): &ExecutorKey,
         agent: &AgentId,
+        role: &str,
         bytes: usize,
     ) {
         let Some(framework) = self.by_id.get_mut(framework) else { return };
         framework.executors.remove(&(agent.clone(), id.clone()));
         self.budgets.discharge(&framework.principal, &mut framework.bytes, bytes);
+        framework.bytes_by_role.release(&share_key(role), bytes);
     }
 
     /// Checks the index of streams against the frameworks.

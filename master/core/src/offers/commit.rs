@@ -202,7 +202,7 @@ fn check_totals(checker: &LaunchChecker<'_>, plans: &[AgentPlan]) -> Result<(), 
     let executors = launches().filter_map(|valid| Some(valid.new_executor()?.0));
     checker
         .frameworks
-        .check_task_budget(checker.framework.id(), tasks, executors)
+        .check_task_budget(checker.framework.id(), checker.role, tasks, executors)
         .map_err(LaunchError::TooLarge)?;
     let placement_bytes = |resources: &Resources| {
         PLACEMENT_OVERHEAD_BYTES + checker.role.len() + encoded_bytes(&resources.to_proto())

@@ -72,7 +72,7 @@ impl Master {
     pub(crate) fn add_executor(&mut self, id: &AgentId, key: ExecutorKey, mut executor: Executor) {
         let Some(agent) = self.agents.get_mut(id) else { return };
         executor.info = Executor::normalized(&executor.info, &key.0, &executor.resources);
-        if !self.frameworks.insert_executor(&key, id, executor.bytes()) {
+        if !self.frameworks.insert_executor(&key, id, &executor.role, executor.bytes()) {
             return;
         }
         let info = executor.info.clone();
@@ -84,7 +84,7 @@ impl Master {
     /// Removes an executor. The caller must recover its resources.
     fn take_executor(&mut self, id: &AgentId, key: &ExecutorKey) -> Option<Executor> {
         let executor = self.agents.get_mut(id)?.remove_executor(key)?;
-        self.frameworks.remove_executor(key, id, executor.bytes());
+        self.frameworks.remove_executor(key, id, &executor.role, executor.bytes());
         self.view_executor_gone(id, key);
         Some(executor)
     }

@@ -97,6 +97,42 @@ fn refuses_tasks_beyond_the_budget_of_their_principal() {
     assert_eq!(statuses.len(), 1, "{statuses:?}");
 }
 
+#[test]
+fn role_leaves_a_share_of_the_budget_for_the_other_roles_of_its_framework() {
+    let mut cluster = Cluster::new();
+    *cluster.master.frameworks.budget_bytes_max() = 1 << 20;
+    let (_, agent) = cluster.agent("cpus:4;mem:1024");
+    let mut info = framework_info(true);
+    let multi_role = v1::framework_info::capability::Type::MultiRole;
+    info.capabilities.push(v1::framework_info::Capability { r#type: Some(multi_role as i32) });
+    info.roles = ["shop", "shop/more", "bank"].map(String::from).into();
+    let subscribe = call::Subscribe {
+        suppressed_roles: info.roles.clone(),
+        framework_info: info,
+        ..Default::default()
+    };
+    let stream = cluster.subscribe_with(None, subscribe);
+    let id = cluster.take_events(stream).remove(0).subscribed.expect("SUBSCRIBED").framework_id;
+    let mut refusals = |role: &str, names: &[&str]| {
+        let revive = call::Revive { roles: vec![role.to_owned()] };
+        cluster.call(stream, &id, call::Type::Revive, |call| call.revive = Some(revive)).unwrap();
+        cluster.advance(Duration::from_secs(2));
+        let offers = cluster.take_offers(stream);
+        cluster.call(stream, &id, call::Type::Suppress, |_| {}).unwrap();
+        let large = |name: &&str| v1::TaskInfo {
+            labels: labels(150_000),
+            ..task(name, &agent, "cpus:0.01")
+        };
+        cluster.launch(stream, &id, &Vec::from_iter(&offers), names.iter().map(large).collect());
+        let statuses = cluster.take_statuses(stream);
+        Vec::from_iter(statuses.iter().map(|status| status.message().to_owned()))
+    };
+    assert!(!refusals("shop", &["a", "b", "c", "d", "e", "f", "g"]).is_empty());
+    let refused = refusals("shop/more", &["h"]);
+    assert!(refused[0].contains("in role 'shop'"), "{refused:?}");
+    assert_eq!(refusals("bank", &["i"]), [""; 0]);
+}
+
 /// After the registry was lost, a reregistering agent can report frameworks that the master does not know. The master
 /// rejects the agent if these frameworks exceed the memory budget.
 #[test]

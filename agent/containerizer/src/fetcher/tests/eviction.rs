@@ -54,7 +54,7 @@ fn uris_of_one_fetch_share_the_cache_allowance() {
     let uris = ["a", "b", "c"].map(|name| uri(&fixture.source(name, &content)));
     fixture
         .fetcher
-        .fetch(&uris, &fixture.sandbox(), None, None, &CancellationToken::new())
+        .fetch(&uris, &fixture.sandbox(), None, &Tenant::default(), &CancellationToken::new())
         .unwrap();
     let cached = cached_bytes(&fixture);
     assert!(cached <= CACHED_BYTES_MAX, "{cached} bytes are cached");

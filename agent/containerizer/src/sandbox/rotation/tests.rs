@@ -21,7 +21,8 @@ fn full_sandbox() -> (TempDir, [File; 2]) {
 }
 
 fn owner(name: &str) -> LogOwner {
-    LogOwner { framework: name.into(), principal: name.to_owned() }
+    let tenant = Tenant { principal: name.to_owned(), ..Tenant::default() };
+    LogOwner { framework: name.into(), tenant }
 }
 
 fn wait_until(description: &str, condition: impl Fn() -> bool) {

@@ -3,13 +3,14 @@
 //! The master stores the descriptions of frameworks and tasks. The module `size` limits each single message, but a
 //! client can subscribe any number of frameworks and launch thousands of small tasks with long descriptions. Therefore
 //! all frameworks of a principal share a memory budget. When it is used up, new frameworks and tasks are rejected;
-//! existing frameworks and tasks stay.
+//! existing frameworks and tasks stay. One framework can serve many teams, so each of its top-level roles may use only
+//! a share of the budget.
 //!
 //! A second budget limits the work that the frameworks of one principal cause in the allocator.
 
-use mezzo_limits::Budget;
+use mezzo_limits::{Budget, fits_share};
 use mezzo_proto::{memory_of, v1};
-use mezzo_types::{FrameworkId, Principal, TaskId};
+use mezzo_types::{FrameworkId, Principal, TaskId, top_level_role};
 
 use super::{Framework, Frameworks, roles_of};
 use crate::invariants::Violation;
@@ -178,6 +179,11 @@ impl FrameworkBudgets {
     }
 }
 
+/// Returns the key under which a role counts in `Framework::bytes_by_role`.
+pub(super) fn share_key(role: &str) -> String {
+    top_level_role(role).to_owned()
+}
+
 /// Formats the owner of a budget for error messages.
 pub(crate) fn describe_owner(principal: Option<&str>) -> String {
     match principal {
@@ -203,18 +209,39 @@ impl Frameworks {
         if extra == 0 { Ok(()) } else { self.budgets.check(&owner, extra) }
     }
 
-    /// Checks that the principal's memory budget has room for the tasks to be launched, and for their new
-    /// executors.
+    /// Checks that the principal's memory budget, and the role's share of it, have room for the tasks to be launched and
+    /// for their new executors.
     pub(crate) fn check_task_budget<'a>(
         &self,
         framework: &FrameworkId,
+        role: &str,
         tasks: impl IntoIterator<Item = &'a v1::TaskInfo>,
         executors: impl IntoIterator<Item = &'a v1::ExecutorInfo>,
     ) -> Result<(), String> {
         let Some(framework) = self.by_id.get(framework) else { return Ok(()) };
         let tasks: usize = tasks.into_iter().map(size::of_task).sum();
         let extra = tasks + executors.into_iter().map(memory_of).sum::<usize>();
-        self.budgets.check(&framework.principal, extra)
+        self.budgets.check(&framework.principal, extra)?;
+        let role = share_key(role);
+        let held = framework.bytes_by_role.usage(&role);
+        let budget = &self.budgets.bytes;
+        let free = budget.max_per_holder.saturating_sub(budget.usage(&framework.principal));
+        if framework.roles.len() == 1 || fits_share(held, extra, free) {
+            return Ok(());
+        }
+        Err(format!(
+            "the framework's tasks and executors in role '{role}' would take {} bytes of the \
+             master's memory, which exceeds the role's share of the {} bytes of {}: remove tasks \
+             of the role, or shorten their labels",
+            held + extra,
+            budget.max_per_holder,
+            describe_owner(framework.principal.as_deref())
+        ))
+    }
+
+    /// Checks that the principal's memory budget is not exceeded, so that the master can store another operation.
+    pub(crate) fn check_operation_budget(&self, framework: &Framework) -> Result<(), String> {
+        self.budgets.check(&framework.principal, 0)
     }
 
     /// Returns whether the master may store `bytes` more for a task or executor that an agent reports. The limit here
@@ -241,6 +268,9 @@ impl Frameworks {
             return false;
         }
         task.status_bytes += extra;
+        if extra > 0 {
+            framework.bytes_by_role.take(&share_key(&task.role), extra);
+        }
         self.budgets.charge(&framework.principal, &mut framework.bytes, extra);
         true
     }
@@ -299,6 +329,13 @@ impl Frameworks {
                     "the tasks, executors and operations of framework '{}' take {actual} bytes, but \
                      its memory budget records {}",
                     framework.id, framework.bytes.tasks
+                ));
+            }
+            if framework.bytes_by_role.total() + framework.operations.charge() != actual {
+                return violation(format!(
+                    "the tasks, executors and operations of framework '{}' take {actual} bytes, but \
+                     the shares of its roles record {:?}",
+                    framework.id, framework.bytes_by_role
                 ));
             }
             sums.take(&framework.principal, framework.bytes.total());

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use mezzo_limits::Budget;
 use mezzo_proto::storage::v1::FrameworkRecord;
 use mezzo_proto::v1;
 use mezzo_proto::v1::framework_info::capability::Type as Capability;
@@ -27,6 +28,8 @@ pub(crate) struct Framework {
     pub(super) principal: Option<Principal>,
     /// Number of bytes that the framework counts against the memory budget of its principal.
     pub(super) bytes: FrameworkBytes,
+    /// Size of the framework's tasks and executors by top-level role. `bytes` includes these sizes.
+    pub(super) bytes_by_role: Budget<String>,
     /// The roles to which the framework is subscribed, derived from `info`.
     pub(super) roles: BTreeSet<String>,
     /// The framework's offer constraints. They are not persisted, so they are empty until the framework subscribes.
@@ -67,6 +70,7 @@ impl Framework {
             id,
             roles: roles_of(&info),
             bytes: FrameworkBytes::new(&info, constraints),
+            bytes_by_role: Budget::default(),
             info,
             principal,
             offer_constraints: Arc::clone(&constraints.original),

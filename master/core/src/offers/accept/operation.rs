@@ -169,7 +169,7 @@ impl Master {
                 ));
             }
         }
-        self.frameworks.check_task_budget(framework.id(), [], None)?;
+        self.frameworks.check_operation_budget(framework)?;
         if framework.operations().get(&id.value).is_some() {
             return Err(format!(
                 "operation id '{}' is in use: the framework already has an operation with this \

@@ -62,7 +62,7 @@ impl LaunchChecker<'_> {
             self.validate(launch, agent, available, earlier).map_err(LaunchError::Invalid)?;
         let new_executor = launch.executor().filter(|_| required.executor.is_some());
         self.frameworks
-            .check_task_budget(self.framework.id(), &launch.tasks, new_executor)
+            .check_task_budget(self.framework.id(), self.role, &launch.tasks, new_executor)
             .map_err(LaunchError::TooLarge)?;
         earlier.count += 1;
         earlier.task_bytes = task_bytes;
