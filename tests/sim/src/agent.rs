@@ -462,7 +462,8 @@ impl World {
             destroyed: false,
         };
         let id = spec.container_id.clone();
-        let (delay, fails) = (agent.rng.skewed(MS, 300 * MS), agent.rng.chance(4));
+        let delay = agent.rng.skewed(MS, 300 * MS);
+        let fails = agent.rng.chance(4) && !self.settling;
         agent.host.containers.insert(id.clone(), container);
         let (boot, starts) = (agent.boots, agent.starts);
         let event = match fails {

@@ -168,6 +168,15 @@ pub(crate) fn call(call: &Call) -> String {
                 let _ = write!(text, " {}", id.value);
             }
         }
+        call::Type::Demand => {
+            if let Some(demands) = &call.demand {
+                let _ = write!(text, " {}", demands.role);
+                for demand in &demands.demands {
+                    let cpus = demand.quantities.get("cpus").map_or(0.0, |cpus| cpus.value);
+                    let _ = write!(text, " cpus:{cpus}(preempt={})", demand.preempt());
+                }
+            }
+        }
         call::Type::Kill => {
             let id = call.kill.as_ref().map(|kill| kill.task_id.value.as_str());
             let _ = write!(text, " {}", id.unwrap_or_default());

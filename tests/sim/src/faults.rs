@@ -239,7 +239,7 @@ impl World {
         }
     }
 
-    fn break_connections(&mut self, client: Client) {
+    pub(crate) fn break_connections(&mut self, client: Client) {
         for conn in self.network.conns_of_client(client) {
             self.break_silently(conn);
         }

@@ -90,6 +90,8 @@ pub(crate) struct Framework {
     /// True if an operator is scheduled to tear down this framework at the end of the run. The framework then does not
     /// kill its own tasks, so that the teardown has to kill them.
     pub(crate) teardown_scheduled: bool,
+    /// True if the framework keeps its offers, and makes no calls of its own.
+    pub(crate) is_stopped: bool,
     pub(crate) suppressed: bool,
     pub(crate) tasks: BTreeMap<String, KnownTask>,
     pub(crate) offers: BTreeMap<String, v1::Offer>,
@@ -138,6 +140,7 @@ impl Framework {
             incarnation: 0,
             gone: false,
             teardown_scheduled: false,
+            is_stopped: false,
             suppressed: false,
             tasks: BTreeMap::new(),
             offers: BTreeMap::new(),

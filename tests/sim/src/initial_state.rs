@@ -27,7 +27,12 @@ pub(crate) fn agents(rng: &mut Rng) -> Vec<Agent> {
 
 fn agent(rng: &mut Rng, number: u64) -> Agent {
     let machine = rng.pick(&MACHINES).copied().unwrap_or_default();
-    let resources = Resources::parse(machine, "*").unwrap_or_default();
+    agent_with(rng, number, machine)
+}
+
+/// Returns an agent with `resources` in the syntax of `--resources`.
+pub(crate) fn agent_with(rng: &mut Rng, number: u64, resources: &str) -> Agent {
+    let resources = Resources::parse(resources, "*").unwrap_or_default();
     let mut resources = resources.to_proto();
     for resource in &mut resources {
         // Turn the statically reserved disk into a preconfigured persistent volume.

@@ -1,7 +1,8 @@
 //! Deterministic simulation: time is virtual, and all randomness comes from one seed.
 //!
 //! Tier 1 runs the real master, allocator and agent cores against models of disks, hosts and the network. Tier 2, in
-//! [`masters`], runs groups of masters with the real replicated log.
+//! [`masters`], runs groups of masters with the real replicated log. Tier 3, in [`apps`], adds the real app scheduler
+//! to tier 1.
 //!
 //! | Module | Content |
 //! |---|---|
@@ -26,6 +27,7 @@ mod agent;
 #[expect(dead_code, reason = "simulated disks never stay full, so no effect is released early")]
 #[path = "../../../agent/src/event_loop/outbox.rs"]
 mod agent_outbox;
+pub mod apps;
 mod describe;
 mod evictions;
 pub mod fact;

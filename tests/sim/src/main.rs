@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use mezzo_tests_sim::{Outcome, STEPS, Tier};
 
-const USAGE: &str = "usage: mezzo-sim [--tier 1|2] [--seed N] [--count N] [--steps N] [--trace]";
+const USAGE: &str = "usage: mezzo-sim [--tier 1|2|3] [--seed N] [--count N] [--steps N] [--trace]";
 
 /// The command-line arguments.
 struct Arguments {
@@ -42,7 +42,8 @@ fn parse_arguments(mut words: impl Iterator<Item = String>) -> Result<Arguments,
                 arguments.tier = match number()? {
                     1 => Tier::Cores,
                     2 => Tier::Masters,
-                    other => return Err(format!("unknown tier {other}; must be 1 or 2")),
+                    3 => Tier::Apps,
+                    other => return Err(format!("unknown tier {other}; must be 1, 2 or 3")),
                 }
             }
             "--seed" => arguments.first_seed = number()?,

@@ -11,6 +11,7 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::scheduler::Event;
 use mezzo_types::{Now, Position};
 
+use crate::apps::APP_SCHEDULER;
 use crate::describe;
 use crate::fact::Fact;
 use crate::faults::master_disk_space;
@@ -276,9 +277,10 @@ impl World {
     }
 
     fn deliver_event(&mut self, term: u64, conn: ConnId, event: Box<Event>) {
-        let Some(Client::Framework(framework)) = self.network.get(conn).map(|conn| conn.client)
-        else {
-            return;
+        let framework = match self.network.get(conn).map(|conn| conn.client) {
+            Some(Client::Framework(framework)) => framework,
+            Some(Client::Apps) => APP_SCHEDULER,
+            Some(Client::Agent(_)) | None => return,
         };
         let (registry, deposed) = (&self.log.registry, term != self.log.term);
         self.monitor.observe(&Fact::SentToFramework {

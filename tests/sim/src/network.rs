@@ -30,6 +30,8 @@ impl End {
 pub(crate) enum Client {
     Agent(usize),
     Framework(usize),
+    /// The app scheduler.
+    Apps,
 }
 
 #[derive(Debug)]

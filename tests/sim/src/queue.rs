@@ -26,6 +26,10 @@ impl<E> Queue<E> {
         self.events.pop_first().map(|((at, _), event)| (at, event))
     }
 
+    pub(crate) fn peek(&self) -> Option<&E> {
+        self.events.first_key_value().map(|(_, event)| event)
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.events.len()
     }

@@ -3,6 +3,7 @@
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use crate::apps;
 use crate::invariants::Failure;
 use crate::masters::{self, Disks};
 use crate::trace::Trace;
@@ -25,6 +26,8 @@ pub enum Tier {
     Cores,
     /// Groups of masters with the real replicated log; see [`masters`].
     Masters,
+    /// `Cores` with the real app scheduler in place of simulated frameworks; see [`apps`].
+    Apps,
 }
 
 impl Tier {
@@ -32,13 +35,14 @@ impl Tier {
         match self {
             Tier::Cores => run(seed, steps, keep_trace),
             Tier::Masters => masters::run(seed, steps, keep_trace, Disks::Faulty),
+            Tier::Apps => apps::run(seed, steps, keep_trace),
         }
     }
 
     /// Returns the unit of [`Outcome::work`].
     pub fn work_unit(self) -> &'static str {
         match self {
-            Tier::Cores => "launches",
+            Tier::Cores | Tier::Apps => "launches",
             Tier::Masters => "reads and writes",
         }
     }
@@ -52,7 +56,7 @@ pub struct Outcome {
     pub steps: u64,
     pub failure: Option<Failure>,
     pub trace: Trace,
-    /// Number of task launches for `Tier::Cores`, or of client reads and writes for `Tier::Masters`. Tests use it to
+    /// Number of task launches, or of client reads and writes for `Tier::Masters`. Tests use it to
     /// check that the run was not idle.
     pub work: u64,
     pub virtual_ms: u64,
@@ -61,7 +65,11 @@ pub struct Outcome {
 impl Outcome {
     /// The command that repeats the run.
     pub fn replay_command(&self) -> String {
-        let tier = if self.tier == Tier::Masters { "--tier 2 " } else { "" };
+        let tier = match self.tier {
+            Tier::Cores => "",
+            Tier::Masters => "--tier 2 ",
+            Tier::Apps => "--tier 3 ",
+        };
         format!("cargo xtask sim {tier}--seed {} --steps {}", self.seed, self.steps)
     }
 

@@ -15,7 +15,7 @@ pub(crate) fn volume_key(volume: &Resource) -> (String, String) {
 impl World {
     pub(crate) fn make_volumes(&mut self, number: usize, operation: Uuid16, volumes: &Resources) {
         let agent = &mut self.agents[number];
-        let fails = agent.rng.chance(5);
+        let fails = agent.rng.chance(5) && !self.settling;
         let mut outcome = Ok(());
         for volume in volumes.iter() {
             match agent.host.volumes.get(&volume_key(volume)) {

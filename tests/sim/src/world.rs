@@ -11,6 +11,7 @@ use mezzo_proto::v1::scheduler::{Call, Event};
 use mezzo_types::{AgentId, ContainerId, FrameworkId, Position, TaskId, Uuid16};
 
 use crate::agent::Agent;
+use crate::apps::{AppEvent, AppScheduler};
 use crate::describe;
 use crate::fact::Fact;
 use crate::faults::Faults;
@@ -149,6 +150,7 @@ pub(crate) enum SimEvent {
         agent: usize,
     },
     MasterDiskFreed,
+    Apps(AppEvent),
     Fault,
 }
 
@@ -169,6 +171,8 @@ pub struct World {
     pub(crate) master_disk_full: bool,
     pub(crate) agents: Vec<Agent>,
     pub(crate) frameworks: Vec<Framework>,
+    /// Only tier 3 has an app scheduler.
+    pub(crate) apps: Option<AppScheduler>,
     pub(crate) faults: Faults,
     pub(crate) trace: Trace,
     pub(crate) monitor: Monitor,
@@ -185,7 +189,23 @@ impl World {
         let mut rng = Rng::new(seed, 0);
         let agents = crate::initial_state::agents(&mut rng);
         let frameworks = crate::initial_state::frameworks(&mut rng);
-        let mut world = World {
+        let mut world = World::with(&mut rng, agents, frameworks, steps, keep_trace);
+        if seed % 3 == 2 {
+            world.enable_evictions(&mut rng.fork(5));
+        }
+        world.schedule_starts(&mut rng);
+        world
+    }
+
+    /// Creates a world in which no process has started yet.
+    pub(crate) fn with(
+        rng: &mut Rng,
+        agents: Vec<Agent>,
+        frameworks: Vec<Framework>,
+        steps: u64,
+        keep_trace: bool,
+    ) -> Self {
+        World {
             now_ns: 0,
             queue: Queue::default(),
             network: Network::new(rng.fork(1)),
@@ -198,27 +218,28 @@ impl World {
             master_disk_full: false,
             agents,
             frameworks,
+            apps: None,
             faults: Faults::new(rng.fork(4), steps),
             trace: Trace::new(keep_trace),
             monitor: Monitor::default(),
             settling: false,
             declines_until: 0,
-        };
-        if seed % 3 == 2 {
-            world.enable_evictions(&mut rng.fork(5));
         }
-        world.queue.push(0, SimEvent::StartMaster);
-        for agent in 0..world.agents.len() {
+    }
+
+    /// Schedules the starts of the master, the agents and the frameworks, and the first fault.
+    pub(crate) fn schedule_starts(&mut self, rng: &mut Rng) {
+        self.queue.push(0, SimEvent::StartMaster);
+        for agent in 0..self.agents.len() {
             let at = rng.skewed(MS, 3_000 * MS);
-            world.queue.push(at, SimEvent::StartAgent { agent });
+            self.queue.push(at, SimEvent::StartAgent { agent });
         }
-        for framework in 0..world.frameworks.len() {
+        for framework in 0..self.frameworks.len() {
             let at = rng.skewed(MS, 3_000 * MS);
             let action = FrameworkAction::Subscribe;
-            world.queue.push(at, SimEvent::Framework { framework, incarnation: 0, action });
+            self.queue.push(at, SimEvent::Framework { framework, incarnation: 0, action });
         }
-        world.queue.push(rng.skewed(MS, 1_000 * MS), SimEvent::Fault);
-        world
+        self.queue.push(rng.skewed(MS, 1_000 * MS), SimEvent::Fault);
     }
 
     pub(crate) fn note(&mut self, message: Arguments<'_>) {
@@ -281,10 +302,12 @@ impl World {
             }
             SimEvent::Event { conn, event } => {
                 let client = self.network.get(conn).map(|conn| conn.client);
-                if let Some(Client::Framework(framework)) =
-                    client.filter(|_| self.reaches(conn, End::Client))
-                {
-                    self.framework_receives(framework, conn, *event);
+                match client.filter(|_| self.reaches(conn, End::Client)) {
+                    Some(Client::Framework(framework)) => {
+                        self.framework_receives(framework, conn, *event);
+                    }
+                    Some(Client::Apps) => self.app_scheduler_receives(conn, *event),
+                    Some(Client::Agent(_)) | None => {}
                 }
             }
             SimEvent::Call { master, framework, stream, call } => {
@@ -334,6 +357,7 @@ impl World {
             SimEvent::TearDown { framework } => self.tear_down(framework),
             SimEvent::AgentDiskFreed { agent } => self.free_agent_disk(agent),
             SimEvent::MasterDiskFreed => self.free_master_disk(),
+            SimEvent::Apps(event) => self.handle_app_event(event),
             SimEvent::Fault => self.inject_fault(),
         }
     }
@@ -394,10 +418,11 @@ impl World {
         match (end, client) {
             (End::Client, Client::Agent(agent)) => self.link_down(agent, conn),
             (End::Client, Client::Framework(framework)) => self.stream_down(framework, conn),
+            (End::Client, Client::Apps) => self.app_stream_down(conn),
             (End::Master, Client::Agent(_)) => {
                 self.master_input(master, Input::LinkClosed { link: LinkId(conn) });
             }
-            (End::Master, Client::Framework(_)) => {
+            (End::Master, Client::Framework(_) | Client::Apps) => {
                 self.master_input(master, Input::StreamClosed { stream: StreamId(conn) });
             }
         }

@@ -30,7 +30,7 @@ impl World {
 
     fn tick(&mut self, number: usize) {
         let framework = &mut self.frameworks[number];
-        if !framework.subscribed {
+        if !framework.subscribed || framework.is_stopped {
             return;
         }
         let pause = match framework.profile {

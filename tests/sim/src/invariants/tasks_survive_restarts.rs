@@ -1,7 +1,7 @@
 //! `tasks-survive-restarts`: tasks keep running when agent, launcher, master or framework crash and restart.
 //!
 //! An agent may only signal or destroy a running command for an external reason: a kill request, the removal of the
-//! framework, an exceeded resource or time limit, an eviction, the failure of a task of the same group, or the agent leaving the
+//! framework, an exceeded resource or time limit, an eviction, a drain, the failure of a task of the same group, or the agent leaving the
 //! cluster. A pod must outlive its tasks.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,6 +34,8 @@ pub(super) struct TasksSurviveRestarts {
     time_limited: BTreeSet<(usize, ContainerId)>,
     /// Agents that are leaving the cluster, and therefore kill all their tasks.
     leaving: BTreeSet<usize>,
+    /// Agents that were told to drain.
+    drained: BTreeSet<usize>,
     /// The running containers of each pod.
     pods: BTreeMap<ContainerId, BTreeSet<ContainerId>>,
     groups: BTreeMap<ContainerId, Group>,
@@ -80,6 +82,9 @@ impl Invariant for TasksSurviveRestarts {
                     ));
                 }
                 self.shutdown_sent.insert((*agent, id));
+            }
+            Fact::AgentReceives { agent, message: ToAgent::Drain(_) } => {
+                self.drained.insert(*agent);
             }
             // `eviction-allowed` checks the reason of an eviction.
             Fact::Recorded { agent, change: Change::PutContainer(record) }
@@ -143,6 +148,7 @@ impl Invariant for TasksSurviveRestarts {
                         .get(*container)
                         .is_some_and(|group| self.broken_groups.contains(group))
                     || self.time_limited.contains(&container_key)
+                    || self.drained.contains(agent)
                     || self.leaving.contains(agent);
                 if !has_reason {
                     return Err(format!(

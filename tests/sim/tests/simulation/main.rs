@@ -1,5 +1,6 @@
 //! Runs of the simulation over ranges of seeds.
 
+mod apps;
 mod deliberate_bugs;
 mod masters;
 mod seeds;

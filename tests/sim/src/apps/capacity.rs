@@ -1,0 +1,127 @@
+//! The CPUs of machines and roles, in thousandths. They are counted on the hosts, so the checks need not trust the
+//! allocator's records.
+
+use std::collections::BTreeMap;
+
+use mezzo_marathon_core::InstanceId;
+use mezzo_marathon_model::PathId;
+use mezzo_proto::storage::v1::agent_record::State;
+use mezzo_proto::v1;
+use mezzo_types::{AgentId, Resources};
+
+use crate::agent::Agent;
+use crate::world::World;
+
+pub(super) struct Capacity<'a> {
+    world: &'a World,
+    /// The machines whose agents are registered.
+    pub(super) machines: Vec<Machine<'a>>,
+}
+
+pub(super) struct Machine<'a> {
+    pub(super) id: AgentId,
+    pub(super) hostname: &'a str,
+    /// False if the agent is deactivated, or has maintenance scheduled.
+    pub(super) is_open: bool,
+    pub(super) total: Resources,
+    pub(super) tasks: Vec<Task>,
+}
+
+pub(super) struct Task {
+    pub(super) app: PathId,
+    pub(super) role: String,
+    /// The unreserved CPUs. The CPUs of a task with a volume count as a reservation.
+    pub(super) cpus: i64,
+}
+
+pub(super) fn thousandths(cpus: f64) -> i64 {
+    (cpus * 1000.0).round() as i64
+}
+
+fn cpus_of(resources: &Resources) -> i64 {
+    thousandths(resources.cpus().to_f64())
+}
+
+fn cpus_in(amounts: &BTreeMap<String, v1::value::Scalar>) -> Option<i64> {
+    amounts.get("cpus").map(|cpus| thousandths(cpus.value))
+}
+
+impl<'a> Capacity<'a> {
+    pub(super) fn new(world: &'a World) -> Self {
+        let machines = world.agents.iter().filter_map(|agent| Machine::new(world, agent)).collect();
+        Capacity { world, machines }
+    }
+
+    /// Returns the CPUs that count towards the role's quota.
+    fn consumed(&self, role: &str) -> i64 {
+        let mut consumed = 0;
+        for machine in &self.machines {
+            consumed += cpus_of(&machine.total.reserved(role));
+            consumed += machine.task_sizes(role).sum::<i64>();
+        }
+        consumed
+    }
+
+    /// Returns the role's guarantee minus its consumption.
+    pub(super) fn unmet_guarantee(&self, role: &str) -> i64 {
+        let quota = self.world.log.registry.quotas.get(role);
+        quota.and_then(|quota| cpus_in(&quota.guarantees)).unwrap_or(0) - self.consumed(role)
+    }
+
+    /// Returns whether the role may take free CPUs beyond its guarantee: its limit allows them, and the rest suffices
+    /// for all guarantees.
+    pub(super) fn may_exceed_guarantee(&self, role: &str, cpus: i64) -> bool {
+        let quotas = &self.world.log.registry.quotas;
+        let limit = quotas.get(role).and_then(|quota| cpus_in(&quota.limits));
+        let owed: i64 = quotas.keys().map(|role| self.unmet_guarantee(role).max(0)).sum();
+        let open = self.machines.iter().filter(|machine| machine.is_open);
+        let free: i64 = open.map(Machine::free).sum();
+        limit.is_none_or(|limit| self.consumed(role) + cpus <= limit) && free - cpus >= owed
+    }
+
+    pub(super) fn task_count(&self, app: &PathId) -> usize {
+        self.machines.iter().map(|machine| machine.task_count(app)).sum()
+    }
+}
+
+impl<'a> Machine<'a> {
+    fn new(world: &World, agent: &'a Agent) -> Option<Self> {
+        let id = AgentId::from(agent.process.as_ref()?.core.info()?.id.as_ref()?);
+        let registry = &world.log.registry;
+        let record = registry.agents.get(&id).filter(|record| record.state() == State::Admitted)?;
+        let hostname = agent.info.hostname.as_str();
+        let windows = registry.maintenance.schedule.iter().flat_map(|schedule| &schedule.windows);
+        let has_maintenance = windows
+            .flat_map(|window| &window.machine_ids)
+            .any(|machine| machine.hostname() == hostname);
+        let total = match &agent.store.written.resources {
+            Some(record) => &record.total,
+            None => &agent.info.resources,
+        };
+        let mut tasks = Vec::new();
+        for container in agent.host.containers.values().filter(|container| !container.destroyed) {
+            let app = InstanceId::parse(&container.key.1)?.app;
+            let role = app.as_str().split('/').nth(1)?.to_owned();
+            tasks.push(Task { app, role, cpus: cpus_of(&container.resources.unreserved()) });
+        }
+        Some(Machine {
+            id,
+            hostname,
+            is_open: !record.deactivated && !has_maintenance,
+            total: Resources::from_proto(total).ok()?,
+            tasks,
+        })
+    }
+
+    pub(super) fn free(&self) -> i64 {
+        cpus_of(&self.total.unreserved()) - self.tasks.iter().map(|task| task.cpus).sum::<i64>()
+    }
+
+    pub(super) fn task_sizes(&self, role: &str) -> impl Iterator<Item = i64> {
+        self.tasks.iter().filter(move |task| task.role == role).map(|task| task.cpus)
+    }
+
+    pub(super) fn task_count(&self, app: &PathId) -> usize {
+        self.tasks.iter().filter(|task| task.app == *app).count()
+    }
+}

@@ -1,0 +1,176 @@
+//! The rules for sharing a healthy cluster.
+//!
+//! - `guarantee-honoured`: an app gets an instance that fits into its role's unmet guarantee, if evictions can make
+//!   room on an agent that the app accepts. No idle offer keeps an instance from free resources or from its volume.
+//! - `eviction-used`: the master evicts only for a task that fits into an unmet guarantee and that then starts. An
+//!   eviction does not count as a failure of a job.
+
+use std::collections::BTreeMap;
+
+use mezzo_marathon_core::{Goal, Scheduler};
+use mezzo_marathon_model::{App, PathId};
+use mezzo_proto::internal::v1::master_to_agent::Message as ToAgent;
+
+use super::capacity::{Capacity, Machine, thousandths};
+use super::scheduler::now;
+use super::users::{BATCH, GUARANTEED};
+use crate::invariants::Failure;
+use crate::network::ConnId;
+use crate::world::{SimEvent, World};
+
+fn failure(name: &str, detail: String) -> Failure {
+    Failure { name: name.to_owned(), detail }
+}
+
+/// Checks `guarantee-honoured`, which may fail for a while after each change.
+pub(super) fn check_guarantees(world: &World) -> Result<(), Failure> {
+    let Some(scheduler) = world.apps.as_ref().map(|apps| &apps.core) else { return Ok(()) };
+    let capacity = Capacity::new(world);
+    for app in scheduler.catalog().apps(&PathId::root()).filter(|app| app.mezzo.job.is_none()) {
+        for machine in capacity.machines.iter().filter(|machine| machine.is_open) {
+            let may_start = has_idle_volume(scheduler, app, machine)
+                || wants_new_instance(scheduler, &capacity, app, machine)
+                    && is_entitled(&capacity, app, machine);
+            if may_start {
+                let explanation = scheduler.explain(now(world.now_ns), &app.id, |_| true);
+                let detail = format!(
+                    "{} gets no instance on {}, which has {} thousandths of a CPU free; the scheduler says: {}",
+                    app.id,
+                    machine.hostname,
+                    machine.free(),
+                    explanation.map(|explanation| explanation.summary).unwrap_or_default(),
+                );
+                return Err(failure("guarantee-honoured", detail));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether an instance that should run has its volume on the machine, but no task.
+fn has_idle_volume(scheduler: &Scheduler, app: &App, machine: &Machine) -> bool {
+    let volumes = machine.total.persistent_volumes();
+    let exists = |id: &String| volumes.iter().any(|volume| volume.persistence_id() == Some(id));
+    scheduler.reservations(&app.id).any(|instance| {
+        instance.goal == Goal::Running
+            && instance.agent.id == machine.id
+            && instance.volumes.iter().all(exists)
+    })
+}
+
+fn wants_new_instance(
+    scheduler: &Scheduler,
+    capacity: &Capacity,
+    app: &App,
+    machine: &Machine,
+) -> bool {
+    let is_present = machine.task_count(&app.id) > 0;
+    if app.mezzo.instances.is_some() {
+        return !is_present;
+    }
+    let is_allowed = app.constraints.iter().all(|constraint| match constraint.get(2) {
+        Some(hostname) => hostname == machine.hostname,
+        None => !is_present,
+    });
+    // An instance with a volume is never replaced, even if its agent is gone.
+    let count = match app.container {
+        Some(_) => scheduler.instances(&app.id).chain(scheduler.reservations(&app.id)).count(),
+        None => capacity.task_count(&app.id),
+    };
+    is_allowed && count < app.instances as usize
+}
+
+/// Returns whether the quotas give the app's role room for one more instance on the machine.
+fn is_entitled(capacity: &Capacity, app: &App, machine: &Machine) -> bool {
+    let cpus = thousandths(app.cpus);
+    let missing = cpus - machine.free();
+    if cpus > capacity.unmet_guarantee(&app.role) {
+        return missing <= 0 && capacity.may_exceed_guarantee(&app.role, cpus);
+    }
+    if missing <= 0 {
+        return true;
+    }
+    // The allocator does not search all sets of victims, so it may need up to one victim more than `missing`.
+    let evictable: i64 = machine.task_sizes(BATCH).sum();
+    let largest = machine.task_sizes(BATCH).max().unwrap_or(0);
+    let surplus = -capacity.unmet_guarantee(BATCH);
+    app.role != BATCH && missing <= evictable && evictable.min(missing + largest) <= surplus
+}
+
+/// Checks `eviction-used` during one change.
+pub(super) struct Evictions {
+    /// The links of the agents with an eviction that no launch has followed yet.
+    unused: Vec<ConnId>,
+    /// The failed tasks of each job before the change.
+    job_failures: BTreeMap<PathId, u32>,
+}
+
+impl Evictions {
+    pub(super) fn new(world: &World) -> Self {
+        Evictions { unused: Vec::new(), job_failures: job_failures(world) }
+    }
+
+    /// Observes the message that an agent is about to receive.
+    pub(super) fn observe_next_event(&mut self, world: &World) -> Result<(), Failure> {
+        let Some(SimEvent::ToAgent { conn, message }) = world.queue.peek() else { return Ok(()) };
+        match &message.message {
+            Some(ToAgent::Preempt(preempt)) if !self.unused.contains(conn) => {
+                self.unused.push(*conn);
+                if !has_claimant(world) {
+                    let detail = format!("no waiting task fits into a guarantee: {preempt:?}");
+                    return Err(failure("eviction-used", detail));
+                }
+            }
+            Some(ToAgent::RunTask(run))
+                if GUARANTEED.contains(&run.role.as_str()) && !self.unused.is_empty() =>
+            {
+                // The task may start on another agent that has become free in the meantime.
+                let index = self.unused.iter().position(|link| link == conn);
+                self.unused.remove(index.unwrap_or(0));
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Checks that a launch has followed each eviction, which takes a while.
+    pub(super) fn check_used(&self) -> Result<(), Failure> {
+        let Some(link) = self.unused.first() else { return Ok(()) };
+        let detail = format!("no task has started after the eviction on link {link}");
+        Err(failure("eviction-used", detail))
+    }
+
+    /// Checks that no task of a job has failed. Without faults, tasks end only by success, eviction or drain.
+    pub(super) fn check_jobs(&self, world: &World) -> Result<(), Failure> {
+        for (job, failures) in job_failures(world) {
+            if failures > self.job_failures.get(&job).copied().unwrap_or(0) {
+                return Err(failure("eviction-used", format!("a task of {job} counts as failed")));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether an app that waits, or has just launched, fits into its role's unmet guarantee.
+fn has_claimant(world: &World) -> bool {
+    let Some(scheduler) = world.apps.as_ref().map(|apps| &apps.core) else { return false };
+    let capacity = Capacity::new(world);
+    let queued = Vec::from_iter(scheduler.queue(now(world.now_ns)).map(|entry| &entry.app.id));
+    scheduler.catalog().apps(&PathId::root()).any(|app| {
+        let is_waiting = queued.contains(&&app.id)
+            || app.mezzo.instances.is_some()
+            || capacity.task_count(&app.id) < scheduler.instances(&app.id).count();
+        is_waiting && thousandths(app.cpus) <= capacity.unmet_guarantee(&app.role)
+    })
+}
+
+fn job_failures(world: &World) -> BTreeMap<PathId, u32> {
+    let mut failures = BTreeMap::new();
+    if let Some(apps) = &world.apps {
+        for job in apps.core.catalog().apps(&PathId::root()) {
+            let runs = apps.core.runs(&job.id);
+            failures.insert(job.id.clone(), runs.iter().map(|run| run.failed).sum());
+        }
+    }
+    failures
+}

@@ -1,0 +1,47 @@
+//! Seeds of tier 3, in which the real app scheduler shares the cluster between roles.
+
+use std::time::Duration;
+
+use mezzo_tests_sim::apps::run;
+use mezzo_tests_sim::invariants::deterministic;
+use mezzo_tests_sim::{STEPS, fresh_seeds};
+
+fn assert_passes(seed: u64) {
+    if let Some(report) = run(seed, STEPS, false).report() {
+        panic!("{report}");
+    }
+}
+
+#[test]
+fn fixed_seeds_pass() {
+    (0..1000).for_each(assert_passes);
+}
+
+#[test]
+fn fresh_seeds_pass() {
+    let count = fresh_seeds(Duration::from_secs(40)).map(assert_passes).count();
+    assert!(count > 0, "no seed was tried");
+}
+
+#[test]
+fn same_seed_gives_same_trace() {
+    for seed in 0..5 {
+        deterministic::check(|| run(seed, STEPS, true))
+            .unwrap_or_else(|difference| panic!("{difference}"));
+    }
+}
+
+/// A run in which nothing competes always passes.
+#[test]
+fn runs_evict_and_rescind_after_the_faults() {
+    let mut calm = String::new();
+    for seed in 0..20 {
+        let trace = run(seed, STEPS, true).trace;
+        let text = trace.full_text().unwrap_or_default();
+        calm.push_str(text.split_once("fault injection has ended").unwrap().1);
+    }
+    for fragment in ["CONTAINER_PREEMPTED", "framework 0 < RESCIND", "PutOperations", "sends Drain"]
+    {
+        assert!(calm.contains(fragment), "no trace contains `{fragment}` after the faults");
+    }
+}
