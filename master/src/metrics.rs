@@ -165,6 +165,7 @@ fn read_statistics(statistics: &Statistics, clock: Clock, readings: &mut Reading
         ("master/offers_accepted", statistics.offers_accepted),
         ("master/offers_declined", statistics.offers_declined),
         ("master/offers_rescinded", statistics.offers_rescinded),
+        ("master/offers_reclaimed", statistics.offers_reclaimed),
         ("master/containers_preempted", statistics.containers_preempted),
         ("master/scheduler_calls", statistics.calls),
     ] {

@@ -1,6 +1,7 @@
 //! The [`Allocator`] trait and the types of its inputs and outputs.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,8 +11,8 @@ use mezzo_types::{
 };
 
 use crate::{
-    AgentRequest, ClusterUsage, Conflict, Constraints, Explanation, Occupancy, Policy, Preemption,
-    Subject,
+    AgentRequest, ClusterUsage, Conflict, Constraints, Demand, Explanation, Occupancy, OfferAnswer,
+    Policy, Preemption, Rescission, Subject,
 };
 
 /// Maximum duration of a decline filter; longer durations are clamped.
@@ -49,6 +50,10 @@ pub trait Allocator: Send {
     /// Ends suppression and clears the framework's filters in `roles`. An empty list means all of its roles.
     fn revive(&mut self, now: Now, framework: &FrameworkId, roles: &[String]);
 
+    /// Replaces the tasks for which a connected framework waits in one of its roles. From then on, its minimum offer size
+    /// no longer counts as a demand there. The demands end when the framework is deactivated or leaves the role.
+    fn set_demands(&mut self, now: Now, framework: &FrameworkId, role: &str, demands: Vec<Demand>);
+
     /// Adds an agent that registered. It starts active.
     ///
     /// `used` lists the resources already in use, by framework and role; the frameworks need not be known. A known
@@ -69,6 +74,9 @@ pub trait Allocator: Send {
     /// Replaces the agent's pool of revocable resources. Borrowed resources count towards their holder's share, but the
     /// pool is not part of the cluster's total. Allocations stay even if they exceed the pool.
     fn set_revocable(&mut self, now: Now, agent: &AgentId, pool: Resources);
+
+    /// Sets or clears the agent's scheduled maintenance, in nanoseconds since the Unix epoch. It affects only demands.
+    fn set_maintenance(&mut self, agent: &AgentId, window: Option<Range<i64>>);
 
     /// Removes an agent with its allocations and filters.
     fn remove_agent(&mut self, agent: &AgentId);
@@ -166,6 +174,9 @@ pub trait Allocator: Send {
     /// use them. Call this before recovering any of the offer's resources.
     fn offer_ended(&mut self, now: Now, agent: &AgentId, resources: &Resources);
 
+    /// Records which part of an offer the framework has used, which tells whether its demands are genuine.
+    fn offer_answered(&mut self, now: Now, framework: &FrameworkId, answer: &OfferAnswer<'_>);
+
     /// Returns the allocations to offer now. The result is empty before the time that `poll_timeout` returned.
     ///
     /// The returned resources carry their allocation role and count as allocated from now on. One call returns at most
@@ -210,8 +221,15 @@ pub trait Allocator: Send {
     /// means not before the next event.
     fn poll_timeout(&self) -> Option<u64>;
 
-    /// Chooses victims for a framework that has waited for [`AllocatorConfig::preempt_after`], and holds their agent
-    /// back for that framework. Call this after `allocate`, and not again before the victims' resources are recovered:
+    /// Chooses offers that have been unanswered for [`AllocatorConfig::rescind_after`] and fit a demand of another
+    /// framework. The caller must rescind them and call [`Self::allocate_agents`], which serves that demand first.
+    fn rescind(&mut self, now: Now, occupancy: &dyn Occupancy) -> Option<Rescission>;
+
+    /// Returns when to call `rescind` next, like `poll_timeout`.
+    fn poll_rescission(&self, occupancy: &dyn Occupancy) -> Option<u64>;
+
+    /// Chooses victims for a demand that has waited for [`AllocatorConfig::preempt_after`], and holds their agent
+    /// back for that demand. Call this after `allocate`, and not again before the victims' resources are recovered:
     /// the quota rules assume that no earlier victim is still running.
     fn preempt(&mut self, now: Now, occupancy: &dyn Occupancy) -> Option<Preemption>;
 
@@ -221,6 +239,9 @@ pub trait Allocator: Send {
     /// Explains how the rules of `allocate` apply to `subject`. Returns `None` if the subject is unknown. Slow, because
     /// it visits every agent.
     fn explain(&self, subject: &Subject) -> Option<Explanation>;
+
+    /// Fills in [`Claim::offer_holders`](crate::Claim::offer_holders). Slow, because it visits every offer.
+    fn add_offer_holders(&self, now: Now, explanation: &mut Explanation, occupancy: &dyn Occupancy);
 
     /// Checks that the internal state is consistent. Slow, because it visits all state.
     ///
@@ -321,12 +342,14 @@ pub struct AllocatorConfig {
     pub min_filter_duration: Duration,
     /// Minimum size of an offer: it must contain at least one of these alternatives. Empty means no minimum.
     pub min_allocatable: Vec<Quantities>,
-    /// Time that a framework waits for an offer that meets its [`FrameworkOptions::min_allocatable`]. After that time,
-    /// one agent is withheld from all other frameworks until the agent has enough free resources for such an offer.
+    /// Time that a [`Demand`] with `preempt`, or a [`FrameworkOptions::min_allocatable`], waits for an offer that fits.
+    /// After that time, one agent is withheld from offers until the agent has enough free resources for the demand.
     /// With `None`, no agent is withheld.
     pub hold_back_after: Option<Duration>,
-    /// Time that such a framework waits before it may preempt tasks; must be positive. `None` disables preemption.
+    /// Time that such a demand waits before it may preempt tasks; must be positive. `None` disables preemption.
     pub preempt_after: Option<Duration>,
+    /// Age from which an unanswered offer is rescinded for another framework's demand. `None` disables that.
+    pub rescind_after: Option<Duration>,
     /// Offer agents with GPUs only to frameworks with the `GPU_RESOURCES` capability.
     pub filter_gpu_resources: bool,
     /// Scalar resources that do not count towards a share.
@@ -346,6 +369,7 @@ impl Default for AllocatorConfig {
             min_allocatable: vec![min_cpus, min_mem],
             hold_back_after: Some(Duration::from_secs(30)),
             preempt_after: None,
+            rescind_after: Some(Duration::from_secs(5)),
             filter_gpu_resources: true,
             excluded_from_shares: BTreeSet::new(),
         }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use mezzo_proto::v1::master::PolicyValues;
 use mezzo_types::{AgentId, FrameworkId, Quantities, ResourceName, Resources};
@@ -58,6 +59,19 @@ pub struct Claim {
     pub agents: Vec<AgentGroup>,
     /// `None` if preemption is off, or the framework wants no offers.
     pub preemption: Option<PreemptionState>,
+    /// The other frameworks that hold offers with resources that this claim could use, oldest offer first.
+    pub offer_holders: Vec<OfferHolder>,
+}
+
+/// A framework that holds offers and has not answered them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OfferHolder {
+    pub framework: FrameworkId,
+    /// The framework's name. The allocator does not know it, and leaves it empty.
+    pub name: String,
+    pub offers: u64,
+    /// Age of the oldest offer.
+    pub held_for: Duration,
 }
 
 /// The offer state of a framework in a role.

@@ -11,16 +11,21 @@ mod agent_set;
 mod agents;
 mod amounts;
 mod check;
+mod claimant;
 mod convert;
+mod demand_changes;
 mod demands;
+mod entitlement;
 mod events;
 mod explain;
 mod filter_budget;
 mod filter_cache;
+mod held_agents;
 mod hold_back;
 mod memory;
 mod offer_cache;
 mod offer_filters;
+mod offer_holders;
 mod pass;
 mod policy;
 mod preemption;
@@ -29,6 +34,8 @@ mod quotas;
 mod requests;
 mod roles;
 mod scan_cache;
+mod searches;
+mod stale_offers;
 #[cfg(test)]
 mod tests;
 mod trace;
@@ -40,7 +47,7 @@ use std::sync::Arc;
 
 use mezzo_types::{AgentId, FrameworkId, IdMap, Now, Resources};
 
-use self::agents::{AgentIndex, Agents};
+use self::agents::{Agent, AgentIndex, Agents};
 use self::amounts::Amounts;
 use self::demands::Demands;
 use self::filter_budget::{FilterBudgets, Usage};
@@ -132,6 +139,11 @@ impl HierarchicalAllocator {
         }
     }
 
+    fn find_agent(&self, id: &AgentId) -> Option<(AgentIndex, &Agent)> {
+        let number = *self.agent_numbers.get(id)?;
+        Some((number, self.agents.get(number)?))
+    }
+
     /// Adds the agent to the work queue if it has resources to offer, and schedules an allocation pass.
     fn enqueue_agent(&mut self, now: Now, agent: AgentIndex) {
         self.work_queue.add(agent);
@@ -146,13 +158,9 @@ impl HierarchicalAllocator {
     /// Schedules offers of free resources to the given clients (frameworks in roles), if they want offers.
     fn schedule_clients(&mut self, now: Now, clients: Vec<NodeId>) {
         for client in clients {
-            if let Some(preferences) =
-                self.tree.client_of(client).and_then(|client_info| client_info.preferences.as_ref())
-            {
+            if self.tree.is_live(client) {
                 self.work_queue.start_round(client);
-                if preferences.states_demand() {
-                    self.demands.start(now, client, &preferences.minimum);
-                }
+                self.start_demands(now, client);
             }
         }
         self.schedule(now);
@@ -248,6 +256,7 @@ impl HierarchicalAllocator {
     fn sync_client(&mut self, framework: &FrameworkId, role: &str) {
         let state = self.frameworks.get(framework);
         let subscribed = state.is_some_and(|state| state.options.roles.contains(role));
+        let is_active = state.is_some_and(|state| state.active);
         let wanting_offers = state.filter(|state| state.wants_offers_in(role));
         let preferences = wanting_offers
             .map(|state| Preferences::new(&state.options, role, &self.minimum, &self.tree.policy));
@@ -256,30 +265,17 @@ impl HierarchicalAllocator {
             None if subscribed => self.tree.get_or_insert_client(framework, role),
             None => return,
         };
-        if self
-            .tree
-            .client_of(client)
-            .is_some_and(|client_info| client_info.preferences != preferences)
-        {
-            self.end_hold_back(client);
+        if !subscribed || !is_active && self.demands.is_stated(client) {
+            self.replace_demands(client, Vec::new(), false);
         }
-        if !preferences.as_ref().is_some_and(Preferences::states_demand) {
-            self.end_demand(client);
+        if preferences.is_none() {
+            self.stop_demands(client);
         }
         self.tree.set_preferences(client, preferences);
         if !subscribed && self.tree.client_of(client).is_some_and(|client| client.agent_count == 0)
         {
             self.offer_filters.forget_client(client);
-            self.demands.remove(client);
             self.tree.prune(client);
-        }
-    }
-
-    /// Ends the client's wait for a large offer, and releases the agent that was held back for it. A client is a
-    /// framework in a role.
-    fn end_hold_back(&mut self, client: NodeId) {
-        if let Some(agent) = self.hold_back.end(client) {
-            self.work_queue.add(agent);
         }
     }
 
@@ -395,7 +391,6 @@ impl HierarchicalAllocator {
                 &state.filter_usage,
             );
         }
-        self.demands.released(client, number, &removed, refused_until);
         self.record_release(client, resources, &removed, is_last);
         self.reindex(number);
         Some(())

@@ -7,6 +7,8 @@
 //! # Modules
 //! - `allocator`: the trait, with its inputs and outputs.
 //! - `constraints`: offer constraints on agent attributes.
+//! - `demand`: the tasks for which frameworks wait.
+//! - `occupancy`, `preemption`: the master's offers and containers, and the decisions to end them for a demand.
 //! - `explain`: reasons why a framework is or is not offered resources.
 //! - `policy`: the weights and constraints of a plugin.
 //! - `request`: requests for specific resources, without an offer.
@@ -21,8 +23,11 @@
 //!   - `hierarchical::offer_filters`: decline filters.
 //!   - `hierarchical::filter_budget`: the memory limit for the decline filters of a principal.
 //!   - `hierarchical::quotas`: limits and guarantees of roles.
-//!   - `hierarchical::hold_back`: agents held back for frameworks that need large offers.
-//!   - `hierarchical::demands`, `preemption` and `victims`: when a framework preempts, on which agent, and which tasks.
+//!   - `hierarchical::demands`, `demand_changes` and `searches`: the demands, and when each demand looks for room.
+//!   - `hierarchical::hold_back` and `held_agents`: agents held for demands, and their offers.
+//!   - `hierarchical::claimant`: the test whether a demand would get an offer.
+//!   - `hierarchical::stale_offers`: unused offers that are rescinded for a demand.
+//!   - `hierarchical::preemption`, `victims` and `entitlement`: on which agent a demand preempts, which tasks, and why.
 //!   - `hierarchical::check`: invariant checks.
 //!
 //! # Guarantees
@@ -34,8 +39,10 @@
 
 mod allocator;
 mod constraints;
+mod demand;
 mod explain;
 mod hierarchical;
+mod occupancy;
 mod policy;
 mod preemption;
 mod request;
@@ -45,8 +52,12 @@ pub use allocator::{
     FrameworkOptions, Quota, Sorter, Violation,
 };
 pub use constraints::{ConstraintError, Constraints, ExpressionMemory};
-pub use explain::{AgentGroup, Claim, ClaimStanding, Explanation, Obstacle, QuotaUsage, Subject};
+pub use demand::{DEMANDS_MAX, Demand, OfferAnswer};
+pub use explain::{
+    AgentGroup, Claim, ClaimStanding, Explanation, Obstacle, OfferHolder, QuotaUsage, Subject,
+};
 pub use hierarchical::HierarchicalAllocator;
+pub use occupancy::{HeldOffer, HeldOffers, Occupancy, Occupant, OccupantId};
 pub use policy::{ClusterUsage, Policy, PolicyError, PolicyPeriod};
-pub use preemption::{Entitlement, Occupancy, Occupant, OccupantId, Preemption, PreemptionState};
+pub use preemption::{Entitlement, Preemption, PreemptionState, Rescission};
 pub use request::{AgentRequest, Conflict, OutstandingOffer};

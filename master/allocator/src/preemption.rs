@@ -1,49 +1,30 @@
-//! The inputs and results of [`Allocator::preempt`](crate::Allocator::preempt).
+//! The results of [`Allocator::preempt`](crate::Allocator::preempt) and [`Allocator::rescind`](crate::Allocator::rescind).
 
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use mezzo_types::{
-    AgentId, ExecutorId, FrameworkId, OfferId, Quantities, Resources, TaskId, format_duration,
-};
+use mezzo_types::{AgentId, OfferId, Quantities, ResourceName, Scalar, format_duration};
 
-/// The offers and containers in the cluster. The allocator itself knows only their sums.
-pub trait Occupancy {
-    /// Returns the agent's offers, and its containers from the newest to the oldest.
-    fn occupants(&self, agent: &AgentId) -> Vec<Occupant>;
+use crate::Occupant;
 
-    /// Returns whether the framework holds an offer in the role.
-    fn has_offer(&self, framework: &FrameworkId, role: &str) -> bool;
-}
-
-/// An offer or a container that holds resources on an agent.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Occupant {
-    pub id: OccupantId,
-    pub framework: FrameworkId,
-    pub role: String,
-    pub resources: Resources,
-}
-
-/// The id of an [`Occupant`] within its framework.
+/// The decision to take back unused offers of an agent for another framework's demand.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum OccupantId {
-    Offer(OfferId),
-    /// A command task.
-    Task(TaskId),
-    /// An executor with all its tasks.
-    Executor(ExecutorId),
+pub struct Rescission {
+    pub agent: AgentId,
+    pub offers: Vec<OfferId>,
 }
 
 /// The decision to make room on an agent for a framework in `role`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Preemption {
     pub role: Arc<str>,
-    /// The framework's minimum offer size.
+    /// The scalar resources of the waiting task.
     pub demand: Quantities,
     pub agent: AgentId,
-    /// The offers to rescind and the containers to evict.
+    /// The offers to rescind.
+    pub offers: Vec<OfferId>,
+    /// The containers to evict.
     pub victims: Vec<(Occupant, Entitlement)>,
 }
 
@@ -67,35 +48,58 @@ impl fmt::Display for Entitlement {
     }
 }
 
-/// The prospect of a waiting framework to get resources by preemption.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The prospect of a waiting framework to get resources by preemption. Of several demands or agents, the greatest value
+/// is reported.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PreemptionState {
-    /// The framework has no minimum offer size.
+    /// The framework has stated no demand that may preempt.
     NoDemand,
     NotEntitled,
+    /// The last search of all agents failed.
+    NoVictims,
+    /// The task lacks a large amount of a resource that the role's guarantee does not name.
+    Unguaranteed(ResourceName),
+    /// The task needs more of a resource than the unmet part of the role's guarantee.
+    ExceedsGuarantee {
+        name: ResourceName,
+        needed: Scalar,
+        unmet: Scalar,
+    },
+    /// The framework declined offers that fitted, and the search of the other agents failed.
+    Declined,
     /// The master has just become the leader, and this many agents have not reregistered.
     AwaitsAgents(usize),
     /// The framework may preempt after this time without an offer.
     Waiting(Duration),
-    /// The last search of all agents failed.
-    NoVictims,
     Evicting,
 }
 
 impl fmt::Display for PreemptionState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NoDemand => {
-                f.write_str("cannot preempt: the framework does not set min_allocatable_resources")
-            }
+            Self::NoDemand => f.write_str(
+                "cannot preempt: the framework has stated no waiting task that may preempt",
+            ),
+            Self::Unguaranteed(name) => write!(
+                f,
+                "cannot preempt: the agents lack {name} for the task, and the role has no guarantee of {name}"
+            ),
+            Self::ExceedsGuarantee { name, needed, unmet } => write!(
+                f,
+                "cannot preempt: the task needs {needed} {name}, but only {unmet} of the role's guarantee is unused"
+            ),
+            Self::Declined => f.write_str(
+                "cannot preempt: the framework declined offers that fit, and no other agent has enough \
+                 tasks that may be preempted",
+            ),
             Self::NotEntitled => {
-                f.write_str("cannot preempt: the role has no unmet guarantee and no priority")
+                f.write_str("cannot preempt: the role has no priority, and no unmet guarantee of a resource that the task needs")
             }
             Self::AwaitsAgents(count) => {
                 write!(f, "cannot preempt until {count} more agents have found the new leader")
             }
             Self::Waiting(wait) => {
-                write!(f, "may preempt after {} without an offer", format_duration(*wait))
+                write!(f, "may preempt after {} without an offer that fits", format_duration(*wait))
             }
             Self::NoVictims => {
                 f.write_str("cannot preempt: no agent has enough tasks that may be preempted")

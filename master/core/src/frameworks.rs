@@ -6,6 +6,7 @@
 //! | `subscribe` | subscription, resubscription and updates |
 //! | `generation` | the order of a framework's schedulers |
 //! | `calls` | validation and dispatch of scheduler calls |
+//! | `demands` | the tasks for which frameworks wait |
 //! | `throttle` | rate limits for calls |
 //! | `heartbeat` | heartbeats to connected frameworks |
 //! | `disconnected` | disconnection and failover timeouts |
@@ -14,6 +15,7 @@
 //! | `unclaimed` | frameworks that are known only from the reports of agents |
 
 mod calls;
+mod demands;
 mod disconnected;
 mod generation;
 mod heartbeat;

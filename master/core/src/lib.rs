@@ -45,6 +45,7 @@ mod ids;
 mod input;
 mod invariants;
 mod master;
+mod occupancy;
 mod offers;
 mod operations;
 mod operator;

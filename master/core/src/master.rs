@@ -16,11 +16,12 @@ use crate::effect::{Answer, AuditRecord, Effect, Refusal, ViewChange};
 use crate::frameworks::{FULL_DISK_BYTES_MAX, Frameworks, Throttle};
 use crate::ids::Ids;
 use crate::input::{Input, StreamId};
+use crate::occupancy::Cluster;
 use crate::offers::{Availability, InverseOffers, Offers};
 use crate::operations::{Operations, Resizes};
 use crate::operator::{Maintenance, Masters, Quotas, Weights};
 use crate::output::Output;
-use crate::preemption::{Cluster, Preemptions};
+use crate::preemption::Preemptions;
 use crate::statistics::Statistics;
 use crate::timers::{Timer, Timers};
 
@@ -176,11 +177,12 @@ impl Master {
     }
 
     /// Runs the work that is deferred until an input is fully handled: completing drains, requesting task lists from
-    /// agents, allocation, preemption, inverse offers and AVAILABILITY events.
+    /// agents, allocation, unused offers, preemption, inverse offers and AVAILABILITY events.
     fn run_deferred_work(&mut self, now: Now) {
         self.complete_drains(now);
         self.request_task_lists();
         self.allocate_if_due(now);
+        self.rescind_unused_offers(now);
         self.preempt_if_due(now);
         self.send_inverse_offers(now);
         let Self { allocator, agents, offers, frameworks, output, .. } = self;
@@ -193,6 +195,7 @@ impl Master {
         [
             self.timers.next_due(),
             self.allocator.poll_timeout(),
+            self.allocator.poll_rescission(&self.occupancy()),
             preemption,
             self.availability.next_due(),
         ]
@@ -234,6 +237,10 @@ impl Master {
             let allocations = self.allocator.allocate(now);
             self.make_offers(now, allocations);
         }
+    }
+
+    pub(crate) fn occupancy(&self) -> Cluster<'_> {
+        Cluster { agents: &self.agents, frameworks: &self.frameworks, offers: &self.offers }
     }
 
     fn preempt_if_due(&mut self, now: Now) {

@@ -10,7 +10,9 @@ mod table;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use mezzo_master_allocator::{AgentRequest, Allocation, Conflict, FILTER_DURATION_MAX};
+use mezzo_master_allocator::{
+    AgentRequest, Allocation, Conflict, FILTER_DURATION_MAX, OfferAnswer,
+};
 use mezzo_proto::v1;
 use mezzo_proto::v1::framework_info::capability::Type as Capability;
 use mezzo_proto::v1::scheduler::{Event, event};
@@ -24,6 +26,7 @@ use crate::agents::Agent;
 use crate::effect::{NewOffer, ViewChange};
 use crate::frameworks::has_capability;
 use crate::master::Master;
+use crate::occupancy::Cluster;
 use crate::timers::Timer;
 
 /// Encoded size of a typical offer, in bytes. Only the bytes beyond it count towards [`EXCESS_BYTES_MAX`].
@@ -71,6 +74,7 @@ impl Master {
             let unavailability = self.unavailability_of(&allocation.agent);
             let Some(agent) = self.agents.get_mut(&allocation.agent) else { continue };
             let Some(framework) = self.frameworks.get_mut(&allocation.framework) else { continue };
+            let serial = self.offers.next_serial();
             let id = self.offers.next_id(&self.config.master_info.id);
             let offer = v1::Offer {
                 id: (&id).into(),
@@ -139,6 +143,8 @@ impl Master {
                     role: allocation.role.to_string(),
                     resources: allocation.resources,
                     excess_bytes,
+                    serial,
+                    made_ns: now.mono_ns,
                     due_ns,
                 },
             );
@@ -242,6 +248,13 @@ impl Master {
                 if let Some(counts) = self.statistics.framework(framework) {
                     counts.offers_declined.add(1);
                 }
+                let answer = OfferAnswer {
+                    agent: &offer.agent,
+                    offered: &offer.resources,
+                    declined: &offer.resources,
+                    refuse_for: refuse,
+                };
+                self.allocator.offer_answered(now, framework, &answer);
                 self.allocator.recover(
                     now,
                     framework,
@@ -288,6 +301,20 @@ impl Master {
         for id in offers {
             self.rescind_offer(now, &id);
         }
+    }
+
+    /// Takes unused offers back if a demand of another framework fits them, and offers their agent to that framework.
+    /// The decline filter keeps the holder from getting the rest of the agent back at once.
+    pub(crate) fn rescind_unused_offers(&mut self, now: Now) {
+        let cluster =
+            Cluster { agents: &self.agents, frameworks: &self.frameworks, offers: &self.offers };
+        let Some(rescission) = self.allocator.rescind(now, &cluster) else { return };
+        for id in &rescission.offers {
+            self.statistics.offers_reclaimed += 1;
+            self.rescind_with_filter(now, id, Some(DEFAULT_REFUSE));
+        }
+        let allocations = self.allocator.allocate_agents(now, &[&rescission.agent]);
+        self.make_offers(now, allocations);
     }
 
     /// Rescinds an offer that was not answered within `--offer-timeout`. Also sets a decline filter. Otherwise the

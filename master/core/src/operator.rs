@@ -50,6 +50,12 @@ impl Master {
         let mut explanation = self.allocator.explain(subject).ok_or_else(unknown);
         if let Ok(explanation) = &mut explanation {
             crate::preemption::explain_pause(explanation, &self.agents);
+            self.allocator.add_offer_holders(now, explanation, &self.occupancy());
+            for holder in explanation.claims.iter_mut().flat_map(|claim| &mut claim.offer_holders) {
+                if let Some(framework) = self.frameworks.get(&holder.framework) {
+                    holder.name = crate::size::shortened(&framework.info().name);
+                }
+            }
         }
         self.output.reply(
             request,

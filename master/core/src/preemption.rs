@@ -3,33 +3,22 @@
 //! The cluster has one preemption in progress at a time. Victims count towards quotas until they have ended, so a
 //! second preemption could push their role below its guarantee.
 
-use std::cmp::Reverse;
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use mezzo_master_allocator::{
-    Allocator, Explanation, Occupancy, Occupant, OccupantId, Preemption, PreemptionState,
+    Allocator, Explanation, Occupant, OccupantId, Preemption, PreemptionState,
 };
 use mezzo_proto::internal::v1::{Preempt, master_to_agent, preempt};
-use mezzo_types::{AgentId, FrameworkId, Now, OfferId, Resources};
+use mezzo_types::{Now, OfferId};
 
 use crate::agents::{Agent, Agents};
-use crate::frameworks::Frameworks;
 use crate::input::LinkId;
-use crate::offers::Offers;
+use crate::occupancy::Cluster;
 use crate::output::Output;
-use crate::tasks::LaunchPosition;
 
 /// Time after which victims that have not ended stop blocking other preemptions. It is twice the longest
 /// `--eviction-grace`.
 const EVICTION_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// The parts of the master that preemption reads.
-pub(crate) struct Cluster<'a> {
-    pub(crate) agents: &'a Agents,
-    pub(crate) frameworks: &'a Frameworks,
-    pub(crate) offers: &'a Offers,
-}
 
 /// The preemption in progress.
 #[derive(Debug, Default)]
@@ -87,16 +76,12 @@ impl Preemptions {
         preemption: Preemption,
         output: &mut Output,
     ) -> Vec<OfferId> {
-        let Preemption { role, demand, victims: chosen, .. } = preemption;
-        let (mut offers, mut victims) = (Vec::new(), Vec::new());
+        let Preemption { role, demand, offers, victims: chosen, .. } = preemption;
+        let mut victims = Vec::new();
         for (victim, entitlement) in chosen {
             let container = match &victim.id {
                 OccupantId::Task(id) => preempt::Container::TaskId(id.to_string()),
                 OccupantId::Executor(id) => preempt::Container::ExecutorId(id.to_string()),
-                OccupantId::Offer(id) => {
-                    offers.push(id.clone());
-                    continue;
-                }
             };
             let preempt = Preempt {
                 framework_id: victim.framework.to_string(),
@@ -146,87 +131,6 @@ impl Cluster<'_> {
                 agent.executors().contains_key(&(framework.clone(), id.clone()))
                     || tasks.any(|task| task.holds_resources && task.executor.as_ref() == Some(id))
             }
-            OccupantId::Offer(_) => false,
         })
-    }
-
-    /// Returns the agent's command tasks and executors, each with its latest launch. Returns `None` if the master does
-    /// not know yet which tasks share an executor.
-    fn containers(&self, agent: &Agent) -> Option<Vec<(LaunchPosition, Occupant)>> {
-        let mut executors =
-            BTreeMap::from_iter(agent.executors().iter().map(|((framework, id), executor)| {
-                let occupant = occupant(
-                    OccupantId::Executor(id.clone()),
-                    framework,
-                    &executor.role,
-                    &executor.resources,
-                );
-                ((framework, id), (LaunchPosition::default(), occupant))
-            }));
-        let mut containers = Vec::new();
-        let tasks =
-            agent.tasks().iter().filter_map(|(framework, id)| self.frameworks.task(framework, id));
-        for task in tasks.filter(|task| task.holds_resources) {
-            if !task.described {
-                return None;
-            }
-            let Some(executor) = &task.executor else {
-                let id = OccupantId::Task(task.id.clone());
-                containers.push((
-                    task.launch,
-                    occupant(id, &task.framework, &task.role, &task.resources),
-                ));
-                continue;
-            };
-            if let Some((launch, executor)) = executors.get_mut(&(&task.framework, executor)) {
-                *launch = task.launch.max(*launch);
-                executor.resources += &task.resources;
-            }
-        }
-        containers.extend(executors.into_values());
-        Some(containers)
-    }
-}
-
-impl Occupancy for Cluster<'_> {
-    fn occupants(&self, agent: &AgentId) -> Vec<Occupant> {
-        let Some(agent) = self.agents.get(agent).filter(|agent| agent.supports_preemption()) else {
-            return Vec::new();
-        };
-        let mut containers = self.containers(agent).unwrap_or_default();
-        containers.sort_by_key(|(launch, _)| Reverse(*launch));
-        let offers = agent.offers().iter().filter_map(|id| {
-            let offer = self.offers.get(id)?;
-            Some(occupant(
-                OccupantId::Offer(id.clone()),
-                &offer.framework,
-                &offer.role,
-                &offer.resources,
-            ))
-        });
-        offers.chain(containers.into_iter().map(|(_, container)| container)).collect()
-    }
-
-    fn has_offer(&self, framework: &FrameworkId, role: &str) -> bool {
-        let ids = self
-            .frameworks
-            .get(framework)
-            .into_iter()
-            .flat_map(|framework| framework.offers().iter());
-        ids.filter_map(|id| self.offers.get(id)).any(|offer| offer.role == role)
-    }
-}
-
-fn occupant(
-    id: OccupantId,
-    framework: &FrameworkId,
-    role: &str,
-    resources: &Resources,
-) -> Occupant {
-    Occupant {
-        id,
-        framework: framework.clone(),
-        role: role.to_owned(),
-        resources: resources.clone(),
     }
 }

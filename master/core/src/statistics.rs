@@ -102,6 +102,8 @@ pub struct Statistics {
     pub offers_accepted: u64,
     pub offers_declined: u64,
     pub offers_rescinded: u64,
+    /// The rescinded offers that were unused, and fitted a demand of another framework.
+    pub offers_reclaimed: u64,
     /// Valid COMMIT calls, by outcome.
     pub commits_placed: u64,
     pub commits_conflicted: u64,

@@ -2,7 +2,9 @@
 
 use mezzo_access::Caller;
 use mezzo_authorization::Action;
-use mezzo_master_allocator::{AgentGroup, Claim, ClaimStanding, Explanation, Obstacle, Subject};
+use mezzo_master_allocator::{
+    AgentGroup, Claim, ClaimStanding, Explanation, Obstacle, OfferHolder, Subject,
+};
 use mezzo_master_core::Answer;
 use mezzo_proto::v1::master::allocation_server::Allocation;
 use mezzo_proto::v1::master::claim::Standing;
@@ -114,13 +116,23 @@ fn claim_to_wire(now: Now, claim: Claim) -> wire::Claim {
         before,
         weight: claim.weight,
         commits: None,
-        offer_holders: Vec::new(),
+        offer_holders: claim.offer_holders.into_iter().map(holder_to_wire).collect(),
         dominant_resource,
         dominant_share,
         held: amounts(claim.held.iter()),
         policy: claim.policy,
         preemption: claim.preemption.map(|state| state.to_string()).unwrap_or_default(),
         agents: claim.agents.into_iter().map(|group| agent_group_to_wire(now, group)).collect(),
+    }
+}
+
+/// Names every holder, because only a caller that may view all frameworks gets an explanation.
+fn holder_to_wire(holder: OfferHolder) -> wire::OfferHolder {
+    wire::OfferHolder {
+        framework_id: holder.framework.to_string(),
+        framework_name: holder.name,
+        offers: holder.offers,
+        held_for_seconds: holder.held_for.as_secs_f64(),
     }
 }
 

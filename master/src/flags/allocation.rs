@@ -70,15 +70,20 @@ pub struct AllocationFlags {
     #[arg(long, alias = "allocation_interval", default_value = "5ms", value_parser = crate::flags::duration)]
     pub allocation_interval: Duration,
 
-    /// Time after which the master makes room for a framework whose minimum offer size is not met: it stops
+    /// Time after which the master makes room for a large waiting task that may preempt: it stops
     /// offering one agent until enough resources are free there. 0secs disables this.
     #[arg(long, alias = "hold_back", default_value = "30secs", value_parser = crate::flags::duration)]
     pub hold_back: Duration,
 
-    /// Time that a framework waits for an offer of its minimum size before it may preempt tasks of preemptible roles.
+    /// Time that a framework waits for an offer that fits its task before it may preempt tasks of preemptible roles.
     /// Its role must be below its guarantee or have priority. 0secs disables preemption.
     #[arg(long, default_value = "0secs", value_parser = crate::flags::duration)]
     pub preempt_after: Duration,
+
+    /// Time after which the master rescinds an unanswered offer if it fits a task for which another framework waits.
+    /// 0secs disables this.
+    #[arg(long, default_value = "5secs", value_parser = crate::flags::duration)]
+    pub rescind_after: Duration,
 }
 
 /// The value of `--min-allocatable-resources`: a list of resource amounts. An offer must contain at least one of these
@@ -99,6 +104,7 @@ impl AllocationFlags {
             ),
             hold_back_after: Some(self.hold_back).filter(|time| !time.is_zero()),
             preempt_after: Some(self.preempt_after).filter(|time| !time.is_zero()),
+            rescind_after: Some(self.rescind_after).filter(|time| !time.is_zero()),
             ..AllocatorConfig::default()
         }
     }
@@ -120,6 +126,7 @@ impl AllocationFlags {
             ("allocation_interval", format_duration(self.allocation_interval)),
             ("hold_back", format_duration(self.hold_back)),
             ("preempt_after", format_duration(self.preempt_after)),
+            ("rescind_after", format_duration(self.rescind_after)),
         ];
         let flag =
             |(name, value): (&str, String)| v1::Flag { name: name.to_owned(), value: Some(value) };
@@ -173,11 +180,13 @@ mod tests {
             "--role_sorter=random",
             "--filter-gpu-resources=false",
             "--hold_back=0secs",
+            "--rescind-after=0secs",
             "--fair_sharing_excluded_resource_names=gpus,slots",
         ]);
         let config = flags.allocation.config();
         assert_eq!((config.roles, config.frameworks), (Sorter::Random, Sorter::Fair));
         assert_eq!((config.filter_gpu_resources, config.hold_back_after), (false, None));
+        assert_eq!(config.rescind_after, None);
         assert_eq!(config.excluded_from_shares.len(), 2);
     }
 }

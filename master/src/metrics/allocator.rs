@@ -2,12 +2,13 @@
 //! clock.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
 use mezzo_master_allocator::{
-    AgentOptions, AgentRequest, Allocation, Allocator, ClusterUsage, Conflict, Explanation,
-    FrameworkOptions, HierarchicalAllocator, Occupancy, Policy, Preemption, Quota, Subject,
-    Violation,
+    AgentOptions, AgentRequest, Allocation, Allocator, ClusterUsage, Conflict, Demand, Explanation,
+    FrameworkOptions, HierarchicalAllocator, Occupancy, OfferAnswer, Policy, Preemption, Quota,
+    Rescission, Subject, Violation,
 };
 use mezzo_telemetry::{Counter, Metrics, Timer};
 use mezzo_types::{
@@ -90,6 +91,26 @@ impl Allocator for TimedAllocator {
 
     fn set_revocable(&mut self, now: Now, agent: &AgentId, pool: Resources) {
         self.inner.set_revocable(now, agent, pool);
+    }
+
+    fn set_demands(&mut self, now: Now, framework: &FrameworkId, role: &str, demands: Vec<Demand>) {
+        self.inner.set_demands(now, framework, role, demands);
+    }
+
+    fn set_maintenance(&mut self, agent: &AgentId, window: Option<Range<i64>>) {
+        self.inner.set_maintenance(agent, window);
+    }
+
+    fn offer_answered(&mut self, now: Now, framework: &FrameworkId, answer: &OfferAnswer<'_>) {
+        self.inner.offer_answered(now, framework, answer);
+    }
+
+    fn rescind(&mut self, now: Now, occupancy: &dyn Occupancy) -> Option<Rescission> {
+        self.inner.rescind(now, occupancy)
+    }
+
+    fn poll_rescission(&self, occupancy: &dyn Occupancy) -> Option<u64> {
+        self.inner.poll_rescission(occupancy)
     }
 
     fn preempt(&mut self, now: Now, occupancy: &dyn Occupancy) -> Option<Preemption> {
@@ -226,6 +247,15 @@ impl Allocator for TimedAllocator {
 
     fn explain(&self, subject: &Subject) -> Option<Explanation> {
         self.inner.explain(subject)
+    }
+
+    fn add_offer_holders(
+        &self,
+        now: Now,
+        explanation: &mut Explanation,
+        occupancy: &dyn Occupancy,
+    ) {
+        self.inner.add_offer_holders(now, explanation, occupancy);
     }
 
     fn check_invariants(&self) -> Result<(), Violation> {

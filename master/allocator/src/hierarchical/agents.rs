@@ -1,14 +1,17 @@
 //! Total, allocated and free resources of each agent.
 
+use std::ops::Range;
 use std::sync::Arc;
 
-use mezzo_types::{AgentId, Conversion, ConversionError, Resource, ResourceName, Resources, Value};
+use mezzo_types::{
+    AgentId, Conversion, ConversionError, Now, Resource, ResourceName, Resources, Value,
+};
 use slab::Slab;
 
 use super::amounts::Amounts;
 use super::offer_cache::has_uncompared_fields;
 use super::roles::NodeId;
-use crate::AgentOptions;
+use crate::{AgentOptions, Demand};
 
 /// Index of an agent. Indexes are reused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -107,6 +110,8 @@ pub(super) struct Agent {
     pub(super) options: AgentOptions,
     /// False if the agent is deactivated: it keeps its allocations but is not offered.
     pub(super) active: bool,
+    /// The scheduled maintenance, in nanoseconds since the Unix epoch.
+    pub(super) maintenance: Option<Range<i64>>,
     /// The amounts that this agent currently adds to the cluster-wide sum of free resources. That sum must cover all
     /// unmet quota guarantees.
     pub(super) counted_free: Amounts,
@@ -160,6 +165,7 @@ impl Agent {
             id,
             options,
             active: true,
+            maintenance: None,
             counted_free: Amounts::default(),
             free: FreeResources::clone(&total),
             total,
@@ -174,6 +180,20 @@ impl Agent {
 
     pub(super) fn total(&self) -> &Resources {
         &self.total.resources
+    }
+
+    /// Returns whether the demand accepts this agent, regardless of its resources.
+    pub(super) fn suits(&self, now: Now, demand: &Demand) -> bool {
+        if let (Some(window), Some(margin)) = (&self.maintenance, demand.maintenance_margin)
+            && now.advanced(margin).unix_ns >= window.start
+            && now.unix_ns < window.end
+        {
+            return false;
+        }
+        demand.agent.as_ref().is_none_or(|only| *only == self.id)
+            && !demand.excluded_agents.contains(&self.id)
+            && !(demand.local_region_only && self.options.remote_region)
+            && demand.constraints.as_ref().is_none_or(|rules| rules.allows(&self.options))
     }
 
     pub(super) fn has_gpus(&self) -> bool {

@@ -1,207 +1,223 @@
-//! The waiting times of clients (frameworks in roles) that may preempt.
+//! The demands of all clients (frameworks in roles), and their waiting times.
 //!
-//! Each preemption doubles the client's waiting time. A client that then uses the resulting offer gets the initial
-//! waiting time back, and may preempt again at once. A framework that wastes offers thus kills ever fewer tasks.
+//! Each preemption doubles the demand's waiting time. If the client then uses the resulting offer, the demand gets the
+//! initial waiting time back, and may preempt again at once. A framework that wastes offers thus kills ever fewer tasks.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use mezzo_types::{Now, Resources};
+use mezzo_types::{AgentId, Now, Resources};
 
-use super::agents::AgentIndex;
-use super::amounts::Amounts;
-use super::preferences::meets_minimum;
+use super::agents::Agent;
 use super::roles::NodeId;
-use crate::PreemptionState;
-
-/// Pause after a search that found no victims. It bounds the master's work, however many frameworks wait.
-const SEARCH_INTERVAL: Duration = Duration::from_millis(10);
+use super::searches::Searches;
+use crate::{Demand, OfferAnswer, PreemptionState};
 
 /// The waiting time stops doubling at this multiple of its initial value.
-const WAIT_FACTOR_MAX: u32 = 1024;
+const DELAY_FACTOR_MAX: u32 = 1024;
+
+/// Number of agents that a demand remembers as declined. The oldest entry is dropped first.
+const DECLINED_MAX: usize = 64;
+
+/// Maximum time for which a decline filter on the sufficient rest of a used offer delays preemption.
+const FILTER_DELAY_MAX: Duration = Duration::from_secs(60);
+
+/// The id of a demand, which is never reused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct DemandId {
+    pub(super) client: NodeId,
+    serial: u64,
+}
 
 #[derive(Default)]
 pub(super) struct Demands {
     /// The initial waiting time. `None` disables preemption.
-    wait: Option<Duration>,
-    by_client: BTreeMap<NodeId, Demand>,
-    /// The clients that want offers, ordered by `Demand::due`.
-    queue: BTreeSet<(u64, NodeId)>,
-    /// The outstanding offer that each client got by preemption.
-    offers: BTreeMap<NodeId, (AgentIndex, Resources)>,
-    /// Such offers that have just ended, each with the amounts that the client has not returned.
-    answers: BTreeMap<NodeId, (AgentIndex, Amounts)>,
-    last_answer: u64,
-    next_search: u64,
+    preempt_after: Option<Duration>,
+    waits: BTreeMap<DemandId, Wait>,
+    /// The clients that have sent DEMAND. The demands of all other clients come from their minimum offer sizes.
+    stated: BTreeSet<NodeId>,
+    last_serial: u64,
+    /// The searches for tasks to evict.
+    pub(super) victim_searches: Searches,
+    /// The searches for unused offers to rescind.
+    pub(super) offer_searches: Searches,
 }
 
-struct Demand {
-    minimum: Arc<[Amounts]>,
-    wait: Duration,
-    /// Monotonic time of the next search for victims; `None` while the client wants no offers.
-    due: Option<u64>,
-    /// The agent at which the next search starts.
-    cursor: AgentIndex,
-    /// True if the search must continue with the first agent after the last agent.
-    must_wrap: bool,
-    found_no_victims: bool,
-    /// The agent of the last preemption until the client is offered that agent.
-    target: Option<AgentIndex>,
+/// A demand and its history.
+pub(super) struct Wait {
+    pub(super) demand: Demand,
+    /// The current waiting time.
+    pub(super) delay: Duration,
+    /// The agent of the last preemption, until the client answers an offer of that agent that fits.
+    target: Option<AgentId>,
+    /// The agents of which the client declined an offer that fitted, each with the monotonic time of that decline.
+    declined: VecDeque<(AgentId, u64)>,
+    /// The reason why the last search of all agents found no victims.
+    pub(super) failure: Option<PreemptionState>,
+    /// The same reason for the agents that the current search has examined so far.
+    pub(super) partial_failure: Option<PreemptionState>,
+}
+
+impl Wait {
+    /// Returns the time at which the client last declined an offer of the agent that fitted the demand.
+    pub(super) fn declined_at(&self, agent: &AgentId) -> Option<u64> {
+        self.declined.iter().find(|(other, _)| other == agent).map(|(_, time)| *time)
+    }
 }
 
 impl Demands {
-    pub(super) fn new(wait: Option<Duration>) -> Self {
-        Demands { wait, ..Demands::default() }
+    pub(super) fn new(preempt_after: Option<Duration>) -> Self {
+        Demands { preempt_after, ..Demands::default() }
     }
 
-    /// Starts the client's wait, unless the client is waiting already.
-    pub(super) fn start(&mut self, now: Now, client: NodeId, minimum: &Arc<[Amounts]>) {
-        let Some(wait) = self.wait else { return };
-        let demand = self.by_client.entry(client).or_insert_with(|| Demand {
-            minimum: Arc::default(),
-            wait,
-            due: None,
-            cursor: AgentIndex::default(),
-            must_wrap: false,
-            found_no_victims: false,
-            target: None,
-        });
-        demand.minimum = minimum.clone();
-        let due = now.plus(demand.wait).min(demand.due.unwrap_or(u64::MAX));
-        self.set_due(client, Some(due));
+    pub(super) fn get(&self, id: DemandId) -> Option<&Wait> {
+        self.waits.get(&id)
     }
 
-    /// Ends the client's wait. Its doubled waiting time stays, so that SUPPRESS does not reset that time.
-    pub(super) fn stop(&mut self, client: NodeId) {
-        self.set_due(client, None);
+    pub(super) fn get_mut(&mut self, id: DemandId) -> Option<&mut Wait> {
+        self.waits.get_mut(&id)
     }
 
-    pub(super) fn remove(&mut self, client: NodeId) {
-        self.stop(client);
-        self.by_client.remove(&client);
-        self.offers.remove(&client);
-        self.answers.remove(&client);
+    pub(super) fn of(&self, client: NodeId) -> impl Iterator<Item = (DemandId, &Wait)> {
+        let range = DemandId { client, serial: 0 }..=DemandId { client, serial: u64::MAX };
+        self.waits.range(range).map(|(id, wait)| (*id, wait))
     }
 
-    /// Starts the client's wait anew at the monotonic time `from`, unless the wait ends later anyway.
-    pub(super) fn restart(&mut self, client: NodeId, from: u64) {
-        if let Some(Demand { wait, due: Some(due), .. }) = self.by_client.get(&client) {
-            let due = Now { mono_ns: from, ..Now::default() }.plus(*wait).max(*due);
-            self.set_due(client, Some(due));
-        }
+    pub(super) fn ids(&self, client: NodeId) -> Vec<DemandId> {
+        self.of(client).map(|(id, _)| id).collect()
     }
 
-    fn set_due(&mut self, client: NodeId, due: Option<u64>) {
-        let Some(demand) = self.by_client.get_mut(&client) else { return };
-        if let Some(before) = std::mem::replace(&mut demand.due, due) {
-            self.queue.remove(&(before, client));
-        }
-        self.queue.extend(due.map(|due| (due, client)));
+    pub(super) fn is_stated(&self, client: NodeId) -> bool {
+        self.stated.contains(&client)
     }
 
-    pub(super) fn offered(
-        &mut self,
-        now: Now,
-        client: NodeId,
-        agent: AgentIndex,
-        resources: &Resources,
-    ) {
-        let Some(demand) = self.by_client.get_mut(&client) else { return };
-        demand.found_no_victims = false;
-        if demand.target.take_if(|target| *target == agent).is_some() {
-            self.offers.insert(client, (agent, resources.clone()));
-        }
-        self.restart(client, now.mono_ns);
-    }
-
-    pub(super) fn awaits_answers(&self) -> bool {
-        !self.offers.is_empty()
-    }
-
-    pub(super) fn offer_ended(&mut self, now: Now, agent: AgentIndex, resources: &Resources) {
-        let found = self.offers.iter().find(|(_, offer)| offer.0 == agent && offer.1 == *resources);
-        if let Some((&client, _)) = found {
-            self.offers.remove(&client);
-            self.last_answer = now.mono_ns;
-            self.answers.insert(client, (agent, Amounts::from(resources)));
-        }
-    }
-
-    /// Records that the client returned resources, possibly with a decline filter.
-    pub(super) fn released(
+    /// Replaces the client's demands; those that remain keep their history. Returns the demands that have ended.
+    pub(super) fn replace(
         &mut self,
         client: NodeId,
-        agent: AgentIndex,
-        amounts: &Amounts,
-        refused_until: Option<u64>,
-    ) {
-        let Some(demand) = self.by_client.get(&client) else { return };
-        if let Some((_, kept)) = self.answers.get_mut(&client).filter(|answer| answer.0 == agent) {
-            kept.subtract(amounts);
+        mut demands: Vec<Demand>,
+        is_stated: bool,
+    ) -> Vec<DemandId> {
+        if is_stated {
+            self.stated.insert(client);
+        } else {
+            self.stated.remove(&client);
         }
-        // Nearly every ACCEPT leaves a filter on some remainder. Only a filter that can block an offer counts.
-        if let Some(until) = refused_until
-            && meets_minimum(amounts, &demand.minimum, true)
-        {
-            self.restart(client, until);
-        }
-    }
-
-    /// Lets the clients that have used the offer from their last preemption preempt again at once.
-    pub(super) fn settle_answers(&mut self, now: Now) {
-        while let Some((client, (_, kept))) = self.answers.pop_first() {
-            if let Some(demand) = self.by_client.get_mut(&client)
-                && meets_minimum(&kept, &demand.minimum, true)
-            {
-                // Only a decline filter puts the search more than one waiting time ahead.
-                let is_unfiltered = demand.due.is_some_and(|due| due <= now.plus(demand.wait));
-                demand.wait = self.wait.unwrap_or_default();
-                if is_unfiltered {
-                    self.set_due(client, Some(now.mono_ns));
+        let mut ended = self.ids(client);
+        // Match the unchanged demands first, so that a similar new demand does not take over their history.
+        for is_match in [Demand::eq as fn(&Demand, &Demand) -> bool, Demand::is_same_task] {
+            ended.retain(|id| {
+                let Some(wait) = self.waits.get_mut(id) else { return false };
+                let found = demands.iter().position(|new| is_match(new, &wait.demand));
+                if let Some(index) = found {
+                    wait.demand = demands.remove(index);
                 }
+                found.is_none()
+            });
+        }
+        for id in &ended {
+            self.stop(*id);
+            self.waits.remove(id);
+        }
+        for demand in demands {
+            self.last_serial += 1;
+            let wait = Wait {
+                demand,
+                delay: self.preempt_after.unwrap_or_default(),
+                target: None,
+                declined: VecDeque::new(),
+                failure: None,
+                partial_failure: None,
+            };
+            self.waits.insert(DemandId { client, serial: self.last_serial }, wait);
+        }
+        ended
+    }
+
+    /// Starts the waits of the client's demands, except those that have started already.
+    pub(super) fn start(&mut self, now: Now, client: NodeId) {
+        for id in self.ids(client) {
+            let Some(wait) = self.waits.get(&id) else { continue };
+            if wait.demand.may_preempt() && self.preempt_after.is_some() {
+                self.victim_searches.start(id, now.plus(wait.delay));
+            }
+            // A minimum offer size does not say that a task waits, so it is no reason to disturb another framework.
+            if self.is_stated(client) {
+                self.offer_searches.start(id, now.mono_ns);
             }
         }
     }
 
-    /// Returns the time since which `settle_answers` is due.
-    pub(super) fn answered_at(&self) -> Option<u64> {
-        (!self.answers.is_empty()).then_some(self.last_answer)
+    /// Ends the demand's wait. Its doubled waiting time stays, so that SUPPRESS does not reset that time.
+    pub(super) fn stop(&mut self, id: DemandId) {
+        self.victim_searches.stop(id);
+        self.offer_searches.stop(id);
     }
 
-    /// Returns the time of the next search for victims, its client and its first agent.
-    pub(super) fn next_search(&self) -> Option<(u64, NodeId, AgentIndex)> {
-        let (due, client) = *self.queue.first()?;
-        Some((due.max(self.next_search), client, self.by_client.get(&client)?.cursor))
+    pub(super) fn preempted(&mut self, now: Now, id: DemandId, agent: &AgentId) {
+        let Some(wait) = self.waits.get_mut(&id) else { return };
+        let delay_max = self.preempt_after.unwrap_or_default().saturating_mul(DELAY_FACTOR_MAX);
+        wait.delay = wait.delay.saturating_mul(2).min(delay_max);
+        wait.target = Some(agent.clone());
+        (wait.failure, wait.partial_failure) = (None, None);
+        self.victim_searches.succeeded(id, now.plus(wait.delay));
     }
 
-    /// Records a search without a result. `rest` is the first agent that remains to be examined.
-    pub(super) fn search_failed(&mut self, now: Now, client: NodeId, rest: Option<AgentIndex>) {
-        self.next_search = now.plus(SEARCH_INTERVAL);
-        let Some(demand) = self.by_client.get_mut(&client) else { return };
-        // A search that resumed after a preemption has not seen the first agents.
-        let is_complete = rest.is_none() && !std::mem::take(&mut demand.must_wrap);
-        demand.cursor = rest.unwrap_or_default();
-        demand.found_no_victims |= is_complete;
-        let due = if is_complete { now.plus(demand.wait) } else { now.mono_ns };
-        self.set_due(client, Some(due));
+    /// Updates the client's demands after it has answered an offer of `agent`.
+    pub(super) fn answered(
+        &mut self,
+        now: Now,
+        client: NodeId,
+        agent: &Agent,
+        answer: &OfferAnswer<'_>,
+    ) {
+        let ids = self.ids(client);
+        if ids.is_empty() {
+            return;
+        }
+        let used = answer.offered.without(answer.declined);
+        for id in ids {
+            self.record_answer(now, id, agent, answer, &used);
+        }
     }
 
-    pub(super) fn preempted(&mut self, now: Now, client: NodeId, agent: AgentIndex) {
-        let Some(demand) = self.by_client.get_mut(&client) else { return };
-        let wait_max = self.wait.unwrap_or_default().saturating_mul(WAIT_FACTOR_MAX);
-        demand.wait = demand.wait.saturating_mul(2).min(wait_max);
-        demand.target = Some(agent);
-        demand.must_wrap = demand.cursor != AgentIndex::default();
-        self.restart(client, now.mono_ns);
-    }
-
-    /// Returns `None` if the client is not waiting.
-    pub(super) fn state(&self, client: NodeId) -> Option<PreemptionState> {
-        let demand = self.by_client.get(&client).filter(|demand| demand.due.is_some())?;
-        Some(match demand.found_no_victims {
-            true => PreemptionState::NoVictims,
-            false => PreemptionState::Waiting(demand.wait),
-        })
+    fn record_answer(
+        &mut self,
+        now: Now,
+        id: DemandId,
+        agent: &Agent,
+        answer: &OfferAnswer<'_>,
+        used: &Resources,
+    ) {
+        let is_stated = self.is_stated(id.client);
+        let Some(wait) = self.waits.get_mut(&id) else { return };
+        let is_used = wait.demand.fits(used);
+        let rest_fits = wait.demand.fits(answer.declined) && agent.suits(now, &wait.demand);
+        if !is_used && !rest_fits {
+            return;
+        }
+        self.offer_searches.set_due(id, now.mono_ns);
+        let was_target = wait.target.take_if(|target| *target == agent.id).is_some();
+        wait.declined.retain(|(other, _)| *other != agent.id);
+        if !is_used {
+            if wait.declined.len() == DECLINED_MAX {
+                wait.declined.pop_front();
+            }
+            wait.declined.push_back((agent.id.clone(), now.mono_ns));
+            return;
+        }
+        wait.failure = None;
+        if was_target {
+            wait.delay = self.preempt_after.unwrap_or_default();
+            self.victim_searches.set_due(id, now.mono_ns);
+        }
+        if rest_fits {
+            // The next task can run on the rest when the filter has expired.
+            let filter = answer.refuse_for.min(FILTER_DELAY_MAX);
+            self.victim_searches.postpone(id, now.plus(wait.delay.saturating_add(filter)));
+        } else if !is_stated && !was_target {
+            // A minimum offer size stays after the last launch, so only a new wait shows that more tasks are waiting.
+            self.victim_searches.postpone(id, now.plus(wait.delay));
+        }
     }
 }

@@ -1,6 +1,7 @@
 //! The `Allocator` implementation: each event updates the state and the work queue.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
 use mezzo_types::deliberate_bug::{Bug, is_on};
@@ -13,9 +14,9 @@ use super::HierarchicalAllocator;
 use super::amounts::{Amounts, Weight};
 use super::quotas::{open_amounts, reserved_below};
 use crate::{
-    AgentOptions, AgentRequest, Allocation, Allocator, ClusterUsage, Conflict, Explanation,
-    FILTER_DURATION_MAX, FrameworkOptions, Occupancy, Policy, Preemption, Quota, Subject,
-    Violation,
+    AgentOptions, AgentRequest, Allocation, Allocator, ClusterUsage, Conflict, Demand, Explanation,
+    FILTER_DURATION_MAX, FrameworkOptions, Occupancy, OfferAnswer, Policy, Preemption, Quota,
+    Rescission, Subject, Violation,
 };
 
 impl Allocator for HierarchicalAllocator {
@@ -75,6 +76,10 @@ impl Allocator for HierarchicalAllocator {
         self.schedule_clients(now, clients);
     }
 
+    fn set_demands(&mut self, now: Now, framework: &FrameworkId, role: &str, demands: Vec<Demand>) {
+        self.state_demands(now, framework, role, demands);
+    }
+
     fn add_agent(
         &mut self,
         now: Now,
@@ -124,6 +129,13 @@ impl Allocator for HierarchicalAllocator {
         }
         self.reindex(number);
         self.enqueue_agent(now, number);
+    }
+
+    fn set_maintenance(&mut self, agent: &AgentId, window: Option<Range<i64>>) {
+        let Some(number) = self.agent_numbers.get(agent).copied() else { return };
+        if let Some(agent_state) = self.agents.get_mut(number) {
+            agent_state.maintenance = window;
+        }
     }
 
     fn remove_agent(&mut self, agent: &AgentId) {
@@ -287,22 +299,27 @@ impl Allocator for HierarchicalAllocator {
     }
 
     fn offer_ended(&mut self, now: Now, agent: &AgentId, resources: &Resources) {
-        if self.demands.awaits_answers()
-            && let Some(number) = self.agent_numbers.get(agent)
-        {
-            self.demands.offer_ended(now, *number, resources);
-        }
-
         if let Some(changed) = &mut self.changed_agents {
             changed.insert(agent.clone());
         }
         self.unmark_shared_offered(now, agent, resources);
     }
 
+    fn offer_answered(&mut self, now: Now, framework: &FrameworkId, answer: &OfferAnswer<'_>) {
+        self.record_answer(now, framework, answer);
+    }
+
     fn allocate(&mut self, now: Now) -> Vec<Allocation> {
-        self.demands.settle_answers(now);
         self.expire_policy(now);
         self.pass(now)
+    }
+
+    fn rescind(&mut self, now: Now, occupancy: &dyn Occupancy) -> Option<Rescission> {
+        self.next_rescission(now, occupancy)
+    }
+
+    fn poll_rescission(&self, occupancy: &dyn Occupancy) -> Option<u64> {
+        self.next_rescission_due(occupancy)
     }
 
     fn preempt(&mut self, now: Now, occupancy: &dyn Occupancy) -> Option<Preemption> {
@@ -348,7 +365,6 @@ impl Allocator for HierarchicalAllocator {
     fn poll_timeout(&self) -> Option<u64> {
         let deadlines = [
             self.due,
-            self.demands.answered_at(),
             self.offer_filters.next_expiry(),
             self.hold_back.next_expiry(),
             self.policy_period.map(|period| period.until_ns),
@@ -358,6 +374,15 @@ impl Allocator for HierarchicalAllocator {
 
     fn explain(&self, subject: &Subject) -> Option<Explanation> {
         self.explanation(subject)
+    }
+
+    fn add_offer_holders(
+        &self,
+        now: Now,
+        explanation: &mut Explanation,
+        occupancy: &dyn Occupancy,
+    ) {
+        self.find_offer_holders(now, explanation, occupancy);
     }
 
     fn check_invariants(&self) -> Result<(), Violation> {

@@ -104,6 +104,7 @@ impl HierarchicalAllocator {
             dominant: self.tree.cluster.dominant(held),
             held: held.into(),
             preemption: self.preemption_state(id),
+            offer_holders: Vec::new(),
             agents: self.agent_groups(id, client, agents),
         }
     }
@@ -122,19 +123,13 @@ impl HierarchicalAllocator {
             if !agent.active || agent.free().resources.is_empty() {
                 continue;
             }
-            let eligible = self.eligible(agent, client, preferences);
-            let held_for = self.hold_back.held_for(*number).filter(|other| *other != id);
-            let obstacle = match held_for {
-                Some(_) => Some(Obstacle::HeldBack),
-                None => self.obstacle(
-                    *number,
-                    agent,
-                    id,
-                    preferences,
-                    &eligible,
-                    &mut FilterCache::default(),
-                ),
-            };
+            let hold = self.hold_on(*number);
+            let eligible = self.eligible(agent, client, preferences, hold);
+            let cache = &mut FilterCache::default();
+            let mut obstacle = self.obstacle(*number, agent, id, preferences, &eligible, cache);
+            if obstacle.is_some() && hold.is_some_and(|hold| hold.id.client != id) {
+                obstacle = Some(Obstacle::HeldBack);
+            }
             let has_same_obstacle = |group: &&mut AgentGroup| match (&group.obstacle, &obstacle) {
                 (Some(left), Some(right)) => left.is_same_variant(right),
                 (left, right) => left == right,

@@ -11,6 +11,7 @@ use super::HierarchicalAllocator;
 use super::agents::{Agent, AgentIndex};
 use super::amounts::Amounts;
 use super::filter_cache::FilterCache;
+use super::held_agents::{Hold, Starving, unheld};
 use super::preferences::{Preferences, meets_minimum};
 use super::quotas::{QuotaPriority, open_amounts};
 use super::roles::{Client, NodeId, ROOT};
@@ -31,10 +32,10 @@ const CHECKS_MAX: usize = 16 * 1024;
 pub(super) const RESOURCES_PER_CHECK: usize = 8;
 
 /// The client (a framework in a role) chosen for an agent, and the resources that it gets.
-struct Pick {
-    client: NodeId,
+pub(super) struct Pick {
+    pub(super) client: NodeId,
     /// The resources to offer; `None` means all free resources of the agent.
-    part: Option<Resources>,
+    pub(super) part: Option<Resources>,
 }
 
 impl HierarchicalAllocator {
@@ -100,11 +101,9 @@ impl HierarchicalAllocator {
             Item::Subtrees(number, clients) => (number, clients),
         };
         while let Some(pick) = self.pick(now, number, &mut subtrees, checks) {
-            self.end_hold_back(pick.client);
             let client = pick.client;
             if let Some(offer) = self.grant(number, pick) {
-                self.demands.offered(now, client, number, &offer.resources);
-                self.hold_back.end_preemption(number);
+                self.end_starvation(now, client, number, &offer.resources);
                 offers.push(offer);
             }
             // The offer reduced the agent's free resources. Recompute whether enough is left for another offer.
@@ -134,17 +133,23 @@ impl HierarchicalAllocator {
         if !self.work_queue.is_candidate(number) {
             return None;
         }
+        if let Some(pick) = self.pick_for_demand(number) {
+            return Some(pick);
+        }
+        self.tree.sort(subtrees);
         let agent = self.agents.get(number)?;
-        let held_for = self.hold_back.held_for(number);
+        let hold = self.hold_on(number);
+        if hold.is_some() && agent.free().is_plain {
+            return None;
+        }
         let (mut withheld, mut limited_roles) = (false, SmallVec::<[NodeId; 4]>::new());
-        let mut starving = SmallVec::<[NodeId; 4]>::new();
         let mut free_scans =
             ScanCache::<EligibleResources>::new(agent.total(), &agent.free().resources);
-        let mut total_scans = ScanCache::<Amounts>::new(agent.total(), agent.total());
         let mut filter_cache = FilterCache::default();
         let free = agent.free();
         let scan_checks =
             if free.is_plain { 0 } else { scan_length(&free.resources) / RESOURCES_PER_CHECK };
+        let mut starving = Starving::default();
         let mut try_client = |id: NodeId, client| {
             *checks += 1;
             if self.can_stop_search(agent, client) {
@@ -154,77 +159,43 @@ impl HierarchicalAllocator {
             *checks += preferences.extra_work();
             let eligible = free_scans.get(client, preferences.capabilities, || {
                 *checks += scan_checks;
-                self.eligible(agent, client, preferences)
+                self.eligible(agent, client, preferences, hold)
             });
             withheld |= eligible.by_headroom;
             if eligible.by_limit && limited_roles.last() != Some(&client.quota_role) {
                 limited_roles.push(client.quota_role);
+            }
+            if hold.is_none() {
+                self.find_starving(now, agent, id, eligible, &mut starving);
             }
             match self.obstacle(number, agent, id, preferences, eligible, &mut filter_cache) {
                 None => {
                     let part = eligible.part.as_ref().map(|(resources, _)| resources.clone());
                     return ControlFlow::Break(Some(Pick { client: id, part }));
                 }
-                Some(obstacle) => {
-                    trace::skipped(agent, client, obstacle);
-                    if obstacle == Obstacle::BelowMinimum
-                        && self.would_suffice(agent, client, preferences, &mut total_scans)
-                        && !self.policy_excludes(id, agent, &Resources::new())
-                    {
-                        starving.push(id);
-                    }
-                }
+                Some(obstacle) => trace::skipped(agent, client, obstacle),
             }
             ControlFlow::Continue(())
         };
-        self.tree.sort(subtrees);
-        let (root, held_client) = ([ROOT], held_for.map(|client| [client]));
-        let start_nodes = match &held_client {
-            Some(held_client) => &held_client[..],
-            None if subtrees.is_empty() => &root[..],
-            None => subtrees,
-        };
+        let start_nodes = if subtrees.is_empty() { &[ROOT][..] } else { &*subtrees };
         let found = start_nodes.iter().try_for_each(|node| self.tree.visit(*node, &mut try_client));
-        *checks += filter_cache.checks;
+        *checks += filter_cache.checks + starving.checks;
         if withheld {
             self.quotas.withhold(number, &agent.free().open);
         }
         limited_roles.into_iter().for_each(|role| self.quotas.mark_limited(role));
-        // `starving` lists the clients (pairs of a framework and a role) that were skipped because the agent's free
-        // resources are below their minimum offer size. If one of these clients has waited long enough, hold the
-        // agent back: offer it to no other framework until enough resources are free.
         let agent_count = self.agent_numbers.len();
-        let mut starving = starving.into_iter().filter(|_| held_for.is_none());
-        if starving.any(|client| self.hold_back.record_shortfall(now, client, number, agent_count))
-        {
-            trace::held_back(agent);
-            return None;
+        for demand in starving.demands {
+            if self.hold_back.record_shortfall(now, demand, number, agent_count) {
+                trace::held_back(agent);
+                // Choose again, now only for the reservations that the demand cannot use.
+                return self.pick(now, number, subtrees, checks);
+            }
         }
         match found {
             ControlFlow::Break(pick) => pick,
             ControlFlow::Continue(()) => None,
         }
-    }
-
-    /// Returns whether the agent, if entirely free, would meet the minimum offer size that the framework has set.
-    /// Returns false if the framework has set no minimum.
-    fn would_suffice<'a>(
-        &self,
-        agent: &Agent,
-        client: &'a Client,
-        preferences: &Preferences,
-        scans: &mut ScanCache<'a, Amounts>,
-    ) -> bool {
-        if !preferences.has_own_minimum || !preferences.allows(agent) {
-            return false;
-        }
-        let usable_total = scans.get(client, preferences.capabilities, || {
-            Amounts::of(agent.total(), |resource| preferences.can_use(&client.role, resource))
-        });
-        let mut minimum = preferences.minimum.iter();
-        minimum.any(|alternative| {
-            usable_total.covers(alternative) && self.quotas.has_room(client.quota_role, alternative)
-        })
     }
 
     /// Returns whether the search for a framework to offer the agent to can stop at `client` (a framework in a role).
@@ -239,18 +210,22 @@ impl HierarchicalAllocator {
     }
 
     /// Returns the agent's free resources that the client's role, capabilities and quota allow. A client is a framework
-    /// in a role.
+    /// in a role. `hold` is the demand for which the agent is held.
     pub(super) fn eligible(
         &self,
         agent: &Agent,
         client: &Client,
         preferences: &Preferences,
+        hold: Option<Hold<'_>>,
     ) -> EligibleResources {
         let free = &agent.free().resources;
         let mut eligible = EligibleResources { part: None, by_limit: false, by_headroom: false };
         let mut part = None;
         if !agent.free().is_plain && !is_on(Bug::AllocatorIgnoresReservations) {
             part = Some(free.filter(|resource| preferences.can_use(&client.role, resource)));
+        }
+        if hold.is_some() {
+            part = Some(unheld(part.as_ref().unwrap_or(free), hold));
         }
         if self.quotas.may_restrict(client.quota_role) {
             let allowance = self.quotas.allowance(client.quota_role, part.as_ref().unwrap_or(free));
@@ -355,4 +330,10 @@ pub(super) struct EligibleResources {
     pub(super) by_limit: bool,
     /// True if resources were withheld for the guarantees of other roles.
     pub(super) by_headroom: bool,
+}
+
+impl EligibleResources {
+    pub(super) fn resources<'a>(&'a self, agent: &'a Agent) -> &'a Resources {
+        self.part.as_ref().map_or(&agent.free().resources, |(resources, _)| resources)
+    }
 }

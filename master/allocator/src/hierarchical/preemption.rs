@@ -1,24 +1,44 @@
-//! Decides when a client (a framework in a role) preempts, and on which agent.
+//! Decides when a demand preempts, and on which agent.
 
 use mezzo_types::Now;
 
 use super::HierarchicalAllocator;
-use super::agents::AgentIndex;
-use super::roles::NodeId;
-use super::victims::Claimant;
+use super::agents::{Agent, AgentIndex};
+use super::amounts::Amounts;
+use super::claimant::Claimant;
+use super::demands::DemandId;
+use super::entitlement::Claim;
+use super::roles::{NodeId, ROOT};
+use super::searches::{AGENTS_PER_STEP, RETRY_INTERVAL};
 use crate::{Occupancy, Preemption, PreemptionState};
 
-/// Number of agents that one search examines, so that the search stays short.
-const AGENTS_PER_SEARCH: usize = 64;
+/// The result of one step of a search for victims.
+enum Step {
+    NotEntitled,
+    /// The demand has an offer that fits, or is about to get such an offer.
+    Offered,
+    Found(AgentIndex, Preemption),
+    Failed {
+        reason: PreemptionState,
+        examined: usize,
+        /// The first agent that was not examined.
+        rest: Option<AgentIndex>,
+    },
+}
 
 impl HierarchicalAllocator {
     pub(super) fn next_preemption_due(&self) -> Option<u64> {
         let due = match self.hold_back.preempted() {
             Some(_) => 0,
-            None => self.demands.next_search()?.0,
+            None => self.demands.victim_searches.next()?.0,
         };
         // A pending allocation pass may make the preemption unnecessary.
         Some(due.max(self.due.unwrap_or(0)))
+    }
+
+    /// Returns whether an allocation pass must run before a search, because it may make the search unnecessary.
+    pub(super) fn awaits_pass(&self, now: Now) -> bool {
+        self.due.is_some() && self.last_pass != Some(now.mono_ns)
     }
 
     pub(super) fn next_preemption(
@@ -26,76 +46,120 @@ impl HierarchicalAllocator {
         now: Now,
         occupancy: &dyn Occupancy,
     ) -> Option<Preemption> {
-        if let Some((agent, _)) = self.hold_back.preempted() {
-            // The victims have ended. If no offer is on its way, the quotas or the client's demand have changed.
+        if let Some((agent, id)) = self.hold_back.preempted() {
+            // The victims have ended. If no offer is on its way, the quotas or the agent have changed.
             if !self.work_queue.is_changed(agent) {
-                self.hold_back.end_preemption(agent);
+                self.hold_back.end_hold(agent, id);
                 self.enqueue_agent(now, agent);
             }
             return None;
         }
-        let (due, client, first) = self.demands.next_search()?;
-        if !now.reached(due) || self.due.is_some() && self.last_pass != Some(now.mono_ns) {
+        let (due, id, cursor) = self.demands.victim_searches.next()?;
+        if !now.reached(due) || self.awaits_pass(now) {
             return None;
         }
-        let claimant = Claimant::new(self, client)
-            .filter(|claimant| claimant.may_be_entitled() && !claimant.has_offer(occupancy));
-        let Some(claimant) = claimant else {
-            self.demands.restart(client, now.mono_ns);
-            return None;
-        };
-        let (best, rest) = self.search(&claimant, first, occupancy);
-        let Some((agent, preemption)) = best else {
-            self.demands.search_failed(now, client, rest);
-            return None;
-        };
-        if preemption.victims.is_empty() && self.hold_back.held_for(agent).is_none() {
-            // Enough is free, so an allocation pass will make the offer.
-            self.demands.restart(client, now.mono_ns);
-            return None;
+        let step = self.search_victims(now, id, AgentIndex::from(cursor as u32), occupancy);
+        let wait = self.demands.get_mut(id)?;
+        let delay = wait.delay;
+        match step {
+            Step::Found(agent, preemption) => {
+                self.demands.preempted(now, id, &preemption.agent);
+                self.hold_back.begin_preemption(agent, id);
+                self.enqueue_agent(now, agent);
+                return Some(preemption);
+            }
+            Step::NotEntitled => {
+                wait.failure = None;
+                self.demands.victim_searches.set_due(id, now.plus(delay));
+            }
+            Step::Offered => {
+                wait.failure = None;
+                self.demands.victim_searches.pause(now, 1);
+                self.demands.victim_searches.set_due(id, now.plus(delay.min(RETRY_INTERVAL)));
+            }
+            Step::Failed { reason, examined, rest } => {
+                wait.partial_failure = wait.partial_failure.take().max(Some(reason));
+                let rest = rest.map(|agent| agent.to_u32().into());
+                self.demands.victim_searches.pause(now, examined);
+                if self.demands.victim_searches.failed(now, id, rest, delay) {
+                    let wait = self.demands.get_mut(id)?;
+                    wait.failure = wait.partial_failure.take();
+                }
+            }
         }
-        self.demands.preempted(now, client, agent);
-        self.hold_back.begin_preemption(agent, client);
-        self.enqueue_agent(now, agent);
-        Some(preemption)
+        None
     }
 
-    /// Returns the cheapest preemption on the agents from `first` on, and the first agent that was not examined.
-    fn search(
+    /// Looks for the cheapest preemption on the agents from `first` on.
+    fn search_victims(
+        &self,
+        now: Now,
+        id: DemandId,
+        first: AgentIndex,
+        occupancy: &dyn Occupancy,
+    ) -> Step {
+        let Some(claimant) = Claimant::new(self, id) else { return Step::NotEntitled };
+        let offered = Amounts::from(&occupancy.offered(&claimant.client.role));
+        let claim = Claim { claimant: &claimant, offered };
+        if !claim.is_owed(ROOT) && !claim.competes_by_weight() {
+            return Step::NotEntitled;
+        }
+        if claimant.has_offer(now, occupancy) {
+            return Step::Offered;
+        }
+        let (agents, rest) = self.agents_to_search(&claimant, first);
+        let (mut plans, mut reason) = (Vec::new(), PreemptionState::NoVictims);
+        for &(number, agent) in &agents {
+            match claim.plan(now, number, agent, occupancy) {
+                Ok(preemption) => plans.push((number, preemption)),
+                Err(failure) => reason = reason.max(failure),
+            }
+        }
+        let best = plans.into_iter().min_by_key(|(_, preemption)| claim.cost(preemption));
+        let Some((number, preemption)) = best else {
+            return Step::Failed { reason, examined: agents.len(), rest };
+        };
+        let is_free = preemption.victims.is_empty() && preemption.offers.is_empty();
+        if is_free && self.hold_back.held_for(number).is_none() {
+            return Step::Offered;
+        }
+        Step::Found(number, preemption)
+    }
+
+    /// Returns the agents for one step of a search, and the first agent of the next step.
+    fn agents_to_search(
         &self,
         claimant: &Claimant<'_>,
         first: AgentIndex,
-        occupancy: &dyn Occupancy,
-    ) -> (Option<(AgentIndex, Preemption)>, Option<AgentIndex>) {
-        let mut agents = self.agents.iter_from(first).filter(|(_, agent)| agent.active);
-        let plans = agents
-            .by_ref()
-            .take(AGENTS_PER_SEARCH)
-            .filter_map(|(number, agent)| Some((number, claimant.plan(number, agent, occupancy)?)));
-        let best = plans.min_by_key(|(_, preemption)| claimant.cost(preemption));
-        (best, agents.next().map(|(number, _)| number))
-    }
-
-    /// Ends the wait of a client that wants no more offers, and releases the agent on which the client preempted.
-    pub(super) fn end_demand(&mut self, client: NodeId) {
-        self.demands.stop(client);
-        if let Some((agent, _)) = self.hold_back.preempted().filter(|(_, other)| *other == client) {
-            self.hold_back.end_preemption(agent);
-            self.work_queue.add(agent);
+    ) -> (Vec<(AgentIndex, &Agent)>, Option<AgentIndex>) {
+        if let Some(only) = &claimant.demand.agent {
+            return (Vec::from_iter(self.find_agent(only)), None);
         }
+        let mut agents = self.agents.iter_from(first).filter(|(_, agent)| agent.active);
+        let step = agents.by_ref().take(AGENTS_PER_STEP).collect();
+        (step, agents.next().map(|(number, _)| number))
     }
 
-    /// Returns `None` if preemption is off or the client wants no offers.
-    pub(super) fn preemption_state(&self, id: NodeId) -> Option<PreemptionState> {
+    /// Returns the state of the client's demand with the best prospect. Returns `None` if preemption is off or the
+    /// client (a framework in a role) wants no offers.
+    pub(super) fn preemption_state(&self, client: NodeId) -> Option<PreemptionState> {
         self.config.preempt_after?;
-        let claimant = Claimant::new(self, id)?;
-        Some(match self.demands.state(id) {
-            None => PreemptionState::NoDemand,
-            _ if self.hold_back.preempted().is_some_and(|(_, client)| client == id) => {
+        self.tree.client_of(client)?.preferences.as_ref()?;
+        let mut best = PreemptionState::NoDemand;
+        for (id, wait) in self.demands.of(client).filter(|(_, wait)| wait.demand.may_preempt()) {
+            let claimant = Claimant::new(self, id)?;
+            let claim = Claim { claimant: &claimant, offered: Amounts::default() };
+            let state = if self.hold_back.preempted().is_some_and(|(_, other)| other == id) {
                 PreemptionState::Evicting
-            }
-            _ if !claimant.may_be_entitled() => PreemptionState::NotEntitled,
-            Some(state) => state,
-        })
+            } else if let Some(failure) = &wait.failure {
+                failure.clone()
+            } else if claim.is_owed(ROOT) || claim.competes_by_weight() {
+                PreemptionState::Waiting(wait.delay)
+            } else {
+                PreemptionState::NotEntitled
+            };
+            best = best.max(state);
+        }
+        Some(best)
     }
 }

@@ -60,11 +60,6 @@ impl Preferences {
         alternatives + constraints.map(|constraints| constraints.extra_work()).sum::<usize>()
     }
 
-    /// Returns whether the framework says how much it needs, which preemption requires.
-    pub(super) fn states_demand(&self) -> bool {
-        self.has_own_minimum && !self.minimum.is_empty()
-    }
-
     /// Returns whether the agent satisfies the constraints.
     pub(super) fn allows(&self, agent: &Agent) -> bool {
         let allows = |constraints: &Arc<Constraints>| constraints.allows(&agent.options);

@@ -26,6 +26,7 @@ use mezzo_types::{
     AgentId, DiskKind, IdMap, Resource, ResourceName, Resources, Scalar, Value, is_same_or_subrole,
 };
 
+pub(super) use self::rivals::Guarantee;
 use self::role::RoleQuota;
 use self::withheld::WithheldAgents;
 use super::agents::{AgentIndex, is_open};

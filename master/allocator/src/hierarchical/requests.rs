@@ -164,7 +164,9 @@ impl Trial<'_> {
         if allocator.policy_excludes(self.client, agent, &request.resources) {
             return Err(Conflict::Obstacle(Obstacle::Policy));
         }
-        if allocator.hold_back.held_for(number).is_some_and(|client| client != self.client) {
+        if let Some(hold) = allocator.hold_on(number).filter(|hold| hold.id.client != self.client)
+            && request.resources.iter().any(|resource| hold.withholds(resource))
+        {
             return Err(Conflict::Obstacle(Obstacle::HeldBack));
         }
         let free = &agent.free().resources;

@@ -1,228 +1,138 @@
-//! Chooses the offers and containers that make room on one agent.
+//! Chooses the offers and containers that make room for a demand on one agent.
 
+use std::time::Duration;
+
+use mezzo_types::Now;
 use mezzo_types::deliberate_bug::{Bug, is_on};
-use mezzo_types::{Resource, Resources, role_and_ancestors};
 
-use super::HierarchicalAllocator;
 use super::agents::{Agent, AgentIndex};
-use super::amounts::{Amounts, Weight};
-use super::filter_cache::FilterCache;
-use super::pass::EligibleResources;
-use super::preferences::{Preferences, meets_minimum};
-use super::quotas::{Quotas, open_amounts};
-use super::roles::{Client, NodeId, ROOT};
-use crate::{Entitlement, Occupancy, Occupant, OccupantId, Preemption, Sorter};
+use super::claimant::{Freed, Trial};
+use super::entitlement::Claim;
+use crate::{Entitlement, HeldOffer, Occupancy, Occupant, Preemption, PreemptionState};
 
-/// A client (a framework in a role) that looks for victims.
-pub(super) struct Claimant<'a> {
-    allocator: &'a HierarchicalAllocator,
-    id: NodeId,
-    client: &'a Client,
-    preferences: &'a Preferences,
-}
+/// Time for which no task is evicted for a demand on an agent after its framework has declined an offer that fitted.
+/// Afterwards that agent is the last choice, because the reason for the decline may have passed.
+const DECLINE_PERIOD: Duration = Duration::from_secs(600);
 
-/// An occupant that the claimant may displace.
-struct Candidate {
-    occupant: Occupant,
-    entitlement: Entitlement,
-    quota_role: NodeId,
-    /// The amounts that count towards quotas.
-    open: Amounts,
-    /// The resources that the claimant could use.
-    usable: Resources,
-}
+/// Time that victims may take to end. The demand must still accept the agent then, despite approaching maintenance.
+const EVICTION_TIME: Duration = Duration::from_secs(60);
 
-/// The quotas, and the claimant's part of the agent's free resources, as they would be without some occupants.
-struct Trial {
-    quotas: Quotas,
-    usable: Resources,
-}
+type Victims = Vec<((Occupant, Entitlement), Freed)>;
 
-impl Trial {
-    fn remove(&mut self, candidate: &Candidate) {
-        self.quotas.discharge(candidate.quota_role, &candidate.open);
-        self.quotas.change_free(&Amounts::default(), &candidate.open);
-        self.usable += &candidate.usable;
-    }
-
-    fn restore(&mut self, candidate: &Candidate) {
-        self.quotas.charge(candidate.quota_role, &candidate.open);
-        self.quotas.change_free(&candidate.open, &Amounts::default());
-        self.usable = self.usable.without(&candidate.usable);
-    }
-}
-
-impl<'a> Claimant<'a> {
-    /// Returns `None` if the client wants no offers.
-    pub(super) fn new(allocator: &'a HierarchicalAllocator, id: NodeId) -> Option<Self> {
-        let client = allocator.tree.client_of(id)?;
-        Some(Claimant { allocator, id, client, preferences: client.preferences.as_ref()? })
-    }
-
-    pub(super) fn has_offer(&self, occupancy: &dyn Occupancy) -> bool {
-        occupancy.has_offer(&self.client.framework, &self.client.role)
-    }
-
-    /// Returns false if the claimant is entitled to the resources of no role at all.
-    pub(super) fn may_be_entitled(&self) -> bool {
-        self.is_owed(ROOT) || self.competes_by_weight()
-    }
-
-    fn is_owed(&self, rival: NodeId) -> bool {
-        let is_owed = |demand| self.allocator.quotas.is_owed(self.client.quota_role, rival, demand);
-        self.preferences.minimum.iter().any(is_owed)
-    }
-
-    /// Preemptible roles never preempt by weight, which prevents cascades.
-    fn competes_by_weight(&self) -> bool {
-        self.allocator.config.roles == Sorter::Priority
-            && !self.allocator.quotas.is_preemptible(self.client.quota_role)
-    }
-
-    /// Returns the weight of each level of the role, from the top level down.
-    fn weights(&self, role: &str) -> Vec<Weight> {
-        let mut weights =
-            Vec::from_iter(role_and_ancestors(role).map(|role| self.allocator.tree.weight(role)));
-        weights.reverse();
-        weights
-    }
-
-    /// Returns the sort key that puts the role with the lowest weight first. A role's own frameworks have the weight 1.
-    fn priority(&self, role: &str) -> Vec<u64> {
-        let mut key = Vec::from_iter(self.weights(role).into_iter().map(Weight::to_order));
-        while key.pop_if(|last| *last == Weight::ONE.to_order()).is_some() {}
-        key.push(Weight::ONE.to_order());
-        key
-    }
-
-    fn entitlement(&self, role: &str, quota_role: NodeId) -> Option<Entitlement> {
-        if self.is_owed(quota_role) {
-            return Some(Entitlement::Guarantee);
-        }
-        if !self.competes_by_weight() {
-            return None;
-        }
-        // Compare the same two siblings as the allocation order does.
-        let level =
-            self.client.role.split('/').zip(role.split('/')).take_while(|(a, b)| a == b).count();
-        let weight = |role| self.weights(role).get(level).map_or(1.0, |weight| weight.to_f64());
-        let (own, victim) = (weight(&self.client.role), weight(role));
-        (own > victim).then_some(Entitlement::Weight { own, victim })
-    }
-
-    fn candidate(&self, occupant: Occupant) -> Option<Candidate> {
-        let quota_role = self.allocator.tree.quota_role(&occupant.role);
-        let is_preemptible = self.allocator.quotas.is_preemptible(quota_role)
-            || is_on(Bug::AllocatorPreemptsAnyRole);
-        let has_volume =
-            occupant.resources.iter().any(|resource| resource.persistence_id().is_some());
-        if is_container(&occupant) && (!is_preemptible || has_volume) {
-            return None;
-        }
-        Some(Candidate {
-            entitlement: self.entitlement(&occupant.role, quota_role)?,
-            quota_role,
-            open: open_amounts(&occupant.resources),
-            usable: self.usable(&occupant.resources.unallocated()),
-            occupant,
-        })
-    }
-
-    /// Omits revocable resources, because the pool can shrink while the victims end.
-    fn usable(&self, resources: &Resources) -> Resources {
-        resources.filter(|resource: &Resource| {
-            !resource.revocable && self.preferences.can_use(&self.client.role, resource)
-        })
-    }
-
-    /// Returns the resources that the claimant would be offered, if they meet its demand.
-    fn offer(&self, trial: &Trial) -> Option<(Resources, Amounts)> {
-        let resources = trial.quotas.allowance(self.client.quota_role, &trial.usable).resources;
-        let amounts = Amounts::from(&resources);
-        meets_minimum(&amounts, &self.preferences.minimum, !resources.is_empty())
-            .then_some((resources, amounts))
-    }
-
-    /// Returns the preemption after which the agent will be offered to the claimant, if there is such a preemption.
+impl Claim<'_> {
+    /// Returns the preemption after which the claimant gets an offer of the agent that fits its demand.
+    ///
+    /// # Errors
+    /// Returns the reason why there is no such preemption.
     pub(super) fn plan(
         &self,
+        now: Now,
         number: AgentIndex,
         agent: &Agent,
         occupancy: &dyn Occupancy,
-    ) -> Option<Preemption> {
-        let occupants = occupancy.occupants(&agent.id).into_iter();
-        let mut candidates =
-            Vec::from_iter(occupants.filter_map(|occupant| self.candidate(occupant)));
-        // The sort is stable, so the newest container of a weight stays first.
-        candidates.sort_by_cached_key(|Candidate { occupant, .. }| {
-            (is_container(occupant), self.priority(&occupant.role))
-        });
-        let roles = candidates.iter().map(|candidate| candidate.quota_role);
-        let mut trial = Trial {
-            quotas: self.allocator.quotas.excerpt(roles.chain([self.client.quota_role])),
-            usable: self.usable(&agent.free().resources),
-        };
-        let victims = self.choose(&mut trial, candidates)?;
-        let (resources, amounts) = self.offer(&trial)?;
-        let demand = self.preferences.minimum.iter().find(|demand| amounts.covers(demand))?;
-        let eligible = EligibleResources {
-            part: Some((resources, amounts)),
-            by_limit: false,
-            by_headroom: false,
-        };
-        let obstacle = self.allocator.obstacle(
-            number,
-            agent,
-            self.id,
-            self.preferences,
-            &eligible,
-            &mut FilterCache::default(),
-        );
-        obstacle.is_none().then(|| Preemption {
-            role: self.client.role.clone(),
-            demand: demand.into(),
+    ) -> Result<Preemption, PreemptionState> {
+        let claimant = self.claimant;
+        if !claimant.could_use(now, agent)
+            || !agent.suits(now.advanced(EVICTION_TIME), claimant.demand)
+        {
+            return Err(PreemptionState::NoVictims);
+        }
+        let declined_at = claimant.wait.declined_at(&agent.id);
+        if declined_at.is_some_and(|time| now.since(time) < DECLINE_PERIOD) {
+            return Err(PreemptionState::Declined);
+        }
+        let mut offers = Vec::new();
+        for offer in occupancy.offers_of(&agent.id).filter(|offer| self.may_rescind(now, offer)) {
+            offers.push((offer.id, claimant.freed(offer.role, offer.resources)));
+        }
+        let candidates = self.candidates(agent, occupancy);
+        let offer_roles = offers.iter().map(|(_, freed)| freed.quota_role);
+        let victim_roles = candidates.iter().map(|(_, freed)| freed.quota_role);
+        let mut trial = claimant.trial(agent, offer_roles.chain(victim_roles));
+        for (_, freed) in &offers {
+            trial.add(freed);
+        }
+        let mut victims = self.choose(agent, &mut trial, candidates)?;
+        claimant.spare(&mut trial, &mut victims);
+        claimant.spare(&mut trial, &mut offers);
+        if !claimant.gets_offer(number, agent, &trial) {
+            return Err(PreemptionState::NoVictims);
+        }
+        Ok(Preemption {
+            role: claimant.client.role.clone(),
+            demand: claimant.demand.quantities.clone(),
             agent: agent.id.clone(),
-            victims: victims
-                .into_iter()
-                .map(|victim| (victim.occupant, victim.entitlement))
-                .collect(),
+            offers: offers.into_iter().map(|(id, _)| id.clone()).collect(),
+            victims: victims.into_iter().map(|(victim, _)| victim).collect(),
         })
     }
 
-    /// Removes candidates in order until an offer results, and then spares those that the offer does not need.
-    fn choose(&self, trial: &mut Trial, candidates: Vec<Candidate>) -> Option<Vec<Candidate>> {
-        let (mut candidates, mut victims) = (candidates.into_iter(), Vec::new());
-        while self.offer(trial).is_none() {
-            let victim = candidates.find(|candidate| {
-                trial.quotas.can_spare(
-                    candidate.quota_role,
-                    self.client.quota_role,
-                    &candidate.open,
-                )
-            })?;
-            trial.remove(&victim);
-            victims.push(victim);
-        }
-        victims.reverse();
-        victims.retain(|victim| {
-            trial.restore(victim);
-            let is_needed = self.offer(trial).is_none();
-            if is_needed {
-                trial.remove(victim);
+    /// Small offers to the claimant's own role are included, so that their resources become part of one large offer.
+    fn may_rescind(&self, now: Now, offer: &HeldOffer<'_>) -> bool {
+        let allocator = self.claimant.allocator;
+        *offer.role == *self.claimant.client.role
+            || allocator.is_stale(now, offer)
+            || self.is_owed(allocator.tree.quota_role(offer.role))
+            || self.by_weight(offer.role).is_some()
+    }
+
+    /// Returns the agent's preemptible containers, in the order in which they are evicted.
+    fn candidates(&self, agent: &Agent, occupancy: &dyn Occupancy) -> Vec<(Occupant, Freed)> {
+        let mut candidates = Vec::new();
+        for occupant in occupancy.occupants(&agent.id) {
+            let freed = self.claimant.freed(&occupant.role, &occupant.resources);
+            let is_preemptible = self.claimant.allocator.quotas.is_preemptible(freed.quota_role)
+                || is_on(Bug::AllocatorPreemptsAnyRole);
+            let has_volume =
+                occupant.resources.iter().any(|resource| resource.persistence_id().is_some());
+            if is_preemptible && !has_volume {
+                candidates.push((occupant, freed));
             }
-            is_needed
-        });
-        Some(victims)
+        }
+        // The sort is stable, so the newest container of a weight stays first.
+        candidates.sort_by_cached_key(|(occupant, _)| self.priority(&occupant.role));
+        candidates
     }
 
-    /// Returns the sort key that prefers few evictions, then low weights, then few rescinded offers.
-    pub(super) fn cost(&self, preemption: &Preemption) -> (usize, Option<Vec<u64>>, usize) {
-        let evicted = preemption.victims.iter().filter(|(victim, _)| is_container(victim));
-        let priority = evicted.clone().map(|(victim, _)| self.priority(&victim.role)).max();
-        (evicted.count(), priority, preemption.victims.len())
+    /// Adds the candidates that the claimant is entitled to evict to the trial, until the demand fits.
+    fn choose(
+        &self,
+        agent: &Agent,
+        trial: &mut Trial,
+        candidates: Vec<(Occupant, Freed)>,
+    ) -> Result<Victims, PreemptionState> {
+        let claimant = self.claimant;
+        let (mut victims, mut failure) = (Vec::new(), PreemptionState::NoVictims);
+        if claimant.fits(trial) {
+            return Ok(victims);
+        }
+        let shortage = self.shortage(agent, &claimant.allowance(trial));
+        for (occupant, freed) in candidates {
+            let (entitlement, protected) =
+                match self.entitlement(&shortage, &occupant.role, &freed.open) {
+                    Ok(found) => found,
+                    Err(PreemptionState::NotEntitled) => continue,
+                    Err(reason) => {
+                        failure = reason;
+                        continue;
+                    }
+                };
+            if trial.quotas.can_spare(freed.quota_role, claimant.client.quota_role, &protected) {
+                trial.add(&freed);
+                victims.push(((occupant, entitlement), freed));
+                if claimant.fits(trial) {
+                    return Ok(victims);
+                }
+            }
+        }
+        Err(failure)
     }
-}
 
-fn is_container(occupant: &Occupant) -> bool {
-    !matches!(occupant.id, OccupantId::Offer(_))
+    /// Returns the sort key that prefers an agent that was never declined, then few evictions, then low weights, then
+    /// few rescinded offers.
+    pub(super) fn cost(&self, preemption: &Preemption) -> impl Ord + use<> {
+        let Preemption { agent, offers, victims, .. } = preemption;
+        let priority = victims.iter().map(|(victim, _)| self.priority(&victim.role)).max();
+        (self.claimant.wait.declined_at(agent), victims.len(), priority, offers.len())
+    }
 }

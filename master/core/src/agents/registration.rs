@@ -325,6 +325,7 @@ impl Master {
         if deactivated {
             self.allocator.deactivate_agent(id);
         }
+        self.report_maintenance(id);
         self.inverse_offers.mark_changed(id);
     }
 }

@@ -123,6 +123,7 @@ impl Master {
                     self.allocator.suppress(id, &roles);
                 }
             }
+            Some(Type::Demand) => self.state_demands(now, id, &call.demand.unwrap_or_default())?,
             Some(Type::Kill) => self.kill(now, id, call.kill.unwrap_or_default()),
             Some(Type::Acknowledge) => {
                 self.acknowledge(id, &call.acknowledge.unwrap_or_default());
@@ -176,7 +177,7 @@ impl Master {
                         .to_owned(),
                 ));
             }
-            Some(Type::Unknown | Type::Demand) | None => {
+            Some(Type::Unknown) | None => {
                 return Err(Refusal::NotImplemented(format!(
                     "call type {} is unknown",
                     call.r#type.unwrap_or_default()
@@ -189,7 +190,7 @@ impl Master {
     /// Returns whether the framework is subscribed to all `roles`. As in Mesos, a REVIVE or SUPPRESS for another role
     /// is ignored rather than rejected: it may have raced with an UPDATE_FRAMEWORK, and Mesos' client library gives up
     /// after an error.
-    fn is_subscribed_to(&self, id: &FrameworkId, roles: &[String]) -> bool {
+    pub(super) fn is_subscribed_to(&self, id: &FrameworkId, roles: &[String]) -> bool {
         let framework = self.frameworks.get(id);
         framework.is_some_and(|f| roles.iter().all(|role| f.roles().contains(role)))
     }

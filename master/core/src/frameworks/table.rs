@@ -6,6 +6,7 @@
 
 mod bans;
 mod budget;
+mod demands;
 mod disconnected;
 mod framework;
 #[cfg(test)]
@@ -19,6 +20,7 @@ use mezzo_types::{AgentId, FrameworkId, Now, Principal, TaskId};
 use self::bans::Bans;
 use self::budget::{FrameworkBudgets, share_key};
 pub(crate) use self::budget::{FrameworkBytes, describe_owner};
+pub(crate) use self::demands::DemandCost;
 #[cfg(test)]
 pub(crate) use self::disconnected::DISCONNECTED_MAX;
 use self::disconnected::DisconnectedFrameworks;
@@ -102,6 +104,7 @@ impl Frameworks {
     pub(crate) fn disconnect(&mut self, id: &FrameworkId) -> Option<StreamId> {
         let stream = self.by_id.get_mut(id)?.stream.take()?;
         self.by_stream.remove(&stream);
+        self.release_ended_demands(id);
         Some(stream)
     }
 

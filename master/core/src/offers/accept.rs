@@ -18,6 +18,7 @@ mod work;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use mezzo_master_allocator::OfferAnswer;
 use mezzo_proto::storage::v1::PlaceTasks;
 use mezzo_proto::storage::v1::command::Command as CommandKind;
 use mezzo_proto::v1::scheduler::{Event, call, event};
@@ -89,9 +90,17 @@ impl Master {
             remaining += &offer.resources;
         }
         let (agent, role) = (first.agent.clone(), first.role.clone());
+        let offered = remaining.clone();
         let mut transaction = AcceptTransaction::new(framework.clone(), agent, role, remaining);
         self.apply_operations(now, &mut transaction, accept.operations, task_infos);
         let rest = self.commit_transaction(transaction);
+        let answer = OfferAnswer {
+            agent: &rest.agent,
+            offered: &offered,
+            declined: &rest.declined,
+            refuse_for: refuse,
+        };
+        self.allocator.offer_answered(now, framework, &answer);
         // The decline filter does not apply to resources that the operations created, such as a new reservation,
         // because they were never offered.
         if !rest.created.is_empty() {

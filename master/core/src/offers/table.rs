@@ -1,10 +1,10 @@
 //! Outstanding offers, with the indexes over them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_limits::Budget;
-use mezzo_master_allocator::OutstandingOffer;
-use mezzo_types::{AgentId, FrameworkId, IdMap, OfferId, Principal, Resources};
+use mezzo_master_allocator::{HeldOffer, OutstandingOffer};
+use mezzo_types::{AgentId, FrameworkId, IdMap, OfferId, Principal, Quantities, Resources};
 
 use super::EXCESS_BYTES_MAX;
 use crate::agents::{Agent, Agents};
@@ -26,20 +26,41 @@ pub(crate) struct Offer {
     pub(crate) resources: Resources,
     /// Amount by which the encoded offer exceeds the size of a typical offer, in bytes.
     pub(crate) excess_bytes: usize,
+    /// The number in the offer's id, which grows with each offer.
+    pub(crate) serial: u64,
+    /// Monotonic time at which the offer was made.
+    pub(crate) made_ns: u64,
     /// Monotonic time at which the offer is rescinded.
     pub(crate) due_ns: Option<u64>,
+}
+
+impl Offer {
+    /// Returns the amounts that the offer adds to the quota consumption of its role.
+    fn quota_amounts(&self) -> Quantities {
+        let open = self.resources.filter(|part| part.reservations.is_empty() && !part.revocable);
+        open.quantities()
+    }
 }
 
 /// Offers by id. Each offer is also listed with its agent and with its framework.
 pub(crate) struct Offers {
     by_id: IdMap<OfferId, Offer>,
+    by_serial: BTreeMap<u64, OfferId>,
+    /// The sum of [`Offer::quota_amounts`] for each role that has such offers.
+    by_role: BTreeMap<String, Quantities>,
     next: u64,
     budgets: Budget<Option<Principal>>,
 }
 
 impl Default for Offers {
     fn default() -> Self {
-        Self { by_id: IdMap::default(), next: 0, budgets: Budget::per_holder(PRINCIPAL_BYTES_MAX) }
+        Self {
+            by_id: IdMap::default(),
+            by_serial: BTreeMap::new(),
+            by_role: BTreeMap::new(),
+            next: 0,
+            budgets: Budget::per_holder(PRINCIPAL_BYTES_MAX),
+        }
     }
 }
 
@@ -81,6 +102,11 @@ impl Offers {
         self.budgets.max_per_holder = bytes;
     }
 
+    /// Returns the number that the next id will contain.
+    pub(super) fn next_serial(&self) -> u64 {
+        self.next
+    }
+
     /// Returns a new id for an offer or an inverse offer. The id starts with `master_id`.
     pub(crate) fn next_id(&mut self, master_id: &str) -> OfferId {
         let id = OfferId::from(format!("{master_id}-O{}", self.next));
@@ -107,6 +133,29 @@ impl Offers {
         })
     }
 
+    pub(crate) fn held<'a>(&'a self, id: &'a OfferId) -> Option<HeldOffer<'a>> {
+        let Offer { serial, made_ns, framework, role, agent, resources, .. } = self.get(id)?;
+        Some(HeldOffer {
+            id,
+            serial: *serial,
+            made_ns: *made_ns,
+            framework,
+            role,
+            agent,
+            resources,
+        })
+    }
+
+    /// Returns the offers from the serial number `first` on.
+    pub(crate) fn oldest_first(&self, first: u64) -> impl Iterator<Item = HeldOffer<'_>> {
+        self.by_serial.range(first..).filter_map(|(_, id)| self.held(id))
+    }
+
+    /// Returns the amounts that offers add to the quota consumption of the role, without its sub-roles.
+    pub(crate) fn offered_in(&self, role: &str) -> Quantities {
+        self.by_role.get(role).cloned().unwrap_or_default()
+    }
+
     pub(crate) fn len(&self) -> usize {
         self.by_id.len()
     }
@@ -124,6 +173,13 @@ impl Offers {
             list.excess_bytes += offer.excess_bytes;
         }
         self.budgets.take(&offer.principal, offer.excess_bytes);
+        let amounts = offer.quota_amounts();
+        if let Some(sum) = self.by_role.get_mut(&offer.role) {
+            sum.add_all(&amounts);
+        } else {
+            self.by_role.insert(offer.role.clone(), amounts);
+        }
+        self.by_serial.insert(offer.serial, id.clone());
         self.by_id.insert(id, offer);
     }
 
@@ -135,6 +191,13 @@ impl Offers {
     ) -> Option<Offer> {
         let offer = self.by_id.swap_remove(id)?;
         self.budgets.release(&offer.principal, offer.excess_bytes);
+        self.by_serial.remove(&offer.serial);
+        if let Some(sum) = self.by_role.get_mut(&offer.role) {
+            sum.subtract_all(&offer.quota_amounts());
+            if sum.is_empty() {
+                self.by_role.remove(&offer.role);
+            }
+        }
         if let Some(framework) = frameworks.get_mut(&offer.framework) {
             framework.offers_mut().forget(id, &offer);
         }

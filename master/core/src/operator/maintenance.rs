@@ -190,11 +190,21 @@ impl Master {
             .map(|agent| agent.id().clone())
             .collect();
         for agent in changed {
+            self.report_maintenance(&agent);
             self.rescind_offers_of_agent(now, &agent);
             self.rescind_inverse_offers_of_agent(&agent);
             self.inverse_offers.mark_changed(&agent);
         }
         self.view_maintenance();
+    }
+
+    /// Tells the allocator the agent's maintenance window, which demands may avoid.
+    pub(crate) fn report_maintenance(&mut self, agent: &AgentId) {
+        let window = self.unavailability_of(agent).map(|window| {
+            let start = window.start.nanoseconds;
+            start..window.duration.map_or(i64::MAX, |time| start.saturating_add(time.nanoseconds))
+        });
+        self.allocator.set_maintenance(agent, window);
     }
 
     /// Returns the agent's scheduled unavailability, if any.

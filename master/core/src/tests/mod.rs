@@ -10,6 +10,7 @@ mod authorization;
 mod calls;
 mod cluster;
 mod commits;
+mod demands;
 mod departure;
 mod description;
 mod disconnected;

@@ -5,6 +5,7 @@
 mod call;
 mod check;
 mod container;
+mod demand;
 mod environment;
 mod executor;
 mod framework;
@@ -18,6 +19,7 @@ mod quota;
 mod task;
 
 pub use call::scheduler_call;
+pub(crate) use demand::demands;
 pub(crate) use executor::{ExecutorContext, RequiredResources, executor_task, task_group};
 pub(crate) use framework::{framework_info, framework_update, roles_subset};
 pub(crate) use maintenance::{MachineKey, machines, schedule};

@@ -7,10 +7,11 @@ use std::sync::Arc;
 use mezzo_master_allocator::{Constraints, ExpressionMemory};
 use mezzo_proto::v1;
 use mezzo_proto::v1::scheduler::OfferConstraints;
+use mezzo_proto::v1::scheduler::offer_constraints::RoleConstraints;
 use prost::Message;
 
 /// Maximum number of constraints in one call. Each is stored and evaluated against agents.
-const CONSTRAINTS_MAX: usize = 1000;
+pub(super) const CONSTRAINTS_MAX: usize = 1000;
 
 /// Maximum size of the constraints in one call. They are stored for as long as the framework exists.
 const CONSTRAINTS_BYTES_MAX: usize = 1 << 20;
@@ -77,32 +78,38 @@ pub(crate) fn offer_constraints(
                 roles.iter().map(String::as_str).collect::<Vec<_>>().join(", ")
             ));
         }
-        if role_constraints.groups.is_empty() {
-            return Err(format!("{field}.groups is empty: it must have at least one group"));
-        }
-        if let Some(index) =
-            role_constraints.groups.iter().position(|g| g.attribute_constraints.is_empty())
-        {
-            return Err(format!(
-                "{field}.groups[{index}].attribute_constraints is empty: a group must have at least \
-                 one constraint"
-            ));
-        }
-        let constraints = Constraints::from_proto(role_constraints, &mut memory).map_err(
-            |(group, index, error)| {
-                format!("{field}.groups[{group}].attribute_constraints[{index}].{error}")
-            },
-        )?;
+        let constraints = self::role_constraints(&field, role_constraints, &mut memory)?;
         by_role.insert(role.clone(), Arc::new(constraints));
     }
     let original = Arc::new(constraints.cloned().unwrap_or_default());
     Ok(ConstraintsOfRoles { by_role, original })
 }
 
+/// Parses the constraints in `field`.
+pub(super) fn role_constraints(
+    field: &str,
+    constraints: &RoleConstraints,
+    memory: &mut ExpressionMemory,
+) -> Result<Constraints, String> {
+    if constraints.groups.is_empty() {
+        return Err(format!("{field}.groups is empty: it must have at least one group"));
+    }
+    if let Some(index) = constraints.groups.iter().position(|g| g.attribute_constraints.is_empty())
+    {
+        return Err(format!(
+            "{field}.groups[{index}].attribute_constraints is empty: a group must have at least \
+             one constraint"
+        ));
+    }
+    Constraints::from_proto(constraints, memory).map_err(|(group, index, error)| {
+        format!("{field}.groups[{group}].attribute_constraints[{index}].{error}")
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use mezzo_proto::v1::scheduler::AttributeConstraint;
-    use mezzo_proto::v1::scheduler::offer_constraints::{RoleConstraints, role_constraints::Group};
+    use mezzo_proto::v1::scheduler::offer_constraints::role_constraints::Group;
 
     use super::*;
 

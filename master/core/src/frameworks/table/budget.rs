@@ -12,7 +12,7 @@ use mezzo_limits::{Budget, fits_share};
 use mezzo_proto::{memory_of, v1};
 use mezzo_types::{FrameworkId, Principal, TaskId, top_level_role};
 
-use super::{Framework, Frameworks, roles_of};
+use super::{DemandCost, Framework, Frameworks, roles_of};
 use crate::invariants::Violation;
 use crate::operations::OperationsOfFramework;
 use crate::size;
@@ -83,6 +83,8 @@ pub(crate) struct FrameworkBytes {
     /// Estimated cost of the framework in the allocator ([`allocation_work`]). It is not a size in bytes, and counts
     /// against a separate limit.
     work: usize,
+    /// The cost of the framework's demands in all its roles.
+    demands: DemandCost,
 }
 
 impl FrameworkBytes {
@@ -93,11 +95,11 @@ impl FrameworkBytes {
         let constraints = parsed_bytes + memory_of(&*constraints.original);
         let roles = roles_bytes(info);
         let info = memory_of(info);
-        Self { base: FRAMEWORK_BYTES + roles + info + constraints, info, tasks: 0, work }
+        Self { base: FRAMEWORK_BYTES + roles + info + constraints, info, work, ..Self::default() }
     }
 
     pub(crate) fn total(self) -> usize {
-        self.base + self.tasks
+        self.base + self.tasks + self.demands.bytes
     }
 }
 
@@ -110,19 +112,35 @@ impl Default for FrameworkBudgets {
 impl FrameworkBudgets {
     pub(super) fn add(&mut self, framework: &Framework) {
         self.bytes.take(&framework.principal, framework.bytes.total());
-        self.work.take(&framework.principal, framework.bytes.work);
+        self.work.take(&framework.principal, framework.bytes.work + framework.bytes.demands.work);
     }
 
     /// Subtracts a framework from its principal's budget. The framework must not have changed since it was added.
     pub(super) fn remove(&mut self, framework: &Framework) {
         self.bytes.release(&framework.principal, framework.bytes.total());
-        self.work.release(&framework.principal, framework.bytes.work);
+        self.work
+            .release(&framework.principal, framework.bytes.work + framework.bytes.demands.work);
     }
 
     /// Updates the budget after the framework's description changed.
     pub(super) fn replace(&mut self, framework: &mut Framework, new: FrameworkBytes) {
         self.remove(framework);
-        framework.bytes = FrameworkBytes { tasks: framework.bytes.tasks, ..new };
+        let FrameworkBytes { tasks, demands, .. } = framework.bytes;
+        framework.bytes = FrameworkBytes { tasks, demands, ..new };
+        self.add(framework);
+    }
+
+    /// Updates the budgets after the framework's demands in one role changed.
+    pub(super) fn replace_demands(
+        &mut self,
+        framework: &mut Framework,
+        old: DemandCost,
+        new: DemandCost,
+    ) {
+        self.remove(framework);
+        let sum = &mut framework.bytes.demands;
+        sum.bytes = sum.bytes - old.bytes + new.bytes;
+        sum.work = sum.work - old.work + new.work;
         self.add(framework);
     }
 
@@ -150,15 +168,19 @@ impl FrameworkBudgets {
 
     /// Checks that the principal's frameworks stay within `WORK_MAX` if their estimated allocator cost
     /// ([`allocation_work`]) grows by `extra`.
-    fn check_work(&self, principal: &Option<Principal>, extra: usize) -> Result<(), String> {
+    pub(super) fn check_work(
+        &self,
+        principal: &Option<Principal>,
+        extra: usize,
+    ) -> Result<(), String> {
         if extra == 0 || self.work.fits(principal, extra) {
             return Ok(());
         }
         let total = self.work.usage(principal) + extra;
         Err(format!(
-            "the frameworks of {} would have too many roles, offer filters and offer constraints: \
+            "the frameworks of {} would have too many roles, offer filters, offer constraints and demands: \
              the allocator would need {total} checks per agent, but the limit is {WORK_MAX}; \
-             remove frameworks, or use fewer roles, filters or constraints",
+             remove frameworks, or use fewer roles, filters, constraints or demands",
             describe_owner(principal.as_deref())
         ))
     }

@@ -1,6 +1,6 @@
 //! The master's record of a framework.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use mezzo_limits::Budget;
@@ -10,7 +10,7 @@ use mezzo_proto::v1::framework_info::capability::Type as Capability;
 use mezzo_proto::v1::scheduler::OfferConstraints;
 use mezzo_types::{AgentId, ExecutorId, FrameworkId, Position, Principal, TaskId};
 
-use super::{FrameworkBytes, Frameworks};
+use super::{DemandCost, FrameworkBytes, Frameworks};
 use crate::effect::ViewChange;
 use crate::frameworks::generation::Generation;
 use crate::input::StreamId;
@@ -34,6 +34,8 @@ pub(crate) struct Framework {
     pub(super) roles: BTreeSet<String>,
     /// The framework's offer constraints. They are not persisted, so they are empty until the framework subscribes.
     pub(in crate::frameworks) offer_constraints: Arc<OfferConstraints>,
+    /// The cost of the framework's demands, by role. The allocator has the demands themselves.
+    pub(super) demand_costs: BTreeMap<String, DemandCost>,
     /// Stream of events, while the framework is connected.
     pub(super) stream: Option<StreamId>,
     /// Generation of the latest scheduler that has subscribed to this master.
@@ -74,6 +76,7 @@ impl Framework {
             info,
             principal,
             offer_constraints: Arc::clone(&constraints.original),
+            demand_costs: BTreeMap::new(),
             stream: None,
             generation: Generation::default(),
             heartbeat_due_ns: 0,
@@ -232,6 +235,7 @@ impl Frameworks {
         if changes.info {
             framework.roles = roles_of(info);
             framework.info = info.clone();
+            self.release_ended_demands(id);
         }
         Some(changes)
     }
