@@ -7,6 +7,7 @@ use mezzo_agent_core::{CpuSample, Input, Lend};
 use mezzo_master_allocator::{AllocatorConfig, Sorter};
 use mezzo_proto::storage::v1::{Command, PutQuotas, PutWeights, command};
 use mezzo_proto::v1;
+use mezzo_proto::v1::scheduler::{Demand, call};
 use mezzo_types::{Resources, Scalar};
 
 use crate::fact::Fact;
@@ -20,7 +21,9 @@ pub(crate) enum Strategy {
     Regular,
     /// Launches revocable tasks whenever it can.
     Borrow,
-    /// States that it needs this many CPUs, and so may preempt.
+    /// Asks for offers of at least this many CPUs, and so may preempt.
+    Minimum(Scalar),
+    /// States a demand for this many CPUs, for which the master rescinds offers and preempts.
     Demand(Scalar),
 }
 
@@ -46,7 +49,11 @@ impl World {
                 "*"
             };
             if framework.role == "prod" {
-                framework.strategy = Strategy::Demand(demand);
+                framework.strategy = if rng.chance(50) {
+                    Strategy::Demand(demand)
+                } else {
+                    Strategy::Minimum(demand)
+                };
             } else if rng.chance(50) {
                 framework.strategy = Strategy::Borrow;
             }
@@ -54,6 +61,7 @@ impl World {
         self.allocator_config = AllocatorConfig {
             roles: Sorter::Priority,
             preempt_after: Some(Duration::from_millis(rng.skewed(50, 1_000))),
+            rescind_after: Some(Duration::from_millis(rng.skewed(200, 5_000))),
             ..AllocatorConfig::default()
         };
         let quota = v1::quota::QuotaConfig {
@@ -68,6 +76,19 @@ impl World {
         ] {
             self.commit(&Command { command: Some(command) });
         }
+    }
+
+    /// Sends DEMAND if the framework has a demand. At the end of a run, the call withdraws the demand.
+    pub(crate) fn state_demand(&mut self, number: usize) {
+        let Framework { strategy: Strategy::Demand(cpus), role, .. } = self.frameworks[number]
+        else {
+            return;
+        };
+        let quantities = [("cpus".to_owned(), v1::value::Scalar { value: cpus.to_f64() })].into();
+        let demand = Demand { quantities, preempt: Some(true), ..Demand::default() };
+        let demands = if self.settling { Vec::new() } else { vec![demand] };
+        let body = call::Demands { role: role.to_owned(), demands };
+        self.call(number, call::Type::Demand, |call| call.demand = Some(Box::new(body)));
     }
 
     pub(crate) fn observe_load(&mut self, number: usize) {
@@ -102,7 +123,7 @@ impl World {
 
 impl Framework {
     pub(crate) fn offer_filters(&self) -> BTreeMap<String, v1::OfferFilters> {
-        let Strategy::Demand(cpus) = self.strategy else { return BTreeMap::new() };
+        let Strategy::Minimum(cpus) = self.strategy else { return BTreeMap::new() };
         let quantities = [("cpus".to_owned(), v1::value::Scalar { value: cpus.to_f64() })].into();
         let minimum = v1::offer_filters::MinAllocatableResources {
             quantities: vec![v1::offer_filters::ResourceQuantities { quantities }],
@@ -117,7 +138,7 @@ impl Framework {
             .eligible_for(self.role)
             .filter(|resource| !resource.revocable || self.strategy == Strategy::Borrow);
         match self.strategy {
-            Strategy::Demand(cpus) => usable.cpus() >= cpus,
+            Strategy::Minimum(cpus) => usable.cpus() >= cpus,
             _ => usable.cpus().thousandths() >= 10 || usable.mem_mb().thousandths() >= 32_000,
         }
     }

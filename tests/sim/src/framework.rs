@@ -330,6 +330,7 @@ impl World {
             task.killed = false;
         }
         self.reconcile(number);
+        self.state_demand(number);
         self.schedule_tick(number, MS);
     }
 

@@ -85,6 +85,7 @@ impl World {
         if std::mem::take(&mut framework.suppressed) {
             self.call(number, call::Type::Revive, |_| {});
         }
+        self.state_demand(number);
         if self.now_ns < self.declines_until {
             self.decline(number);
         }

@@ -57,6 +57,7 @@ fn runs_cover_expected_faults_and_outcomes() {
         "Unregister",
         "RESCIND",
         "RevocableTotal",
+        "DEMAND",
         "Preempt ",
         "CONTAINER_PREEMPTED",
         "COMMIT_RESULT",
