@@ -85,16 +85,11 @@ impl Framework {
 
     /// Asks only for offers to `role` that cover `demand`, not counting its ports. Each call adds an alternative.
     ///
-    /// The master holds back an agent for such a demand, and with `--preempt-after` it evicts preemptible tasks. Call
-    /// [`suppress`](crate::Calls::suppress) before launching the last task, or the master makes room for a further task.
+    /// Unless the framework uses [`Calls::demand`](crate::Calls::demand), the minimum also counts as a demand that may
+    /// preempt. Call [`suppress`](crate::Calls::suppress) before launching the last task, or the master makes room for a
+    /// further task.
     pub fn min_offer(mut self, role: impl Into<String>, demand: Demand) -> Self {
-        let Demand { cpus, mem_mb, disk_mb, gpus, ports: _ } = demand;
-        let quantities =
-            [("cpus", cpus), ("mem", mem_mb), ("disk", disk_mb), ("gpus", gpus.into())]
-                .into_iter()
-                .filter(|(_, value)| *value > 0.0)
-                .map(|(name, value)| (name.to_owned(), v1::value::Scalar { value }))
-                .collect();
+        let quantities = demand.scalars();
         let filters = self.info.offer_filters.entry(role.into()).or_default();
         let minimum = filters.min_allocatable_resources.get_or_insert_default();
         minimum.quantities.push(v1::offer_filters::ResourceQuantities { quantities });

@@ -97,6 +97,7 @@ mod secret;
 pub mod state;
 mod status;
 mod task;
+mod task_demand;
 mod task_size;
 mod transport;
 

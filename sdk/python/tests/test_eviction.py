@@ -18,6 +18,12 @@ class EvictionTest(unittest.TestCase):
         amounts = {name: amount.value for name, amount in minimum.quantities.items()}
         self.assertEqual(amounts, {"cpus": 2, "mem": 64})
 
+    def test_demand_has_amounts_and_preempts_only_on_request(self):
+        demand = mezzo.demand(cpus=2, ports=1)
+        amounts = {name: amount.value for name, amount in demand.quantities.items()}
+        self.assertEqual((amounts, demand.preempt), ({"cpus": 2, "ports": 1}, False))
+        self.assertTrue(mezzo.demand(cpus=2, preempt=True).preempt)
+
     def test_reason_marks_an_eviction(self):
         status = v1.TaskStatus(state=v1.TASK_GONE)
         self.assertFalse(mezzo.was_evicted(status))

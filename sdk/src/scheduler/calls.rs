@@ -125,6 +125,24 @@ impl Calls {
         .await
     }
 
+    /// States up to 32 kinds of tasks that wait for offers in `role`, and replaces the role's earlier demands; see
+    /// [`Task::waiting`](crate::Task::waiting). The master rescinds unused offers of other frameworks for these tasks.
+    ///
+    /// Repeat the call after each [`Event::Subscribed`](crate::Event::Subscribed), and withdraw a demand before
+    /// launching its last task. An older master refuses the call with status 501.
+    pub async fn demand(
+        &self,
+        role: impl Into<String>,
+        demands: Vec<v1::scheduler::Demand>,
+    ) -> Result<(), CallError> {
+        self.call(Call {
+            r#type: Some(call::Type::Demand as i32),
+            demand: Some(Box::new(call::Demands { role: role.into(), demands })),
+            ..Default::default()
+        })
+        .await
+    }
+
     /// Kills a task. The request can be lost if the agent fails, so repeat it until a terminal
     /// update arrives. `grace` overrides the task's time between SIGTERM and SIGKILL.
     pub async fn kill(

@@ -31,6 +31,7 @@ from mezzo.scheduler import Scheduler, SchedulerDriver
 from mezzo.state import Lease, Namespace
 from mezzo.tasks import (
     TERMINAL_STATES,
+    demand,
     is_terminal,
     min_offer,
     persistent_volume,
@@ -67,6 +68,7 @@ __all__ = [
     "Unreachable",
     "container",
     "image_volume",
+    "demand",
     "is_terminal",
     "min_offer",
     "named_volume",

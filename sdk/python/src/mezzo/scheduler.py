@@ -240,6 +240,17 @@ class SchedulerDriver(Driver):
         self._send(call)
         self._suppressed_roles.update(call.suppress.roles or self._roles())
 
+    def demand(self, role: str, demands: Iterable[v1.scheduler.Demand]) -> None:
+        """States the tasks that wait for offers in `role`, and replaces its earlier demands.
+
+        The master rescinds unused offers of other frameworks for these tasks. Repeat the call in
+        `Scheduler.subscribed`, and withdraw a demand before launching its last task.
+        """
+        call = Call(type=Call.DEMAND)
+        call.demand.role = role
+        call.demand.demands.extend(demands)
+        self._send(call)
+
     def kill(
         self,
         task_id: v1.TaskID,

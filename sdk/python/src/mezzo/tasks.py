@@ -34,10 +34,21 @@ def was_evicted(status: v1.TaskStatus) -> bool:
     return status.reason == v1.TaskStatus.REASON_CONTAINER_PREEMPTED
 
 
+def demand(*, preempt: bool = False, **amounts: float) -> v1.scheduler.Demand:
+    """Describes a waiting task for `SchedulerDriver.demand`; `ports` is a number of ports.
+
+    With `preempt`, a master with --preempt-after evicts preemptible tasks for this task.
+    """
+    message = v1.scheduler.Demand(preempt=preempt)
+    for name, amount in amounts.items():
+        message.quantities[name].value = amount
+    return message
+
+
 def min_offer(**amounts: float) -> v1.OfferFilters:
     """Returns an entry for `FrameworkInfo.offer_filters` that asks for offers of this size.
 
-    A master with --preempt-after evicts preemptible tasks to make such an offer.
+    Unless the framework states demands, this size also counts as a demand that may preempt.
     """
     filters = v1.OfferFilters()
     minimum = filters.min_allocatable_resources.quantities.add()
