@@ -44,6 +44,11 @@ pub fn suppress(roles: Vec<String>) -> Call {
     Call { suppress: Some(call::Suppress { roles }), ..of_type(Type::Suppress) }
 }
 
+/// Returns DEMAND, which replaces the demands of `role`.
+pub fn demand(role: String, demands: Vec<v1::scheduler::Demand>) -> Call {
+    Call { demand: Some(Box::new(call::Demands { role, demands })), ..of_type(Type::Demand) }
+}
+
 pub fn kill(task: &TaskId) -> Call {
     let kill = call::Kill { task_id: task.to_proto(), ..call::Kill::default() };
     Call { kill: Some(kill), ..of_type(Type::Kill) }

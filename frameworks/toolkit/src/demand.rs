@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use mezzo_proto::v1::{self, offer_filters::ResourceQuantities};
 use mezzo_types::{DiskKind, Resource, ResourceName, Resources, Scalar};
 
 use crate::Constraint;
@@ -82,28 +81,6 @@ pub struct Allocation {
     pub ports: Vec<u16>,
     /// Persistence ids, in the order of [`Demand::volumes`].
     pub volumes: Vec<String>,
-}
-
-impl Demand {
-    /// Returns the amounts for `min_allocatable_resources`. Returns `None` if the instance needs particular resources,
-    /// because the master might then preempt tasks for an offer that does not fit.
-    pub fn min_offer(&self) -> Option<ResourceQuantities> {
-        let amounts = [
-            ("cpus", self.cpus),
-            ("mem", self.mem_mb),
-            ("disk", self.disk_mb),
-            ("gpus", self.gpus),
-        ];
-        let quantities =
-            BTreeMap::from_iter(amounts.into_iter().filter(|(_, amount)| !amount.is_zero()).map(
-                |(name, amount)| (name.to_owned(), v1::value::Scalar { value: amount.to_f64() }),
-            ));
-        let fits_anywhere = self.accepted == AcceptedResources::Any
-            && self.custom.is_empty()
-            && self.volumes.is_empty()
-            && self.ports.iter().all(|port| *port == PortDemand::Any);
-        (fits_anywhere && !quantities.is_empty()).then_some(ResourceQuantities { quantities })
-    }
 }
 
 impl AcceptedResources {

@@ -6,6 +6,7 @@
 //! | Choose an agent, and spread instances | [`Constraint`], [`Placement`], [`AgentProfile`] |
 //! | Keep data on an agent | [`VolumeDemand`], [`Owner`], [`OfferPool::reserve`] |
 //! | Give such an instance more resources | [`Demand::beyond`], [`OfferPool::reserve_more`], [`OfferPool::take_grown`] |
+//! | Tell the master which instances wait | [`Statement`], [`StatedDemands`] |
 //! | Explain why an instance waits | [`Mismatch`], [`Rejections`] |
 //! | Follow an instance, also through a failover | [`Phase`] |
 //! | Delay launches after failures | [`Backoff`] |
@@ -16,6 +17,7 @@
 //! pools, and answers each offer with [`OfferPool::into_operations`]. `mezzo run` is a short example
 //! (`cli/src/run/batch.rs`).
 
+mod agent_filter;
 mod agent_profile;
 mod backoff;
 pub mod calls;
@@ -32,6 +34,8 @@ mod placement;
 mod rejections;
 mod retries;
 mod selection;
+mod stated_demands;
+mod statement;
 
 pub use agent_profile::AgentProfile;
 pub use backoff::{Backoff, BackoffPolicy};
@@ -47,3 +51,5 @@ pub use phase::{Phase, Transition};
 pub use placement::{Crowding, Placement};
 pub use rejections::{Rejection, Rejections};
 pub use retries::Retries;
+pub use stated_demands::StatedDemands;
+pub use statement::Statement;

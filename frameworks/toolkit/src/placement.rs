@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BinaryHeap};
 
 use mezzo_types::AgentId;
 
+use crate::agent_filter::AgentFilter;
 use crate::{AgentProfile, Allocation, Constraint, Demand, Mismatch, OfferPool, Operator};
 
 /// Number of characters of a constraint in a [`Mismatch`], which schedulers keep for many agents.
@@ -65,11 +66,15 @@ impl Placement {
         self.by_agent.get(agent).copied().unwrap_or(0)
     }
 
+    /// Returns the agents that have instances.
+    pub fn agents(&self) -> impl Iterator<Item = &AgentId> {
+        self.by_agent.keys()
+    }
+
     /// Returns the constraints that one more instance on `agent` would violate. `target` is the final number of
     /// instances, which `GROUP_BY` divides into shares.
     pub fn check(&self, agent: &AgentProfile, target: u32) -> Vec<Mismatch> {
-        // A replacement may start while the target is already reached.
-        let target = target.max(self.total + 1);
+        let target = self.widened(target);
         let violations = self.constraints.iter().filter_map(|(constraint, counts)| {
             let value = agent.field(constraint.field());
             (!constraint.allows(value, counts, target)).then(|| Mismatch::Constraint {
@@ -79,6 +84,18 @@ impl Placement {
             })
         });
         violations.collect()
+    }
+
+    /// Restricts `filter` to the agents that pass [`check`](Self::check).
+    pub(crate) fn restrict(&self, filter: &mut AgentFilter, target: u32) {
+        for (constraint, counts) in &self.constraints {
+            filter.add(constraint, counts, &self.by_agent, self.widened(target));
+        }
+    }
+
+    /// A replacement may start while the target is already reached.
+    fn widened(&self, target: u32) -> u32 {
+        target.max(self.total + 1)
     }
 
     /// Returns how many instances are on `agent` and in its groups.

@@ -1,6 +1,7 @@
 //! Tests the toolkit through its public API.
 
 mod delays;
+mod demands;
 mod offers;
 mod placement;
 mod volumes;
