@@ -3,6 +3,8 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use bytes::Bytes;
+use http::Method;
 use mezzo_proto::json::JsonMessage;
 use prost::Message;
 use tokio::time::timeout;
@@ -30,6 +32,19 @@ impl Client {
     pub(crate) async fn connect(peer: Peer, path: &'static str) -> Result<Self, ConnectError> {
         let sender = peer.dial().await?;
         Ok(Client { peer, path, idle: Arc::new(Mutex::new(Some(sender))) })
+    }
+
+    /// Reads a document with GET on a new connection.
+    pub(crate) async fn get(peer: Peer, path: &'static str) -> Result<Bytes, OperatorError> {
+        let client = Client { peer, path, idle: Arc::default() };
+        let lost = |message| client.lost_error(path, message);
+        let exchange = async {
+            let (reply, _) = client.exchange(path, Method::GET, Bytes::new()).await?;
+            reply.bytes().await.map_err(lost)
+        };
+        let result = timeout(CALL_TIMEOUT, exchange).await;
+        result
+            .unwrap_or_else(|_| Err(lost(format!("no answer within {} s", CALL_TIMEOUT.as_secs()))))
     }
 
     /// Sends a call and returns the response, or `None` if the call succeeded with an empty body.
@@ -85,7 +100,15 @@ impl Client {
     where
         C: Message + JsonMessage,
     {
-        let message = self.peer.encoding.encode(call);
+        self.exchange(name, Method::POST, self.peer.encoding.encode(call)).await
+    }
+
+    async fn exchange(
+        &self,
+        name: &str,
+        method: Method,
+        message: Bytes,
+    ) -> Result<(Reply, Option<Sender>), OperatorError> {
         let mut peer = self.peer.clone();
         for _ in 0..=MAX_REDIRECTS {
             let is_original_peer = peer.target.address == self.peer.target.address;
@@ -93,7 +116,8 @@ impl Client {
                 true => self.idle.lock().unwrap_or_else(PoisonError::into_inner).take(),
                 false => None,
             };
-            let request = peer.request(self.path, message.clone());
+            let mut request = peer.request(self.path, message.clone());
+            *request.method_mut() = method.clone();
             let (reply, sender) = send(&peer, idle, request)
                 .await
                 .map_err(|error| self.lost_error(name, error.to_string()))?;

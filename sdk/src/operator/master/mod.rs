@@ -8,6 +8,7 @@ mod lists;
 mod masters;
 mod plugins;
 mod queries;
+mod roles;
 mod state;
 
 use std::time::Duration;
