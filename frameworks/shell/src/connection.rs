@@ -1,6 +1,6 @@
 //! The scheduler's subscription to the master.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -100,11 +100,6 @@ impl Connection {
         });
     }
 
-    /// Sets the filters that accompany the next roles.
-    pub fn set_offer_filters(&mut self, filters: BTreeMap<String, v1::OfferFilters>) {
-        self.info.offer_filters = filters;
-    }
-
     pub fn push_roles(&mut self, roles: Vec<String>, suppressed: Vec<String>) {
         self.outbox.push(Outgoing::Roles { roles, suppressed });
     }
@@ -113,6 +108,7 @@ impl Connection {
     pub(crate) async fn flush(&mut self) {
         for outgoing in std::mem::take(&mut self.outbox) {
             match outgoing {
+                Outgoing::Call(call) if call.demand.is_some() => self.send_demands(call).await,
                 Outgoing::Call(call) => self.send(call).await,
                 Outgoing::Roles { roles, suppressed } => self.set_roles(roles, &suppressed).await,
             }
@@ -127,6 +123,27 @@ impl Connection {
             roles.retain(|role| !self.denied_roles.contains(role));
             if roles.is_empty() {
                 return;
+            }
+        }
+        self.calls.queue(call).await;
+    }
+
+    /// Sends a list of demands. The master may refuse the regular expression of one demand, and would then keep the
+    /// previous list. The list is therefore repeated without constraints, which rules out preemption for those demands.
+    async fn send_demands(&mut self, mut call: Call) {
+        let Some(list) = &call.demand else { return };
+        if self.denied_roles.contains(&list.role) {
+            return;
+        }
+        if list.demands.iter().any(|demand| demand.constraints.is_some()) {
+            // An older master answers 501, because it does not know the call.
+            let answer = self.calls.call(call.clone()).await;
+            let Err(error @ CallError::Refused { code: 400, .. }) = answer else { return };
+            tracing::warn!(role = list.role, %error, "stating demands without their constraints");
+            for demand in call.demand.iter_mut().flat_map(|list| &mut list.demands) {
+                if demand.constraints.take().is_some() {
+                    demand.preempt = None;
+                }
             }
         }
         self.calls.queue(call).await;

@@ -10,6 +10,7 @@
 //! | `election` | alternation between standby and leader |
 //! | `leader`, `handle` | the loop around the core, and the access of requests to its state |
 //! | `connection`, `names` | calls to the master, and DNS names |
+//! | `offer_holders` | the frameworks that keep offers from a waiting task |
 //! | `dispatcher`, `peer` | authentication, and the choice between answering and forwarding a request |
 
 mod clock;
@@ -22,6 +23,7 @@ mod framework;
 mod handle;
 mod leader;
 mod names;
+mod offer_holders;
 mod peer;
 mod server;
 
@@ -33,5 +35,6 @@ pub use framework::{Api, Framework};
 pub use handle::Handle;
 pub use leader::Term;
 pub use names::Names;
+pub use offer_holders::describe_offer_holders;
 pub use peer::get_from_leader;
 pub use server::{PortChoice, Replica, Server, join_host_port, listen};

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use mezzo_proto::v1;
-use mezzo_toolkit::Owner;
+use mezzo_toolkit::{Owner, StatedDemands};
 use mezzo_types::{AgentId, FrameworkId, Now, OfferId};
 
 use crate::ids::VolumeId;
@@ -30,6 +30,8 @@ pub(crate) struct Context {
     pub was_restored: bool,
     /// The unanswered inverse offers.
     pub drains: BTreeMap<AgentId, Drain>,
+    /// The demands of the services, by name.
+    pub demands: StatedDemands<String>,
     pub effects: VecDeque<Effect>,
     /// The earliest deadline that the service waits for, or `u64::MAX`. Not a `Cell`, because readers share the scheduler.
     pub wake_at_ns: AtomicU64,

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_proto::v1::{self, TaskState};
-use mezzo_toolkit::{OfferPool, calls};
+use mezzo_toolkit::{OfferPool, StatedDemands, calls};
 use mezzo_types::{AgentId, FrameworkId, Now, is_terminal};
 
 use crate::api::{Endpoints, ServiceStatus};
@@ -24,6 +24,8 @@ pub struct Scheduler {
     is_subscribed: bool,
     /// True if the master listens on loopback.
     is_local: bool,
+    /// Number of queued updates of the roles. The demands of a role must follow the update that adds the role.
+    queued_role_updates: usize,
     /// The next deadline of each service.
     deadlines: BTreeMap<String, u64>,
     /// The services that may differ from their records.
@@ -49,6 +51,7 @@ impl Scheduler {
             unmanaged: Unmanaged::default(),
             was_restored: records.contains_key(RESTORED_KEY),
             drains: [].into(),
+            demands: StatedDemands::default(),
             effects: [].into(),
             wake_at_ns: u64::MAX.into(),
         };
@@ -76,6 +79,7 @@ impl Scheduler {
             cx,
             is_subscribed: false,
             is_local: false,
+            queued_role_updates: 0,
             deadlines: [].into(),
             stored,
         })
@@ -122,6 +126,11 @@ impl Scheduler {
 
     pub fn service(&self, name: &str) -> Result<&Service, Error> {
         self.cx.services.get(name).ok_or_else(|| Error::UnknownService(name.to_owned()))
+    }
+
+    /// Returns whether the service `name` waits for an offer.
+    pub fn waits_for_offers(&self, name: &str) -> bool {
+        self.cx.demands.contains(&name.to_owned())
     }
 
     /// Returns the reasons why services could not be read.
@@ -230,6 +239,7 @@ impl Scheduler {
             .values()
             .copied()
             .chain(self.watch.deadline())
+            .chain(self.cx.demands.poll_timeout())
             .min()
             .filter(|_| self.is_subscribed)
     }
@@ -246,7 +256,18 @@ impl Scheduler {
                 return Some(Effect::Persist(batch));
             }
         }
-        self.cx.effects.pop_front()
+        if self.is_subscribed
+            && self.queued_role_updates == 0
+            && let Some(call) = self.cx.demands.poll_call(self.cx.now)
+        {
+            return Some(Effect::Call(call));
+        }
+        let effect = self.cx.effects.pop_front()?;
+        if matches!(effect, Effect::Roles { .. }) {
+            self.queued_role_updates -= 1;
+            self.cx.demands.restate();
+        }
+        Some(effect)
     }
 
     /// Changes a service if it exists, and lets it settle.
@@ -263,6 +284,7 @@ impl Scheduler {
         self.deadlines.extend(self.cx.take_deadline().map(|deadline| (name.clone(), deadline)));
         self.changed.insert(name.clone());
         if service.is_gone() {
+            self.cx.demands.remove(&name);
             self.update_roles();
         } else if self.cx.services.entry(name.clone()).or_insert(service).is_deployed()
             != was_deployed
@@ -304,6 +326,7 @@ impl Scheduler {
         let suppressed =
             self.services().filter(|service| !service.needs_offers()).map(Service::role).collect();
         self.cx.effects.push_back(Effect::Roles { roles, suppressed });
+        self.queued_role_updates += 1;
     }
 
     fn use_offers(&mut self, offers: &[v1::Offer]) {

@@ -1,6 +1,7 @@
 //! The leader's REST API; see `docs/services/api.md`.
 
 mod error;
+mod explain;
 mod reads;
 mod writes;
 
@@ -36,6 +37,9 @@ impl Api for Daemon {
     ) -> Response {
         let uri = request.uri().clone();
         if matches!(*request.method(), Method::GET | Method::HEAD) {
+            if let ["v1", "services", name, "explain"] = segments(&uri)[..] {
+                return explain::answer(leader, caller, name.to_owned()).await.into_response();
+            }
             return leader
                 .read(move |state| reads::answer(state, &caller, &uri))
                 .await

@@ -10,6 +10,7 @@ use http::Uri;
 use http::header::CONTENT_TYPE;
 use mezzo_access::{AuditGuard, Caller};
 use mezzo_authorization::{Action, Object};
+use mezzo_services_core::api::ServiceStatus;
 use mezzo_services_core::{Error, Package, Service};
 use tokio::time::timeout;
 
@@ -30,11 +31,7 @@ pub(super) fn answer(state: &State, caller: &Caller, uri: &Uri) -> Reply {
             .filter(may_view)
             .ok_or_else(|| Error::UnknownService(name.to_owned()))
     };
-    let visible_status = |name: &str| {
-        let status = core.status_of(name)?;
-        caller.check_on(Action::ViewServices, Object::new(name, &status.role)).ok()?;
-        Some(status)
-    };
+    let status = |name: &str| visible_status(state, caller, name);
     match segments(uri)[..] {
         ["v1", "packages"] => {
             let packages = packages::built_in().into_values().flat_map(Package::try_from);
@@ -44,11 +41,9 @@ pub(super) fn answer(state: &State, caller: &Caller, uri: &Uri) -> Reply {
             caller.acls().check_each(caller.name(), Action::ViewServices, [])?;
             Ok(changes(state))
         }
-        ["v1", "services"] => {
-            json(&Vec::from_iter(core.names().into_iter().filter_map(visible_status)))
-        }
+        ["v1", "services"] => json(&Vec::from_iter(core.names().into_iter().filter_map(status))),
         ["v1", "services", name] => {
-            json(&visible_status(name).ok_or_else(|| Error::UnknownService(name.to_owned()))?)
+            json(&status(name).ok_or_else(|| Error::UnknownService(name.to_owned()))?)
         }
         ["v1", "services", name, "endpoints"] => {
             let (service, with_secrets) = (visible(name)?, flag(uri, "secrets")?);
@@ -61,6 +56,13 @@ pub(super) fn answer(state: &State, caller: &Caller, uri: &Uri) -> Reply {
         }
         _ => Err(ApiError::UnknownEndpoint),
     }
+}
+
+/// Describes a service, unless the caller may not view that service.
+pub(super) fn visible_status(state: &State, caller: &Caller, name: &str) -> Option<ServiceStatus> {
+    let status = state.core.status_of(name)?;
+    caller.check_on(Action::ViewServices, Object::new(name, &status.role)).ok()?;
+    Some(status)
 }
 
 /// Returns a stream with an empty event after each round. It queues nothing, and ends with the leadership.

@@ -7,6 +7,7 @@
 //! | `rollout` | decides which release each node runs |
 //! | `steps`, `hooks`, `starts` | carry out the actions of a step |
 //! | `offers`, `placement`, `sizing`, `launches` | use offers to reserve and resize nodes, and to launch tasks |
+//! | `demands` | tells the master which offers the service waits for |
 //! | `supervision`, `blame`, `volumes`, `audit` | follow tasks and volumes, and repeat lost calls |
 //! | `hold`, `adoption` | protect and adopt the tasks that a backup of the masters lacks |
 //! | `status`, `problems`, `preview` | describe the service, and the effects of a command |
@@ -15,6 +16,7 @@ mod adoption;
 mod audit;
 mod blame;
 mod commands;
+mod demands;
 mod hold;
 mod hooks;
 mod launches;
@@ -40,6 +42,7 @@ use mezzo_types::AgentId;
 use serde::{Deserialize, Serialize};
 
 pub use self::adoption::Executor;
+use self::demands::DemandInputs;
 use self::hold::{Inventory, Restore};
 use self::offers::Need;
 pub(crate) use self::offers::REFUSAL;
@@ -92,6 +95,7 @@ enum Deletion {
 #[derive(Clone, Debug, Default)]
 struct Session {
     needs: BTreeSet<Need>,
+    demanded: DemandInputs,
     names: BTreeMap<String, IpAddr>,
     /// The start time of each recovery plan whose condition holds.
     recoveries: BTreeMap<String, u64>,

@@ -53,7 +53,7 @@ pub(super) enum Need {
 }
 
 impl Need {
-    fn node(&self) -> Option<&String> {
+    pub(super) fn node(&self) -> Option<&String> {
         match self {
             Need::Server { node }
             | Need::Hook { node, .. }
@@ -116,7 +116,12 @@ impl Service {
                 node.rejections.clear();
             }
         }
-        self.session.needs = needs;
+        // Demands need rendered sizes, which are too expensive for each input.
+        if needs != self.session.needs || self.session.demanded != self.demand_inputs(cx) {
+            self.session.needs = needs;
+            self.session.demanded = self.demand_inputs(cx);
+            self.state_demands(cx);
+        }
     }
 
     fn needs(&self, cx: &Context) -> BTreeSet<Need> {

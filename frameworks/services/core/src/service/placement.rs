@@ -14,7 +14,7 @@ use crate::node::{Node, Stage, Volume};
 use crate::{Error, launch};
 
 /// No new volume goes to an agent whose maintenance begins within this time.
-const MAINTENANCE_LEAD: Duration = Duration::from_secs(300);
+pub(super) const MAINTENANCE_LEAD: Duration = Duration::from_secs(300);
 
 type Ports = BTreeMap<String, u16>;
 
@@ -73,7 +73,7 @@ impl Service {
     }
 
     /// A replacement can move a node to an agent that has room for an update. No replacement is smaller than the data.
-    fn sizes_for_new_volume(&self, node: &Node, cx: &Context) -> Result<Sizes, Error> {
+    pub(super) fn sizes_for_new_volume(&self, node: &Node, cx: &Context) -> Result<Sizes, Error> {
         let mut sizes = if node.volume.is_some() && !self.releases.is_cancelled {
             self.newest_sizes(node, &cx.services)?
         } else {
@@ -87,7 +87,7 @@ impl Service {
     }
 
     /// Returns the node's constraints, with the agents of its peers.
-    fn placement(&self, node: &Node) -> Result<Placement, Error> {
+    pub(super) fn placement(&self, node: &Node) -> Result<Placement, Error> {
         let mut placement = Placement::new(self.definition.constraints(node)?);
         for peer in self.of_type(&node.kind).filter(|peer| peer.name != node.name) {
             for volume in peer.volume.iter().chain(&peer.replacement) {

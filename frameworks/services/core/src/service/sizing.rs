@@ -30,7 +30,7 @@ impl Service {
     }
 
     /// Returns the whole reservation of a node with these sizes.
-    fn reservation(&self, node: &Node, sizes: &Sizes) -> Demand {
+    pub(super) fn reservation(&self, node: &Node, sizes: &Sizes) -> Demand {
         let ports = node.ports.iter().map(|(name, port)| sizes.fixed_port(name).unwrap_or(*port));
         launch::reservation(launch::pod_demand(self.role(), sizes, ports), sizes)
     }
@@ -90,14 +90,7 @@ impl Service {
         let Some(offer) = offers.iter_mut().find(|offer| offer.suits(node, cx)) else {
             return Ok(());
         };
-        let (mut used, mut ports) = (Demand::default(), Vec::new());
-        if node.pod.is_some() {
-            let sizes = self.applied_sizes(node, &cx.services)?;
-            used = launch::without_hook(self.reservation(node, &sizes), &sizes);
-            ports.extend(node.ports.values());
-        }
-        let needed = self.reservation(node, &self.newest_sizes(node, &cx.services)?);
-        let extra = needed.beyond(&used, &ports, &owned_volumes(node));
+        let extra = self.missing_room(node, &cx.services)?;
         let mut pool = offer.pool.clone();
         let outcome = pool.reserve_more(&extra, &cx.owner(volume.id));
         let Some(node) = self.nodes.get_mut(name) else { return Ok(()) };
@@ -110,6 +103,18 @@ impl Service {
             Err(mismatches) => node.rejections.record(pool.agent(), mismatches),
         }
         Ok(())
+    }
+
+    /// Returns the part of the newest release's reservation that the node's server does not use.
+    pub(super) fn missing_room(&self, node: &Node, services: &Services) -> Result<Demand, Error> {
+        let (mut used, mut ports) = (Demand::default(), Vec::new());
+        if node.pod.is_some() {
+            let sizes = self.applied_sizes(node, services)?;
+            used = launch::without_hook(self.reservation(node, &sizes), &sizes);
+            ports.extend(node.ports.values());
+        }
+        let needed = self.reservation(node, &self.newest_sizes(node, services)?);
+        Ok(needed.beyond(&used, &ports, &owned_volumes(node)))
     }
 
     /// Completes the reservation of a node without a pod. Returns whether the offer can start the next pod.

@@ -184,6 +184,10 @@ fn server_ended(node: &mut Node, status: &v1::TaskStatus, cause: &str, cx: &Cont
     if let Some(pod) = &mut node.pod {
         pod.is_broken = true;
     }
+    // Neither a rescinded offer nor an eviction says anything about the server.
+    if matches!(status.reason(), Reason::InvalidOffers | Reason::ContainerPreempted) {
+        return;
+    }
     node.message = format!("its task ended: {cause}; see `mezzo logs {}`", status.task_id.value);
     node.starts.failures += 1;
     node.starts.failed_task = Some(status.task_id.value.clone());

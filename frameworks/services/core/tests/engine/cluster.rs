@@ -53,6 +53,7 @@ pub struct Cluster {
     /// The unacknowledged updates by UUID.
     unacknowledged: BTreeMap<Vec<u8>, Input>,
     pub is_suppressed: bool,
+    pub demands: Vec<v1::scheduler::Demand>,
     serial: u64,
 }
 
@@ -92,6 +93,7 @@ impl Cluster {
 
     /// Starts a new stream. The events of the old stream are lost.
     pub fn subscribe(&mut self) {
+        self.demands.clear();
         self.events = [Input::Subscribed { id: "framework".into(), is_local: true }].into();
         self.events.extend(self.unacknowledged.values().cloned());
         for index in 0..AGENTS {
@@ -263,6 +265,8 @@ impl Cluster {
                     state,
                 )));
             }
+        } else if let Some(list) = call.demand {
+            self.demands = list.demands;
         } else if call.accept_inverse_offers.is_some() {
             self.accepted_drains += 1;
         } else {

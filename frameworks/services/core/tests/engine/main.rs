@@ -2,6 +2,7 @@
 
 mod checker;
 mod cluster;
+mod demands;
 mod faults;
 mod packages;
 mod plans;

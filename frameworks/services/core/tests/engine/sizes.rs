@@ -8,7 +8,7 @@ use crate::cluster::{AGENTS, Condition};
 use crate::world::World;
 
 /// Takes all unreserved resources of an agent, as other frameworks would.
-fn fill(world: &mut World, agent: usize) -> Resources {
+pub fn fill(world: &mut World, agent: usize) -> Resources {
     let free = &mut world.cluster.agents[agent].free;
     let taken = free.filter(|resource| resource.reservations.is_empty());
     *free = free.without(&taken);
