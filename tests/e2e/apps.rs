@@ -8,6 +8,7 @@ pub mod dev;
 mod failover;
 mod instances;
 mod pods;
+mod quotas;
 mod rest;
 mod rootless;
 mod slow_requests;

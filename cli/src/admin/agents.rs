@@ -5,6 +5,7 @@ use std::time::Duration;
 use mezzo_sdk::v1::master::{Call, call};
 
 use super::call_of;
+use crate::app::warn_about_quota_limits;
 use crate::arguments::Global;
 use crate::failure::{Failure, note};
 use crate::find;
@@ -49,6 +50,7 @@ pub(crate) async fn drain(global: &Global, arguments: DrainArguments) -> Result<
         note(&format!(
             "frameworks move their tasks first; until then, `mezzo reactivate {agent}` cancels the drain"
         ));
+        warn_about_quota_limits(global, &master).await;
     }
     Ok(())
 }

@@ -3,6 +3,7 @@
 mod client;
 mod defaults;
 mod deploy;
+mod drain;
 mod events;
 mod file;
 mod flags;
@@ -23,6 +24,7 @@ use mezzo_marathon_model::{PathId, Timestamp};
 use self::client::{Client, SchedulerFlag};
 use self::defaults::{Defaults, RelativeId};
 use self::deploy::{DeployFlags, WaitFlags};
+pub(crate) use self::drain::warn_about_quota_limits;
 pub(crate) use self::flags::persistent_volume_name;
 use self::flags::{Draft, ServiceFlags, TaskFlags};
 pub(crate) use self::job::{JobArguments, job};

@@ -121,7 +121,7 @@ pub(super) async fn run(client: &Client, id: &PathId, number: u64) -> Result<(),
 }
 
 /// Calls `read` now and after each change in the scheduler, until it returns a value. Survives a failover.
-async fn watch<T>(
+pub(super) async fn watch<T>(
     client: &Client,
     mut read: impl AsyncFnMut(&Client) -> Result<Option<T>, RequestError>,
 ) -> Result<T, Failure> {

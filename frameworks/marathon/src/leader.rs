@@ -1,5 +1,6 @@
 //! Connects the core to the masters, the router and the subscribers.
 
+mod quotas;
 mod state;
 mod subscribers;
 
@@ -109,12 +110,13 @@ impl Apps {
                 term.persist(changes).await?;
             }
             Effect::Call(call) => self.push_call(state, call, term),
-            Effect::Roles { roles, suppressed, offer_filters } => {
-                term.connection.set_offer_filters(offer_filters);
-                term.connection.push_roles(roles, suppressed);
-            }
+            Effect::Roles { roles, suppressed } => term.connection.push_roles(roles, suppressed),
             Effect::EndpointsChanged(id) => self.publish_endpoints(state, &id, term),
             Effect::TakeInventory => self.take_inventory(state, term).await,
+            Effect::ReadQuotas => match quotas::read(&term.master).await {
+                Ok(quotas) => state.core.handle(state.now(), Input::Quotas(quotas)),
+                Err(error) => tracing::warn!(error = %chain(&error), "could not read the quotas"),
+            },
             Effect::Event(event) => {
                 state.node.metrics.count(&event);
                 if state.subscribers.want_events() {

@@ -12,7 +12,7 @@ pub struct Config {
     pub new_group_enforce_role: bool,
     /// The framework's principal, which reservations and volumes must name.
     pub principal: Option<String>,
-    /// Whether to tell the master the sizes of waiting instances, so that it can preempt tasks for them.
+    /// Whether the master may evict tasks for waiting instances.
     pub preempt: bool,
     /// Range from which service ports are assigned.
     pub service_ports: RangeInclusive<u16>,

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use mezzo_marathon_model::{PathId, Timestamp};
 use mezzo_proto::v1::scheduler::Call;
-use mezzo_toolkit::{BackoffPolicy, Retries};
-use mezzo_types::{AgentId, IdSource, Now, TaskId};
+use mezzo_toolkit::{BackoffPolicy, Owner, Retries};
+use mezzo_types::{AgentId, FrameworkId, IdSource, Now, TaskId};
 
 use crate::agents::Agents;
 use crate::holds::Holds;
@@ -47,6 +47,8 @@ pub(crate) struct Context {
     pub changed_endpoints: BTreeSet<PathId>,
     /// True if the shell must be asked for the master's list of tasks.
     pub needs_inventory: bool,
+    /// True if the shell must be asked for the usage of quotas.
+    pub needs_quotas: bool,
     subscribed: bool,
     timers: Timers,
     effects: VecDeque<Effect>,
@@ -70,6 +72,7 @@ impl Context {
             changed_instances: BTreeSet::new(),
             changed_endpoints: BTreeSet::new(),
             needs_inventory: false,
+            needs_quotas: false,
             subscribed: false,
             timers: Timers::default(),
             effects: VecDeque::new(),
@@ -78,6 +81,12 @@ impl Context {
 
     pub fn time(&self) -> Timestamp {
         self.now.into()
+    }
+
+    /// Returns the owner of an instance's reservations, whose labels name `framework`.
+    pub fn owner(&self, framework: &FrameworkId, id: &InstanceId) -> Owner {
+        let principal = self.config.principal.clone();
+        Owner { framework: framework.clone(), instance: id.to_string(), principal }
     }
 
     pub fn is_subscribed(&self) -> bool {
@@ -106,6 +115,13 @@ impl Context {
         }
     }
 
+    /// Lets a timer fire after at most `delay`, whether it is running or not.
+    pub fn ensure_timer(&mut self, timer: Timer, delay: Duration) {
+        if self.timers.deadline(&timer).is_none_or(|deadline| deadline > self.now.plus(delay)) {
+            self.set_timer(timer, Some(delay));
+        }
+    }
+
     pub fn pop_due_timer(&mut self) -> Option<Timer> {
         self.timers.pop_due(self.now)
     }
@@ -119,8 +135,13 @@ impl Context {
     }
 
     pub fn poll_timeout(&self) -> Option<u64> {
-        let retries = [self.kills.next_deadline(), self.reconciliation.poll_timeout()];
-        retries.into_iter().flatten().chain(self.timers.next_deadline()).min()
+        let deadlines = [
+            self.kills.next_deadline(),
+            self.reconciliation.poll_timeout(),
+            self.roles.demands.poll_timeout(),
+            self.timers.next_deadline(),
+        ];
+        deadlines.into_iter().flatten().min()
     }
 
     /// Returns the writes first, then the endpoints, so that both precede the launches and kills that depend on them.
@@ -134,8 +155,12 @@ impl Context {
         if self.subscribed && std::mem::take(&mut self.needs_inventory) {
             return Some(Effect::TakeInventory);
         }
-        if let Some(update) = self.roles.poll_filters() {
-            return Some(update);
+        if std::mem::take(&mut self.needs_quotas) && self.subscribed {
+            return Some(Effect::ReadQuotas);
+        }
+        // The master may preempt again as soon as an offer is used, so a demand must end before its launch.
+        if let Some(demands) = self.roles.poll_demands(self.now) {
+            return Some(demands);
         }
         if self.effects.is_empty() && self.subscribed {
             self.queue_due_calls();
@@ -151,6 +176,6 @@ impl Context {
         if !tasks.is_empty() {
             self.call(calls::reconcile(&tasks));
         }
-        self.roles.flush(&self.config.default_role, &mut self.effects);
+        self.roles.flush(self.now, &self.config.default_role, &mut self.effects);
     }
 }

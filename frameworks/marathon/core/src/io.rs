@@ -1,12 +1,10 @@
 //! Inputs and effects of the scheduler.
 
-use std::collections::BTreeMap;
-
 use mezzo_marathon_model::{Definitions, PathId, Timestamp};
 use mezzo_proto::v1;
 use mezzo_types::{AgentId, FrameworkId, OfferId};
 
-use crate::{DeploymentId, Event, InstanceId};
+use crate::{DeploymentId, Event, InstanceId, Quotas};
 
 /// An event of the subscription. The framework needs the capabilities `PARTITION_AWARE`, `MULTI_ROLE`,
 /// `TASK_KILLING_STATE` and `RESERVATION_REFINEMENT`.
@@ -27,6 +25,8 @@ pub enum Input {
     AgentRemoved(AgentId),
     /// The answer to [`Effect::TakeInventory`].
     Inventory(Box<v1::master::response::GetState>),
+    /// The answer to [`Effect::ReadQuotas`]. It must be newer than all earlier inputs.
+    Quotas(Quotas),
 }
 
 /// A request that changes definitions; see [`Scheduler::plan`](crate::Scheduler::plan).
@@ -87,17 +87,15 @@ pub enum Effect {
     /// Sends a call, which lacks the framework id. The scheduler recovers from lost calls by itself.
     Call(v1::scheduler::Call),
     /// Sends UPDATE_FRAMEWORK.
-    Roles {
-        roles: Vec<String>,
-        suppressed: Vec<String>,
-        offer_filters: BTreeMap<String, v1::OfferFilters>,
-    },
+    Roles { roles: Vec<String>, suppressed: Vec<String> },
     /// Updates DNS and the router: the app's definition or its [ready](crate::Instance::is_ready) instances changed, or an
     /// instance changed its health, began to stop or ended.
     EndpointsChanged(PathId),
     /// Asks the master for its state, which describes the tasks and volumes that the records lack. The scheduler asks again
     /// if no [`Input::Inventory`] follows.
     TakeInventory,
+    /// Asks the master for the quota limits and their usage. The scheduler asks again if no [`Input::Quotas`] follows.
+    ReadQuotas,
     /// Informs the subscribers of the event stream.
     Event(Event),
 }

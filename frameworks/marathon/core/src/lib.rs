@@ -10,7 +10,8 @@
 //! | `deployments` | Running plans, and their locks on apps |
 //! | `workload` | The instances of one app; decides which instances to start and to stop |
 //! | `queue` | Apps that wait for offers |
-//! | `roles` | Roles for which the master sends offers |
+//! | `roles` | Roles for which the master sends offers, and their demands |
+//! | `quota` | None; finds the limit that blocks a launch |
 //! | `agents` | Instances by agent, and drains |
 //! | `kills` | Tasks that must end |
 //! | `releases` | Volumes that must be destroyed |
@@ -33,6 +34,7 @@ mod kills;
 mod offer;
 mod plan;
 mod queue;
+mod quota;
 mod releases;
 mod roles;
 mod scheduler;
@@ -53,5 +55,6 @@ pub use io::{Batch, Change, Command, Effect, Input};
 pub use mezzo_toolkit::AgentProfile;
 pub use plan::{Action, ActionKind, DeploymentId, GroupTransition, Plan, Transition};
 pub use queue::{OfferStatistics, QueueEntry, UnusedOffer};
+pub use quota::{QuotaUsage, Quotas};
 pub use scheduler::Scheduler;
 pub use workload::Failure;

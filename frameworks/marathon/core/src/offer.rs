@@ -184,7 +184,6 @@ impl Offer {
     }
 
     fn owner(&self, id: &InstanceId, cx: &Context) -> Owner {
-        let framework = self.framework.clone();
-        Owner { framework, instance: id.to_string(), principal: cx.config.principal.clone() }
+        cx.owner(&self.framework, id)
     }
 }

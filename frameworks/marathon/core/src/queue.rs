@@ -10,7 +10,9 @@ use mezzo_toolkit::{AgentProfile, Mismatch, Rejections};
 use mezzo_types::AgentId;
 
 use crate::context::Context;
+use crate::quota::FIRST_CHECK_DELAY;
 use crate::roles::Roles;
+use crate::timers::Timer;
 
 /// Number of unused offers that are kept for each app. Offers are large, and only serve as examples.
 const UNUSED_OFFERS_MAX: usize = 10;
@@ -90,6 +92,20 @@ pub(crate) struct Need {
     /// Number of the app's tasks. When it falls, constraints may allow an agent that they excluded.
     pub tasks: u32,
     pub is_delayed: bool,
+    /// True if a drain could stop the next instance, should the quota have no room for its replacement.
+    pub is_ready_to_move: bool,
+    /// True if the app has stopped an instance to make room in its quota. Other apps must not take that room.
+    pub has_priority: bool,
+}
+
+impl Need {
+    /// Returns whether the need differs from `old` in a way that calls for a new check of the quota.
+    fn differs_from(&self, old: &Need) -> bool {
+        let state = |need: &Need| {
+            (need.app.version, need.count, need.tasks, need.is_delayed, need.is_ready_to_move)
+        };
+        state(self) != state(old)
+    }
 }
 
 #[derive(Default)]
@@ -106,6 +122,9 @@ impl Queue {
             self.remove(id, &mut cx.roles);
             return;
         };
+        if self.entries.get(id).is_none_or(|(old, _)| new.differs_from(old)) {
+            cx.ensure_timer(Timer::Quotas, FIRST_CHECK_DELAY);
+        }
         if let Some((old, _)) = self.entries.get_mut(id)
             && (old.app.version, old.is_delayed) == (new.app.version, new.is_delayed)
         {
@@ -121,11 +140,6 @@ impl Queue {
         };
         if !new.is_delayed {
             cx.roles.add_waiter(&new.app.role);
-            let may_use_any_agent =
-                new.app.constraints.is_empty() && new.app.mezzo.instances.is_none();
-            if cx.config.preempt && may_use_any_agent {
-                cx.roles.set_size(&new.app.role, id, new.app.demand().min_offer());
-            }
             self.due.entry(new.app.role.clone()).or_default().insert((offers.since, id.clone()));
         }
         self.entries.insert(id.clone(), (new, offers));
@@ -137,7 +151,6 @@ impl Queue {
             && apps.remove(&(offers.since, id.clone()))
         {
             roles.remove_waiter(&need.app.role);
-            roles.set_size(&need.app.role, id, None);
             if apps.is_empty() {
                 self.due.remove(&need.app.role);
             }
@@ -145,17 +158,25 @@ impl Queue {
         Some((need, offers))
     }
 
-    /// Visits the apps that can use offers for `role` now.
+    /// Visits the apps that can use offers for `role` now, the apps with priority first.
     pub fn for_each_due(&mut self, role: &str, mut visit: impl FnMut(&Need, &mut OfferStatistics)) {
-        for (_, id) in self.due.get(role).into_iter().flatten() {
-            if let Some((need, offers)) = self.entries.get_mut(id) {
-                visit(need, offers);
+        for has_priority in [true, false] {
+            for (_, id) in self.due.get(role).into_iter().flatten() {
+                if let Some((need, offers)) = self.entries.get_mut(id)
+                    && need.has_priority == has_priority
+                {
+                    visit(need, offers);
+                }
             }
         }
     }
 
     pub fn forget_agent(&mut self, agent: &AgentId) {
         self.entries.values_mut().for_each(|(_, offers)| offers.rejections.forget(agent));
+    }
+
+    pub fn get(&self, id: &PathId) -> Option<&(Need, OfferStatistics)> {
+        self.entries.get(id)
     }
 
     pub fn rejections(&self, id: &PathId) -> Option<&Rejections> {

@@ -14,6 +14,8 @@ pub(crate) enum Timer {
     App(PathId, AppTimer),
     /// The next search for tasks that belong to no instance.
     Reconciliation,
+    /// The next check of the quota limits.
+    Quotas,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

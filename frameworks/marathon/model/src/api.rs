@@ -133,6 +133,8 @@ pub struct AppStatus {
     pub deployment: Option<Deployment>,
     /// One sentence that says why instances are missing, unless they are just starting.
     pub waiting: Option<String>,
+    /// One sentence about the quota limit that slows or blocks the move of instances from a draining agent.
+    pub drain_warning: Option<String>,
     /// True if the app is [`Held`].
     #[serde(default)]
     pub held: bool,
@@ -210,7 +212,7 @@ pub struct Deployment {
     pub version: Timestamp,
     pub apps: Vec<PathId>,
     pub state: DeploymentState,
-    /// The reason of a pause or failure.
+    /// The reason of a pause or failure, or the quota limit that blocks a running deployment.
     pub reason: Option<String>,
     /// Id of the deployment that rolls this deployment back.
     pub rollback_id: Option<String>,

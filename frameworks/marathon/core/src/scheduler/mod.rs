@@ -1,5 +1,6 @@
 //! The scheduler, which passes inputs to its parts.
 
+mod demands;
 mod effects;
 mod holds;
 mod inventory;
@@ -45,6 +46,8 @@ pub struct Scheduler {
     deployments: Deployments,
     workloads: Workloads,
     queue: Queue,
+    /// Apps whose demands are computed at the end of the round, so that several changes cost one computation.
+    stale_demands: BTreeSet<PathId>,
     unreadable: Vec<RestoreError>,
     cx: Context,
 }
@@ -75,6 +78,7 @@ impl Scheduler {
             workloads: Workloads::restore(&mut snapshot, &mut versions, &mut cx),
             catalog,
             queue: Queue::default(),
+            stale_demands: BTreeSet::new(),
             unreadable: Vec::new(),
             cx,
         };
@@ -109,8 +113,10 @@ impl Scheduler {
             Input::InverseRescinded(id) => self.cancel_drains(|inverse_offer| *inverse_offer == id),
             Input::Update(status) => self.update(status),
             Input::Inventory(state) => self.take_inventory(*state),
+            Input::Quotas(quotas) => self.check_quotas(&quotas),
             Input::AgentRemoved(agent) => {
                 self.queue.forget_agent(&agent);
+                self.review_demands();
                 for id in self.cx.agents.instances(&agent) {
                     self.workloads
                         .change(&id.app, |workload| workload.agent_lost(&id, &mut self.cx));
@@ -139,6 +145,7 @@ impl Scheduler {
                 None => self.cx.store.delete(Table::Instances, id),
             }
         }
+        self.update_demands();
         self.cx.poll_effect()
     }
 
@@ -169,6 +176,7 @@ impl Scheduler {
                 None => (Progress::Complete, None),
             };
             self.queue.set(&id, need, cx);
+            self.stale_demands.insert(id.clone());
             match progress {
                 Progress::Ongoing => {}
                 Progress::Complete => {
@@ -198,7 +206,10 @@ impl Scheduler {
                 let interval = if is_urgent { RECOVERY_INTERVAL } else { RECONCILIATION_INTERVAL };
                 let is_early = cx.holds.has_just_begun(cx.time());
                 cx.set_timer(timer, Some(if is_early { EARLY_INTERVAL } else { interval }));
+                // Demands also depend on the free storage, a recovery and the age of failed starts.
+                self.review_demands();
             }
+            Timer::Quotas => self.ask_for_quotas(),
         }
     }
 

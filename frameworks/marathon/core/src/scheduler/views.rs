@@ -91,6 +91,12 @@ impl Scheduler {
         })
     }
 
+    /// Returns whether an app waits for offers that no quota limit is known to withhold.
+    pub fn waits_for_offers(&self, id: &PathId) -> bool {
+        let is_limited = self.workloads.get(id).and_then(Workload::quota_phrase).is_some();
+        self.cx.roles.demands.contains(id) && !is_limited
+    }
+
     /// Returns the state of an app or job, without `router_port`. Its deployment lists no other apps, and its
     /// explanation names only apps that `may_view` accepts.
     pub fn status(
@@ -111,6 +117,7 @@ impl Scheduler {
                 .map(|running| self.status_of(running, vec![id.clone()])),
             ready: self.instances(id).filter(|instance| instance.is_ready()).count(),
             waiting: self.obstacle(now, app, may_view),
+            drain_warning: workload.and_then(Workload::drain_warning),
             held: self.is_held(id),
             gave_up: workload.is_some_and(Workload::gave_up),
             last_failure: last_failure.map(|Failure { task_id, host, message, time, .. }| {
@@ -163,9 +170,17 @@ impl Scheduler {
     }
 
     fn status_of(&self, deployment: &Deployment, apps: Vec<PathId>) -> api::Deployment {
-        let mut pending = apps.iter().filter(|id| deployment.pending().contains(id));
-        let paused = pending.find_map(|id| self.workloads.get(id)?.paused_state());
-        let (state, reason) = paused.unwrap_or((DeploymentState::Running, None));
+        let pending = apps.iter().filter(|id| deployment.pending().contains(id));
+        let mut pending = pending.filter_map(|id| self.workloads.get(id));
+        let (state, reason) = match pending.clone().find_map(Workload::paused_state) {
+            Some(paused) => paused,
+            None => {
+                let limit = pending.find_map(|workload| {
+                    Some(format!("{}: {}", workload.id(), workload.quota_phrase()?))
+                });
+                (DeploymentState::Running, limit)
+            }
+        };
         deployment.status(apps, state, reason)
     }
 }

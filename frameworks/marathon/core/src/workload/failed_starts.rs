@@ -29,6 +29,11 @@ impl FailedStarts {
         }
     }
 
+    /// Returns the agents that have a penalty.
+    pub fn avoided(&self, now: Now) -> Vec<&AgentId> {
+        self.by_agent.keys().filter(|agent| self.penalty(agent, now) > 0).collect()
+    }
+
     /// Returns 0 for an agent without suspicion. Launches prefer the agents with the lowest value.
     pub fn penalty(&self, agent: &AgentId, now: Now) -> u32 {
         match self.by_agent.get(agent) {

@@ -71,6 +71,9 @@ impl Workload {
             }
             None => (false, false),
         };
+        if has_room {
+            self.quota.shortage = None;
+        }
         let has_room_for = has_room.then(|| self.app().config_version());
         self.instances.edit(id, cx, |instance| {
             instance.has_surplus = has_surplus;

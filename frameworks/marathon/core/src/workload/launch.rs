@@ -59,6 +59,8 @@ impl Workload {
             count,
             tasks: self.instances.counts().tasks,
             is_delayed: !self.delay(now).is_zero(),
+            is_ready_to_move: self.instances.count(Mark::Leaving) > 0 && self.is_between_moves(),
+            has_priority: self.quota.drain.is_some(),
         })
     }
 
@@ -111,6 +113,9 @@ impl Workload {
         // With GROUP_BY, a launch in one group can make room in a group whose offer was declined.
         if (1..need.count).contains(&launched) && is_constrained {
             cx.roles.revive(&app.role);
+        }
+        if launched > 0 {
+            self.quota.shortage = None;
         }
         if launched > 0 && self.kind() == Kind::Job {
             self.save(cx);
@@ -177,7 +182,7 @@ impl Workload {
     }
 
     /// Returns the definition for an instance with volumes whose task has ended before its agent had room for `app`.
-    fn smaller_version(&self, instance: &Instance, app: &App) -> Option<Arc<App>> {
+    pub(super) fn smaller_version(&self, instance: &Instance, app: &App) -> Option<Arc<App>> {
         let stable = self.stable().filter(|stable| stable.config_version() != app.config_version());
         // An instance that was stopped for `app` would be stopped again at once.
         let is_waiting =
@@ -185,7 +190,7 @@ impl Workload {
         stable.filter(|_| is_waiting).cloned()
     }
 
-    /// Checks that an instance that is not bound to the offer's agent may start there.
+    /// Checks that an instance that is not bound to the offer's agent may start there. `demands` states the same rules.
     fn check_agent(
         &self,
         attempt: &Attempt,
@@ -193,10 +198,7 @@ impl Workload {
         cx: &Context,
     ) -> Result<(), Vec<Mismatch>> {
         let (app, capacity) = (attempt.app, self.capacity());
-        // The volumes of a removed app return when its tasks have ended.
-        let needs_new_volumes =
-            capacity.missing_slots(&self.instances) > 0 && self.instances.count(Mark::Keeping) == 0;
-        if self.kind() == Kind::Resident && !needs_new_volumes {
+        if self.kind() == Kind::Resident && !self.needs_new_volumes() {
             return Err(vec![Mismatch::Reservation]);
         }
         let mut mismatches = self.instances.placement(app).check(offer.agent(), capacity.desired);
@@ -205,6 +207,23 @@ impl Workload {
         }
         mismatches.extend(attempt.patterns.check(offer.agent(), capacity.desired));
         mismatches.extend(offer.check_maintenance(cx));
+        mismatches.extend(self.bans(cx));
+        let is_remote = offer.agent().region.is_some() && offer.agent().region != cx.region;
+        if is_remote && !app.may_leave_region() {
+            mismatches.push(Mismatch::Policy("a remote region needs a constraint for @region"));
+        }
+        if mismatches.is_empty() { Ok(()) } else { Err(mismatches) }
+    }
+
+    /// The volumes of a removed app return when its tasks have ended, so they are worth the wait.
+    pub(super) fn needs_new_volumes(&self) -> bool {
+        self.capacity().missing_slots(&self.instances) > 0
+            && self.instances.count(Mark::Keeping) == 0
+    }
+
+    /// Returns the rules that forbid a new instance on every agent.
+    pub(super) fn bans(&self, cx: &Context) -> Vec<Mismatch> {
+        let mut mismatches = Vec::new();
         let reuses_record = self.kind() == Kind::Movable && self.instances.count(Mark::Vacant) > 0;
         if !reuses_record && cx.store.bytes() > cx.config.stored_bytes_ceiling() {
             mismatches.push(Mismatch::Policy("the scheduler's full storage prevents a start"));
@@ -214,11 +233,7 @@ impl Workload {
                 "new volumes wait for the agents to return after the restore",
             ));
         }
-        let is_remote = offer.agent().region.is_some() && offer.agent().region != cx.region;
-        if is_remote && !app.may_leave_region() {
-            mismatches.push(Mismatch::Policy("a remote region needs a constraint for @region"));
-        }
-        if mismatches.is_empty() { Ok(()) } else { Err(mismatches) }
+        mismatches
     }
 
     /// Chooses the slot of a launch. Missing instances come before replacements.
@@ -234,7 +249,7 @@ impl Workload {
         key.unwrap_or_else(|| self.instances.free_slot())
     }
 
-    fn idle_instance(&self, key: SlotKey) -> Option<&Instance> {
+    pub(super) fn idle_instance(&self, key: SlotKey) -> Option<&Instance> {
         self.instances.slot(key).iter().find(|instance| is_waiting(instance))
     }
 

@@ -2,11 +2,13 @@
 //! instances, and reports the missing instances to the launch queue.
 
 mod adoption;
+mod demands;
 mod failed_starts;
 mod failures;
 mod growth;
 mod instances;
 mod launch;
+mod quota;
 mod report;
 mod resize;
 mod rollout;
@@ -27,6 +29,7 @@ use failed_starts::FailedStarts;
 pub use failures::Failure;
 use failures::Failures;
 use instances::Instances;
+use quota::QuotaState;
 pub(crate) use report::counted;
 use rollout::Capacity;
 use runs::Runs;
@@ -94,6 +97,7 @@ pub(crate) struct Workload {
     watch: Option<Watch>,
     resize: Option<resize::Attempt>,
     failed_starts: FailedStarts,
+    quota: QuotaState,
 }
 
 impl Workload {
@@ -102,7 +106,8 @@ impl Workload {
         let record = WorkloadRecord { id: app.id.clone(), removed: true, ..Default::default() };
         let instances = Instances::new(Target::new(app.clone(), None));
         let (resize, failed_starts) = (resize::Attempt::of(app), FailedStarts::default());
-        Workload { record, instances, stable: None, watch: None, resize, failed_starts }
+        let quota = QuotaState::default();
+        Workload { record, instances, stable: None, watch: None, resize, failed_starts, quota }
     }
 
     pub fn restore(
@@ -152,6 +157,7 @@ impl Workload {
             self.record.pause.take_if(|pause| *pause == Pause::Canaries);
         }
         self.resize = resize::Attempt::of(app);
+        self.quota.shortage = None;
         self.record.failures.reset();
         if let Some(job) = &app.mezzo.job {
             self.record.runs.define(job, is_new, &mut self.instances, cx);
@@ -247,6 +253,7 @@ impl Workload {
             rollout::converge(&mut self.instances, capacity, cx);
         }
         self.update_stable(cx);
+        self.forget_past_limits(cx.now);
         let is_complete = self.kind() == Kind::Job || self.capacity().is_reached(&self.instances);
         let done = self.instances.count(Mark::Done);
         if is_complete {

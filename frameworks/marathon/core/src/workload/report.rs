@@ -101,6 +101,7 @@ impl Workload {
     /// Returns the likely cause of a failed deployment.
     pub fn cause(&self, rejections: Option<&Rejections>) -> Option<String> {
         (self.failure_phrase())
+            .or_else(|| self.quota_phrase())
             .or_else(|| self.room_phrase(rejections))
             .or_else(|| rejections?.summary())
             .or_else(|| self.checks_phrase())
@@ -112,6 +113,15 @@ impl Workload {
         let failures = counted(self.record.failures.count(), "failure");
         if self.gave_up() {
             return Some(format!("gave up after {failures}{failure}"));
+        }
+        let is_delayed = !self.delay(now).is_zero();
+        // Once a drain has stopped an instance, other reasons can keep the replacement from starting.
+        let has_all_tasks = self.instances.counts().tasks >= self.instances.count(Mark::Member);
+        if let Some(warning) = self.drain_warning().filter(|_| !is_delayed && has_all_tasks) {
+            return Some(warning);
+        }
+        if let Some(limit) = self.quota_phrase().filter(|_| !is_delayed) {
+            return Some(format!("the next instance cannot start: {limit}"));
         }
         let Some(need) = self.need(now).filter(|need| need.count > 0 || self.desired() == 0) else {
             return self.room_phrase(rejections).or_else(|| self.checks_phrase());

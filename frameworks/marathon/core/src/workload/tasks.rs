@@ -48,13 +48,20 @@ impl Workload {
         if is_unhealthy {
             cx.emit(Event::UnhealthyKill { instance: instance.clone(), reason: message.clone() });
         }
-        if status.reason() == Reason::AgentDraining {
-            self.record.failures.reset_delay();
-        } else {
-            // After failed health checks, the last status names only the signal.
-            let cause = instance.task.health.last_failure_cause.clone().filter(|_| is_unhealthy);
-            let message = cause.unwrap_or(message);
-            self.task_ended(&instance, message, is_unhealthy, cx);
+        match (status.reason(), status.state()) {
+            (Reason::AgentDraining, _) => self.record.failures.reset_delay(),
+            // An eviction says nothing about the app, so the replacement gets the whole time to become ready.
+            (Reason::ContainerPreempted, _) => self.restart_deadline(cx),
+            // The master had rescinded the offer, so the task never existed.
+            (Reason::InvalidOffers, _) => {}
+            // An answer to RECONCILE lacks the cause, and can overtake the update that reports an eviction.
+            (Reason::Reconciliation, TaskState::TaskGone) if instance.run.is_some() => {}
+            _ => {
+                // After failed health checks, the last status names only the signal.
+                let health = &instance.task.health;
+                let cause = health.last_failure_cause.clone().filter(|_| is_unhealthy);
+                self.task_ended(&instance, cause.unwrap_or(message), is_unhealthy, cx);
+            }
         }
         true
     }

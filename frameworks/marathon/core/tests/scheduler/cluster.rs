@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use mezzo_marathon_core::Input;
+use mezzo_marathon_core::{Input, QuotaUsage, Quotas};
 use mezzo_proto::v1::TaskState::{
     TaskDropped, TaskGone, TaskKilling, TaskUnknown, TaskUnreachable,
 };
 use mezzo_proto::v1::master::response::{GetState, get_agents};
-use mezzo_proto::v1::scheduler::Call;
+use mezzo_proto::v1::scheduler::{Call, Demand};
 use mezzo_proto::v1::{self, TaskState};
-use mezzo_types::{ResourceOperation, Resources};
+use mezzo_types::{ResourceName, ResourceOperation, Resources};
 
 use crate::task::{Task, status};
 
@@ -38,6 +38,9 @@ pub struct Cluster {
     pub events: VecDeque<Input>,
     pub is_suppressed: bool,
     pub declined_drains: usize,
+    pub demands: Vec<Demand>,
+    /// The quota limit of the role, which cuts each offer.
+    pub cpu_limit: Option<f64>,
     serial: u64,
 }
 
@@ -56,6 +59,16 @@ impl Cluster {
     /// Returns the reserved resources that no task uses.
     pub fn unused_reservations(&self) -> Resources {
         self.agents.iter().map(|agent| agent.free.without(&agent.free.unreserved())).sum()
+    }
+
+    fn used_cpus(&self) -> f64 {
+        self.live_tasks().map(|task| task.resources.cpus().to_f64()).sum()
+    }
+
+    pub fn quotas(&self) -> Quotas {
+        let limits = self.cpu_limit.iter().map(|limit| ("cpus".to_owned(), *limit)).collect();
+        let consumed = [("cpus".to_owned(), self.used_cpus())].into();
+        [(ROLE.to_owned(), QuotaUsage { limits, consumed })].into()
     }
 
     /// Returns the answer to GET_STATE.
@@ -96,6 +109,7 @@ impl Cluster {
     pub fn subscribe(&mut self, framework: &str) {
         self.events =
             [Input::Subscribed { id: framework.into(), region: Some(REGION.to_owned()) }].into();
+        self.demands.clear();
         for agent in 0..self.agents.len() {
             self.agents[agent].offer = None;
             self.tasks_on(agent).iter().for_each(|id| self.forward(id));
@@ -159,6 +173,9 @@ impl Cluster {
             task.next_step_ms = None;
             self.agents[task.agent].free += &task.resources;
             self.agents[task.agent].refused_until_ms = 0;
+            if self.cpu_limit.is_some() {
+                self.agents.iter_mut().for_each(|agent| agent.refused_until_ms = 0);
+            }
         }
         if task.updates.len() == 1 {
             self.forward(id);
@@ -184,12 +201,18 @@ impl Cluster {
 
     pub fn allocate(&mut self) {
         let mut offers = Vec::new();
+        let cpus_left = self.cpu_limit.map(|limit| (limit - self.used_cpus()).max(0.0));
         for (index, agent) in self.agents.iter_mut().enumerate() {
             let is_withheld = self.is_suppressed || agent.refused_until_ms > self.now_ms;
             if is_withheld || agent.is_unreachable || agent.is_draining || agent.offer.is_some() {
                 continue;
             }
             self.serial += 1;
+            let mut resources = agent.free.clone();
+            if let Some(left) = cpus_left {
+                resources = resources.filter(|resource| resource.name != ResourceName::CPUS);
+                resources += format!("cpus:{left}").parse::<Resources>().unwrap().allocate(ROLE);
+            }
             let text = Some(v1::value::Text { value: format!("rack{}", index % 2) });
             let (name, r#type) = ("rack".to_owned(), v1::value::Type::Text as i32);
             offers.push(v1::Offer {
@@ -197,7 +220,7 @@ impl Cluster {
                 agent_id: agent.id.clone(),
                 hostname: format!("host{index}"),
                 attributes: vec![v1::Attribute { name, r#type, text, ..Default::default() }],
-                resources: agent.free.to_proto(),
+                resources: resources.to_proto(),
                 domain: agent.region.map(domain),
                 allocation_info: Some(v1::resource::AllocationInfo { role: Some(ROLE.to_owned()) }),
                 ..Default::default()
@@ -230,6 +253,8 @@ impl Cluster {
             let mut tasks = Vec::from_iter(all.map(|task| (task.status.task_id.clone(), None)));
             tasks.extend(reconcile.tasks.into_iter().map(|task| (task.task_id, task.agent_id)));
             tasks.into_iter().for_each(|(task, agent)| self.reconcile(&task, agent));
+        } else if let Some(list) = call.demand {
+            self.demands = list.demands;
         } else if call.decline_inverse_offers.is_some() {
             self.declined_drains += 1;
         } else {

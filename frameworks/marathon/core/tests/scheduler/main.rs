@@ -3,10 +3,12 @@
 mod checker;
 mod cluster;
 mod definitions;
+mod demands;
 mod deployments;
 mod growth;
 mod instances;
 mod jobs;
+mod quotas;
 mod records;
 mod requests;
 mod resize;

@@ -309,6 +309,7 @@ impl World {
                 }
             }
             Effect::TakeInventory => self.deliver(Input::Inventory(Box::new(self.cluster.state()))),
+            Effect::ReadQuotas => self.deliver(Input::Quotas(self.cluster.quotas())),
             Effect::Event(event) => {
                 if let Event::DeploymentSucceeded(plan) = &event {
                     for (app, transition) in &plan.apps {

@@ -1,0 +1,74 @@
+//! Quota limits, which keep offers away from a role. Offers do not reveal a limit, so the scheduler asks the master.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
+
+use mezzo_types::{Quantities, ResourceName, Scalar, role_and_ancestors};
+
+/// Time from a change of an app's need to the next check. Most instances have started by then.
+pub(crate) const FIRST_CHECK_DELAY: Duration = Duration::from_secs(1);
+/// Interval of the checks while an app waits. The master does not tell frameworks when a quota changes.
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The limits of a role and its sub-roles, and the amounts that count against them.
+#[derive(Clone, Debug, Default)]
+pub struct QuotaUsage {
+    /// Limits by resource name. A missing resource has no limit.
+    pub limits: BTreeMap<String, f64>,
+    /// The resources of tasks, executors and reservations, without offers.
+    pub consumed: BTreeMap<String, f64>,
+}
+
+/// The usage of quotas by role.
+pub type Quotas = BTreeMap<String, QuotaUsage>;
+
+/// A limit that leaves no room for an instance.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Shortage {
+    role: String,
+    resource: ResourceName,
+    needed: Scalar,
+    consumed: Scalar,
+    limit: Scalar,
+}
+
+impl Shortage {
+    /// Returns the first limit of `role` or its ancestors that `needed` would exceed, after `freed` has been released.
+    pub fn find(
+        quotas: &Quotas,
+        role: &str,
+        needed: &Quantities,
+        freed: &Quantities,
+    ) -> Option<Shortage> {
+        for role in role_and_ancestors(role) {
+            let Some(usage) = quotas.get(role) else { continue };
+            for (resource, needed) in needed.iter() {
+                let Some(limit) = amount(&usage.limits, resource) else { continue };
+                let consumed = amount(&usage.consumed, resource).unwrap_or_default();
+                if consumed.saturating_sub(freed.get(resource)).saturating_add(needed) > limit {
+                    let (role, resource) = (role.to_owned(), resource.clone());
+                    return Some(Shortage { role, resource, needed, consumed, limit });
+                }
+            }
+        }
+        None
+    }
+}
+
+fn amount(amounts: &BTreeMap<String, f64>, resource: &ResourceName) -> Option<Scalar> {
+    Scalar::from_f64(*amounts.get(resource.as_str())?).ok()
+}
+
+impl fmt::Display for Shortage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Shortage { role, resource, needed, consumed, limit } = self;
+        let is_size = [ResourceName::MEM, ResourceName::DISK].contains(resource);
+        let unit = if is_size { " MiB" } else { "" };
+        write!(
+            f,
+            "the quota limit for {resource} of the role '{role}' leaves no room \
+             (needs {needed}{unit}, {consumed} of {limit}{unit} in use)"
+        )
+    }
+}

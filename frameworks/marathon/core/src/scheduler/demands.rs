@@ -1,0 +1,47 @@
+//! Tells the master which offers the waiting apps need, and asks whether a quota limit withholds those offers.
+
+use super::Scheduler;
+use crate::quota::{CHECK_INTERVAL, Quotas};
+use crate::timers::Timer;
+
+impl Scheduler {
+    /// Computes the demands of the apps that have changed in this round.
+    pub(super) fn update_demands(&mut self) {
+        let cx = &mut self.cx;
+        while let Some(id) = self.stale_demands.pop_first() {
+            if let Some((need, offers)) = self.queue.get(&id).filter(|(need, _)| !need.is_delayed)
+                && let Some(workload) = self.workloads.get(&id)
+                && let Some([first_id, _]) = &self.framework_ids
+            {
+                let demands = workload.demands(need, &offers.rejections, first_id, cx);
+                cx.roles.demands.set(cx.now, &id, &need.app.role, demands);
+            } else {
+                cx.roles.demands.remove(&id);
+            }
+        }
+    }
+
+    /// Lets the round compute the demands of all waiting apps.
+    pub(super) fn review_demands(&mut self) {
+        self.stale_demands.extend(self.queue.iter().map(|(need, _)| need.app.id.clone()));
+    }
+
+    /// Asks for the usage of quotas, now and at intervals, as long as an app waits for offers.
+    pub(super) fn ask_for_quotas(&mut self) {
+        let demands = &self.cx.roles.demands;
+        if self.queue.iter().any(|(need, _)| need.count > 0 || demands.contains(&need.app.id)) {
+            self.cx.needs_quotas = true;
+            self.cx.set_timer(Timer::Quotas, Some(CHECK_INTERVAL));
+        }
+    }
+
+    pub(super) fn check_quotas(&mut self, quotas: &Quotas) {
+        for (need, offers) in self.queue.iter().filter(|(need, _)| !need.is_delayed) {
+            let id = &need.app.id;
+            let Some(workload) = self.workloads.get_mut(id) else { continue };
+            if workload.check_quotas(need, &offers.rejections, quotas, &mut self.cx) {
+                self.workloads.change(id, |_| ());
+            }
+        }
+    }
+}

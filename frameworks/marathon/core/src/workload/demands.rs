@@ -1,0 +1,127 @@
+//! The offers that a workload waits for, in the terms of the call DEMAND.
+//!
+//! The master rescinds offers and evicts tasks for these demands, so they must follow the checks in `launch`.
+
+use mezzo_marathon_model::App;
+use mezzo_proto::v1::scheduler;
+use mezzo_toolkit::{Mismatch, Placement, Rejections, Statement};
+use mezzo_types::FrameworkId;
+
+use super::Workload;
+use super::target::{Kind, Mark};
+use crate::Instance;
+use crate::context::Context;
+use crate::instance::VolumeState;
+use crate::queue::Need;
+
+impl Workload {
+    /// Returns the demands of the next launches and reservations. `framework` is the id in the labels of reservations.
+    pub fn demands(
+        &self,
+        need: &Need,
+        rejections: &Rejections,
+        framework: &FrameworkId,
+        cx: &Context,
+    ) -> Vec<scheduler::Demand> {
+        let mut demands = Vec::new();
+        if self.wants_any_agent(need, rejections, cx) {
+            demands.extend(self.demands_on_any_agent(&need.app, cx));
+        }
+        if need.count > 0 && self.instances.target().is_pinned() {
+            let vacant = self.instances.marked(Mark::Vacant);
+            for instance in vacant.filter_map(|key| self.idle_instance(key)) {
+                let statement = self.relaunch_statement(instance, &need.app, framework, cx);
+                let preempt = cx.config.preempt && !may_lack_volumes(instance, rejections);
+                demands.extend(statement.and_then(|statement| statement.into_message(preempt)));
+            }
+        }
+        for instance in self.misfits() {
+            let Some(extra) = self.instances.target().missing_room(instance) else { continue };
+            let owner = cx.owner(framework, &instance.id);
+            if let Some(statement) = Statement::of_owner(&extra, &owner, &instance.agent.id) {
+                demands.extend(statement.into_message(cx.config.preempt));
+            }
+        }
+        demands
+    }
+
+    /// Returns whether an instance that is not bound to an agent waits for an offer.
+    pub(super) fn wants_any_agent(
+        &self,
+        need: &Need,
+        rejections: &Rejections,
+        cx: &Context,
+    ) -> bool {
+        let is_wanted = match self.kind() {
+            Kind::Movable | Kind::Job => need.count > 0,
+            Kind::Resident => need.count > 0 && self.needs_new_volumes(),
+            Kind::PerAgent => self.desired() == 0 || self.knows_full_agent(rejections),
+        };
+        is_wanted && self.bans(cx).is_empty()
+    }
+
+    /// Returns whether an agent has no instance only because its offer was too small.
+    fn knows_full_agent(&self, rejections: &Rejections) -> bool {
+        rejections.iter().any(|(agent, rejection)| {
+            self.instances.occupancy().instances_on(agent) == 0
+                && rejection.mismatches.iter().any(|mismatch| {
+                    matches!(
+                        mismatch,
+                        Mismatch::Scalar { .. } | Mismatch::Ports { .. } | Mismatch::Port(_)
+                    )
+                })
+        })
+    }
+
+    fn demands_on_any_agent(&self, app: &App, cx: &Context) -> Vec<scheduler::Demand> {
+        let Some(mut statement) = Statement::new(&app.demand()) else { return Vec::new() };
+        let desired = self.capacity().desired;
+        statement.constrain(self.instances.placement(app), desired);
+        if self.instances.target().matches(app) {
+            statement.constrain(self.instances.occupancy(), desired);
+        }
+        statement.constrain(&Placement::new(app.pattern_constraints()), desired);
+        if self.kind() == Kind::PerAgent {
+            statement.exclude_agents(self.instances.occupancy().agents());
+        }
+        statement.avoid_maintenance(cx.config.maintenance_lead);
+        if !app.may_leave_region() {
+            statement.stay_in_region();
+        }
+
+        // An agent on which starts fail is still worth a try, but not an eviction.
+        let mut demands = Vec::new();
+        let avoided = self.failed_starts.avoided(cx.now);
+        if cx.config.preempt && !avoided.is_empty() {
+            demands.extend(statement.clone().into_message(false));
+            statement.exclude_agents(avoided);
+        }
+        demands.extend(statement.into_message(cx.config.preempt));
+        demands
+    }
+
+    fn relaunch_statement(
+        &self,
+        instance: &Instance,
+        app: &App,
+        framework: &FrameworkId,
+        cx: &Context,
+    ) -> Option<Statement> {
+        if !instance.is_resident() {
+            let mut statement = Statement::new(&app.demand())?;
+            statement.require_agent(&instance.agent.id);
+            return Some(statement);
+        }
+        let smaller = self.smaller_version(instance, app);
+        let demand = smaller.as_deref().unwrap_or(app).demand();
+        Statement::of_owner(&demand, &cx.owner(framework, &instance.id), &instance.agent.id)
+    }
+}
+
+/// Returns whether an instance's volumes may be missing from its agent, which no eviction can change.
+fn may_lack_volumes(instance: &Instance, rejections: &Rejections) -> bool {
+    let was_not_offered = rejections.iter().any(|(agent, rejection)| {
+        *agent == instance.agent.id && rejection.mismatches == [Mismatch::Reservation]
+    });
+    instance.is_resident() && (was_not_offered || instance.volume_state == VolumeState::Requested)
+}
