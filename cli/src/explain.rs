@@ -10,7 +10,9 @@ use clap::Subcommand;
 use mezzo_sdk::v1::master::agents_verdict::Obstacle;
 use mezzo_sdk::v1::master::claim::Standing;
 use mezzo_sdk::v1::master::explain_request::Subject;
-use mezzo_sdk::v1::master::{AgentsVerdict, Claim, CommitHistory, ConsumedQuota, ExplainResponse};
+use mezzo_sdk::v1::master::{
+    AgentsVerdict, Claim, CommitHistory, ConsumedQuota, ExplainResponse, OfferHolder,
+};
 use mezzo_types::is_same_or_subrole;
 use serde::Serialize;
 
@@ -172,6 +174,7 @@ fn rows(explanation: &ExplainResponse, about_agent: bool) -> Vec<ExplanationRow>
             preemption: Some(claim.preemption.clone()).filter(|state| !state.is_empty()),
         };
         rows.extend(claim.commits.as_ref().map(|commits| row(0, describe_commits(commits), None)));
+        rows.extend(claim.offer_holders.iter().map(|holder| row(0, describe_holder(holder), None)));
         if claim.agents.is_empty() {
             rows.push(row(0, no_offers_reason(claim, explanation, about_agent), None));
         }
@@ -190,6 +193,16 @@ fn describe_commits(CommitHistory { placed, conflicted, last_conflict }: &Commit
     } else {
         format!("{counts}; last conflict: {last_conflict}")
     }
+}
+
+fn describe_holder(holder: &OfferHolder) -> String {
+    let OfferHolder { framework_id, framework_name, offers, held_for_seconds } = holder;
+    let framework = match framework_id.as_str() {
+        "" => "another framework".to_owned(),
+        id => format!("framework {framework_name:?} ({id})"),
+    };
+    let offers = if *offers == 1 { "1 offer".to_owned() } else { format!("{offers} offers") };
+    format!("{framework} holds {offers}, unanswered for up to {held_for_seconds:.1} s")
 }
 
 /// Returns the reason why a framework gets no offers. Used when the master's explanation lists no agents for the
@@ -263,6 +276,21 @@ fn format_quota(quota: &ConsumedQuota) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn names_the_holders_of_offers() {
+        let holder = OfferHolder {
+            framework_id: "F2".to_owned(),
+            framework_name: "mezzo run x".to_owned(),
+            offers: 2,
+            held_for_seconds: 7.0,
+        };
+        let claims = vec![Claim { offer_holders: vec![holder], ..Claim::default() }];
+        assert_eq!(
+            rows(&ExplainResponse { claims, ..Default::default() }, false)[0].reason,
+            "framework \"mezzo run x\" (F2) holds 2 offers, unanswered for up to 7.0 s"
+        );
+    }
 
     #[test]
     fn prints_one_row_per_reason() {

@@ -2,6 +2,7 @@
 
 mod cgroups;
 mod preemption;
+mod unused_offers;
 
 use mezzo_tests::{Cluster, Options};
 use serde_json::Value;

@@ -39,7 +39,7 @@ pub(crate) struct SetArguments {
     #[arg(long, value_name = "AMOUNTS", default_value = "", value_parser = parse_amounts)]
     limit: Amounts,
 
-    /// Let a master with --preempt-after evict the role's tasks, as long as the role keeps its guarantee.
+    /// Let a master with --preempt-after evict the role's tasks that its guarantee does not cover.
     #[arg(long)]
     preemptible: bool,
 

@@ -84,7 +84,7 @@ pub(crate) struct RunArguments {
 
     /// Evict tasks of preemptible roles if the cluster is full. The master needs --preempt-after, and --role needs a
     /// guarantee or a higher priority.
-    #[arg(long, conflicts_with_all = ["revocable", "agent", "constraint"])]
+    #[arg(long, conflicts_with = "revocable")]
     pub(crate) preempt: bool,
 
     /// Set an environment variable; may be repeated.

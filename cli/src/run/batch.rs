@@ -10,7 +10,7 @@ use mezzo_sdk::v1::{
 };
 use mezzo_toolkit::{
     AcceptedResources, AgentProfile, Constraint, Demand, OfferPool, Phase, Placement, PortDemand,
-    Rejections, Transition,
+    Rejections, Statement, Transition,
 };
 use mezzo_types::{ResourceName, Scalar};
 
@@ -132,6 +132,16 @@ impl Batch {
     /// Returns what each task needs, and the rules for choosing agents.
     pub(crate) fn requirements(&self) -> (Demand, Placement) {
         (self.demand.clone(), self.placement.clone())
+    }
+
+    /// Describes the next waiting task for the master. Returns `None` if no task waits, or no agent is allowed.
+    pub(crate) fn stated_demand(&self, preempt: bool) -> Option<v1::scheduler::Demand> {
+        if !self.is_waiting() {
+            return None;
+        }
+        let mut statement = Statement::new(&self.demand)?;
+        statement.constrain(&self.placement, u32::try_from(self.len()).unwrap_or(u32::MAX));
+        statement.into_message(preempt)
     }
 
     /// Marks the waiting tasks as launched by a commit of `tasks`, which are in the same order.
@@ -300,6 +310,21 @@ mod tests {
             "a task is waiting for an offer with cpus:0.5; offers so far:\n  \
              not enough cpus on 1 agent (needs 0.5, offered at most 0.2)"
         );
+    }
+
+    #[test]
+    fn states_a_demand_with_its_agent_while_a_task_waits() {
+        let task = Task::command("t", "t").cpus(0.5).shell("x");
+        let mut batch = Batch::new(vec![task], "*", vec!["@agent:IS:a".parse().unwrap()]);
+        let demand = batch.stated_demand(true).unwrap();
+        assert!(demand.preempt());
+        assert_eq!(demand.quantities["cpus"].value, 0.5);
+        assert_eq!(demand.agent_id.unwrap().value, "a");
+
+        place(&mut batch, 1.0);
+        assert_eq!(batch.stated_demand(true), None);
+        batch.update(&with_reason(Reason::InvalidOffers, status("t", TaskState::TaskDropped)));
+        assert!(batch.stated_demand(false).is_some(), "the offer had been rescinded");
     }
 
     #[test]

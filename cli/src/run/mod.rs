@@ -5,6 +5,7 @@
 //! - `network`: the network flags
 //! - `placement`: the flags that choose agents
 //! - `batch`: the state of each task (no I/O)
+//! - `demand`: tells the master which task waits
 //! - `gang`: launches all instances together
 //! - `ending`: exit codes and failure messages (no I/O)
 //! - `summary`: the result of several instances (no I/O)
@@ -15,6 +16,7 @@
 mod arguments;
 mod batch;
 mod container;
+mod demand;
 mod disk;
 mod ending;
 mod gang;
@@ -86,8 +88,6 @@ pub(crate) async fn run(global: &Global, arguments: RunArguments) -> Result<u8, 
     }
     let framework = if arguments.revocable {
         framework.capability(Capability::RevocableResources)
-    } else if arguments.preempt {
-        framework.min_offer(role, batch.task(0).demand())
     } else {
         framework
     };

@@ -12,6 +12,7 @@ use crate::failure::{BROKEN_PIPE, Failure, note, warn};
 use crate::interrupt::Interrupts;
 use crate::output::{self, Format, print_text};
 use crate::run::batch::Batch;
+use crate::run::demand::StatedDemand;
 use crate::run::ending::{FAILED, exit_code, failure_message};
 use crate::run::input::Input;
 use crate::run::output::Output;
@@ -50,6 +51,7 @@ pub(crate) struct Runner<'r> {
     events: Events,
     interrupts: Interrupts,
     batch: Batch,
+    stated_demand: StatedDemand,
     gangs: Option<Gangs>,
     input: Input<'r>,
     output: Option<Output>,
@@ -77,6 +79,7 @@ impl<'r> Runner<'r> {
             arguments,
             framework,
             has_waiting_labels: false,
+            stated_demand: StatedDemand::new(arguments.role(global), arguments.preempt),
             gangs: arguments.gang.then(|| gang::submit(&calls, &batch)),
             calls,
             events,
@@ -216,6 +219,13 @@ impl<'r> Runner<'r> {
         self.batch.task(0).demand()
     }
 
+    /// Tells the master which task waits. A gang needs no demand, because a commit takes offered resources itself.
+    async fn state_demand(&mut self) {
+        if self.gangs.is_none() {
+            self.stated_demand.update(&self.calls, &self.batch).await;
+        }
+    }
+
     async fn handle(&mut self, event: Event) -> Result<(), Failure> {
         match event {
             Event::Offers(offers) => self.handle_offers(&offers).await,
@@ -245,6 +255,8 @@ impl<'r> Runner<'r> {
     /// Runs after each (re)subscription to the master, to make up for lost messages. Reconciles the launched tasks and,
     /// if they are being killed, sends the kill requests again.
     async fn catch_up(&mut self) {
+        self.stated_demand.forget();
+        self.state_demand().await;
         let launched = self.batch.launched();
         if !launched.is_empty() {
             note("connected to the master again");
@@ -268,10 +280,8 @@ impl<'r> Runner<'r> {
         let was_waiting = self.batch.is_waiting();
         let mut pools = Vec::from_iter(offers.iter().map(OfferPool::new));
         let launched = self.batch.place(&mut pools);
-        if self.arguments.preempt && !self.batch.is_waiting() {
-            // Withdraw the demand first, because the master preempts again as soon as its offer is used.
-            let _ = self.calls.suppress(Vec::new()).await;
-        }
+        // Update the demand first, because the master makes room again as soon as its offer is used.
+        self.state_demand().await;
         let mut unused = Vec::new();
         for (pool, tasks) in pools.into_iter().zip(launched) {
             if tasks.is_empty() {
@@ -314,6 +324,11 @@ impl<'r> Runner<'r> {
             note(progress);
         }
         let Some((index, transition)) = self.batch.update(status) else { return };
+        if matches!(transition, Transition::NeverRan | Transition::Ended)
+            && self.stop_code.is_none()
+        {
+            self.state_demand().await;
+        }
         match transition {
             Transition::None => {}
             Transition::Running => self.show_output(index),
@@ -368,9 +383,7 @@ impl<'r> Runner<'r> {
     async fn stop_tasks(&mut self, code: u8) {
         self.stop_code = Some(code);
         self.batch.abandon_waiting();
-        if self.arguments.preempt {
-            let _ = self.calls.suppress(Vec::new()).await;
-        }
+        self.state_demand().await;
         self.kill_all().await;
     }
 

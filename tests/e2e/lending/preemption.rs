@@ -26,7 +26,10 @@ fn run_preempts_for_nested_guarantee_after_master_restart() {
     cluster.kill_master().expect("the master should be killed");
     cluster.start_master().expect("the master should restart");
 
-    start_sleepers(&cluster, "--name web --role eng/web --preempt --instances 2");
+    start_sleepers(
+        &cluster,
+        "--name web --role eng/web --preempt --constraint hostname:LIKE:.* --instances 2",
+    );
     wait_for_running(&mut cluster, &["batch.0", "batch.1", "web.0", "web.1"]);
     wait_for_text(&mut cluster, "explain task batch.3", "role 'eng/web' is below its guarantee");
     wait_for_text(&mut cluster, "explain role eng/web", "eng/web: cpus 2, guaranteed 3");
