@@ -12,6 +12,7 @@
 //! | Delay launches after failures | [`Backoff`] |
 //! | Repeat kills and reconciliation until they are answered | [`Retries`], [`calls`] |
 //! | Follow a schedule | [`next_cron_time`] |
+//! | Refuse work that the master would refuse, or that would crowd out other tenants | [`master_limits`], [`Shares`] |
 //!
 //! A scheduler wraps each offer in an [`OfferPool`], lets a [`Placement`] distribute the waiting instances over the
 //! pools, and answers each offer with [`OfferPool::into_operations`]. `mezzo run` is a short example
@@ -25,6 +26,7 @@ mod constraint;
 mod cron;
 mod demand;
 mod growth;
+pub mod master_limits;
 mod mismatch;
 mod offer_pool;
 mod owner;
@@ -34,6 +36,7 @@ mod placement;
 mod rejections;
 mod retries;
 mod selection;
+mod shares;
 mod stated_demands;
 mod statement;
 
@@ -51,5 +54,6 @@ pub use phase::{Phase, Transition};
 pub use placement::{Crowding, Placement};
 pub use rejections::{Rejection, Rejections};
 pub use retries::Retries;
+pub use shares::{Excess, Shares};
 pub use stated_demands::StatedDemands;
 pub use statement::Statement;

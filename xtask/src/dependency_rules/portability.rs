@@ -15,6 +15,7 @@ const PORTABLE: &[&str] = &[
     "mezzo-discovery",
     "mezzo-enrollment",
     "mezzo-legacy-json",
+    "mezzo-limits",
     "mezzo-marathon-model",
     "mezzo-proto",
     "mezzo-sdk",
