@@ -11,7 +11,8 @@ pub struct Deployer {
 
 impl Deployer {
     pub fn start(cluster: &Cluster) -> Result<Deployer> {
-        let marathon = Marathon::start(cluster.address(), &[])?;
+        // The default range keeps its last service ports for small groups.
+        let marathon = Marathon::start(cluster.address(), &["--local-port-max=30000"])?;
         let successes =
             marathon.events("/v2/events?event_type=deployment_success&plan-format=light")?;
         Ok(Deployer { marathon, successes: Box::new(successes) })

@@ -60,12 +60,12 @@ pub struct Flags {
     #[arg(help_heading = "Apps")]
     pub local_port_min: u16,
 
-    /// Highest service port to assign.
+    /// Highest service port to assign. A top-level group may use half of the range.
     #[arg(long, alias = "local_port_max", value_name = "PORT", default_value_t = 20_000)]
     #[arg(help_heading = "Apps")]
     pub local_port_max: u16,
 
-    /// Maximum number of concurrent deployments.
+    /// Maximum number of concurrent deployments. Beyond it, each top-level group still gets an equal share.
     #[arg(long, alias = "max_running_deployments", value_name = "COUNT", default_value_t = 100)]
     #[arg(help_heading = "Apps")]
     pub max_running_deployments: usize,

@@ -41,6 +41,11 @@ pub struct Flags {
     #[arg(help_heading = "Availability")]
     pub failover_timeout: Duration,
 
+    /// Start no tasks and advance no updates, to remove an app or service that keeps the scheduler from working.
+    /// Running tasks keep running, but are not replaced.
+    #[arg(long, help_heading = "Availability")]
+    pub no_launches: bool,
+
     /// File with the principals and secrets of API callers, in the format of the master's --credentials.
     /// Certificates signed by --tls-ca are accepted too. With either flag, all callers must authenticate.
     #[arg(long, value_name = "FILE", help_heading = "Security")]

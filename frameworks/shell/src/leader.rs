@@ -64,6 +64,9 @@ impl<'a, F: Framework> Leader<'a, F> {
         let entries = lease.list("").await?;
         let last_leader = entries.iter().find(|entry| entry.key == SchedulerLeader::KEY);
         let is_from_backup = last_leader.is_some_and(|entry| lease.predates_restore(entry));
+        if replica.flags.no_launches {
+            tracing::warn!("leading with --no-launches; failed tasks are not replaced");
+        }
         let (state, info) = framework.restore(entries, is_from_backup)?;
         let connection = Connection::open(replica, &lease, info).await?;
         let names = Names::load(replica, &lease, connection.framework_id()).await?;

@@ -68,6 +68,16 @@ fn assert_none_lost_or_doubled(fixture: &Fixture, count: usize) {
 }
 
 #[test]
+fn leader_without_launches_says_so_and_removes_apps() {
+    let fixture = Fixture::start_with(Options::default(), &["--no-launches"]);
+    fixture.expect(201, "POST", "/v2/apps", &sleeper("/web", 1));
+    assert!(fixture.mezzo(&["app", "explain", "/web"]).contains("launches are off"));
+    fixture.mezzo(&["app", "rm", "/web"]);
+    fixture.wait_until_deployed();
+    assert_eq!(fixture.get("/v2/apps")["apps"], json!([]));
+}
+
+#[test]
 fn standby_replaces_killed_frozen_and_abdicating_leader() {
     let mut fixture = Fixture::start_with(Options::default(), &[SHORT_LEASE]);
     let apps = json!([routed_app(2, "one")]);

@@ -14,9 +14,11 @@ pub struct Config {
     pub principal: Option<String>,
     /// Whether the master may evict tasks for waiting instances.
     pub preempt: bool,
+    /// Whether to start no tasks and to advance no deployments, so that an administrator can remove an app.
+    pub no_launches: bool,
     /// Range from which service ports are assigned.
     pub service_ports: RangeInclusive<u16>,
-    /// Maximum number of running deployments.
+    /// Maximum number of running deployments. Beyond it, a tenant still gets an equal share of this number.
     pub deployments_max: usize,
     /// Maximum number of versions of each app and group. Versions that are in use are kept in addition.
     pub versions_max: usize,
@@ -25,7 +27,7 @@ pub struct Config {
     /// Time before an agent's maintenance window from which the agent gets no new instances.
     pub maintenance_lead: Duration,
     /// Size of all records above which apps cannot be created or grow. It must leave room in the masters' store for
-    /// the instances that have yet to start.
+    /// the instances that have yet to start. The tenants get [shares](mezzo_toolkit::Shares) of this size.
     pub stored_bytes_max: usize,
     /// Maximum size of a [`Batch`](crate::Batch). A value has at most half of this size.
     pub batch_bytes_max: usize,
@@ -35,7 +37,12 @@ impl Config {
     /// Returns the size of all records at which new instances, scaling down and rollbacks end too, because they also add
     /// records. The rest of the masters' store is left for replacing instances and removing apps.
     pub(crate) fn stored_bytes_ceiling(&self) -> usize {
-        self.stored_bytes_max.saturating_add(self.stored_bytes_max / 4)
+        self.stored_bytes_max.saturating_add(self.stored_bytes_max / 10)
+    }
+
+    /// Returns the same limit for the records of one tenant. The rest is left for the other tenants.
+    pub(crate) fn tenant_bytes_ceiling(&self) -> usize {
+        self.stored_bytes_max - self.stored_bytes_max / 5
     }
 }
 
@@ -46,12 +53,13 @@ impl Default for Config {
             new_group_enforce_role: false,
             principal: None,
             preempt: false,
+            no_launches: false,
             service_ports: 10_000..=20_000,
             deployments_max: 100,
             versions_max: 50,
             launch_timeout: Duration::from_secs(300),
             maintenance_lead: Duration::from_secs(300),
-            stored_bytes_max: 160 << 20,
+            stored_bytes_max: 200 << 20,
             batch_bytes_max: 4 << 20,
         }
     }

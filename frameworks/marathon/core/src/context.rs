@@ -3,9 +3,10 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
+use mezzo_limits::Budget;
 use mezzo_marathon_model::{PathId, Timestamp};
 use mezzo_proto::v1::scheduler::Call;
-use mezzo_toolkit::{BackoffPolicy, Owner, Retries};
+use mezzo_toolkit::{BackoffPolicy, Excess, Owner, Retries};
 use mezzo_types::{AgentId, FrameworkId, IdSource, Now, TaskId};
 
 use crate::agents::Agents;
@@ -26,6 +27,8 @@ const RECONCILIATION_RETRIES: BackoffPolicy = BackoffPolicy {
 };
 /// Maximum number of tasks in one RECONCILE, which keeps the call near one megabyte.
 const RECONCILED_MAX: usize = 10_000;
+/// Size of one role's launches in a round, which stay in memory until the round ends. It suffices for 10,000 usual tasks.
+const ROUND_LAUNCH_BYTES_MAX: usize = 16 << 20;
 
 pub(crate) struct Context {
     pub config: Config,
@@ -49,6 +52,8 @@ pub(crate) struct Context {
     pub needs_inventory: bool,
     /// True if the shell must be asked for the usage of quotas.
     pub needs_quotas: bool,
+    /// Size of the launches of the current round, by role.
+    pub launch_bytes: Budget<String>,
     subscribed: bool,
     timers: Timers,
     effects: VecDeque<Effect>,
@@ -73,6 +78,7 @@ impl Context {
             changed_endpoints: BTreeSet::new(),
             needs_inventory: false,
             needs_quotas: false,
+            launch_bytes: launch_budget(),
             subscribed: false,
             timers: Timers::default(),
             effects: VecDeque::new(),
@@ -91,6 +97,28 @@ impl Context {
 
     pub fn is_subscribed(&self) -> bool {
         self.subscribed
+    }
+
+    /// Returns whether the current round has room for another launch in `role`.
+    pub fn has_room_for_launch(&self, role: &str) -> bool {
+        self.launch_bytes.fits(&role.to_owned(), 1)
+    }
+
+    /// Checks the limits of the storage that apply to shrinking, rollbacks and additional instances. `growth` is the
+    /// tenant's part of `total_growth`.
+    pub fn check_ceilings(
+        &self,
+        tenant: &PathId,
+        growth: usize,
+        total_growth: usize,
+    ) -> Result<(), Excess> {
+        let wanted = self.store.shares().usage(tenant) + growth;
+        let max = self.config.tenant_bytes_ceiling();
+        if wanted > max {
+            return Err(Excess::Share { wanted, max });
+        }
+        let (wanted, max) = (self.store.bytes() + total_growth, self.config.stored_bytes_ceiling());
+        if wanted > max { Err(Excess::Total { wanted, max }) } else { Ok(()) }
     }
 
     /// Forgets the calls of the previous subscription. Reconciliation shows which calls are still needed.
@@ -165,6 +193,9 @@ impl Context {
         if self.effects.is_empty() && self.subscribed {
             self.queue_due_calls();
         }
+        if self.effects.is_empty() {
+            self.launch_bytes = launch_budget();
+        }
         self.effects.pop_front()
     }
 
@@ -178,4 +209,8 @@ impl Context {
         }
         self.roles.flush(self.now, &self.config.default_role, &mut self.effects);
     }
+}
+
+fn launch_budget() -> Budget<String> {
+    Budget::shared(2 * ROUND_LAUNCH_BYTES_MAX, ROUND_LAUNCH_BYTES_MAX)
 }

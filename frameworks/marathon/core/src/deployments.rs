@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use mezzo_limits::Budget;
 use mezzo_marathon_model::PathId;
 use mezzo_marathon_model::api::{self, DeploymentState};
 
@@ -10,7 +11,7 @@ use crate::catalog::VersionCache;
 use crate::context::Context;
 use crate::plan::PlanRecord;
 use crate::store::{Snapshot, Table};
-use crate::{ActionKind, DeploymentId, Event, Plan};
+use crate::{ActionKind, DeploymentId, Event, Plan, tenant};
 
 /// Number of ended deployments whose results the leader remembers, for clients that wait for them.
 const ENDED_MAX: usize = 1000;
@@ -77,6 +78,8 @@ pub(crate) struct Deployments {
     running: BTreeMap<DeploymentId, Deployment>,
     locks: BTreeMap<PathId, DeploymentId>,
     ended: VecDeque<api::Deployment>,
+    /// Number of running deployments by tenant.
+    counts: Budget<PathId>,
 }
 
 impl Deployments {
@@ -85,13 +88,15 @@ impl Deployments {
         versions: &mut VersionCache,
         cx: &mut Context,
     ) -> Deployments {
-        let mut deployments = Deployments::default();
+        let max = cx.config.deployments_max;
+        let mut deployments =
+            Deployments { counts: Budget::shared(max, max), ..Deployments::default() };
         let steps = BTreeMap::from_iter(snapshot.read::<(DeploymentId, usize)>(Table::Steps));
         for record in snapshot.read::<PlanRecord>(Table::Plans) {
             let plan = Arc::new(record.restore(versions));
             // Steps can be repeated, so a plan without a readable step starts over.
             let step = steps.get(&plan.id).copied().unwrap_or(0);
-            let deployment = deployments.insert(plan.clone());
+            let deployment = deployments.insert(plan.clone(), cx);
             deployment.enter(step);
             if deployment.pending.is_empty() {
                 deployments.advance(plan.id, step, cx);
@@ -118,10 +123,15 @@ impl Deployments {
         self.ended.iter().rfind(|ended| ended.id == id)
     }
 
+    /// Returns whether the tenant of `plan` may run one more deployment.
+    pub fn has_room_for(&self, plan: &Plan) -> bool {
+        self.counts.fits(&tenant::of_plan(plan), 1)
+    }
+
     /// Starts a plan whose apps are not locked. Returns the deployment unless it has nothing to do.
     pub fn start(&mut self, plan: &Arc<Plan>, cx: &mut Context) -> Option<&Deployment> {
         cx.store.put(Table::Plans, plan.id, &PlanRecord::of(plan));
-        self.insert(plan.clone());
+        self.insert(plan.clone(), cx);
         self.advance(plan.id, 0, cx)
     }
 
@@ -153,7 +163,10 @@ impl Deployments {
         Some(failed)
     }
 
-    fn insert(&mut self, plan: Arc<Plan>) -> &mut Deployment {
+    fn insert(&mut self, plan: Arc<Plan>, cx: &mut Context) -> &mut Deployment {
+        let tenant = tenant::of_plan(&plan);
+        self.counts.take(&tenant, 1);
+        cx.store.assign(Table::Plans, plan.id, tenant);
         self.locks.extend(plan.apps.keys().map(|app| (app.clone(), plan.id)));
         self.running.entry(plan.id).or_insert(Deployment {
             plan,
@@ -187,6 +200,7 @@ impl Deployments {
         cx: &mut Context,
     ) -> Option<(Deployment, &mut api::Deployment)> {
         let deployment = self.running.remove(&id)?;
+        self.counts.release(&tenant::of_plan(&deployment.plan), 1);
         cx.store.delete(Table::Plans, id);
         cx.store.delete(Table::Steps, id);
         let apps = Vec::from_iter(deployment.plan.apps.keys().cloned());

@@ -1,6 +1,8 @@
 //! Errors of the scheduler.
 
 use mezzo_marathon_model::{Invalid, PathId, Timestamp};
+use mezzo_toolkit::Excess;
+use mezzo_toolkit::master_limits::{ROLE_LIST_BYTES_MAX, ROLES_MAX, SizeError};
 use mezzo_types::TaskId;
 
 use crate::{DeploymentId, InstanceId};
@@ -50,8 +52,18 @@ pub enum Error {
     TooManyDeployments(usize),
     #[error(transparent)]
     Invalid(#[from] Invalid),
-    #[error("The apps would take {bytes} bytes of storage, and the limit is {max}; remove apps")]
-    StoreFull { bytes: usize, max: usize },
+    #[error("App '{0}' cannot be launched: {1}; shorten its definition, or remove the app")]
+    TooLarge(PathId, SizeError),
+    #[error("Group '{group}' cannot store more bytes: {excess}; remove apps")]
+    StoreFull { group: PathId, excess: Excess },
+    #[error(
+        "Group '{group}' cannot have more service ports: {excess}; remove ports, or raise the scheduler's --local-port-max"
+    )]
+    TooManyPorts { group: PathId, excess: Excess },
+    #[error(
+        "The role '{0}' does not fit: all apps together may have {ROLES_MAX} roles, whose names have {ROLE_LIST_BYTES_MAX} bytes; use the role of an existing app"
+    )]
+    TooManyRoles(String),
 }
 
 /// The reason why a running task cannot become an instance of its app.

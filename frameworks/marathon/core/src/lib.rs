@@ -17,7 +17,7 @@
 //! | `releases` | Volumes that must be destroyed |
 //! | `kept` | Volumes that wait for their app to return |
 //! | `holds` | Apps that wait for an operator, because their records may be incomplete |
-//! | `store` | Changed records |
+//! | `store` | Changed records, and the stored bytes of each `tenant` |
 
 mod agents;
 mod catalog;
@@ -39,6 +39,7 @@ mod releases;
 mod roles;
 mod scheduler;
 mod store;
+mod tenant;
 mod timers;
 mod workload;
 mod workloads;

@@ -17,7 +17,7 @@ const RESERVATIONS_MAX: usize = 16;
 /// Time for which the master keeps back resources that no app can use. Any new need revives the offers.
 const REFUSAL: Duration = Duration::from_secs(30);
 /// The same time after a change of a reservation, which a later offer must confirm. A change that fails is then not
-/// repeated in a tight loop.
+/// repeated in a tight loop. Also applies to an offer for whose launches the round had no room.
 const REFUSAL_AFTER_CHANGE: Duration = Duration::from_secs(1);
 
 pub(crate) struct Offer {
@@ -162,6 +162,11 @@ impl Offer {
         volumes.map(|(_, volume)| volume).collect()
     }
 
+    /// Returns the size of the launches so far.
+    pub fn launch_bytes(&self) -> usize {
+        self.launch_bytes
+    }
+
     pub fn launch(&mut self, task: v1::TaskInfo) {
         self.launches += 1;
         self.launch_bytes += prost::Message::encoded_len(&task);
@@ -176,7 +181,9 @@ impl Offer {
 
     pub fn answer(self, cx: &mut Context) {
         let refuse = match self.launches {
-            0 if self.awaits_next_offer => REFUSAL_AFTER_CHANGE,
+            0 if self.awaits_next_offer || !cx.has_room_for_launch(self.role()) => {
+                REFUSAL_AFTER_CHANGE
+            }
             0 => REFUSAL,
             _ => Duration::ZERO,
         };

@@ -7,10 +7,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Display;
 
 use mezzo_marathon_model::PathId;
+use mezzo_toolkit::Shares;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::{Batch, InstanceId, RestoreError};
+use crate::{Batch, Config, InstanceId, RestoreError, tenant};
 
 /// Prefix of the write-ahead log. An empty value stands for a deletion.
 const STAGED: &str = "staged/";
@@ -114,12 +115,13 @@ impl Snapshot {
 }
 
 /// Collects changed records, and turns them into batches.
-#[derive(Default)]
 pub(crate) struct Store {
     batch_bytes_max: usize,
     /// Size of the value of each existing key.
     sizes: BTreeMap<String, usize>,
-    bytes: usize,
+    shares: Shares<PathId>,
+    /// The tenants of the records whose keys name no app or group.
+    tenants: BTreeMap<String, PathId>,
     changes: BTreeMap<String, Option<Vec<u8>>>,
     /// Keys of unreadable records. They stay as they are, for a version that can read them.
     protected: BTreeSet<String>,
@@ -130,10 +132,18 @@ pub(crate) struct Store {
 impl Store {
     /// Reads the records, and completes or discards an interrupted round.
     pub fn open(
-        batch_bytes_max: usize,
+        config: &Config,
         records: impl IntoIterator<Item = (String, Vec<u8>)>,
     ) -> (Store, Snapshot) {
-        let mut store = Store { batch_bytes_max, ..Store::default() };
+        let mut store = Store {
+            batch_bytes_max: config.batch_bytes_max,
+            sizes: BTreeMap::new(),
+            shares: Shares::new(config.stored_bytes_max),
+            tenants: BTreeMap::new(),
+            changes: BTreeMap::new(),
+            protected: BTreeSet::new(),
+            writes: VecDeque::new(),
+        };
         let (staged, mut records): (BTreeMap<_, _>, _) =
             records.into_iter().partition(|(key, _)| key.starts_with(STAGED));
         let is_committed = records.remove(COMMITTED).is_some();
@@ -151,7 +161,7 @@ impl Store {
         for (key, part) in records.into_iter().filter(|(_, part)| !part.is_empty()) {
             let name = key.split_once('#').map_or(key.as_str(), |(name, _)| name);
             values.entry(name.to_owned()).or_default().extend(&part);
-            store.bytes += stored_bytes(&key, part.len());
+            store.shares.take(&store.tenant_of(name), stored_bytes(&key, part.len()));
             store.sizes.insert(key, part.len());
         }
         (store, Snapshot { records: values, unreadable: Vec::new() })
@@ -159,7 +169,26 @@ impl Store {
 
     /// Returns the size of all records, as the masters count it.
     pub fn bytes(&self) -> usize {
-        self.bytes
+        self.shares.total()
+    }
+
+    /// Returns the same size by tenant.
+    pub fn shares(&self) -> &Shares<PathId> {
+        &self.shares
+    }
+
+    /// Charges an existing record to `tenant` until the record is deleted.
+    pub fn assign(&mut self, table: Table, name: impl Display, tenant: PathId) {
+        let key = table.key(name);
+        let parts = self.sizes.range(key.clone()..format!("{key}#~"));
+        let bytes = parts.map(|(part, size)| stored_bytes(part, *size)).sum();
+        self.shares.release(&self.tenant_of(&key), bytes);
+        self.shares.take(&tenant, bytes);
+        self.tenants.insert(key, tenant);
+    }
+
+    fn tenant_of(&self, key: &str) -> PathId {
+        self.tenants.get(key).cloned().or_else(|| tenant_in_key(key)).unwrap_or_default()
     }
 
     pub fn put(&mut self, table: Table, name: impl Display, record: &impl Serialize) {
@@ -184,6 +213,10 @@ impl Store {
         if self.protected.contains(key) {
             return;
         }
+        let tenant = self.tenant_of(key);
+        if value.is_empty() {
+            self.tenants.remove(key);
+        }
         let mut parts = value.chunks(self.batch_bytes_max / 2);
         for number in 0.. {
             let key = if number == 0 { key.to_owned() } else { format!("{key}#{number:06}") };
@@ -191,9 +224,9 @@ impl Store {
             if old_size.is_none() && part.is_none() {
                 return;
             }
-            self.bytes -= old_size.map_or(0, |size| stored_bytes(&key, size));
+            self.shares.release(&tenant, old_size.map_or(0, |size| stored_bytes(&key, size)));
             if let Some(part) = part {
-                self.bytes += stored_bytes(&key, part.len());
+                self.shares.take(&tenant, stored_bytes(&key, part.len()));
                 self.sizes.insert(key.clone(), part.len());
             }
             self.changes.insert(key, part.map(<[u8]>::to_vec));
@@ -230,6 +263,19 @@ impl Store {
         }
         self.writes.push_back((COMMITTED.to_owned(), None));
     }
+}
+
+/// Returns the tenant of a record that is named after a group, an app, a version of an app, or an instance.
+fn tenant_in_key(key: &str) -> Option<PathId> {
+    if let Some(group) = key.strip_prefix(&Table::Groups.key("")) {
+        return Some(tenant::of_group(&group.parse().ok()?));
+    }
+    let (_, name) = key.split_once(':')?;
+    let app = match name.starts_with('/') {
+        true => name.split('@').next()?.parse().ok()?,
+        false => InstanceId::parse(name)?.app,
+    };
+    Some(tenant::of_app(&app))
 }
 
 /// The masters hold each key twice.

@@ -182,6 +182,11 @@ impl App {
         self.same_definition(&App { instances: self.instances, ..other.clone() })
     }
 
+    /// Returns whether the definition differs from `old` only by fewer instances.
+    pub fn only_scales_down(&self, old: &App) -> bool {
+        self.instances < old.instances && self.same_configuration(old)
+    }
+
     /// Returns this definition with `instances` instances, unless its configuration forbids that number.
     pub fn scaled_to(&self, instances: u32) -> App {
         let scaled = App { instances, ..self.clone() };

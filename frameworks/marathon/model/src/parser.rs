@@ -148,7 +148,10 @@ impl<'a> Parser<'a> {
         json::read_object::<OldNotation>(&body)?.translate(&mut app)?;
         defaults::fill_in(&mut app, &body, old, self.settings);
         app.role = self.role(&id, body["role"].as_str(), old)?;
-        app.validate()?;
+        // An app that is older than a rule can still be scaled down.
+        if !old.is_some_and(|old| app.only_scales_down(old)) {
+            app.validate()?;
+        }
         old.map_or(Ok(()), |old| app.validate_change(old))?;
         Ok(app)
     }

@@ -4,6 +4,7 @@ mod checks;
 mod container;
 mod environment;
 mod pod;
+mod size;
 
 use std::time::Duration;
 

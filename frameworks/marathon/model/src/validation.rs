@@ -39,6 +39,7 @@ impl App {
             network::validate,
             checks::validate,
             extensions::validate,
+            expansion,
             pod::validate,
             container::validate,
         ];
@@ -109,6 +110,13 @@ fn environment(app: &App, errors: &mut Invalid) {
     }
     for (name, secret) in &app.secrets {
         text(errors, &format!("/secrets/{name}/source"), &secret.source);
+    }
+}
+
+/// Must precede the rules that translate the definition, which they do only if it has no errors.
+fn expansion(app: &App, errors: &mut Invalid) {
+    if let Err(error) = app.check_expansion() {
+        errors.add("/", format_args!("{error}; shorten them, or use 'fetch' for large data"));
     }
 }
 

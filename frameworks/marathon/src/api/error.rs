@@ -104,7 +104,10 @@ fn core_status(error: &Error) -> StatusCode {
         | Error::NotAJob(_)
         | Error::TooManyRuns(_) => StatusCode::CONFLICT,
         Error::TooManyDeployments(_) => StatusCode::FORBIDDEN,
-        Error::Invalid(_) => StatusCode::UNPROCESSABLE_ENTITY,
+        Error::Invalid(_)
+        | Error::TooLarge(..)
+        | Error::TooManyPorts { .. }
+        | Error::TooManyRoles(_) => StatusCode::UNPROCESSABLE_ENTITY,
         Error::StoreFull { .. } => StatusCode::INSUFFICIENT_STORAGE,
     }
 }

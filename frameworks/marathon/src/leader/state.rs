@@ -45,6 +45,7 @@ impl State {
             new_group_enforce_role: flags.new_group_enforce_role == "top",
             principal: node.replica.principal.as_ref().map(ToString::to_string),
             preempt: flags.preempt,
+            no_launches: flags.shell.no_launches,
             service_ports: flags.local_port_min..=flags.local_port_max,
             deployments_max: flags.max_running_deployments,
             launch_timeout: flags.task_launch_timeout,

@@ -5,6 +5,7 @@
 
 mod claims;
 mod history;
+mod usage;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,10 +15,11 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) use claims::{Claims, dns_name};
 use history::History;
+use usage::Usage;
 
 use crate::context::Context;
 use crate::store::{Snapshot, Store, Table};
-use crate::{Error, Plan, RestoreError};
+use crate::{Config, Error, Plan, RestoreError};
 
 /// Number of removed apps whose versions are kept, so that reverting a group can bring them back.
 const REMOVED_APPS_MAX: usize = 1000;
@@ -48,7 +50,6 @@ impl Group {
 }
 
 /// The definitions that users have asked for. The instances follow as deployments proceed.
-#[derive(Default)]
 pub struct Catalog {
     apps: BTreeMap<PathId, Arc<App>>,
     groups: BTreeMap<PathId, Group>,
@@ -56,6 +57,7 @@ pub struct Catalog {
     /// Apps that only have a history, by the time of their removal.
     removed: BTreeSet<(Timestamp, PathId)>,
     claims: Claims,
+    usage: Usage,
 }
 
 impl Catalog {
@@ -103,8 +105,19 @@ impl Catalog {
         &self.claims
     }
 
-    pub(crate) fn restore(snapshot: &mut Snapshot, time: Timestamp) -> Catalog {
-        let mut catalog = Catalog::default();
+    pub(crate) fn usage(&self) -> &Usage {
+        &self.usage
+    }
+
+    pub(crate) fn restore(snapshot: &mut Snapshot, config: &Config, time: Timestamp) -> Catalog {
+        let mut catalog = Catalog {
+            apps: BTreeMap::new(),
+            groups: BTreeMap::new(),
+            histories: BTreeMap::new(),
+            removed: BTreeSet::new(),
+            claims: Claims::default(),
+            usage: Usage::new(config),
+        };
         catalog.add_missing_group(PathId::root(), time);
         for group in snapshot.read::<Group>(Table::Groups) {
             catalog.groups.insert(group.id.clone(), group);
@@ -165,7 +178,8 @@ impl Catalog {
 
     /// Drops the histories of the apps that were removed first, or of all removed apps if storage is short.
     pub(crate) fn purge_removed(&mut self, cx: &mut Context, is_in_use: impl Fn(&PathId) -> bool) {
-        let is_short = cx.store.bytes() > cx.config.stored_bytes_max / 2;
+        // The threshold is well below a share, so that a tenant at its share gains room by removing apps.
+        let is_short = cx.store.bytes() > cx.config.stored_bytes_max / 4;
         let excess = self.removed.len().saturating_sub(if is_short { 0 } else { REMOVED_APPS_MAX });
         let oldest = self.removed.iter().take(excess).filter(|(_, id)| !is_in_use(id));
         for (removed_at, id) in Vec::from_iter(oldest.cloned()) {
@@ -181,12 +195,14 @@ impl Catalog {
         let history = self.histories.entry(id.clone()).or_default();
         if let Some(old) = self.apps.remove(id) {
             self.claims.remove(&old);
+            self.usage.remove(&old);
         } else if let Some(removed_at) = history.times().next_back() {
             self.removed.remove(&(removed_at, id.clone()));
         }
         history.insert(version, app.as_deref());
         if let Some(app) = app {
             self.claims.add(&app);
+            self.usage.add(&app);
             self.apps.insert(id.clone(), app);
         } else {
             self.removed.insert((version, id.clone()));

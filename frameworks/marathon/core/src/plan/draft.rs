@@ -127,9 +127,11 @@ impl<'a> Draft<'a> {
         for app in self.catalog.apps(id) {
             let instances = (f64::from(app.instances) * factor).ceil() as u32;
             let scaled = App { instances, ..App::clone(app) };
-            scaled.validate().map_err(|error| {
-                Invalid::at("/scaleBy", format!("'{}' would be invalid: {error}", app.id))
-            })?;
+            if instances > app.instances {
+                scaled.validate().map_err(|error| {
+                    Invalid::at("/scaleBy", format!("'{}' would be invalid: {error}", app.id))
+                })?;
+            }
             self.put(scaled);
         }
         Ok(())

@@ -1,6 +1,7 @@
 //! The scheduler, which passes inputs to its parts.
 
 mod demands;
+mod admission;
 mod effects;
 mod holds;
 mod inventory;
@@ -63,13 +64,13 @@ impl Scheduler {
         records: impl IntoIterator<Item = (String, Vec<u8>)>,
         from_backup: bool,
     ) -> Result<Scheduler, RestoreError> {
-        let (store, mut snapshot) = Store::open(config.batch_bytes_max, records);
+        let (store, mut snapshot) = Store::open(&config, records);
         let mut cx = Context::new(config, now, seed, store);
         cx.releases.restore(&mut snapshot, &mut cx.roles);
         cx.kept.restore(&mut snapshot);
         cx.holds.restore(&mut snapshot);
         let ids = snapshot.read::<[String; 2]>(Table::Framework).pop();
-        let catalog = Catalog::restore(&mut snapshot, now.into());
+        let catalog = Catalog::restore(&mut snapshot, &cx.config, now.into());
         cx.changed_endpoints.extend(catalog.apps(&PathId::root()).map(|app| app.id.clone()));
         let mut versions = VersionCache::new(&catalog);
         let mut scheduler = Scheduler {
@@ -171,7 +172,8 @@ impl Scheduler {
             let Some(id) = self.workloads.pop_changed(&mut self.cx) else { return };
             let (is_held, cx) = (self.review_hold(&id), &mut self.cx);
             let (progress, need) = match self.workloads.get_mut(&id) {
-                Some(_) if is_held => (Progress::Ongoing, None),
+                // Without launches, an update must not stop the instances that it cannot replace.
+                Some(_) if is_held || cx.config.no_launches => (Progress::Ongoing, None),
                 Some(workload) => (workload.converge(cx), workload.need(cx.now)),
                 None => (Progress::Complete, None),
             };

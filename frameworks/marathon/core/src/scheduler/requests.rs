@@ -10,14 +10,10 @@ use super::Scheduler;
 use crate::context::Context;
 use crate::holds::Hold;
 use crate::plan::Draft;
-use crate::store::encode;
 use crate::workload::Workload;
 use crate::{
     Change, Command, DeploymentId, Error, Event, Goal, Instance, InstanceId, Plan, Transition,
 };
-
-/// Estimated size of a record, without the definition that it may contain.
-const RECORD_BYTES: usize = 1024;
 
 impl Scheduler {
     /// Validates a change and returns its effects, without changing anything.
@@ -54,17 +50,17 @@ impl Scheduler {
     /// have locked them. The scheduler must not have changed since [`plan`](Self::plan).
     pub fn deploy(&mut self, now: Now, plan: Plan, force: bool) -> Result<Arc<Plan>, Error> {
         self.cx.now = now;
-        let (conflicts, max) = (self.conflicts(&plan), self.cx.config.deployments_max);
+        let conflicts = self.conflicts(&plan);
         let is_in_use =
             |id: &PathId| self.workloads.get(id).is_some() || self.deployments.of(id).is_some();
         self.catalog.purge_removed(&mut self.cx, is_in_use);
         if !conflicts.is_empty() && !force && plan.reverts.is_none() {
             return Err(Error::Locked(conflicts.into_iter().collect()));
         }
-        if conflicts.is_empty() && self.deployments.iter().len() >= max {
-            return Err(Error::TooManyDeployments(max));
+        if conflicts.is_empty() {
+            self.check_deployments(&plan)?;
         }
-        check_storage(&plan, &self.cx)?;
+        self.check_storage(&plan)?;
         let reason = if plan.reverts.is_some() {
             "a user rolled it back"
         } else {
@@ -135,7 +131,9 @@ impl Scheduler {
     }
 
     pub(super) fn finish(&self, draft: Draft) -> Result<Plan, Error> {
-        draft.finish(|id| self.workloads.get(id)?.stable().cloned())
+        let plan = draft.finish(|id| self.workloads.get(id)?.stable().cloned())?;
+        self.check_definitions(&plan)?;
+        Ok(plan)
     }
 
     fn conflicts(&self, plan: &Plan) -> BTreeSet<DeploymentId> {
@@ -228,25 +226,6 @@ impl Scheduler {
     fn existing_instance(&self, id: &InstanceId) -> Result<&Instance, Error> {
         self.workloads.instance(id).ok_or_else(|| Error::UnknownInstance(id.clone()))
     }
-}
-
-/// Refuses a plan that could fill the store, because a scheduler that cannot write cannot replace failed instances.
-fn check_storage(plan: &Plan, cx: &Context) -> Result<(), Error> {
-    let groups = plan.groups.iter().filter(|(_, group)| group.new.is_some());
-    let mut growth: usize = groups.map(|group| encode(&group).len() + RECORD_BYTES).sum();
-    let mut only_scales_down = growth == 0;
-    for Transition { old, new, .. } in plan.apps.values() {
-        let (old, Some(new)) = (old.as_deref(), new.as_deref()) else { continue };
-        let added = new.instances.saturating_sub(old.map_or(0, |old| old.instances)) as usize;
-        // An app has records for its version, its workload and each instance.
-        growth += encode(new).len() + (2 + added) * RECORD_BYTES;
-        only_scales_down &=
-            old.is_some_and(|old| new.instances < old.instances && !new.needs_restart(old));
-    }
-    let is_remedy = only_scales_down || plan.apps.values().any(|app| app.restores.is_some());
-    let max = if is_remedy { cx.config.stored_bytes_ceiling() } else { cx.config.stored_bytes_max };
-    let bytes = cx.store.bytes() + growth;
-    if growth > 0 && bytes > max { Err(Error::StoreFull { bytes, max }) } else { Ok(()) }
 }
 
 fn announce_health_checks(transition: &Transition, cx: &mut Context) {

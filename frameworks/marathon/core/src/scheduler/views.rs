@@ -9,7 +9,7 @@ use mezzo_types::{FrameworkId, Now};
 
 use super::Scheduler;
 use crate::workload::Workload;
-use crate::{Catalog, Deployment, DeploymentId, Failure, Instance, InstanceId, QueueEntry};
+use crate::{Catalog, Deployment, DeploymentId, Error, Failure, Instance, InstanceId, QueueEntry};
 
 impl Scheduler {
     /// Returns the id to subscribe with; `None` before the first subscription.
@@ -150,6 +150,14 @@ impl Scheduler {
     fn obstacle(&self, now: Now, app: &App, may_view: impl Fn(&PathId) -> bool) -> Option<String> {
         if let Some(hold) = self.cx.holds.get(&app.id) {
             return Some(self.describe_hold(&app.id, hold));
+        }
+        if self.cx.config.no_launches {
+            return Some(
+                "launches are off, because the scheduler runs with --no-launches".to_owned(),
+            );
+        }
+        if let Err(error) = app.check_expansion() {
+            return Some(Error::TooLarge(app.id.clone(), error).to_string());
         }
         let (workload, rejections) = (self.workloads.get(&app.id), self.queue.rejections(&app.id));
         if let Some(deployment) = self.deployments.of(&app.id)

@@ -15,7 +15,7 @@ use crate::context::Context;
 use crate::instance::VolumeState;
 use crate::offer::Offer;
 use crate::queue::Need;
-use crate::{Goal, Instance, InstanceId, OfferStatistics, Task};
+use crate::{Goal, Instance, InstanceId, OfferStatistics, Task, tenant};
 
 /// The launches of one definition on one set of offers.
 struct Attempt<'a> {
@@ -54,7 +54,8 @@ impl Workload {
             None => self.capacity().launches(&self.instances),
         };
         let watches_agents = self.kind() == Kind::PerAgent && self.app().instances > 0;
-        (count > 0 || watches_agents || self.misfits().next().is_some()).then(|| Need {
+        let wants_offers = count > 0 || watches_agents || self.misfits().next().is_some();
+        (wants_offers && app.check_expansion().is_ok()).then(|| Need {
             app: app.clone(),
             count,
             tasks: self.instances.counts().tasks,
@@ -95,7 +96,7 @@ impl Workload {
             let is_covered = is_per_agent
                 && self.instances.occupancy().instances_on(&agent.id) > 0
                 && !attempt.idle_by_agent.contains_key(&agent.id);
-            if is_covered || offer.is_full() {
+            if is_covered || offer.is_full() || !cx.has_room_for_launch(&app.role) {
                 continue;
             }
             // Ranks only grow, so it is enough to correct a rank when it reaches the front.
@@ -187,7 +188,7 @@ impl Workload {
         // An instance that was stopped for `app` would be stopped again at once.
         let is_waiting =
             instance.is_resident() && instance.has_room_for != Some(app.config_version());
-        stable.filter(|_| is_waiting).cloned()
+        stable.filter(|stable| is_waiting && stable.check_expansion().is_ok()).cloned()
     }
 
     /// Checks that an instance that is not bound to the offer's agent may start there. `demands` states the same rules.
@@ -225,7 +226,7 @@ impl Workload {
     pub(super) fn bans(&self, cx: &Context) -> Vec<Mismatch> {
         let mut mismatches = Vec::new();
         let reuses_record = self.kind() == Kind::Movable && self.instances.count(Mark::Vacant) > 0;
-        if !reuses_record && cx.store.bytes() > cx.config.stored_bytes_ceiling() {
+        if !reuses_record && cx.check_ceilings(&tenant::of_app(self.id()), 0, 0).is_err() {
             mismatches.push(Mismatch::Policy("the scheduler's full storage prevents a start"));
         }
         if self.kind() == Kind::Resident && cx.holds.awaits_agents(cx.time()) {
@@ -275,10 +276,12 @@ impl Workload {
             run,
             enforce_role: attempt.enforce_role,
         };
+        let earlier_bytes = offer.launch_bytes();
         match attempt.app.is_pod() {
             true => offer.launch_group(attempt.app.task_group(&launch, |name| task_id(Some(name)))),
             false => offer.launch(attempt.app.task_info(&launch)),
         }
+        cx.launch_bytes.take(&attempt.app.role, offer.launch_bytes() - earlier_bytes);
         let instance = Instance {
             has_surplus: attempt.app.is_resident() && offer.has_surplus(&id),
             has_room_for: None,

@@ -273,7 +273,7 @@ impl Workload {
 
     pub fn handle_timer(&mut self, timer: AppTimer, cx: &mut Context) {
         match timer {
-            _ if cx.holds.contains(self.id()) => {}
+            _ if cx.holds.contains(self.id()) || cx.config.no_launches => {}
             AppTimer::Backoff => {}
             AppTimer::Resize => {
                 if self.resize.take_if(|attempt| attempt.awaits_agents()).is_some() {

@@ -135,7 +135,7 @@ fn full_store_accepts_apps_again_after_removal() {
     for app in idle_apps(10) {
         _ = world.try_change(world.define(&[app]), false);
     }
-    let more = world.define(&[app("/web", 0, json!({}))]);
+    let more = world.define(&[app("/shop/web", 0, json!({}))]);
     assert!(matches!(world.try_change(more.clone(), false), Err(Error::StoreFull { .. })));
     world.change(Change::RemoveGroup(id("/shop")));
     world.change(more);
@@ -161,7 +161,7 @@ fn scaling_a_group_keeps_its_apps_valid() {
 #[test]
 fn scaling_down_cannot_overflow_the_store() {
     let mut world = World::with(0, 0, Config { stored_bytes_max: 100_000, ..Config::default() });
-    world.put(&[app("/web", 5, json!({"cmd": "x".repeat(50_000)}))]);
+    world.put(&[app("/web", 5, json!({"cmd": "x".repeat(30_000)}))]);
     let accepted = [4, 3].map(|count| {
         let change = world.define(&[json!({"id": "/web", "instances": count})]);
         world.try_change(change, true).is_ok()
@@ -172,7 +172,7 @@ fn scaling_down_cannot_overflow_the_store() {
 
 #[test]
 fn full_store_replaces_instances_but_adds_none() {
-    let mut world = World::with(2, 0, Config { stored_bytes_max: 10_000, ..Config::default() });
+    let mut world = World::with(2, 0, Config { stored_bytes_max: 20_000, ..Config::default() });
     world.put(&[app("/web", 1, json!({}))]);
     world.run(1.0);
     world.put(&[job(json!({"completions": 40, "parallelism": 40}), "v1")]);

@@ -1,5 +1,6 @@
 //! Tests of the scheduler against a simulated cluster. The [`checker`] watches all of them.
 
+mod admission;
 mod checker;
 mod cluster;
 mod definitions;

@@ -68,7 +68,8 @@ pub struct World {
     pub peak_tasks: usize,
     /// Time by which the scheduler's wall clock is ahead.
     pub clock_error: Duration,
-    config: Config,
+    /// The settings of the next leader.
+    pub config: Config,
     random: IdSource,
 }
 

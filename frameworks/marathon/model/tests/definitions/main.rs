@@ -5,6 +5,7 @@
 
 mod groups;
 mod pods;
+mod sizes;
 mod tasks;
 
 use std::collections::BTreeMap;
