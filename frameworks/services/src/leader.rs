@@ -40,7 +40,8 @@ impl Framework for Services {
     ) -> Result<(State, v1::FrameworkInfo), ShellError> {
         let (daemon, clock) = (Arc::clone(&self.0), Clock::start());
         let principal = daemon.replica.principal.as_ref().map(ToString::to_string);
-        let config = Config { principal, packages: packages::built_in() };
+        let no_launches = daemon.replica.flags.no_launches;
+        let config = Config { principal, packages: packages::built_in(), no_launches };
         let records = entries.into_iter().map(|entry| (entry.key, entry.value.into())).collect();
         let mut core = Scheduler::restore(config, clock.now(), &records)
             .map_err(|error| ShellError::Restore(error.into()))?;

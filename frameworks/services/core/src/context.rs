@@ -1,6 +1,6 @@
 //! The surroundings of a service while it handles an input.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -10,6 +10,7 @@ use mezzo_toolkit::{Owner, StatedDemands};
 use mezzo_types::{AgentId, FrameworkId, Now, OfferId};
 
 use crate::ids::VolumeId;
+use crate::ledger::Ledger;
 use crate::node::Node;
 use crate::records::Unreadable;
 use crate::unmanaged::Unmanaged;
@@ -24,6 +25,9 @@ pub(crate) struct Context {
     pub framework_ids: Option<[FrameworkId; 2]>,
     /// All services, except the service that is being changed.
     pub services: Services,
+    pub ledger: Ledger,
+    /// The services whose roles the framework lacks.
+    pub unlisted: BTreeSet<String>,
     pub unreadable: BTreeMap<String, Unreadable>,
     pub unmanaged: Unmanaged,
     /// True if the masters were ever restored from a backup, so that an unknown task may be wanted.

@@ -2,16 +2,13 @@
 
 use std::sync::Arc;
 
-use crate::api::{Changes, PackageSource};
+use crate::api::{Changes, NodeAction, PackageSource};
 use crate::context::Context;
 use crate::definition::Definition;
 use crate::ids::ServiceId;
 use crate::package::{default_image, text_of};
 use crate::plan::Origin;
 use crate::{Command, Error, Package, ParameterType, Service, ValueError, Values};
-
-/// Maximum number of services. With the limit of a package's size, their records fit the masters' store.
-const SERVICES_MAX: usize = 256;
 
 /// Maximum length of a chain of services that use each other. Rendering follows the chain recursively.
 const USES_DEPTH_MAX: usize = 4;
@@ -58,6 +55,15 @@ impl Draft {
                 .cloned()
                 .ok_or_else(|| Error::UnknownService(name.to_owned()))?,
         };
+        let is_rollback = matches!(command, Command::Rollback);
+        let redefines = matches!(
+            command,
+            Command::Create(_)
+                | Command::Update(_)
+                | Command::Rollback
+                | Command::AddNodes(_)
+                | Command::Nodes { action: NodeAction::Update, .. }
+        );
         match command {
             Command::Delete { data, force } => {
                 let mut users = cx.services.values().filter(|other| other.depends_on(name));
@@ -96,7 +102,23 @@ impl Draft {
                 service.act_on_plans(action, plan.as_deref(), force)?
             }
         }
-        Ok(Draft { service, dependencies: drafter.dependencies })
+        let draft = Draft { service, dependencies: drafter.dependencies };
+        if redefines {
+            draft.check_sizes(cx)?;
+            // A rollback repairs a running service, and only adds the copy of a stored release.
+            if !is_rollback {
+                cx.ledger.check_shares(&draft.service, &draft.dependencies)?;
+            }
+        }
+        Ok(draft)
+    }
+
+    fn check_sizes(&self, cx: &Context) -> Result<(), Error> {
+        for service in self.dependencies.iter().chain([&self.service]) {
+            cx.ledger.check_record(service)?;
+            service.check_launches(cx.services.get(service.name()))?;
+        }
+        Ok(())
     }
 }
 
@@ -120,11 +142,6 @@ impl Drafter<'_> {
         {
             return Err(Error::Name(name.to_owned()));
         }
-        Error::check_limit(
-            "services",
-            self.cx.services.len() + self.dependencies.len() + 1,
-            SERVICES_MAX,
-        )?;
         let id = ServiceId((self.random)());
         Ok(Service::new(Definition { name: name.to_owned(), id, ..Definition::default() }))
     }

@@ -1,6 +1,7 @@
 //! Reasons to refuse a package or a request.
 
-use mezzo_toolkit::ConstraintError;
+use mezzo_toolkit::master_limits::SizeError;
+use mezzo_toolkit::{ConstraintError, Excess};
 use mezzo_types::RoleError;
 use serde_json::Value;
 
@@ -79,6 +80,14 @@ pub enum Error {
     NoRelease(String),
     #[error("too many {0}: the limit is {1}")]
     Limit(&'static str, usize),
+    #[error("the node {0} cannot be launched: {1}; shorten the parameters or the package's files")]
+    LargeLaunch(String, SizeError),
+    #[error("{0}; use fewer nodes, fewer settings for single nodes, or a shorter role")]
+    LargeRecord(SizeError),
+    #[error(
+        "the role '{role}' cannot have more {what}: {excess}; delete a service with `mezzo service delete --data`"
+    )]
+    Share { role: String, what: &'static str, excess: Excess },
 }
 
 impl Error {

@@ -16,6 +16,8 @@ pub struct Config {
     pub principal: Option<String>,
     /// The built-in packages by name.
     pub packages: BTreeMap<String, Files>,
+    /// Whether to start no tasks and to advance no plans, so that an administrator can delete a service.
+    pub no_launches: bool,
 }
 
 /// An event of the subscription. The scheduler acknowledges updates itself.

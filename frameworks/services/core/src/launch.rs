@@ -5,6 +5,7 @@ use std::time::Duration;
 use mezzo_proto::v1;
 use mezzo_proto::v1::environment::{Variable, variable};
 use mezzo_proto::v1::volume::source::{self, SandboxPath, sandbox_path};
+use mezzo_toolkit::master_limits::{LAUNCH_BYTES_MAX, SizeError, check_size, check_task};
 use mezzo_toolkit::{Demand, PortDemand, VolumeDemand};
 use mezzo_types::Scalar;
 
@@ -23,6 +24,11 @@ const HELPER_CPUS_MIN: Scalar = Scalar::from_thousandths(20);
 const GRACE: Duration = Duration::from_secs(120);
 const TIMEOUT: Duration = Duration::from_secs(600);
 const CHECK_INTERVAL_SECONDS: f64 = 2.0;
+
+const RUNNER: &str = include_str!("runner.sh");
+
+/// Estimated size of a variable, a file or a download without its texts.
+const ENTRY_BYTES: usize = 64;
 
 /// The volume's path in each sandbox.
 pub(crate) const DATA: &str = "data";
@@ -76,13 +82,14 @@ pub(crate) fn hook_demand(sizes: &Sizes) -> Demand {
     demand(helper_cpus(sizes), sizes.hook_mem_mb)
 }
 
-/// Returns the server and its sidecars.
+/// Returns the server and its sidecars, unless the master would refuse them for their size.
 pub(crate) fn servers(
     node: &Node,
     kind: &NodeType,
     sizes: &Sizes,
     setup: &Setup,
-) -> Vec<Blueprint> {
+) -> Result<Vec<Blueprint>, SizeError> {
+    check_size("the server and its sidecars", group_bytes(kind, setup), LAUNCH_BYTES_MAX)?;
     let grace_period = Some(duration(kind.grace.map_or(GRACE, |grace| grace.0)));
     let kill_policy = Some(v1::KillPolicy { grace_period });
     let check = v1::CheckInfo {
@@ -107,7 +114,17 @@ pub(crate) fn servers(
             ..task(format!("{}.{name}", node.name), runner("sidecar", &sidecar.run), setup)
         },
     });
-    [server].into_iter().chain(sidecars).collect()
+    let group = Vec::from_iter([server].into_iter().chain(sidecars));
+    group.iter().try_for_each(|task| check_task(&task.info))?;
+    Ok(group)
+}
+
+/// Estimates the size of a group without building it. Each sidecar repeats the server's files and variables.
+fn group_bytes(kind: &NodeType, setup: &Setup) -> usize {
+    let entries = setup.env.iter().chain(&setup.files);
+    let repeated: usize = entries.map(|(name, text)| ENTRY_BYTES + name.len() + text.len()).sum();
+    let downloads: usize = setup.software.uris.iter().map(|uri| ENTRY_BYTES + uri.len()).sum();
+    (1 + kind.sidecars.len()) * (RUNNER.len() + repeated) + downloads
 }
 
 /// Returns a hook. It uses the downloads of the node's server if it can.
@@ -179,8 +196,7 @@ fn task(name: String, command: v1::CommandInfo, setup: &Setup) -> v1::TaskInfo {
         value: None,
     });
     let environment = Some(v1::Environment { variables: variables.collect() });
-    let mut volumes =
-        vec![pod_directory(DATA), pod_directory("pod"), file(".runner", include_str!("runner.sh"))];
+    let mut volumes = vec![pod_directory(DATA), pod_directory("pod"), file(".runner", RUNNER)];
     volumes.extend(setup.files.iter().map(|(path, text)| file(path, text)));
     let image = setup.software.image.clone().map(|name| v1::Image {
         r#type: v1::image::Type::Docker as i32,

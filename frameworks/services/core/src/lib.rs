@@ -10,6 +10,7 @@
 //! | `plan`, `action` | plans, phases, steps, and the actions of each operation |
 //! | `service` | one service: derives plans, runs their steps, and uses offers |
 //! | `scheduler`, `draft`, `watch` | all services: inputs, requests and timers |
+//! | `ledger` | the shares of the top-level roles in the scheduler's limits |
 //! | `records`, `unmanaged` | the stored form of the services, and the tasks of services without a readable record |
 //! | [`api`] | the bodies of requests and responses |
 //!
@@ -25,6 +26,7 @@ mod error;
 mod ids;
 mod io;
 mod launch;
+mod ledger;
 mod node;
 mod package;
 mod plan;

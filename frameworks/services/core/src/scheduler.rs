@@ -9,11 +9,12 @@ use mezzo_types::{AgentId, FrameworkId, Now, is_terminal};
 use crate::api::{Endpoints, ServiceStatus};
 use crate::context::Context;
 use crate::ids::{OperationId, TaskName};
+use crate::ledger::Ledger;
 use crate::records::{
     FRAMEWORK_KEY, HOLD_PREFIX, RESTORED_KEY, SERVICE_PREFIX, ServiceRecords, encode, read,
     read_service,
 };
-use crate::service::REFUSAL;
+use crate::service::{REFUSAL, unlisted};
 use crate::unmanaged::Unmanaged;
 use crate::watch::Watch;
 use crate::{Command, Config, Draft, Effect, Error, Input, RestoreError, Service};
@@ -47,6 +48,8 @@ impl Scheduler {
             now,
             framework_ids: ids.map(|ids| ids.map(FrameworkId::from)),
             services: [].into(),
+            ledger: Ledger::new(),
+            unlisted: [].into(),
             unreadable: [].into(),
             unmanaged: Unmanaged::default(),
             was_restored: records.contains_key(RESTORED_KEY),
@@ -65,6 +68,7 @@ impl Scheduler {
                         service.hold_after_restore(now);
                         cx.effects.push_back(Effect::Persist(vec![(marker, None)]));
                     }
+                    cx.ledger.update(name, Some(&service));
                     cx.services.insert(name.to_owned(), service);
                 }
                 Err(unreadable) => {
@@ -187,6 +191,7 @@ impl Scheduler {
         self.cx.now = now;
         for service in draft.dependencies.into_iter().chain([draft.service]) {
             let name = service.name().to_owned();
+            self.cx.ledger.update(&name, Some(&service));
             if self.cx.services.insert(name.clone(), service).is_none() {
                 self.update_roles();
             }
@@ -247,6 +252,7 @@ impl Scheduler {
     /// Returns the next effect. The writes come first.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         while let Some(name) = self.changed.pop_first() {
+            self.cx.ledger.update(&name, self.cx.services.get(&name));
             let old = self.stored.remove(&name).unwrap_or_default();
             let new = self.cx.services.get(&name).map(ServiceRecords::of);
             let batch =
@@ -285,6 +291,7 @@ impl Scheduler {
         self.changed.insert(name.clone());
         if service.is_gone() {
             self.cx.demands.remove(&name);
+            self.cx.ledger.update(&name, None);
             self.update_roles();
         } else if self.cx.services.entry(name.clone()).or_insert(service).is_deployed()
             != was_deployed
@@ -322,11 +329,17 @@ impl Scheduler {
     }
 
     fn update_roles(&mut self) {
-        let roles = self.services().map(Service::role).collect();
+        let were_unlisted = std::mem::replace(&mut self.cx.unlisted, unlisted(&self.cx.services));
+        let listed =
+            || self.services().filter(|service| !self.cx.unlisted.contains(service.name()));
+        let roles = listed().map(Service::role).collect();
         let suppressed =
-            self.services().filter(|service| !service.needs_offers()).map(Service::role).collect();
+            listed().filter(|service| !service.needs_offers()).map(Service::role).collect();
         self.cx.effects.push_back(Effect::Roles { roles, suppressed });
         self.queued_role_updates += 1;
+        for name in &were_unlisted - &self.cx.unlisted {
+            self.settle(&name);
+        }
     }
 
     fn use_offers(&mut self, offers: &[v1::Offer]) {

@@ -11,7 +11,7 @@ use super::{Definition, Sizes};
 use crate::ids::ServiceId;
 use crate::node::{Mode, Node, Stage, Volume};
 use crate::package::{Scope, Texts, stable_hash};
-use crate::{Error, Package, ValueError, Values};
+use crate::{Error, Package, ValueError, Values, launch};
 
 const SAMPLE_ID: ServiceId = ServiceId(0x0000_0000_0000_4000_8000_0000_0000_0000);
 const SAMPLE_COUNT: u32 = 3;
@@ -30,6 +30,10 @@ impl Package {
             let mut definition = Definition { name, id, parameters, package: Arc::clone(&package) };
             definition.set(&samples.clone().into_iter().chain(profile.clone()).collect())?;
             definition.rehearse()?;
+            for (name, kind) in &package.spec.nodes {
+                let node = definition.sample_node(name, kind.first_index, Mode::Restart);
+                definition.rehearse_launch(&node)?;
+            }
         }
         Ok(())
     }
@@ -69,12 +73,7 @@ impl Definition {
 
     /// Checks a node with its own settings, and returns its fingerprint and its sizes.
     pub fn rehearse_node(&self, node: &Node) -> Result<(u64, Sizes), Error> {
-        let sample = Node {
-            settings: node.settings.clone(),
-            ..self.sample_node(&node.kind, node.index, Mode::Restart)
-        };
-        let (kind, scope) =
-            (self.type_of(node), self.focus(&self.sample_scope(Some(node)), &sample));
+        let (kind, (sample, scope)) = (self.type_of(node), self.stand_in(node));
         self.check_rules(&scope)?;
         self.check_sources(node)?;
         self.constraints(node)?;
@@ -99,6 +98,26 @@ impl Definition {
             sidecars
         ]);
         Ok((stable_hash(settings.to_string().as_bytes()), sizes))
+    }
+
+    /// Checks the size of a node's server and sidecars. Its real peers and the files of used services can add to that.
+    pub fn rehearse_launch(&self, node: &Node) -> Result<(), Error> {
+        let (sample, scope) = self.stand_in(node);
+        let (sizes, setup) = (self.sizes(&sample, &scope)?, self.setup(&sample, &scope)?);
+        match launch::servers(&sample, self.type_of(node), &sizes, &setup) {
+            Ok(_) => Ok(()),
+            Err(error) => Err(Error::LargeLaunch(node.name.clone(), error)),
+        }
+    }
+
+    /// Returns a made-up node with the index and the settings of `node`, and its scope.
+    fn stand_in(&self, node: &Node) -> (Node, Scope) {
+        let sample = Node {
+            settings: node.settings.clone(),
+            ..self.sample_node(&node.kind, node.index, Mode::Restart)
+        };
+        let scope = self.focus(&self.sample_scope(Some(node)), &sample);
+        (sample, scope)
     }
 
     /// Checks the form of the software's sources. Only an agent can tell whether they exist.

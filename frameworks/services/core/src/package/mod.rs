@@ -1,6 +1,7 @@
 //! A parsed package, and its templates.
 
 mod complexity;
+mod output;
 mod parameter;
 mod software;
 mod spec;
@@ -15,6 +16,7 @@ use minijinja::value::ValueKind;
 use minijinja::{AutoEscape, Environment, Expression, UndefinedBehavior, escape_formatter};
 use serde::Deserialize;
 
+use self::output::Output;
 pub use self::parameter::{Parameter, ParameterType, Values};
 pub(crate) use self::parameter::{accept_all, complete, text_of};
 pub(crate) use self::software::{Software, default_image};
@@ -44,6 +46,8 @@ pub struct Package {
     pub(crate) files: Files,
     /// Hash of `files`.
     pub(crate) hash: u64,
+    /// Size of `files` in the masters' store.
+    pub(crate) stored_bytes: usize,
     pub(crate) spec: Spec,
     /// The node types in the order of the file.
     pub(crate) types: Vec<String>,
@@ -82,8 +86,9 @@ impl TryFrom<Files> for Package {
             .entry("placement".to_owned())
             .or_insert("".into());
         let templates = compile(&files)?;
-        let hash = stable_hash(serde_json::json!(files).to_string().as_bytes());
-        let package = Package { files, hash, spec, types, templates };
+        let json = serde_json::json!(files).to_string();
+        let (hash, stored_bytes) = (stable_hash(json.as_bytes()), json.len());
+        let package = Package { files, hash, stored_bytes, spec, types, templates };
         if let Some(name) = redefined {
             return Err(package
                 .error(&["parameters", &name], "every package already has this parameter")
@@ -135,12 +140,20 @@ impl Package {
         source: &str,
         scope: &Scope,
     ) -> Result<String, PackageError> {
-        if !source.contains('{') {
-            return Ok(source.to_owned());
-        }
-        complexity::template(source)
-            .and_then(|source| self.templates.render_str(source, scope.clone()))
+        self.render_value(source, scope, &mut Output::default())
             .map_err(|error| self.error(path, describe(&error)))
+    }
+
+    fn render_value(
+        &self,
+        source: &str,
+        scope: &Scope,
+        output: &mut Output,
+    ) -> Result<String, minijinja::Error> {
+        if !source.contains('{') {
+            return output.copy(source);
+        }
+        output.render(&self.templates.template_from_str(complexity::template(source)?)?, scope)
     }
 
     pub(crate) fn render_all(
@@ -149,8 +162,14 @@ impl Package {
         sources: &Texts,
         scope: &Scope,
     ) -> Result<Texts, PackageError> {
-        let render = |name, source| self.render(&[path, &[name]].concat(), source, scope);
-        sources.iter().map(|(name, source)| Ok((name.clone(), render(name, source)?))).collect()
+        let (mut output, mut texts) = (Output::default(), Texts::new());
+        for (name, source) in sources {
+            let text = self.render_value(source, scope, &mut output).map_err(|error| {
+                self.error(&[path, &[name.as_str()]].concat(), describe(&error))
+            })?;
+            texts.insert(name.clone(), text);
+        }
+        Ok(texts)
     }
 
     pub(crate) fn render_files(
@@ -158,9 +177,10 @@ impl Package {
         sources: &Texts,
         scope: &Scope,
     ) -> Result<Files, PackageError> {
-        let render = |file: &String| match self.files.get(file) {
-            Some(text) if !file.ends_with(".j2") => Ok(text.clone()),
-            _ => self.templates.get_template(file)?.render(scope.clone()),
+        let mut output = Output::default();
+        let mut render = |file: &String| match self.files.get(file) {
+            Some(text) if !file.ends_with(".j2") => output.copy(text),
+            _ => output.render(&self.templates.get_template(file)?, scope),
         };
         sources
             .iter()

@@ -56,6 +56,8 @@ impl Service {
         if let Some(kind) = invocation.task.add {
             let mut grown = self.clone();
             grown.add_nodes(&NewNodes { r#type: kind, ..NewNodes::default() })?;
+            cx.ledger.check_record(&grown)?;
+            cx.ledger.check_shares(&grown, &[])?;
             grown.session.has_grown = true;
             *self = grown;
             return Ok(Progress::Done);

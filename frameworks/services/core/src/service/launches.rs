@@ -31,7 +31,8 @@ impl Service {
         let (definition, node) = self.as_applied(&self.nodes[name]);
         let scope = definition.focus(&self.scope_of(&definition, &cx.services), &node);
         let (sizes, setup) = self.render(&definition, &node, &scope, cx)?;
-        let group = launch::servers(&node, definition.type_of(&node), &sizes, &setup);
+        let group = launch::servers(&node, definition.type_of(&node), &sizes, &setup)
+            .map_err(|error| Error::LargeLaunch(name.to_owned(), error))?;
         self.launch(name, &sizes, group, offer, cx);
         Ok(())
     }

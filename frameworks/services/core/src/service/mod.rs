@@ -10,13 +10,16 @@
 //! | `demands` | tells the master which offers the service waits for |
 //! | `supervision`, `blame`, `volumes`, `audit` | follow tasks and volumes, and repeat lost calls |
 //! | `hold`, `adoption` | protect and adopt the tasks that a backup of the masters lacks |
+//! | `footprint`, `blockage` | measure the service for the limits, and stop its launches |
 //! | `status`, `problems`, `preview` | describe the service, and the effects of a command |
 
 mod adoption;
 mod audit;
 mod blame;
+mod blockage;
 mod commands;
 mod demands;
+mod footprint;
 mod hold;
 mod hooks;
 mod launches;
@@ -42,6 +45,7 @@ use mezzo_types::AgentId;
 use serde::{Deserialize, Serialize};
 
 pub use self::adoption::Executor;
+pub(crate) use self::blockage::unlisted;
 use self::demands::DemandInputs;
 use self::hold::{Inventory, Restore};
 use self::offers::Need;
@@ -184,7 +188,7 @@ impl Service {
 
     fn act(&mut self, cx: &mut Context) {
         self.sweep();
-        if !self.is_deleted() {
+        if !self.is_deleted() && !self.is_frozen(cx) {
             self.settle_releases(&cx.services);
             self.trigger_plans(cx);
             // This ends: each repetition advances a step, and a plan cannot be triggered twice at the same time.

@@ -105,7 +105,8 @@ impl Offer {
 
 impl Service {
     pub(super) fn request_offers(&mut self, cx: &mut Context) {
-        let needs = self.needs(cx);
+        let mut needs = self.needs(cx);
+        self.drop_blocked_needs(&mut needs, cx);
         if !needs.is_subset(&self.session.needs) {
             cx.call(calls::revive(vec![self.role()]));
         } else if needs.is_empty() && self.needs_offers() {

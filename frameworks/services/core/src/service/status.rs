@@ -22,13 +22,19 @@ impl Service {
         if foreign.is_some() {
             problems.push("tasks of another service with this name are running".to_owned());
         }
+        let mut reasons = Vec::new();
+        if let Some(blockage) = self.blockage(cx) {
+            problems.push(blockage.problem().to_owned());
+            reasons.push(blockage.to_string());
+        }
+        reasons.extend(self.reasons(cx).into_iter().chain(foreign));
         ServiceStatus {
             name: self.name().to_owned(),
             package: package.spec.name.clone(),
             version: package.spec.version.clone(),
             role: self.role(),
             state: self.state(),
-            reasons: self.reasons(cx).into_iter().chain(foreign).collect(),
+            reasons,
             problems,
             parameters: self.definition.masked().parameters,
             nodes: nodes.map(|node| self.node_status(node)).collect(),

@@ -1,5 +1,6 @@
 //! Tests of the engine against a model of a cluster.
 
+mod admission;
 mod checker;
 mod cluster;
 mod demands;

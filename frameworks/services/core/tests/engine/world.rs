@@ -56,8 +56,8 @@ impl World {
     /// Creates the service `db`.
     pub fn new(seed: u64, manifest: &str) -> World {
         let (now, store) = (Now { mono_ns: 1, unix_ns: 1 }, BTreeMap::new());
-        let config =
-            Config { principal: None, packages: [("model".to_owned(), files(MANIFEST))].into() };
+        let packages = [("model".to_owned(), files(MANIFEST))].into();
+        let config = Config { packages, ..Config::default() };
         let scheduler = Scheduler::restore(config, now, &store).unwrap();
         let (cluster, checker) = (Cluster::new(), Checker::default());
         let mut world = World {
