@@ -120,6 +120,9 @@ pub(super) struct Create {
     /// Allow a system that accepts clients without a password.
     #[arg(long)]
     pub(super) insecure: bool,
+    /// Show passwords in the endpoints that --wait prints.
+    #[arg(long, requires = "wait", conflicts_with = "dry_run")]
+    pub(super) secrets: bool,
     #[command(flatten)]
     pub(super) settings: Settings,
     #[command(flatten)]

@@ -62,6 +62,10 @@ pub(crate) async fn service(global: &Global, arguments: ServiceArguments) -> Res
 }
 
 async fn create(client: &Client, flags: Create) -> Result<(), Failure> {
+    if flags.secrets && client.global.output != Format::Table {
+        return Err(Failure::new("--secrets has no effect with --output json")
+            .hint("run `mezzo service endpoints NAME --secrets` after the creation"));
+    }
     let source = package::source(flags.package)?;
     let service = match (flags.name, &source) {
         (Some(name), _) => name,
@@ -77,9 +81,8 @@ async fn create(client: &Client, flags: Create) -> Result<(), Failure> {
     let shows_endpoints = flags.mode.wait && client.global.output == Format::Table;
     let target = Target { name: Name { service: service.clone() }, mode: flags.mode };
     Change::new(target, Method::POST, "", json!(changes)).send(client).await?;
-    // The creator may lack the permission to read passwords.
-    if shows_endpoints && show::endpoints(client, &service, None, true).await.is_err() {
-        show::endpoints(client, &service, None, false).await?;
+    if shows_endpoints {
+        show::endpoints(client, &service, None, flags.secrets).await?;
     }
     Ok(())
 }

@@ -14,6 +14,14 @@ const COPY_PROGRAMS: &str = r"programs='/bin/bash /usr/bin/getent'
     cp --parents --dereference $programs $(ldd $programs | grep -o '/lib[^ ]*' | sort -u) .
     echo nobody:x:65534:65534::/:/bin/sh >> etc/passwd";
 
+/// A package whose endpoint is its password.
+const VAULT: &str = "
+name: vault
+parameters: {password: {type: password}}
+nodes: {main: {count: 1, resources: {cpus: 0.1, mem: 64, volume: 64, hook_mem: 32}, run: exec sleep 3600}}
+endpoints: {password: '{{ parameters.password }}'}
+";
+
 fn start() -> Result<ServiceCluster> {
     ServiceCluster::start(ServiceOptions { agents: 1, ..Default::default() })
 }
@@ -52,6 +60,21 @@ fn example_keeps_its_data_until_asked() -> Result<()> {
     assert_eq!(http_get(address, "/note.txt")?.trim(), "$(hello)");
     cluster.mezzo("service delete notes --data --wait")?;
     assert_eq!(volume_count(&cluster), 0);
+    Ok(())
+}
+
+#[test]
+fn creation_prints_passwords_only_with_secrets() -> Result<()> {
+    let cluster = start()?;
+    let package = cluster.master.directory().join("vault");
+    std::fs::create_dir(&package)?;
+    std::fs::write(package.join("package.yaml"), VAULT)?;
+    std::fs::write(package.join("software.lock"), "")?;
+    let flags = "--set runtime=host --set password=sesame --wait";
+    let create = format!("service create {} {flags} --name", package.display());
+    let printed = cluster.mezzo(&format!("{create} masked"))?;
+    assert!(printed.contains("password: ********") && !printed.contains("sesame"), "{printed}");
+    assert!(cluster.mezzo(&format!("{create} shown --secrets"))?.contains("password: sesame"));
     Ok(())
 }
 
