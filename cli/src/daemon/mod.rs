@@ -23,8 +23,9 @@ use crate::failure::Failure;
 /// The variable in which `mezzo cluster … --foreground` passes its pid to the daemons.
 pub(crate) const SUPERVISOR_VARIABLE: &str = "MEZZO_SUPERVISOR_PID";
 
-/// Same value as `OOMScoreAdjust` in the packaged systemd units.
+/// Same values as `OOMScoreAdjust` in the packaged systemd units. A scheduler must be killed before a master or an agent.
 const DAEMON_OOM_SCORE: &str = "-900";
+const SCHEDULER_OOM_SCORE: &str = "-500";
 
 /// Permissions that a daemon removes from new files. Private files and directories are created with stricter modes.
 const UMASK: Mode = Mode::S_IWGRP.union(Mode::S_IWOTH);
@@ -89,10 +90,12 @@ fn lower_oom_score(command: &Command) {
     if !is_daemon(command) {
         return;
     }
+    let is_scheduler = matches!(command, Command::Marathon(_) | Command::ServiceScheduler(_));
+    let wanted = if is_scheduler { SCHEDULER_OOM_SCORE } else { DAEMON_OOM_SCORE };
     let path = "/proc/self/oom_score_adj";
     if std::fs::read_to_string(path).is_ok_and(|score| score.trim() == "0") {
         // Only root may lower the score; for other users it stays unchanged.
-        let _ = std::fs::write(path, DAEMON_OOM_SCORE);
+        let _ = std::fs::write(path, wanted);
     }
 }
 
