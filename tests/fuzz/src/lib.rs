@@ -9,6 +9,7 @@ mod enrollment;
 mod framework_state;
 mod framing;
 mod launcher;
+mod launches;
 mod layers;
 mod master;
 mod master_world;
@@ -50,6 +51,7 @@ pub const TARGETS: &[Target] = &[
     Target { name: "attributes", body: text::attributes, seeds: seeds::attributes },
     Target { name: "app_definitions", body: apps::definitions, seeds: apps::seeds },
     Target { name: "service_packages", body: packages::manifests, seeds: packages::seeds },
+    Target { name: "launches", body: launches::definitions, seeds: launches::seeds },
     Target { name: "agent_records", body: agent::records, seeds: seeds::agent_records },
     Target { name: "agent_messages", body: agent::messages, seeds: seeds::agent_messages },
     Target { name: "master_records", body: master::records, seeds: seeds::master_records },

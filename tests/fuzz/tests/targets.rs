@@ -23,6 +23,8 @@ const RANDOM_SEED_TIME: Duration = Duration::from_secs(3);
 /// thus be a thousand times its encoded size, and a target holds up to four decoded messages at once.
 const MEMORY_PER_BYTE: usize = 16 * 1024;
 const MEMORY_BASE: usize = 4 * 1024 * 1024;
+/// Memory of the target `launches`, whatever the size of its input: no definition may expand beyond it.
+const LAUNCH_MEMORY: usize = 64 * 1024 * 1024;
 
 #[test]
 fn targets_survive_inputs_of_fixed_seed() {
@@ -67,7 +69,10 @@ fn run(target: &Target, input: &[u8]) -> Result<(), String> {
     let before = MEMORY.current_usage();
     let outcome = catch_unwind(|| (target.body)(input));
     let peak = MEMORY.peak_usage().saturating_sub(before);
-    let allowed = MEMORY_BASE + MEMORY_PER_BYTE * input.len();
+    let allowed = match target.name {
+        "launches" => LAUNCH_MEMORY,
+        _ => MEMORY_BASE + MEMORY_PER_BYTE * input.len(),
+    };
     let problem = match outcome {
         Ok(()) if peak <= allowed => return Ok(()),
         Ok(()) => format!("used {peak} bytes of memory (limit: {allowed})"),
