@@ -2,6 +2,7 @@
 
 pub(crate) mod access;
 pub(crate) mod allocation;
+mod dns;
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -16,6 +17,7 @@ use mezzo_types::{format_domain, format_duration};
 
 use crate::flags::access::AccessFlags;
 use crate::flags::allocation::AllocationFlags;
+use crate::flags::dns::ZoneOwner;
 
 /// Mechanism that decides when a master campaigns. Winning always requires a majority.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, clap::ValueEnum)]
@@ -105,6 +107,11 @@ pub struct Flags {
     #[arg(long, alias = "require_agent_domain", num_args = 0..=1, default_value_t = false, default_missing_value = "true")]
     #[arg(help_heading = "Agents")]
     pub require_agent_domain: bool,
+
+    /// Principals that own the DNS names below NAME.mesos, separated by commas. Unless listed here, marathon and
+    /// services belong to the principals of those names. Use the same value on all masters.
+    #[arg(long, value_name = "NAME=PRINCIPAL", value_delimiter = ',', help_heading = "Security")]
+    pub dns_owners: Vec<ZoneOwner>,
 
     /// Allow frameworks and tasks to run as root.
     #[arg(long, alias = "root_submissions", num_args = 0..=1, default_value_t = false, default_missing_value = "true")]
@@ -257,6 +264,7 @@ impl Flags {
             ("cluster", self.cluster.clone()),
             ("domain", self.domain.as_ref().map(format_domain)),
             ("require_agent_domain", Some(self.require_agent_domain.to_string())),
+            ("dns_owners", Some(self.format_zone_owners())),
             ("root_submissions", Some(self.root_submissions.to_string())),
             ("insecure", Some(self.insecure.to_string())),
             ("offer_timeout", self.offer_timeout.map(format_duration)),

@@ -18,7 +18,9 @@ pub(crate) struct FrameworkRow {
     user: String,
     /// The framework's roles, separated by commas.
     roles: String,
+    /// The principal that the framework names, with or without proof.
     principal: Option<String>,
+    authenticated_principal: Option<String>,
     hostname: Option<String>,
     webui_url: Option<String>,
     /// One of:
@@ -62,6 +64,7 @@ impl FrameworkRow {
             user: info.user.clone(),
             roles: roles(info).join(","),
             principal: info.principal.clone(),
+            authenticated_principal: framework.authenticated_principal.clone(),
             hostname: info.hostname.clone(),
             webui_url: info.webui_url.clone(),
             state: state(framework, completed),

@@ -11,7 +11,7 @@ use super::tally::Tally;
 use crate::app::AppRow;
 use crate::arguments::Global;
 use crate::findings::{Check, Finding, Level, in_time};
-use crate::scheduler::{Client, RequestError};
+use crate::scheduler::{Client, RequestError, candidates};
 
 /// Maximum number of services whose problems are listed, which keeps the report on one screen.
 const SERVICES_MAX: usize = 5;
@@ -102,7 +102,7 @@ async fn ask<T: DeserializeOwned>(
     path: &str,
     summarize: impl FnOnce(&[T]) -> Finding,
 ) -> Summary<T> {
-    if !frameworks.frameworks.iter().any(|framework| framework.framework_info.name == kind.name) {
+    if candidates(kind, frameworks).is_empty() {
         return check.skipped(format!("no {kind} is registered")).into();
     }
     let request = async {

@@ -54,6 +54,9 @@ pub(crate) fn may_manage(
 
 impl Framework {
     /// Returns the principal for ACL checks: the authenticated principal, or else the claimed principal.
+    ///
+    /// A framework acts only after it has subscribed, so a claim grants permissions only if the masters require no
+    /// authentication. An agent's claim merely keeps other tenants from tearing a restored framework down.
     pub(crate) fn acl_principal(&self) -> Option<&str> {
         self.info().principal.as_deref()
     }

@@ -12,6 +12,7 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::scheduler::{Event, OfferConstraints};
 use mezzo_types::{AgentId, ExecutorId, FrameworkId, Now, OfferId, Position, Resources, TaskId};
 
+use crate::frameworks::FrameworkOwner;
 use crate::input::{LinkId, RequestId, StreamId};
 
 /// An action for the master's I/O layer to perform. Effects are performed in order. An effect with `after` waits until
@@ -168,7 +169,9 @@ pub struct NewOffer {
 pub enum ViewChange {
     /// A framework was added or changed.
     Framework {
+        /// Has no `principal` if the owner is [unknown](FrameworkOwner::Unknown).
         info: v1::FrameworkInfo,
+        owner: FrameworkOwner,
         offer_constraints: Arc<OfferConstraints>,
         connected: bool,
         active: bool,

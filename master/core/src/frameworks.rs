@@ -5,6 +5,7 @@
 //! | `table` | all known frameworks, with their indexes and budgets |
 //! | `subscribe` | subscription, resubscription and updates |
 //! | `generation` | the order of a framework's schedulers |
+//! | `owner` | authenticated and claimed principals |
 //! | `calls` | validation and dispatch of scheduler calls |
 //! | `demands` | the tasks for which frameworks wait |
 //! | `throttle` | rate limits for calls |
@@ -19,6 +20,7 @@ mod demands;
 mod disconnected;
 mod generation;
 mod heartbeat;
+mod owner;
 mod removal;
 mod subscribe;
 mod table;
@@ -26,6 +28,7 @@ mod throttle;
 mod unattended;
 mod unclaimed;
 
+pub use self::owner::{ClaimedPrincipal, FrameworkOwner};
 pub(crate) use self::subscribe::FULL_DISK_BYTES_MAX;
 pub(crate) use self::subscribe::allocator_options;
 #[cfg(test)]

@@ -66,7 +66,7 @@ pub use config::{Config, RateLimit};
 pub use effect::{
     AgentState, Answer, AuditRecord, Effect, NewOffer, Refusal, TaskDelta, ViewChange,
 };
-pub use frameworks::{CallRate, CallRates, WAITING_MAX};
+pub use frameworks::{CallRate, CallRates, ClaimedPrincipal, FrameworkOwner, WAITING_MAX};
 pub use input::{Input, LinkId, RequestId, StreamId};
 pub use invariants::Violation;
 pub use master::Master;

@@ -14,7 +14,7 @@ use mezzo_types::{AgentId, FrameworkId, Now, Principal, Resources, TaskId};
 use crate::agents::{Agent, identifying_info};
 use crate::config::Config;
 use crate::effect::{Effect, ViewChange};
-use crate::frameworks::{Framework, allocator_options};
+use crate::frameworks::{Framework, FrameworkOwner, allocator_options};
 use crate::ids::Ids;
 use crate::master::Master;
 use crate::registry::Registry;
@@ -179,15 +179,15 @@ impl Standby {
         if before.is_some() {
             master.allocator.remove_framework(id);
         }
-        master.allocator.add_framework(
-            now,
-            id,
-            allocator_options(&info, &[], ConstraintsOfRoles::default()),
-        );
-        master.allocator.deactivate_framework(id);
         let constraints = ConstraintsOfRoles::default();
         let mut framework = Framework::new(id.clone(), info, principal, &constraints);
         framework.restore(record);
+        let mut options = allocator_options(framework.info(), &[], constraints);
+        if framework.owner() == FrameworkOwner::Unknown {
+            options.principal = None;
+        }
+        master.allocator.add_framework(now, id, options);
+        master.allocator.deactivate_framework(id);
         if let Some(before) = before {
             framework.keep_tasks(before);
         }
@@ -202,14 +202,21 @@ impl Standby {
             .frameworks
             .iter()
             .filter(|(_, record)| record.state() == framework_record::State::Completed)
-            .filter_map(|(id, record)| Some((record.since_unix_ns, id, record.info.as_ref()?)))
+            .filter_map(|(id, record)| Some((record, id, record.info.as_ref()?)))
             .filter(|(.., info)| !info.user.is_empty())
             .collect();
-        completed.sort_by_key(|(unix_ns, ..)| *unix_ns);
+        completed.sort_by_key(|(record, ..)| record.since_unix_ns);
         let excess = completed.len().saturating_sub(self.master.config.completed_frameworks);
-        for (unix_ns, id, info) in completed.into_iter().skip(excess) {
+        for (record, id, info) in completed.into_iter().skip(excess) {
+            let unix_ns = record.since_unix_ns;
+            let owner = match Principal::non_empty(&record.principal) {
+                Some(principal) => FrameworkOwner::Authenticated(principal),
+                // The record of a completed framework keeps no claim.
+                None => FrameworkOwner::Unauthenticated(None),
+            };
             self.master.output.view(ViewChange::Framework {
                 info: info.clone(),
+                owner,
                 offer_constraints: Arc::default(),
                 connected: false,
                 active: false,

@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 
-use mezzo_access::{AgentKey, Caller};
+use mezzo_access::{AgentKey, Caller, Principal};
 use mezzo_proto::v1::state;
 
 use crate::RelayError;
@@ -25,10 +25,12 @@ pub struct TaskRoute {
     pub in_pod: bool,
 }
 
-/// The unverified claims of a framework.
+/// A framework whose scheduler has subscribed.
 #[derive(Debug)]
 pub struct Registration {
-    pub principal: Option<String>,
+    /// The authenticated principal, never the claimed principal.
+    pub principal: Option<Principal>,
+    /// The URL that the framework claims.
     pub webui_url: String,
 }
 

@@ -116,7 +116,7 @@ impl Relay {
         caller: &Caller,
     ) -> Result<Connection, RelayError> {
         let mut candidates = self.cluster.frameworks(kind.name);
-        // The sort is stable, so a framework cannot displace an older scheduler unless it has the scheduler's principal.
+        // The sort is stable, so a framework cannot displace an older scheduler unless it has proved the scheduler's principal.
         candidates.sort_by_key(|framework| framework.principal.as_deref() != Some(kind.name));
         candidates.truncate(CANDIDATES_MAX);
         let mut first_error = None;
@@ -161,7 +161,7 @@ impl Relay {
         kind: &SchedulerKind,
         framework: &'a Registration,
     ) -> Result<Option<(Option<&'a str>, SchedulerLeader)>, RelayError> {
-        // A framework that does not authenticate stores its state anonymously, whatever principal it claims.
+        // After authentication is turned off, a framework keeps its principal but stores its state anonymously.
         for owner in [framework.principal.as_deref(), None] {
             let get = call::Call::Get(Get { key: SchedulerLeader::KEY.to_owned() });
             let call = Call { namespace: kind.name.to_owned(), epoch: 0, call: Some(get) };

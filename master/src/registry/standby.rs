@@ -43,7 +43,8 @@ impl Standby {
             ..HistoryLimits::default()
         };
         let view = View::new(history_limits, flags.max_operator_event_stream_subscribers);
-        let mut standby = Self { core, state: State::default(), clock, view, metrics };
+        let state = State::new(flags.zone_owners());
+        let mut standby = Self { core, state, clock, view, metrics };
         standby.core.load(clock.now(), registry);
         registry.state.values().for_each(|record| standby.state.apply(record));
         standby.update_view();

@@ -1,6 +1,7 @@
 //! Tells the relay where agents, tasks and frameworks are.
 
 use mezzo_access::Caller;
+use mezzo_master_core::FrameworkOwner;
 use mezzo_master_relay::{Registration, TaskRoute};
 
 use super::View;
@@ -35,15 +36,16 @@ impl View {
         })
     }
 
-    /// Returns the frameworks with this name that announce a URL, oldest first.
+    /// Returns the frameworks with this name whose schedulers have announced a URL, oldest first.
     pub(crate) fn registrations(&self, name: &str) -> Vec<Registration> {
         let frameworks = self.lock().frameworks.clone();
         let facts = frameworks.iter().map(|framework| &framework.facts);
         let mut named = Vec::from_iter(facts.filter(|facts| facts.info.name == name));
+        named.retain(|facts| facts.owner != FrameworkOwner::Unknown);
         named.sort_by_key(|facts| facts.registered_unix_ns);
         let registrations = named.into_iter().filter_map(|facts| {
             Some(Registration {
-                principal: facts.info.principal.clone(),
+                principal: facts.owner.authenticated().cloned(),
                 webui_url: facts.info.webui_url.clone()?,
             })
         });

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use mezzo_master_core::FrameworkOwner;
 use mezzo_proto::json;
 use mezzo_proto::v1;
 use mezzo_proto::v1::master::response::{get_executors, get_frameworks};
@@ -30,6 +31,7 @@ const METRIC_NAME_BYTES_MAX: usize = 128;
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct FrameworkFacts {
     pub(super) info: v1::FrameworkInfo,
+    pub(super) owner: FrameworkOwner,
     pub(super) offer_constraints: Arc<OfferConstraints>,
     pub(super) connected: bool,
     pub(super) active: bool,
@@ -246,6 +248,7 @@ impl FrameworkFacts {
         let registered = Some(self.registered_unix_ns).filter(|time| *time != 0);
         get_frameworks::Framework {
             framework_info: self.info.clone(),
+            authenticated_principal: self.owner.authenticated().map(ToString::to_string),
             active: self.active,
             connected: self.connected,
             recovered: self.recovered,

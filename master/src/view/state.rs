@@ -171,6 +171,7 @@ impl State {
         match change {
             ViewChange::Framework {
                 info,
+                owner,
                 offer_constraints,
                 connected,
                 active,
@@ -179,6 +180,7 @@ impl State {
                 reregistered_unix_ns,
             } => self.put_framework(FrameworkFacts {
                 info,
+                owner,
                 offer_constraints,
                 connected,
                 active,

@@ -13,7 +13,7 @@ mod web;
 
 use std::sync::Arc;
 
-use mezzo_master_core::{AgentState, NewOffer, ViewChange};
+use mezzo_master_core::{AgentState, FrameworkOwner, NewOffer, ViewChange};
 use mezzo_proto::v1;
 use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::master::Response;
@@ -38,6 +38,7 @@ fn framework(id: &str) -> ViewChange {
     };
     ViewChange::Framework {
         info,
+        owner: FrameworkOwner::Unauthenticated(None),
         offer_constraints: Arc::default(),
         connected: true,
         active: true,

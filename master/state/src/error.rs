@@ -19,7 +19,7 @@ pub enum StateError {
     UnknownFramework,
     #[error(
         "the domain '{0}.mesos' is reserved or belongs to another principal; give the framework \
-         another name"
+         another name, or see the masters' --dns-owners"
     )]
     ZoneTaken(String),
     #[error(

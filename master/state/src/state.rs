@@ -1,11 +1,13 @@
 //! [`State`], and the dispatch of calls to its parts.
 
+use std::collections::BTreeMap;
+
 use mezzo_master_core::{TaskLocation, ViewChange};
 use mezzo_proto::internal::v1::{Instance, LookupRequest};
 use mezzo_proto::storage::v1::{Counters, StateRecord};
 use mezzo_proto::v1::state::call::Call as Kind;
 use mezzo_proto::v1::state::{Call, Fence, Response};
-use mezzo_types::{FrameworkId, Now, TaskId};
+use mezzo_types::{FrameworkId, Now, Principal, TaskId};
 
 use crate::entries;
 use crate::error::StateError;
@@ -23,6 +25,11 @@ pub struct State {
 }
 
 impl State {
+    /// Creates an empty state in which each zone of `zone_owners`, a DNS label, belongs only to the given principal.
+    pub fn new(zone_owners: BTreeMap<String, Principal>) -> State {
+        State { zones: Zones::new(zone_owners), ..State::default() }
+    }
+
     /// Applies a stored or committed record on a follower.
     pub fn apply(&mut self, record: &StateRecord) {
         self.records.apply(record);

@@ -175,6 +175,23 @@ async fn other_principal_cannot_take_a_domain_even_after_a_master_restart() {
     publish_both(&mut cluster, "192.0.2.2").await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn bound_domain_is_only_for_its_principal() {
+    let master_flags = vec!["--dns-owners=services=ann".to_owned()];
+    let cluster = Cluster::start(Options { master_flags, ..Options::default() }).unwrap();
+    for (zone, is_owner) in [("marathon", false), ("services", true)] {
+        let info = FrameworkInfo {
+            principal: Some("ann".to_owned()),
+            ..Framework::new(zone, "root").into()
+        };
+        let (calls, _events) = Scheduler::connect(cluster.address(), info).await.unwrap();
+        let namespace = Master::connect(cluster.address()).await.unwrap().namespace(zone);
+        let names = vec![name("db", &[], &["192.0.2.1"])];
+        let published = namespace.publish(calls.framework_id(), names, Vec::new()).await;
+        assert_eq!(published.is_ok(), is_owner, "{zone}: {published:?}");
+    }
+}
+
 #[test]
 fn agent_on_all_addresses_is_no_open_resolver() {
     succeeded(

@@ -189,7 +189,12 @@ impl Master {
         let admitted_position = self.persist_framework(since_unix_ns, &info, principal.as_deref());
         let mut framework = Framework::new(id, info, principal.map(Principal::new), &constraints);
         framework.admitted_position = admitted_position;
-        let options = allocator_options(framework.info(), &subscribe.suppressed_roles, constraints);
+        let mut options =
+            allocator_options(framework.info(), &subscribe.suppressed_roles, constraints);
+        if since_unix_ns == NEVER_SUBSCRIBED {
+            // An agent must not charge invented tasks to a principal in the allocation policy.
+            options.principal = None;
+        }
         self.allocator.add_framework(now, &framework.id, options);
         self.frameworks.insert(framework);
     }

@@ -2,11 +2,12 @@
 
 use mezzo_proto::internal::v1::Register;
 use mezzo_proto::v1;
+use mezzo_types::Principal;
 
 use super::agent_reports::{agent_task, report};
 use super::cluster::{Cluster, config, framework_info, task};
 use crate::frameworks::DISCONNECTED_MAX;
-use crate::{Input, RequestId};
+use crate::{ClaimedPrincipal, FrameworkOwner, Input, RequestId, ViewChange};
 
 fn info(id: &str) -> v1::FrameworkInfo {
     let id = Some(v1::FrameworkId { value: id.to_owned() });
@@ -83,4 +84,34 @@ fn unclaimed_frameworks_do_not_evict_disconnected_frameworks() {
     let (stream, id) = cluster.framework(framework_info(true));
     cluster.input(Input::StreamClosed { stream });
     assert!(cluster.master.frameworks.contains(&id.value));
+}
+
+/// Returns the owner of the framework `f` in the view, and its `FrameworkInfo.principal` there.
+fn published_owner(cluster: &Cluster) -> (FrameworkOwner, Option<String>) {
+    match cluster.master.frameworks.get("f").expect("a framework").to_view() {
+        ViewChange::Framework { owner, info, .. } => (owner, info.principal),
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn reported_principal_is_published_only_after_a_subscription() {
+    let claiming = v1::FrameworkInfo { principal: Some("marathon".to_owned()), ..info("f") };
+    for (caller, owner) in [
+        (Some("marathon"), FrameworkOwner::Authenticated(Principal::new("marathon"))),
+        (None, FrameworkOwner::Unauthenticated(Some(ClaimedPrincipal::new("marathon")))),
+    ] {
+        let mut cluster = Cluster::new();
+        let tasks = vec![agent_task("f", &task("db-bank", "", "cpus:0.01"))];
+        let frameworks = vec![claiming.clone()];
+        report(&mut cluster, 0, Register { frameworks, tasks, ..Register::default() });
+        assert_eq!(published_owner(&cluster), (FrameworkOwner::Unknown, None));
+        let mut cluster = cluster.fail_over();
+        assert_eq!(published_owner(&cluster), (FrameworkOwner::Unknown, None));
+
+        cluster.subscribe_as(caller, claiming.clone());
+        let expected = (owner, claiming.principal.clone());
+        assert_eq!(published_owner(&cluster), expected);
+        assert_eq!(published_owner(&cluster.fail_over()), expected);
+    }
 }

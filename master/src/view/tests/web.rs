@@ -222,3 +222,26 @@ fn roles_form_tree_and_divide_shares_by_weight() {
         );
     }
 }
+
+#[test]
+fn relay_gets_only_authenticated_principals_and_no_reported_frameworks() {
+    let view = View::default();
+    let marathon = mezzo_types::Principal::new("marathon");
+    let claim = mezzo_master_core::ClaimedPrincipal::new("marathon");
+    for (id, evidence) in [
+        ("reported", FrameworkOwner::Unknown),
+        ("claimed", FrameworkOwner::Unauthenticated(Some(claim))),
+        ("proved", FrameworkOwner::Authenticated(marathon.clone())),
+    ] {
+        let mut change = framework(id);
+        if let ViewChange::Framework { info, owner, .. } = &mut change {
+            (info.name, info.principal) = (marathon.to_string(), Some(marathon.to_string()));
+            (info.webui_url, *owner) = (Some(id.to_owned()), evidence);
+        }
+        view.apply(change);
+    }
+    let found = view.registrations("marathon").into_iter();
+    let mut found = Vec::from_iter(found.map(|found| (found.webui_url, found.principal)));
+    found.sort();
+    assert_eq!(found, [("claimed".to_owned(), None), ("proved".to_owned(), Some(marathon))]);
+}

@@ -24,10 +24,11 @@ pub(crate) fn publish(
     Publish { framework_id, names, removed_names }: Publish,
 ) -> Result<(), StateError> {
     let id = FrameworkId::from(framework_id.as_str());
-    let Framework { zone, principal, .. } = framework_of(zones, caller, &id)?;
-    if zones.owner(records, zone).is_none_or(|(owner, _)| owner != principal) {
+    let Framework { zone, .. } = framework_of(zones, caller, &id)?;
+    let Some((principal, _)) = zones.owner(records, zone).filter(|(_, owned)| owned.contains(&id))
+    else {
         return Err(StateError::ZoneTaken(zone.clone()));
-    }
+    };
     at_most(NAMES_MAX, "names", names.len() + removed_names.len())?;
     let mut changes = BTreeMap::new();
     for name in removed_names {
@@ -80,7 +81,7 @@ fn framework_of<'a>(
     caller: Option<&str>,
     id: &FrameworkId,
 ) -> Result<&'a Framework, StateError> {
-    let is_own = |framework: &&Framework| caller.is_none_or(|caller| caller == framework.principal);
+    let is_own = |framework: &&Framework| caller.is_none() || caller == framework.member_name();
     zones.framework(id).filter(is_own).ok_or(StateError::UnknownFramework)
 }
 

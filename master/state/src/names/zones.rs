@@ -1,15 +1,18 @@
 //! The frameworks of each zone, and the principal that owns it.
 //!
 //! Frameworks may share a name. The zone belongs to the principal that used the name first, for as long as that principal
-//! has a framework of this name. The owner is written to the log only when a second principal appears.
+//! has a framework of this name. The owner is written to the log only when a second principal appears. A *bound* zone has
+//! a configured owner instead.
+//!
+//! A framework that only an agent has reported is a member of no zone.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mezzo_master_core::ViewChange;
+use mezzo_master_core::{FrameworkOwner, ViewChange};
 use mezzo_proto::storage::v1::state_record::Value;
 use mezzo_proto::storage::v1::{StateRecord, ZoneRecord};
 use mezzo_proto::v1;
-use mezzo_types::{FrameworkId, dns_label};
+use mezzo_types::{FrameworkId, Principal, dns_label};
 
 use super::task_index::TaskIndex;
 use crate::keys;
@@ -17,28 +20,80 @@ use crate::records::{Records, delete, put};
 
 /// Labels that cannot name a framework, because the agents' DNS gives them another meaning.
 const RESERVED: [&str; 5] = ["", "leader", "master", "run", "slave"];
+/// The principal of frameworks that neither prove nor claim a principal.
+const ANONYMOUS: &str = "";
 
 #[derive(Debug, Default)]
 pub(crate) struct Zones {
+    /// The owners of the bound zones.
+    bound: BTreeMap<String, Principal>,
     frameworks: BTreeMap<FrameworkId, Framework>,
     /// The frameworks by zone and principal. No inner collection is empty.
-    members: BTreeMap<String, BTreeMap<String, BTreeSet<FrameworkId>>>,
+    members: BTreeMap<String, BTreeMap<String, Siblings>>,
 }
 
 #[derive(Debug)]
 pub(super) struct Framework {
     pub(super) zone: String,
-    /// Empty if the framework has no principal.
-    pub(super) principal: String,
+    owner: FrameworkOwner,
     pub(super) tasks: TaskIndex,
 }
 
+impl Framework {
+    /// Returns the principal under which the framework is a member of its zone.
+    pub(super) fn member_name(&self) -> Option<&str> {
+        member_name(&self.owner)
+    }
+}
+
+fn member_name(owner: &FrameworkOwner) -> Option<&str> {
+    match owner {
+        FrameworkOwner::Authenticated(principal) => Some(principal),
+        FrameworkOwner::Unauthenticated(Some(claim)) => Some(claim.unverified_name()),
+        FrameworkOwner::Unauthenticated(None) => Some(ANONYMOUS),
+        FrameworkOwner::Unknown => None,
+    }
+}
+
+/// The frameworks that have the same zone and name the same principal.
+#[derive(Debug, Default)]
+struct Siblings {
+    authenticated: BTreeSet<FrameworkId>,
+    unauthenticated: BTreeSet<FrameworkId>,
+}
+
+impl Siblings {
+    /// Returns the frameworks that have names. A claim never adds names to the zone of an authenticated principal.
+    fn trusted(&self) -> &BTreeSet<FrameworkId> {
+        if self.authenticated.is_empty() { &self.unauthenticated } else { &self.authenticated }
+    }
+
+    fn insert(&mut self, id: &FrameworkId, owner: &FrameworkOwner) {
+        self.remove(id);
+        match owner.authenticated() {
+            Some(_) => self.authenticated.insert(id.clone()),
+            None => self.unauthenticated.insert(id.clone()),
+        };
+    }
+
+    fn remove(&mut self, id: &FrameworkId) {
+        self.authenticated.remove(id);
+        self.unauthenticated.remove(id);
+    }
+}
+
 impl Zones {
+    pub(crate) fn new(bound: BTreeMap<String, Principal>) -> Zones {
+        Zones { bound, ..Zones::default() }
+    }
+
     pub(crate) fn observe(&mut self, records: &mut Records, change: &ViewChange) {
         match change {
-            ViewChange::Framework { info, .. } => self.put_framework(records, info),
+            ViewChange::Framework { info, owner, .. } => self.put_framework(records, info, owner),
             ViewChange::FrameworkCompleted { id, .. } => {
-                self.remove_framework(records, id);
+                if let Some(framework) = self.frameworks.remove(id) {
+                    self.leave(records, id, &framework);
+                }
                 delete_where(records, &keys::name(id, ""), |_| true);
             }
             ViewChange::Task(task) => {
@@ -78,45 +133,72 @@ impl Zones {
         zone: &str,
     ) -> Option<(&String, &BTreeSet<FrameworkId>)> {
         let members = self.members.get(zone).filter(|_| !RESERVED.contains(&zone))?;
-        match records.get(&keys::zone(zone)) {
-            Some(record) => members.get_key_value(&record.principal),
-            None => members.first_key_value(),
-        }
+        let (principal, siblings) = match (self.bound.get(zone), records.get(&keys::zone(zone))) {
+            // Anonymous schedulers, as in `mezzo dev`, can subscribe only if the masters require no authentication.
+            (Some(owner), _) => {
+                members.get_key_value(&**owner).or(members.get_key_value(ANONYMOUS))
+            }
+            (None, Some(record)) => members.get_key_value(&record.principal),
+            (None, None) => members.first_key_value(),
+        }?;
+        Some((principal, siblings.trusted()))
     }
 
-    fn put_framework(&mut self, records: &mut Records, info: &v1::FrameworkInfo) {
+    fn put_framework(
+        &mut self,
+        records: &mut Records,
+        info: &v1::FrameworkInfo,
+        owner: &FrameworkOwner,
+    ) {
         let Some(id) = info.id.as_ref().map(FrameworkId::from) else { return };
-        let (zone, principal) = (dns_label(&info.name), info.principal().to_owned());
-        if self.framework(&id).is_some_and(|old| old.zone == zone && old.principal == principal) {
-            return;
+        let zone = dns_label(&info.name);
+        let mut tasks = TaskIndex::default();
+        if let Some(old) = self.frameworks.remove(&id) {
+            // A framework that proves its claim does not leave, because a rival would get the zone.
+            if old.zone != zone || old.member_name() != member_name(owner) {
+                self.leave(records, &id, &old);
+            }
+            tasks = old.tasks;
         }
-        let tasks = self.remove_framework(records, &id).unwrap_or_default();
-        if let Some((owner, _)) = self.owner(records, &zone)
-            && *owner != principal
-            && records.get(&keys::zone(&zone)).is_none()
-        {
-            records.maintain(put(keys::zone(&zone), owner, Value::Zone(ZoneRecord {})));
-        }
-        let members = self.members.entry(zone.clone()).or_default();
-        members.entry(principal.clone()).or_default().insert(id.clone());
-        self.frameworks.insert(id, Framework { zone, principal, tasks });
+        self.join(records, &id, &zone, owner);
+        self.frameworks.insert(id, Framework { zone, owner: owner.clone(), tasks });
     }
 
-    fn remove_framework(&mut self, records: &mut Records, id: &FrameworkId) -> Option<TaskIndex> {
-        let Framework { zone, principal, tasks } = self.frameworks.remove(id)?;
-        let members = self.members.get_mut(&zone)?;
-        let siblings = members.get_mut(&principal)?;
+    fn join(
+        &mut self,
+        records: &mut Records,
+        id: &FrameworkId,
+        zone: &str,
+        owner: &FrameworkOwner,
+    ) {
+        let Some(principal) = member_name(owner) else { return };
+        let is_new = self.members.get(zone).is_none_or(|members| !members.contains_key(principal));
+        if is_new
+            && !self.bound.contains_key(zone)
+            && records.get(&keys::zone(zone)).is_none()
+            && let Some((first, _)) = self.owner(records, zone)
+        {
+            records.maintain(put(keys::zone(zone), first, Value::Zone(ZoneRecord {})));
+        }
+        let members = self.members.entry(zone.to_owned()).or_default();
+        members.entry(principal.to_owned()).or_default().insert(id, owner);
+    }
+
+    fn leave(&mut self, records: &mut Records, id: &FrameworkId, framework: &Framework) {
+        let zone = &framework.zone;
+        let Some(principal) = framework.member_name() else { return };
+        let Some(members) = self.members.get_mut(zone) else { return };
+        let Some(siblings) = members.get_mut(principal) else { return };
         siblings.remove(id);
-        if siblings.is_empty() {
-            members.remove(&principal);
-            if records.get(&keys::zone(&zone)).is_some_and(|owner| owner.principal == principal) {
-                records.maintain(delete(keys::zone(&zone)));
+        if siblings.trusted().is_empty() {
+            members.remove(principal);
+            if records.get(&keys::zone(zone)).is_some_and(|owner| owner.principal == principal) {
+                records.maintain(delete(keys::zone(zone)));
             }
         }
         if members.is_empty() {
-            self.members.remove(&zone);
+            self.members.remove(zone);
         }
-        Some(tasks)
     }
 }
 

@@ -1,20 +1,27 @@
 //! Zones and lookups.
 
-use mezzo_master_core::TaskLocation;
+use mezzo_master_core::{ClaimedPrincipal, FrameworkOwner, TaskLocation};
 use mezzo_proto::internal::v1::{Instance, LookupRequest};
 use mezzo_proto::json;
 use mezzo_proto::v1::state::{Name, Port, Publish};
 use mezzo_proto::v1::{self, NetworkInfo, TaskState};
-use mezzo_types::{AgentId, Resources};
+use mezzo_types::{AgentId, Principal, Resources};
 
 use super::*;
 
 fn framework(id: &str, name: &str, principal: &str) -> ViewChange {
-    let info = format!(
-        r#"{{"id":{{"value":"{id}"}},"name":"{name}","user":"","principal":"{principal}"}}"#
-    );
+    owned_by(FrameworkOwner::Authenticated(Principal::new(principal)), id, name)
+}
+
+fn claiming(id: &str, name: &str, principal: &str) -> ViewChange {
+    owned_by(FrameworkOwner::Unauthenticated(Some(ClaimedPrincipal::new(principal))), id, name)
+}
+
+fn owned_by(owner: FrameworkOwner, id: &str, name: &str) -> ViewChange {
+    let info = format!(r#"{{"id":{{"value":"{id}"}},"name":"{name}","user":""}}"#);
     ViewChange::Framework {
         info: json::from_slice(info.as_bytes()).unwrap(),
+        owner,
         offer_constraints: Default::default(),
         connected: true,
         active: true,
@@ -94,6 +101,62 @@ fn zone_stays_with_first_principal_until_its_framework_ends() {
     assert_eq!((masters.task_ids(), masters.leader.bytes()), (vec!["rival".to_owned()], 0));
     masters.observe(&ViewChange::TaskCompleted("1".into(), "rival".into()));
     assert!(masters.task_ids().is_empty());
+}
+
+#[test]
+fn reported_framework_has_no_names_until_it_subscribes() {
+    let mut masters = Masters::new();
+    // These frameworks sort first, and would fill the limit of a lookup.
+    for number in 0..64 {
+        let id = format!("0-{number}");
+        masters.observe(&owned_by(FrameworkOwner::Unknown, &id, "shop"));
+        masters.observe(&task(&id, "reported"));
+    }
+    assert!(masters.task_ids().is_empty());
+    masters.observe(&framework("1", "shop", "zoe"));
+    masters.observe(&task("1", "owner"));
+    assert_eq!(masters.task_ids(), ["owner"]);
+    masters.observe(&framework("0-0", "shop", "zoe"));
+    assert_eq!(masters.task_ids(), ["reported", "owner"]);
+}
+
+#[test]
+fn claim_does_not_share_the_zone_of_an_authenticated_principal() {
+    let mut masters = Masters::new();
+    for change in [
+        claiming("2", "shop", "zoe"),
+        task("2", "owner"),
+        framework("3", "shop", "ann"),
+        claiming("1", "shop", "zoe"),
+        task("1", "impostor"),
+        framework("2", "shop", "zoe"),
+    ] {
+        masters.observe(&change);
+    }
+    assert_eq!(masters.task_ids(), ["owner"]);
+    let refused = masters.call_as("zoe", 0, publish("1", "impostor"));
+    assert_eq!(refused, Err(StateError::ZoneTaken("shop".to_owned())));
+}
+
+#[test]
+fn bound_zone_never_goes_to_another_principal() {
+    let state = || State::new([("shop".to_owned(), Principal::new("zoe"))].into());
+    let mut masters = Masters { follower: state(), ..Masters::default() };
+    masters.fail_over();
+    masters.observe(&framework("1", "shop", "ann"));
+    masters.observe(&task("1", "rival"));
+    for (id, owner) in [
+        ("2", FrameworkOwner::Authenticated(Principal::new("zoe"))),
+        ("3", FrameworkOwner::Unauthenticated(None)),
+    ] {
+        assert!(masters.task_ids().is_empty());
+        masters.call_as("ann", 0, publish("1", "rival")).unwrap_err();
+        masters.observe(&owned_by(owner, id, "shop"));
+        masters.observe(&task(id, "owner"));
+        assert_eq!(masters.task_ids(), ["owner"]);
+        masters.observe(&ViewChange::FrameworkCompleted { id: id.into(), unix_ns: 0 });
+    }
+    assert_eq!(masters.commands, 0);
 }
 
 #[test]

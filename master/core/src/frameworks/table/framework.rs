@@ -12,6 +12,7 @@ use mezzo_types::{AgentId, ExecutorId, FrameworkId, Position, Principal, TaskId}
 
 use super::{DemandCost, FrameworkBytes, Frameworks};
 use crate::effect::ViewChange;
+use crate::frameworks::FrameworkOwner;
 use crate::frameworks::generation::Generation;
 use crate::input::StreamId;
 use crate::offers::OfferIds;
@@ -132,8 +133,14 @@ impl Framework {
     /// reads).
     pub(crate) fn to_view(&self) -> ViewChange {
         let connected = self.stream.is_some();
+        let (mut info, owner) = (self.info.clone(), self.owner());
+        if owner == FrameworkOwner::Unknown {
+            // Clients of Mesos take this field for authenticated if the masters require authentication.
+            info.principal = None;
+        }
         ViewChange::Framework {
-            info: self.info.clone(),
+            info,
+            owner,
             offer_constraints: Arc::clone(&self.offer_constraints),
             connected,
             active: connected,
