@@ -138,6 +138,13 @@ impl Service {
                 Pod { executor, fingerprint: node.applied.fingerprint, ..Pod::default() }
             }
         };
+        // DNS would otherwise list a task under its name, which begins with the service and can thus end with the name of
+        // another service.
+        let discovery = v1::DiscoveryInfo {
+            visibility: v1::discovery_info::Visibility::Framework as i32,
+            name: Some(format!("{}.{}", node.name, self.name())),
+            ..Default::default()
+        };
         let mut tasks = Vec::new();
         for Blueprint { role, demand, info } in group {
             let allocation = pool.take_reserved(&Demand { role: self.role(), ..demand }, owner)?;
@@ -146,6 +153,7 @@ impl Service {
             pod.tasks.insert(id.clone(), Task::launched(role));
             tasks.push(v1::TaskInfo {
                 name,
+                discovery: Some(discovery.clone()),
                 task_id: v1::TaskId { value: id },
                 agent_id: pool.agent().id.to_proto(),
                 resources: allocation.resources.to_proto(),

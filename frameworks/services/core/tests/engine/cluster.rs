@@ -59,6 +59,9 @@ pub struct Cluster {
 
 impl Task {
     pub fn new(info: &v1::TaskInfo, pod: &str) -> Task {
+        let (service, _) = info.name.split_once('.').unwrap();
+        let dns_name = info.discovery.as_ref().map_or(&*info.name, v1::DiscoveryInfo::name);
+        assert!(dns_name.ends_with(&format!(".{service}")), "{dns_name} is outside its service");
         let command = info.command.clone().unwrap();
         let text =
             |secret: v1::Secret| String::from_utf8(secret.value.unwrap().data.into()).unwrap();
