@@ -7,7 +7,7 @@ use clap::{Arg, Args, Parser, Subcommand};
 use mezzo_sdk::{Identity, IdentityFlags, Master, Transport};
 
 use crate::admin::{DrainArguments, MaintenanceCommand, QuotaCommand, WeightsCommand};
-use crate::app::{AppArguments, JobArguments};
+use crate::app::{AppArguments, DomainArguments, JobArguments};
 use crate::can_i::CanIArguments;
 #[cfg(feature = "daemons")]
 use crate::certs::CertsArguments;
@@ -160,6 +160,8 @@ pub(crate) enum Command {
     App(AppArguments),
     /// Run tasks to completion, once or on a schedule.
     Job(JobArguments),
+    /// Assign domains to roles, so that other roles cannot use them for routes.
+    Domain(DomainArguments),
     /// Operate stateful services, such as Kafka, Cassandra and MySQL.
     Service(ServiceArguments),
     /// Run a command on the cluster, show its output and exit with its exit code.

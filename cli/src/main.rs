@@ -6,7 +6,7 @@
 //! | `daemon` | `mezzo master`, `mezzo agent`, `mezzo marathon`, `mezzo service-scheduler`, `mezzo dev` |
 //! | `context` | named contexts, and `mezzo context` |
 //! | `cluster` | `mezzo cluster`, `mezzo users`, `mezzo login` |
-//! | `app` | `mezzo app`, `mezzo job` |
+//! | `app` | `mezzo app`, `mezzo job`, `mezzo domain` |
 //! | `service` | `mezzo service` |
 //! | `scheduler` | the HTTP client of `app` and `service` |
 //! | `run` | `mezzo run`, a small framework |
@@ -181,6 +181,7 @@ async fn dispatch(arguments: Arguments, matches: &ArgMatches) -> Result<u8, Fail
         Command::Login(arguments) => cluster::login(arguments).await,
         Command::App(arguments) => app::app(&global, arguments).await,
         Command::Job(arguments) => app::job(&global, arguments).await,
+        Command::Domain(arguments) => app::domain(&global, arguments).await,
         Command::Service(arguments) => service::service(&global, arguments).await,
         Command::Run(arguments) => return run::run(&global, arguments).await,
         Command::Context(command) => context::context(&global, command, matches),

@@ -1,8 +1,9 @@
-//! `mezzo app` and `mezzo job`, the clients of the app scheduler.
+//! `mezzo app`, `mezzo job` and `mezzo domain`, the clients of the app scheduler.
 
 mod client;
 mod defaults;
 mod deploy;
+mod domains;
 mod drain;
 mod events;
 mod file;
@@ -24,6 +25,7 @@ use mezzo_marathon_model::{PathId, Timestamp};
 use self::client::{Client, SchedulerFlag};
 use self::defaults::{Defaults, RelativeId};
 use self::deploy::{DeployFlags, WaitFlags};
+pub(crate) use self::domains::{DomainArguments, domain};
 pub(crate) use self::drain::warn_about_quota_limits;
 pub(crate) use self::flags::persistent_volume_name;
 use self::flags::{Draft, ServiceFlags, TaskFlags};

@@ -7,6 +7,7 @@ mod apps;
 mod call;
 mod changes;
 mod deployments;
+mod domains;
 mod error;
 mod explain;
 mod groups;
@@ -35,6 +36,7 @@ pub(crate) use self::error::ApiError;
 pub(crate) use self::permissions::Permissions;
 use self::table::Handler;
 use crate::leader::{Handle, State};
+use crate::master_hosts;
 use crate::server::Node;
 
 pub(crate) type Reply = Result<Response, ApiError>;
@@ -85,14 +87,16 @@ async fn answer(
             let writing = async {
                 // Spend no memory on the body of a caller that may change nothing.
                 call.caller.acls().check_each(call.caller.name(), Action::ManageApps, [])?;
+                let masters = node.master_hosts.get(&leader.master).await;
                 call.read_body(node, &head.headers, body).await?;
                 leader
                     .write(move |state| {
-                        if state.master.is_some() {
-                            change(state, &mut call)
-                        } else {
-                            Err(DispatchError::NoMaster.into())
-                        }
+                        let Some(leading) = &state.master else {
+                            return Err(DispatchError::NoMaster.into());
+                        };
+                        let hosts = masters.into_iter().chain(master_hosts::host_of(leading));
+                        state.core.set_master_hosts(hosts.collect());
+                        change(state, &mut call)
                     })
                     .await?
             };

@@ -10,6 +10,7 @@
 //! | `api` | handlers of `/v2` and of Mezzo's own API, and their permissions |
 //! | `view` | Marathon's JSON |
 //! | `endpoints`, `routes` | addresses of instances, and the router's table |
+//! | `master_hosts` | names of the masters, which routes must not take |
 //! | `metrics` | counters and gauges |
 
 mod api;
@@ -17,6 +18,7 @@ mod endpoints;
 mod error;
 mod flags;
 mod leader;
+mod master_hosts;
 mod metrics;
 mod routes;
 mod server;

@@ -11,6 +11,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
 use crate::leader::Apps;
+use crate::master_hosts::MasterHosts;
 use crate::metrics::Instruments;
 use crate::routes::Routes;
 use crate::{Flags, MarathonError};
@@ -21,6 +22,7 @@ pub(crate) struct Node {
     /// The flags, with the router's bound port.
     pub(crate) flags: Flags,
     pub(crate) metrics: Instruments,
+    pub(crate) master_hosts: MasterHosts,
 }
 
 impl Node {
@@ -56,8 +58,13 @@ impl Server {
                 Some(listen(router_ip, &mut flags.router_port, choice, "--router-port").await?)
             }
         };
-        let node =
-            Node { replica: Arc::clone(shell.replica()), flags, metrics: Instruments::new() };
+        let master_hosts = MasterHosts::new(&flags.shell.master);
+        let node = Node {
+            replica: Arc::clone(shell.replica()),
+            flags,
+            master_hosts,
+            metrics: Instruments::new(),
+        };
         Ok(Server { node: Arc::new(node), shell, router_listener })
     }
 

@@ -202,6 +202,8 @@ fn caller_sees_and_changes_only_own_group() {
             Null,
         ),
         ("DELETE", "/v2/leader", Null),
+        ("PUT", "/mezzo/v1/domains/bank.test?role=shop", Null),
+        ("DELETE", "/mezzo/v1/domains/bank.test", Null),
     ] {
         secured.expect(403, "ann", method, path, &body);
     }
@@ -211,6 +213,29 @@ fn caller_sees_and_changes_only_own_group() {
         succeeded(&secured.cluster.mezzo(&arguments).expect("mezzo should run"))
             .contains("shop/web")
     );
+}
+
+#[test]
+fn developer_cannot_route_names_of_the_masters_or_of_another_role() {
+    let secured = Secured::start();
+    let flags = tls_flags(&secured.cluster.directory().display().to_string(), "ops");
+    let domain = |words: &[&str]| {
+        let arguments =
+            flags.iter().map(String::as_str).chain(["domain"]).chain(words.iter().copied());
+        succeeded(&secured.cluster.mezzo(&Vec::from_iter(arguments)).expect("mezzo should run"))
+    };
+    let create = |status, host: &str| {
+        let fields =
+            json!({ "instances": 0, "portDefinitions": [{}], "mezzo": { "routes": [host] } });
+        secured.expect(status, "ann", "POST", "/v2/apps", &with(anns_app(), fields)).to_string()
+    };
+    assert!(create(422, "127.0.0.1").contains("is a name or address of the masters"));
+    domain(&["assign", "bank.test", "bank/web+1"]);
+    assert!(create(422, "pay.bank.test").contains("assigned to another role"));
+    assert!(domain(&["ls"]).contains("bank/web+1"));
+    assert_eq!(secured.expect(200, "ann", "GET", "/mezzo/v1/domains", &Null), json!([]));
+    domain(&["rm", "bank.test"]);
+    create(201, "pay.bank.test");
 }
 
 #[test]

@@ -5,7 +5,7 @@ use mezzo_toolkit::Excess;
 use mezzo_toolkit::master_limits::{ROLE_LIST_BYTES_MAX, ROLES_MAX, SizeError};
 use mezzo_types::TaskId;
 
-use crate::{DeploymentId, InstanceId};
+use crate::{DeploymentId, DomainError, InstanceId};
 
 /// The reason why a request was refused. The request changed nothing.
 #[derive(Debug, thiserror::Error)]
@@ -30,6 +30,8 @@ pub enum Error {
         "App '{0}' is already being rolled back; wait until that ends, or name one of its versions with --to"
     )]
     RollingBack(PathId),
+    #[error(transparent)]
+    Domain(#[from] DomainError),
     #[error("App '{0}' has no kept volumes")]
     NoKeptVolumes(PathId),
     #[error("'{0}' is held; adopt its tasks first, or remove it")]

@@ -73,6 +73,10 @@ pub enum Command {
     StartRun(PathId),
     /// Stops the active runs of a job.
     StopRuns(PathId),
+    /// Lets only a role and its sub-roles add routes in a domain and its subdomains. Existing routes stay.
+    AssignDomain { name: String, role: String },
+    /// Ends the assignment of a domain.
+    ReleaseDomain(String),
 }
 
 /// Keys with their new values, or with `None` to delete them. If a key occurs twice, its last entry counts.

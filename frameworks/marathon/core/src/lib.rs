@@ -5,7 +5,7 @@
 //!
 //! | Part | State |
 //! |---|---|
-//! | `catalog` | Definitions of apps and groups, their versions, service ports and routes |
+//! | `catalog` | Definitions of apps and groups, their versions, service ports, routes and domains |
 //! | `plan` | None; turns a change into the steps of a deployment |
 //! | `deployments` | Running plans, and their locks on apps |
 //! | `workload` | The instances of one app; decides which instances to start and to stop |
@@ -46,7 +46,7 @@ mod workloads;
 
 use mezzo_toolkit::calls;
 
-pub use catalog::{Catalog, Group, GroupSettings};
+pub use catalog::{Catalog, DomainError, Group, GroupSettings};
 pub use config::Config;
 pub use deployments::Deployment;
 pub use error::{Error, Misfit, RestoreError, Violation};

@@ -28,6 +28,7 @@ pub(crate) enum Table {
     Framework,
     Versions,
     Groups,
+    Domains,
     Plans,
     Steps,
     Workloads,
@@ -40,11 +41,12 @@ pub(crate) enum Table {
 }
 
 impl Table {
-    fn key(self, name: impl Display) -> String {
+    pub fn key(self, name: impl Display) -> String {
         let table = match self {
             Table::Framework => "framework",
             Table::Versions => "version",
             Table::Groups => "group",
+            Table::Domains => "domain",
             Table::Plans => "plan",
             Table::Steps => "step",
             Table::Workloads => "workload",

@@ -18,6 +18,9 @@
 //! | `GET /runs/ID` | List of [`Run`], oldest first |
 //! | `POST /runs/ID` | [`Run`] that was started |
 //! | `DELETE /runs/ID` | 204; stops the active runs |
+//! | `GET /domains` | List of [`Domain`] |
+//! | `PUT /domains/NAME?role=ROLE` | [`Domain`] that now belongs to the role |
+//! | `DELETE /domains/NAME` | 204; ends the assignment |
 //! | `GET /changes` | Server-sent events without content. An event follows every change of these responses |
 
 use serde::{Deserialize, Serialize};
@@ -80,6 +83,23 @@ pub struct Held {
     pub id: PathId,
     /// One sentence with the cause and the next step.
     pub reason: String,
+}
+
+/// A domain in which only one role and its sub-roles may add routes.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Domain {
+    pub name: String,
+    pub role: String,
+    /// The routes that other roles had before the assignment. They work until their apps give them up.
+    pub foreign_routes: Vec<ForeignRoute>,
+}
+
+/// A route in a domain that is assigned to another role.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ForeignRoute {
+    pub host: String,
+    pub app: PathId,
 }
 
 /// The effects of a request.

@@ -18,6 +18,7 @@ mod check;
 mod container;
 mod demand;
 mod extensions;
+mod host_name;
 mod invalid;
 mod job;
 mod network;
@@ -43,6 +44,7 @@ pub use container::{
 pub use extensions::{
     Extensions, GiveUp, Instances, OnFailure, PreStop, Promote, RestartPolicy, Route,
 };
+pub use host_name::is_host_name;
 pub use invalid::{Detail, Invalid};
 pub use job::{Job, Overlap, Schedule};
 pub use network::{Network, NetworkMode, Port, PortDefinition, PortMapping, Protocol};

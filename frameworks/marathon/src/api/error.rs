@@ -5,7 +5,7 @@ use http::StatusCode;
 use http::header::ALLOW;
 use mezzo_authorization::AccessDenied;
 use mezzo_http_server::BodyError;
-use mezzo_marathon_core::Error;
+use mezzo_marathon_core::{DomainError, Error};
 use mezzo_marathon_model::{Invalid, PathId, TimestampError};
 use mezzo_scheduler_shell::DispatchError;
 use serde_json::json;
@@ -91,7 +91,9 @@ fn core_status(error: &Error) -> StatusCode {
         | Error::UnknownVersion(..)
         | Error::UnknownDeployment(_)
         | Error::NoKeptVolumes(_)
+        | Error::Domain(DomainError::Unassigned(_))
         | Error::UnknownInstance(_) => StatusCode::NOT_FOUND,
+        Error::Domain(_) => StatusCode::BAD_REQUEST,
         Error::Locked(_)
         | Error::Held(_)
         | Error::NotHeld(_)

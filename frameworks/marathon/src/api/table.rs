@@ -6,7 +6,8 @@ use mezzo_http_server::percent_decoded;
 
 use self::Handler::{Explain, Read, Stream, Write};
 use super::{
-    ApiError, Call, Reply, apps, deployments, groups, holds, info, native, pods, streams, tasks,
+    ApiError, Call, Reply, apps, deployments, domains, groups, holds, info, native, pods, streams,
+    tasks,
 };
 use crate::endpoints;
 use crate::leader::State;
@@ -86,6 +87,9 @@ const ENDPOINTS: &[(&str, &str, Handler)] = &[
     ("GET", "/mezzo/v1/runs/APP", Read(native::runs)),
     ("POST", "/mezzo/v1/runs/APP", Write(native::start_run)),
     ("DELETE", "/mezzo/v1/runs/APP", Write(native::stop_runs)),
+    ("GET", "/mezzo/v1/domains", Read(domains::list)),
+    ("PUT", "/mezzo/v1/domains/ITEM", Write(domains::assign)),
+    ("DELETE", "/mezzo/v1/domains/ITEM", Write(domains::release)),
     ("GET", "/mezzo/v1/changes", Stream(streams::changes)),
     ("GET", endpoints::PATH, Stream(streams::endpoints)),
 ];

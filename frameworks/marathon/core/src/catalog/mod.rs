@@ -4,6 +4,7 @@
 //! writes that app and its enclosing groups, whatever the number of other apps.
 
 mod claims;
+mod domains;
 mod history;
 mod usage;
 
@@ -14,6 +15,8 @@ use mezzo_marathon_model::{App, PathId, Timestamp};
 use serde::{Deserialize, Serialize};
 
 pub(crate) use claims::{Claims, dns_name};
+pub use domains::DomainError;
+use domains::Domains;
 use history::History;
 use usage::Usage;
 
@@ -58,6 +61,7 @@ pub struct Catalog {
     removed: BTreeSet<(Timestamp, PathId)>,
     claims: Claims,
     usage: Usage,
+    pub(crate) domains: Domains,
 }
 
 impl Catalog {
@@ -117,6 +121,7 @@ impl Catalog {
             removed: BTreeSet::new(),
             claims: Claims::default(),
             usage: Usage::new(config),
+            domains: Domains::restore(snapshot),
         };
         catalog.add_missing_group(PathId::root(), time);
         for group in snapshot.read::<Group>(Table::Groups) {

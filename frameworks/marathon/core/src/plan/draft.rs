@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use mezzo_marathon_model::{App, Definitions, Invalid, PathId, Timestamp, VersionInfo};
 
-use super::{GroupTransition, Plan, Transition, order, validation};
+use super::{GroupTransition, Plan, Transition, order, ownership, validation};
 use crate::catalog::within;
 use crate::{Catalog, Config, Error, Group, GroupSettings};
 
@@ -20,7 +20,7 @@ pub(crate) struct Draft<'a> {
     /// The apps whose instances are replaced although their configuration stays the same.
     restarts: BTreeSet<PathId>,
     /// The versions to which a rollback returns.
-    restores: BTreeMap<PathId, Timestamp>,
+    pub(super) restores: BTreeMap<PathId, Timestamp>,
 }
 
 impl<'a> Draft<'a> {
@@ -198,6 +198,7 @@ impl<'a> Draft<'a> {
     pub fn finish(mut self, stable: impl Fn(&PathId) -> Option<Arc<App>>) -> Result<Plan, Error> {
         let ports = &self.config.service_ports;
         validation::assign_service_ports(&mut self, ports)?;
+        ownership::check(&self)?;
         validation::check(&self)?;
         let depths = order::depths(&self)?;
         let mut plan = Plan { version: self.version, ..Plan::default() };

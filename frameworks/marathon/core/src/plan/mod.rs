@@ -2,6 +2,7 @@
 
 mod draft;
 mod order;
+mod ownership;
 mod validation;
 
 use std::collections::BTreeMap;

@@ -1,7 +1,8 @@
 //! The scheduler, which passes inputs to its parts.
 
-mod demands;
 mod admission;
+mod demands;
+mod domains;
 mod effects;
 mod holds;
 mod inventory;

@@ -89,6 +89,12 @@ impl Scheduler {
                         .change(&id.app, |workload| workload.kill(&id, wipe, &mut self.cx));
                 }
             }
+            Command::AssignDomain { name, role } => {
+                self.catalog.domains.assign(name, role, &mut self.cx.store)?
+            }
+            Command::ReleaseDomain(name) => {
+                self.catalog.domains.release(name, &mut self.cx.store)?
+            }
             Command::ResetDelay(id) => _ = self.command(&id, Workload::reset_failures)?,
             Command::Promote(id) => {
                 self.command(&id, Workload::promote)?.ok_or(Error::NothingToPromote(id))??

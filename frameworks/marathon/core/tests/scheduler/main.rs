@@ -9,6 +9,7 @@ mod deployments;
 mod growth;
 mod instances;
 mod jobs;
+mod names;
 mod quotas;
 mod records;
 mod requests;

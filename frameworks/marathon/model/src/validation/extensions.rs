@@ -5,13 +5,10 @@ use std::collections::BTreeSet;
 use croner::Cron;
 
 use super::{INSTANCES_MAX, in_range, port_index, text};
-use crate::path_id::is_label;
-use crate::{App, Invalid, Job, Protocol, Schedule, Timestamp};
+use crate::{App, Invalid, Job, Protocol, Schedule, Timestamp, is_host_name};
 
 /// Maximum number of routes of an app. The router lists each instance once per route.
 const ROUTES_MAX: usize = 64;
-/// Maximum length of a host name in DNS.
-const HOST_BYTES_MAX: usize = 253;
 /// Maximum length of a cron expression, which is parsed again for each run.
 const CRON_BYTES_MAX: usize = 512;
 
@@ -34,9 +31,8 @@ fn routes(app: &App, errors: &mut Invalid) {
     let mut hosts = BTreeSet::new();
     errors.each("/routes", &app.mezzo.routes, |route, errors| {
         let host = &route.host;
-        let is_host = host.len() <= HOST_BYTES_MAX && host.split('.').all(is_label);
         errors.require(
-            is_host,
+            is_host_name(host),
             "/host",
             format_args!("'{host}' must be a host name, without scheme, port or path"),
         );

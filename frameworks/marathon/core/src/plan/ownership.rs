@@ -1,0 +1,73 @@
+//! Rules that keep an app from taking a name of another owner. An app keeps the names that it already has.
+
+use mezzo_marathon_model::{App, Invalid, PathId};
+use mezzo_types::dns_label;
+
+use super::Draft;
+
+pub(super) fn check(draft: &Draft) -> Result<(), Invalid> {
+    for app in draft.apps.values().flatten() {
+        check_routes(draft, app)?;
+        // A rollback must be able to bring back an app that an earlier release has accepted.
+        if !draft.restores.contains_key(&app.id) {
+            check_dns_names(draft, app)?;
+        }
+    }
+    Ok(())
+}
+
+fn check_routes(draft: &Draft, app: &App) -> Result<(), Invalid> {
+    let stored = draft.catalog.app(&app.id).filter(|stored| stored.role == app.role);
+    let stored_routes = stored.map_or(&[][..], |stored| &stored.mezzo.routes);
+    for (index, route) in app.mezzo.routes.iter().enumerate() {
+        if stored_routes.iter().any(|stored| stored.host == route.host) {
+            continue;
+        }
+        if let Err(error) = draft.catalog.domains.check_route(&route.host, &app.role) {
+            let message = format!("the route '{}' of '{}' {error}", route.host, app.id);
+            return Err(Invalid::at(format!("/mezzo/routes({index})"), message));
+        }
+    }
+    Ok(())
+}
+
+/// The permission for a group covers only the DNS names that end with that group.
+fn check_dns_names(draft: &Draft, app: &App) -> Result<(), Invalid> {
+    let Some(group) = app.id.top_level_group() else { return Ok(()) };
+    let stored = draft.catalog.app(&app.id);
+    let name = app.id.discovery_name();
+    if stored.is_none() {
+        check_dns_name(draft, &name, &group).map_err(|message| Invalid::at("/id", message))?;
+    }
+    let stored_containers = stored.map_or(&[][..], |stored| &stored.containers);
+    for (index, container) in app.containers.iter().enumerate() {
+        if stored_containers.iter().all(|stored| stored.name != container.name) {
+            check_dns_name(draft, &format!("{}.{name}", container.name), &group)
+                .map_err(|message| Invalid::at(format!("/containers({index})/name"), message))?;
+        }
+    }
+    Ok(())
+}
+
+/// Checks the name of a task in the top-level `group`. The error is the message for the field that gives the name.
+fn check_dns_name(draft: &Draft, name: &str, group: &PathId) -> Result<(), String> {
+    let label = dns_label(name);
+    if label.len() < name.len() {
+        return Err(format!(
+            "the DNS name of '{name}' would lose the group '{group}': it has {} characters, and the limit is 63; use shorter names",
+            name.len()
+        ));
+    }
+    // `/shop/pay-eu` would get the name of `/eu-shop/pay`.
+    for (hyphen, _) in label.match_indices('-') {
+        if let Ok(other) = label[hyphen + 1..].parse::<PathId>()
+            && other.as_str().len() > group.as_str().len()
+            && draft.catalog.group(&other).is_some()
+        {
+            return Err(format!(
+                "the DNS name '{label}' belongs to the group '{other}'; choose another name"
+            ));
+        }
+    }
+    Ok(())
+}
