@@ -53,7 +53,7 @@ pub(crate) enum ExplainCommand {
         /// Id or name of the task, or the beginning of its id.
         task: String,
 
-        /// Id or name of the task's framework; needed if several frameworks use the same task id.
+        /// Id or name of the task's framework; needed if tasks of several frameworks or roles match.
         #[arg(long, value_name = "ID")]
         framework: Option<String>,
     },

@@ -25,7 +25,7 @@ pub(crate) struct FsArguments {
     #[arg(default_value = "")]
     path: String,
 
-    /// Id or name of the task's framework; needed if several frameworks use the same task id.
+    /// Id or name of the task's framework; needed if tasks of several frameworks or roles match.
     #[arg(long, value_name = "ID")]
     framework: Option<String>,
 }
@@ -43,7 +43,7 @@ pub(crate) struct CpArguments {
     #[arg(value_name = "DESTINATION", default_value = ".")]
     to: String,
 
-    /// Id or name of the task's framework; needed if several frameworks use the same task id.
+    /// Id or name of the task's framework; needed if tasks of several frameworks or roles match.
     #[arg(long, value_name = "ID")]
     framework: Option<String>,
 }
@@ -152,7 +152,11 @@ async fn open_file<'a>(
     let mut first_failure = None;
     let mut parts = Vec::from_iter(splits(from));
     if parts.len() > 1 {
-        let tasks = global.connect().await?.tasks().await?;
+        let master = global.connect().await?;
+        let framework = find::given_framework(&master, framework).await?;
+        let (tasks, words) =
+            (master.tasks().await?, Vec::from_iter(parts.iter().map(|(id, _)| *id)));
+        find::check_one_owner(&tasks, &words, framework.as_deref())?;
         parts.sort_by_key(|(id, _)| !find::has_exact_match(&tasks, id));
     }
     for (id, path) in parts {

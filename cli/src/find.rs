@@ -1,19 +1,26 @@
 //! Looks up tasks, agents and frameworks by id, partial id, name or host.
 
+mod owners;
+
 use mezzo_sdk::v1::master::response::{GetFrameworks, GetTasks, get_agents, get_frameworks};
 use mezzo_sdk::v1::{self, Task};
 use mezzo_sdk::{Master, is_terminal};
+use mezzo_types::Uuid16;
 use tokio::task::JoinSet;
 
+pub(crate) use self::owners::{check_one_owner, visible_tasks};
 use crate::failure::{Failure, note};
 
 /// Number of agents queried concurrently for a task that the master has forgotten.
 const CONCURRENT_QUERIES: usize = 32;
 /// Maximum cluster size, in agents, for asking the agents about a task that the master has forgotten.
 const QUERIED_AGENTS_MAX: usize = 2000;
+/// Maximum number of matches that an error lists.
+const LISTED_MAX: usize = 8;
 
 /// Finds a task by id, name or id prefix. Prefers an active task, then the most recently ended task. Ids are
-/// unique only within a framework, so two active tasks may have the same id.
+/// unique only within a framework, so two active tasks may have the same id. Fails if the tasks of
+/// [several owners](check_one_owner) match.
 pub(crate) fn task<'t>(
     tasks: &'t GetTasks,
     wanted: &str,
@@ -28,15 +35,9 @@ fn task_and_matches<'t>(
     wanted: &str,
     framework: Option<&str>,
 ) -> Result<(&'t Task, usize), Failure> {
-    let in_framework =
-        |task: &&Task| framework.is_none_or(|framework| task.framework_id.value == framework);
-    let (ended, active): (Vec<&Task>, Vec<&Task>) = tasks
-        .tasks
-        .iter()
-        .chain(&tasks.unreachable_tasks)
-        .chain(&tasks.completed_tasks)
-        .filter(in_framework)
-        .partition(|task| is_terminal(task.state()));
+    check_one_owner(tasks, &[wanted], framework)?;
+    let (ended, active): (Vec<&Task>, Vec<&Task>) =
+        listed_tasks(tasks, framework).partition(|task| is_terminal(task.state()));
     let is_id = |task: &&&Task| task.task_id.value == wanted;
     let is_name = |task: &&&Task| task.name == wanted;
     let is_prefix = |task: &&&Task| has_id_prefix(&task.task_id.value, wanted);
@@ -64,6 +65,15 @@ fn task_and_matches<'t>(
     })
 }
 
+/// Returns the tasks of `framework` or of all frameworks. Ended tasks come last.
+fn listed_tasks<'t>(
+    tasks: &'t GetTasks,
+    framework: Option<&str>,
+) -> impl Iterator<Item = &'t Task> {
+    let all = tasks.tasks.iter().chain(&tasks.unreachable_tasks).chain(&tasks.completed_tasks);
+    all.filter(move |task| framework.is_none_or(|id| task.framework_id.value == id))
+}
+
 /// Returns whether `id` begins with `part` without splitting a number: `web.1` does not match `web.10`, which is another
 /// task.
 fn has_id_prefix(id: &str, part: &str) -> bool {
@@ -80,15 +90,13 @@ fn has_id_prefix(id: &str, part: &str) -> bool {
 
 /// Returns whether a task has exactly this id or name.
 pub(crate) fn has_exact_match(tasks: &GetTasks, wanted: &str) -> bool {
-    let all = tasks.tasks.iter().chain(&tasks.unreachable_tasks).chain(&tasks.completed_tasks);
-    let mut names = all.flat_map(|task| [&task.task_id.value, &task.name]);
-    names.any(|name| name == wanted)
+    listed_tasks(tasks, None).any(|task| task.task_id.value == wanted || task.name == wanted)
 }
 
 fn ambiguous(wanted: &str, matching_tasks: &[&Task]) -> Failure {
     let ids: Vec<String> = matching_tasks
         .iter()
-        .take(8)
+        .take(LISTED_MAX)
         .map(|task| format!("{} (framework {})", task.task_id.value, task.framework_id.value))
         .collect();
     let failure = Failure::new(format!(
@@ -97,10 +105,7 @@ fn ambiguous(wanted: &str, matching_tasks: &[&Task]) -> Failure {
         ids.join(", "),
         if matching_tasks.len() > ids.len() { ", …" } else { "" }
     ));
-    match matching_tasks.iter().all(|task| task.task_id == matching_tasks[0].task_id) {
-        true => failure.hint("choose one with --framework ID"),
-        false => failure.hint("use the full id of one of these tasks"),
-    }
+    failure.hint("use the full id of one of these tasks")
 }
 
 /// Returns the note that says which task was chosen, if several tasks match.
@@ -154,37 +159,36 @@ pub(crate) async fn task_in_list_or_agents(
     wanted: &str,
     framework: Option<String>,
 ) -> Result<(Task, Option<get_agents::Agent>), Failure> {
-    let (task, agent, matches) = match task_and_matches(tasks, wanted, framework.as_deref()) {
-        Ok((task, matches)) => (task.clone(), None, matches),
-        Err(failure) => {
-            let found = search_agents(master, wanted, framework.as_deref()).await;
-            let (task, agent, matches) = found.ok_or(failure)?;
-            (task, Some(agent), matches)
-        }
-    };
-    if let Some(text) = choice_note(wanted, &task, matches) {
+    let framework = framework.as_deref();
+    let (mut reported, mut agents) = (GetTasks::default(), Vec::new());
+    if !listed_tasks(tasks, framework).any(|task| owners::matches(task, wanted)) {
+        (reported.tasks, agents) =
+            search_agents(master, wanted, framework).await.into_iter().unzip();
+    }
+    let tasks = if agents.is_empty() { tasks } else { &reported };
+    let (task, matches) = task_and_matches(tasks, wanted, framework)?;
+    if let Some(text) = choice_note(wanted, task, matches) {
         note(&text);
     }
-    Ok((task, agent))
+    let origin = reported.tasks.iter().zip(agents).find(|(listed, _)| *listed == task);
+    Ok((task.clone(), origin.map(|(_, agent)| agent)))
 }
 
-/// Asks all agents for a task that the master does not know. Returns the task, its agent, and the total
-/// number of matching tasks. Returns `None` without asking if the cluster has more than `QUERIED_AGENTS_MAX`
-/// agents, because asking would take too long.
+/// Asks all agents for the tasks that match, and returns each task with its agent. Asks no agent if the cluster has more
+/// than `QUERIED_AGENTS_MAX` agents, because asking would take too long.
 async fn search_agents(
     master: &Master,
     wanted: &str,
     framework: Option<&str>,
-) -> Option<(Task, get_agents::Agent, usize)> {
-    let agents = master.agents().await.ok()?.agents;
-    let mut waiting = Some(agents).filter(|agents| agents.len() <= QUERIED_AGENTS_MAX)?.into_iter();
-    let mut queries = JoinSet::new();
-    let mut found: Option<(Task, get_agents::Agent)> = None;
-    let mut all_matches = 0;
+) -> Vec<(Task, get_agents::Agent)> {
+    let agents = master.agents().await.unwrap_or_default().agents;
+    if agents.len() > QUERIED_AGENTS_MAX {
+        return Vec::new();
+    }
+    let (mut waiting, mut queries, mut found) = (agents.into_iter(), JoinSet::new(), Vec::new());
     loop {
         for agent in waiting.by_ref().take(CONCURRENT_QUERIES - queries.len()) {
-            let (master, wanted) = (master.clone(), wanted.to_owned());
-            let framework = framework.map(str::to_owned);
+            let master = master.clone();
             queries.spawn(async move {
                 let response = master.agent(&agent).await.ok()?.tasks().await.ok()?;
                 let tasks = GetTasks {
@@ -192,21 +196,13 @@ async fn search_agents(
                     completed_tasks: [response.completed_tasks, response.terminated_tasks].concat(),
                     ..GetTasks::default()
                 };
-                let (task, matches) =
-                    task_and_matches(&tasks, &wanted, framework.as_deref()).ok()?;
-                Some((task.clone(), agent, matches))
+                Some((tasks, agent))
             });
         }
-        let Some(joined) = queries.join_next().await else {
-            return found.map(|(task, agent)| (task, agent, all_matches));
-        };
-        let Ok(Some((task, agent, matches))) = joined else { continue };
-        all_matches += matches;
-        if found
-            .as_ref()
-            .is_none_or(|(newest, _)| last_status_time(newest) < last_status_time(&task))
-        {
-            found = Some((task, agent));
+        let Some(joined) = queries.join_next().await else { return found };
+        let Ok(Some((tasks, agent))) = joined else { continue };
+        for task in listed_tasks(&tasks, framework).filter(|task| owners::matches(task, wanted)) {
+            found.push((task.clone(), agent.clone()));
         }
     }
 }
@@ -312,22 +308,24 @@ fn choose_from(
 
 /// Returns the id of the matching item, if any. Fails if several items match.
 fn choose(kind: &str, wanted: &str, items: &[MatchCandidate]) -> Result<Option<String>, Failure> {
-    let is_id = |item: &&MatchCandidate| item.id == wanted;
-    let is_name = |item: &&MatchCandidate| item.names.iter().any(|name| name == wanted);
+    let is_issued_id = |item: &&MatchCandidate| item.id == wanted && is_issued(wanted);
     // Agent and framework ids all begin with the cluster id, so a short prefix is ambiguous. Therefore also accept
-    // the part after the last dash.
-    let is_part = |item: &&MatchCandidate| {
-        !wanted.is_empty()
-            && (has_id_prefix(&item.id, wanted) || item.id.rsplit('-').next() == Some(wanted))
+    // the part after the last dash. A framework chooses its name and may choose its id, so neither takes precedence.
+    let is_word = |item: &&MatchCandidate| {
+        item.id == wanted
+            || item.names.iter().any(|name| name == wanted)
+            || (!wanted.is_empty() && item.id.rsplit('-').next() == Some(wanted))
     };
-    let matchers: [&dyn Fn(&&MatchCandidate) -> bool; 3] = [&is_id, &is_name, &is_part];
+    let is_prefix = |item: &&MatchCandidate| has_id_prefix(&item.id, wanted);
+    let matchers: [&dyn Fn(&&MatchCandidate) -> bool; 3] = [&is_issued_id, &is_word, &is_prefix];
     for matcher in matchers {
         let ids: Vec<&str> = items.iter().filter(matcher).map(|item| item.id.as_str()).collect();
         match ids.as_slice() {
             [id] => return Ok(Some((*id).to_owned())),
             [] => {}
             several => {
-                let listed_ids = several.iter().take(8).copied().collect::<Vec<_>>().join(", ");
+                let listed_ids =
+                    several.iter().take(LISTED_MAX).copied().collect::<Vec<_>>().join(", ");
                 return Err(Failure::new(format!(
                     "{} {kind}s match {wanted:?}: {listed_ids}",
                     several.len()
@@ -337,6 +335,11 @@ fn choose(kind: &str, wanted: &str, items: &[MatchCandidate]) -> Result<Option<S
         }
     }
     Ok(None)
+}
+
+/// Returns whether `id` has the form of the ids that masters issue: a cluster id, a dash and a counter.
+fn is_issued(id: &str) -> bool {
+    id.rsplit_once('-').is_some_and(|(cluster, _)| Uuid16::parse(cluster).is_some())
 }
 
 #[cfg(test)]
@@ -421,6 +424,20 @@ mod tests {
     }
 
     #[test]
+    fn chosen_id_or_name_does_not_shadow_another_framework() {
+        let issued = "5a1d3c9e-0b7f-4c21-9d6e-2f8a7b4c1e03-0007";
+        let framework = |id: &str, name: &str| MatchCandidate {
+            id: id.to_owned(),
+            names: vec![name.to_owned()],
+        };
+        let frameworks =
+            [framework(issued, "marathon"), framework("marathon", issued), framework("x", "0007")];
+        choose("framework", "marathon", &frameworks).unwrap_err();
+        choose("framework", "0007", &frameworks).unwrap_err();
+        assert_eq!(choose("framework", issued, &frameworks).unwrap().as_deref(), Some(issued));
+    }
+
+    #[test]
     fn suggests_task_of_app_in_group() {
         let mut tasks = cluster();
         tasks.tasks[0].name = "api.shop".to_owned();
@@ -430,7 +447,7 @@ mod tests {
 
     #[test]
     fn reports_ambiguous_and_unknown_tasks() {
-        check("twin", None, Err("twin (framework f1), twin (framework f2)"));
+        check("twin", None, Err("twin (role -, framework f2)"));
         check("twin", Some("f2"), Ok("f2"));
         check("nobody", None, Err("was not found"));
         check("web", Some("f9"), Err("of the framework f9"));

@@ -35,7 +35,8 @@ pub(crate) fn waiting_run<'f>(
 /// Returns the instances of the current or latest run with the name `wanted`, in the order of their numbers. `wanted`
 /// may also be their ids without the number.
 ///
-/// Returns `None` if `wanted` stands for a single task, or for active tasks of several frameworks.
+/// Returns `None` if `wanted` stands for a single task, or for active tasks of several frameworks. Call
+/// [`check_one_owner`](crate::find::check_one_owner) first.
 pub(crate) fn named<'t>(
     tasks: &'t GetTasks,
     wanted: &str,
@@ -44,7 +45,9 @@ pub(crate) fn named<'t>(
     let all = tasks.tasks.iter().chain(&tasks.unreachable_tasks).chain(&tasks.completed_tasks);
     let mut instances: Vec<&Task> = all
         .filter(|task| framework.is_none_or(|id| task.framework_id.value == id))
-        .filter(|task| task.name == wanted || split_id(task).0 == wanted)
+        .filter(|task| {
+            task.name == wanted || task.task_id.value == wanted || split_id(task).0 == wanted
+        })
         .collect();
     let is_active = |task: &Task| !is_terminal(task.state());
     let newest = *instances.iter().max_by(|a, b| {

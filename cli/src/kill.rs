@@ -17,7 +17,7 @@ pub(crate) struct KillArguments {
     /// Id or name of the task, or the beginning of its id. A name selects all instances.
     task: String,
 
-    /// Id or name of the task's framework; needed if several frameworks use the same task id.
+    /// Id or name of the task's framework; needed if tasks of several frameworks or roles match.
     #[arg(long, value_name = "ID")]
     framework: Option<String>,
 
@@ -31,12 +31,13 @@ pub(crate) async fn kill(global: &Global, arguments: KillArguments) -> Result<()
     let framework = find::given_framework(&master, arguments.framework.as_deref()).await?;
     let framework_id = framework.clone().map(|value| FrameworkId { value });
     let task_id = TaskId { value: arguments.task.clone() };
-    // Try the argument as a full id first: that is the usual case, and needs no permission to list tasks.
+    let tasks = find::visible_tasks(&master).await?;
+    find::check_one_owner(&tasks, &[&arguments.task], framework.as_deref())?;
+    // Try the argument as a full id first, which also finds a task that the user may not view.
     match master.kill_task(task_id, framework_id, arguments.grace).await {
         Err(OperatorError::Refused { code: 404, .. }) => {}
         response => return report_outcome(&arguments.task, response?),
     }
-    let tasks = master.tasks().await?;
     if end_waiting_run(&master, &tasks, &arguments.task, framework.as_deref()).await {
         return Ok(());
     }

@@ -33,7 +33,7 @@ pub(crate) struct LogsArguments {
     #[command(flatten)]
     options: LogOptions,
 
-    /// Id or name of the task's framework; needed if several frameworks use the same task id.
+    /// Id or name of the task's framework; needed if tasks of several frameworks or roles match.
     #[arg(long, value_name = "ID")]
     framework: Option<String>,
 }
@@ -80,6 +80,7 @@ pub(crate) async fn logs(global: &Global, arguments: &LogsArguments) -> Result<(
     let master = global.connect().await?;
     let framework = find::given_framework(&master, framework.as_deref()).await?;
     let tasks = master.tasks().await?;
+    find::check_one_owner(&tasks, &[wanted], framework.as_deref())?;
     if let Some(instances) = instances::named(&tasks, wanted, framework.as_deref()) {
         return print_instances(&master, &instances, options, |id| id).await;
     }

@@ -37,7 +37,7 @@ pub(crate) struct ResizeArguments {
     #[arg(long, value_name = "SIZE", group = "size", value_parser = |text: &str| parse_limit(text, parse_memory))]
     mem_limit: Option<f64>,
 
-    /// Id or name of the task's framework; needed if several frameworks use the same task id.
+    /// Id or name of the task's framework; needed if tasks of several frameworks or roles match.
     #[arg(long, value_name = "ID")]
     framework: Option<String>,
 }
@@ -86,12 +86,13 @@ pub(crate) async fn resize(global: &Global, arguments: ResizeArguments) -> Resul
     let master = global.connect().await?;
     let framework = find::given_framework(&master, arguments.framework.as_deref()).await?;
     let framework_id = framework.clone().map(|value| FrameworkId { value });
-    // Try the argument as a full id first, which needs no permission to list tasks.
+    let tasks = find::visible_tasks(&master).await?;
+    find::check_one_owner(&tasks, &[&arguments.task], framework.as_deref())?;
+    // Try the argument as a full id first, which also finds a task that the user may not view.
     match resize_task(&master, &arguments.task, framework_id, arguments.size()).await {
         Err(OperatorError::Refused { code: 404, .. }) => {}
         row => return output::print(global.output, &[row?]),
     }
-    let tasks = master.tasks().await?;
     let mut selected =
         instances::named(&tasks, &arguments.task, framework.as_deref()).unwrap_or_default();
     selected.retain(|task| !is_terminal(task.state()));

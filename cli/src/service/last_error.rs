@@ -36,8 +36,8 @@ pub(super) async fn of_nodes(client: &Client, status: &ServiceStatus) -> Vec<Str
         let master = client.global.connect().await?;
         let tasks = master.tasks().await?;
         let searches = failed.iter().map(async |(node, id)| {
-            let mut known = tasks.tasks.iter().chain(&tasks.completed_tasks);
-            let task = known.find(|task| task.task_id.value == **id)?;
+            let task =
+                find::task(&tasks, id, None).ok().filter(|task| task.task_id.value == **id)?;
             let lines = of_task(&master, task).await.ok()?;
             Some(Vec::from_iter(lines.iter().map(|line| format!("{node} printed: {line}"))))
         });

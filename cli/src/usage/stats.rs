@@ -23,7 +23,7 @@ pub(crate) struct StatsArguments {
     #[arg(long, value_name = "TIME", default_value = "1s", value_parser = parse_duration)]
     interval: Duration,
 
-    /// Id or name of the task's framework; needed if several frameworks use the same task id.
+    /// Id or name of the task's framework; needed if tasks of several frameworks or roles match.
     #[arg(long, value_name = "ID")]
     framework: Option<String>,
 }

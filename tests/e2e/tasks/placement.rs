@@ -70,6 +70,15 @@ fn logs_prints_all_instances_and_named_volume_causes_warning() {
     assert_eq!(mezzo(&cluster, "logs -f --tail=1 say").lines().count(), 2);
     assert_eq!(mezzo(&cluster, "logs say.1"), "a\nb");
     assert_eq!(mezzo(&cluster, "run --agent=localhost --patience=1h -v data:data -- true"), "");
+
+    mezzo(&cluster, "run --name=say --role=decoy -- true");
+    for line in
+        ["logs say", "kill say", "resize say --cpus=1", "cp say:stdout -", "exec say -- true"]
+    {
+        let refused = cluster.mezzo(&Vec::from_iter(line.split(' '))).unwrap();
+        let error = String::from_utf8_lossy(&refused.stderr);
+        assert!(!refused.status.success() && error.contains("several roles"), "{line}: {error}");
+    }
 }
 
 #[test]
