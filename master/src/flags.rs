@@ -3,6 +3,7 @@
 pub(crate) mod access;
 pub(crate) mod allocation;
 mod dns;
+mod web;
 
 use std::net::IpAddr;
 use std::path::PathBuf;

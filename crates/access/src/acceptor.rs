@@ -5,15 +5,15 @@ use std::io;
 use mezzo_types::Principal;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::server::TlsStream;
+use tokio_rustls::{LazyConfigAcceptor, TlsAcceptor};
 use tokio_util::either::Either;
 use x509_parser::parse_x509_certificate;
 
 use crate::tls::Tls;
-use crate::{Credential, Fingerprint, Identity, Lockout};
+use crate::{Credential, Fingerprint, Identity, Lockout, WebCertificate};
 
 /// First byte of a TLS handshake (RFC 8446, 5.1).
 const HANDSHAKE: u8 = 22;
@@ -28,6 +28,7 @@ const PLAINTEXT_REJECTION: &[u8] = b"HTTP/1.1 400 Bad Request\r\nConnection: clo
 pub struct Acceptor {
     tls: Tls,
     plaintext: Plaintext,
+    web: Option<WebCertificate>,
 }
 
 /// Policy for connections without TLS.
@@ -93,12 +94,17 @@ impl Acceptor {
     pub fn new(identity: &Identity) -> Option<Self> {
         let tls = identity.tls()?;
         tls.current().server.as_ref()?;
-        Some(Self { tls: tls.clone(), plaintext: Plaintext::Rejected })
+        Some(Self { tls: tls.clone(), plaintext: Plaintext::Rejected, web: None })
     }
 
     /// Returns an acceptor that also accepts unencrypted connections from the callers that `plaintext` selects.
     pub fn allowing(self, plaintext: Plaintext) -> Self {
         Self { plaintext, ..self }
+    }
+
+    /// Returns an acceptor that presents `certificate` to the clients that ask for its host name.
+    pub fn with_web_certificate(self, certificate: WebCertificate) -> Self {
+        Self { web: Some(certificate), ..self }
     }
 
     /// Returns the policy for connections without TLS.
@@ -146,7 +152,14 @@ impl Acceptor {
         }
         let material = self.tls.current();
         let server = material.server.clone().ok_or(io::ErrorKind::NotFound)?;
-        let stream = TlsAcceptor::from(server).accept(wrap(stream)).await?;
+        let stream = match &self.web {
+            None => TlsAcceptor::from(server).accept(wrap(stream)).await?,
+            Some(web) => {
+                let started = LazyConfigAcceptor::new(Default::default(), wrap(stream)).await?;
+                let config = web.config_for(started.client_hello().server_name());
+                started.into_stream(config.unwrap_or(server)).await?
+            }
+        };
         let certificate = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
         let principal = certificate.and_then(common_name);
         let is_master =

@@ -11,6 +11,8 @@
 //! | `credential` | a principal and its secret |
 //! | `auth_header` | the `Authorization` header of gRPC calls |
 //! | `tls` | certificates and keys, reloaded when they change |
+//! | `watched_files` | the detection of changed certificate files |
+//! | `web_certificate` | the operator's certificate for browsers |
 //! | `acceptor` | the server side of a TLS connection |
 //! | `own_certificate` | a daemon's check of its own certificate |
 //! | `secret_file` | reading private files with credentials, tokens or keys |
@@ -93,6 +95,9 @@ mod tls;
 mod token_keys;
 #[cfg(feature = "server")]
 mod verification_queue;
+mod watched_files;
+#[cfg(feature = "server")]
+mod web_certificate;
 
 #[cfg(feature = "server")]
 pub use acceptor::{
@@ -153,3 +158,5 @@ pub use socket_owner::{SocketAddresses, SocketOwner, TrustedUsers};
 pub use tls::TlsError;
 #[cfg(feature = "server")]
 pub use token_keys::TokenKeys;
+#[cfg(feature = "server")]
+pub use web_certificate::WebCertificate;

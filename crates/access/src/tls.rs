@@ -3,8 +3,7 @@
 use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
-use std::time::SystemTime;
+use std::sync::Arc;
 
 use mezzo_tls::{BoundedClientVerifier, BoundedServerVerifier};
 use tokio::net::TcpStream;
@@ -19,8 +18,8 @@ use tonic::transport::{ClientTlsConfig, Endpoint};
 
 use crate::CurrentRoster;
 use crate::identity::ServerKind;
-use crate::reload::{self, Reload, ReloadError};
 use crate::secret_file::read_secret;
+use crate::watched_files::{TlsFiles, Watched};
 
 /// Failure to load the TLS files.
 #[derive(Debug, thiserror::Error)]
@@ -44,24 +43,24 @@ pub enum TlsError {
         #[source]
         source: rustls::Error,
     },
+    #[error("'{0}' is not a DNS name; only a DNS name can select a certificate")]
+    NoDnsName(String),
 }
 
 /// TLS configuration that reloads its files when they change. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Tls {
-    files: Arc<Files>,
+    watched: Arc<Watched<Files>>,
     /// True if outgoing connections present no client certificate.
     is_anonymous: bool,
-    current: Arc<Mutex<(ModificationTimes, Arc<TlsMaterial>)>>,
 }
 
 impl fmt::Debug for Tls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.files.fmt(f)
+        self.watched.fmt(f)
     }
 }
 
-#[derive(Clone)]
 struct Files {
     ca: PathBuf,
     /// Name that the certificates of masters must have.
@@ -80,9 +79,6 @@ impl fmt::Debug for Files {
             .finish_non_exhaustive()
     }
 }
-
-/// Modification times of the files, used to detect changes.
-type ModificationTimes = Vec<Option<SystemTime>>;
 
 /// The loaded contents of the files.
 pub(crate) struct TlsMaterial {
@@ -116,19 +112,11 @@ impl Tls {
         };
         let (master_name, roster) = (master_name.to_owned(), CurrentRoster::default());
         let files = Files { ca: ca.to_owned(), master_name, cert_and_key, roster };
-        // Read the modification times before the contents, so that a concurrent change of the files triggers a
-        // reload.
-        let (times, material) = (files.modification_times(), Arc::new(files.load()?));
-        let (files, current) = (Arc::new(files), Arc::new(Mutex::new((times, material))));
-        reload::register(ForcedReload {
-            files: Arc::clone(&files),
-            current: Arc::downgrade(&current),
-        });
-        Ok(Some(Self { files, is_anonymous: false, current }))
+        Ok(Some(Self { watched: Watched::read(files)?, is_anonymous: false }))
     }
 
     pub(crate) fn roster(&self) -> &CurrentRoster {
-        &self.files.roster
+        &self.watched.files.roster
     }
 
     pub(crate) fn anonymous(&self) -> Self {
@@ -137,33 +125,15 @@ impl Tls {
 
     /// Returns the current certificates and keys. Keeps the previous contents while the files are invalid.
     pub(crate) fn current(&self) -> Arc<TlsMaterial> {
-        let times = self.files.modification_times();
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
-        if current.0 != times {
-            match self.files.load() {
-                Ok(material) => {
-                    tracing::info!(files = ?self.files, "reloaded the TLS certificates");
-                    *current = (times, Arc::new(material));
-                }
-                Err(error) => {
-                    let source = std::error::Error::source(&error).map(ToString::to_string);
-                    tracing::error!(
-                        %error, source,
-                        "could not reload the TLS certificates; the previous certificates stay in \
-                         use"
-                    );
-                    // Remember the modification times of the invalid files, so that the error is logged only once.
-                    current.0 = times;
-                }
-            }
-        }
-        Arc::clone(&current.1)
+        self.watched.current()
     }
 
     /// Returns whether a certificate contains the name that clients require of masters.
     #[cfg(feature = "server")]
     pub(crate) fn has_master_name(&self, certificate: &CertificateDer<'_>) -> bool {
-        let Ok(name) = ServerName::try_from(self.files.master_name.as_str()) else { return false };
+        let Ok(name) = ServerName::try_from(self.watched.files.master_name.as_str()) else {
+            return false;
+        };
         rustls::server::ParsedCertificate::try_from(certificate)
             .is_ok_and(|parsed| rustls::client::verify_server_name(&parsed, &name).is_ok())
     }
@@ -171,7 +141,7 @@ impl Tls {
     /// Returns the name that the server's certificate must contain.
     fn expected_name<'a>(&'a self, server: ServerKind, address: &'a str) -> &'a str {
         match server {
-            ServerKind::Master => &self.files.master_name,
+            ServerKind::Master => &self.watched.files.master_name,
             ServerKind::Agent | ServerKind::Scheduler | ServerKind::ServiceScheduler => {
                 host(address)
             }
@@ -209,38 +179,18 @@ impl Tls {
     }
 }
 
-/// Reloads the files even if their modification times are unchanged, as they are after `chmod`.
-struct ForcedReload {
-    files: Arc<Files>,
-    current: Weak<Mutex<(ModificationTimes, Arc<TlsMaterial>)>>,
-}
-
-impl Reload for ForcedReload {
-    fn reload(&self) -> Result<(), ReloadError> {
-        let loaded = (self.files.modification_times(), Arc::new(self.files.load()?));
-        if let Some(current) = self.current.upgrade() {
-            *current.lock().unwrap_or_else(PoisonError::into_inner) = loaded;
-        }
-        Ok(())
-    }
-
-    fn is_in_use(&self) -> bool {
-        self.current.strong_count() > 0
-    }
-}
-
 /// Returns the host without port and brackets, as it appears in certificates.
 fn host(address: &str) -> &str {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host)
 }
 
-impl Files {
-    fn modification_times(&self) -> ModificationTimes {
+impl TlsFiles for Files {
+    type Content = TlsMaterial;
+
+    fn paths(&self) -> Vec<&Path> {
         let own_paths = self.cert_and_key.iter().flat_map(|(cert, key)| [cert, key]);
-        let modified_time =
-            |path: &PathBuf| std::fs::metadata(path).and_then(|metadata| metadata.modified()).ok();
-        [&self.ca].into_iter().chain(own_paths).map(modified_time).collect()
+        [&self.ca].into_iter().chain(own_paths).map(PathBuf::as_path).collect()
     }
 
     fn load(&self) -> Result<TlsMaterial, TlsError> {
@@ -271,11 +221,9 @@ impl Files {
             });
         };
         let cert_pem = read(cert)?;
-        let key_pem =
-            read_secret(key).map_err(|source| TlsError::Read { path: key.clone(), source })?;
+        let key_pem = read_key(key)?;
         let chain = certificates(&cert_pem, cert)?;
-        let private_key = PrivateKeyDer::from_pem_slice(&key_pem)
-            .map_err(|_| TlsError::Empty { pem_item: "private key", path: key.clone() })?;
+        let private_key = private_key(&key_pem, key)?;
         let unusable_error = |source| TlsError::Unusable { path: cert.clone(), source };
         let client = client
             .with_client_auth_cert(chain.clone(), private_key.clone_key())
@@ -289,7 +237,7 @@ impl Files {
             .with_client_cert_verifier(Arc::new(verifier))
             .with_single_cert(chain, private_key)
             .map_err(unusable_error)?;
-        server.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+        server.alpn_protocols = http_protocols();
         // Do not resume sessions. A resumed session skips the check of the client's certificate, which may have expired.
         server.session_storage = Arc::new(NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
@@ -303,11 +251,28 @@ impl Files {
     }
 }
 
-fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
+/// Returns the protocols that a server offers (ALPN).
+pub(crate) fn http_protocols() -> Vec<Vec<u8>> {
+    vec![b"h2".to_vec(), b"http/1.1".to_vec()]
+}
+
+pub(crate) fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
     std::fs::read(path).map_err(|source| TlsError::Read { path: path.to_owned(), source })
 }
 
-fn certificates(pem: &[u8], path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+pub(crate) fn read_key(path: &Path) -> Result<Vec<u8>, TlsError> {
+    read_secret(path).map_err(|source| TlsError::Read { path: path.to_owned(), source })
+}
+
+pub(crate) fn private_key(pem: &[u8], path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
+    PrivateKeyDer::from_pem_slice(pem)
+        .map_err(|_| TlsError::Empty { pem_item: "private key", path: path.to_owned() })
+}
+
+pub(crate) fn certificates(
+    pem: &[u8],
+    path: &Path,
+) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
     match found {
         Ok(found) if !found.is_empty() => Ok(found),

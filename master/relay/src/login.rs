@@ -83,18 +83,18 @@ pub(crate) async fn resume(relay: &Relay, head: &Parts) -> Result<Option<Entry>,
 }
 
 /// Answers `GET /session`.
-pub(crate) fn describe(head: &Parts) -> Response {
+pub(crate) fn describe(relay: &Relay, head: &Parts) -> Response {
     let expires = head.extensions.get::<Entry>().map(|session| session.login.expires);
-    json_response(
-        json!({ "principal": Caller::of(&head.extensions).name(), "expires": expires }).to_string(),
-    )
+    let caller = Caller::of(&head.extensions);
+    let body = json!({ "principal": caller.name(), "expires": expires, "url": relay.web_url });
+    json_response(body.to_string())
 }
 
 /// Answers `POST /session`.
 pub(crate) async fn log_in(relay: &Relay, head: &Parts) -> Result<Response, RelayError> {
     match login_of(head) {
         Some(login) => start(relay, head, login).await,
-        None => Ok(describe(head)),
+        None => Ok(describe(relay, head)),
     }
 }
 

@@ -30,6 +30,8 @@ pub struct Relay {
     pub(crate) cluster: Arc<dyn Cluster>,
     /// The master's trusted CAs. The relay holds neither the master's credential nor its certificate.
     pub(crate) anonymous: Identity,
+    /// The address at which browsers reach the web interface, if the operator has set it.
+    pub(crate) web_url: Option<String>,
     pub(crate) sessions: Arc<Sessions>,
     pub(crate) slots: Slots,
     pub(crate) terminals: Terminals,
@@ -37,17 +39,20 @@ pub struct Relay {
 }
 
 impl Relay {
-    /// Creates a relay for the master with this `identity`, which accepts these `credentials`.
+    /// Creates a relay for the master with this `identity`, which accepts these `credentials`. `mezzo ui` prints
+    /// links to `web_url`.
     pub fn new(
         cluster: Arc<dyn Cluster>,
         identity: &Identity,
         credentials: Option<Credentials>,
+        web_url: Option<String>,
     ) -> Self {
         let term = CancellationToken::new();
         let sessions = Arc::new(Sessions::new(Arc::clone(&cluster), credentials, term.clone()));
         Self {
             cluster,
             anonymous: identity.anonymous(),
+            web_url,
             sessions,
             slots: Slots::new(),
             terminals: Terminals::default(),
@@ -138,7 +143,7 @@ impl Relay {
             return download(self.agent(caller, &percent_decoded(id)), head.uri.query()).await;
         }
         match (&head.method, &*path) {
-            (&Method::GET, "/session") => Ok(login::describe(&head)),
+            (&Method::GET, "/session") => Ok(login::describe(self, &head)),
             (&Method::POST, "/session") => login::log_in(self, &head).await,
             (&Method::POST, "/tickets") => login::issue_ticket(self, &head).await,
             _ => Err(RelayError::UnknownEndpoint),

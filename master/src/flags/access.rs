@@ -4,13 +4,14 @@ use std::path::PathBuf;
 
 use mezzo_access::{
     Acceptor, AcceptorError, AclsFlag, Authenticator, CertificateFault, Credentials, HEALTH_CHECK,
-    Identity, IdentityError, IdentityFlags, Plaintext, Realm, SecretFileError, Verifiers,
+    Identity, IdentityError, IdentityFlags, Plaintext, Realm, SecretFileError, TlsError, Verifiers,
     acls_flag,
 };
 use mezzo_enrollment::api::{JOIN_PATH, RENEW_PATH};
 use mezzo_master_relay::API_PATH;
 use mezzo_proto::v1;
 
+use super::web::WebFlags;
 use crate::api::{STATE_GRPC_PATH, STATE_PATH, endpoint, is_under};
 
 /// Error in the authentication flags or the files they name.
@@ -43,6 +44,15 @@ pub(crate) enum AccessError {
          --credentials"
     )]
     NoPeerCredential,
+    #[error("--web-cert needs a master with TLS: also set --tls-ca, --tls-cert and --tls-key")]
+    WebCertificateWithoutTls,
+    #[error(
+        "invalid host '{0}' in --web-url: agents and clients ask for this name, and need the cluster's certificate; \
+         choose another host name"
+    )]
+    WebUrlHasMasterName(String),
+    #[error("could not use --web-cert and --web-key for the host of --web-url")]
+    WebCertificate(#[source] TlsError),
 }
 
 /// Authentication and authorization flags of `mezzo master`.
@@ -97,6 +107,9 @@ pub struct AccessFlags {
     /// Require agents to authenticate [default: true if authentication is configured]
     #[arg(long, alias = "authenticate_agents", value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     pub authenticate_agents: Option<bool>,
+
+    #[command(flatten)]
+    pub web: WebFlags,
 }
 
 /// The master's security setup: how it authenticates callers, accepts TLS connections and identifies itself.
@@ -157,6 +170,7 @@ impl AccessFlags {
             (false, false) => Plaintext::Rejected,
         };
         let acceptor = Acceptor::for_daemon(&identity, plaintext)?;
+        let acceptor = self.web.add_certificate(acceptor, identity_flags.master_name())?;
         match identity.check_certificate(&[identity_flags.master_name()]) {
             Err(CertificateFault::MissingName { required, .. }) => {
                 return Err(AccessError::NoMasterName(required));
@@ -206,7 +220,7 @@ impl AccessFlags {
         let flag = |(name, value): (&str, Option<String>)| {
             Some(v1::Flag { name: name.to_owned(), value: Some(value?) })
         };
-        values.into_iter().filter_map(flag)
+        values.into_iter().chain(self.web.flag_values()).filter_map(flag)
     }
 }
 

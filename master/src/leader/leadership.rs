@@ -114,7 +114,12 @@ impl Leadership {
             handle: handle.clone(),
             agent_keys: agent_keys.clone(),
         };
-        let relay = Relay::new(Arc::new(cluster), &shared.identity, shared.credentials.clone());
+        let relay = Relay::new(
+            Arc::new(cluster),
+            &shared.identity,
+            shared.credentials.clone(),
+            shared.flags.access.web.url(),
+        );
         let store = replica.store().store().clone();
         let describe_masters = api::web::describe_masters(
             masters.clone(),

@@ -37,7 +37,7 @@ async fn call(agent: Router, principal: Option<&str>, body: Body) -> Response {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let cluster = OneAgent(listener.local_addr().unwrap().to_string());
     tokio::spawn(axum::serve(listener, agent).into_future());
-    let relay = Relay::new(Arc::new(cluster), &Credential::new("master", "m1").into(), None);
+    let relay = Relay::new(Arc::new(cluster), &Credential::new("master", "m1").into(), None, None);
     let request = Request::post("/mezzo.v1.agent.Echo/Connect")
         .header("authorization", "Basic secret")
         .header("cookie", "secret");
@@ -86,7 +86,7 @@ async fn hostile_agent_gets_no_credential_and_sets_no_header() {
 
 #[tokio::test]
 async fn refuses_request_that_is_not_a_grpc_call() {
-    let relay = Relay::new(Arc::new(OneAgent(String::new())), &Identity::default(), None);
+    let relay = Relay::new(Arc::new(OneAgent(String::new())), &Identity::default(), None, None);
     let caller = Caller::new(None, Arc::default());
     for request in [
         Request::post("/mezzo.v1.agent.Operator/../admin"),
