@@ -33,6 +33,7 @@ use crate::resize::ResizeArguments;
 use crate::run::RunArguments;
 use crate::service::ServiceArguments;
 use crate::session::{AttachArguments, DebugArguments, ExecArguments, PortForwardArguments};
+use crate::ui::UiArguments;
 use crate::usage::{StatsArguments, TopArguments};
 use crate::volumes::VolumesArguments;
 
@@ -166,8 +167,8 @@ pub(crate) enum Command {
     Service(ServiceArguments),
     /// Run a command on the cluster, show its output and exit with its exit code.
     Run(RunArguments),
-    /// Print a link that logs in to the web interface once, within five minutes.
-    Ui,
+    /// Print a link that logs in to the web interface. With TLS, serve the page on this machine until Ctrl-C.
+    Ui(UiArguments),
     /// List, choose and edit the named settings for clusters.
     #[command(subcommand)]
     Context(ContextCommand),

@@ -20,7 +20,7 @@
 //! | `volumes` | listing and removing volumes |
 //! | `find` | lookup of tasks, agents and frameworks |
 //! | `usage` | `mezzo stats`, `mezzo top` |
-//! | `ui` | login links for the web interface |
+//! | `ui` | login links and the local proxy for the web interface |
 //! | `gone` | `mezzo mark-agent-gone` |
 //! | `explain` | offer decisions and task histories |
 //! | `plugins` | the state of plugins, and their test |
@@ -186,7 +186,7 @@ async fn dispatch(arguments: Arguments, matches: &ArgMatches) -> Result<u8, Fail
         Command::Run(arguments) => return run::run(&global, arguments).await,
         Command::Context(command) => context::context(&global, command, matches),
         Command::Ps(arguments) => list::tasks(&global, &arguments).await,
-        Command::Ui => ui::print_link(&global).await,
+        Command::Ui(arguments) => ui::ui(&global, arguments).await,
         Command::Status => return status::status(&global).await,
         #[cfg(feature = "daemons")]
         Command::Doctor(arguments) => return doctor::doctor(&global, arguments).await,

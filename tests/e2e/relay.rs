@@ -1,6 +1,7 @@
 //! Logins, and the master's relay to agents, to the app scheduler and to the leader.
 
 mod agents;
+mod browsers;
 mod scheduler;
 mod sessions;
 mod tab;

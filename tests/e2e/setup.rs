@@ -163,7 +163,7 @@ fn single_machine_serves_tasks_services_and_the_web_interface() -> Result<()> {
     }
     for client in [&cluster.first, &admin, &developer] {
         assert_eq!(client.run(&words("run -- id -un"))?, "nobody\n");
-        assert!(client.run(&["ui"])?.contains(":6060/ui/#ticket="));
+        assert!(client.run(&["ui", "--direct"])?.contains(":6060/ui/#ticket="));
     }
     admin.run(&words("app create nap --wait -- sleep 1000"))?;
     let flags = words("--profile dev --set runtime=host --set servers=1 --wait");

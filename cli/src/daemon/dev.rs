@@ -433,9 +433,9 @@ fn welcome(
     // With `--tls`, the suggested commands need the client's private key. Only root can read that key, so tell the user
     // to run them as root.
     let as_root = if user.tls_key.is_some() && !is_rootless() { ", as root" } else { "" };
-    let (scheme, login) = match user.tls_ca {
-        Some(_) => ("https", " (`mezzo ui` prints a link that logs in)"),
-        None => ("http", ""),
+    let web = match user.tls_ca {
+        Some(_) => "run `mezzo ui` with the variables below".to_owned(),
+        None => format!("http://{master}/ui/"),
     };
     let server = match is_rootless() {
         true => "-- sh -c 'exec python3 -m http.server -b 127.0.0.1 $PORT0'",
@@ -448,7 +448,7 @@ fn welcome(
         .collect::<String>();
     format!(
         "a cluster is running on this machine: master {master}, agent {agent}, data in {}\n\
-         Web interface: {scheme}://{master}/ui/{login}\n\
+         Web interface: {web}\n\
          Ctrl-C stops the cluster and all its tasks. In another terminal{as_root}:\n\n\
          {export}  \
          mezzo run -- echo hello\n  \

@@ -5,7 +5,9 @@ mod laptop;
 use std::fs::{self, File};
 use std::time::UNIX_EPOCH;
 
-use mezzo_tests::{JoinedCluster, Machine, Registry, eventually, first_line, http_get};
+use mezzo_tests::{
+    JoinedCluster, Machine, Registry, eventually, first_line, http_get, http_request,
+};
 
 use self::laptop::Laptop;
 use crate::images::succeeded;
@@ -20,6 +22,7 @@ fn every_command_works_under_wine() {
     run_tasks(laptop);
     copy_files(laptop);
     forward_port(laptop);
+    serve_web_interface(laptop);
     laptop.use_console();
     deploy_apps(laptop);
     laptop.run("context use admin");
@@ -99,6 +102,15 @@ fn forward_port(laptop: &mut Laptop) {
     forwarder.wait().unwrap();
 }
 
+fn serve_web_interface(laptop: &mut Laptop) {
+    let mut proxy = laptop.spawn("ui --port 9001");
+    assert!(first_line(&mut proxy).unwrap().starts_with("http://127.0.0.1:9001/ui/#ticket="));
+    let get = || http_request("127.0.0.1:9001", "127.0.0.1:9001", "GET", "/ui/", "");
+    assert_eq!(laptop.machine.host().run(get).unwrap().status, 200);
+    proxy.kill().unwrap();
+    proxy.wait().unwrap();
+}
+
 fn deploy_apps(laptop: &mut Laptop) {
     laptop.assert_prints("app create web --mem 32 --wait -- sleep 600", "/shop/web");
     // Editors on Windows may write a byte order mark and CRLF.
@@ -145,7 +157,6 @@ fn inspect_cluster(laptop: &mut Laptop, agent: &Machine) {
         ("top --count 1 --interval 100ms", "box"),
         ("plugins list", "NAME"),
         ("can-i marathon run_tasks nobody", "yes"),
-        ("ui", "https://"),
         ("completion powershell", "port-forward"),
         ("version", "mezzo"),
     ] {

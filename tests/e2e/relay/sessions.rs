@@ -109,7 +109,7 @@ fn logins_logouts_and_used_links_survive_frozen_leader() {
     assert_eq!(cluster.tab(leader).curl(SESSION, &forged).status, 401);
     assert_eq!(guest.curl(SESSION, &forged[..5]).json()["principal"], "agent");
 
-    let link = succeeded(&cluster.mezzo(&["ui", "--master", &guest.address]));
+    let link = succeeded(&cluster.mezzo(&["ui", "--direct", "--master", &guest.address]));
     let ticket = link.strip_prefix(&format!("https://{}/ui/#", guest.address)).expect(&link);
     let with_ticket = ["-XPOST", "--get", "--data", ticket];
     let (ops, bob) = (guest.clone().log_in(&with_ticket), guest.clone().log_in(&BOB));

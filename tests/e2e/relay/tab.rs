@@ -18,7 +18,8 @@ pub(super) const SESSION: &str = "/ui/api/session";
 #[derive(Clone)]
 pub(super) struct Tab {
     pub(super) address: String,
-    ca: String,
+    /// `None` without TLS.
+    ca: Option<String>,
     /// `name=value`.
     pub(super) cookie: String,
     pub(super) key: Option<String>,
@@ -26,7 +27,16 @@ pub(super) struct Tab {
 
 impl Tab {
     pub(super) fn new(address: &str, ca: &str) -> Tab {
-        Tab { address: address.to_owned(), ca: ca.to_owned(), cookie: String::new(), key: None }
+        Tab { ca: Some(ca.to_owned()), ..Tab::without_tls(address) }
+    }
+
+    pub(super) fn without_tls(address: &str) -> Tab {
+        Tab { address: address.to_owned(), ca: None, cookie: String::new(), key: None }
+    }
+
+    fn origin(&self) -> String {
+        let scheme = if self.ca.is_some() { "https" } else { "http" };
+        format!("{scheme}://{}", self.address)
     }
 
     pub(super) fn wait_for_leader(&self) {
@@ -35,12 +45,20 @@ impl Tab {
 
     /// Logs in with these flags of curl.
     #[track_caller]
-    pub(super) fn log_in(mut self, flags: &[&str]) -> Tab {
-        let reply = self.curl(SESSION, &[&["-XPOST"], flags].concat());
+    pub(super) fn log_in(self, flags: &[&str]) -> Tab {
+        self.log_in_at(SESSION, flags)
+    }
+
+    /// Like [`log_in`](Self::log_in), with a path that may contain a ticket.
+    #[track_caller]
+    pub(super) fn log_in_at(mut self, path: &str, flags: &[&str]) -> Tab {
+        let reply = self.curl(path, &[&["-XPOST"], flags].concat());
         assert_eq!(reply.status, 200, "{reply:?}");
         let cookie = reply.header("set-cookie").and_then(|cookie| cookie.split_once("; "));
         let (cookie, attributes) = cookie.expect("a cookie should be set");
-        assert!(attributes.ends_with("; HttpOnly; SameSite=Strict; Secure"), "{attributes}");
+        let secure = if self.ca.is_some() { "; Secure" } else { "" };
+        let expected = format!("; HttpOnly; SameSite=Strict{secure}");
+        assert!(attributes.ends_with(&expected), "{attributes}");
         (self.cookie, self.key) =
             (cookie.to_owned(), reply.json()["key"].as_str().map(str::to_owned));
         self
@@ -48,12 +66,11 @@ impl Tab {
 
     pub(super) fn command(&self, path: &str) -> Command {
         let mut curl = Command::new("curl");
-        curl.args(["--silent", "--show-error", "--noproxy", "*", "--cacert", &self.ca, "--header"]);
-        curl.arg(format!("Cookie: {}", self.cookie)).arg(format!(
-            "https://{}{}",
-            self.address,
-            self.with_key(path)
-        ));
+        if let Some(ca) = &self.ca {
+            curl.args(["--cacert", ca]);
+        }
+        curl.args(["--silent", "--show-error", "--noproxy", "*", "--header"]);
+        curl.arg(format!("Cookie: {}", self.cookie)).arg(self.origin() + &self.with_key(path));
         curl
     }
 
@@ -73,11 +90,14 @@ impl Tab {
 
     #[track_caller]
     pub(super) fn socket(&self) -> Socket {
-        self.socket_from(&format!("https://{}", self.address)).expect("the socket should open")
+        self.socket_from(&self.origin()).expect("the socket should open")
     }
 
     /// Opens the WebSocket as a page at `origin`. The error contains the status.
     pub(super) fn socket_from(&self, origin: &str) -> Result<Socket, String> {
+        if self.ca.is_none() {
+            return self.socket_over(netcat(&self.address), origin);
+        }
         let mut openssl = Command::new("openssl");
         openssl.args(["s_client", "-quiet", "-connect", &self.address]);
         self.socket_over(openssl, origin)
@@ -85,9 +105,9 @@ impl Tab {
 
     /// Opens the WebSocket without TLS, as another user of this machine.
     pub(super) fn socket_of_user(address: &str, uid: u32) -> Socket {
-        let mut netcat = Command::new("busybox");
-        netcat.arg("nc").args(address.split(':')).uid(uid);
-        Tab::new(address, "")
+        let mut netcat = netcat(address);
+        netcat.uid(uid);
+        Tab::without_tls(address)
             .socket_over(netcat, &format!("http://{address}"))
             .expect("the socket should open")
     }
@@ -112,6 +132,12 @@ impl Tab {
         let (stream, _) = tungstenite::client(request, near).map_err(|error| error.to_string())?;
         Ok(Socket { _transport: process, stream, id: 0 })
     }
+}
+
+fn netcat(address: &str) -> Command {
+    let mut netcat = Command::new("busybox");
+    netcat.arg("nc").args(address.split(':'));
+    netcat
 }
 
 /// An open WebSocket.

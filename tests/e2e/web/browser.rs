@@ -6,6 +6,7 @@ use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 use super::playwright::Playwright;
+use crate::security::access::Certificates;
 
 fn run_on_open_cluster(name: &str) -> Result<()> {
     let cluster = Cluster::start(Options::default())?;
@@ -83,6 +84,23 @@ fn page_shows_long_and_hostile_output_as_text() -> Result<()> {
 #[test]
 fn page_follows_logins_and_acls() -> Result<()> {
     run_on_secured_cluster("access")
+}
+
+#[test]
+fn page_works_through_the_proxy_of_a_cluster_with_tls() -> Result<()> {
+    let certificates = Certificates::new();
+    let mut cluster = Cluster::prepare(Options::default())?;
+    cluster.options().master_flags = certificates.flags_for("master").to_vec();
+    cluster.set_agent_flags(&certificates.flags_for("agent").each_ref().map(String::as_str));
+    cluster.start_master()?;
+    cluster.start_agent_alone()?;
+    let variables = [
+        ("MEZZO_TLS_CA", certificates.path("ca.pem")),
+        ("MEZZO_TLS_CERT", certificates.path("ops.pem")),
+        ("MEZZO_TLS_KEY", certificates.path("ops-key.pem")),
+    ];
+    Playwright::start_with("proxy", cluster.address(), &variables).expect_success();
+    Ok(())
 }
 
 #[test]

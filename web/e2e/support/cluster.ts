@@ -5,9 +5,11 @@ import { createHmac } from "node:crypto";
 import { writeFileSync } from "node:fs";
 import { type APIRequestContext, expect, test } from "@playwright/test";
 
+export const PROGRAM = process.env.TEST_PROGRAM ?? "mezzo";
+
 /** Runs `mezzo`, which must succeed, and returns its output. */
 export function mezzo(...args: string[]): string {
-  return execFileSync(process.env.TEST_PROGRAM ?? "mezzo", args, { encoding: "utf8" }).trim();
+  return execFileSync(PROGRAM, args, { encoding: "utf8" }).trim();
 }
 
 /** Asks the Rust test, which owns the daemons and reads this output. Does not wait. */

@@ -1,5 +1,6 @@
 import { Server } from "lucide-react";
 import type { AgentRow } from "../api/protocol";
+import { agentCommand } from "../api/session";
 import { ListFilter } from "../components/ListFilter";
 import { Meter } from "../components/Meter";
 import { Page } from "../components/Page";
@@ -68,7 +69,7 @@ export function AgentsPage() {
               <Empty
                 icon={Server}
                 title="No agents in this view"
-                command={filter.state ? undefined : `mezzo agent --master ${location.host}`}
+                command={filter.state ? undefined : agentCommand()}
               />
             }
           />

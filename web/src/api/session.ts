@@ -18,6 +18,14 @@ export type Session =
 
 export const session = new Store<Session>({ state: "unknown" });
 
+/** True if `mezzo ui` serves the page. Only its link logs in then, and the page's host is no master. */
+export const isProxied = new Store<boolean>(false);
+
+/** Returns the command that adds an agent to this cluster. */
+export function agentCommand(): string {
+  return `mezzo agent --master ${isProxied.get() ? "HOST:PORT" : location.host}`;
+}
+
 /** Returns the URL of an endpoint below `/ui/api/`, with the session's key. */
 export function apiUrl(path: string, parameters: Record<string, string> = {}): string {
   const key = localStorage.getItem(KEY_ITEM);
@@ -81,6 +89,7 @@ function endSession(reason?: string) {
 /** Throws for every failure except 401. */
 async function request(url: string, options: RequestInit): Promise<Response> {
   const response = await fetch(url, { ...options, signal: AbortSignal.timeout(TIMEOUT_MS) });
+  isProxied.set(response.headers.get("Via") === "1.1 mezzo-ui");
   if (response.ok || response.status === 401) return response;
   throw new Error(`The master answered with status ${response.status}: ${await response.text()}`);
 }

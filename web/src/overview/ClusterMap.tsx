@@ -4,6 +4,7 @@ import { Link, useLocation } from "wouter";
 import { AgentState } from "../agents/AgentState";
 import { useWatch } from "../api/hooks";
 import type { MapCell } from "../api/protocol";
+import { agentCommand } from "../api/session";
 import { ToneIcon } from "../components/Badge";
 import { Card } from "../components/Card";
 import { Segments } from "../components/Filters";
@@ -31,13 +32,7 @@ export function ClusterMap() {
 
   function draw(cells: MapCell[]) {
     if (cells.length === 0) {
-      return (
-        <Empty
-          icon={Server}
-          title="No agents yet"
-          command={`mezzo agent --master ${location.host}`}
-        />
-      );
+      return <Empty icon={Server} title="No agents yet" command={agentCommand()} />;
     }
     const hasTasks = cells.every((cell) => cell.taskCount === 0 || cell.tasks.length > 0);
     const View = hasTasks && cells.length <= DETAILED_AGENTS ? TaskMap : HeatMap;
