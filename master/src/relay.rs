@@ -1,10 +1,12 @@
 //! Connects sessions and the relay (`mezzo-master-relay`) to the master.
 
+use std::sync::Arc;
+
 use axum::Router;
 use axum::extract::Request;
 use axum::middleware::{Next, from_fn};
 use axum::response::Response;
-use mezzo_access::Caller;
+use mezzo_access::{Caller, Lockout};
 use mezzo_master_relay::{
     API_PATH, AgentRoute, Cluster, Follower, Registration, RelayError, TaskRoute,
 };
@@ -77,6 +79,10 @@ async fn admit(
     mut request: Request,
     next: Next,
 ) -> Result<Response, RelayError> {
+    // The leader sees only the follower's certificate, so this master's authentication must refuse a revoked key.
+    if request.extensions().get::<Arc<Lockout>>().is_some_and(|lockout| lockout.is_revoked()) {
+        return Ok(next.run(request).await);
+    }
     let is_forwarded = Follower::restore_sender(&mut request);
     let leader = match elected(&mut role).await {
         Role::Leading(_, relay, _) => return Ok(relay.admit(request, next).await),

@@ -75,6 +75,11 @@ impl Lockout {
         }
     }
 
+    /// Returns whether the client's certificate has been revoked.
+    pub fn is_revoked(&self) -> bool {
+        self.has_revoked_key(&self.roster.borrow())
+    }
+
     fn has_revoked_key(&self, roster: &Roster) -> bool {
         self.key.is_some_and(|key| roster.revoked_keys.contains_key(&key))
     }

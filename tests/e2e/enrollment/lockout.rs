@@ -74,7 +74,7 @@ fn agent_token(master: &Machine, user: &Machine) -> Result<String> {
 #[test]
 fn removed_user_loses_certificate_session_token_and_streams() -> Result<()> {
     let mut cluster = JoinedCluster::init(&[])?;
-    let agent = cluster.add_agent()?;
+    let (follower, agent) = (cluster.add_master()?, cluster.add_agent()?);
     let (ann, new_laptop) = (cluster.add_user("ann", ADMIN)?, cluster.machine()?);
     let (first, urls) = (&cluster.first, metrics_urls(&[&cluster.first], &agent));
     let certificate = Curl::with_certificate(&ann, Holder::User)?;
@@ -121,6 +121,9 @@ fn removed_user_loses_certificate_session_token_and_streams() -> Result<()> {
     for (client, url) in &accesses {
         assert_contains(&client.run(&[url]), REMOVED);
     }
+    let forwarded = url(&follower, "5050/ui/api/session");
+    namesake.wait_for("200", &forwarded)?;
+    certificate.wait_for("401", &forwarded)?;
     ann.run(&["login", &cluster.user_token("ann", ADMIN)?])?;
     ann.run(&["ps"]).map(drop)
 }
