@@ -81,6 +81,10 @@ fn scheduler(state: &State) -> Option<Caller> {
 
 /// Checks that the caller may run `app`, and that the master will let the scheduler run it.
 pub(super) fn check_run(state: &State, call: &Call, app: &App) -> Result<(), ApiError> {
+    // An earlier version may have stored an app that is too large to translate. It can be scaled down, but never starts.
+    if app.check_expansion().is_err() {
+        return Ok(call.caller.check(Action::RegisterFrameworks, Some(&app.role))?);
+    }
     let node = &state.node;
     call.caller.check_run(app, &node.flags.mesos_user)?;
     if let Some(scheduler) = scheduler(state) {

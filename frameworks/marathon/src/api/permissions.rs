@@ -50,10 +50,6 @@ impl Permissions for Caller {
     }
 
     fn check_run(&self, app: &App, default_user: &str) -> Result<(), AccessDenied> {
-        // An older version may have stored an app that is too large to translate. It can be scaled down, but never starts.
-        if app.check_expansion().is_err() {
-            return self.check(Action::RegisterFrameworks, Some(&app.role));
-        }
         match app.container_request().ok().filter(|request| !request.is_root_equivalent()) {
             Some(_) if app.is_pod() => {
                 app.container_apps().try_for_each(|app| self.check_run(&app, default_user))?
