@@ -1,4 +1,4 @@
-//! Random requests and faults. `MEZZO_SIM_SEED=N` runs only the seed N.
+//! Random requests and faults. `MEZZO_SIM_SEED=N` runs only the seed N, and prints its messages.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -45,6 +45,7 @@ fn simulate(seed: u64) -> World {
     // Small limits exercise the write-ahead log and the pruning of versions.
     let config = Config { batch_bytes_max: 3000, versions_max: 2, ..Config::default() };
     let mut world = World::with(AGENTS, seed, config);
+    world.is_traced = chosen_seed().is_some();
     let apps = apps(&mut world);
     let mut user = User::default();
     user.put(&mut world, &apps);

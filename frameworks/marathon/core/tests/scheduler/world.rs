@@ -1,6 +1,7 @@
 //! The scheduler's shell and its users, in virtual time.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::fmt::Debug;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -68,6 +69,8 @@ pub struct World {
     pub peak_tasks: usize,
     /// Time by which the scheduler's wall clock is ahead.
     pub clock_error: Duration,
+    /// True if all inputs and calls are printed.
+    pub is_traced: bool,
     /// The settings of the next leader.
     pub config: Config,
     random: IdSource,
@@ -91,6 +94,7 @@ impl World {
             crash_after: None,
             peak_tasks: 0,
             clock_error: Duration::ZERO,
+            is_traced: false,
             config,
             random: IdSource::new([seed, 2]),
         };
@@ -128,6 +132,7 @@ impl World {
     }
 
     pub fn try_change(&mut self, change: Change, force: bool) -> Result<Arc<Plan>, Error> {
+        self.trace(&change);
         let plan = self.scheduler.plan(self.now(), change)?;
         let result = self.scheduler.deploy(self.now(), plan, force);
         self.finish_round();
@@ -143,6 +148,7 @@ impl World {
     }
 
     pub fn execute(&mut self, command: Command) -> Result<(), Error> {
+        self.trace(&command);
         let result = self.scheduler.execute(self.now(), command);
         self.finish_round();
         result
@@ -216,6 +222,7 @@ impl World {
     }
 
     fn start_leader(&mut self, from_backup: bool) {
+        self.trace(&if from_backup { "restore" } else { "failover" });
         let seed = [self.random.next_u64(), self.random.next_u64()];
         let (config, records) = (self.config.clone(), self.records.clone());
         self.scheduler =
@@ -261,7 +268,14 @@ impl World {
         true
     }
 
+    fn trace(&self, message: &impl Debug) {
+        if self.is_traced {
+            eprintln!("{} ms: {message:?}", self.cluster.now_ms);
+        }
+    }
+
     fn deliver(&mut self, input: Input) {
+        self.trace(&input);
         self.checker.input(&input);
         self.scheduler.handle(self.now(), input);
         self.finish_round();
@@ -289,6 +303,7 @@ impl World {
                 }
             }
             Effect::Call(call) => {
+                self.trace(&call);
                 self.checker.call(&call, &self.cluster);
                 self.calls.push_back(call);
             }
