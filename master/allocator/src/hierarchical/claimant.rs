@@ -1,5 +1,7 @@
 //! Tries out whether a demand would get an offer if offers or containers on an agent ended.
 
+use std::cell::Cell;
+
 use mezzo_types::{Now, Resources};
 
 use super::HierarchicalAllocator;
@@ -11,6 +13,7 @@ use super::pass::EligibleResources;
 use super::preferences::{Preferences, meets_minimum};
 use super::quotas::{Quotas, open_amounts};
 use super::roles::{Client, NodeId};
+use super::searches::AGENT_CHECKS;
 use crate::{Demand, HeldOffer, Occupancy};
 
 /// Number of unanswered offers beyond which a framework must answer before its demands search for more.
@@ -24,6 +27,8 @@ pub(super) struct Claimant<'a> {
     pub(super) wait: &'a Wait,
     pub(super) demand: &'a Demand,
     preferences: &'a Preferences,
+    /// Cost of the offers and agents that were examined so far.
+    checks: Cell<usize>,
 }
 
 /// The resources that the end of an offer or a container would free.
@@ -61,7 +66,28 @@ impl<'a> Claimant<'a> {
         let client = allocator.tree.client_of(id.client)?;
         let wait = allocator.demands.get(id)?;
         let preferences = client.preferences.as_ref()?;
-        Some(Claimant { allocator, id, client, wait, demand: &wait.demand, preferences })
+        Some(Claimant {
+            allocator,
+            id,
+            client,
+            wait,
+            demand: &wait.demand,
+            preferences,
+            checks: Cell::new(0),
+        })
+    }
+
+    pub(super) fn checks(&self) -> usize {
+        self.checks.get()
+    }
+
+    fn count_checks(&self, checks: usize) {
+        self.checks.set(self.checks.get() + checks);
+    }
+
+    fn suits(&self, now: Now, agent: &Agent) -> bool {
+        self.count_checks(AGENT_CHECKS + self.demand.work() + self.preferences.extra_work());
+        agent.suits(now, self.demand)
     }
 
     fn is_own(&self, offer: &HeldOffer<'_>) -> bool {
@@ -74,11 +100,12 @@ impl<'a> Claimant<'a> {
             if index == OFFERS_MAX {
                 return true;
             }
+            self.count_checks(1);
             if self.is_own(&offer)
                 && self.demand.fits(offer.resources)
                 && self.wait.declined_at(offer.agent).is_none()
                 && let Some((_, agent)) = self.allocator.find_agent(offer.agent)
-                && agent.suits(now, self.demand)
+                && self.suits(now, agent)
             {
                 return true;
             }
@@ -88,9 +115,9 @@ impl<'a> Claimant<'a> {
 
     /// Returns whether the task could run on the agent if the agent were entirely free.
     pub(super) fn could_use(&self, now: Now, agent: &Agent) -> bool {
-        agent.active
+        self.suits(now, agent)
+            && agent.active
             && (self.demand.revocable || self.demand.fits(agent.total()))
-            && agent.suits(now, self.demand)
     }
 
     /// Describes resources that are allocated to `role`.

@@ -16,11 +16,9 @@ impl HierarchicalAllocator {
         demands: Vec<Demand>,
     ) {
         let state = self.frameworks.get(framework);
-        let Some(state) = state.filter(|state| state.active && state.options.roles.contains(role))
-        else {
+        if !state.is_some_and(|state| state.active && state.options.roles.contains(role)) {
             return;
-        };
-        let wants_offers = state.wants_offers_in(role);
+        }
         let Some(client) = self.tree.find(framework, role) else { return };
         self.replace_demands(client, demands, true);
         for (number, id) in self.hold_back.holds_of(client) {
@@ -30,16 +28,15 @@ impl HierarchicalAllocator {
                 self.release_agents(id);
             }
         }
-        if wants_offers {
-            self.demands.start(now, client);
-        }
+        self.start_demands(now, client);
         self.schedule(now);
     }
 
     /// Starts the waits of a client that wants offers. Without stated demands, its own minimum offer sizes count.
     pub(super) fn start_demands(&mut self, now: Now, client: NodeId) {
-        let preferences = self.tree.client_of(client).and_then(|info| info.preferences.as_ref());
-        let Some(preferences) = preferences else { return };
+        let Some(info) = self.tree.client_of(client) else { return };
+        let Some(preferences) = &info.preferences else { return };
+        let top_role = info.top;
         if !self.demands.is_stated(client) {
             let mut demands = Vec::new();
             if preferences.has_own_minimum {
@@ -50,7 +47,7 @@ impl HierarchicalAllocator {
             }
             self.replace_demands(client, demands, false);
         }
-        self.demands.start(now, client);
+        self.demands.start(now, client, top_role);
     }
 
     /// Ends the waits of a client that wants no more offers, and keeps its demands.

@@ -135,15 +135,15 @@ impl Demands {
     }
 
     /// Starts the waits of the client's demands, except those that have started already.
-    pub(super) fn start(&mut self, now: Now, client: NodeId) {
+    pub(super) fn start(&mut self, now: Now, client: NodeId, top_role: NodeId) {
         for id in self.ids(client) {
             let Some(wait) = self.waits.get(&id) else { continue };
             if wait.demand.may_preempt() && self.preempt_after.is_some() {
-                self.victim_searches.start(id, now.plus(wait.delay));
+                self.victim_searches.start(id, top_role, now.plus(wait.delay));
             }
             // A minimum offer size does not say that a task waits, so it is no reason to disturb another framework.
             if self.is_stated(client) {
-                self.offer_searches.start(id, now.mono_ns);
+                self.offer_searches.start(id, top_role, now.mono_ns);
             }
         }
     }

@@ -6,7 +6,6 @@ use super::HierarchicalAllocator;
 use super::agents::{Agent, AgentIndex};
 use super::amounts::Amounts;
 use super::claimant::Claimant;
-use super::demands::DemandId;
 use super::entitlement::Claim;
 use super::roles::{NodeId, ROOT};
 use super::searches::{AGENTS_PER_STEP, RETRY_INTERVAL};
@@ -20,7 +19,6 @@ enum Step {
     Found(AgentIndex, Preemption),
     Failed {
         reason: PreemptionState,
-        examined: usize,
         /// The first agent that was not examined.
         rest: Option<AgentIndex>,
     },
@@ -58,7 +56,12 @@ impl HierarchicalAllocator {
         if !now.reached(due) || self.awaits_pass(now) {
             return None;
         }
-        let step = self.search_victims(now, id, AgentIndex::from(cursor as u32), occupancy);
+        let Some(claimant) = Claimant::new(self, id) else {
+            self.demands.stop(id);
+            return None;
+        };
+        let step = self.search_victims(now, &claimant, AgentIndex::from(cursor as u32), occupancy);
+        let checks = claimant.checks();
         let wait = self.demands.get_mut(id)?;
         let delay = wait.delay;
         match step {
@@ -74,13 +77,13 @@ impl HierarchicalAllocator {
             }
             Step::Offered => {
                 wait.failure = None;
-                self.demands.victim_searches.pause(now, 1);
+                self.demands.victim_searches.pause(now, id, checks);
                 self.demands.victim_searches.set_due(id, now.plus(delay.min(RETRY_INTERVAL)));
             }
-            Step::Failed { reason, examined, rest } => {
+            Step::Failed { reason, rest } => {
                 wait.partial_failure = wait.partial_failure.take().max(Some(reason));
                 let rest = rest.map(|agent| agent.to_u32().into());
-                self.demands.victim_searches.pause(now, examined);
+                self.demands.victim_searches.pause(now, id, checks);
                 if self.demands.victim_searches.failed(now, id, rest, delay) {
                     let wait = self.demands.get_mut(id)?;
                     wait.failure = wait.partial_failure.take();
@@ -94,22 +97,21 @@ impl HierarchicalAllocator {
     fn search_victims(
         &self,
         now: Now,
-        id: DemandId,
+        claimant: &Claimant<'_>,
         first: AgentIndex,
         occupancy: &dyn Occupancy,
     ) -> Step {
-        let Some(claimant) = Claimant::new(self, id) else { return Step::NotEntitled };
         let offered = Amounts::from(&occupancy.offered(&claimant.client.role));
-        let claim = Claim { claimant: &claimant, offered };
+        let claim = Claim { claimant, offered };
         if !claim.is_owed(ROOT) && !claim.competes_by_weight() {
             return Step::NotEntitled;
         }
         if claimant.has_offer(now, occupancy) {
             return Step::Offered;
         }
-        let (agents, rest) = self.agents_to_search(&claimant, first);
+        let (agents, rest) = self.agents_to_search(claimant, first);
         let (mut plans, mut reason) = (Vec::new(), PreemptionState::NoVictims);
-        for &(number, agent) in &agents {
+        for (number, agent) in agents {
             match claim.plan(now, number, agent, occupancy) {
                 Ok(preemption) => plans.push((number, preemption)),
                 Err(failure) => reason = reason.max(failure),
@@ -117,7 +119,7 @@ impl HierarchicalAllocator {
         }
         let best = plans.into_iter().min_by_key(|(_, preemption)| claim.cost(preemption));
         let Some((number, preemption)) = best else {
-            return Step::Failed { reason, examined: agents.len(), rest };
+            return Step::Failed { reason, rest };
         };
         let is_free = preemption.victims.is_empty() && preemption.offers.is_empty();
         if is_free && self.hold_back.held_for(number).is_none() {

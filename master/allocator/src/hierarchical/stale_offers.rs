@@ -9,7 +9,6 @@ use mezzo_types::{AgentId, Now, OfferId};
 use super::HierarchicalAllocator;
 use super::agents::AgentIndex;
 use super::claimant::Claimant;
-use super::demands::DemandId;
 use super::held_agents::unheld;
 use super::searches::{AGENTS_PER_STEP, RETRY_INTERVAL};
 use crate::{HeldOffer, Occupancy, Rescission};
@@ -18,7 +17,6 @@ use crate::{HeldOffer, Occupancy, Rescission};
 #[derive(Default)]
 struct Step {
     found: Option<(AgentIndex, Rescission)>,
-    examined: usize,
     /// The serial number of the first stale offer that was not examined.
     rest: Option<u64>,
 }
@@ -51,10 +49,15 @@ impl HierarchicalAllocator {
         {
             return None;
         }
-        let Step { found, examined, rest } = self.search_offers(now, id, cursor, occupancy);
+        let Some(claimant) = Claimant::new(self, id) else {
+            self.demands.stop(id);
+            return None;
+        };
+        let Step { found, rest } = self.search_offers(now, &claimant, cursor, occupancy);
+        let checks = claimant.checks();
         let searches = &mut self.demands.offer_searches;
         let Some((agent, rescission)) = found else {
-            searches.pause(now, examined);
+            searches.pause(now, id, checks);
             searches.failed(now, id, rest, RETRY_INTERVAL);
             return None;
         };
@@ -64,30 +67,31 @@ impl HierarchicalAllocator {
         Some(rescission)
     }
 
-    fn search_offers(&self, now: Now, id: DemandId, first: u64, occupancy: &dyn Occupancy) -> Step {
-        let mut step = Step::default();
-        let claimant = Claimant::new(self, id);
-        let Some(claimant) = claimant.filter(|claimant| !claimant.has_offer(now, occupancy)) else {
-            return step;
-        };
+    fn search_offers(
+        &self,
+        now: Now,
+        claimant: &Claimant<'_>,
+        first: u64,
+        occupancy: &dyn Occupancy,
+    ) -> Step {
+        if claimant.has_offer(now, occupancy) {
+            return Step::default();
+        }
         if let Some(only) = &claimant.demand.agent {
-            step.found = self.plan_rescission(now, &claimant, only, occupancy);
-            return step;
+            return Step {
+                found: self.plan_rescission(now, claimant, only, occupancy),
+                rest: None,
+            };
         }
-        for offer in occupancy.offers_from(first).take_while(|offer| self.is_stale(now, offer)) {
-            if step.examined == AGENTS_PER_STEP {
-                step.rest = Some(offer.serial);
-                break;
-            }
-            step.examined += 1;
-            if *offer.framework != claimant.client.framework {
-                step.found = self.plan_rescission(now, &claimant, offer.agent, occupancy);
-            }
-            if step.found.is_some() {
-                break;
+        let mut stale = occupancy.offers_from(first).take_while(|offer| self.is_stale(now, offer));
+        for offer in stale.by_ref().take(AGENTS_PER_STEP) {
+            if *offer.framework != claimant.client.framework
+                && let Some(found) = self.plan_rescission(now, claimant, offer.agent, occupancy)
+            {
+                return Step { found: Some(found), rest: None };
             }
         }
-        step
+        Step { found: None, rest: stale.next().map(|offer| offer.serial) }
     }
 
     /// Returns the stale offers of the agent without which the claimant would get an offer that fits its demand.

@@ -110,3 +110,18 @@ fn framework_that_ignores_its_offer_gets_no_further_offers_rescinded() {
     world.run(30.0);
     assert_eq!(world.rescinded(holder), 1);
 }
+
+#[test]
+fn many_demands_of_one_role_do_not_delay_another_role() {
+    let mut world = World::new(&["cpus:1"; 32]);
+    world.frozen("holder");
+    world.run(5.0);
+    for _ in 0..16 {
+        let greedy = world.scheduler("greedy");
+        world.state(greedy, "greedy", vec![demand("cpus:2"); 32]).unwrap();
+    }
+    let web = world.scheduler("web");
+    world.submit(web, "cpus:1", demand("cpus:1"));
+    world.run(0.1);
+    assert_eq!(world.launched(web).len(), 1);
+}
