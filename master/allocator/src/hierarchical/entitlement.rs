@@ -113,8 +113,12 @@ impl Claim<'_> {
             let names = shortage.scarce.iter().cloned();
             self.check_fit(shortage, quota_role, names).map(|()| scarce.clone())
         } else {
-            self.check_unguaranteed(shortage, quota_role).map(|()| amounts.clone())
+            let names = shortage.needed.iter().map(|(name, _)| name);
+            self.check_fit(shortage, quota_role, names).map(|()| amounts.clone())
         };
+        let by_guarantee = by_guarantee.and_then(|protected| {
+            self.check_unguaranteed(shortage, quota_role).map(|()| protected)
+        });
         match (by_guarantee, self.by_weight(rival)) {
             (Ok(protected), _) => Ok((Entitlement::Guarantee, protected)),
             (Err(_), Some(weight)) if shortage.scarce.is_empty() => Ok((weight, amounts.clone())),
@@ -142,8 +146,8 @@ impl Claim<'_> {
         Ok(())
     }
 
-    /// Checks a task whose role has no guarantee of any scarce resource. The task must fit into all the guarantees that
-    /// the role has. It may take no larger a part of the agent than those, or a token guarantee could empty the agent.
+    /// Checks the scarce resources of which the role has no guarantee. The task may take no larger a part of them than
+    /// the role's guarantee is of the agent, or a token guarantee could empty the agent.
     fn check_unguaranteed(
         &self,
         shortage: &Shortage,
@@ -152,14 +156,15 @@ impl Claim<'_> {
         let part_of_agent = |name: &ResourceName, amount: i64| {
             amount as f64 / shortage.total.get(name).max(1) as f64
         };
-        let names = || shortage.needed.iter().map(|(name, _)| name);
-        let guaranteed_part = names()
+        let names = shortage.needed.iter().map(|(name, _)| name);
+        let guaranteed_part = names
             .filter_map(|name| Some(part_of_agent(&name, self.guarantee(rival, &name)?.total)))
             .reduce(f64::max)
             .ok_or(PreemptionState::NotEntitled)?;
-        self.check_fit(shortage, rival, names())?;
         for name in &shortage.scarce {
-            if part_of_agent(name, shortage.needed.get(name)) > guaranteed_part {
+            if self.guarantee(rival, name).is_none()
+                && part_of_agent(name, shortage.needed.get(name)) > guaranteed_part
+            {
                 return Err(PreemptionState::Unguaranteed(name.clone()));
             }
         }

@@ -48,6 +48,17 @@ fn preempts_only_for_a_task_that_its_guarantee_covers() {
 }
 
 #[test]
+fn small_guarantee_of_cpus_does_not_empty_a_full_agent_for_memory() {
+    let mut world = World::new(&[AGENT]);
+    world.fill(&[(8, "cpus:0.5;mem:512")]);
+    world.set_quota("web", "cpus:0.1", false);
+    let web = world.claim("web", "cpus:0.1;mem:4000");
+    world.run(5.0);
+    assert_eq!(world.victims.len(), 0);
+    assert!(world.reason(web).contains("the role has no guarantee of mem"));
+}
+
+#[test]
 fn guarantee_of_cpus_makes_room_for_proportionate_memory() {
     let mut world = World::new(&[AGENT]);
     world.fill(&[(4, "cpus:0.1;mem:1024")]);
