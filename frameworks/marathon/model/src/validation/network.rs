@@ -7,6 +7,10 @@ use crate::{App, Endpoint, Invalid, NetworkMode, Port};
 
 /// Maximum number of ports of an app. The master allows a container as many port mappings.
 const PORTS_MAX: usize = 256;
+
+/// Maximum lengths of the names that a pod's status repeats for each instance.
+const ENDPOINT_NAME_BYTES_MAX: usize = 63;
+const NETWORK_NAME_BYTES_MAX: usize = 255;
 /// Maximum number of networks, as the master allows.
 const NETWORKS_MAX: usize = 8;
 
@@ -21,6 +25,11 @@ pub(super) fn validate(app: &App, errors: &mut Invalid) {
                 network.name.as_ref().is_some_and(|name| !name.is_empty()),
                 "/name",
                 rule,
+            );
+            errors.require(
+                network.name.as_ref().is_none_or(|name| name.len() <= NETWORK_NAME_BYTES_MAX),
+                "/name",
+                format_args!("may have at most {NETWORK_NAME_BYTES_MAX} characters"),
             );
         } else {
             errors.require(network.name.is_none(), "/name", "needs the mode 'container'");
@@ -61,6 +70,11 @@ fn ports(app: &App, errors: &mut Invalid) {
                 is_label(name),
                 "/name",
                 "must be lowercase letters and digits, with hyphens between them",
+            );
+            errors.require(
+                !app.is_pod() || name.len() <= ENDPOINT_NAME_BYTES_MAX,
+                "/name",
+                format_args!("may have at most {ENDPOINT_NAME_BYTES_MAX} characters"),
             );
             errors.require(names.insert(name), "/name", format_args!("'{name}' is used twice"));
         }

@@ -45,6 +45,18 @@ fn rejects_definitions_that_expand_too_far() {
 }
 
 #[test]
+fn rejects_long_names_that_the_status_of_a_pod_repeats() {
+    let mut with_endpoint = pod(&json!({}), json!({}));
+    with_endpoint["containers"][0]["endpoints"] =
+        json!([{ "name": "x".repeat(64), "hostPort": 0 }]);
+    let networks = json!({ "networks": [{ "mode": "container", "name": "x".repeat(256) }] });
+    for (definition, max) in [(with_endpoint, 63), (pod(&json!({}), networks), 255)] {
+        let message = replace(None, definition).map(drop).unwrap_err().to_string();
+        assert!(message.contains(&format!("may have at most {max} characters")), "{message}");
+    }
+}
+
+#[test]
 fn accepts_the_largest_pod_with_a_large_environment() {
     let environment =
         Value::from_iter((0..500).map(|number| (format!("V{number}"), "x".repeat(100))));
