@@ -8,8 +8,10 @@ use mezzo_sdk::state::Lease;
 use mezzo_sdk::v1::scheduler::Call;
 use mezzo_sdk::{Acknowledgement, CallError, Calls, ConnectError, Events, Scheduler, v1};
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use crate::Replica;
+use crate::postponed_roles::PostponedRoles;
 
 /// Time for which a new leader tries to subscribe before it lets another copy try.
 const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -25,7 +27,11 @@ const KILL_DELAY_MAX: Duration = Duration::from_secs(20);
 /// The text by which schedulers of Mesos recognise that their framework id is no longer valid.
 const REMOVED: &str = "Framework has been removed";
 
-enum Outgoing {
+/// Pause before an update of the roles is repeated. The master does not report when its disk has space again.
+const ROLES_PAUSE: Duration = Duration::from_secs(2);
+
+#[derive(Debug, PartialEq)]
+pub(crate) enum Outgoing {
     Call(Call),
     Roles { roles: Vec<String>, suppressed: Vec<String> },
 }
@@ -37,6 +43,8 @@ pub struct Connection {
     info: v1::FrameworkInfo,
     /// Roles that the masters' ACLs deny the scheduler.
     denied_roles: BTreeSet<String>,
+    /// The update of the roles that the master has refused for now, with the time of the next attempt.
+    postponed: Option<(Instant, PostponedRoles)>,
     /// Calls of the current round.
     outbox: Vec<Outgoing>,
     delayed_kills: JoinSet<()>,
@@ -77,6 +85,7 @@ impl Connection {
             calls,
             info,
             denied_roles: BTreeSet::new(),
+            postponed: None,
             outbox: Vec::new(),
             delayed_kills: JoinSet::new(),
         })
@@ -104,9 +113,20 @@ impl Connection {
         self.outbox.push(Outgoing::Roles { roles, suppressed });
     }
 
+    /// Returns the time at which [`flush`](Self::flush) has calls to repeat.
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        self.postponed.as_ref().map(|(due, _)| *due)
+    }
+
     /// Sends the calls of a round in order. The core repeats the calls that get lost.
     pub(crate) async fn flush(&mut self) {
+        if let Some((_, postponed)) = self.postponed.take_if(|(due, _)| *due <= Instant::now()) {
+            self.outbox.splice(..0, postponed.into_calls());
+        }
         for outgoing in std::mem::take(&mut self.outbox) {
+            if let (Some((_, postponed)), Outgoing::Call(call)) = (&mut self.postponed, &outgoing) {
+                postponed.observe(call);
+            }
             match outgoing {
                 Outgoing::Call(call) if call.demand.is_some() => self.send_demands(call).await,
                 Outgoing::Call(call) => self.send(call).await,
@@ -128,7 +148,7 @@ impl Connection {
         self.calls.queue(call).await;
     }
 
-    /// Sends a list of demands. The master may refuse the regular expression of one demand, and would then keep the
+    /// Sends a list of demands. The master may refuse a regular expression or its cost, and would then keep the
     /// previous list. The list is therefore repeated without constraints, which rules out preemption for those demands.
     async fn send_demands(&mut self, mut call: Call) {
         let Some(list) = &call.demand else { return };
@@ -138,7 +158,7 @@ impl Connection {
         if list.demands.iter().any(|demand| demand.constraints.is_some()) {
             // An older master answers 501, because it does not know the call.
             let answer = self.calls.call(call.clone()).await;
-            let Err(error @ CallError::Refused { code: 400, .. }) = answer else { return };
+            let Err(error @ CallError::Refused { code: 400 | 413, .. }) = answer else { return };
             tracing::warn!(role = list.role, %error, "stating demands without their constraints");
             for demand in call.demand.iter_mut().flat_map(|list| &mut list.demands) {
                 if demand.constraints.take().is_some() {
@@ -152,9 +172,18 @@ impl Connection {
     /// Subscribes to as many of `roles` as the master allows, so that a denied role does not stop other roles.
     async fn set_roles(&mut self, roles: Vec<String>, suppressed: &[String]) {
         self.denied_roles.clear();
-        let Err(CallError::Refused { .. }) = self.update(roles.clone(), suppressed).await else {
-            return;
-        };
+        self.postponed = None;
+        match self.update(roles.clone(), suppressed).await {
+            Err(error @ CallError::Refused { code: 503, .. }) => {
+                tracing::warn!(%error, "could not update the framework's roles; trying again");
+                let postponed = PostponedRoles::new(roles, suppressed);
+                self.postponed = Some((Instant::now() + ROLES_PAUSE, postponed));
+                return;
+            }
+            Err(CallError::Refused { .. }) => {}
+            // After a lost connection, the core sends the roles again.
+            _ => return,
+        }
         let mut allowed = Vec::new();
         for role in roles {
             allowed.push(role);

@@ -91,6 +91,7 @@ impl<'a, F: Framework> Leader<'a, F> {
                 state if F::abdicates(state) => return Ok(()),
                 state => F::deadline(state),
             };
+            let deadline = deadline.into_iter().chain(self.term.connection.deadline()).min();
             // All arms are cancel-safe.
             let (event, job) = tokio::select! {
                 event = self.term.connection.events.next() => (Some(event?), None),

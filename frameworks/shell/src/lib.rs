@@ -9,7 +9,7 @@
 //! | `flags`, `server` | settings, ports and startup |
 //! | `election` | alternation between standby and leader |
 //! | `leader`, `handle` | the loop around the core, and the access of requests to its state |
-//! | `connection`, `names` | calls to the master, and DNS names |
+//! | `connection`, `postponed_roles`, `names` | calls to the master, and DNS names |
 //! | `offer_holders` | the frameworks that keep offers from a waiting task |
 //! | `dispatcher`, `peer` | authentication, and the choice between answering and forwarding a request |
 
@@ -25,6 +25,7 @@ mod leader;
 mod names;
 mod offer_holders;
 mod peer;
+mod postponed_roles;
 mod server;
 
 pub use clock::Clock;
