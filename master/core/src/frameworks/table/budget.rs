@@ -185,6 +185,11 @@ impl FrameworkBudgets {
         ))
     }
 
+    /// Returns the part of `WORK_MAX` that the principal's frameworks do not use.
+    pub(super) fn free_work(&self, principal: &Option<Principal>) -> usize {
+        WORK_MAX.saturating_sub(self.work.usage(principal))
+    }
+
     /// Checks that `extra` bytes fit into the principal's budget.
     pub(super) fn check(&self, principal: &Option<Principal>, extra: usize) -> Result<(), String> {
         if self.bytes.fits(principal, extra) {

@@ -1,11 +1,12 @@
 //! The cost of a framework's demands in the budgets of its principal.
 
+use mezzo_limits::fits_share;
 use mezzo_master_allocator::Demand;
 use mezzo_proto::memory_of;
 use mezzo_proto::v1::scheduler::call;
-use mezzo_types::FrameworkId;
+use mezzo_types::{FrameworkId, top_level_role};
 
-use super::Frameworks;
+use super::{Framework, Frameworks};
 
 /// Memory of a demand's history in the allocator, which includes a list of declined agents.
 const HISTORY_BYTES: usize = 8 << 10;
@@ -29,11 +30,31 @@ impl DemandCost {
     }
 }
 
+impl Framework {
+    /// Checks that the demands of a top-level role leave a part of the `free` allocator work to the other roles.
+    fn check_work_share(&self, role: &str, extra: usize, free: usize) -> Result<(), String> {
+        if extra == 0 || self.roles.len() == 1 {
+            return Ok(());
+        }
+        let role = top_level_role(role);
+        let costs = self.demand_costs.iter().filter(|(other, _)| top_level_role(other) == role);
+        let held = costs.map(|(_, cost)| cost.work).sum();
+        if fits_share(held, extra, free) {
+            return Ok(());
+        }
+        Err(format!(
+            "the framework's demands in role '{role}' and its sub-roles would need {} checks per \
+             agent, which exceeds the role's share; state fewer demands, or simpler constraints",
+            held + extra
+        ))
+    }
+}
+
 impl Frameworks {
     /// Replaces the cost of the framework's demands in `role`.
     ///
     /// # Errors
-    /// Fails without changes if the cost grows beyond a budget of the framework's principal.
+    /// Fails without changes if the cost grows beyond a budget of the framework's principal, or the role's share.
     pub(crate) fn charge_demands(
         &mut self,
         id: &FrameworkId,
@@ -42,7 +63,9 @@ impl Frameworks {
     ) -> Result<(), String> {
         let Some(framework) = self.by_id.get_mut(id) else { return Ok(()) };
         let before = framework.demand_costs.get(role).copied().unwrap_or_default();
-        self.budgets.check_work(&framework.principal, cost.work.saturating_sub(before.work))?;
+        let extra = cost.work.saturating_sub(before.work);
+        self.budgets.check_work(&framework.principal, extra)?;
+        framework.check_work_share(role, extra, self.budgets.free_work(&framework.principal))?;
         if cost.bytes > before.bytes {
             self.budgets.check(&framework.principal, cost.bytes - before.bytes)?;
         }

@@ -41,6 +41,27 @@ fn demands_count_against_the_budget_until_they_end() {
 }
 
 #[test]
+fn demands_of_one_team_leave_room_for_the_demands_of_another_team() {
+    let mut world = World::new(&[]);
+    let mut roles = Vec::from_iter((0..32).map(|number| format!("shop/{number}")));
+    roles.push("bank".to_owned());
+    let info = v1::FrameworkInfo { roles: roles.clone(), ..in_role("bank") };
+    let stream = world.cluster.subscribe(info);
+    let id = world.cluster.events[&stream][0].subscribed.clone().unwrap().framework_id;
+    let amounts = Vec::from_iter((0..64).map(|number| format!("r{number}:1"))).join(";");
+    let mut answers = Vec::new();
+    for role in roles {
+        let demands = call::Demands { role, demands: vec![demand(&amounts); 32] };
+        answers.push(world.cluster.call(stream, &id, call::Type::Demand, |call| {
+            call.demand = Some(Box::new(demands));
+        }));
+    }
+    assert_eq!(answers.pop(), Some(Ok(Answer::Accepted)));
+    let refusal = answers.pop().unwrap().unwrap_err().to_string();
+    assert!(refusal.contains("role 'shop'"), "{refusal}");
+}
+
+#[test]
 fn demands_survive_an_update_and_end_with_the_role_or_the_subscription() {
     let mut world = World::new(&[]);
     world.set_quota("web", "cpus:1", false);
