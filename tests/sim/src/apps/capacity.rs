@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use mezzo_marathon_core::InstanceId;
+use mezzo_marathon_core::{InstanceId, QuotaUsage, Quotas};
 use mezzo_marathon_model::PathId;
 use mezzo_proto::storage::v1::agent_record::State;
 use mezzo_proto::v1;
@@ -60,6 +60,17 @@ impl<'a> Capacity<'a> {
             consumed += machine.task_sizes(role).sum::<i64>();
         }
         consumed
+    }
+
+    /// Returns the limits and their usage, as the master's endpoint `/roles` does.
+    pub(super) fn quota_usage(&self) -> Quotas {
+        let mut usage = Quotas::new();
+        for (role, quota) in &self.world.log.registry.quotas {
+            let limits = quota.limits.iter().map(|(name, limit)| (name.clone(), limit.value));
+            let consumed = [("cpus".to_owned(), self.consumed(role) as f64 / 1000.0)].into();
+            usage.insert(role.clone(), QuotaUsage { limits: limits.collect(), consumed });
+        }
+        usage
     }
 
     /// Returns the role's guarantee minus its consumption.

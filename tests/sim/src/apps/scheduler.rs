@@ -10,6 +10,7 @@ use mezzo_proto::v1::framework_info::capability::Type as Capability;
 use mezzo_proto::v1::scheduler::{Call, Event, call, event};
 use mezzo_types::Now;
 
+use super::capacity::Capacity;
 use crate::describe;
 use crate::fact::Fact;
 use crate::network::{Client, ConnId, End};
@@ -214,7 +215,7 @@ impl World {
                 }
             }
             Effect::Call(call) => self.send_app_call(apps, call),
-            Effect::Roles { roles, suppressed, .. } => {
+            Effect::Roles { roles, suppressed } => {
                 apps.roles = roles;
                 let update = call::UpdateFramework {
                     framework_info: apps.info(),
@@ -227,6 +228,10 @@ impl World {
                     ..Call::default()
                 };
                 self.send_app_call(apps, call);
+            }
+            Effect::ReadQuotas => {
+                let quotas = Capacity::new(self).quota_usage();
+                apps.core.handle(now(self.now_ns), Input::Quotas(quotas));
             }
             // The simulation has no router, no event stream and no restores from backups.
             Effect::EndpointsChanged(_) | Effect::Event(_) | Effect::TakeInventory => {}
