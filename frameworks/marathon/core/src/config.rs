@@ -12,9 +12,9 @@ pub struct Config {
     pub new_group_enforce_role: bool,
     /// The framework's principal, which reservations and volumes must name.
     pub principal: Option<String>,
-    /// Whether the master may evict tasks for waiting instances.
+    /// True if the master may evict tasks for waiting instances.
     pub preempt: bool,
-    /// Whether to start no tasks and to advance no deployments, so that an administrator can remove an app.
+    /// True if no task starts and no deployment advances, so that an administrator can remove an app.
     pub no_launches: bool,
     /// Range from which service ports are assigned.
     pub service_ports: RangeInclusive<u16>,

@@ -16,7 +16,7 @@ pub struct Config {
     pub principal: Option<String>,
     /// The built-in packages by name.
     pub packages: BTreeMap<String, Files>,
-    /// Whether to start no tasks and to advance no plans, so that an administrator can delete a service.
+    /// True if no task starts and no plan advances, so that an administrator can delete a service.
     pub no_launches: bool,
 }
 
