@@ -166,7 +166,7 @@ fn execute(world: &mut World, command: Command) -> Option<Change> {
 }
 
 /// Allows the scheduler to destroy the volumes that the app has now, but no later volumes.
-fn give_up_volumes(world: &mut World, name: &PathId) {
+pub fn give_up_volumes(world: &mut World, name: &PathId) {
     let volumes = world.checker.volumes_of(name.as_str());
     world.checker.wiped.extend(volumes);
 }

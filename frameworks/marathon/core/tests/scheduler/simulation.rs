@@ -9,7 +9,7 @@ use mezzo_marathon_model::{App, Definitions};
 use mezzo_proto::v1::TaskState;
 use serde_json::{Value, json};
 
-use crate::requests::{BROKEN, TOO_LARGE, User};
+use crate::requests::{BROKEN, TOO_LARGE, User, give_up_volumes};
 use crate::world::{Records, World, app, id, job, resident, with_volume};
 
 const AGENTS: usize = 3;
@@ -91,6 +91,7 @@ fn check_restore(world: &mut World, backup: &Records) {
     world.change(Change::Define(Definitions { apps: latest, groups: Vec::new() }));
     for app in Vec::from_iter(world.scheduler.catalog().apps(&id("/")).cloned()) {
         if !names.contains(&app.id) {
+            give_up_volumes(world, &app.id);
             world.change(Change::RemoveApp(app.id.clone()));
         } else if world.scheduler.is_held(&app.id) {
             world.execute(Command::Adopt(app.id.clone())).unwrap();
