@@ -80,12 +80,15 @@ impl Demand {
         sum
     }
 
+    /// Returns whether `resources` are enough for the task, apart from its ports.
+    pub(crate) fn fits_scalars(&self, resources: &Resources) -> bool {
+        self.quantities.iter().all(|(name, needed)| self.accepted_amount(resources, name) >= needed)
+    }
+
     /// Returns whether `resources` are enough for the task.
     pub(crate) fn fits(&self, resources: &Resources) -> bool {
-        for (name, needed) in self.quantities.iter() {
-            if self.accepted_amount(resources, name) < needed {
-                return false;
-            }
+        if !self.fits_scalars(resources) {
+            return false;
         }
         if self.port_count == 0 && self.ports.is_empty() {
             return true;

@@ -57,6 +57,8 @@ pub enum PreemptionState {
     NotEntitled,
     /// The last search of all agents failed.
     NoVictims,
+    /// Several tasks would have to end only for their ports.
+    TooManyPorts,
     /// The task lacks a large amount of a resource that the role's guarantee does not name.
     Unguaranteed(ResourceName),
     /// The task needs more of a resource than the unmet part of the role's guarantee.
@@ -79,6 +81,9 @@ impl fmt::Display for PreemptionState {
         match self {
             Self::NoDemand => f.write_str(
                 "cannot preempt: the framework has stated no waiting task that may preempt",
+            ),
+            Self::TooManyPorts => f.write_str(
+                "cannot preempt: the task needs the ports of several tasks, and the limit is 1",
             ),
             Self::Unguaranteed(name) => write!(
                 f,

@@ -170,6 +170,21 @@ impl<'a> Claimant<'a> {
         });
     }
 
+    /// Counts the entries of `chosen` that the demand needs only for their ports.
+    pub(super) fn count_needed_for_ports<T>(
+        &self,
+        trial: &mut Trial,
+        chosen: &[(T, Freed)],
+    ) -> usize {
+        let mut count = 0;
+        for (_, freed) in chosen {
+            trial.undo(freed);
+            count += usize::from(self.demand.fits_scalars(&self.allowance(trial)));
+            trial.add(freed);
+        }
+        count
+    }
+
     /// Returns whether an allocation pass would make an offer that fits the demand.
     pub(super) fn gets_offer(&self, number: AgentIndex, agent: &Agent, trial: &Trial) -> bool {
         if !self.fits(trial) {

@@ -85,10 +85,11 @@ impl HierarchicalAllocator {
         let first = answer.offered.iter().next();
         if let Some(role) = first.and_then(|resource| resource.allocation_role.as_deref())
             && let Some(client) = self.tree.find(framework, role)
-            && let Some(number) = self.agent_numbers.get(answer.agent)
-            && let Some(agent) = self.agents.get(*number)
+            && let Some(number) = self.agent_numbers.get(answer.agent).copied()
+            && let Some(agent) = self.agents.get(number)
         {
             self.demands.answered(now, client, agent, answer);
+            self.hand_over_declined(now, number, answer);
         }
     }
 }

@@ -4,6 +4,7 @@
 //! initial waiting time back, and may preempt again at once. A framework that wastes offers thus kills ever fewer tasks.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Bound;
 use std::time::Duration;
 
 use mezzo_types::{AgentId, Now, Resources};
@@ -37,6 +38,8 @@ pub(super) struct Demands {
     /// The clients that have sent DEMAND. The demands of all other clients come from their minimum offer sizes.
     stated: BTreeSet<NodeId>,
     last_serial: u64,
+    /// The demand that [`Demands::next_overdue`] has examined last.
+    last_examined: Option<DemandId>,
     /// The searches for tasks to evict.
     pub(super) victim_searches: Searches,
     /// The searches for unused offers to rescind.
@@ -48,6 +51,8 @@ pub(super) struct Wait {
     pub(super) demand: Demand,
     /// The current waiting time.
     pub(super) delay: Duration,
+    /// Monotonic time since which a stated demand has wanted an offer that fits.
+    waiting_since: Option<u64>,
     /// The agent of the last preemption, until the client answers an offer of that agent that fits.
     target: Option<AgentId>,
     /// The agents of which the client declined an offer that fitted, each with the monotonic time of that decline.
@@ -124,6 +129,7 @@ impl Demands {
             let wait = Wait {
                 demand,
                 delay: self.preempt_after.unwrap_or_default(),
+                waiting_since: None,
                 target: None,
                 declined: VecDeque::new(),
                 failure: None,
@@ -137,12 +143,13 @@ impl Demands {
     /// Starts the waits of the client's demands, except those that have started already.
     pub(super) fn start(&mut self, now: Now, client: NodeId, top_role: NodeId) {
         for id in self.ids(client) {
-            let Some(wait) = self.waits.get(&id) else { continue };
+            let Some(wait) = self.waits.get_mut(&id) else { continue };
             if wait.demand.may_preempt() && self.preempt_after.is_some() {
                 self.victim_searches.start(id, top_role, now.plus(wait.delay));
             }
             // A minimum offer size does not say that a task waits, so it is no reason to disturb another framework.
-            if self.is_stated(client) {
+            if self.stated.contains(&client) {
+                wait.waiting_since.get_or_insert(now.mono_ns);
                 self.offer_searches.start(id, top_role, now.mono_ns);
             }
         }
@@ -152,6 +159,18 @@ impl Demands {
     pub(super) fn stop(&mut self, id: DemandId) {
         self.victim_searches.stop(id);
         self.offer_searches.stop(id);
+        if let Some(wait) = self.waits.get_mut(&id) {
+            wait.waiting_since = None;
+        }
+    }
+
+    /// Examines the next demand in turn, and returns it if it has waited for `time` without an offer that fits.
+    pub(super) fn next_overdue(&mut self, now: Now, time: Duration) -> Option<(DemandId, &Wait)> {
+        let after = self.last_examined.map_or(Bound::Unbounded, Bound::Excluded);
+        let next = self.waits.range((after, Bound::Unbounded)).next();
+        let (id, wait) = next.or_else(|| self.waits.first_key_value())?;
+        self.last_examined = Some(*id);
+        (now.since(wait.waiting_since?) >= time).then_some((*id, wait))
     }
 
     pub(super) fn preempted(&mut self, now: Now, id: DemandId, agent: &AgentId) {
@@ -197,6 +216,9 @@ impl Demands {
             return;
         }
         self.offer_searches.set_due(id, now.mono_ns);
+        if let Some(since) = &mut wait.waiting_since {
+            *since = now.mono_ns;
+        }
         let was_target = wait.target.take_if(|target| *target == agent.id).is_some();
         wait.declined.retain(|(other, _)| *other != agent.id);
         if !is_used {

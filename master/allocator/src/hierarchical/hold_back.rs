@@ -36,7 +36,7 @@ pub(super) struct HoldBack {
     cooldowns: BTreeMap<AgentIndex, u64>,
     /// The agent on which tasks were preempted, and the demand that gets their resources. Overrides `held_back`.
     preempted: Option<(AgentIndex, DemandId)>,
-    /// The agent whose offers have just been rescinded, and the demand that is served first there.
+    /// The agent whose offers have just been rescinded or declined, and the demand that is served first there.
     handover: Option<(AgentIndex, DemandId)>,
 }
 

@@ -11,7 +11,7 @@ use super::agents::AgentIndex;
 use super::claimant::Claimant;
 use super::held_agents::unheld;
 use super::searches::{AGENTS_PER_STEP, RETRY_INTERVAL};
-use crate::{HeldOffer, Occupancy, Rescission};
+use crate::{HeldOffer, Occupancy, OfferAnswer, Rescission};
 
 /// The result of one step of a search for stale offers.
 #[derive(Default)]
@@ -65,6 +65,25 @@ impl HierarchicalAllocator {
         searches.succeeded(id, now.plus(RETRY_INTERVAL));
         self.hold_back.begin_handover(agent, id);
         Some(rescission)
+    }
+
+    /// Serves an overdue demand first on an agent whose offer was declined. Otherwise frameworks that come earlier in the
+    /// allocation order could pass the offer between them, each before it becomes stale.
+    pub(super) fn hand_over_declined(
+        &mut self,
+        now: Now,
+        number: AgentIndex,
+        answer: &OfferAnswer<'_>,
+    ) {
+        if let Some(time) = self.config.rescind_after
+            && let Some((id, wait)) = self.demands.next_overdue(now, time)
+            && let Some(agent) = self.agents.get(number)
+            && wait.declined_at(&agent.id).is_none()
+            && wait.demand.fits(answer.declined)
+            && agent.suits(now, &wait.demand)
+        {
+            self.hold_back.begin_handover(number, id);
+        }
     }
 
     fn search_offers(

@@ -17,6 +17,10 @@ const DECLINE_PERIOD: Duration = Duration::from_secs(600);
 /// Time that victims may take to end. The demand must still accept the agent then, despite approaching maintenance.
 const EVICTION_TIME: Duration = Duration::from_secs(60);
 
+/// Number of tasks that are evicted only for their ports. No guarantee covers ports, so without this limit a tiny task
+/// with many ports could empty an agent.
+const PORT_VICTIMS_MAX: usize = 1;
+
 type Victims = Vec<((Occupant, Entitlement), Freed)>;
 
 impl Claim<'_> {
@@ -54,6 +58,10 @@ impl Claim<'_> {
         }
         let mut victims = self.choose(agent, &mut trial, candidates)?;
         claimant.spare(&mut trial, &mut victims);
+        let has_ports = claimant.demand.port_count > 0 || !claimant.demand.ports.is_empty();
+        if has_ports && claimant.count_needed_for_ports(&mut trial, &victims) > PORT_VICTIMS_MAX {
+            return Err(PreemptionState::TooManyPorts);
+        }
         claimant.spare(&mut trial, &mut offers);
         if !claimant.gets_offer(number, agent, &trial) {
             return Err(PreemptionState::NoVictims);

@@ -59,6 +59,28 @@ fn small_guarantee_of_cpus_does_not_empty_a_full_agent_for_memory() {
 }
 
 #[test]
+fn small_task_evicts_at_most_one_task_for_its_ports() {
+    let mut world = World::new(&["cpus:4;ports:[31000-31002]"]);
+    world.set_quota("batch", "", true);
+    let batch = world.scheduler("batch");
+    for port in 31000..=31002 {
+        world.submit(batch, &format!("cpus:1;ports:[{port}-{port}]"), demand("cpus:1"));
+    }
+    world.run(2.0);
+    world.set_quota("web", "cpus:0.1", false);
+    let web = world.scheduler("web");
+    let with_ports = |ports: &[u32]| Demand { ports: ports.to_vec(), ..preempting("cpus:0.1") };
+    world.submit(web, "cpus:0.1;ports:[31000-31002]", with_ports(&[31000, 31001, 31002]));
+    world.run(5.0);
+    assert_eq!(world.victims.len(), 0);
+    assert!(world.reason(web).contains("the ports of several tasks"));
+
+    world.submit(web, "cpus:0.1;ports:[31001-31001]", with_ports(&[31001]));
+    world.run(5.0);
+    assert_eq!((world.victims.len(), world.launched(web).len()), (1, 1));
+}
+
+#[test]
 fn guarantee_of_cpus_makes_room_for_proportionate_memory() {
     let mut world = World::new(&[AGENT]);
     world.fill(&[(4, "cpus:0.1;mem:1024")]);

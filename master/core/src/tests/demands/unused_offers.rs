@@ -32,6 +32,37 @@ fn demand_gets_an_offer_that_was_unused_for_five_seconds() {
 }
 
 #[test]
+fn frameworks_cannot_pass_an_offer_between_them_for_ever() {
+    let mut world = World::new(&["cpus:4"]);
+    let web = world.scheduler("web");
+    // A running task puts the role behind the idle roles in the allocation order.
+    world.submit(web, "cpus:1", demand("cpus:1"));
+    world.run(1.0);
+    let holders = [world.frozen("a"), world.frozen("b")];
+    world.submit(web, "cpus:1", demand("cpus:1"));
+    for second in 0..8 {
+        assert!(second > 4 || world.launched(web).len() == 1, "the order holds for five seconds");
+        world.run(1.0);
+        // Read both streams first, so that the next holder keeps its new offer for a second.
+        let received = holders.map(|holder| {
+            let Scheduler { stream, id, .. } = &world.schedulers[holder];
+            (*stream, id.clone(), world.cluster.take_events(*stream))
+        });
+        for (stream, id, events) in received {
+            let offers = events.into_iter().filter_map(|event| event.offers);
+            let offer_ids = offers.flat_map(|all| all.offers).map(|offer| offer.id).collect();
+            let filters = Some(v1::Filters { refuse_seconds: Some(0.0) });
+            let decline = Some(call::Decline { offer_ids, filters });
+            world
+                .cluster
+                .call(stream, &id, call::Type::Decline, |call| call.decline = decline)
+                .unwrap();
+        }
+    }
+    assert_eq!(world.launched(web).len(), 2);
+}
+
+#[test]
 fn many_tasks_get_stale_offers_without_further_waits() {
     let mut world = World::new(&["cpus:1"; 8]);
     world.frozen("holder");
