@@ -114,6 +114,11 @@ impl Statement {
         self.message.local_region_only = Some(true);
     }
 
+    /// Returns whether the message can describe exactly the agents that the instance accepts.
+    pub fn has_exact_agents(&self) -> bool {
+        self.agents.is_exact()
+    }
+
     /// Returns the message, which preempts if `preempt` is true and no rule was omitted. Returns `None` if the
     /// constraints allow no agent.
     pub fn into_message(mut self, preempt: bool) -> Option<scheduler::Demand> {

@@ -1,6 +1,8 @@
 //! Tells the master which offers the waiting apps need, and asks whether a quota limit withholds those offers.
 
 use super::Scheduler;
+use crate::OfferStatistics;
+use crate::queue::Need;
 use crate::quota::{CHECK_INTERVAL, Quotas};
 use crate::timers::Timer;
 
@@ -26,10 +28,15 @@ impl Scheduler {
         self.stale_demands.extend(self.queue.iter().map(|(need, _)| need.app.id.clone()));
     }
 
+    /// Returns false for an app that is in the queue only to watch for new agents.
+    pub(super) fn lacks_resources(&self, need: &Need, offers: &OfferStatistics) -> bool {
+        let Some(workload) = self.workloads.get(&need.app.id) else { return false };
+        need.count > 0 || workload.additional_demand(need, &offers.rejections, &self.cx).is_some()
+    }
+
     /// Asks for the usage of quotas, now and at intervals, as long as an app waits for offers.
     pub(super) fn ask_for_quotas(&mut self) {
-        let demands = &self.cx.roles.demands;
-        if self.queue.iter().any(|(need, _)| need.count > 0 || demands.contains(&need.app.id)) {
+        if self.queue.iter().any(|(need, offers)| self.lacks_resources(need, offers)) {
             self.cx.needs_quotas = true;
             self.cx.set_timer(Timer::Quotas, Some(CHECK_INTERVAL));
         }

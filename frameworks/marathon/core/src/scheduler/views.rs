@@ -94,7 +94,9 @@ impl Scheduler {
     /// Returns whether an app waits for offers that no quota limit is known to withhold.
     pub fn waits_for_offers(&self, id: &PathId) -> bool {
         let is_limited = self.workloads.get(id).and_then(Workload::quota_phrase).is_some();
-        self.cx.roles.demands.contains(id) && !is_limited
+        let lacks_resources =
+            self.queue.get(id).is_some_and(|(need, offers)| self.lacks_resources(need, offers));
+        self.cx.roles.demands.contains(id) && lacks_resources && !is_limited
     }
 
     /// Returns the state of an app or job, without `router_port`. Its deployment lists no other apps, and its

@@ -25,7 +25,11 @@ impl Workload {
     ) -> Vec<scheduler::Demand> {
         let mut demands = Vec::new();
         if self.wants_any_agent(need, rejections, cx) {
-            demands.extend(self.demands_on_any_agent(&need.app, cx));
+            demands.extend(self.demands_on_any_agent(&need.app, false, cx));
+        } else if self.kind() == Kind::PerAgent && self.bans(cx).is_empty() {
+            // The scheduler knows only the agents that it was offered. Another agent may be full, or on offer to an idle
+            // framework.
+            demands.extend(self.demands_on_any_agent(&need.app, true, cx));
         }
         if need.count > 0 && self.instances.target().is_pinned() {
             let vacant = self.instances.marked(Mark::Vacant);
@@ -73,7 +77,13 @@ impl Workload {
         })
     }
 
-    fn demands_on_any_agent(&self, app: &App, cx: &Context) -> Vec<scheduler::Demand> {
+    /// With `only_if_exact`, states no demand that also describes agents which the app refuses.
+    fn demands_on_any_agent(
+        &self,
+        app: &App,
+        only_if_exact: bool,
+        cx: &Context,
+    ) -> Vec<scheduler::Demand> {
         let Some(mut statement) = Statement::new(&app.demand()) else { return Vec::new() };
         let desired = self.capacity().desired;
         statement.constrain(self.instances.placement(app), desired);
@@ -87,6 +97,9 @@ impl Workload {
         statement.avoid_maintenance(cx.config.maintenance_lead);
         if !app.may_leave_region() {
             statement.stay_in_region();
+        }
+        if only_if_exact && !statement.has_exact_agents() {
+            return Vec::new();
         }
 
         // An agent on which starts fail is still worth a try, but not an eviction.

@@ -64,7 +64,7 @@ impl Workload {
     }
 
     /// Returns the next resources that the workload adds to its role's consumption.
-    fn additional_demand(
+    pub fn additional_demand(
         &self,
         need: &Need,
         rejections: &Rejections,

@@ -67,7 +67,9 @@ fn waiters_without_needs_do_not_prevent_preemption() {
     world.checker.wiped.push("db.".to_owned());
     world.change(Change::RemoveApp(id("/db")));
     deploy(&mut world, &[app("/api", 1, json!({"cpus": 20}))]);
-    assert_eq!(demands(&world), [(20.0, true)]);
+    assert_eq!(demands(&world), [(1.0, true), (20.0, true)]);
+    // The demand of the app on every agent is for agents that the scheduler has not been offered.
+    assert_eq!(world.cluster.demands[0].excluded_agent_ids, [world.cluster.agents[0].id.clone()]);
 }
 
 #[test]
