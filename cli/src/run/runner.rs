@@ -219,11 +219,9 @@ impl<'r> Runner<'r> {
         self.batch.task(0).demand()
     }
 
-    /// Tells the master which task waits. A gang needs no demand, because a commit takes offered resources itself.
+    /// Tells the master which task waits. A gang does so too, because a commit cannot take every framework's offers.
     async fn state_demand(&mut self) {
-        if self.gangs.is_none() {
-            self.stated_demand.update(&self.calls, &self.batch).await;
-        }
+        self.stated_demand.update(&self.calls, &self.batch).await;
     }
 
     async fn handle(&mut self, event: Event) -> Result<(), Failure> {

@@ -24,6 +24,12 @@ fn stopped_run_gives_up_its_offer_and_launches_after_it_continues() {
     wait_for_running(&mut cluster, &["web"]);
     assert_eq!(cluster.master_metric("master/offers_reclaimed").ok(), Some(1.0));
 
+    // A commit cannot take the offer of a role that comes earlier in the allocation order.
+    mezzo(&cluster, "weights set held=1000");
+    wait_for_text(&mut cluster, "explain role held", "% of");
+    start_sleepers(&cluster, "--name gang --gang");
+    wait_for_running(&mut cluster, &["gang", "web"]);
+
     kill(pid, Signal::SIGCONT).expect("the run should continue");
     assert!(output_of(child).expect("the run should end").status.success());
 }
