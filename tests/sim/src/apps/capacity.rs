@@ -79,14 +79,18 @@ impl<'a> Capacity<'a> {
         quota.and_then(|quota| cpus_in(&quota.guarantees)).unwrap_or(0) - self.consumed(role)
     }
 
-    /// Returns whether the role may take free CPUs beyond its guarantee: its limit allows them, and the rest suffices
+    /// Returns whether the role may take free CPUs of `machine` beyond its guarantee: its limit allows them, and the rest suffices
     /// for all guarantees.
-    pub(super) fn may_exceed_guarantee(&self, role: &str, cpus: i64) -> bool {
+    pub(super) fn may_exceed_guarantee(&self, role: &str, cpus: i64, machine: &Machine) -> bool {
         let quotas = &self.world.log.registry.quotas;
         let limit = quotas.get(role).and_then(|quota| cpus_in(&quota.limits));
         let owed: i64 = quotas.keys().map(|role| self.unmet_guarantee(role).max(0)).sum();
-        let open = self.machines.iter().filter(|machine| machine.is_open);
-        let free: i64 = open.map(Machine::free).sum();
+        // The master rescinds only offers that fit a demand, so an idle framework may keep those of other machines.
+        let free = if self.world.frameworks.iter().any(|framework| framework.subscribed) {
+            machine.free()
+        } else {
+            self.machines.iter().filter(|machine| machine.is_open).map(Machine::free).sum()
+        };
         limit.is_none_or(|limit| self.consumed(role) + cpus <= limit) && free - cpus >= owed
     }
 

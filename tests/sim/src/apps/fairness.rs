@@ -85,7 +85,7 @@ fn is_entitled(capacity: &Capacity, app: &App, machine: &Machine) -> bool {
     let cpus = thousandths(app.cpus);
     let missing = cpus - machine.free();
     if cpus > capacity.unmet_guarantee(&app.role) {
-        return missing <= 0 && capacity.may_exceed_guarantee(&app.role, cpus);
+        return missing <= 0 && capacity.may_exceed_guarantee(&app.role, cpus, machine);
     }
     if missing <= 0 {
         return true;

@@ -75,6 +75,8 @@ fn new_world(rng: &mut Rng, faults: u64, keep_trace: bool) -> World {
     stopped.gone = rng.chance(50);
 
     let mut world = World::with(rng, agents, vec![stopped], faults, keep_trace);
+    // An idle agent sends nothing before its first ping, so it needs two intervals.
+    world.master_config.max_agent_ping_timeouts += 1;
     world.allocator_config = AllocatorConfig {
         preempt_after: Some(Duration::from_millis(rng.between(200, 2_000))),
         ..AllocatorConfig::default()

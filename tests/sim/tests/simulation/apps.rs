@@ -14,7 +14,20 @@ fn assert_passes(seed: u64) {
 
 #[test]
 fn fixed_seeds_pass() {
-    (0..1000).for_each(assert_passes);
+    (0..50).for_each(assert_passes);
+}
+
+/// Part of the suite `seeds`.
+mod thousand_seeds {
+    #[test]
+    fn first_half_passes() {
+        (0..500).for_each(super::assert_passes);
+    }
+
+    #[test]
+    fn second_half_passes() {
+        (500..1000).for_each(super::assert_passes);
+    }
 }
 
 #[test]
