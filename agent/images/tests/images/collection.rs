@@ -236,14 +236,14 @@ async fn inflated_images_take_limited_memory_and_displace_only_each_other() {
     let load = async |number| agent.load(&format!("inflated-{number}"), &inflated).await;
 
     let mut used = Vec::new();
-    for number in 0..44 {
+    for number in 0..33 {
         used.push(load(number).await.unwrap());
     }
-    assert_fails(load(44).await, "use fewer different images");
+    assert_fails(load(33).await, "use fewer different images");
     load(0).await.expect("an image in use should cost nothing more");
     drop(used);
 
-    for number in 44..100 {
+    for number in 33..100 {
         load(number).await.unwrap();
     }
     let names = repositories(&agent);
