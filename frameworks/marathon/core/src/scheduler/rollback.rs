@@ -59,22 +59,36 @@ impl Scheduler {
         };
         if workload.app().mezzo.on_failure == Some(OnFailure::Pause) && !workload.is_proven() {
             self.workloads.change(id, |workload| workload.pause(reason, &mut self.cx));
-        } else if let Some(rollback) = self.plan_automatic_rollback(deployment, workload) {
-            self.start(rollback, &reason);
-        } else {
-            self.fail(deployment.plan().id, &reason, None, |app| app == id);
+            return;
+        }
+        let failed = deployment.plan().id;
+        match self.plan_automatic_rollback(deployment, workload) {
+            Ok(Some(rollback)) => _ = self.start(rollback, &reason),
+            Ok(None) => self.fail(failed, &reason, None, |app| app == id),
+            Err(error) => {
+                let reason = format!("{reason}; it cannot be rolled back: {error}");
+                self.fail(failed, &reason, None, |app| app == id);
+            }
         }
     }
 
     /// Undoes a failed release. Scaling is not undone, and an app that never worked stays, so that users can inspect it.
-    fn plan_automatic_rollback(&self, failed: &Deployment, workload: &Workload) -> Option<Plan> {
+    /// Fails if the stable definition has become invalid, for example because its route now belongs to another role.
+    fn plan_automatic_rollback(
+        &self,
+        failed: &Deployment,
+        workload: &Workload,
+    ) -> Result<Option<Plan>, Error> {
         // Adopted instances may be newer than the stable definition.
         if !workload.is_release() || workload.instances().any(|instance| instance.is_foreign) {
-            return None;
+            return Ok(None);
         }
+        let (Some(stable), Some(app)) = (workload.stable(), self.catalog.app(workload.id())) else {
+            return Ok(None);
+        };
         let mut draft = Draft::new(&self.catalog, &self.cx.config, self.cx.time());
-        draft.put_back(workload.stable()?, self.catalog.app(workload.id())?.instances);
-        Some(Plan { reverts: Some(failed.plan().id), ..self.finish(draft).ok()? })
+        draft.put_back(stable, app.instances);
+        Ok(Some(Plan { reverts: Some(failed.plan().id), ..self.finish(draft)? }))
     }
 
     /// Pauses the updates that wait in a failed deployment for the release of an app that leaves it. Such an update may

@@ -77,7 +77,7 @@ impl Workload {
         })
     }
 
-    /// With `only_if_exact`, states no demand that also describes agents which the app refuses.
+    /// Returns no demand if `only_if_exact` is set and the demand would also describe agents that the app refuses.
     fn demands_on_any_agent(
         &self,
         app: &App,

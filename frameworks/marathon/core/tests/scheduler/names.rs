@@ -1,6 +1,7 @@
 //! The owners of DNS names and routes.
 
 use mezzo_marathon_core::{Change, Command, DomainError, Error};
+use mezzo_types::Resources;
 use serde_json::{Value, json};
 
 use crate::world::{World, app, id};
@@ -154,4 +155,22 @@ fn reads_stored_domain() {
         .insert("domain:a.test".to_owned(), br#"{"name":"a.test","role":"shop"}"#.to_vec());
     world.fail_over();
     assert_eq!(world.scheduler.domains()[0].role, "shop");
+}
+
+#[test]
+fn failed_update_says_why_it_cannot_bring_back_a_route() {
+    let routes = |host: &str| json!({"maxFailures": 2, "routes": [host]});
+    let fields = json!({"portDefinitions": [{}], "mezzo": routes("www.bank.example")});
+    let mut world = World::new(1);
+    world.cluster.agents[0].free += "ports:[31000-31009]".parse::<Resources>().unwrap();
+    world.put(&[app("/web", 1, fields)]);
+    world.run(5.0);
+    assign(&mut world, "bank.example", "bank").unwrap();
+    let plan = world.put(&[json!({"id": "/web", "cmd": "crash", "mezzo": routes("shop.example")})]);
+    world.run(30.0);
+    let reason = world.scheduler.deployment_status(plan.id).unwrap().reason.unwrap();
+    assert!(
+        reason.contains("cannot be rolled back") && reason.contains("bank.example"),
+        "{reason}"
+    );
 }
