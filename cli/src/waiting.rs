@@ -14,7 +14,7 @@ const DEMAND_LABEL: &str = "mezzo.waiting.demand";
 /// Key of the label that is `true` if the tasks have placement constraints.
 const CONSTRAINED_LABEL: &str = "mezzo.waiting.constrained";
 
-const ALL_BUSY: &str = "all agents that are large enough are busy";
+const ALL_BUSY: &str = "all agents that are large enough are busy or kept for other frameworks";
 
 /// The tasks of one framework that wait for an offer.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -61,7 +61,7 @@ impl WaitingTasks {
     pub(crate) fn reason(&self, agents: &[Agent]) -> String {
         match unschedulable_reason(agents, &self.demand) {
             reason if self.is_constrained && reason == ALL_BUSY => {
-                format!("{reason} or excluded by constraints")
+                format!("{reason}, or excluded by constraints")
             }
             reason => reason,
         }
@@ -141,7 +141,7 @@ mod tests {
             (vec![agent(1.0, 999.0)], "no agent has 1.5 CPUs: the largest has 1"),
             (vec![agent(2.0, 32.0)], "no agent has 64 MB of memory: the largest has 32"),
             (vec![agent(2.0, 32.0), agent(1.0, 64.0)], "no agent is large enough"),
-            (vec![agent(2.0, 64.0)], "all agents that are large enough are busy"),
+            (vec![agent(2.0, 64.0)], ALL_BUSY),
         ] {
             assert_eq!(unschedulable_reason(&agents, &DEMAND), expected);
         }

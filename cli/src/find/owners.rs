@@ -69,11 +69,15 @@ fn several_owners(words: &[&str], kind: &str, matching: &[&Task]) -> Failure {
     let mut examples = BTreeMap::new();
     for task in matching {
         let owner = (role_of(task).unwrap_or("-"), &task.framework_id.value);
-        examples.entry(owner).or_insert(&task.task_id.value);
+        examples.entry(owner).or_insert(task);
     }
     let mut message = format!("{:?} matches tasks of several {kind}:", words.join(" or "));
-    for ((role, framework), id) in examples.iter().take(LISTED_MAX) {
+    for ((role, framework), task) in examples.iter().take(LISTED_MAX) {
+        let id = &task.task_id.value;
         message.push_str(&format!("\n  {id} (role {role}, framework {framework})"));
+        if is_terminal(task.state()) {
+            message.push_str(", has ended");
+        }
     }
     if examples.len() > LISTED_MAX {
         message.push_str("\n  …");

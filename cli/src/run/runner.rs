@@ -196,7 +196,7 @@ impl<'r> Runner<'r> {
         }
         let role = self.arguments.role(self.global);
         text.push_str(&format!(
-            "\n  `mezzo explain role '{role}'` shows other causes, such as a quota"
+            "\n  an administrator can see quotas and unused offers with `mezzo explain role '{role}'`"
         ));
         warn(&text);
         self.update_labels(waiting.add_labels(self.framework.clone())).await;

@@ -42,7 +42,7 @@ pub(crate) enum RouteError {
     )]
     BelowMaster(String),
     #[error(
-        "may be an address of the masters; use a host name, or ask an administrator for `mezzo domain assign`"
+        "may be an address of the masters; use a host name, such as NAME.localhost, or ask an administrator for `mezzo domain assign`"
     )]
     Address,
     #[error(

@@ -97,7 +97,7 @@ fn check_routes(draft: &Draft) -> Result<(), Invalid> {
             });
             if *owner != app.id.parent() {
                 let message = format!(
-                    "the route '{host}' belongs to another group; choose another host for '{}'",
+                    "the route '{host}' belongs to another group; choose another host for '{}', or ask an administrator",
                     app.id
                 );
                 return Err(Invalid::at(format!("/mezzo/routes({index})"), message));
