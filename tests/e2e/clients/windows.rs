@@ -138,8 +138,8 @@ fn use_images(laptop: &mut Laptop, agent: &Machine) {
     agent.host().run(|| {
         let registry = Registry::start().unwrap();
         let image = registry.push_busybox("tools", "", &[]).unwrap();
-        laptop.run(&format!("run --detach --name boxed --image {image} -- sleep 600"));
-        laptop.assert_prints(&format!("debug boxed --image {image} -- ps"), "sleep 600");
+        laptop.run(&format!("run --detach --name image --image {image} -- sleep 600"));
+        laptop.assert_prints(&format!("debug image --image {image} -- ps"), "sleep 600");
         laptop.assert_prints("images", "tools");
     });
 }
@@ -157,6 +157,8 @@ fn inspect_cluster(laptop: &mut Laptop, agent: &Machine) {
         ("top --count 1 --interval 100ms", "box"),
         ("plugins list", "NAME"),
         ("can-i marathon run_tasks nobody", "yes"),
+        ("domain assign shop.example shop", ""),
+        ("domain ls", "shop.example"),
         ("completion powershell", "port-forward"),
         ("version", "mezzo"),
     ] {
