@@ -91,6 +91,12 @@ pub fn capabilities(object: &mut Object<'_>, info: &v1::FrameworkInfo) {
     });
 }
 
+/// Removes the capability `AGENT_CONDITIONS` from a framework that the APIs show. Mezzo's schedulers have it on almost
+/// every cluster, and the tools for Mesos cannot decode it.
+pub fn hide_agent_conditions(info: &mut v1::FrameworkInfo) {
+    info.capabilities.retain(|capability| capability.r#type() != Capability::AgentConditions);
+}
+
 /// Returns whether the framework lists its roles in `roles` rather than in `role`.
 pub fn is_multi_role(info: &v1::FrameworkInfo) -> bool {
     info.capabilities.iter().any(|capability| capability.r#type() == Capability::MultiRole)
