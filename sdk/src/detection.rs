@@ -1,11 +1,23 @@
 //! Finds the masters or agents to connect to, from an address string in the syntax of the `--master` flag.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use mezzo_access::Identity;
 use mezzo_discovery as election;
-use mezzo_discovery::{Address, DetectError, DetectorSettings, Locator, LocatorError};
+use mezzo_discovery::{
+    Address, DetectError, DetectorSettings, Dialer, Locator, LocatorError, Search, Term,
+    successor_in,
+};
 
 use crate::endpoint::Target;
 use crate::error::{ConnectError, ServerKind, UnreachableAddresses};
+use crate::http_api::{Encoding, Peer};
+use crate::leader_memory::LeaderMemory;
+
+/// Delay before the long poll for the next leader opens. It spares short-lived clients the connections, and is shorter
+/// than an election.
+const POLL_DELAY: Duration = Duration::from_millis(500);
 
 /// Resolves an address to a list of candidate servers.
 #[derive(Debug, Clone)]
@@ -13,6 +25,7 @@ pub(crate) struct Detector {
     server: ServerKind,
     inner: election::Detector,
     identity: Identity,
+    memory: Option<Arc<dyn LeaderMemory>>,
 }
 
 impl Detector {
@@ -32,7 +45,7 @@ impl Detector {
             let problem = "zk:// works only for masters, not for agents";
             return Err(ConnectError::Address { server, address: url.to_string(), problem });
         }
-        Ok(Detector { server, inner, identity: Identity::default() })
+        Ok(Detector { server, inner, identity: Identity::default(), memory: None })
     }
 
     /// Sets the identity that the client presents to servers.
@@ -40,9 +53,43 @@ impl Detector {
         Detector { identity, ..self }
     }
 
+    pub(crate) fn with_memory(self, memory: Arc<dyn LeaderMemory>) -> Self {
+        // ZooKeeper lists the current leader first.
+        let is_useful = !matches!(self.inner.locator(), Locator::ZooKeeper(_));
+        Detector { memory: is_useful.then_some(memory), ..self }
+    }
+
     /// Returns the servers to try, with the most likely leader first. The list is never empty.
     pub(crate) async fn candidates(&self) -> Result<Vec<Address>, ConnectError> {
-        self.inner.candidates().await.map_err(|error| self.detection_error(error))
+        let candidates = self.inner.candidates().await;
+        let mut candidates = candidates.map_err(|error| self.detection_error(error))?;
+        if let Some(memory) = &self.memory {
+            let leaders = memory.recall();
+            let age =
+                |master: &Address| leaders.iter().position(|leader| leader == master.as_str());
+            candidates.sort_by_key(|master| age(master).unwrap_or(usize::MAX));
+        }
+        Ok(candidates)
+    }
+
+    /// Makes `leader` the first candidate of later clients with the same memory.
+    pub(crate) async fn remember(&self, leader: &str) {
+        let Some(memory) = &self.memory else { return };
+        let candidates = self.candidates().await.unwrap_or_default();
+        if candidates.iter().skip(1).any(|master| master.as_str() == leader) {
+            memory.remember(leader);
+        }
+    }
+
+    /// Waits until another master proves that the `term` of `leader` has ended, and returns the new leader. Cancel-safe.
+    pub(crate) async fn wait_for_successor(&self, leader: &str, term: &Term) -> Address {
+        tokio::time::sleep(POLL_DELAY).await;
+        let poll = |master: Address| async move {
+            let peer = Peer { target: self.target(&master), encoding: Encoding::Protobuf };
+            let mut sender = peer.dial().await.ok()?;
+            successor_in(&sender.send_request(peer.get_request(term.poll_uri())).await.ok()?)
+        };
+        self.inner.wait_for_successor(leader, poll).await
     }
 
     /// Waits until ZooKeeper announces a leader other than `known`. Never completes without
@@ -70,14 +117,16 @@ impl Detector {
     ///
     /// # Errors
     /// Returns the error of the last candidate. An `Unreachable` error names every unreachable candidate.
-    pub(crate) async fn connect_first<T, C: Future<Output = Result<T, ConnectError>>>(
+    pub(crate) async fn connect_first<T, C: Future<Output = Result<T, ConnectError>> + Send>(
         &self,
-        connect: impl Fn(Target) -> C,
+        connect: impl Fn(Target) -> C + Send,
     ) -> Result<T, ConnectError> {
         let mut last_error = None;
         let mut unreachable = UnreachableAddresses::default();
-        for address in self.candidates().await? {
-            match connect(self.target(&address)).await {
+        let mut search = Search::single_round(self.candidates().await?);
+        let mut dialer = Dialer::new(move |address| connect(self.target(&address)));
+        while let Some((_, outcome)) = dialer.next(&mut search).await {
+            match outcome {
                 Ok(connected) => return Ok(connected),
                 Err(error) => last_error = Some(unreachable.merge(error)),
             }
@@ -138,6 +187,29 @@ mod tests {
             let found = detector.candidates().await.expect("a list");
             assert_eq!(detector.target(&found[0]).address, expected);
         }
+    }
+
+    impl LeaderMemory for std::sync::Mutex<Vec<String>> {
+        fn recall(&self) -> Vec<String> {
+            self.lock().unwrap().clone()
+        }
+
+        fn remember(&self, leader: &str) {
+            self.lock().unwrap().insert(0, leader.to_owned());
+        }
+    }
+
+    #[tokio::test]
+    async fn memory_reorders_the_masters_but_adds_no_master() {
+        let memory = Arc::new(std::sync::Mutex::new(vec!["stranger:1".to_owned()]));
+        let detector = Detector::parse(ServerKind::Master, "a:1,b:1,c:1").unwrap();
+        let detector = detector.with_memory(memory.clone());
+        for leader in ["a:1", "c:1", "c:1", "unlisted:1"] {
+            detector.remember(leader).await;
+        }
+        assert_eq!(memory.recall(), ["c:1", "stranger:1"]);
+        let candidates = detector.candidates().await.unwrap();
+        assert_eq!(Vec::from_iter(candidates.iter().map(Address::host)), ["c", "a", "b"]);
     }
 
     #[test]

@@ -85,6 +85,7 @@ mod gangs;
 mod heartbeat;
 mod http_api;
 mod image;
+mod leader_memory;
 mod link;
 mod network;
 mod offer_capacity;
@@ -114,6 +115,7 @@ pub use crate::executor::{
 pub use crate::framework::Framework;
 pub use crate::gangs::{GangEvent, Gangs};
 pub use crate::image::{Image, Volume};
+pub use crate::leader_memory::LeaderMemory;
 pub use crate::network::Port;
 pub use crate::offer_capacity::OfferCapacity;
 pub use crate::operator::{

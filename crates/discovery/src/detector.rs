@@ -11,6 +11,7 @@ use tokio::sync::Mutex;
 
 use crate::address::{Address, MASTER_PORT};
 use crate::backoff::Pauses;
+use crate::dialer::Dialer;
 use crate::error::DetectError;
 use crate::locator::{Locator, LocatorError};
 use crate::search::{Search, SearchStep};
@@ -296,22 +297,43 @@ impl LeaderSearch {
                     self.current = Some(address.clone());
                     return Ok(address);
                 }
-                SearchStep::FetchCandidates { after } => {
-                    if !after.is_zero() {
-                        let leader_changed = tokio::select! {
-                            () = tokio::time::sleep(after) => false,
-                            _ = self.detector.leader_other_than(self.likely_leader.as_ref()) => true,
-                        };
-                        if leader_changed {
-                            self.search.candidates_changed();
-                        }
-                    }
-                    let candidates = self.detector.candidates().await?;
-                    self.likely_leader = candidates.first().cloned();
-                    self.search.begin_round(candidates);
-                }
+                SearchStep::FetchCandidates { after } => self.begin_round(after).await?,
             }
         }
+    }
+
+    /// Like [`next`](Self::next), but also connects to the master. See [`Dialer::next`].
+    ///
+    /// # Errors
+    /// The masters' addresses could not be looked up. Call again to retry with backoff.
+    pub async fn dial<C, E>(
+        &mut self,
+        dialer: &mut Dialer<'_, C, E>,
+    ) -> Result<(Address, Result<C, E>), DetectError> {
+        loop {
+            if let Some((address, outcome)) = dialer.next(&mut self.search).await {
+                self.current = Some(address.clone());
+                return Ok((address, outcome));
+            }
+            let pause = self.search.next_pause();
+            self.begin_round(pause).await?;
+        }
+    }
+
+    async fn begin_round(&mut self, pause: Duration) -> Result<(), DetectError> {
+        if !pause.is_zero() {
+            let leader_changed = tokio::select! {
+                () = tokio::time::sleep(pause) => false,
+                _ = self.detector.leader_other_than(self.likely_leader.as_ref()) => true,
+            };
+            if leader_changed {
+                self.search.candidates_changed();
+            }
+        }
+        let candidates = self.detector.candidates().await?;
+        self.likely_leader = candidates.first().cloned();
+        self.search.begin_round(candidates);
+        Ok(())
     }
 
     /// Records that the most recently tried master has accepted the client, and is therefore the leader.
@@ -350,7 +372,7 @@ async fn read_bounded(path: &Path) -> std::io::Result<String> {
 }
 
 /// Returns a seed that is good enough for jitter: the standard library seeds each `RandomState` differently.
-fn entropy() -> [u64; 2] {
+pub(crate) fn entropy() -> [u64; 2] {
     [(); 2].map(|()| RandomState::new().build_hasher().finish())
 }
 

@@ -58,25 +58,44 @@ impl Search {
         }
     }
 
+    /// Creates a search for a client that tries each of `candidates` once, and so needs no backoff.
+    pub fn single_round(candidates: Vec<Address>) -> Self {
+        let pauses = Pauses { first: Duration::ZERO, longest: Duration::ZERO };
+        let mut search = Search::new(pauses, [0, 0]);
+        search.begin_round(candidates);
+        search
+    }
+
     /// Returns the next action. After [`SearchStep::Try`], call [`established`](Self::established) if that master
     /// accepted the client, or [`refused`](Self::refused) if it is not the leader. If the master did not respond, just
     /// call `step` again.
     pub fn step(&mut self) -> SearchStep {
-        let next = match self.hint.take() {
-            Some(hint) => Some(hint),
-            None => self.untried.pop_front(),
-        };
-        match next {
-            Some(address) => {
-                self.untried.retain(|other| *other != address);
-                self.tried.push(address.clone());
-                SearchStep::Try(address)
-            }
-            None if std::mem::take(&mut self.skips_backoff) => {
-                SearchStep::FetchCandidates { after: Duration::ZERO }
-            }
-            None => SearchStep::FetchCandidates { after: self.backoff.next_delay() },
+        match self.next_untried() {
+            Some(address) => SearchStep::Try(address),
+            None => SearchStep::FetchCandidates { after: self.next_pause() },
         }
+    }
+
+    /// Returns the time to wait before the next round.
+    pub(crate) fn next_pause(&mut self) -> Duration {
+        match std::mem::take(&mut self.skips_backoff) {
+            true => Duration::ZERO,
+            false => self.backoff.next_delay(),
+        }
+    }
+
+    /// Takes the next master of the current round.
+    pub(crate) fn next_untried(&mut self) -> Option<Address> {
+        let address = self.hint.take().or_else(|| self.untried.pop_front())?;
+        self.untried.retain(|other| *other != address);
+        self.record_attempt(&address);
+        Some(address)
+    }
+
+    /// Makes `address` the most recently tried master. Parallel attempts end in any order.
+    pub(crate) fn record_attempt(&mut self, address: &Address) {
+        self.tried.retain(|other| other != address);
+        self.tried.push(address.clone());
     }
 
     /// Starts a round: one pass over `candidates`, which must list the most likely leader first.

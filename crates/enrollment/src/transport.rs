@@ -11,7 +11,7 @@ use hyper::body::Incoming;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
 use mezzo_access::{Fingerprint, Identity, ServerKind, dial};
-use mezzo_discovery::{Address, Detector};
+use mezzo_discovery::{Address, Detector, Dialer, Search};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep, timeout};
@@ -79,44 +79,33 @@ impl Transport {
     /// Tries each master once, and returns the body of the leader's response.
     pub(crate) async fn open(&self, path: &str, body: &impl Serialize) -> Result<Incoming> {
         let mut failure = EnrollmentError::NoLeader;
-        for address in self.detector.candidates().await? {
-            match self.open_through(address, path, body).await {
-                Ok(body) => return Ok(body),
-                Err(error @ EnrollmentError::Refused { .. }) if !error.is_temporary() => {
-                    return Err(error);
+        let mut search = Search::single_round(self.detector.candidates().await?);
+        let mut dialer = Dialer::new(|address: Address| async move {
+            timeout(CONNECT_TIMEOUT, self.connect(address.as_str())).await?
+        });
+        while let Some((address, connection)) = dialer.next(&mut search).await {
+            let posting = async { self.post(connection?, address.as_str(), path, body).await };
+            let error = match posting.await {
+                Ok(response) if response.status().is_success() => return Ok(response.into_body()),
+                Ok(response) if response.status().is_redirection() => {
+                    search.refused(redirect_target(&response));
+                    continue;
                 }
-                Err(error) if failure.is_temporary() => failure = error,
-                Err(_) => {}
+                Ok(response) => refusal(response).await,
+                Err(cause) => explain(&address, cause),
+            };
+            match error {
+                EnrollmentError::Refused { .. } if !error.is_temporary() => return Err(error),
+                _ if failure.is_temporary() => failure = error,
+                _ => {}
             }
         }
         Err(failure)
     }
 
-    async fn open_through(
-        &self,
-        mut address: Address,
-        path: &str,
-        body: &impl Serialize,
-    ) -> Result<Incoming> {
-        // Follow one redirect. A longer chain means that the masters disagree about the leader.
-        for _ in 0..2 {
-            let response = self.post(address.as_str(), path, body).await;
-            let (head, body) = response.map_err(|cause| explain(&address, cause))?.into_parts();
-            let location = head.headers.get(LOCATION).and_then(|location| location.to_str().ok());
-            match location.and_then(Address::from_location) {
-                Some(leader) => address = leader,
-                None if head.status.is_success() => return Ok(body),
-                None => {
-                    let message = String::from_utf8_lossy(&read(body).await?).trim().to_owned();
-                    return Err(EnrollmentError::Refused { status: head.status, message });
-                }
-            }
-        }
-        Err(EnrollmentError::NoLeader)
-    }
-
     async fn post(
         &self,
+        mut sender: SendRequest<Full<Bytes>>,
         address: &str,
         path: &str,
         body: &impl Serialize,
@@ -129,7 +118,6 @@ impl Transport {
             request = request.header(AUTHORIZATION, authorization);
         }
         let request = request.body(serde_json::to_vec(body)?.into())?;
-        let mut sender = timeout(CONNECT_TIMEOUT, self.connect(address)).await??;
         Ok(timeout(RESPONSE_TIMEOUT, sender.send_request(request)).await??)
     }
 
@@ -146,6 +134,21 @@ impl Transport {
         // The task ends with the response, which also reports the connection's errors.
         tokio::spawn(connection);
         Ok(sender)
+    }
+}
+
+fn redirect_target(response: &Response<Incoming>) -> Option<Address> {
+    Address::from_location(response.headers().get(LOCATION)?.to_str().ok()?)
+}
+
+async fn refusal(response: Response<Incoming>) -> EnrollmentError {
+    let status = response.status();
+    match read(response.into_body()).await {
+        Ok(text) => {
+            let message = String::from_utf8_lossy(&text).trim().to_owned();
+            EnrollmentError::Refused { status, message }
+        }
+        Err(error) => error,
     }
 }
 

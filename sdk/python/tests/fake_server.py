@@ -18,6 +18,8 @@ class FakeServer:
         self.current_session = None
         #: Status code and `Location` with which to refuse SUBSCRIBE, or None to accept it.
         self.refusal = None
+        #: The term that this master names, or None for a Mesos master.
+        self.term = None
         server = self
 
         class Handler(BaseHTTPRequestHandler):
@@ -31,6 +33,13 @@ class FakeServer:
                     server.subscribe(self, call)
                 else:
                     server.current_session.handle_call(self, call)
+
+            def do_GET(self):
+                assert self.path == "/next-leader?after=cluster.1", self.path
+                self.send_response(200)
+                self.send_header("Mezzo-Leader", server.address)
+                self.send_header("Content-Length", "0")
+                self.end_headers()
 
             def log_message(self, *arguments):
                 pass
@@ -51,6 +60,8 @@ class FakeServer:
         handler.send_header("Content-Type", "application/x-protobuf")
         handler.send_header("Transfer-Encoding", "chunked")
         handler.send_header("Mesos-Stream-Id", session.id)
+        if self.term:
+            handler.send_header("Mezzo-Term", self.term)
         handler.end_headers()
         self.sessions.put(session)
         session.stream()

@@ -99,6 +99,16 @@ class Subscription(unittest.TestCase):
         self.assertEqual(call.acknowledge.uuid, bytes([1] * 16))
         self.assertEqual(call.acknowledge.agent_id.value, "agent-1")
 
+    def test_leaves_silent_master_when_another_master_names_a_new_leader(self):
+        successor = FakeServer(Call)
+        self.addCleanup(successor.close)
+        self.master.term = "cluster.1"
+        self.driver(f"{self.master.address},{successor.address}")
+        self.master.accept()
+        reason = f"the master at {successor.address} has become the leader"
+        self.assertEqual(self.scheduler.next(), ("disconnected", reason))
+        successor.accept()
+
     def test_acknowledgement_can_be_left_to_the_application(self):
         driver = self.driver(acknowledge=False)
         session = self.accept()

@@ -49,7 +49,7 @@ impl link::Api for Api {
 
     fn connect(channel: AuthChannel, requests: link::Requests<Self>) -> link::ConnectFuture<Self> {
         let mut client = ExecutorClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
-        Box::pin(async move { client.connect(requests).await.map(tonic::Response::into_inner) })
+        Box::pin(async move { client.connect(requests).await })
     }
 
     fn liveness(event: &Event) -> Liveness {

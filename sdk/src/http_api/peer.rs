@@ -49,6 +49,14 @@ impl Peer {
         Ok(sender)
     }
 
+    /// Builds a GET request.
+    pub(crate) fn get_request(&self, uri: http::Uri) -> Request<Full<Bytes>> {
+        let mut request = self.request("/", Bytes::new());
+        *request.method_mut() = Method::GET;
+        *request.uri_mut() = uri;
+        request
+    }
+
     /// Builds a POST request with an encoded message as its body.
     pub(crate) fn request(&self, path: &'static str, message: Bytes) -> Request<Full<Bytes>> {
         let mut request = Request::new(Full::new(message));

@@ -28,8 +28,12 @@ impl<A: Api> Stream for Requests<A> {
 }
 
 /// A gRPC stream that is being opened.
-pub(crate) type ConnectFuture<A> =
-    Pin<Box<dyn Future<Output = Result<Streaming<<A as Api>::Response>, Status>> + Send>>;
+pub(crate) type ConnectFuture<A> = Pin<
+    Box<
+        dyn Future<Output = Result<tonic::Response<Streaming<<A as Api>::Response>>, Status>>
+            + Send,
+    >,
+>;
 
 /// An API in which SUBSCRIBE opens a stream of events, and the client then sends calls.
 pub(crate) trait Api: Send + Sync + Sized + 'static {

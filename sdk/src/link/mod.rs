@@ -12,6 +12,7 @@ mod over_grpc;
 mod over_http;
 mod session;
 
+use mezzo_discovery::Term;
 use tokio::sync::mpsc;
 
 pub(crate) use api::{Api, ConnectFuture, Liveness, Outcome, Requests, ServerMessage};
@@ -34,6 +35,8 @@ type NumberedCall<A> = (u64, <A as Api>::Call);
 pub(crate) struct Link<A: Api> {
     outgoing: mpsc::Sender<NumberedCall<A>>,
     incoming: Incoming<A>,
+    /// `None` for an agent, a Mesos master or an older master.
+    term: Option<Term>,
 }
 
 enum Incoming<A: Api> {

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use mezzo_discovery::{Address, Pauses, Search, SearchStep};
+use mezzo_access::AuthChannel;
+use mezzo_discovery::{Address, Dialer, Pauses, Search, Term};
 use tokio::time::{sleep, timeout};
 
 use super::{Api, FIRST_SEQUENCE, Link, LinkError, ServerMessage, over_grpc, over_http};
@@ -10,7 +11,7 @@ use crate::backoff::random_seed;
 use crate::detection::{Detector, no_address};
 use crate::endpoint::Target;
 use crate::error::{ConnectError, UnreachableAddresses};
-use crate::http_api::Encoding;
+use crate::http_api::{Encoding, Peer, Sender};
 use crate::transport::Transport;
 use crate::v1::master::operator_client::OperatorClient;
 use crate::v1::master::{Call, call};
@@ -38,6 +39,21 @@ pub(super) enum OpenError {
     Failed(ConnectError),
 }
 
+/// A connection that has no subscription yet.
+enum Connection {
+    Grpc(AuthChannel),
+    Http(Encoding, Sender),
+}
+
+impl Connection {
+    async fn open(target: Target, transport: Transport) -> Result<Self, ConnectError> {
+        Ok(match Encoding::of(transport) {
+            None => Self::Grpc(target.connect().await?),
+            Some(encoding) => Self::Http(encoding, Peer { target, encoding }.dial().await?),
+        })
+    }
+}
+
 /// An established subscription.
 pub(crate) struct OpenLink<A: Api> {
     pub(crate) link: Link<A>,
@@ -56,6 +72,8 @@ pub(crate) struct Finder {
     likely_leader: Option<Address>,
     /// The server that accepted the subscription.
     current_server: Option<Address>,
+    /// The term in which `current_server` leads.
+    term: Option<Term>,
     /// The last master that answered with a redirect, and so is not the leader. If ZooKeeper announces this master as
     /// the new leader, the client assumes that ZooKeeper is out of date and keeps its current connection.
     rejected: Option<Address>,
@@ -70,6 +88,7 @@ impl Finder {
             search,
             likely_leader: None,
             current_server: None,
+            term: None,
             rejected: None,
         }
     }
@@ -90,13 +109,17 @@ impl Finder {
         let mut best_error: Option<ConnectError> = None;
         let mut redirect = None;
         let mut unreachable = UnreachableAddresses::default();
-        while let SearchStep::Try(address) = self.search.step() {
+        let (detector, transport) = (self.detector.clone(), self.transport);
+        let mut dialer =
+            Dialer::new(move |address| Connection::open(detector.target(&address), transport));
+        while let Some((address, connection)) = dialer.next(&mut self.search).await {
             let target = self.detector.target(&address);
-            let attempt = self.subscribe::<A>(&target, subscribe.clone());
+            let attempt = Self::subscribe::<A>(&target, connection, subscribe.clone());
             let error = match timeout(attempt_timeout, attempt).await {
                 Ok(Ok((link, first_event))) => {
                     self.search.established();
                     self.current_server = Some(address);
+                    self.term.clone_from(&link.term);
                     return Ok(OpenLink { link, first_event, target });
                 }
                 Ok(Err(OpenError::Failed(error @ ConnectError::Refused { .. }))) => {
@@ -132,22 +155,37 @@ impl Finder {
         self.search.lost(true);
     }
 
-    /// Waits until ZooKeeper announces a new leader and that leader responds. This lets the client leave a former
-    /// leader that hangs: such a master keeps its connections open, so no connection error occurs. Cancel-safe.
-    pub(crate) async fn wait_for_new_leader(&self) {
+    /// Makes the next attempt start at `leader`.
+    pub(crate) fn prefer(&mut self, leader: Option<Address>) {
+        self.search.refused(leader);
+    }
+
+    /// Waits until the current master is replaced, and returns the new leader. A master that hangs or has lost power
+    /// closes no connection, so no connection error occurs. Cancel-safe.
+    pub(crate) async fn wait_for_new_leader(&self) -> Address {
+        let (Some(current), Some(term)) = (&self.current_server, &self.term) else {
+            return self.wait_for_announcement().await;
+        };
+        tokio::select! {
+            leader = self.detector.wait_for_successor(current.as_str(), term) => leader,
+            leader = self.wait_for_announcement() => leader,
+        }
+    }
+
+    /// Waits until ZooKeeper announces a new leader and that leader responds.
+    async fn wait_for_announcement(&self) -> Address {
         loop {
             let announced = self
                 .detector
                 .wait_for_new_leader(self.current_server.as_ref(), self.rejected.as_ref())
                 .await;
             // ZooKeeper's data may be stale, so the code below checks that the announced master really is the leader.
-            let announced = self.detector.target(&announced);
+            let target = self.detector.target(&announced);
             // The leader check is a gRPC call. Skip it if this client uses HTTP, because the master may be a Mesos
             // master, which has no gRPC.
             let uses_grpc = Encoding::of(self.transport).is_none();
-            if !uses_grpc || timeout(LEADER_CHECK_TIMEOUT, is_leader(&announced)).await == Ok(true)
-            {
-                return;
+            if !uses_grpc || timeout(LEADER_CHECK_TIMEOUT, is_leader(&target)).await == Ok(true) {
+                return announced;
             }
             sleep(LEADER_CHECK_TIMEOUT).await;
         }
@@ -163,13 +201,15 @@ impl Finder {
 
     /// Subscribes and waits for the first event.
     async fn subscribe<A: Api>(
-        &self,
         target: &Target,
+        connection: Result<Connection, ConnectError>,
         subscribe: A::Call,
     ) -> Result<(Link<A>, A::Event), OpenError> {
-        let mut link = match Encoding::of(self.transport) {
-            None => over_grpc::open::<A>(target, subscribe).await?,
-            Some(encoding) => over_http::open::<A>(target, encoding, &subscribe).await?,
+        let mut link = match connection.map_err(OpenError::Failed)? {
+            Connection::Grpc(channel) => over_grpc::open::<A>(target, channel, subscribe).await?,
+            Connection::Http(encoding, sender) => {
+                over_http::open::<A>(target, encoding, sender, &subscribe).await?
+            }
         };
         loop {
             match link.incoming.next(1).await {

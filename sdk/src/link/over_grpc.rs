@@ -1,7 +1,8 @@
 //! A subscription's connection over gRPC: one stream of calls to the server, and one stream of events and responses
 //! from it.
 
-use mezzo_discovery::{Address, LEADER_METADATA, MASTER_PORT};
+use mezzo_access::AuthChannel;
+use mezzo_discovery::{Address, LEADER_METADATA, MASTER_PORT, Term};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
@@ -14,19 +15,20 @@ use crate::error::ConnectError;
 
 pub(super) struct Incoming<A: Api>(Streaming<A::Response>);
 
-/// Connects and sends SUBSCRIBE.
+/// Sends SUBSCRIBE.
 pub(super) async fn open<A: Api>(
     target: &Target,
+    channel: AuthChannel,
     subscribe: A::Call,
 ) -> Result<Link<A>, OpenError> {
-    let channel = target.connect().await.map_err(OpenError::Failed)?;
     let (outgoing, queue) = mpsc::channel(OUTGOING_QUEUE);
     // Cannot fail: the queue is new, so it has room and a receiver.
     let _ = outgoing.try_send((FIRST_SEQUENCE, subscribe));
     let requests = Requests(ReceiverStream::new(queue));
-    let incoming = A::connect(channel, requests).await;
-    let incoming = incoming.map_err(|status| classify_status(target, &status))?;
-    Ok(Link { outgoing, incoming: super::Incoming::Grpc(Incoming(incoming)) })
+    let response = A::connect(channel, requests).await;
+    let response = response.map_err(|status| classify_status(target, &status))?;
+    let term = Term::from_headers(response.metadata().as_ref());
+    Ok(Link { outgoing, incoming: super::Incoming::Grpc(Incoming(response.into_inner())), term })
 }
 
 impl<A: Api> Incoming<A> {

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use http::{HeaderName, HeaderValue, StatusCode};
+use mezzo_discovery::Term;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -31,16 +32,16 @@ pub(super) struct Incoming<A: Api> {
     linger_deadline: Option<Instant>,
 }
 
-/// Connects and subscribes.
+/// Subscribes on the connection of `sender`.
 pub(super) async fn open<A: Api>(
     target: &Target,
     encoding: Encoding,
+    mut sender: Sender,
     subscribe: &A::Call,
 ) -> Result<Link<A>, OpenError> {
     let peer = Peer { target: target.clone(), encoding };
     let message = encoding.encode(subscribe);
     let request = peer.request(A::HTTP_PATH, message);
-    let mut sender = peer.dial().await.map_err(OpenError::Failed)?;
     let response = sender.send_request(request).await;
     let reply: Reply = response
         .map_err(|error| not_ready(target, format!("the connection broke: {error}")))?
@@ -51,13 +52,14 @@ pub(super) async fn open<A: Api>(
     if reply.code != StatusCode::OK {
         return Err(classify_reply(target, A::HTTP_PATH, reply).await);
     }
+    let term = Term::from_headers(&reply.headers);
     let stream_id = reply.headers.get(STREAM_ID).cloned();
     let (outgoing, queue) = mpsc::channel(OUTGOING_QUEUE);
     let (outcome_sender, outcomes) = mpsc::channel(OUTGOING_QUEUE);
     tokio::spawn(post_all::<A>(peer, stream_id, queue, outcome_sender));
     let records = RecordReader::new(reply.body, encoding);
     let incoming = Incoming { records, outcomes, linger_deadline: None };
-    Ok(Link { outgoing, incoming: super::Incoming::Http(Box::new(incoming)) })
+    Ok(Link { outgoing, incoming: super::Incoming::Http(Box::new(incoming)), term })
 }
 
 async fn classify_reply(target: &Target, path: &str, reply: Reply) -> OpenError {

@@ -7,6 +7,7 @@
 use std::future::Future;
 use std::pin::pin;
 
+use mezzo_discovery::Address;
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
 
@@ -25,6 +26,8 @@ enum SessionEnd {
     EventsDropped,
     Ended(SubscriptionEnd),
     Lost(String),
+    /// The master at this address has become the leader.
+    Replaced(Address),
 }
 
 /// An established subscription and its first event.
@@ -75,15 +78,18 @@ impl Connection {
         let mut subscribed = first;
         let end_reason = loop {
             self.subscription.set_framework_id(subscribed.framework_id.clone());
-            let reason = match self.serve(subscribed).await {
+            let (reason, leader) = match self.serve(subscribed).await {
                 SessionEnd::EventsDropped => return,
                 SessionEnd::Ended(end_reason) => break end_reason,
-                SessionEnd::Lost(reason) => reason,
+                SessionEnd::Lost(reason) => (reason, None),
+                SessionEnd::Replaced(leader) => {
+                    (format!("the master at {leader} has become the leader"), Some(leader))
+                }
             };
             if self.announce_disconnection(reason).await.is_none() {
                 return;
             }
-            subscribed = match self.reconnect().await {
+            subscribed = match self.reconnect(leader).await {
                 Some(Ok(subscribed)) => subscribed,
                 Some(Err(end_reason)) => break end_reason,
                 None => return,
@@ -114,9 +120,7 @@ impl Connection {
                 // Cancel-safe; see `Session::step`.
                 step = session.step(&mut self.commands) => step,
                 // Cancel-safe: `leader_changed` is pinned outside the loop, so it keeps its progress.
-                () = &mut leader_changed => {
-                    return SessionEnd::Lost("ZooKeeper names another master as the leader".to_owned());
-                }
+                leader = &mut leader_changed => return SessionEnd::Replaced(leader),
                 () = self.events.closed() => return SessionEnd::EventsDropped,
             };
             match step {
@@ -184,9 +188,13 @@ impl Connection {
     }
 
     /// Resubscribes, retrying until a fatal error. Returns `None` if the event stream was dropped.
-    async fn reconnect(&mut self) -> Option<Result<Subscribed, SubscriptionEnd>> {
+    async fn reconnect(
+        &mut self,
+        leader: Option<Address>,
+    ) -> Option<Result<Subscribed, SubscriptionEnd>> {
         let mut finder = self.finder.clone();
         finder.record_disconnect();
+        finder.prefer(leader);
         let subscription = self.subscription.clone();
         loop {
             let pause = self.backoff.next_pause();

@@ -32,6 +32,8 @@ pub enum Event {
     Availability(scheduler::event::Availability),
     /// The outcome of [`crate::Calls::commit`].
     CommitResult(scheduler::event::CommitResult),
+    /// A change of the agents that are suspect or shutting down. Needs the capability `AGENT_CONDITIONS`.
+    AgentConditions(scheduler::event::AgentConditions),
     /// Data from an executor of the framework.
     Message {
         /// The executor's agent.
@@ -111,6 +113,7 @@ impl DecodedEvent {
             }),
             Some(Type::Availability) => event.availability.map(Event::Availability),
             Some(Type::CommitResult) => event.commit_result.map(Event::CommitResult),
+            Some(Type::AgentConditions) => event.agent_conditions.map(Event::AgentConditions),
             Some(Type::Unknown) | None => None,
         };
         received.map_or(DecodedEvent::Unrecognized, DecodedEvent::Event)

@@ -39,7 +39,7 @@ use crate::scheduler::subscription::Subscription;
 use crate::state::Lease;
 use crate::transport::Transport;
 use crate::v1;
-use crate::v1::framework_info::capability::Type::OptimisticOffers;
+use crate::v1::framework_info::capability::Type::{AgentConditions, OptimisticOffers};
 use crate::v1::scheduler::OfferConstraints;
 
 pub use crate::scheduler::calls::Calls;
@@ -76,6 +76,8 @@ pub struct Scheduler {
     suppressed_roles: Vec<String>,
     offer_constraints: Option<OfferConstraints>,
     fence: Option<v1::state::Fence>,
+    /// The master to try first.
+    likely_leader: Option<mezzo_discovery::Address>,
     acknowledgement: Acknowledgement,
     implicit_reconciliation: Option<Duration>,
     start_timeout: Duration,
@@ -115,6 +117,7 @@ impl Scheduler {
             suppressed_roles: Vec::new(),
             offer_constraints: None,
             fence: None,
+            likely_leader: None,
             acknowledgement: Acknowledgement::default(),
             implicit_reconciliation: None,
             start_timeout: Duration::ZERO,
@@ -160,6 +163,7 @@ impl Scheduler {
     /// [`Transport::Http`], because Mesos' JSON has no field for the lease.
     pub fn lease(mut self, lease: &Lease) -> Self {
         self.fence = Some(lease.fence());
+        self.likely_leader = lease.master.last_leader();
         self
     }
 
@@ -200,13 +204,15 @@ impl Scheduler {
     pub async fn start(self) -> Result<(Calls, Events), ConnectError> {
         let detector = Detector::parse(ServerKind::Master, &self.master)?;
         // The JSON encoder omits Mezzo's extensions.
+        let mut capabilities = self.framework.capabilities.iter().map(|known| known.r#type());
         let has_extensions = self.fence.is_some()
-            || self.framework.capabilities.iter().any(|known| known.r#type() == OptimisticOffers);
+            || capabilities.any(|kind| matches!(kind, OptimisticOffers | AgentConditions));
         let transport = match self.transport {
             Transport::HttpJson if has_extensions => Transport::Http,
             transport => transport,
         };
         let mut finder = Finder::new(detector.with_identity(self.identity), transport);
+        finder.prefer(self.likely_leader);
         let mut subscription =
             Subscription::new(self.framework, self.suppressed_roles, self.offer_constraints);
         subscription.fence = self.fence;

@@ -19,12 +19,19 @@ const CHANGE_OVERHEAD_BYTES: usize = 128;
 pub struct Batch {
     changes: BTreeMap<String, Change>,
     bytes: usize,
+    pub(super) is_essential: bool,
 }
 
 impl Batch {
     /// Creates an empty batch.
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Asks the masters to store the batch even while their disk is full. Use this only for the few bytes that a new
+    /// holder of the lease must write, because these batches and the leases share 256 KiB per principal.
+    pub fn essential(self) -> Self {
+        Self { is_essential: true, ..self }
     }
 
     /// Sets a key.

@@ -11,7 +11,7 @@ use crate::v1::state::call::Call as Kind;
 use crate::v1::state::{Fence, Release, Renew};
 
 /// Number of renewals per lifetime. Each also times out after this fraction, which leaves time to find another master.
-const RENEWALS_PER_TTL: u32 = 4;
+pub(super) const RENEWALS_PER_TTL: u32 = 4;
 
 /// The lease of a namespace. It renews itself until its last clone is dropped.
 ///
@@ -20,15 +20,21 @@ const RENEWALS_PER_TTL: u32 = 4;
 #[derive(Debug, Clone)]
 pub struct Lease {
     namespace: Namespace,
-    /// Closes when the renewals end.
-    renewals: watch::Receiver<()>,
+    /// Gets the master's disk shortage with each renewal. Closes when the renewals end.
+    renewals: watch::Receiver<Option<String>>,
     restored_version: u64,
 }
 
 impl Lease {
-    pub(super) fn new(namespace: Namespace, ttl: Duration, restored_version: u64) -> Self {
-        let (holders, renewals) = watch::channel(());
-        let renewing = renew_until_refused(namespace.clone(), ttl / RENEWALS_PER_TTL);
+    pub(super) fn new(
+        namespace: Namespace,
+        ttl: Duration,
+        restored_version: u64,
+        disk_shortage: Option<String>,
+    ) -> Self {
+        let (holders, renewals) = watch::channel(disk_shortage);
+        let renewing =
+            renew_until_refused(namespace.clone(), ttl / RENEWALS_PER_TTL, holders.clone());
         tokio::spawn(async move {
             tokio::select! {
                 () = renewing => {}
@@ -52,7 +58,19 @@ impl Lease {
     /// Waits until the masters refuse a renewal. A holder that reaches no master cannot know whether it still leads, and
     /// keeps waiting; fencing makes that safe. Cancel-safe.
     pub async fn lost(&self) {
-        self.renewals.clone().changed().await.ok();
+        self.renewals.clone().wait_for(|_| false).await.ok();
+    }
+
+    /// Waits for a renewal that this clone has not reported yet; for ever if the lease is lost. Cancel-safe.
+    pub async fn renewed(&mut self) {
+        if self.renewals.changed().await.is_err() {
+            std::future::pending().await
+        }
+    }
+
+    /// Returns the leading master's description of its full disk, as of the latest renewal.
+    pub fn disk_shortage(&self) -> Option<String> {
+        self.renewals.borrow().clone()
     }
 
     /// Frees the lease, so that a standby takes over at once.
@@ -79,11 +97,15 @@ impl Deref for Lease {
     }
 }
 
-async fn renew_until_refused(namespace: Namespace, interval: Duration) {
+async fn renew_until_refused(
+    namespace: Namespace,
+    interval: Duration,
+    holders: watch::Sender<Option<String>>,
+) {
     loop {
         tokio::time::sleep(interval).await;
-        if namespace.call_until_answered(Kind::Renew(Renew {}), interval).await.is_err() {
-            return;
-        }
+        let renewal = namespace.call_until_answered(Kind::Renew(Renew {}), interval).await;
+        let Ok(renewal) = renewal else { return };
+        holders.send_replace(renewal.disk_shortage);
     }
 }

@@ -31,7 +31,7 @@ const NAMES_PER_CALL: usize = 512;
 /// no master leads, and a write that meets a failover may be applied twice or conflict with itself.
 #[derive(Debug, Clone)]
 pub struct Namespace {
-    master: Master,
+    pub(crate) master: Master,
     /// The name, and the epoch of the lease or 0.
     pub(super) fence: Fence,
     /// Number of the last write under the lease. It is locked during a write, which keeps the writes in order.
@@ -83,7 +83,11 @@ impl Namespace {
     pub async fn write(&self, batch: Batch) -> Result<u64, StateError> {
         let mut sequence = self.sequence.lock().await;
         *sequence += 1;
-        let write = Write { changes: batch.into_changes(), sequence: *sequence };
+        let write = Write {
+            essential: batch.is_essential,
+            changes: batch.into_changes(),
+            sequence: *sequence,
+        };
         Ok(self.call(Kind::Write(write)).await?.version)
     }
 

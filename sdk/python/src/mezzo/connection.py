@@ -10,7 +10,7 @@ from typing import Dict, Generic, Iterable, Iterator, Optional, Tuple, Type, Typ
 from google.protobuf.message import DecodeError, Message
 
 from mezzo import addresses, recordio
-from mezzo.addresses import Address, Detector
+from mezzo.addresses import Address
 from mezzo.errors import (
     CallRefused,
     Disconnected,
@@ -65,7 +65,11 @@ class Connection(Generic[E]):
         self._stream: Optional[http.client.HTTPResponse] = None
         self._socket: Optional[socket.socket] = None
         self._stream_id: Optional[str] = None
-        self._closed = False
+        #: The term in which the server leads; None for an agent and for Mesos.
+        self.term: Optional[str] = None
+        #: The new leader, if the server is known to be replaced.
+        self.successor: Optional[Address] = None
+        self.closed = threading.Event()
         self._call_connection: Optional[http.client.HTTPConnection] = None
         self._lock = threading.Lock()
 
@@ -85,6 +89,7 @@ class Connection(Generic[E]):
         if response.status == 200:
             self._stream = response
             self._stream_id = response.getheader("Mesos-Stream-Id")
+            self.term = response.getheader("Mezzo-Term")
             return None
         text = _error_message(response)
         location = response.getheader("Location")
@@ -115,6 +120,11 @@ class Connection(Generic[E]):
         """Yields events, and raises Disconnected when the stream ends. Not thread-safe."""
         try:
             yield from self._read()
+        except Disconnected as error:
+            if self.successor is None:
+                raise
+            leader = addresses.show(self.successor)
+            raise Disconnected(f"the master at {leader} has become the leader") from error
         finally:
             if self._stream is not None:
                 self._stream.close()
@@ -145,7 +155,7 @@ class Connection(Generic[E]):
         if self._stream_id:
             headers["Mesos-Stream-Id"] = self._stream_id
         with self._lock:
-            if self._closed:
+            if self.closed.is_set():
                 raise Disconnected(f"cannot send {name}: not connected to the {self._server}")
             try:
                 status, text = self._post(call, headers)
@@ -176,29 +186,40 @@ class Connection(Generic[E]):
         with self._lock:
             self._disconnect()
 
+    def leave_for(self, successor: Address) -> None:
+        """Ends the subscription, because `successor` has become the leader. Thread-safe."""
+        self.successor = successor
+        self.closed.set()
+        # Do not take the lock, which a call to the old leader may hold.
+        calls = self._call_connection
+        _shut_down(calls.sock if calls else None)
+        _shut_down(self._socket)
+
     def _disconnect(self) -> None:
-        self._closed = True
+        self.closed.set()
         if self._call_connection is not None:
             self._call_connection.close()
             self._call_connection = None
-        if self._socket is not None:
-            try:
-                # Wake the reader, which closes the socket. Bypass TLS, whose state the reader still
-                # uses.
-                socket.socket.shutdown(self._socket, socket.SHUT_RDWR)
-            except OSError:
-                pass  # The socket is already closed.
+        _shut_down(self._socket)
 
     def _headers(self) -> Dict[str, str]:
         return {"Content-Type": _MIME, "Accept": _MIME, **self._identity.headers()}
 
     def _connect(self) -> http.client.HTTPConnection:
-        return _connect(self._server, self.address, self._identity)
+        return connect(self._server, self.address, self._identity)
 
 
-def _connect(
+def _shut_down(sock: Optional[socket.socket]) -> None:
+    """Wakes the socket's reader, which closes it. Bypasses TLS, whose state the reader uses."""
+    if sock is not None:
+        with contextlib.suppress(OSError):  # The socket may already be closed.
+            socket.socket.shutdown(sock, socket.SHUT_RDWR)
+
+
+def connect(
     server: str, address: Address, identity: Union[Identity, ExecutorToken]
 ) -> http.client.HTTPConnection:
+    """Opens an HTTP connection, with TLS if `identity` has certificates."""
     host, port = address
     connection = http.client.HTTPConnection(host, port, timeout=_CONNECT_TIMEOUT_S)
     try:
@@ -241,7 +262,7 @@ def request_any(
             continue
         tried.add(address)
         try:
-            with contextlib.closing(_connect("master", address, identity)) as connection:
+            with contextlib.closing(connect("master", address, identity)) as connection:
                 connection.sock.settimeout(timeout)
                 connection.request("POST", path, call, headers)
                 response = connection.getresponse()
@@ -262,7 +283,7 @@ def request_any(
 
 
 def open_any(
-    detector: Detector,
+    candidates: Iterable[Address],
     server: str,
     path: str,
     event: Type[E],
@@ -271,7 +292,7 @@ def open_any(
 ) -> Connection[E]:
     """Tries the servers in turn, following redirects, until a server accepts or refuses."""
     best_error: Optional[MezzoError] = None
-    for address in detector.candidates():
+    for address in candidates:
         try:
             return _subscribe_following_redirects(server, path, address, event, subscribe, identity)
         except (Unreachable, NotReady) as error:

@@ -194,7 +194,7 @@ class ExecutorDriver(Driver):
             self._unsent.clear()
         identity = ExecutorToken(self.environment.token)
         connection = open_any(
-            self._detector, "agent", _PATH, Event, call.SerializeToString(), identity
+            self._detector.candidates(), "agent", _PATH, Event, call.SerializeToString(), identity
         )
         # Use no read timeout: agents send heartbeats only every 30 minutes, or not at all.
         connection.disable_timeout()

@@ -6,7 +6,7 @@ import threading
 from typing import Dict, Iterable, List, Optional, Sequence, Tuple
 
 from mezzo import v1
-from mezzo.addresses import MASTER_PORT, Detector
+from mezzo.addresses import MASTER_PORT, Address, Detector
 from mezzo.backoff import Backoff
 from mezzo.connection import Connection, open_any
 from mezzo.driver import Driver
@@ -14,6 +14,7 @@ from mezzo.errors import CallRefused, Disconnected, Ended, MezzoError
 from mezzo.identity import Identity
 from mezzo.reconciliation import Reconciliation
 from mezzo.state import Lease
+from mezzo.succession import watch_leader
 from mezzo.tasks import scalar
 
 _log = logging.getLogger("mezzo")
@@ -82,6 +83,9 @@ class Scheduler:
     def commit_result(self, driver: "SchedulerDriver", result: Event.CommitResult) -> None:
         """Called with the outcome of a commit. With conflicts, no task was placed."""
 
+    def agent_conditions(self, driver: "SchedulerDriver", update: Event.AgentConditions) -> None:
+        """Called when agents go silent, shut down or return. Needs AGENT_CONDITIONS."""
+
     def reconciled(self, driver: "SchedulerDriver") -> None:
         """Called when every task passed to `SchedulerDriver.reconcile` has had an update."""
 
@@ -118,6 +122,7 @@ class SchedulerDriver(Driver):
         super().__init__("mezzo-scheduler")
         self._scheduler = scheduler
         self._detector = Detector(master, MASTER_PORT)
+        self._successor: Optional[Address] = None
         self._identity = identity
         self._lease = lease
         # Lets the master refuse this scheduler once another scheduler has taken the framework over.
@@ -408,6 +413,7 @@ class SchedulerDriver(Driver):
                 with self._lock:
                     self._connection = None
                 connection.close()
+                self._successor = connection.successor
 
     def _subscribe(self) -> Connection[Event]:
         call = Call(type=Call.SUBSCRIBE)
@@ -422,9 +428,12 @@ class SchedulerDriver(Driver):
             call.subscribe.generation = self._generation
         if self._framework.HasField("id"):
             call.framework_id.CopyFrom(self._framework.id)
+        masters = self._detector.candidates()
+        candidates = [self._successor, *masters] if self._successor else masters
         connection = open_any(
-            self._detector, "master", _PATH, Event, call.SerializeToString(), self._identity
+            candidates, "master", _PATH, Event, call.SerializeToString(), self._identity
         )
+        watch_leader(connection, masters, self._identity)
         with self._lock:
             self._connection = connection
         # `stop` may have run before the connection was stored, and so missed it.
@@ -469,6 +478,8 @@ class SchedulerDriver(Driver):
             scheduler.availability(self, event.availability)
         elif kind == Event.COMMIT_RESULT:
             scheduler.commit_result(self, event.commit_result)
+        elif kind == Event.AGENT_CONDITIONS:
+            scheduler.agent_conditions(self, event.agent_conditions)
         elif kind == Event.MESSAGE:
             message = event.message
             scheduler.message(self, message.agent_id, message.executor_id, message.data)

@@ -42,12 +42,12 @@ impl Master {
         let send = |mut client: OperatorClient<AuthChannel>| {
             let call = call.clone();
             async move {
-                let mut chunks = client.list(call).await?.into_inner();
+                let (metadata, mut chunks, extensions) = client.list(call).await?.into_parts();
                 let mut merged = Response::default();
                 while let Some(piece) = chunks.message().await? {
                     append(&mut merged, piece);
                 }
-                Ok::<_, Status>(GrpcResponse::new(merged))
+                Ok::<_, Status>(GrpcResponse::from_parts(metadata, merged, extensions))
             }
         };
         match leader.call_operator(send).await {
@@ -67,6 +67,7 @@ fn append(merged: &mut Response, piece: Response) {
         lists.recovered_agents.extend(chunk.recovered_agents);
         lists.unreachable_agents.extend(chunk.unreachable_agents);
         lists.gone_agents.extend(chunk.gone_agents);
+        lists.conditions.extend(chunk.conditions);
     }
     if let Some(chunk) = piece.get_frameworks {
         let lists = merged.get_frameworks.get_or_insert_default();

@@ -4,6 +4,7 @@ mod agents;
 mod allocation;
 mod commands;
 mod leader;
+mod leader_connection;
 mod lists;
 mod masters;
 mod plugins;
@@ -11,6 +12,7 @@ mod queries;
 mod roles;
 mod state;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 pub use self::masters::BackupReader;
@@ -19,6 +21,7 @@ use crate::detection::Detector;
 use crate::endpoint::Target;
 use crate::error::{ConnectError, OperatorError, ServerKind};
 use crate::http_api::{Client, Encoding, Peer};
+use crate::leader_memory::LeaderMemory;
 use crate::operator::OPERATOR_PATH;
 use crate::operator::master::leader::Leader;
 use crate::operator::watch::ClusterEvents;
@@ -75,8 +78,27 @@ impl Master {
         address: &str,
     ) -> Result<Self, ConnectError> {
         let detector = Detector::parse(ServerKind::Master, address)?;
-        let detector = detector.with_identity(identity.into());
-        let detector = &detector;
+        Master::connect_first(transport, &detector.with_identity(identity.into())).await
+    }
+
+    /// Like [`connect_as`](Self::connect_as) over gRPC, but tries the last leader first. A short-lived program then does
+    /// not wait for a master whose machine is off.
+    ///
+    /// # Errors
+    /// Returns the same errors as [`connect`](Self::connect).
+    pub async fn connect_with_memory(
+        identity: impl Into<Identity>,
+        address: &str,
+        memory: Arc<dyn LeaderMemory>,
+    ) -> Result<Self, ConnectError> {
+        let detector = Detector::parse(ServerKind::Master, address)?.with_memory(memory);
+        Master::connect_first(Transport::Grpc, &detector.with_identity(identity.into())).await
+    }
+
+    async fn connect_first(
+        transport: Transport,
+        detector: &Detector,
+    ) -> Result<Self, ConnectError> {
         let connect =
             |target| async move { Master::connect_to(transport, detector, &target).await };
         detector.connect_first(connect).await

@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use mezzo_access::AuthChannel;
+use mezzo_discovery::{Address, MASTER_PORT};
 use tonic::{Code, Response, Status};
 
+use super::leader::OnFailover;
 use super::{Backend, Master};
 use crate::endpoint::MAX_MESSAGE_BYTES;
 use crate::error::OperatorError;
@@ -20,7 +22,13 @@ impl Master {
         Namespace::new(self.clone(), name.into())
     }
 
-    /// Sends a call to the leader. Tries the other masters if a master does not answer within `timeout`.
+    /// Returns the master that answered the last call.
+    pub(crate) fn last_leader(&self) -> Option<Address> {
+        let Backend::Grpc(leader) = &self.backend else { return None };
+        Address::parse(&leader.target().address, MASTER_PORT).ok()
+    }
+
+    /// Sends a call to the leader. Tries the other masters if a master is replaced, or does not answer within `timeout`.
     pub(crate) async fn call_state(
         &self,
         call: &Call,
@@ -42,7 +50,11 @@ impl Master {
                 Err(_) => Err(Status::unavailable(format!("no response within {timeout:?}"))),
             }
         };
-        leader.call_leader(send).await.map(Response::into_inner).map_err(|status| {
+        let on_failover = match &call.call {
+            Some(state::call::Call::GetLease(get)) if get.wait_ms > 0 => OnFailover::Abandon,
+            _ => OnFailover::Repeat,
+        };
+        Box::pin(leader.call(on_failover, send)).await.map(Response::into_inner).map_err(|status| {
             match status.code() {
                 Code::OutOfRange => StateError::TooLarge(status.message().to_owned()),
                 _ => self.status_error(CALL_NAME, status).into(),
