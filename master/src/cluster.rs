@@ -1,6 +1,7 @@
 //! The raft group of masters: membership, addresses and joining.
 
 pub(crate) mod addresses;
+pub(crate) mod full_disk;
 pub(crate) mod join;
 pub(crate) mod membership;
 pub(crate) mod membership_requests;

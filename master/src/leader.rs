@@ -6,6 +6,7 @@
 
 pub(crate) mod audit;
 pub(crate) mod confirmations;
+pub(crate) mod detection;
 pub(crate) mod fair_queue;
 pub(crate) mod framework_state;
 pub(crate) mod handle;
@@ -40,6 +41,7 @@ use tokio::time::Instant;
 use crate::clock::Clock;
 use crate::leader::audit::Audit;
 use crate::leader::confirmations::Confirmations;
+use crate::leader::detection::Detection;
 use crate::leader::framework_state::FrameworkState;
 use crate::leader::handle::{EXECUTOR_MESSAGE_QUEUE, Message};
 use crate::leader::inbox::Inbox;
@@ -143,6 +145,7 @@ struct InFlight {
 pub(crate) struct Leader<L> {
     core: Master,
     frameworks: FrameworkState,
+    detection: Detection,
     clock: Clock,
     log: L,
     view: View,
@@ -192,6 +195,7 @@ impl<L: Log> Leader<L> {
         meters: Meters,
     ) -> anyhow::Result<Self> {
         let mut leader = Self {
+            detection: Detection::new(clock.now(), &core),
             core,
             frameworks: FrameworkState::new(state),
             clock,
@@ -264,7 +268,7 @@ impl<L: Log> Leader<L> {
                 }
             };
             // The arms are polled in order of priority:
-            // 1. The watchdog's heartbeat, which is rarely due and so cannot starve the other arms.
+            // 1. The watchdog's heartbeat and the detector's timer, which are rarely due and so cannot starve the other arms.
             // 2. Notifications from the log, because a commit lets waiting messages be sent.
             // 3. Inputs.
             // 4. Timers, which may be late without harm.
@@ -272,6 +276,7 @@ impl<L: Log> Leader<L> {
             tokio::select! {
                 biased;
                 () = heartbeat.due() => {}
+                () = self.detection.due(self.clock) => self.queue_detector_timeout(),
                 notification = notifications.recv() => {
                     let Some(notification) = notification else { return Ok(()) };
                     self.handle_notification(notification);
@@ -349,6 +354,7 @@ impl<L: Log> Leader<L> {
                 self.requests.insert(request, answer);
                 input
             }
+            Message::Observation(observation) => return self.handle_observation(observation),
             Message::Confirm(answer) => return self.confirmations.add_reader(answer),
             Message::State(call) => return self.call_state(call),
             Message::Lookup { request, answer, .. } => {

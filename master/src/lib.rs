@@ -7,6 +7,7 @@
 //! | `cluster` | the raft group: membership, addresses and joining |
 //! | `registry` | the replicated state on disk, and how the log changes it |
 //! | `leader` | the leader loop: inputs in, effects out |
+//! | `probe` | asks a machine's kernel whether the machine is running |
 //! | `relay` | the connection to `mezzo-master-relay` |
 //! | `server`, `api` | request routing and redirects; HTTP and gRPC handlers |
 //! | `access` | access control |
@@ -23,6 +24,7 @@ mod leader;
 mod master;
 mod metrics;
 mod offline;
+mod probe;
 mod registry;
 mod relay;
 mod server;

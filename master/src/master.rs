@@ -22,7 +22,9 @@ use tokio::sync::watch;
 
 use crate::access::local_callers;
 use crate::api;
+use crate::api::next_leader::NextLeader;
 use crate::clock::Clock;
+use crate::cluster::full_disk;
 use crate::cluster::membership_requests::MembershipRequests;
 use crate::cluster::node_identity::NodeIdentity;
 use crate::cluster::zookeeper::ZooKeeperRegistration;
@@ -247,7 +249,8 @@ pub async fn run(
     let (stale_readers, stale_readers_receiver) = watch::channel(standby.readers());
     let dispatcher =
         Dispatcher::new(role_receiver, metrics, disk_store.clone(), stale_readers_receiver);
-    let router = dispatcher.router(replica.inbox());
+    let next_leader = NextLeader::new(replica.masters().clone(), replica.membership().clone());
+    let router = dispatcher.router(replica.inbox(), next_leader);
     let router =
         Caller::add_middleware(router, acls.clone(), api::endpoint, api::GUARDED_ENDPOINTS);
     let router = local_callers::guard(router);
@@ -398,6 +401,11 @@ async fn run_terms(
     mut stopped: watch::Receiver<bool>,
     mut on_leading: impl FnMut(),
 ) -> Result<(), MasterError> {
+    let _disk_watch = AbortOnDrop(tokio::spawn(full_disk::watch(
+        replica.store().store().clone(),
+        replica.masters().clone(),
+        replica.membership().clone(),
+    )));
     loop {
         let following = follow(shared, &mut replica, &mut standby, role, heartbeat(), &mut stopped);
         let Some(term) = following.await? else { return Err(MasterError::Stopped) };

@@ -137,6 +137,7 @@ fn read_statistics(statistics: &Statistics, clock: Clock, readings: &mut Reading
         ("master/slaves_active", statistics.agents_active),
         ("master/slaves_disconnected", statistics.agents_disconnected),
         ("master/slaves_inactive", registered_agents - statistics.agents_active),
+        ("master/slaves_suspect", statistics.agents_suspect),
         ("master/slaves_unreachable", statistics.agents_unreachable),
         ("master/outstanding_offers", statistics.outstanding_offers),
     ] {
@@ -147,6 +148,7 @@ fn read_statistics(statistics: &Statistics, clock: Clock, readings: &mut Reading
         ("master/slave_reregistrations", statistics.agents_reregistered),
         ("master/slave_unreachable_scheduled", statistics.unreachable_scheduled),
         ("master/slave_unreachable_canceled", statistics.unreachable_canceled),
+        ("master/slave_suspicions", statistics.suspicions),
         ("master/slave_unreachable_completed", statistics.unreachable_completed),
         ("master/slave_removals", statistics.removals),
         ("master/slave_removals/reason_unhealthy", statistics.removals_unhealthy),

@@ -19,6 +19,9 @@ use crate::leader::handle::Handle;
 use crate::server::{Role, elected};
 use crate::view::View;
 
+/// Maximum number of leaders that a follower tries for one request: a lost leader and its successor.
+const LEADERS_MAX: usize = 2;
+
 /// The relay's access to one term of the leader.
 #[derive(Debug)]
 pub(crate) struct LeaderState {
@@ -84,18 +87,27 @@ async fn admit(
         return Ok(next.run(request).await);
     }
     let is_forwarded = Follower::restore_sender(&mut request);
-    let leader = match elected(&mut role).await {
-        Role::Leading(_, relay, _) => return Ok(relay.admit(request, next).await),
-        // Forward a request only once: during an election, two masters may each take the other for the leader.
-        Role::Following { leader } => {
-            leader.filter(|_| !is_forwarded).ok_or(RelayError::NoLeader)?
-        }
-    };
-    let current = Some(leader.clone());
-    let replaced = async move {
-        role.wait_for(|role| !matches!(role, Role::Following { leader } if *leader == current))
-            .await
-            .ok();
-    };
-    follower.forward(&leader, request, replaced).await
+    for _ in 0..LEADERS_MAX {
+        let leader = match elected(&mut role).await {
+            Role::Leading(_, relay, _) => return Ok(relay.admit(request, next).await),
+            // Forward a request only once: during an election, two masters may each take the other for the leader.
+            Role::Following { leader } => {
+                leader.filter(|_| !is_forwarded).ok_or(RelayError::NoLeader)?
+            }
+        };
+        let mut replaced = Box::pin(wait_for_replacement(role.clone(), leader.clone()));
+        let connecting = follower.connect(&leader, request.extensions());
+        let connection = tokio::select! {
+            connection = connecting => connection?,
+            // Nothing was sent yet, so the next leader can take the request.
+            () = &mut replaced => continue,
+        };
+        return Follower::forward(connection, request, replaced).await;
+    }
+    Err(RelayError::NoLeader)
+}
+
+async fn wait_for_replacement(mut role: watch::Receiver<Role>, current: String) {
+    let is_current = |role: &Role| matches!(role, Role::Following { leader: Some(leader) } if *leader == current);
+    role.wait_for(|role| !is_current(role)).await.ok();
 }

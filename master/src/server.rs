@@ -9,8 +9,10 @@ use axum::body::Body;
 use axum::extract::Request;
 use axum::middleware::map_request;
 use axum::response::{IntoResponse, Response};
+use axum::routing::get;
 use http::{StatusCode, header};
 use mezzo_access::is_grpc;
+use mezzo_discovery::NEXT_LEADER_PATH;
 use mezzo_http_server::Priority;
 use mezzo_master_relay::Relay;
 use mezzo_master_web::serve_file;
@@ -23,6 +25,7 @@ use tonic::Status;
 use tonic::metadata::MetadataValue;
 use tower::ServiceExt as _;
 
+use crate::api::next_leader::NextLeader;
 use crate::api::{self, Readers};
 
 /// The gRPC metadata key with the leader's `host:port`.
@@ -63,8 +66,9 @@ impl Dispatcher {
         Self { role, metrics, store, standby_readers }
     }
 
-    /// Builds the router. Raft requests go to the raft gRPC service, and all other requests go to this dispatcher.
-    pub(crate) fn router(self, inbox: Inbox) -> Router {
+    /// Builds the router. Raft requests and polls for the next leader do not depend on the role. All other requests go
+    /// to this dispatcher.
+    pub(crate) fn router(self, inbox: Inbox, next_leader: NextLeader) -> Router {
         let raft_routes = tonic::service::Routes::new(service(inbox)).prepare().into_axum_router();
         // Exempt the connections that carry raft requests from the server's limit on busy connections. Otherwise heavy
         // client traffic could delay raft messages until the leader steps down. Other clients cannot abuse the
@@ -73,7 +77,9 @@ impl Dispatcher {
             Priority::raise(request.extensions());
             request
         }));
-        raft_routes.fallback(move |request: Request| self.clone().answer(request))
+        raft_routes
+            .route(NEXT_LEADER_PATH, get(move |request: Request| next_leader.answer(request)))
+            .fallback(move |request: Request| self.clone().answer(request))
     }
 
     async fn answer(mut self, request: Request) -> Response {

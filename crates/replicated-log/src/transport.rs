@@ -138,6 +138,11 @@ impl Inbox {
         !incarnation.is_empty() && known_members.get(&node_id) == Some(incarnation)
     }
 
+    /// Returns whether the log is running, and its store accepts new work.
+    pub(crate) fn has_disk_space(&self) -> bool {
+        self.store().is_some_and(|store| store.check_disk_space().is_ok())
+    }
+
     fn store(&self) -> Option<Store> {
         self.store.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }

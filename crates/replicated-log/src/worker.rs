@@ -240,10 +240,11 @@ impl Worker {
         }
         let status = self.node.status();
         let leadership = Leadership { role: status.role, leader: status.leader };
+        // Store the status first, because the watchers of the leadership read the term from it.
+        *self.inbox.status.lock().unwrap_or_else(PoisonError::into_inner) = status;
         self.inbox
             .leadership
             .send_if_modified(|current| std::mem::replace(current, leadership) != leadership);
-        *self.inbox.status.lock().unwrap_or_else(PoisonError::into_inner) = status;
     }
 }
 

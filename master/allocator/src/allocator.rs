@@ -78,6 +78,10 @@ pub trait Allocator: Send {
     /// Sets or clears the agent's scheduled maintenance, in nanoseconds since the Unix epoch. It affects only demands.
     fn set_maintenance(&mut self, agent: &AgentId, window: Option<Range<i64>>);
 
+    /// Sets whether the agent is suspect or shutting down. Such an agent is not offered to frameworks with
+    /// [`Capabilities::agent_conditions`]. Adding the agent again clears the mark.
+    fn set_condition(&mut self, now: Now, agent: &AgentId, has_condition: bool);
+
     /// Removes an agent with its allocations and filters.
     fn remove_agent(&mut self, agent: &AgentId);
 
@@ -282,6 +286,8 @@ pub struct Capabilities {
     pub reservation_refinement: bool,
     /// `REGION_AWARE`: the framework is offered agents outside the master's region.
     pub region_aware: bool,
+    /// `AGENT_CONDITIONS`: the framework is not offered agents that are suspect or shutting down.
+    pub agent_conditions: bool,
 }
 
 /// A role's guarantees and limits. An unlisted resource has neither a guarantee nor a limit.

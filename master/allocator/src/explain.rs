@@ -109,6 +109,8 @@ pub enum Obstacle {
     Gpus,
     /// The agent is in a remote region, and the framework lacks the `REGION_AWARE` capability.
     Region,
+    /// The agent is suspect or shutting down, and the framework has the `AGENT_CONDITIONS` capability.
+    Condition,
     /// The resources available to the framework are below the minimum size of an offer.
     BelowMinimum,
     /// The role's quota limit leaves too little for an offer.
@@ -140,6 +142,7 @@ impl fmt::Display for Obstacle {
             Obstacle::Region => {
                 "the agent is in another region and the framework lacks REGION_AWARE"
             }
+            Obstacle::Condition => "the agent does not answer, or is shutting down",
             Obstacle::BelowMinimum => "the free resources are below the minimum offer size",
             Obstacle::Limit => "the role has reached its quota limit",
             Obstacle::Headroom => {

@@ -111,7 +111,7 @@ impl Store {
             by_key.insert(key.clone(), state::Change { key, value, expected_version: None });
         }
         if !by_key.is_empty() {
-            let write = Write { changes: by_key.into_values().collect(), sequence: 0 };
+            let write = Write { changes: by_key.into_values().collect(), ..Write::default() };
             self.call(call::Call::Write(write)).await?;
         }
         self.leader.confirm().await?;

@@ -9,6 +9,8 @@
 //! | `reconciliation` | the tasks that a returning agent reports, compared with the registry |
 //! | `description` | agents that return with a digest of their tasks |
 //! | `missed_messages` | messages that an agent missed while it was disconnected |
+//! | `contact` | the facts that the failure detector needs |
+//! | `conditions` | agents that are suspect or shutting down |
 //! | `unreachable` | agents that are marked unreachable |
 //! | `departure` | agents that are removed |
 //! | `drain` | agents that operators take out of service |
@@ -16,6 +18,8 @@
 //! | `pruning` | unreachable and gone agents that the registry forgets |
 
 mod admission;
+mod conditions;
+mod contact;
 mod departure;
 mod description;
 mod drain;
@@ -37,6 +41,9 @@ use mezzo_proto::storage::v1::{AgentRecord, PutAgent, agent_record};
 use mezzo_proto::v1::scheduler::{Event, event};
 use mezzo_types::{AgentId, Now, Position, Principal};
 
+pub(crate) use self::conditions::Conditions;
+pub use self::conditions::Suspicion;
+pub use self::contact::AgentContact;
 pub(crate) use self::departure::machine_down_message;
 pub(crate) use self::description::Descriptions;
 pub(crate) use self::table::{Agent, Agents, identifying_info};
@@ -72,7 +79,10 @@ impl Master {
             (Some(FromAgent::OperationUpdate(update)), Some(agent)) => {
                 self.operation_update(now, &agent, *update);
             }
-            (Some(FromAgent::Pong(_)), Some(_)) => {}
+            (Some(FromAgent::Pong(_) | FromAgent::Heartbeat(_)), Some(_)) => {}
+            (Some(FromAgent::MachineShutdown(_)), Some(agent)) => {
+                self.change_condition(now, &agent, |condition| condition.shutting_down = true);
+            }
             (Some(FromAgent::RevocableTotal(pool)), Some(agent)) => {
                 self.update_pool(now, &agent, pool)
             }
@@ -100,6 +110,8 @@ impl Master {
                 Some(
                     FromAgent::StatusUpdate(_)
                     | FromAgent::Pong(_)
+                    | FromAgent::Heartbeat(_)
+                    | FromAgent::MachineShutdown(_)
                     | FromAgent::RevocableTotal(_)
                     | FromAgent::Unregister(_)
                     | FromAgent::OperationUpdate(_)
@@ -236,6 +248,7 @@ impl Master {
     ) -> Position {
         let Some(agent) = self.agents.get(id) else { return Position(0) };
         let drain = agent.drain;
+        let peer = agent.peer.filter(|_| self.stores_contacts());
         let record = AgentRecord {
             info: Some(agent.info.clone()),
             state: state as i32,
@@ -250,6 +263,8 @@ impl Master {
             deactivated: agent.deactivated,
             drain_started_unix_ns: drain.as_ref().map_or(0, |(_, since)| *since),
             drain_info: drain.map(|(info, _)| info),
+            peer_ip: peer.map(|ip| ip.to_string()).unwrap_or_default(),
+            port_blocked: agent.port_blocked && peer.is_some(),
         };
         self.output.persist(CommandKind::PutAgent(PutAgent { agent: Some(record) }))
     }

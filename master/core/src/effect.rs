@@ -197,6 +197,10 @@ pub enum ViewChange {
         deactivated: bool,
         /// State and start time of the drain, if the agent is draining or drained.
         drain: Option<(v1::DrainInfo, i64)>,
+        /// `Some` if the agent is suspect or shutting down.
+        condition: Option<v1::AgentCondition>,
+        /// True if the master's probes do not reach the agent's port.
+        port_blocked: bool,
     },
     /// An agent unregistered, or was unreachable or gone for so long that it was pruned from the registry.
     AgentRemoved(AgentId),

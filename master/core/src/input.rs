@@ -12,6 +12,7 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::scheduler::Call;
 use mezzo_types::{AgentId, FrameworkId, TaskId};
 
+use crate::agents::Suspicion;
 use crate::operator::OperatorCommand;
 
 /// Identifies a framework's event stream. The master's I/O layer assigns the numbers and never reuses them.
@@ -50,6 +51,10 @@ pub enum Input {
     },
     /// The agent's connection ended.
     LinkClosed { link: LinkId },
+    /// The failure detector began, changed or ended its suspicion of an agent. A registration also ends a suspicion.
+    Suspicion { agent: AgentId, suspicion: Option<Suspicion> },
+    /// The failure detector found out whether probes reach a connected agent.
+    PortChecked { agent: AgentId, blocked: bool },
     /// The master's disk became full, or has space again. While it is full, `shortage` is the error message for
     /// requests that would add state.
     DiskSpace { shortage: Option<String> },
@@ -118,6 +123,8 @@ impl Input {
             }
             Self::StreamClosed { .. }
             | Self::LinkClosed { .. }
+            | Self::Suspicion { .. }
+            | Self::PortChecked { .. }
             | Self::DiskSpace { .. }
             | Self::Acls(_)
             | Self::PutState(_)

@@ -25,6 +25,7 @@ impl Master {
         self.check_operation_records()?;
         self.check_descriptions()?;
         self.agents.check()?;
+        self.conditions.check(&self.agents)?;
         self.frameworks.check()?;
         self.frameworks.check_budgets(|framework| self.executor_bytes(framework))?;
         self.check_throttle()?;

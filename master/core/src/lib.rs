@@ -62,6 +62,7 @@ pub mod validation;
 #[cfg(test)]
 mod tests;
 
+pub use agents::{AgentContact, Suspicion};
 pub use config::{Config, RateLimit};
 pub use effect::{
     AgentState, Answer, AuditRecord, Effect, NewOffer, Refusal, TaskDelta, ViewChange,

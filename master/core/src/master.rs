@@ -10,7 +10,7 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::scheduler::{Event, event};
 use mezzo_types::{AgentId, FrameworkId, Now, Position, Principal, TaskId};
 
-use crate::agents::{Agents, Descriptions, RemovalRate};
+use crate::agents::{Agents, Conditions, Descriptions, RemovalRate};
 use crate::config::Config;
 use crate::effect::{Answer, AuditRecord, Effect, Refusal, ViewChange};
 use crate::frameworks::{FULL_DISK_BYTES_MAX, Frameworks, Throttle};
@@ -40,6 +40,7 @@ pub struct Master {
     pub(crate) allocator: Box<dyn Allocator>,
     pub(crate) frameworks: Frameworks,
     pub(crate) agents: Agents,
+    pub(crate) conditions: Conditions,
     pub(crate) removal_rate: RemovalRate,
     /// Agents that reregistered with a task digest and have not sent the details of their tasks yet.
     pub(crate) descriptions: Descriptions,
@@ -75,6 +76,7 @@ impl Master {
             allocator,
             frameworks: Frameworks::default(),
             agents: Agents::default(),
+            conditions: Conditions::default(),
             removal_rate: RemovalRate::default(),
             descriptions: Descriptions::default(),
             offers: Offers::default(),
@@ -112,6 +114,10 @@ impl Master {
                 self.agent_message(now, link, peer, principal.map(Principal), *message);
             }
             Input::LinkClosed { link } => self.link_closed(now, link),
+            Input::Suspicion { agent, suspicion } => {
+                self.change_condition(now, &agent, |condition| condition.suspicion = suspicion);
+            }
+            Input::PortChecked { agent, blocked } => self.set_port_blocked(now, &agent, blocked),
             Input::DiskSpace { shortage } => {
                 if shortage.is_none() {
                     self.full_disk_writes = Budget::per_holder(FULL_DISK_BYTES_MAX);
@@ -219,6 +225,7 @@ impl Master {
             agents_connected: count(agents.connected),
             agents_active: count(agents.active),
             agents_disconnected: count(agents.disconnected),
+            agents_suspect: count(self.conditions.suspect_count()),
             agents_unreachable: count(agents.unreachable),
             frameworks_optimistic: count(self.availability.subscriber_count()),
             outstanding_offers: count(self.offers.len()),
@@ -308,7 +315,7 @@ impl Master {
     }
 
     pub(crate) fn view_agent(&mut self, id: &AgentId) {
-        if let Some(change) = self.agents.to_view(id) {
+        if let Some(change) = self.agents.to_view(id, self.conditions.to_view(id)) {
             self.output.view(change);
         }
     }

@@ -115,6 +115,8 @@ pub struct Statistics {
     pub unreachable_scheduled: u64,
     pub unreachable_canceled: u64,
     pub unreachable_completed: u64,
+    /// Number of times that an agent became suspect.
+    pub suspicions: u64,
     /// All agent removals. The next three fields split them into unreachable, unregistered and marked gone.
     pub removals: u64,
     pub removals_unhealthy: u64,
@@ -165,6 +167,7 @@ pub struct Statistics {
     /// Number of connected agents that are not deactivated.
     pub agents_active: i64,
     pub agents_disconnected: i64,
+    pub agents_suspect: i64,
     pub agents_unreachable: i64,
     pub outstanding_offers: i64,
 }
@@ -247,6 +250,8 @@ impl Statistics {
             FromAgent::ExecutorExited(_) => &mut counts.executor_exited,
             // These messages have no Mesos metric: Mesos does not count pongs, and lacks the other messages.
             FromAgent::Pong(_)
+            | FromAgent::Heartbeat(_)
+            | FromAgent::MachineShutdown(_)
             | FromAgent::RevocableTotal(_)
             | FromAgent::TaskList(_)
             | FromAgent::FrameworkEnded(_) => return,

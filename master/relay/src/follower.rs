@@ -5,7 +5,8 @@ use axum::extract::Request;
 use axum::response::Response;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use http::header::{CONNECTION, HOST, TRANSFER_ENCODING};
-use http::{HeaderValue, StatusCode};
+use http::{Extensions, HeaderValue, StatusCode};
+use hyper::client::conn::http1::SendRequest;
 use hyper::upgrade::{self, OnUpgrade};
 use hyper_util::rt::TokioIo;
 use mezzo_access::{
@@ -15,7 +16,7 @@ use mezzo_access::{
 use mezzo_http_server::{Upgraded, on_upgrade};
 
 use crate::error::Cause;
-use crate::slots::Slots;
+use crate::slots::{Slot, Slots};
 use crate::{RelayError, upstream};
 
 /// Header with the principal of the caller's certificate, in Base64. It counts only beside a master's certificate.
@@ -50,33 +51,61 @@ pub struct Follower {
     slots: Slots,
 }
 
+/// A connection for one forwarded request.
+#[derive(Debug)]
+pub struct LeaderConnection {
+    client: SendRequest<Body>,
+    leader: String,
+    slot: Slot,
+}
+
 impl Follower {
     pub fn new(identity: &Identity) -> Self {
         Self { identity: identity.with_auth_header(AuthHeader::default()), slots: Slots::new() }
     }
 
-    /// Forwards `request` to the `host:port` of `leader`. The exchange ends when `replaced` resolves, because a frozen
-    /// leader closes no connection.
+    /// Connects to the `host:port` of `leader`, for the request with these `extensions`. Cancel-safe.
     ///
     /// # Errors
-    /// The leader is unreachable or was replaced, or the caller has too many open requests.
-    pub async fn forward(
+    /// The leader is unreachable, or the caller has too many open requests.
+    pub async fn connect(
         &self,
         leader: &str,
+        extensions: &Extensions,
+    ) -> Result<LeaderConnection, RelayError> {
+        let peer =
+            extensions.get::<SocketAddresses>().map(|addresses| addresses.peer.ip().to_string());
+        let slot = self.slots.take(peer)?;
+        let identity = match extensions.get::<Principal>() {
+            Some(_) => self.identity.clone(),
+            None => self.identity.anonymous(),
+        };
+        let attempt = |identity| async move {
+            upstream::http1(&identity, ServerKind::Master, leader, dial(leader).await?).await
+        };
+        match upstream::connect(&identity, attempt).await {
+            Ok(client) => Ok(LeaderConnection { client, leader: leader.to_owned(), slot }),
+            Err(cause) => Err(RelayError::unreachable(ServerKind::Master, leader, cause)),
+        }
+    }
+
+    /// Forwards `request`. The exchange ends when `replaced` resolves, because a frozen leader closes no connection.
+    ///
+    /// # Errors
+    /// The connection broke, or the leader was replaced.
+    pub async fn forward(
+        LeaderConnection { client, leader, slot }: LeaderConnection,
         request: Request,
         replaced: impl Future<Output = ()> + Send + 'static,
     ) -> Result<Response, RelayError> {
         let extensions = request.extensions().clone();
-        let peer =
-            extensions.get::<SocketAddresses>().map(|addresses| addresses.peer.ip().to_string());
-        let slot = self.slots.take(peer)?;
         let mut replaced = Box::pin(replaced);
         let response = tokio::select! {
-            response = self.send(leader, request) => response,
+            response = Self::send(client, &leader, request) => response,
             () = &mut replaced => return Err(RelayError::Interrupted),
         };
-        let mut response =
-            response.map_err(|cause| RelayError::unreachable(ServerKind::Master, leader, cause))?;
+        let mut response = response
+            .map_err(|cause| RelayError::unreachable(ServerKind::Master, &leader, cause))?;
         if response.status() < StatusCode::MULTIPLE_CHOICES {
             ConnectionPrincipal::record(&extensions, FORWARDED);
         }
@@ -119,7 +148,11 @@ impl Follower {
         true
     }
 
-    async fn send(&self, leader: &str, request: Request) -> Result<Response, Cause> {
+    async fn send(
+        mut client: SendRequest<Body>,
+        leader: &str,
+        request: Request,
+    ) -> Result<Response, Cause> {
         let principal = request.extensions().get::<Principal>().cloned();
         let addresses = request.extensions().get::<SocketAddresses>().copied();
         let mut request = upstream::stripped(request, &FORWARDED_HEADERS);
@@ -128,17 +161,9 @@ impl Follower {
         // This master's server has checked `Origin` against the original `Host`.
         headers.insert("sec-fetch-site", HeaderValue::from_static("same-origin"));
         headers.insert(TRUSTED_HEADER, is_remote_or_trusted(addresses).await.to_string().parse()?);
-        let identity = match principal {
-            Some(principal) => {
-                headers.insert(PRINCIPAL_HEADER, BASE64_STANDARD.encode(&*principal.0).parse()?);
-                self.identity.clone()
-            }
-            None => self.identity.anonymous(),
-        };
-        let attempt = |identity| async move {
-            upstream::http1(&identity, ServerKind::Master, leader, dial(leader).await?).await
-        };
-        let mut client = upstream::connect(&identity, attempt).await?;
+        if let Some(principal) = principal {
+            headers.insert(PRINCIPAL_HEADER, BASE64_STANDARD.encode(&*principal.0).parse()?);
+        }
         Ok(client.send_request(request).await?.map(Body::new))
     }
 }

@@ -38,7 +38,8 @@ mod upstream;
 
 pub use cluster::{AgentRoute, Cluster, Registration, TaskRoute};
 pub use error::RelayError;
-pub use follower::Follower;
+pub use follower::{Follower, LeaderConnection};
 pub use login::session_end;
 pub use relay::{API_PATH, Relay};
 pub use sessions::SESSIONS_NAMESPACE;
+pub use slots::{Slot, Slots};

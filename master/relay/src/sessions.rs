@@ -150,7 +150,7 @@ impl Sessions {
 
     /// Writes in a separate task, so that the store follows the table even if the caller disconnects.
     async fn write(&self, changes: Vec<Change>) -> Result<(), RelayError> {
-        let call = in_namespace(call::Call::Write(Write { changes, sequence: 0 }));
+        let call = in_namespace(call::Call::Write(Write { changes, ..Write::default() }));
         let cluster = Arc::clone(&self.cluster);
         let writing = tokio::spawn(async move { cluster.state(Some(OWNER), call).await });
         writing.await.map_err(|error| RelayError::Store(error.into()))?.map(drop)

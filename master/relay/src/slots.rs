@@ -1,4 +1,4 @@
-//! Limits the number of relayed requests, each of which holds a connection and its buffers.
+//! Limits the number of open requests, each of which holds a connection and its buffers.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -11,22 +11,30 @@ const REQUESTS_PER_CALLER_MAX: usize = 512;
 
 /// The number of open requests of each caller.
 #[derive(Debug, Clone)]
-pub(crate) struct Slots(Arc<Mutex<Budget<String>>>);
+pub struct Slots(Arc<Mutex<Budget<String>>>);
 
 /// Counts one request until it is dropped.
 #[derive(Debug)]
-pub(crate) struct Slot {
+pub struct Slot {
     slots: Slots,
     caller: String,
 }
 
 impl Slots {
     pub(crate) fn new() -> Self {
-        Self(Arc::new(Mutex::new(Budget::shared(REQUESTS_MAX, REQUESTS_PER_CALLER_MAX))))
+        Self::with_limits(REQUESTS_MAX, REQUESTS_PER_CALLER_MAX)
+    }
+
+    /// Creates slots with the limits of [`Budget::shared`].
+    pub fn with_limits(max: usize, max_per_caller: usize) -> Self {
+        Self(Arc::new(Mutex::new(Budget::shared(max, max_per_caller))))
     }
 
     /// Fails instead of waiting, because a stream can keep its slot for days.
-    pub(crate) fn take(&self, caller: Option<String>) -> Result<Slot, RelayError> {
+    ///
+    /// # Errors
+    /// The caller has too many open requests.
+    pub fn take(&self, caller: Option<String>) -> Result<Slot, RelayError> {
         let caller = caller.unwrap_or_default();
         match self.lock().try_take(&caller, 1) {
             true => Ok(Slot { slots: self.clone(), caller }),

@@ -17,6 +17,7 @@ use prost::Message as _;
 use tokio::sync::oneshot;
 use tonic::{Code, Request, Response, Status, Streaming};
 
+use super::heartbeats::{HeartbeatTimer, Pace, SilenceMonitor};
 use super::scheduler_grpc::unavailable;
 use super::{Context, MAX_MESSAGE_BYTES, parse_message};
 use crate::access::agent_keys::{AgentKeys, SharedKey};
@@ -28,6 +29,7 @@ pub(crate) struct Api {
     handle: Handle,
     agent_keys: AgentKeys,
     authority: Option<Arc<Authority>>,
+    pace: Arc<Pace>,
 }
 
 impl Api {
@@ -36,6 +38,7 @@ impl Api {
             handle: context.handle,
             agent_keys: context.agent_keys,
             authority: context.authority,
+            pace: Pace::new(),
         }
     }
 }
@@ -62,15 +65,18 @@ impl AgentLink for Api {
         let link = self.handle.link(peer, caller.name()).await.map_err(unavailable)?;
         let principal = caller.name().map(str::to_owned);
         let (reject, rejection) = oneshot::channel();
+        let (heartbeats, monitor) = self.pace.link();
         tokio::spawn(for_same_connection(read_messages(
             incoming,
             link.sender,
+            monitor,
             principal.clone(),
             self.authority.clone(),
             reject,
         )));
         let keys = self.agent_keys.clone();
-        let outgoing = Outgoing { messages: link.messages, rejection, principal, keys, key: None };
+        let outgoing =
+            Outgoing { messages: link.messages, heartbeats, rejection, principal, keys, key: None };
         let messages = futures::stream::unfold(outgoing, |mut outgoing| async move {
             Some((outgoing.next().await?, outgoing))
         });
@@ -81,6 +87,7 @@ impl AgentLink for Api {
 /// Stream of the messages that the leader loop sends to one agent.
 struct Outgoing {
     messages: queue::Receiver<MasterToAgent>,
+    heartbeats: HeartbeatTimer,
     /// Receives the error if a message from the agent could not be read. The stream then ends with that error, so that
     /// the agent can log it.
     rejection: oneshot::Receiver<Status>,
@@ -92,12 +99,18 @@ struct Outgoing {
 
 impl Outgoing {
     async fn next(&mut self) -> Option<Result<MasterToAgent, Status>> {
-        let Some(mut message) = self.messages.recv().await else {
+        let queued = tokio::select! {
+            biased;
+            heartbeat = self.heartbeats.next() => return Some(Ok(heartbeat)),
+            queued = self.messages.recv() => queued,
+        };
+        let Some(mut message) = queued else {
             return self.rejection.try_recv().ok().map(Err);
         };
         match &mut message.message {
             Some(master_to_agent::Message::Registered(registered)) => {
                 self.key = self.keys.share(registered);
+                self.heartbeats.start(registered);
             }
             Some(master_to_agent::Message::Refused(refused)) => {
                 log_refusal(
@@ -116,11 +129,13 @@ impl Outgoing {
 async fn read_messages(
     mut messages: Messages,
     sender: LinkSender,
+    monitor: SilenceMonitor,
     principal: Option<String>,
     authority: Option<Arc<Authority>>,
     reject: oneshot::Sender<Status>,
 ) {
-    if let Err(status) = forward(&mut messages, &sender, principal.as_deref(), authority).await
+    if let Err(status) =
+        forward(&mut messages, &sender, &monitor, principal.as_deref(), authority).await
         && is_unreadable(&status)
     {
         let event = "could not read a message from an agent; closing the agent's connection";
@@ -133,14 +148,22 @@ async fn read_messages(
 async fn forward(
     messages: &mut Messages,
     sender: &LinkSender,
+    monitor: &SilenceMonitor,
     principal: Option<&str>,
     authority: Option<Arc<Authority>>,
 ) -> Result<(), Status> {
-    while let Some(bytes) = messages.message().await? {
+    while let Some(bytes) = monitor.receive(messages.message(), sender).await? {
         // Reserve the memory before decoding, because a decoded message can be many times as large as its encoding.
         let size = measure(bytes.clone()).await?;
         let memory = sender.reserve(size).await.map_err(unavailable)?;
         let message = decode(bytes).await?;
+        match &message.message {
+            Some(agent_to_master::Message::Heartbeat(_)) => continue,
+            Some(agent_to_master::Message::Register(register)) if register.answers_heartbeats => {
+                monitor.agree();
+            }
+            _ => {}
+        }
         if let Some(authority) = &authority {
             Box::pin(check_host(authority, principal, &message)).await?;
         }

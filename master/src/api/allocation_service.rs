@@ -146,6 +146,7 @@ fn agent_group_to_wire(now: Now, group: AgentGroup) -> wire::AgentsVerdict {
         None => WireObstacle::None,
         Some(Obstacle::Gpus) => WireObstacle::Gpus,
         Some(Obstacle::Region) => WireObstacle::Region,
+        Some(Obstacle::Condition) => WireObstacle::Condition,
         Some(Obstacle::BelowMinimum) => WireObstacle::TooLittle,
         Some(Obstacle::Limit) => WireObstacle::Limit,
         Some(Obstacle::Headroom) => WireObstacle::Headroom,

@@ -11,11 +11,14 @@ mod event_records;
 mod files;
 mod form;
 mod framework_state;
+mod heartbeats;
+mod holder_probes;
 pub(crate) mod idle;
 mod legacy_operator;
 mod masters_service;
 mod metrics;
 mod names_service;
+pub(crate) mod next_leader;
 mod operator;
 mod operator_grpc;
 mod operator_service;
@@ -53,6 +56,7 @@ use crate::leader::settings::OperatorSettings;
 use crate::view::MasterFacts;
 
 pub(crate) use framework_state::{STATE_GRPC_PATH, STATE_PATH};
+pub(crate) use holder_probes::HolderProbes;
 pub(crate) use operator::MESOS_VERSION;
 #[cfg(test)]
 pub(crate) use operator::parse_command;
@@ -78,6 +82,7 @@ pub(crate) struct Context {
     pub(crate) masters: Masters,
     pub(crate) membership: MembershipRequests,
     pub(crate) agent_keys: AgentKeys,
+    pub(crate) holder_probes: HolderProbes,
     pub(crate) relay: Relay,
     /// `None` unless `mezzo cluster init` has created the cluster.
     pub(crate) authority: Option<Arc<Authority>>,

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use mezzo_access::{Identity, ServerKind};
 use mezzo_master_core::{FIRST_FORMAT, Registry};
 use mezzo_proto::storage::v1::command::Command as Kind;
-use mezzo_proto::storage::v1::{CommandBatch, MasterRecord};
+use mezzo_proto::storage::v1::{CommandBatch, MasterRecord, PutCounters};
 use mezzo_replicated_log::grpc::Peers;
 use prost::Message as _;
 use tokio::sync::watch;
@@ -39,11 +39,12 @@ struct Shared {
     addresses: watch::Sender<Vec<String>>,
 }
 
-/// Committed master records and registry format.
+/// Committed master records, registry format and cluster id.
 #[derive(Debug, Default)]
 struct CommittedMasters {
     records: BTreeMap<u64, MasterRecord>,
     format: u32,
+    cluster_id: String,
 }
 
 impl Masters {
@@ -68,6 +69,7 @@ impl Masters {
     /// Replaces the known masters with those in the registry, unless it lists no masters.
     pub(crate) fn replace(&self, registry: &Registry) {
         self.committed().format = registry.format();
+        self.committed().cluster_id.clone_from(&registry.counters.cluster_id);
         if registry.masters.is_empty() {
             return;
         }
@@ -77,7 +79,7 @@ impl Masters {
         registry.masters.values().for_each(|master| self.learn(master.clone()));
     }
 
-    /// Applies the membership and format changes of a committed entry.
+    /// Applies a committed entry's changes of the membership, the format and the cluster id.
     pub(crate) fn apply(&self, batch: &CommandBatch) {
         for kind in batch.commands.iter().filter_map(|command| command.command.as_ref()) {
             match kind {
@@ -86,6 +88,9 @@ impl Masters {
                 }
                 Kind::RemoveMaster(remove) => self.forget(remove.node_id),
                 Kind::PutFormat(put) => self.committed().format = put.format,
+                Kind::PutCounters(PutCounters { counters: Some(counters) }) => {
+                    self.committed().cluster_id.clone_from(&counters.cluster_id);
+                }
                 _ => {}
             }
         }
@@ -108,8 +113,18 @@ impl Masters {
         self.committed().records.get(&node_id).map(|master| master.address.clone())
     }
 
+    /// Asks another master whether its disk has space for new work.
+    pub(crate) async fn has_disk_space(&self, node_id: u64) -> bool {
+        self.shared.peers.has_disk_space(node_id).await
+    }
+
     pub(crate) fn all(&self) -> BTreeMap<u64, MasterRecord> {
         self.committed().records.clone()
+    }
+
+    /// Returns the cluster's id, which is empty until this master has received it from the first leader.
+    pub(crate) fn cluster_id(&self) -> String {
+        self.committed().cluster_id.clone()
     }
 
     /// Returns the cluster's registry format.

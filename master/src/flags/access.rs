@@ -7,6 +7,7 @@ use mezzo_access::{
     Identity, IdentityError, IdentityFlags, Plaintext, Realm, SecretFileError, TlsError, Verifiers,
     acls_flag,
 };
+use mezzo_discovery::NEXT_LEADER_PATH;
 use mezzo_enrollment::api::{JOIN_PATH, RENEW_PATH};
 use mezzo_master_relay::API_PATH;
 use mezzo_proto::v1;
@@ -276,6 +277,10 @@ impl RequiredAuthentication {
             _ if path == "/" || is_under(path, "/ui") => return Realm::Open,
             _ => match endpoint(path.trim_end_matches('/')) {
                 "/health" | "/version" | "/redirect" => return Realm::Open,
+                // Every kind of client follows the leader.
+                NEXT_LEADER_PATH => {
+                    ("mesos-master-readonly", self.agents && self.frameworks && self.readwrite)
+                }
                 STATE_PATH | STATE_GRPC_PATH => ("mesos-master-scheduler", self.frameworks),
                 path if is_under(path, "/api/v1/scheduler") => {
                     ("mesos-master-scheduler", self.frameworks)
@@ -309,6 +314,7 @@ mod tests {
         let scheduler = Realm::Closed("mesos-master-scheduler");
         for (path, realm) in [
             ("/health", Realm::Open),
+            ("/next-leader", readonly),
             ("/master/health/", Realm::Open),
             ("/master/state", readonly),
             ("/files/read", readonly),

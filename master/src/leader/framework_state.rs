@@ -53,11 +53,12 @@ impl FrameworkState {
 }
 
 impl<L: Log> Leader<L> {
-    /// Takes the core's next effect. The index of names follows at once, so that lookups never find it behind the core.
+    /// Takes the core's next effect. The index of names and the detector follow at once, so that they never lag behind.
     pub(super) fn poll_core(&mut self) -> Option<Effect> {
         let effect = self.core.poll_effect()?;
         if let Effect::View(change) = &effect {
             self.change_state(|state| state.observe(change));
+            self.follow_agents(change);
         }
         Some(effect)
     }

@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use mezzo_http_server::Charge;
@@ -15,6 +16,7 @@ use mezzo_types::{AgentId, FrameworkId, TaskId};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 use crate::api::stream_names::StreamNames;
+use crate::leader::detection::Observation;
 use crate::leader::framework_state::{StateAnswer, StateCall};
 use crate::leader::inbox::Inbox;
 use crate::leader::queue::{self, QueueLimits, queue};
@@ -64,6 +66,7 @@ pub(crate) enum Message {
     /// confirmed the leadership.
     Confirm(oneshot::Sender<()>),
     State(StateCall),
+    Observation(Observation),
     /// Looks up a DNS name for an agent.
     Lookup {
         request: LookupRequest,
@@ -132,7 +135,12 @@ impl Handle {
         let (agents, agent_receiver) = mpsc::channel(INPUT_QUEUE);
         let next_id = Arc::new(AtomicU64::new(1));
         let fair_queue_len = Arc::new(AtomicUsize::new(0));
-        let inbox = Inbox::new(call_receiver, agent_receiver, Arc::clone(&fair_queue_len));
+        let inbox = Inbox::new(
+            call_receiver,
+            agent_receiver,
+            agents.downgrade(),
+            Arc::clone(&fair_queue_len),
+        );
         let agent_memory = Arc::new(Semaphore::new(AGENT_INPUT_BYTES_MAX as usize));
         let names = StreamNames::default();
         (Self { calls, agents, agent_memory, fair_queue_len, next_id, names, charge: None }, inbox)
@@ -424,6 +432,21 @@ impl LinkSender {
             message: Box::new(message),
         };
         self.handle.agents.send(Message::Agent { input, memory }).await.map_err(|_| LeaderGone)
+    }
+
+    /// Reports that the agent has missed a heartbeat.
+    pub(crate) async fn overdue(&self, silent_for: Duration) {
+        self.observe(Observation::Overdue { link: self.link, silent_for }).await;
+    }
+
+    /// Reports that the overdue agent has sent a message.
+    pub(crate) async fn answered(&self) {
+        self.observe(Observation::Answered { link: self.link }).await;
+    }
+
+    async fn observe(&self, observation: Observation) {
+        // If the loop has ended, its suspicions have ended too.
+        self.handle.agents.send(Message::Observation(observation)).await.ok();
     }
 }
 

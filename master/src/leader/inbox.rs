@@ -47,6 +47,8 @@ enum Caller {
 pub(crate) struct Inbox {
     calls: mpsc::Receiver<Message>,
     agents: mpsc::Receiver<Message>,
+    /// The other end of `agents`. It is weak, so that the channel closes with the last handle.
+    agents_sender: mpsc::WeakSender<Message>,
     agents_next: bool,
     /// Waiting messages of frameworks and operators.
     fair_queue: FairQueue<Caller, Message>,
@@ -65,11 +67,13 @@ impl Inbox {
     pub(crate) fn new(
         calls: mpsc::Receiver<Message>,
         agents: mpsc::Receiver<Message>,
+        agents_sender: mpsc::WeakSender<Message>,
         fair_queue_len: Arc<AtomicUsize>,
     ) -> Self {
         Self {
             calls,
             agents,
+            agents_sender,
             agents_next: false,
             fair_queue: FairQueue::default(),
             waiting_bytes: Budget::default(),
@@ -110,6 +114,19 @@ impl Inbox {
             true => self.next_agent_message().or_else(|| self.next_call()),
             false => self.next_call().or_else(|| self.next_agent_message()),
         }
+    }
+
+    /// Awaits `message` in a new task, and then queues it behind the waiting messages of agents.
+    pub(crate) fn queue_behind_agents(
+        &self,
+        message: impl Future<Output = Message> + Send + 'static,
+    ) {
+        let sender = self.agents_sender.clone();
+        tokio::spawn(async move {
+            let message = message.await;
+            // The loop may have ended meanwhile.
+            sender.upgrade()?.send(message).await.ok()
+        });
     }
 
     /// Adds the processing time of the last message to its sender's total in the fair queue.
@@ -174,7 +191,10 @@ impl Inbox {
                 return Caller::State(call.principal.as_deref().map(Principal::new));
             }
             Message::Lookup { .. } => return Caller::Dns,
-            Message::Agent { .. } | Message::Link { .. } | Message::Confirm(_) => {
+            Message::Agent { .. }
+            | Message::Link { .. }
+            | Message::Observation(_)
+            | Message::Confirm(_) => {
                 return Caller::Unattributed;
             }
         };
@@ -212,7 +232,11 @@ fn bytes_of(message: &Message) -> usize {
         | Message::Lookup { charge, .. } => {
             CALL_BYTES + charge.as_ref().map_or(0, |charge| charge.uncounted())
         }
-        Message::Input(_) | Message::Agent { .. } | Message::Link { .. } | Message::Confirm(_) => 0,
+        Message::Input(_)
+        | Message::Agent { .. }
+        | Message::Link { .. }
+        | Message::Observation(_)
+        | Message::Confirm(_) => 0,
     }
 }
 

@@ -142,6 +142,7 @@ impl Leadership {
             masters: masters.clone(),
             membership: membership.clone(),
             agent_keys,
+            holder_probes: api::HolderProbes::default(),
             relay: relay.clone(),
             authority: authority.clone(),
             drivers: Arc::clone(&drivers),
@@ -163,6 +164,7 @@ impl Leadership {
             flags: flag_values,
         };
         let api = api::router(context, shared.static_routes.clone()).await;
+        let api = api::next_leader::announce_term(api, &masters.cluster_id(), term);
         let mut helpers = vec![
             AbortOnDrop(tokio::spawn(view.clone().run_publisher())),
             AbortOnDrop(tokio::spawn(web.record_history())),

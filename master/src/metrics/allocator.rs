@@ -97,6 +97,10 @@ impl Allocator for TimedAllocator {
         self.inner.set_demands(now, framework, role, demands);
     }
 
+    fn set_condition(&mut self, now: Now, agent: &AgentId, has_condition: bool) {
+        self.inner.set_condition(now, agent, has_condition);
+    }
+
     fn set_maintenance(&mut self, agent: &AgentId, window: Option<Range<i64>>) {
         self.inner.set_maintenance(agent, window);
     }

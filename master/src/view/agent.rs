@@ -11,7 +11,7 @@ use mezzo_types::{FrameworkId, Resources};
 use prost::Message;
 
 use super::pages::{Entry, Form};
-use super::scan::put_resources;
+use super::scan::{put_field_header, put_resources};
 use super::sum::Sum;
 use mezzo_legacy_json as legacy;
 use mezzo_legacy_json::{Object, list, text};
@@ -79,6 +79,9 @@ pub(super) struct AgentFacts {
     pub(super) total: Resources,
     pub(super) deactivated: bool,
     pub(super) drain: Option<(v1::DrainInfo, i64)>,
+    /// `Some` if the agent is suspect or shutting down.
+    pub(super) condition: Option<v1::AgentCondition>,
+    pub(super) port_blocked: bool,
     pub(super) encoded: OnceLock<Bytes>,
 }
 
@@ -89,27 +92,11 @@ pub(super) struct AgentEntry {
 }
 
 impl AgentFacts {
-    #[expect(clippy::too_many_arguments, reason = "mirrors the fields of ViewChange::Agent")]
-    pub(super) fn new(
-        info: v1::AgentInfo,
-        version: String,
-        state: AgentState,
-        since_unix_ns: i64,
-        registered_unix_ns: i64,
-        total: &[v1::Resource],
-        deactivated: bool,
-        drain: Option<(v1::DrainInfo, i64)>,
-    ) -> AgentFacts {
-        AgentFacts {
-            info,
-            version,
-            state,
-            since_unix_ns,
-            registered_unix_ns,
-            total: Resources::from_proto(total).unwrap_or_default(),
-            deactivated,
-            drain,
-            encoded: OnceLock::new(),
+    /// Appends the agent's condition, if it has any, as an element of `GetAgents.conditions`.
+    pub(super) fn put_condition(&self, out: &mut Vec<u8>) {
+        if let Some(condition) = &self.condition {
+            put_field_header(out, 10_003, condition.encoded_len());
+            out.extend(condition.encode_to_vec());
         }
     }
 
@@ -147,6 +134,7 @@ impl AgentFacts {
             drain_info: self.drain.as_ref().map(|(info, _)| *info),
             estimated_drain_start_time: self.drain.as_ref().map(|(_, since)| time(*since)),
             disconnected_time: disconnected.then(|| time(self.since_unix_ns)),
+            port_blocked: self.port_blocked.then_some(true),
             ..get_agents::Agent::default()
         }
     }

@@ -114,10 +114,16 @@ impl Snapshot {
                 selection.add((id.value.as_str(), ""), field, agent);
             }
         }
-        selection.encode(|agent| match viewer {
-            Some(viewer) => Arc::new(viewer.filter_agent(agent, None)),
-            None => Arc::clone(agent),
-        })
+        let mut conditions = Vec::new();
+        let mut page = selection.encode(|agent| {
+            agent.facts.put_condition(&mut conditions);
+            match viewer {
+                Some(viewer) => Arc::new(viewer.filter_agent(agent, None)),
+                None => Arc::clone(agent),
+            }
+        });
+        page.list.extend(conditions);
+        page
     }
 }
 
@@ -153,7 +159,7 @@ impl<'a, T: Entry> Selection<'a, T> {
     }
 
     /// Encodes the page. `visible_part` returns the part of an entry that the caller may see.
-    fn encode(self, visible_part: impl Fn(&T) -> T) -> EncodedPage<'a> {
+    fn encode(self, mut visible_part: impl FnMut(&T) -> T) -> EncodedPage<'a> {
         let (mut list, mut scratch) = (Vec::new(), Vec::new());
         let mut last = None;
         for (count, (key, entries)) in self.entries.into_iter().enumerate() {

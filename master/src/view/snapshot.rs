@@ -194,6 +194,13 @@ impl Snapshot {
                 parts.fields(2, recovered);
                 parts.fields(10_001, unreachable);
                 parts.fields(10_002, gone);
+                for page in registered.pages().chain(recovered.pages()) {
+                    let mut conditions = Vec::new();
+                    for agent in page.entries() {
+                        agent.facts.put_condition(&mut conditions);
+                    }
+                    parts.put(conditions.into());
+                }
             }
             Read::Frameworks => {
                 parts.fields(1, &self.frameworks);

@@ -10,13 +10,13 @@ mod orphans;
 mod tasks;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use mezzo_master_core::{AgentState, ViewChange};
 use mezzo_proto::v1;
 use mezzo_proto::v1::quota::QuotaConfig;
-use mezzo_types::{AgentId, ExecutorId, FrameworkId, OfferId, TaskId};
+use mezzo_types::{AgentId, ExecutorId, FrameworkId, OfferId, Resources, TaskId};
 
 use self::orphans::Orphans;
 use super::agent::{AgentEntry, AgentFacts, Load};
@@ -199,16 +199,21 @@ impl State {
                 total,
                 deactivated,
                 drain,
-            } => self.put_agent(AgentFacts::new(
+                condition,
+                port_blocked,
+            } => self.put_agent(AgentFacts {
                 info,
                 version,
                 state,
                 since_unix_ns,
                 registered_unix_ns,
-                &total,
+                total: Resources::from_proto(&total).unwrap_or_default(),
                 deactivated,
                 drain,
-            )),
+                condition,
+                port_blocked,
+                encoded: OnceLock::new(),
+            }),
             ViewChange::AgentRemoved(id) => self.remove_agent(&id),
             ViewChange::Task(task) => self.put_task(task),
             ViewChange::TaskResized { framework, task, resources, limits } => {

@@ -63,6 +63,8 @@ fn agent(id: &str, state: AgentState) -> ViewChange {
         total: resources("cpus:8;mem:1024;ports:[31000-32000]", None),
         deactivated: false,
         drain: None,
+        condition: None,
+        port_blocked: false,
     }
 }
 

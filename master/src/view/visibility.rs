@@ -137,6 +137,7 @@ impl Viewer {
                 version: facts.version.clone(),
                 total: facts.total.filter(|resource| self.sees_resource(resource)),
                 drain: facts.drain,
+                condition: facts.condition.clone(),
                 encoded: OnceLock::new(),
                 ..**facts
             }),

@@ -8,6 +8,7 @@ use mezzo_legacy_json::seconds;
 use mezzo_master_core::AgentState;
 use mezzo_master_web::{self as web, FrameworkState, Iter};
 use mezzo_proto::v1;
+use mezzo_proto::v1::agent_condition::Suspicion;
 use mezzo_types::Resources;
 
 use super::View;
@@ -87,19 +88,34 @@ impl web::Agent for AgentEntry {
     }
 
     fn state(&self) -> web::AgentState {
+        let is_shutting_down =
+            self.facts.condition.as_ref().is_some_and(|condition| condition.shutting_down());
         match (self.facts.state, self.facts.drain.map(|(drain, _)| drain.state())) {
+            _ if suspicion(self).is_some() => web::AgentState::Suspect,
+            _ if is_shutting_down => web::AgentState::ShuttingDown,
             (AgentState::Active, Some(v1::DrainState::Drained)) => web::AgentState::Drained,
             (AgentState::Active, Some(_)) => web::AgentState::Draining,
             (AgentState::Active, None) if self.facts.deactivated => web::AgentState::Deactivated,
             (AgentState::Active, None) => web::AgentState::Active,
             (AgentState::Disconnected, _) => web::AgentState::Disconnected,
-            (AgentState::Recovered, _) => web::AgentState::Recovered,
+            (AgentState::Recovered, _) => web::AgentState::Recovering,
             (AgentState::Unreachable, _) => web::AgentState::Unreachable,
             (AgentState::Gone, _) => web::AgentState::Gone,
         }
     }
 
+    fn is_registered(&self) -> bool {
+        matches!(self.facts.state, AgentState::Active | AgentState::Disconnected)
+    }
+
+    fn has_spares_held(&self) -> bool {
+        suspicion(self).is_some_and(|suspicion| !suspicion.spares_allowed())
+    }
+
     fn since(&self) -> f64 {
+        if let Some(time) = suspicion(self).and_then(|suspicion| suspicion.silent_since) {
+            return seconds(time.nanoseconds);
+        }
         let drain = self.facts.drain.filter(|_| self.facts.state == AgentState::Active);
         seconds(drain.map_or(self.facts.since_unix_ns, |(_, since)| since))
     }
@@ -235,6 +251,10 @@ impl web::Task for TaskEntry {
     fn decode(&self) -> v1::Task {
         TaskEntry::decode(self)
     }
+}
+
+fn suspicion(agent: &AgentEntry) -> Option<&Suspicion> {
+    agent.facts.condition.as_ref()?.suspicion.as_ref()
 }
 
 fn holding_resources(counts: &Counts) -> usize {

@@ -8,7 +8,7 @@ use mezzo_proto::v1::state::{Change, Conflict, Entry, List, Response, Write};
 
 use crate::error::{StateError, at_most, require};
 use crate::keys::Namespace;
-use crate::records::{Records, check_commit_size, delete, put};
+use crate::records::{Allowance, Records, check_commit_size, delete, put};
 
 /// Maximum length of a key; enough for a deep path.
 const KEY_BYTES_MAX: usize = 1024;
@@ -34,7 +34,7 @@ pub(crate) fn write(
     records: &mut Records,
     namespace: &Namespace,
     lease: Option<LeaseRecord>,
-    Write { changes, sequence }: Write,
+    Write { changes, sequence, essential }: Write,
 ) -> Result<Response, StateError> {
     validate(namespace, &changes)?;
     if let Some(lease) =
@@ -67,7 +67,11 @@ pub(crate) fn write(
             None => delete(key),
         }
     });
-    records.commit(namespace.principal, changes.chain(lease).chain([revision]).collect())?;
+    let changes = changes.chain(lease).chain([revision]).collect();
+    match essential {
+        true => records.commit_with(Some(Allowance::Essential), namespace.principal, changes)?,
+        false => records.commit(namespace.principal, changes)?,
+    }
     Ok(Response { version, ..Response::default() })
 }
 

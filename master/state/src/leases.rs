@@ -48,11 +48,11 @@ impl Leases {
     pub(crate) fn held(&self, now: Now, records: &Records, namespace: &Namespace) -> Option<Lease> {
         let LeaseRecord { epoch, holder, address, ttl_ms, .. } =
             stored(records, namespace)?.clone();
-        let renewed_ns = self.renewed_ns.get(&epoch).copied().unwrap_or(self.elected_ns);
-        let remaining_ms =
-            ttl_ms.saturating_sub(now.mono_ns.saturating_sub(renewed_ns) / 1_000_000);
+        let ms_since = |time_ns: u64| now.mono_ns.saturating_sub(time_ns) / 1_000_000;
+        let silent_ms = self.renewed_ns.get(&epoch).copied().map(ms_since);
+        let remaining_ms = ttl_ms.saturating_sub(silent_ms.unwrap_or(ms_since(self.elected_ns)));
         let restored_version = records.restored_revision;
-        let lease = Lease { epoch, holder, address, remaining_ms, restored_version };
+        let lease = Lease { epoch, holder, address, remaining_ms, restored_version, silent_ms };
         (remaining_ms > 0).then_some(lease)
     }
 

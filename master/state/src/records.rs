@@ -28,8 +28,7 @@ const RECORD_OVERHEAD_BYTES: usize = 256;
 const LEASES_MAX: usize = 1024;
 /// Maximum size of an atomic change. The rest of a command is for its framing.
 const COMMIT_BYTES_MAX: usize = COMMAND_BYTES_MAX - 64;
-/// Bytes of leases and deletions that one principal may write while the disk is full. The store keeps only a little
-/// space in reserve.
+/// Size of each [`Allowance`] of one principal. The store keeps only a little space in reserve.
 const FULL_DISK_BYTES_MAX: usize = 256 << 10;
 /// Size at which a page of a list ends, so that one call cannot delay other calls for long.
 const PAGE_BYTES: usize = 1 << 20;
@@ -43,13 +42,28 @@ pub enum Effect {
     LeaseEnded { epoch: u64 },
 }
 
+/// A kind of change that is stored even while the disk is full. Each kind has its own budget, so that changing names
+/// cannot prevent an election.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) enum Allowance {
+    /// Leases, deletions and essential writes.
+    Essential,
+    Names,
+}
+
+#[derive(Debug)]
+struct FullDisk {
+    message: String,
+    /// The bytes written since the disk became full.
+    written: Budget<(Option<Principal>, Allowance)>,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Records {
     by_key: BTreeMap<String, StateRecord>,
     bytes: Budget<Option<Principal>>,
     leases: Budget<Option<Principal>>,
-    /// Set while the disk is full: the error message, and the bytes written since then.
-    full_disk: Option<(String, Budget<Option<Principal>>)>,
+    full_disk: Option<FullDisk>,
     effects: VecDeque<Effect>,
     /// See `Counters.restored_revision`.
     pub(crate) restored_revision: u64,
@@ -113,14 +127,29 @@ impl Records {
     }
 
     pub(crate) fn set_shortage(&mut self, shortage: Option<String>) {
-        let written = self.full_disk.take().map(|(_, written)| written);
+        let written = self.full_disk.take().map(|full_disk| full_disk.written);
         let written = written.unwrap_or_else(|| Budget::per_holder(FULL_DISK_BYTES_MAX));
-        self.full_disk = shortage.map(|message| (message, written));
+        self.full_disk = shortage.map(|message| FullDisk { message, written });
+    }
+
+    pub(crate) fn shortage(&self) -> Option<String> {
+        self.full_disk.as_ref().map(|full_disk| full_disk.message.clone())
     }
 
     /// Writes the records of a call atomically, if they are within the limits. Their keys must differ.
     pub(crate) fn commit(
         &mut self,
+        principal: &str,
+        records: Vec<StateRecord>,
+    ) -> Result<(), StateError> {
+        let adds_data = records.iter().any(|record| charged_bytes(record) > 0);
+        self.commit_with((!adds_data).then_some(Allowance::Essential), principal, records)
+    }
+
+    /// Like [`commit`](Self::commit), but charges `allowance` while the disk is full.
+    pub(crate) fn commit_with(
+        &mut self,
+        allowance: Option<Allowance>,
         principal: &str,
         records: Vec<StateRecord>,
     ) -> Result<(), StateError> {
@@ -131,11 +160,10 @@ impl Records {
         let bytes = command.encoded_len();
         check_commit_size(bytes)?;
         self.check_growth(&principal, &command.records)?;
-        if let Some((message, written)) = &mut self.full_disk {
-            let adds_data = command.records.iter().any(|record| charged_bytes(record) > 0);
-            if adds_data || !written.try_take(&principal, bytes) {
-                return Err(StateError::DiskFull(message.clone()));
-            }
+        if let Some(FullDisk { message, written }) = &mut self.full_disk
+            && !allowance.is_some_and(|allowance| written.try_take(&(principal, allowance), bytes))
+        {
+            return Err(StateError::DiskFull(message.clone()));
         }
         self.write(command);
         Ok(())

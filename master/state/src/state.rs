@@ -80,6 +80,9 @@ impl State {
             _ => false,
         };
         let mut response = Response::default();
+        if matches!(kind, Kind::Acquire(_) | Kind::Renew(_)) {
+            response.disk_shortage = records.shortage();
+        }
         match kind {
             _ if lease.is_none() && (needs_lease || call.epoch != 0) => response.fenced = true,
             Kind::Get(get) => response.entries.extend(entries::get(records, &namespace, &get.key)),

@@ -36,7 +36,12 @@ pub trait Agent {
     fn info(&self) -> &v1::AgentInfo;
     fn version(&self) -> &str;
     fn state(&self) -> AgentState;
-    /// Returns the start of the drain, or else the time of the last change of the connection.
+    /// Returns whether the agent has registered with this leader, and is neither unreachable nor gone.
+    fn is_registered(&self) -> bool;
+    /// Returns whether the agent is suspect, and frameworks may not start spares for its tasks.
+    fn has_spares_held(&self) -> bool;
+    /// Returns the time of a suspect agent's last answer, or else the start of the drain, or else the time of the last
+    /// change of the connection.
     fn since(&self) -> f64;
     fn registered_at(&self) -> f64;
     fn total(&self) -> &Resources;
@@ -134,15 +139,18 @@ pub struct Totals {
     pub offered: Quantities,
 }
 
-/// The state of an agent's connection or, for a connected agent, the state that operators have set.
+/// An agent's condition, or else the state of its connection, or else the state that operators have set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AgentState {
     Active,
     Deactivated,
     Draining,
     Drained,
+    ShuttingDown,
     Disconnected,
-    Recovered,
+    /// The agent has not registered since the election.
+    Recovering,
+    Suspect,
     Unreachable,
     Gone,
 }
@@ -191,15 +199,13 @@ impl AgentState {
             Self::Deactivated => "deactivated",
             Self::Draining => "draining",
             Self::Drained => "drained",
+            Self::ShuttingDown => "shutting_down",
             Self::Disconnected => "disconnected",
-            Self::Recovered => "recovered",
+            Self::Recovering => "recovering",
+            Self::Suspect => "suspect",
             Self::Unreachable => "unreachable",
             Self::Gone => "gone",
         }
-    }
-
-    pub(crate) fn is_registered(self) -> bool {
-        !matches!(self, Self::Recovered | Self::Unreachable | Self::Gone)
     }
 }
 

@@ -98,11 +98,13 @@ impl Event {
         let (hostname, state) = (&agent.info().hostname, agent.state());
         let severity = match state {
             _ if before == Some(state) => return None,
-            AgentState::Recovered => return None,
-            AgentState::Disconnected | AgentState::Unreachable => Severity::Warning,
+            AgentState::Recovering => return None,
+            AgentState::Disconnected | AgentState::Suspect | AgentState::Unreachable => {
+                Severity::Warning
+            }
             _ => Severity::Info,
         };
-        let message = format!("Agent {hostname} is {}", state.name());
+        let message = format!("Agent {hostname} is {}", state.name().replace('_', " "));
         let target = Target::Agent { agent_id: agent.id().to_owned() };
         let time = if before.is_some() { unix_time() } else { agent.since() };
         Some(Self {

@@ -121,7 +121,7 @@ impl<'a> Reader<'a> {
 
     fn totals_of(&self, agents: &[Arc<dyn Agent>]) -> Totals {
         let mut totals = Totals::default();
-        for agent in agents.iter().filter(|agent| agent.state().is_registered()) {
+        for agent in agents.iter().filter(|agent| agent.is_registered()) {
             totals.total.add_all(&self.quantities(agent.total()));
             totals.allocated.add_all(&self.quantities(&agent.allocated()));
             totals.offered.add_all(&self.quantities(&agent.offered()));

@@ -19,7 +19,7 @@ use super::HANDSHAKE_TIMEOUT;
 use super::dialler::{Dialler, request};
 use super::hello::hello;
 use super::proto::replicated_log_client::ReplicatedLogClient;
-use super::proto::{StateFrame, state_frame};
+use super::proto::{DiskSpaceRequest, StateFrame, state_frame};
 use crate::error::StateError;
 use crate::transport::{Inbox, StateSink, Transport};
 
@@ -135,6 +135,17 @@ impl Peers {
     /// Disconnects from node `node_id` and forgets it.
     pub fn remove(&self, node_id: u64) {
         self.peers().remove(&node_id);
+    }
+
+    /// Asks node `node_id` whether its disk has space for new work. Returns false if the node does not answer.
+    pub async fn has_disk_space(&self, node_id: u64) -> bool {
+        let connecting = self.peers().get(&node_id).map(|peer| (peer.connector)());
+        let asking = async {
+            let mut client = ReplicatedLogClient::new(connecting?.await.ok()?);
+            client.disk_space(request(&self.shared.inbox, DiskSpaceRequest {})).await.ok()
+        };
+        let response = tokio::time::timeout(HANDSHAKE_TIMEOUT, asking).await.ok().flatten();
+        response.is_some_and(|response| response.get_ref().has_space)
     }
 
     fn peers(&self) -> std::sync::MutexGuard<'_, BTreeMap<u64, Peer>> {

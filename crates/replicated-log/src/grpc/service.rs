@@ -12,7 +12,10 @@ use tonic::{Request, Response, Status, Streaming};
 use super::hello::{hello, receive_hello};
 use super::incarnations::{Incarnations, StreamPermit};
 use super::proto::replicated_log_server::{ReplicatedLog, ReplicatedLogServer};
-use super::proto::{Hello, Message, StateFrame, StateTaken, message, state_frame};
+use super::proto::{
+    DiskSpaceRequest, DiskSpaceResponse, Hello, Message, StateFrame, StateTaken, message,
+    state_frame,
+};
 use super::{HANDSHAKE_TIMEOUT, MESSAGE_BYTES};
 use crate::error::StateError;
 use crate::transport::{Inbox, StateInbox};
@@ -215,6 +218,13 @@ impl ReplicatedLog for Service {
             snapshot = Some(state_inbox);
         }
         Err(Status::invalid_argument("the stream ended before the snapshot was complete"))
+    }
+
+    async fn disk_space(
+        &self,
+        _: Request<DiskSpaceRequest>,
+    ) -> Result<Response<DiskSpaceResponse>, Status> {
+        Ok(Response::new(DiskSpaceResponse { has_space: self.inbox.has_disk_space() }))
     }
 }
 

@@ -110,6 +110,8 @@ pub(super) struct Agent {
     pub(super) options: AgentOptions,
     /// False if the agent is deactivated: it keeps its allocations but is not offered.
     pub(super) active: bool,
+    /// True if the agent is suspect or shutting down.
+    pub(super) has_condition: bool,
     /// The scheduled maintenance, in nanoseconds since the Unix epoch.
     pub(super) maintenance: Option<Range<i64>>,
     /// The amounts that this agent currently adds to the cluster-wide sum of free resources. That sum must cover all
@@ -165,6 +167,7 @@ impl Agent {
             id,
             options,
             active: true,
+            has_condition: false,
             maintenance: None,
             counted_free: Amounts::default(),
             free: FreeResources::clone(&total),

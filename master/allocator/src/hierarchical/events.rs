@@ -138,6 +138,23 @@ impl Allocator for HierarchicalAllocator {
         }
     }
 
+    fn set_condition(&mut self, now: Now, agent: &AgentId, has_condition: bool) {
+        let Some(number) = self.agent_numbers.get(agent).copied() else { return };
+        let Some(state) = self.agents.get_mut(number) else { return };
+        if std::mem::replace(&mut state.has_condition, has_condition) == has_condition {
+            return;
+        }
+        let needs_pass = match has_condition {
+            true => self.end_holds_for_condition(number),
+            false => {
+                self.frameworks.values().any(|state| state.options.capabilities.agent_conditions)
+            }
+        };
+        if needs_pass {
+            self.enqueue_agent(now, number);
+        }
+    }
+
     fn remove_agent(&mut self, agent: &AgentId) {
         self.quotas.end_await(agent, &self.tree);
         if let Some(number) = self.agent_numbers.swap_remove(agent) {

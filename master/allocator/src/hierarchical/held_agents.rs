@@ -61,6 +61,18 @@ impl HierarchicalAllocator {
         Some(Hold { id, demand, client, preferences: client.preferences.as_ref()? })
     }
 
+    /// Releases an agent from the demands that cannot use it while it has a condition. Returns whether a hold ended.
+    pub(super) fn end_holds_for_condition(&mut self, agent: AgentIndex) -> bool {
+        let mut has_ended = false;
+        while let Some(Hold { id, preferences, .. }) = self.hold_on(agent)
+            && preferences.capabilities.agent_conditions
+        {
+            self.hold_back.end_hold(agent, id);
+            has_ended = true;
+        }
+        has_ended
+    }
+
     /// Chooses the client for which offers were rescinded or the agent is held, if its demand fits now.
     pub(super) fn pick_for_demand(&mut self, number: AgentIndex) -> Option<Pick> {
         if let Some(id) = self.hold_back.take_handover(number)
@@ -128,7 +140,7 @@ impl HierarchicalAllocator {
         let Some(Hold { demand, client, preferences, .. }) = self.hold_for(id) else {
             return false;
         };
-        self.missing_capability(agent, preferences).is_none()
+        self.capability_obstacle(agent, preferences).is_none()
             && preferences.allows(agent)
             && agent.suits(now, demand)
             && !self.policy_excludes(id.client, agent, &Resources::new())

@@ -57,7 +57,7 @@ impl HierarchicalAllocator {
             Amounts::of(offer.resources, |resource| preferences.can_use(&client.role, resource));
         let mut demands = self.demands.of(id).peekable();
         meets_minimum(&usable, &self.minimum, !usable.is_zero())
-            && self.missing_capability(agent, preferences).is_none()
+            && self.capability_obstacle(agent, preferences).is_none()
             && preferences.allows(agent)
             && (demands.peek().is_none() || demands.any(|(_, wait)| agent.suits(now, &wait.demand)))
     }

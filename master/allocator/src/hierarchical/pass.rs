@@ -251,7 +251,7 @@ impl HierarchicalAllocator {
         eligible: &EligibleResources,
         filter_cache: &mut FilterCache,
     ) -> Option<Obstacle> {
-        if let Some(obstacle) = self.missing_capability(agent, preferences) {
+        if let Some(obstacle) = self.capability_obstacle(agent, preferences) {
             return Some(obstacle);
         }
         let (resources, amounts) = match &eligible.part {
@@ -277,8 +277,8 @@ impl HierarchicalAllocator {
         Some(Obstacle::Refused { until_ns })
     }
 
-    /// Returns the capability that a framework lacks to use the agent at all.
-    pub(super) fn missing_capability(
+    /// Returns why the framework's capabilities keep it from using the agent at all.
+    pub(super) fn capability_obstacle(
         &self,
         agent: &Agent,
         preferences: &Preferences,
@@ -288,6 +288,9 @@ impl HierarchicalAllocator {
         }
         if agent.options.remote_region && !preferences.capabilities.region_aware {
             return Some(Obstacle::Region);
+        }
+        if agent.has_condition && preferences.capabilities.agent_conditions {
+            return Some(Obstacle::Condition);
         }
         None
     }

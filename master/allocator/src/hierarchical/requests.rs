@@ -65,7 +65,7 @@ impl HierarchicalAllocator {
         let mut unusable = None::<Resources>;
         for role in &options.roles {
             let preferences = Preferences::new(options, role, &self.minimum, &self.tree.policy);
-            if self.missing_capability(agent, &preferences).is_some() || !preferences.allows(agent)
+            if self.capability_obstacle(agent, &preferences).is_some() || !preferences.allows(agent)
             {
                 continue;
             }
@@ -155,7 +155,7 @@ impl Trial<'_> {
             .get(number)
             .filter(|agent| agent.active)
             .ok_or(Conflict::Unavailable)?;
-        if let Some(obstacle) = allocator.missing_capability(agent, &self.preferences) {
+        if let Some(obstacle) = allocator.capability_obstacle(agent, &self.preferences) {
             return Err(Conflict::Obstacle(obstacle));
         }
         if !self.preferences.allows(agent) {

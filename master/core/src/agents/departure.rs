@@ -131,6 +131,8 @@ impl Master {
             total: Vec::new(),
             deactivated: false,
             drain: None,
+            condition: None,
+            port_blocked: false,
         });
     }
 
@@ -181,6 +183,7 @@ impl Master {
         for (framework, status) in statuses {
             self.send_status(framework, status, removal_position.max(forget_position));
         }
+        self.conditions.forget(agent.id(), &mut self.output);
         self.manage_all_unattended(now, agent.tasks());
     }
 
@@ -204,6 +207,7 @@ impl Master {
         self.output.persist(CommandKind::RemoveAgent(RemoveAgent { agent_id: id.to_string() }));
         self.forget_tasks(agent.tasks());
         self.end_operations(&agent, None);
+        self.conditions.forget(id, &mut self.output);
         self.output.view(ViewChange::AgentRemoved(id.clone()));
         self.manage_all_unattended(now, agent.tasks());
     }

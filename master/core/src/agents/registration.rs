@@ -9,6 +9,7 @@ use mezzo_proto::storage::v1::agent_record;
 use mezzo_types::deliberate_bug::{Bug, is_on};
 use mezzo_types::{AgentId, FrameworkId, Now, Position, Principal, Resources, validate_role};
 
+use super::conditions::Condition;
 use super::departure::gone_message;
 use super::reconciliation::{Reconciliation, RegistrationContext};
 use crate::agents::Agent;
@@ -131,6 +132,8 @@ impl Master {
         let old_info = previous.map(|agent| agent.info.clone());
         let old_total = previous.map(|agent| agent.confirmed_total.clone());
         let old_principal = previous.and_then(|agent| agent.principal().cloned());
+        let has_new_peer =
+            self.stores_contacts() && previous.is_some_and(|agent| agent.peer != peer);
         if let Some(old_link) = old_link {
             self.unlink(now, &id);
             self.refuse_link(
@@ -154,7 +157,7 @@ impl Master {
         let agent = self.agents.get(&id);
         let changed = agent.map(|a| &a.info) != old_info.as_ref()
             || agent.map(|a| &a.confirmed_total) != old_total.as_ref();
-        if changed || has_new_principal || rebooted || was_unreachable {
+        if changed || has_new_principal || has_new_peer || rebooted || was_unreachable {
             admitted_position =
                 admitted_position.max(self.persist_agent(now, &id, agent_record::State::Admitted));
         }
@@ -187,6 +190,8 @@ impl Master {
             // The key that signs access tokens for this agent. It must be random, and this state machine cannot
             // generate random numbers, so the master's I/O layer fills it in.
             token_key: Bytes::new(),
+            // The I/O layer sends the heartbeats, and announces them here.
+            heartbeat_interval_ms: 0,
         };
         // `Registered` tells the agent whether it may later reregister with a digest (hash) of its tasks instead of the
         // full list. The master allows that if the registry's format version shows that all masters support digests. So
@@ -201,6 +206,8 @@ impl Master {
         self.resend_missed_messages(link, &id, &register, reconciliation.duplicates);
         self.repeat_drain(link, &id);
         self.add_to_allocator(now, &id);
+        let condition = Condition { suspicion: None, shutting_down: register.shutting_down };
+        self.set_condition(now, &id, condition);
         self.view_agent(&id);
         self.queue_task_list_request(&id);
         let displaced = self.agents.claim_address(&id);
@@ -247,6 +254,8 @@ impl Master {
         agent.resizes_tasks = register.resizes_tasks;
         agent.owes_completed_tasks &= register.lists_completed_tasks;
         agent.registered_unix_ns = now.unix_ns;
+        // The agent owes no answer before its first ping.
+        agent.received_since_ping = true;
         agent.ping_due_ns = now.plus(self.config.agent_ping_timeout);
         self.timers.set(agent.ping_due_ns, Timer::Ping(link));
         self.agents.insert_connected(now, link, agent);

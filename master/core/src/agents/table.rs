@@ -23,6 +23,7 @@ mod transitions;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
+use mezzo_proto::v1::AgentCondition;
 use mezzo_types::{AgentId, FrameworkId, IdMap, Now, TaskId};
 
 pub(crate) use self::agent::{Agent, identifying_info};
@@ -289,7 +290,11 @@ impl Agents {
 
     /// Returns the update that writes the agent's current state to the API view (the copy of the state that serves
     /// reads).
-    pub(crate) fn to_view(&self, id: &AgentId) -> Option<ViewChange> {
+    pub(crate) fn to_view(
+        &self,
+        id: &AgentId,
+        condition: Option<AgentCondition>,
+    ) -> Option<ViewChange> {
         let agent = self.get(id)?;
         let (state, since_unix_ns) = match agent.unreachable_since_unix_ns {
             Some(since) => (AgentState::Unreachable, since),
@@ -306,6 +311,8 @@ impl Agents {
             total: (&agent.total + &agent.pool).to_proto(),
             deactivated: agent.deactivated,
             drain: agent.drain,
+            condition,
+            port_blocked: agent.port_blocked,
         })
     }
 

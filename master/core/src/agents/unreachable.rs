@@ -120,6 +120,7 @@ impl Master {
         for (framework, task) in tasks {
             self.task_unreachable(now, &framework, &task, position);
         }
+        self.conditions.forget(id, &mut self.output);
         self.operations_unreachable(id, position);
         self.allocator.remove_agent(id);
         self.drop_executors_of_agent(id);

@@ -29,6 +29,7 @@ impl Master {
         self.timers.cancel(due, Timer::Heartbeat(stream));
         self.allocator.deactivate_framework(id);
         self.availability.framework_changed(id, &self.frameworks);
+        self.conditions.unsubscribe(stream);
         self.remove_offers_of_framework(now, id);
         self.forget_inverse_offers_of_framework(id);
         self.view_framework(id);

@@ -292,6 +292,7 @@ impl Master {
         }
         self.send_info_to_agents(id, &info, position);
         self.rescind_offers_of_left_roles(now, id);
+        self.sync_condition_events(now, id);
         self.view_framework(id);
         position
     }
@@ -378,6 +379,7 @@ impl Master {
             ..Event::default()
         };
         self.send_event(stream, event, after);
+        self.sync_condition_events(now, id);
         for status in unacknowledged {
             self.send_status(id, status, Position(0));
         }
@@ -406,6 +408,7 @@ pub(crate) fn allocator_options(
             shared: has_capability(info, Capability::SharedResources),
             reservation_refinement: has_capability(info, Capability::ReservationRefinement),
             region_aware: has_capability(info, Capability::RegionAware),
+            agent_conditions: has_capability(info, Capability::AgentConditions),
         },
         min_allocatable: min_allocatable(info),
     }

@@ -139,6 +139,16 @@ impl Availability {
         }
     }
 
+    /// Sends an agent again to the frameworks whose view depends on the agent's condition.
+    pub(crate) fn condition_changed(&mut self, agent: &AgentId, frameworks: &Frameworks) {
+        for (id, subscriber) in &mut self.subscribers {
+            let Some(framework) = frameworks.get(id) else { continue };
+            if framework.has_capability(Capability::AgentConditions) {
+                subscriber.enqueue([agent]);
+            }
+        }
+    }
+
     /// Counts a commit, and sends its agents again. A framework edits its view after a commit, and would not learn of an
     /// agent that returns to its published state within one interval.
     pub(super) fn record_commit<'a>(

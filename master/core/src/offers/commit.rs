@@ -226,7 +226,9 @@ pub(super) fn describe_conflicts(
     let mut bytes = 0;
     let describe = |(agent, conflict): (AgentId, Conflict)| {
         let reason = match conflict {
-            Conflict::Unavailable => Reason::AgentUnavailable,
+            Conflict::Unavailable | Conflict::Obstacle(Obstacle::Condition) => {
+                Reason::AgentUnavailable
+            }
             Conflict::Insufficient { .. } => Reason::InsufficientResources,
             Conflict::FairShare => Reason::FairShare,
             Conflict::Obstacle(Obstacle::Limit | Obstacle::Headroom) => Reason::Quota,

@@ -57,6 +57,7 @@ impl Master {
         if let Err(refusal) = self.check_command(&command) {
             return self.output.reply(request, Err(refusal));
         }
+        let stored_contacts = self.stores_contacts();
         let mut answer = Answer::Done;
         let outcome = match command {
             OperatorCommand::UpdateWeights(weights) => self.update_weights(now, weights),
@@ -82,6 +83,9 @@ impl Master {
                 })
             }
         };
+        if self.stores_contacts() && !stored_contacts {
+            self.persist_contacts(now);
+        }
         match outcome {
             Ok(committed) => self.output.reply_after(request, Ok(answer), committed),
             Err(refusal) => self.output.reply(request, Err(refusal)),

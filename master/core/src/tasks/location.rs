@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use mezzo_proto::v1::framework_info::capability::Type as Capability;
 use mezzo_proto::v1::{NetworkInfo, TaskState};
 use mezzo_types::{AgentId, FrameworkId, Resources, TaskId};
 
@@ -11,10 +12,12 @@ use crate::master::Master;
 #[derive(Debug, Clone, Copy)]
 pub struct TaskLocation<'a> {
     pub state: TaskState,
+    /// The last known state, if the task has probably failed with its machine or is unreachable. Always `None` unless
+    /// the framework has the capability AGENT_CONDITIONS.
+    pub doubted_state: Option<TaskState>,
     /// False after a failover, until the agent has reported the task's details.
     pub is_described: bool,
     pub agent: &'a AgentId,
-    /// `None` until the agent has registered with this leader.
     pub agent_address: Option<IpAddr>,
     /// The networks in the task's newest status.
     pub networks: &'a [NetworkInfo],
@@ -27,8 +30,14 @@ impl Master {
         let task = self.frameworks.task(framework, id)?;
         let container =
             task.last_status.as_ref().and_then(|status| status.container_status.as_ref());
+        let suspicion = self.conditions.get(&task.agent).suspicion;
+        let is_silent = task.unreachable_since_unix_ns.is_some()
+            || suspicion.is_some_and(|suspicion| suspicion.affects_dns);
+        let is_doubted = is_silent
+            && self.frameworks.get(framework)?.has_capability(Capability::AgentConditions);
         Some(TaskLocation {
             state: task.visible_state(),
+            doubted_state: is_doubted.then_some(task.state),
             is_described: task.described,
             agent: &task.agent,
             agent_address: self.agents.get(&task.agent).and_then(|agent| agent.routable_address()),

@@ -10,6 +10,7 @@ mod authorization;
 mod calls;
 mod cluster;
 mod commits;
+mod conditions;
 mod demands;
 mod departure;
 mod description;

@@ -11,6 +11,7 @@ use mezzo_proto::v1::quota::QuotaConfig;
 use mezzo_proto::v1::scheduler::call;
 
 use super::cluster::{Cluster, PREEMPT_AFTER, task};
+use super::conditions::{opted_in, set_suspect};
 use super::operator_commands::{NONE, assert_done, in_role, quota};
 use crate::{LinkId, OperatorCommand, StreamId};
 
@@ -199,4 +200,15 @@ fn spares_task_with_persistent_volume() {
     let web = fixture.cluster.framework(demanding(1.0));
     assert_eq!(fixture.run(&web, 4 * PREEMPT_AFTER), 1);
     assert_eq!(fixture.victims, ["plain"]);
+}
+
+#[test]
+fn evicts_nothing_on_a_suspect_that_the_framework_avoids() {
+    let mut fixture = Fixture::new(1, preemptible(0.0), 1.0);
+    set_suspect(&mut fixture.cluster, fixture.links[0], true);
+    let web = fixture.cluster.framework(opted_in(demanding(1.0)));
+    fixture.run(&web, PREEMPT_AFTER * 3);
+    assert!(fixture.victims.is_empty());
+    set_suspect(&mut fixture.cluster, fixture.links[0], false);
+    assert_eq!(fixture.run(&web, PREEMPT_AFTER * 10), 1);
 }

@@ -148,6 +148,16 @@ fn any_message_resets_ping_timeout() {
 }
 
 #[test]
+fn idle_agent_may_answer_its_first_ping() {
+    let mut cluster = Cluster::with(|config| config.max_agent_ping_timeouts = 1);
+    cluster.agent(RESOURCES);
+    cluster.advance(secs(29));
+    assert_eq!(cluster.master.statistics().agents_unreachable, 0);
+    cluster.advance(secs(1));
+    assert_eq!(cluster.master.statistics().agents_unreachable, 1);
+}
+
+#[test]
 fn unreachable_agent_is_not_offered() {
     let mut fixture = fixture(true, |_| {});
     fixture.cluster.advance(secs(100));

@@ -23,7 +23,8 @@ impl State {
         }
     }
 
-    pub(super) fn put_framework(&mut self, facts: FrameworkFacts) {
+    pub(super) fn put_framework(&mut self, mut facts: FrameworkFacts) {
+        mezzo_legacy_json::hide_agent_conditions(&mut facts.info);
         let Some(id) = facts.info.id.as_ref().map(FrameworkId::from) else { return };
         let facts = Arc::new(facts);
         let Some(entry) = self.framework_mut(&id) else {

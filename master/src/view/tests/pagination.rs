@@ -133,3 +133,25 @@ fn page_of_large_tasks_ends_early() {
     assert_eq!(ids, "t u");
     assert_eq!(task_page(&view, 10, &token), ("v".to_owned(), String::new()));
 }
+
+#[test]
+fn pages_and_full_list_have_conditions_but_json_does_not() {
+    let view = View::default();
+    for (id, state) in [("a", AgentState::Active), ("b", AgentState::Recovered)] {
+        let mut change = agent(id, state);
+        if let ViewChange::Agent { condition, port_blocked, .. } = &mut change {
+            let agent_id = v1::AgentId { value: id.to_owned() };
+            *condition =
+                Some(v1::AgentCondition { agent_id, suspicion: None, shutting_down: Some(true) });
+            *port_blocked = true;
+        }
+        view.apply(change);
+    }
+    let (merged, _) = merged_pages(&view, &unrestricted(), call::Type::GetAgents);
+    assert_eq!(merged, read(&view, Read::Agents));
+    let lists = merged.get_agents.expect("agents");
+    assert_eq!((lists.conditions.len(), lists.agents[0].port_blocked()), (2, true));
+    let json = view.snapshot().response(Read::Agents, Encoding::Json).concat();
+    let json = String::from_utf8_lossy(&json);
+    assert!(!json.contains("conditions") && !json.contains("port_blocked"), "{json}");
+}

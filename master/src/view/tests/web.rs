@@ -153,6 +153,33 @@ fn overview_reports_problems_and_events() {
 }
 
 #[test]
+fn suspect_agent_is_a_problem_also_after_election() {
+    for (state, registered) in
+        [(AgentState::Active, "2 agents"), (AgentState::Recovered, "1 agent ")]
+    {
+        let view = view_with_tasks(2);
+        view.apply(agent("a0", AgentState::Active));
+        let mut suspect = agent("a1", state);
+        if let ViewChange::Agent { condition, .. } = &mut suspect {
+            let suspicion = condition.get_or_insert_default().suspicion.get_or_insert_default();
+            suspicion.silent_since = Some(v1::TimeInfo { nanoseconds: 7 * SECOND });
+        }
+        view.apply(suspect);
+        let source = source(&view);
+
+        let overview = ask_as(&visibility::developer(), &source, "overview", &json!({}));
+        assert_eq!(overview["agents"], json!({"active": 1, "suspect": 1}));
+        for text in [registered, "has not answered for", "Spares are held back"] {
+            assert!(overview.to_string().contains(text), "{text}: {overview}");
+        }
+        let silences = || column(&ask(&source, "window", &window("tasks"))["rows"], "silentSince");
+        assert_eq!(silences(), json!([7.0, null]));
+        view.apply(timed_task(1, TaskState::TaskFinished, 1));
+        assert_eq!(silences(), json!([null, null]));
+    }
+}
+
+#[test]
 fn volume_has_name_role_and_size() {
     let view = View::default();
     view.apply(agent_with_volume("a", "shop"));

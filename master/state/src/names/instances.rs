@@ -40,23 +40,47 @@ pub(crate) fn lookup<'a>(
             tasks.map(move |task| (id, task.clone()))
         })),
     };
+    // An unreachable task counts only while its framework publishes it. Otherwise it would keep its name for weeks.
+    let state_of = |task: &TaskLocation| published.and(task.doubted_state).unwrap_or(task.state);
     let running = candidates.take(CANDIDATES_MAX).filter_map(|(framework, id)| {
         let task = locate(framework, &id)
-            .filter(|task| task.is_described && task.state == TaskState::TaskRunning)?;
-        let instance =
+            .filter(|task| task.is_described && state_of(task) == TaskState::TaskRunning)?;
+        let mut instance =
             of_task(&task, zones.framework(framework)?.tasks.ports(&id), &request.agent_id)?;
-        Some(Instance { framework_id: framework.to_string(), task_id: id.to_string(), ..instance })
+        instance.framework_id = framework.to_string();
+        instance.task_id = id.to_string();
+        Some((instance, task))
     });
     // A new leader knows only the ids of a task until the task's agent reports. Meanwhile the cached instance stays valid.
-    let unreported = request.cached.into_iter().take(INSTANCES_MAX).filter(|cached| {
-        let task = locate(&cached.framework_id.as_str().into(), &cached.task_id.as_str().into());
-        task.is_some_and(|task| {
-            !task.is_described
-                && matches!(task.state, TaskState::TaskStaging | TaskState::TaskRunning)
-        }) && published.is_none_or(|(_, name)| name.task_ids.binary_search(&cached.task_id).is_ok())
+    let unreported = request.cached.into_iter().take(INSTANCES_MAX).filter_map(|cached| {
+        let task = locate(&cached.framework_id.as_str().into(), &cached.task_id.as_str().into())?;
+        let is_valid = !task.is_described
+            && matches!(state_of(&task), TaskState::TaskStaging | TaskState::TaskRunning)
+            && published
+                .is_none_or(|(_, name)| name.task_ids.binary_search(&cached.task_id).is_ok());
+        is_valid.then_some((cached, task))
     });
-    let fixed = published.and_then(|(_, name)| of_addresses(name));
-    fixed.into_iter().chain(running).chain(unreported).take(INSTANCES_MAX).collect()
+    select(published.and_then(|(_, name)| of_addresses(name)), running.chain(unreported))
+}
+
+/// Chooses the instances of an answer. Leaves out the tasks of silent agents, unless the answer would then be empty.
+fn select<'a>(
+    fixed: Option<Instance>,
+    tasks: impl Iterator<Item = (Instance, TaskLocation<'a>)>,
+) -> Vec<Instance> {
+    let mut trusted = Vec::from_iter(fixed);
+    let mut doubted = Vec::new();
+    for (instance, task) in tasks {
+        if task.doubted_state.is_none() {
+            trusted.push(instance);
+        } else if doubted.len() < INSTANCES_MAX {
+            doubted.push(instance);
+        }
+        if trusted.len() == INSTANCES_MAX {
+            break;
+        }
+    }
+    if trusted.is_empty() { doubted } else { trusted }
 }
 
 fn of_addresses(name: &Name) -> Option<Instance> {

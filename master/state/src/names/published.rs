@@ -12,7 +12,7 @@ use super::zones::{Framework, Zones};
 use super::{ADDRESSES_MAX, PORTS_MAX};
 use crate::error::{StateError, at_most, require};
 use crate::keys;
-use crate::records::{Records, delete, put};
+use crate::records::{Allowance, Records, delete, put};
 
 /// Maximum number of names in one call, which limits the time for which it occupies the leader.
 const NAMES_MAX: usize = 1024;
@@ -45,7 +45,7 @@ pub(crate) fn publish(
     if changes.is_empty() {
         return Ok(());
     }
-    records.commit(principal, changes.into_values().collect())
+    records.commit_with(Some(Allowance::Names), principal, changes.into_values().collect())
 }
 
 pub(crate) fn list(

@@ -53,9 +53,20 @@ fn publish(framework: &str, task: &str) -> Kind {
 impl Masters {
     /// Looks up `web.shop.mesos`. All tasks run on the agent `home`.
     fn look_up(&self, asking_agent: &str, networks: &[NetworkInfo]) -> Vec<Instance> {
+        self.look_up_with(asking_agent, networks, |_, _| {})
+    }
+
+    /// Looks up the same name. `change` gets the id and the location of each task.
+    fn look_up_with(
+        &self,
+        asking_agent: &str,
+        networks: &[NetworkInfo],
+        change: impl Fn(&str, &mut TaskLocation),
+    ) -> Vec<Instance> {
         let (agent, resources) = (AgentId::from("home"), Resources::default());
         let location = TaskLocation {
             state: TaskState::TaskRunning,
+            doubted_state: None,
             is_described: true,
             agent: &agent,
             agent_address: Some([192, 0, 2, 1].into()),
@@ -68,7 +79,11 @@ impl Masters {
             agent_id: asking_agent.into(),
             cached: Vec::new(),
         };
-        self.leader.lookup(request, |_, _| Some(location))
+        self.leader.lookup(request, |_, task| {
+            let mut location = location;
+            change(task.as_str(), &mut location);
+            Some(location)
+        })
     }
 
     fn task_ids(&self) -> Vec<String> {
@@ -192,4 +207,26 @@ fn bridge_address_is_given_only_to_the_same_agent() {
     }
     let isolated = NetworkInfo { name: Some("none".to_owned()), ..NetworkInfo::default() };
     assert_eq!(masters.look_up("home", &[isolated]), []);
+}
+
+#[test]
+fn tasks_of_silent_agents_count_only_if_the_name_would_be_empty() {
+    let mut masters = Masters::new();
+    for change in [framework("1", "shop", "zoe"), task("1", "a"), task("1", "b")] {
+        masters.observe(&change);
+    }
+    let answer = |masters: &Masters, silent: &[&str], state| {
+        let instances = masters.look_up_with("", &[], |id, location| {
+            if silent.contains(&id) {
+                location.state = state;
+                location.doubted_state = Some(TaskState::TaskRunning);
+            }
+        });
+        Vec::from_iter(instances.into_iter().map(|instance| instance.task_id))
+    };
+    assert_eq!(answer(&masters, &["a"], TaskState::TaskRunning), ["b"]);
+    assert_eq!(answer(&masters, &["a", "b"], TaskState::TaskRunning), ["a", "b"]);
+    assert!(answer(&masters, &["a", "b"], TaskState::TaskUnreachable).is_empty());
+    masters.call_as("zoe", 0, publish("1", "a")).unwrap();
+    assert_eq!(answer(&masters, &["a", "b"], TaskState::TaskUnreachable), ["a"]);
 }

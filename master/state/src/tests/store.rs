@@ -14,7 +14,7 @@ fn delete(key: &str) -> Change {
 }
 
 fn write(changes: impl IntoIterator<Item = Change>) -> Kind {
-    Kind::Write(Write { changes: changes.into_iter().collect(), sequence: 0 })
+    Kind::Write(Write { changes: changes.into_iter().collect(), ..Write::default() })
 }
 
 impl Masters {
@@ -92,7 +92,9 @@ fn write_without_epoch_revokes_expired_lease() {
 fn numbered_write_is_applied_once_across_failover() {
     let mut masters = Masters::new();
     let epoch = masters.acquire("holder").epoch;
-    let numbered = |sequence| Kind::Write(Write { changes: vec![put("a", Some(0))], sequence });
+    let numbered = |sequence| {
+        Kind::Write(Write { changes: vec![put("a", Some(0))], sequence, essential: false })
+    };
     let response = masters.call(epoch, numbered(2));
     masters.fail_over();
     assert_eq!(masters.call(epoch, numbered(2)), response);
@@ -115,6 +117,18 @@ fn full_store_still_grants_lease_and_deletes_keys() {
     let epoch = masters.acquire("holder").epoch;
     masters.call(epoch, write([delete("0")]));
     masters.call(epoch, large(100));
+}
+
+#[test]
+fn renewal_reports_full_disk_and_essential_write_passes() {
+    let mut masters = Masters::new();
+    let epoch = masters.acquire("holder").epoch;
+    for shortage in [Some("full".to_owned()), None] {
+        masters.leader.set_shortage(shortage.clone());
+        assert_eq!(masters.call(epoch, Kind::Renew(Default::default())).disk_shortage, shortage);
+        let write = Write { changes: vec![put("a", None)], sequence: 0, essential: true };
+        assert_ne!(masters.call(epoch, Kind::Write(write)).version, 0);
+    }
 }
 
 #[test]

@@ -1,11 +1,12 @@
 //! The overview: the cluster's health, its problems, its size and the latest events.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde_json::{Value, json};
 
 use super::Reader;
-use crate::cluster::{AgentState, FrameworkState, Masters, Totals};
+use crate::cluster::{Agent, AgentState, FrameworkState, Masters, Totals};
 use crate::content::amounts;
 use crate::events::{Event, Notice, Severity, Target};
 use crate::source::unix_time;
@@ -15,18 +16,24 @@ const EVENTS_SHOWN: usize = 30;
 const FAILURE_SECS: f64 = 300.0;
 /// Allocated percentage of CPUs or memory from which new tasks are likely to wait.
 const FULL_PERCENT: f64 = 95.0;
+/// Maximum number of suspect agents that each get their own line. More agents are only counted.
+const SUSPECTS_NAMED_MAX: usize = 3;
 
 type AgentCounts = BTreeMap<AgentState, usize>;
 
 pub(super) fn read(reader: &Reader<'_>) -> Value {
+    let all_agents = reader.cluster.agents();
+    let registered = all_agents.iter().filter(|agent| agent.is_registered()).count();
     let mut agents = AgentCounts::new();
-    for agent in reader.cluster.agents() {
+    for agent in &all_agents {
         *agents.entry(agent.state()).or_default() += 1;
     }
     let (totals, tasks, events) = (reader.totals(), reader.task_count(), reader.cluster.events());
     let events = events.seen_by(reader.viewer);
     let mut problems = master_problems((reader.source.masters)());
     problems.extend(agent_problems(&agents));
+    problems.extend(suspects(&all_agents));
+    problems.extend(held_spares(&all_agents));
     problems.extend(framework_problems(reader));
     problems.extend(shortages(totals));
     problems.extend(latest_failure(&events));
@@ -34,7 +41,7 @@ pub(super) fn read(reader: &Reader<'_>) -> Value {
     json!({
         "cluster": reader.source.name,
         "version": env!("CARGO_PKG_VERSION"),
-        "summary": summary(&problems, tasks, &agents),
+        "summary": summary(&problems, tasks, registered),
         "problems": problems,
         "events": events[..events.len().min(EVENTS_SHOWN)],
         "agents": agents,
@@ -46,9 +53,8 @@ pub(super) fn read(reader: &Reader<'_>) -> Value {
     })
 }
 
-fn summary(problems: &[Notice], tasks: usize, agents: &AgentCounts) -> String {
-    let agents = agents.iter().filter(|(state, _)| state.is_registered()).map(|(_, count)| count);
-    let load = format!("runs {} on {}", counted(tasks, "task"), counted(agents.sum(), "agent"));
+fn summary(problems: &[Notice], tasks: usize, agents: usize) -> String {
+    let load = format!("runs {} on {}", counted(tasks, "task"), counted(agents, "agent"));
     match problems.iter().filter(|problem| problem.severity != Severity::Info).count() {
         0 => format!("The cluster is healthy and {load}."),
         count => format!("The cluster {load} and has {}.", counted(count, "problem")),
@@ -73,12 +79,42 @@ fn agent_problems(agents: &AgentCounts) -> impl Iterator<Item = Notice> {
     no_capacity.into_iter().chain(agents.iter().filter_map(|(state, count)| {
         let severity = match state {
             AgentState::Active | AgentState::Gone => return None,
+            // `suspects` reports these agents with their times.
+            AgentState::Suspect => return None,
             AgentState::Deactivated | AgentState::Draining | AgentState::Drained => Severity::Info,
-            AgentState::Disconnected | AgentState::Recovered => Severity::Warning,
+            AgentState::ShuttingDown | AgentState::Disconnected | AgentState::Recovering => {
+                Severity::Warning
+            }
             AgentState::Unreachable => Severity::Critical,
         };
         in_state(severity, *count, "agents", state.name())
     }))
+}
+
+fn suspects(agents: &[Arc<dyn Agent>]) -> Vec<Notice> {
+    let state = AgentState::Suspect;
+    let suspects = Vec::from_iter(agents.iter().filter(|agent| agent.state() == state));
+    if suspects.len() > SUSPECTS_NAMED_MAX {
+        return Vec::from_iter(in_state(Severity::Warning, suspects.len(), "agents", state.name()));
+    }
+    let notices = suspects.into_iter().map(|agent| {
+        let hostname = &agent.info().hostname;
+        let duration_s = (unix_time() - agent.since()).max(0.0).floor();
+        Notice {
+            severity: Severity::Warning,
+            message: format!("Agent {hostname} has not answered for {duration_s} s"),
+            target: Target::Agent { agent_id: agent.id().to_owned() },
+        }
+    });
+    notices.collect()
+}
+
+fn held_spares(agents: &[Arc<dyn Agent>]) -> Option<Notice> {
+    agents.iter().any(|agent| agent.has_spares_held()).then(|| Notice {
+        severity: Severity::Warning,
+        message: "Spares are held back, because too many agents fell silent together".to_owned(),
+        target: Target::List { table: "agents", state: AgentState::Suspect.name() },
+    })
 }
 
 fn framework_problems(reader: &Reader<'_>) -> impl Iterator<Item = Notice> {
@@ -97,11 +133,14 @@ fn in_state(
     state: &'static str,
 ) -> Option<Notice> {
     let subject = counted(count, table.trim_end_matches('s'));
+    let words = state.replace('_', " ");
     let message = match (state, count) {
         (_, 0) => return None,
-        ("recovered", _) => format!("{subject} did not reconnect to the new leader yet"),
-        (_, 1) => format!("{subject} is {state}"),
-        _ => format!("{subject} are {state}"),
+        ("recovered" | "recovering", _) => {
+            format!("{subject} did not reconnect to the new leader yet")
+        }
+        (_, 1) => format!("{subject} is {words}"),
+        _ => format!("{subject} are {words}"),
     };
     Some(Notice { severity, message, target: Target::List { table, state } })
 }

@@ -34,5 +34,6 @@ fn result(table: Table, row: &Value) -> Value {
         Table::Roles => Target::Role { role: field("name") },
     };
     let name = field(if table == Table::Agents { "hostname" } else { "name" });
-    json!({"name": name, "state": field("state"), "target": target})
+    let state = if row["silentSince"].is_null() { field("state") } else { "unknown".to_owned() };
+    json!({"name": name, "state": state, "target": target})
 }

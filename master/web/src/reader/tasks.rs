@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use super::selection::{Selection, SortKey};
 use super::task_list::{Found, TaskList, start_order};
 use super::{Reader, allocation_role};
+use crate::cluster::{AgentState, Task};
 use crate::content::{amounts, shortened};
 use crate::query::{Column, Ids, Window};
 
@@ -52,6 +53,7 @@ fn row(reader: &Reader<'_>, (framework, task): Found<'_>) -> Value {
         "name": shortened(task.name()),
         "state": task.state().as_str_name(),
         "healthy": status.healthy,
+        "silentSince": silent_since(reader, task),
         "frameworkName": shortened(&framework.info().name),
         "agentId": task.agent_id(),
         "hostname": reader.hostname(task.agent_id()),
@@ -62,6 +64,12 @@ fn row(reader: &Reader<'_>, (framework, task): Found<'_>) -> Value {
         "endedAt": status.timestamp.filter(|_| is_terminal(status.state())),
         "message": shortened(status.message()),
     })
+}
+
+/// Returns the time of the agent's last answer, if that agent is suspect and the task may still be running.
+fn silent_since(reader: &Reader<'_>, task: &dyn Task) -> Option<f64> {
+    let agent = reader.cluster.agent(task.agent_id())?;
+    (agent.state() == AgentState::Suspect && !is_terminal(task.state())).then(|| agent.since())
 }
 
 pub(super) fn detail(reader: &Reader<'_>, ids: &Ids) -> Option<Value> {

@@ -75,8 +75,10 @@ pub(crate) struct Agent {
     /// Address that the agent reports. Together with the hostname it identifies the machine in the maintenance
     /// schedule. Empty until the agent has registered.
     pub(in crate::agents) ip: String,
-    /// Source address of the agent's last connection to this leader.
+    /// Source address of the agent's last connection.
     pub(in crate::agents) peer: Option<IpAddr>,
+    /// True if the master's probes do not reach the agent's port.
+    pub(in crate::agents) port_blocked: bool,
     /// The new agent that seems to run on this agent's host after a reboot. Any later message from this agent
     /// disproves the reboot.
     pub(in crate::agents) successor: Option<AgentId>,
@@ -132,6 +134,7 @@ impl Agent {
             offers: OfferIds::default(),
             ip: String::new(),
             peer: None,
+            port_blocked: false,
             successor: None,
             deactivated: false,
             principal,
@@ -147,6 +150,7 @@ impl Agent {
         self.last_launch = previous.last_launch;
         self.deactivated = previous.deactivated;
         self.drain = previous.drain;
+        self.port_blocked = previous.port_blocked;
         self.owes_completed_tasks = previous.owes_completed_tasks;
     }
 

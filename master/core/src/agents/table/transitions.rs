@@ -11,10 +11,12 @@ use crate::operations::OperationsOfAgent;
 use crate::tasks::{Executor, ExecutorKey, LaunchPosition};
 
 impl Agent {
-    /// Restores the boot id, the registration time and the operator-set state from the registry.
+    /// Restores the boot id, the contact, the registration time and the operator-set state from the registry.
     pub(crate) fn restore(&mut self, record: &AgentRecord) {
         self.owes_completed_tasks = true;
         self.boot_id = record.boot_id.clone();
+        self.peer = record.peer_ip.parse().ok();
+        self.port_blocked = record.port_blocked;
         self.registered_unix_ns = record.since_unix_ns;
         self.deactivated = record.deactivated;
         self.drain = record.drain_info.map(|info| (info, record.drain_started_unix_ns));

@@ -11,7 +11,7 @@
 //! | 1 | everything that is not named below |
 //! | 2 | the format itself ([`PutFormat`]), [`Feature::MasterVersions`], [`Feature::Digests`] |
 //! | 3 | [`Feature::FrameworkState`], [`Feature::GracefulDrains`] |
-//! | 4 | [`Feature::Resize`], [`Feature::NestedQuotas`] |
+//! | 4 | [`Feature::Resize`], [`Feature::NestedQuotas`], [`Feature::AgentContacts`] |
 //!
 //! To add a command or field: extend this table, raise [`NEWEST_FORMAT`] (once per release), add a
 //! [`Feature`], and check [`Master::supports`] before writing it. This includes new fields of existing
@@ -49,6 +49,8 @@ pub(super) enum Feature {
     Resize,
     /// Sub-roles can have quotas, and a quota can be `preemptible`.
     NestedQuotas,
+    /// The registry stores each agent's source address, and whether probes reach the agent.
+    AgentContacts,
 }
 
 impl Feature {
@@ -56,7 +58,7 @@ impl Feature {
         match self {
             Self::MasterVersions | Self::Digests => 2,
             Self::FrameworkState | Self::GracefulDrains => 3,
-            Self::Resize | Self::NestedQuotas => 4,
+            Self::Resize | Self::NestedQuotas | Self::AgentContacts => 4,
         }
     }
 }
@@ -127,6 +129,11 @@ impl Master {
     /// Returns whether quotas may be nested or preemptible.
     pub(crate) fn supports_nested_quotas(&self) -> bool {
         self.supports(Feature::NestedQuotas)
+    }
+
+    /// Returns whether the records of agents may have `peer_ip` and `port_blocked`.
+    pub(crate) fn stores_contacts(&self) -> bool {
+        self.supports(Feature::AgentContacts)
     }
 
     /// Returns the log position that must be committed before agents may use the features of the current format.

@@ -1,0 +1,242 @@
+//! The heartbeats of an agent's link. The leader loop hears of them only when they stop or resume, so they cost it
+//! nothing, and cannot keep an agent with a hung core reachable.
+
+use std::future::pending;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use mezzo_master_detector::{HEARTBEAT_GRACE, heartbeat_interval};
+use mezzo_proto::internal::v1::{Heartbeat, MasterToAgent, Registered, master_to_agent};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, sleep_until};
+
+use crate::leader::handle::LinkSender;
+
+/// Heartbeats are sent at multiples of this time, so that many links share one wake-up of the process.
+const SLOT_MS: u64 = 100;
+/// Number of heartbeats without a message from the agent after which the heartbeats pause. Otherwise they would pile up
+/// while either side is stalled, and HTTP/2 libraries close a connection that has many small unread frames.
+const UNANSWERED_MAX: usize = 2;
+
+/// The pace that all links share.
+#[derive(Debug)]
+pub(super) struct Pace {
+    start: Instant,
+    /// Number of links with heartbeats.
+    link_count: AtomicUsize,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    /// The agent has not said that it answers heartbeats.
+    Off,
+    /// The agent answers heartbeats, and waits for `Registered`.
+    Agreed,
+    /// Heartbeats follow each other at this interval.
+    Running(Duration),
+}
+
+impl Pace {
+    pub(super) fn new() -> Arc<Self> {
+        Arc::new(Self { start: Instant::now(), link_count: AtomicUsize::new(0) })
+    }
+
+    /// Returns the halves for the two directions of a new link.
+    pub(super) fn link(self: &Arc<Self>) -> (HeartbeatTimer, SilenceMonitor) {
+        let phase = watch::Sender::new(Phase::Off);
+        let unanswered = Arc::new(AtomicUsize::new(0));
+        let timer = HeartbeatTimer {
+            pace: Arc::clone(self),
+            phase: phase.clone(),
+            unanswered: Arc::clone(&unanswered),
+            due: None,
+        };
+        (timer, SilenceMonitor { phase, unanswered })
+    }
+}
+
+/// Produces the heartbeats for one agent.
+#[derive(Debug)]
+pub(super) struct HeartbeatTimer {
+    pace: Arc<Pace>,
+    phase: watch::Sender<Phase>,
+    /// Number of heartbeats that were due since the agent's last message.
+    unanswered: Arc<AtomicUsize>,
+    due: Option<Instant>,
+}
+
+impl HeartbeatTimer {
+    /// Starts the heartbeats if the agent answers them, and announces them in `registered`.
+    pub(super) fn start(&mut self, registered: &mut Registered) {
+        if *self.phase.borrow() == Phase::Agreed {
+            self.pace.link_count.fetch_add(1, Ordering::Relaxed);
+            registered.heartbeat_interval_ms = self.schedule();
+        }
+    }
+
+    /// Waits for the next heartbeat. Cancel-safe.
+    pub(super) async fn next(&mut self) -> MasterToAgent {
+        while let Some(due) = self.due {
+            sleep_until(due).await;
+            let heartbeat = Heartbeat { interval_ms: self.schedule() };
+            if self.unanswered.fetch_add(1, Ordering::Relaxed) < UNANSWERED_MAX {
+                let message = Some(master_to_agent::Message::Heartbeat(heartbeat));
+                return MasterToAgent { message };
+            }
+        }
+        pending().await
+    }
+
+    /// Plans the next heartbeat, and returns the interval in milliseconds.
+    fn schedule(&mut self) -> u64 {
+        let interval = heartbeat_interval(self.pace.link_count.load(Ordering::Relaxed));
+        let due_ms = (self.pace.start.elapsed() + interval).as_millis() as u64;
+        self.due = Some(self.pace.start + Duration::from_millis(due_ms - due_ms % SLOT_MS));
+        // Wake the monitor only at the start. Later it reads the interval after each message.
+        self.phase.send_if_modified(|phase| {
+            std::mem::replace(phase, Phase::Running(interval)) == Phase::Agreed
+        });
+        interval.as_millis() as u64
+    }
+}
+
+impl Drop for HeartbeatTimer {
+    fn drop(&mut self) {
+        if self.due.is_some() {
+            self.pace.link_count.fetch_sub(1, Ordering::Relaxed);
+        }
+    }
+}
+
+/// Notices when one agent misses a heartbeat.
+#[derive(Debug)]
+pub(super) struct SilenceMonitor {
+    phase: watch::Sender<Phase>,
+    unanswered: Arc<AtomicUsize>,
+}
+
+impl SilenceMonitor {
+    /// Notes that the agent answers heartbeats.
+    pub(super) fn agree(&self) {
+        if *self.phase.borrow() == Phase::Off {
+            self.phase.send_replace(Phase::Agreed);
+        }
+    }
+
+    /// Awaits the agent's next message, and tells the leader loop if it is late. Only the time in this call counts as
+    /// silence, and not the time for which a busy master leaves the link unread.
+    pub(super) async fn receive<T, E>(
+        &self,
+        message: impl Future<Output = Result<Option<T>, E>>,
+        sender: &LinkSender,
+    ) -> Result<Option<T>, E> {
+        self.unanswered.store(0, Ordering::Relaxed);
+        let mut message = pin!(message);
+        tokio::select! {
+            biased;
+            received = &mut message => return received,
+            // The reports are rare. Boxing them keeps the tasks of idle links small.
+            silent_for = self.overdue() => Box::pin(sender.overdue(silent_for)).await,
+        }
+        let received = message.await?;
+        if received.is_some() {
+            Box::pin(sender.answered()).await;
+        }
+        Ok(received)
+    }
+
+    /// Waits for as long as the agent may be silent, and returns that time.
+    async fn overdue(&self) -> Duration {
+        let mut phases = self.phase.subscribe();
+        loop {
+            let phase = *phases.borrow_and_update();
+            if let Phase::Running(interval) = phase {
+                sleep(interval + HEARTBEAT_GRACE).await;
+                return interval + HEARTBEAT_GRACE;
+            }
+            // The channel cannot close, because `self` is a sender.
+            phases.changed().await.ok();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::timeout;
+
+    use super::*;
+    use crate::leader::detection::Observation::{self, Answered, Overdue};
+    use crate::leader::handle::{Handle, Message};
+
+    const MINUTE: Duration = Duration::from_secs(60);
+
+    /// Returns the reports about a link on which `message`, or else the end of the stream, arrives after `delay`.
+    async fn reports(
+        monitor: &SilenceMonitor,
+        delay: Duration,
+        message: Option<()>,
+    ) -> Vec<Observation> {
+        let (handle, mut inbox) = Handle::new();
+        let link = handle.link(None, None).await.unwrap();
+        let arrival = async {
+            sleep(delay).await;
+            Ok::<_, ()>(message)
+        };
+        assert_eq!(monitor.receive(arrival, &link.sender).await, Ok(message));
+        let mut reports = Vec::new();
+        while let Some(message) = inbox.try_recv() {
+            if let Message::Observation(observation) = message {
+                reports.push(observation);
+            }
+        }
+        reports
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn older_agent_gets_no_heartbeats_and_is_never_overdue() {
+        let (mut timer, monitor) = Pace::new().link();
+        let mut registered = Registered::default();
+        timer.start(&mut registered);
+        assert_eq!(registered.heartbeat_interval_ms, 0);
+        timeout(MINUTE, timer.next()).await.unwrap_err();
+        assert!(reports(&monitor, MINUTE, Some(())).await.is_empty());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn heartbeats_pause_until_the_link_is_read_again() {
+        let (mut timer, monitor) = Pace::new().link();
+        monitor.agree();
+        timer.start(&mut Registered::default());
+        for _ in 0..UNANSWERED_MAX {
+            timer.next().await;
+        }
+        timeout(MINUTE, timer.next()).await.unwrap_err();
+        reports(&monitor, Duration::ZERO, Some(())).await;
+        timeout(MINUTE, timer.next()).await.unwrap();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn waiting_for_the_master_is_no_silence() {
+        let (mut timer, monitor) = Pace::new().link();
+        monitor.agree();
+        assert!(reports(&monitor, MINUTE, Some(())).await.is_empty());
+        timer.start(&mut Registered::default());
+        sleep(MINUTE).await;
+        assert!(reports(&monitor, HEARTBEAT_GRACE, Some(())).await.is_empty());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn late_message_is_an_answer_but_end_of_stream_is_not() {
+        let (mut timer, monitor) = Pace::new().link();
+        monitor.agree();
+        let register = async {
+            sleep(HEARTBEAT_GRACE).await;
+            timer.start(&mut Registered::default());
+        };
+        let (late, ()) = tokio::join!(reports(&monitor, MINUTE, Some(())), register);
+        assert!(matches!(late[..], [Overdue { .. }, Answered { .. }]));
+        assert!(matches!(reports(&monitor, MINUTE, None).await[..], [Overdue { .. }]));
+    }
+}
