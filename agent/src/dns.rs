@@ -1,45 +1,67 @@
 //! Connects the DNS server (`mezzo-agent-dns`) to the host and to the leading master.
 
+mod cache_file;
+
 use std::fs;
-use std::net::{AddrParseError, IpAddr, SocketAddr};
+use std::net::{self, AddrParseError, IpAddr, SocketAddr};
+use std::os::fd::AsFd;
 use std::path::Path;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use mezzo_access::AuthChannel;
+use mezzo_agent_containerizer::{LAUNCHER_SOCKET, SocketStore};
 use mezzo_agent_dns::{Directory, Dns, HostSockets, PORT};
 use mezzo_proto::internal::v1::names_client::NamesClient;
 use mezzo_proto::internal::v1::{LookupRequest, LookupResponse};
+use nix::sys::socket::{setsockopt, sockopt};
+use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+use self::cache_file::CacheFile;
 use crate::flags::Flags;
 
 /// File in the runtime directory with the address for the host. A restarted agent takes the same address, because running
 /// tasks still have it in their `resolv.conf`.
 const ADDRESS_FILE: &str = "dns-address";
 
+/// Name of the host's sockets in the [`SocketStore`].
+const HOST_SOCKETS: &str = "host";
+
+/// Receive buffer of a UDP socket: room for about 2,500 queries during a restart, ten times the kernel's default.
+const RECEIVE_BUFFER_BYTES: usize = 1 << 20;
+
 /// The agent's DNS server.
 #[derive(Debug, Default)]
 pub(crate) struct AgentDns {
     /// `None` with `--no-dns`.
-    pub(crate) server: Option<Dns>,
+    pub(crate) server: Option<DnsServer>,
+    pub(crate) sockets: Arc<SocketStore>,
     /// The address for the host's network; `None` if port 53 is taken.
     pub(crate) host_address: Option<IpAddr>,
     /// Serves the host until it is dropped.
     host_task: JoinSet<()>,
+    cache_file: Option<CacheFile>,
 }
 
 impl AgentDns {
     pub(crate) async fn start(flags: &Flags, runtime_dir: &Path, master: MasterDirectory) -> Self {
+        let sockets = Arc::new(SocketStore::inherit(&runtime_dir.join(LAUNCHER_SOCKET)));
+        let mut dns = Self { sockets: Arc::clone(&sockets), ..Self::default() };
         if flags.no_dns {
-            return Self::default();
+            return dns;
         }
-        let server = Dns::new(Arc::new(master), flags.dns_resolvers.clone());
-        let mut dns = Self { server: Some(server.clone()), ..Self::default() };
+        let server =
+            DnsServer { dns: Dns::new(Arc::new(master), flags.dns_resolvers.clone()), sockets };
+        dns.cache_file = Some(CacheFile::open(runtime_dir, server.dns.clone()));
         let file = runtime_dir.join(ADDRESS_FILE);
         let previous = fs::read_to_string(&file).ok().and_then(|text| text.trim().parse().ok());
-        match HostSockets::bind(previous).await {
+        let host_sockets = match server.inherit(HOST_SOCKETS) {
+            Some((udp, tcp)) => HostSockets::from_std(udp, tcp),
+            None => HostSockets::bind(previous).await,
+        };
+        match host_sockets {
             Ok(HostSockets { address, udp, tcp }) => {
                 if previous != Some(address)
                     && let Err(error) = fs::write(&file, format!("{address}\n"))
@@ -48,7 +70,7 @@ impl AgentDns {
                 }
                 tracing::info!(nameserver = %address, "answering DNS queries");
                 dns.host_address = Some(address);
-                dns.host_task.spawn(server.serve(udp, tcp));
+                dns.host_task.spawn(server.serve(HOST_SOCKETS, udp, tcp));
             }
             Err(error) => tracing::warn!(
                 %error,
@@ -56,7 +78,48 @@ impl AgentDns {
                  below .mesos; bind other DNS servers to specific addresses, and restart the agent"
             ),
         }
+        dns.server = Some(server);
         dns
+    }
+
+    /// Answers the open queries, and saves the cache. Later queries wait for the agent's next run.
+    pub(crate) async fn stop(self) {
+        if let Some((server, cache_file)) = self.server.zip(self.cache_file) {
+            server.dns.stop().await;
+            cache_file.close().await;
+        }
+    }
+}
+
+/// Serves named sockets, which stay open in the launcher while the agent restarts.
+#[derive(Debug, Clone)]
+pub(crate) struct DnsServer {
+    dns: Dns,
+    sockets: Arc<SocketStore>,
+}
+
+impl DnsServer {
+    pub(crate) fn inherit(&self, name: &str) -> Option<(net::UdpSocket, net::TcpListener)> {
+        let [udp, tcp] = self.sockets.take_inherited(name)?;
+        Some((udp.into(), tcp.into()))
+    }
+
+    pub(crate) fn serve(
+        &self,
+        name: &str,
+        udp: UdpSocket,
+        tcp: TcpListener,
+    ) -> BoxFuture<'static, ()> {
+        // An agent without root keeps the default size.
+        setsockopt(&udp, sockopt::RcvBufForce, &RECEIVE_BUFFER_BYTES).ok();
+        if let Err(error) = self.sockets.insert(name, udp.as_fd(), tcp.as_fd()) {
+            tracing::warn!(%error, name, "could not copy DNS sockets, so a restart will close them");
+        }
+        Box::pin(self.dns.clone().serve(udp, tcp))
+    }
+
+    pub(crate) fn close(&self, name: &str) {
+        self.sockets.remove(name);
     }
 }
 
@@ -79,16 +142,31 @@ impl MasterDirectory {
 
 impl Directory for MasterDirectory {
     fn lookup(&self, request: LookupRequest) -> BoxFuture<'_, Option<LookupResponse>> {
-        let registration = self.registration.borrow().clone();
+        let mut registrations = self.registration.subscribe();
         Box::pin(async move {
-            let (channel, agent_id) = registration?;
-            let response =
-                NamesClient::new(channel).lookup(LookupRequest { agent_id, ..request }).await;
-            let log =
-                |status: &tonic::Status| tracing::debug!(%status, "could not look up a DNS name");
-            response.inspect_err(log).ok().map(tonic::Response::into_inner)
+            let (channel, agent_id) = registrations.borrow_and_update().clone()?;
+            tokio::select! {
+                response = look_up(channel, LookupRequest { agent_id, ..request.clone() }) => return response,
+                // A leader that has lost power never answers, so ask its successor.
+                _ = registrations.changed() => {}
+            }
+            let (channel, agent_id) =
+                registrations.wait_for(Option::is_some).await.ok()?.clone()?;
+            look_up(channel, LookupRequest { agent_id, ..request }).await
         })
     }
+
+    fn connected(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {
+            self.registration.subscribe().wait_for(Option::is_some).await.ok();
+        })
+    }
+}
+
+async fn look_up(channel: AuthChannel, request: LookupRequest) -> Option<LookupResponse> {
+    let response = NamesClient::new(channel).lookup(request).await;
+    let log = |status: &tonic::Status| tracing::debug!(%status, "could not look up a DNS name");
+    response.inspect_err(log).ok().map(tonic::Response::into_inner)
 }
 
 /// Parses `IP` or `IP:PORT`.

@@ -40,6 +40,7 @@ use crate::event_loop::volume_queue::VolumeQueue;
 use crate::event_loop::writes::{SyncProgress, UnwrittenChanges};
 use crate::link::{LinkEvent, LinkHandle};
 use crate::metrics::launch_times::LaunchTimes;
+use crate::shutdown::server::{Request, ShutdownServer};
 use crate::view::View;
 
 /// Capacity of the container event queue; senders wait when it is full.
@@ -103,6 +104,7 @@ pub(crate) struct Agent {
     pub(crate) launch_times: LaunchTimes,
     pub(crate) volumes: VolumeQueue,
     pub(crate) port_load: PortLoad,
+    pub(crate) shutdown_server: ShutdownServer,
     /// The key that verifies the tokens that the master issues to callers of this agent's API.
     pub(crate) agent_key: OwnAgentKey,
 }
@@ -169,6 +171,9 @@ impl Agent {
             message_at: Instant::now(),
         };
         event_loop.watch_full_store()?;
+        if event_loop.agent.shutdown_server.was_announced() {
+            event_loop.handle_input(Input::MachineShutdown);
+        }
         tokio::pin!(shutdown);
         let mut shutdown_requested = false;
         loop {
@@ -204,6 +209,10 @@ impl Agent {
                 // Cancel-safe.
                 Some(samples) = event_loop.cpu_sampler.finished() => {
                     event_loop.handle_input(Input::CpuSampled(samples));
+                }
+                // Cancel-safe.
+                Some(request) = event_loop.agent.shutdown_server.next_request() => {
+                    event_loop.handle_shutdown_request(request)?;
                 }
                 () = sleep_until(event_loop.agent.clock, timeout) => event_loop.handle_timeout(),
                 () = tokio::time::sleep(FULL_DISK_CHECK_DELAY), if event_loop.outbox.needs_review() => {}
@@ -300,6 +309,13 @@ impl EventLoop {
         self.handle_input(input);
     }
 
+    fn handle_shutdown_request(&mut self, request: Request) -> Result<(), LoopError> {
+        self.handle_input(request.input());
+        self.process_effects()?;
+        self.agent.shutdown_server.answer(request);
+        Ok(())
+    }
+
     fn handle_container_event(&mut self, event: ContainerEvent) {
         match &event {
             ContainerEvent::Started { container, .. } => {
@@ -339,6 +355,7 @@ impl EventLoop {
         while std::mem::take(&mut self.needs_poll) {
             self.process_effects_once()?;
         }
+        self.agent.shutdown_server.publish(self.agent.core.shutdown_progress());
         Ok(())
     }
 

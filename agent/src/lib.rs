@@ -16,6 +16,7 @@
 //! | `view` | A copy of the state, so that reads never wait for the event loop |
 //! | `meter` | Resource usage of running tasks |
 //! | `metrics` | Counters and gauges |
+//! | `shutdown` | `mezzo agent prepare-shutdown` and its socket |
 //! | `offline` | `mezzo agent repair` and `mezzo agent reset-term` |
 
 mod api;
@@ -28,6 +29,7 @@ mod meter;
 mod metrics;
 mod nested;
 mod offline;
+mod shutdown;
 mod start;
 mod view;
 
@@ -40,6 +42,7 @@ pub use flags::access::{AccessError, AccessFlags};
 pub use link::MasterAddressError;
 pub use offline::repair::repair;
 pub use offline::reset_term::{ResetTermError, reset_term};
+pub use shutdown::client::{ShutdownError, cancel_shutdown, prepare_shutdown};
 pub use start::advertised::{advertised_ip, local_ip};
 pub use start::machine::ResourcesError;
 pub use start::privileges::{PrivilegesError, give_up_privileges};

@@ -1,7 +1,9 @@
 //! The stream to the leading master. Whenever it ends, the agent finds the leader and reconnects.
 
 pub(crate) mod dial;
+mod heartbeats;
 pub(crate) mod local_masters;
+mod new_leader;
 mod outgoing;
 
 use std::sync::Arc;
@@ -12,8 +14,8 @@ use hyper_util::rt::TokioIo;
 use mezzo_access::{AuthChannel, Identity, ServerKind};
 use mezzo_agent_core::LinkId;
 use mezzo_discovery::{
-    Address, Detector, DetectorSettings, LEADER_METADATA, LeaderSearch, Locator, LocatorError,
-    Pauses,
+    Address, Detector, DetectorSettings, Dialer, LEADER_METADATA, Locator, LocatorError, Pauses,
+    Term,
 };
 use mezzo_proto::internal::v1::agent_link_client::AgentLinkClient;
 use mezzo_proto::internal::v1::{MasterToAgent, master_to_agent};
@@ -24,9 +26,11 @@ use tower::service_fn;
 
 use crate::dns::MasterDirectory;
 use crate::link::dial::dial;
+use crate::link::heartbeats::Heartbeats;
 use crate::link::local_masters::LocalMasters;
-use crate::link::outgoing::BackPressure;
+use crate::link::new_leader::{wait_for_announcement, wait_for_successor};
 pub(crate) use crate::link::outgoing::LinkHandle;
+use crate::link::outgoing::LinkQueue;
 
 /// Maximum bytes of master messages queued for the event loop. Beyond this limit the link stops reading.
 const INCOMING_BYTES_MAX: usize = 64 << 20;
@@ -43,9 +47,6 @@ const STABLE_LINK_DURATION: Duration = Duration::from_millis(500);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Connect timeout if there are other masters to try. Long enough for TCP to retransmit once.
 const MULTI_MASTER_CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
-/// Delay between attempts to connect to a master that ZooKeeper announces as the new leader, while that master does not
-/// accept the agent's stream.
-const NEW_LEADER_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Time allowed for opening the stream. A leader responds immediately, a follower within about a second.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -158,34 +159,49 @@ pub(crate) async fn keep_connected(
     let mut failure_log = FailureLog::new(masters.redacted());
     let (port_protector, detector) = (local.clone(), masters.detector.clone());
     tokio::spawn(async move { port_protector.protect_all(&detector).await });
+    let mut dialer = Dialer::new(|address| connect(&masters, &local, address));
     for number in 1.. {
         let link = LinkId(number);
         let next = tokio::select! {
             // Need not be cancel-safe: if the other branch wins, this function returns and drops `leader_search`.
-            next = leader_search.next() => next,
+            next = leader_search.dial(&mut dialer) => next,
             () = events.closed() => return,
         };
-        let address = match next {
-            Ok(address) => address,
+        let (address, channel) = match next {
+            Ok(dialled) => dialled,
             Err(error) => {
                 failure_log.log_failure(&error);
                 continue;
             }
         };
-        // Deny the master's port to tasks before connecting, so that the rule is in place before this master can launch
-        // a task.
-        local.protect(&address).await;
-        match open(&masters, &local, &address).await {
+        let opening = async { open(channel?, &address).await };
+        match opening.await {
             Ok((handle, stream)) => {
+                dialer.reset();
                 let connected_at = tokio::time::Instant::now();
                 leader_search.established();
                 failure_log = FailureLog::new(masters.redacted());
                 host.send_if_modified(|host| {
                     std::mem::replace(host, address.host().to_owned()) != address.host()
                 });
-                let new_leader = wait_for_new_leader(&masters, &local, &leader_search);
-                let outcome =
-                    forward(link, handle, stream, &events, &masters.directory, new_leader).await;
+                let (term, heartbeats) = (stream.term.clone(), Heartbeats::new());
+                let successor = wait_for_successor(&masters, &local, &address, term, &heartbeats);
+                let new_leader = async {
+                    tokio::select! {
+                        leader = successor => leader,
+                        leader = wait_for_announcement(&masters, &local, &leader_search) => leader,
+                    }
+                };
+                let outcome = forward(
+                    link,
+                    handle,
+                    stream,
+                    &events,
+                    &masters.directory,
+                    &heartbeats,
+                    new_leader,
+                )
+                .await;
                 masters.directory.disconnect();
                 let Ok(leader) = outcome else {
                     return;
@@ -285,9 +301,10 @@ impl FailureLog {
 
 struct Stream {
     channel: AuthChannel,
+    term: Option<Term>,
     incoming: tonic::Streaming<MasterToAgent>,
     closed: oneshot::Receiver<()>,
-    back_pressure: BackPressure,
+    link_queue: LinkQueue,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -319,15 +336,18 @@ fn leader_of(status: &tonic::Status) -> Option<&str> {
     status.metadata().get(LEADER_METADATA)?.to_str().ok()
 }
 
-async fn open(
+async fn connect(
     masters: &Masters,
     local: &LocalMasters,
-    address: &Address,
-) -> Result<(LinkHandle, Stream), DialError> {
+    address: Address,
+) -> Result<AuthChannel, DialError> {
+    // Deny the master's port to tasks before connecting, so that the rule is in place before this master can launch
+    // a task.
+    local.protect(&address).await;
     let connect_error = |source| DialError::Connect { address: address.clone(), source };
     let transport_error =
         |error: tonic::transport::Error| connect_error(local_masters::DialError::from_error(error));
-    let endpoint = masters.endpoint(address).map_err(transport_error)?;
+    let endpoint = masters.endpoint(&address).map_err(transport_error)?;
     let channel: Channel = if masters.identity.is_encrypted() {
         let timeout = masters.connect_timeout();
         let dial = service_fn(move |master| dial(master, timeout).map_ok(TokioIo::new));
@@ -336,50 +356,26 @@ async fn open(
         let connecting = local.connect(endpoint, masters.connect_timeout());
         connecting.await.map_err(connect_error)?
     };
+    Ok(masters.identity.wrap(channel))
+}
+
+async fn open(channel: AuthChannel, address: &Address) -> Result<(LinkHandle, Stream), DialError> {
     let (close, closed) = oneshot::channel();
-    let (handle, messages, back_pressure) = outgoing::queue(close);
-    let channel = masters.identity.wrap(channel);
+    let (handle, messages, link_queue) = outgoing::queue(close);
     let mut client = AgentLinkClient::new(channel.clone())
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(usize::MAX);
     let connecting = client.connect(messages);
     let response = tokio::time::timeout(ANSWER_TIMEOUT, connecting).await;
     let response = response.map_err(|_| DialError::NoResponse { address: address.clone() })?;
-    let incoming = response
-        .map_err(|status| DialError::Open { address: address.clone(), status: Box::new(status) })?
-        .into_inner();
-    Ok((handle, Stream { channel, incoming, closed, back_pressure }))
+    let response = response
+        .map_err(|status| DialError::Open { address: address.clone(), status: Box::new(status) })?;
+    let term = Term::from_headers(response.metadata().as_ref());
+    Ok((handle, Stream { channel, term, incoming: response.into_inner(), closed, link_queue }))
 }
 
 /// The event loop has stopped.
 struct LoopGone;
-
-/// Waits until ZooKeeper announces a new leading master and that master accepts a stream, then returns its address. The
-/// announcement may be wrong, so the agent stays with its current master until the new master has accepted.
-async fn wait_for_new_leader(
-    masters: &Masters,
-    local: &LocalMasters,
-    leader_search: &LeaderSearch,
-) -> Address {
-    let mut is_logged = false;
-    loop {
-        let address = leader_search.wait_for_leader_change().await;
-        match open(masters, local, &address).await {
-            Ok(_) => return address,
-            Err(error) => {
-                if !std::mem::replace(&mut is_logged, true) {
-                    let error = mezzo_telemetry::chain(&error).to_string();
-                    tracing::warn!(
-                        error,
-                        "ZooKeeper announces a new leading master, but that master does not \
-                         respond as the leader; staying connected to the current master"
-                    );
-                }
-                tokio::time::sleep(NEW_LEADER_RETRY_DELAY).await;
-            }
-        }
-    }
-}
 
 /// Forwards the master's messages to the event loop. Stops when the master or the event loop closes the
 /// stream, or when `new_leader` resolves because another master has become the leader. Returns the new
@@ -390,6 +386,7 @@ async fn forward(
     mut stream: Stream,
     events: &mpsc::Sender<LinkEvent>,
     directory: &MasterDirectory,
+    heartbeats: &Heartbeats,
     new_leader: impl Future<Output = Address>,
 ) -> Result<Option<String>, LoopGone> {
     events.send(LinkEvent::Up { link, handle }).await.map_err(|_| LoopGone)?;
@@ -398,7 +395,7 @@ async fn forward(
     let mut new_leader = std::pin::pin!(new_leader);
     loop {
         let next_message = async {
-            stream.back_pressure.wait_for_capacity().await;
+            stream.link_queue.wait_for_capacity().await;
             stream.incoming.message().await
         };
         tokio::select! {
@@ -407,8 +404,13 @@ async fn forward(
             _ = &mut stream.closed => break,
             // Cancel-safe: a message is either returned or stays in the stream.
             message = next_message => match message {
+                Ok(Some(MasterToAgent { message: Some(master_to_agent::Message::Heartbeat(heartbeat)) })) => {
+                    heartbeats.expect_in(heartbeat.interval_ms);
+                    stream.link_queue.answer_heartbeat();
+                }
                 Ok(Some(message)) => {
                     if let Some(master_to_agent::Message::Registered(registered)) = &message.message {
+                        heartbeats.expect_in(registered.heartbeat_interval_ms);
                         directory.connect(stream.channel.clone(), registered.agent_id.clone());
                     }
                     let message = Box::new(message);
@@ -430,10 +432,9 @@ async fn forward(
                     break;
                 }
             },
-            // Switch to a new leader that ZooKeeper has announced. Waiting for the old stream to end is not enough,
-            // because a hung master never closes its streams. Cancel-safe: the same future is polled in each iteration.
+            // Cancel-safe: the same future is polled in each iteration.
             address = &mut new_leader => {
-                tracing::info!(leader = %address, "ZooKeeper announced a new leading master; reconnecting to it");
+                tracing::info!(leader = %address, "another master has become the leader; reconnecting to it");
                 leader = Some(address.to_string());
                 break;
             }
@@ -445,7 +446,8 @@ async fn forward(
 
 #[cfg(test)]
 mod tests {
-    use mezzo_proto::internal::v1::AgentToMaster;
+    use futures::StreamExt;
+    use mezzo_proto::internal::v1::{AgentToMaster, Heartbeat};
 
     use super::*;
 
@@ -487,6 +489,25 @@ mod tests {
                 Ok(MasterToAgent { message: Some(message) })
             });
             Ok(tonic::Response::new(Box::pin(messages)))
+        }
+    }
+
+    /// A master that sends a heartbeat, and a ping once the heartbeat is answered.
+    #[derive(Debug)]
+    struct HeartbeatMaster;
+
+    #[tonic::async_trait]
+    impl mezzo_proto::internal::v1::agent_link_server::AgentLink for HeartbeatMaster {
+        type ConnectStream = Messages;
+
+        async fn connect(
+            &self,
+            request: tonic::Request<tonic::Streaming<AgentToMaster>>,
+        ) -> Result<tonic::Response<Messages>, tonic::Status> {
+            let message = Some(master_to_agent::Message::Heartbeat(Heartbeat { interval_ms: 500 }));
+            let heartbeat = futures::stream::iter([Ok(MasterToAgent { message })]);
+            let ping = DisconnectingMaster.connect(request).await?.into_inner();
+            Ok(tonic::Response::new(Box::pin(heartbeat.chain(ping))))
         }
     }
 
@@ -553,6 +574,16 @@ mod tests {
         }
         drop(inbox);
         link_task.await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn answers_heartbeat_without_the_event_loop() {
+        let (mut inbox, _link_task) = spawn_link(&serve(HeartbeatMaster).await);
+        let _link = expect_link_up(&mut inbox).await;
+        let Some(LinkEvent::Message { message, .. }) = inbox.recv().await else {
+            panic!("the master's ping must arrive")
+        };
+        assert!(matches!(message.message, Some(master_to_agent::Message::Ping(_))));
     }
 
     #[tokio::test]

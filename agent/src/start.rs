@@ -63,6 +63,7 @@ use crate::meter::Meter;
 use crate::metrics;
 use crate::metrics::launch_times::LaunchTimes;
 use crate::nested::NestedContainers;
+use crate::shutdown::server::ShutdownServer;
 use crate::start::machine::ResourcesError;
 use crate::start::offered_ports::OfferedPortsError;
 use crate::view::View;
@@ -428,6 +429,7 @@ impl PreparedAgent {
                 api_port: self.address.port(),
                 executor_key,
             }),
+            dns_sockets: Arc::clone(&self.dns.sockets),
             host_nameserver: self.dns.host_address,
             ..ContainerizerConfig::new(&self.work_dir, &self.runtime_dir, &self.launcher)
         };
@@ -443,6 +445,7 @@ impl PreparedAgent {
             .recover(self.checkpoint.containers.clone())
             .await
             .map_err(AgentError::Containers)?;
+        self.dns.sockets.close_inherited();
         mezzo_fault_points::hit!("agent.start.containers_listed");
         Ok(AgentWithContainers { prepared: self, containers, nested, namespaces, events, observed })
     }
@@ -644,6 +647,7 @@ impl RecoveredAgent {
             launch_times,
             volumes,
             port_load,
+            shutdown_server: ShutdownServer::start(containers.runtime_dir(), containers.boot_id()),
             agent_key,
         };
         // Run the event loop on a runtime worker, so that messages to and from connections and containers need not wake
@@ -665,6 +669,7 @@ impl RecoveredAgent {
             reason = ports_enforcement_failure(&containers) => Err(AgentError::PortsNotEnforceable(reason)),
             never = serving => match never {},
         };
+        prepared.dns.stop().await;
         link_task.abort();
         namespaces.close();
         match outcome {

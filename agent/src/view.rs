@@ -169,7 +169,12 @@ impl View {
             // in the view, from which the API answers requests.
             ViewChange::TokenKey(_) => {}
             ViewChange::Drain(drain) => state.drain = drain,
-            ViewChange::Framework(id, info) => {
+            ViewChange::Framework(id, mut info) => {
+                // The view shares the description with the core, unless it must differ.
+                let hidden = v1::framework_info::capability::Type::AgentConditions;
+                if info.capabilities.iter().any(|capability| capability.r#type() == hidden) {
+                    mezzo_legacy_json::hide_agent_conditions(Arc::make_mut(&mut info));
+                }
                 if state.framework_user(&id).as_ref() != Some(&info.user) {
                     state.forget_history_of_other_users(&id, &info.user);
                 }

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use mezzo_agent_images::ImagesConfig;
-use mezzo_agent_launcher::{ClientError, SpawnError};
+use mezzo_agent_launcher::{ClientError, SocketStore, SpawnError};
 use mezzo_agent_network::NetworkError;
 use mezzo_plugins::AgentPlugins;
 
@@ -54,6 +54,8 @@ pub struct ContainerizerConfig {
     /// Socket that reserves the port of the agent's API. The launcher keeps the socket open while the agent is down, so
     /// that no other process takes the port.
     pub port_reservation: Option<Arc<OwnedFd>>,
+    /// The DNS sockets, which the launcher keeps open while the agent restarts.
+    pub dns_sockets: Arc<SocketStore>,
     /// Variables that every task gets unless it sets them itself.
     pub task_environment: Vec<(String, String)>,
     pub executors: ExecutorSettings,
@@ -106,6 +108,7 @@ impl ContainerizerConfig {
             disks: DiskOptions::default(),
             agent_endpoint: String::new(),
             port_reservation: None,
+            dns_sockets: Arc::default(),
             task_environment: Vec::new(),
             executors: ExecutorSettings::default(),
             secrets: Secrets::default(),

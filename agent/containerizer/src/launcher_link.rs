@@ -5,11 +5,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use mezzo_agent_launcher::{ClientError, Event, Launcher, LauncherClient, SpawnError, Upgrade};
+use mezzo_agent_launcher::{
+    ClientError, Event, Launcher, LauncherClient, SocketStore, SpawnError, Upgrade,
+};
 
 use crate::cgroups::ContainerCgroup;
 use crate::mailbox::Mailboxes;
 use crate::{ContainerizerConfig, chain};
+
+/// Name of the launcher's socket in the runtime directory.
+pub const LAUNCHER_SOCKET: &str = "launcher.sock";
 
 /// Maximum number of connection attempts. The pause between attempts doubles each time, and all pauses add up to 0.3 s.
 const ATTEMPTS: u32 = 6;
@@ -20,6 +25,7 @@ const FIRST_PAUSE: Duration = Duration::from_millis(10);
 pub(crate) struct LauncherLink {
     launcher: Launcher,
     port_reservation: Option<Arc<OwnedFd>>,
+    dns_sockets: Arc<SocketStore>,
     pub(crate) mailboxes: Mailboxes,
     current: Mutex<Option<Connection>>,
 }
@@ -38,13 +44,20 @@ impl LauncherLink {
     ) -> Self {
         let launcher = Launcher {
             program: config.launcher.clone(),
-            socket: config.runtime_dir.join("launcher.sock"),
+            socket: config.runtime_dir.join(LAUNCHER_SOCKET),
             log: Some(config.runtime_dir.join("launcher.log")),
             cgroup_procs: cgroup.directories().map(|dir| dir.join("cgroup.procs")).collect(),
             open_files: config.open_files,
         };
         let port_reservation = config.port_reservation.clone();
-        LauncherLink { launcher, port_reservation, mailboxes, current: Mutex::new(None) }
+        let dns_sockets = Arc::clone(&config.dns_sockets);
+        LauncherLink {
+            launcher,
+            port_reservation,
+            dns_sockets,
+            mailboxes,
+            current: Mutex::new(None),
+        }
     }
 
     /// Returns the client. If there is no connection, connects first, and starts or upgrades the launcher if necessary.
@@ -69,6 +82,13 @@ impl LauncherLink {
                 error = chain(&error),
                 "could not reserve the agent's port, so other users could listen on it while \
                  the agent is down"
+            );
+        }
+        if let Err(error) = self.dns_sockets.attach(&client) {
+            tracing::warn!(
+                error = chain(&error),
+                "could not pass the DNS sockets to the launcher, so lookups will fail while the \
+                 agent restarts"
             );
         }
         *current = Some(connection);

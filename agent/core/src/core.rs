@@ -18,6 +18,7 @@ use crate::link::Link;
 use crate::operations::{Operations, Resizes};
 use crate::output::Output;
 use crate::revocable::Lending;
+use crate::shutdown::ShutdownStage;
 use crate::statistics::Statistics;
 use crate::tasks::Tasks;
 use crate::updates::Updates;
@@ -44,6 +45,8 @@ pub struct Core {
     pub(crate) resizes: Resizes,
     pub(crate) drain: DrainState,
     pub(crate) departure: Departure,
+    /// `None` unless the machine is shutting down.
+    pub(crate) shutdown: Option<ShutdownStage>,
     /// The error message with which the agent rejects launches and operations while its disk is full; otherwise `None`.
     pub(crate) disk_shortage: Option<String>,
     /// Time of the latest [`Input::PortOverloaded`].
@@ -78,6 +81,7 @@ impl Core {
             resizes: Resizes::default(),
             drain: DrainState::default(),
             departure: Departure::default(),
+            shutdown: None,
             disk_shortage: None,
             overloaded_at: None,
             ids: IdSource::new(seed),
@@ -106,7 +110,10 @@ impl Core {
             Input::PortOverloaded => self.overloaded_at = Some(now),
             Input::Leave => self.leave(now, None),
             Input::EndTasksAndLeave => self.end_tasks_and_leave(now),
+            Input::MachineShutdown => self.begin_shutdown(now),
+            Input::MachineShutdownCancelled => self.cancel_shutdown(),
         }
+        self.advance_shutdown(now);
         self.advance_resizes(now);
         self.settle_lending(now);
         self.forward_updates();
@@ -125,6 +132,7 @@ impl Core {
                 self.destroy_undrained_executors();
             }
         }
+        self.advance_shutdown(now);
         self.lending.handle_timeout(now, &mut self.output);
         self.settle_lending(now);
         self.updates.handle_timeout(now);
@@ -142,6 +150,7 @@ impl Core {
     pub fn poll_timeout(&self) -> Option<u64> {
         earliest([
             self.next_deadline(),
+            self.shutdown.and_then(ShutdownStage::deadline),
             self.lending.next_deadline(),
             self.updates.next_retry(),
             self.operations.next_retry(),

@@ -71,4 +71,9 @@ pub enum Input {
     /// Leaves the cluster like `Leave`, but ends all tasks first and unregisters afterwards. If the agent is killed in
     /// between, it recovers the remaining tasks at its next start.
     EndTasksAndLeave,
+    /// The machine is about to power off or reboot. [`Core::shutdown_progress`](crate::Core::shutdown_progress) tells
+    /// when it may.
+    MachineShutdown,
+    /// The machine stays up after all. Kills that have begun continue.
+    MachineShutdownCancelled,
 }

@@ -22,6 +22,7 @@
 //! | `operations` | reservations and volumes |
 //! | `revocable` | lending idle resources, and evictions |
 //! | `drain`, `departure` | draining, and leaving the cluster |
+//! | `shutdown` | stopping tasks before the machine goes down |
 //! | `output` | the queue of effects, and the positions of writes |
 //! | `recovery` | reconciling the checkpoint with the host at startup |
 //! | `invariants` | conditions that hold after every input |
@@ -66,6 +67,7 @@ mod output;
 mod recovery;
 mod revocable;
 mod role_shares;
+mod shutdown;
 mod statistics;
 mod tasks;
 mod time;
@@ -94,4 +96,5 @@ pub use invariants::Violation;
 pub use memory_budget::FrameworkBudget;
 pub use recovery::Checkpoint;
 pub use revocable::{Amount, CpuSample};
+pub use shutdown::ShutdownProgress;
 pub use statistics::Statistics;

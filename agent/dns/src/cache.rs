@@ -7,13 +7,13 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use mezzo_proto::internal::v1::{Instance, LookupRequest, LookupResponse};
 use moka::policy::EvictionPolicy;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
 /// Time after a lookup during which the master is not asked for the same name again.
 const FRESH: Duration = Duration::from_secs(1);
 /// Time after which a lookup is abandoned. Clients wait five seconds by default.
-const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(4);
 /// Time from the start of a lookup after which clients get the previous answer instead (RFC 8767).
 const STALE_AFTER: Duration = Duration::from_millis(250);
 /// Maximum number of concurrent lookups. They share the agent's connection to the master with its status updates.
@@ -29,6 +29,9 @@ const RECENT_MAX: u64 = 4096;
 pub trait Directory: Debug + Send + Sync {
     /// Sets `request.agent_id`, and looks the name up. Returns `None` if no leading master answers.
     fn lookup(&self, request: LookupRequest) -> BoxFuture<'_, Option<LookupResponse>>;
+
+    /// Waits until the agent is registered with a master.
+    fn connected(&self) -> BoxFuture<'_, ()>;
 }
 
 /// The labels of `NAME.FRAMEWORK.mesos`.
@@ -53,6 +56,8 @@ pub(crate) struct Cache {
     answers: moka::sync::Cache<Key, Arc<[Instance]>>,
     recent: moka::sync::Cache<Key, Lookup>,
     lookups: Semaphore,
+    /// Signals changes of `answers`.
+    pub(crate) changed: Notify,
 }
 
 impl Cache {
@@ -69,7 +74,23 @@ impl Cache {
             answers: answers.weigher(weigh).max_capacity(ANSWER_BYTES_MAX).build(),
             recent: recent.max_capacity(RECENT_MAX).build(),
             lookups: Semaphore::new(LOOKUPS_MAX),
+            changed: Notify::new(),
         })
+    }
+
+    pub(crate) fn contains(&self, key: &Key) -> bool {
+        self.answers.contains_key(key)
+    }
+
+    pub(crate) fn export(&self) -> impl Iterator<Item = LookupRequest> {
+        self.answers.iter().map(|(key, instances)| {
+            let Key { framework, name } = Key::clone(&key);
+            LookupRequest { framework, name, cached: instances.to_vec(), ..Default::default() }
+        })
+    }
+
+    pub(crate) fn import(&self, LookupRequest { framework, name, cached, .. }: LookupRequest) {
+        self.answers.insert(Key { framework, name }, cached.into());
     }
 
     /// Returns a name's instances, or `None` if they are unknown. Asks the master only if `may_look_up` agrees.
@@ -88,7 +109,7 @@ impl Cache {
             }
             None => return self.answers.get(key),
         };
-        let patience = if self.answers.contains_key(key) { STALE_AFTER } else { LOOKUP_TIMEOUT };
+        let patience = if self.contains(key) { STALE_AFTER } else { LOOKUP_TIMEOUT };
         timeout_at(lookup.started + patience, lookup.is_absent.changed()).await.ok();
         self.answers.get(key).or_else(|| lookup.is_absent.borrow().then(Arc::default))
     }
@@ -99,17 +120,25 @@ impl Cache {
             let Ok(Some(response)) = timeout(LOOKUP_TIMEOUT, cache.fetch(&key)).await else {
                 return;
             };
+            let has_changed = *cache.answers.get(&key).unwrap_or_default() != *response.instances;
             if response.instances.is_empty() {
                 cache.answers.invalidate(&key);
                 absence.send_replace(!response.incomplete);
             } else {
                 cache.answers.insert(key, response.instances.into());
             }
+            if has_changed {
+                cache.changed.notify_one();
+            }
         });
         Lookup { started: Instant::now(), is_absent }
     }
 
     async fn fetch(&self, key: &Key) -> Option<LookupResponse> {
+        // After SERVFAIL, glibc asks the host's resolver, which denies that the name exists. A late answer is better.
+        if !self.contains(key) {
+            self.directory.connected().await;
+        }
         let _permit = self.lookups.acquire().await.ok()?;
         let Key { framework, name } = key.clone();
         let request = LookupRequest { framework, name, ..LookupRequest::default() };

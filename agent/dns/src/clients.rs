@@ -2,15 +2,15 @@
 
 use std::net::IpAddr;
 use std::num::NonZeroU64;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use mezzo_limits::{Budget, Rate, TokenBucket};
 use moka::sync::Cache;
 
-/// Maximum number of open queries and connections, in total and of one client. Each holds a few sockets.
+/// Maximum number of open queries and connections in each [`Pool`], in total and of one client. Each holds a few sockets.
 const OPEN_MAX: usize = 1024;
-const OPEN_PER_CLIENT_MAX: usize = 256;
+pub(crate) const OPEN_PER_CLIENT_MAX: usize = 256;
 /// Rate at which one client may cause lookups at the master. Answers from the cache do not count.
 const LOOKUP_RATE: Rate = Rate { per_second: NonZeroU64::new(200).unwrap(), burst: 2000 };
 /// Maximum number of clients whose rates are remembered; more than an agent has tasks.
@@ -20,6 +20,16 @@ const CLIENTS_MAX: u64 = 16_384;
 pub(crate) enum Transport {
     Udp,
     Tcp,
+}
+
+/// Queries that may wait for seconds have their own limits, so that they cannot crowd out the queries for known names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Pool {
+    Prompt,
+    /// The query waits for the master.
+    Uncached,
+    /// The query waits for an outside resolver.
+    Forwarded,
 }
 
 /// The sender of a query.
@@ -37,7 +47,8 @@ pub(crate) struct Client {
 
 #[derive(Debug)]
 pub(crate) struct Clients {
-    open: Mutex<Budget<Client>>,
+    /// Indexed by [`Pool`].
+    open: [Mutex<Budget<Client>>; 3],
     lookups: Cache<Client, Arc<Mutex<TokenBucket>>>,
     started: Instant,
 }
@@ -46,21 +57,35 @@ pub(crate) struct Clients {
 pub(crate) struct Slot {
     clients: Arc<Clients>,
     pub(crate) client: Client,
+    pool: Pool,
 }
 
 impl Clients {
     pub(crate) fn new() -> Arc<Self> {
-        let open = Mutex::new(Budget::shared(OPEN_MAX, OPEN_PER_CLIENT_MAX));
+        let open =
+            std::array::from_fn(|_| Mutex::new(Budget::shared(OPEN_MAX, OPEN_PER_CLIENT_MAX)));
         Arc::new(Self { open, lookups: Cache::new(CLIENTS_MAX), started: Instant::now() })
     }
 
-    pub(crate) fn admit(self: &Arc<Self>, client: Client) -> Option<Slot> {
-        let fits = self.open.lock().unwrap_or_else(PoisonError::into_inner).try_take(&client, 1);
-        fits.then(|| Slot { clients: Arc::clone(self), client })
+    pub(crate) fn admit(self: &Arc<Self>, client: Client, pool: Pool) -> Option<Slot> {
+        let fits = self.budget(pool).try_take(&client, 1);
+        fits.then(|| Slot { clients: Arc::clone(self), client, pool })
+    }
+
+    fn budget(&self, pool: Pool) -> MutexGuard<'_, Budget<Client>> {
+        self.open[pool as usize].lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Slot {
+    /// Returns `None` if the client has no room in the pool.
+    pub(crate) fn move_to(&mut self, pool: Pool) -> Option<()> {
+        if self.pool != pool {
+            *self = self.clients.admit(self.client, pool)?;
+        }
+        Some(())
+    }
+
     /// Counts a lookup at the master, and returns whether it is within the client's rate.
     pub(crate) fn may_look_up(&self) -> bool {
         let now_ns = self.clients.started.elapsed().as_nanos().try_into().unwrap_or(u64::MAX);
@@ -71,6 +96,6 @@ impl Slot {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        self.clients.open.lock().unwrap_or_else(PoisonError::into_inner).release(&self.client, 1);
+        self.clients.budget(self.pool).release(&self.client, 1);
     }
 }

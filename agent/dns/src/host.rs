@@ -3,7 +3,7 @@
 //! `resolv.conf` cannot name a port, so each agent of a machine takes port 53 of another loopback address.
 
 use std::io;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{self, IpAddr, Ipv4Addr};
 
 use tokio::net::{TcpListener, UdpSocket};
 
@@ -32,6 +32,15 @@ impl HostSockets {
             }
         }
         Err(io::ErrorKind::AddrInUse.into())
+    }
+
+    /// Takes over bound, non-blocking sockets.
+    ///
+    /// # Errors
+    /// The runtime cannot watch the sockets.
+    pub fn from_std(udp: net::UdpSocket, tcp: net::TcpListener) -> io::Result<Self> {
+        let address = udp.local_addr()?.ip();
+        Ok(Self { address, udp: UdpSocket::from_std(udp)?, tcp: TcpListener::from_std(tcp)? })
     }
 
     async fn bind_at(address: IpAddr) -> io::Result<Self> {

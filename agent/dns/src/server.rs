@@ -8,14 +8,15 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use hickory_proto::op::ResponseCode;
-use mezzo_proto::internal::v1::Instance;
+use mezzo_proto::internal::v1::{Instance, LookupRequest};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use crate::answer;
 use crate::cache::{Cache, Directory};
-use crate::clients::{Client, Clients, Slot, Transport};
+use crate::clients::{Client, Clients, Pool, Slot, Transport};
 use crate::forwarder::Forwarder;
 use crate::query::{Query, Selection, Subject};
 
@@ -25,6 +26,8 @@ pub(crate) const DATAGRAM_BYTES_MAX: usize = 4096;
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause after a failed `accept`, which would otherwise fail in a busy loop while no file descriptor is free.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// Time for which a stopping server waits for open queries. Cached names need less.
+const STOP_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A DNS server. Clones share the cache and the limits.
 #[derive(Debug, Clone)]
@@ -32,6 +35,8 @@ pub struct Dns {
     cache: Arc<Cache>,
     forwarder: Arc<Forwarder>,
     clients: Arc<Clients>,
+    /// Each pair of sockets has a receiver while it is served.
+    is_stopping: watch::Sender<bool>,
 }
 
 impl Dns {
@@ -41,10 +46,32 @@ impl Dns {
             cache: Cache::new(directory),
             forwarder: Arc::new(Forwarder::new(resolvers)),
             clients: Clients::new(),
+            is_stopping: watch::Sender::new(false),
         }
     }
 
-    /// Serves both sockets until the future is dropped. Sockets on loopback answer only loopback addresses; the caller must
+    /// Returns the cached names, each with its instances in `cached`.
+    pub fn export_cache(&self) -> impl Iterator<Item = LookupRequest> {
+        self.cache.export()
+    }
+
+    /// Adds a name from [`export_cache`](Self::export_cache). The server uses it only while no master answers.
+    pub fn import_name(&self, name: LookupRequest) {
+        self.cache.import(name);
+    }
+
+    /// Waits until the cache has changed since the previous call.
+    pub async fn cache_changed(&self) {
+        self.cache.changed.notified().await;
+    }
+
+    /// Answers the UDP queries that were read, and leaves later queries in the sockets for the next server.
+    pub async fn stop(&self) {
+        self.is_stopping.send_replace(true);
+        timeout(STOP_TIMEOUT, self.is_stopping.closed()).await.ok();
+    }
+
+    /// Serves both sockets until the server stops. Sockets on loopback answer only loopback addresses; the caller must
     /// keep other machines away from all other sockets.
     pub async fn serve(self, udp: UdpSocket, tcp: TcpListener) {
         let listener = fastrand::u64(..);
@@ -55,13 +82,15 @@ impl Dns {
             if gateway.is_none() && address.is_some() {
                 return None;
             }
-            self.clients.admit(Client { listener, address, gateway, transport })
+            self.clients.admit(Client { listener, address, gateway, transport }, Pool::Prompt)
         };
         let (mut queries, mut connections) = (FuturesUnordered::new(), FuturesUnordered::new());
         let mut buffer = vec![0; DATAGRAM_BYTES_MAX];
-        loop {
+        let mut is_stopping = self.is_stopping.subscribe();
+        while !*is_stopping.borrow() {
             // All arms are cancel-safe.
             tokio::select! {
+                _ = is_stopping.changed() => {}
                 Some(_) = queries.next() => {}
                 Some(()) = connections.next() => {}
                 received = udp.recv_from(&mut buffer) => {
@@ -83,6 +112,7 @@ impl Dns {
                 },
             }
         }
+        while queries.next().await.is_some() {}
     }
 
     async fn serve_datagram(
@@ -90,25 +120,31 @@ impl Dns {
         udp: &UdpSocket,
         peer: SocketAddr,
         query: Vec<u8>,
-        slot: Slot,
+        mut slot: Slot,
     ) -> Option<usize> {
-        udp.send_to(&self.respond(&query, &slot).await?, peer).await.ok()
+        udp.send_to(&self.respond(&query, &mut slot).await?, peer).await.ok()
     }
 
-    async fn serve_connection(&self, mut stream: TcpStream, slot: Slot) {
-        while let Ok(Some(())) = timeout(EXCHANGE_TIMEOUT, self.exchange(&mut stream, &slot)).await
-        {
-        }
+    async fn serve_connection(&self, mut stream: TcpStream, mut slot: Slot) {
+        while let Ok(Some(())) =
+            timeout(EXCHANGE_TIMEOUT, self.exchange(&mut stream, &mut slot)).await
+        {}
     }
 
-    async fn exchange(&self, stream: &mut TcpStream, slot: &Slot) -> Option<()> {
+    async fn exchange(&self, stream: &mut TcpStream, slot: &mut Slot) -> Option<()> {
         let query = read_message(stream, DATAGRAM_BYTES_MAX).await.ok()?;
         write_message(stream, &self.respond(&query, slot).await?).await.ok()
     }
 
-    async fn respond(&self, packet: &[u8], slot: &Slot) -> Option<Vec<u8>> {
+    async fn respond(&self, packet: &[u8], slot: &mut Slot) -> Option<Vec<u8>> {
         let Query { message, subject } = Query::parse(packet)?;
         let transport = slot.client.transport;
+        let pool = match &subject {
+            Subject::Foreign => Pool::Forwarded,
+            Subject::Instances(key, _) if !self.cache.contains(key) => Pool::Uncached,
+            _ => Pool::Prompt,
+        };
+        slot.move_to(pool)?;
         let response = match subject {
             Subject::Error(code) => answer::empty(&message, code),
             Subject::Foreign => match self.forwarder.forward(packet, transport).await {

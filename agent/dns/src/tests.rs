@@ -3,15 +3,19 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
-use futures::future::{BoxFuture, join_all};
+use futures::future::{BoxFuture, join_all, pending, ready};
 use hickory_proto::op::{self, Message, OpCode, ResponseCode};
 use hickory_proto::rr::{Name, RecordType};
 use mezzo_proto::internal::v1::{Instance, LookupRequest, LookupResponse};
 use mezzo_proto::v1::state::Port;
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
+use tokio::sync::watch;
+use tokio::time::timeout;
 
 use crate::cache::{Cache, Key};
+use crate::clients::OPEN_PER_CLIENT_MAX;
 use crate::server::{read_message, write_message};
 use crate::{Directory, Dns};
 
@@ -19,11 +23,31 @@ use crate::{Directory, Dns};
 #[derive(Debug, Default)]
 struct FakeMaster {
     lookups: AtomicUsize,
+    link: watch::Sender<Link>,
+}
+
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+enum Link {
+    #[default]
+    Working,
+    Silent,
+    Closed,
 }
 
 impl Directory for FakeMaster {
+    fn connected(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async {
+            self.link.subscribe().wait_for(|link| *link != Link::Closed).await.unwrap();
+        })
+    }
+
     fn lookup(&self, request: LookupRequest) -> BoxFuture<'_, Option<LookupResponse>> {
         self.lookups.fetch_add(1, Ordering::Relaxed);
+        match *self.link.borrow() {
+            Link::Working => {}
+            Link::Silent => return Box::pin(pending()),
+            Link::Closed => return Box::pin(ready(None)),
+        }
         let port = |number, protocol: &str, name: &str| Port {
             number,
             protocol: protocol.into(),
@@ -55,11 +79,15 @@ struct Server {
 
 impl Server {
     async fn start() -> Self {
+        let closed_port = SocketAddr::from(([127, 0, 0, 1], 1));
+        Self::serve(Dns::new(Arc::new(FakeMaster::default()), vec![closed_port])).await
+    }
+
+    async fn serve(dns: Dns) -> Self {
         let udp = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         let tcp = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let server = Self { udp: udp.local_addr().unwrap(), tcp: tcp.local_addr().unwrap() };
-        let closed_port = SocketAddr::from(([127, 0, 0, 1], 1));
-        tokio::spawn(Dns::new(Arc::new(FakeMaster::default()), vec![closed_port]).serve(udp, tcp));
+        tokio::spawn(dns.serve(udp, tcp));
         server
     }
 
@@ -67,7 +95,10 @@ impl Server {
         let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         socket.send_to(&query.to_vec().unwrap(), self.udp).await.unwrap();
         let mut buffer = [0; 512];
-        let length = socket.recv(&mut buffer).await.unwrap();
+        let length = timeout(Duration::from_secs(30), socket.recv(&mut buffer))
+            .await
+            .expect("the server should answer")
+            .unwrap();
         Message::from_vec(&buffer[..length]).unwrap()
     }
 }
@@ -151,4 +182,45 @@ async fn concurrent_queries_share_one_lookup_and_throttled_queries_cause_none() 
     let answers = join_all((0..20).map(|_| cache.get(&key, || true))).await;
     assert!(answers.iter().all(Option::is_some));
     assert_eq!(master.lookups.load(Ordering::Relaxed), 1);
+}
+
+#[tokio::test]
+async fn answers_known_name_while_other_queries_wait_for_dead_resolver_and_lost_master() {
+    for link in [Link::Silent, Link::Closed] {
+        let resolver = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+        let master = Arc::new(FakeMaster::default());
+        let previous = Dns::new(master.clone(), Vec::new());
+        let known = query("web-prod.f.mesos", RecordType::A);
+        Server::serve(previous.clone()).await.ask(&known).await;
+
+        master.link.send_replace(link);
+        let dns = Dns::new(master, vec![resolver.local_addr().unwrap()]);
+        previous.export_cache().for_each(|name| dns.import_name(name));
+        let server = Server::serve(dns).await;
+        let client = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+        for number in 0..=OPEN_PER_CLIENT_MAX {
+            for domain in ["example.org", "f.mesos"] {
+                let waiting = query(&format!("n{number}.{domain}"), RecordType::A);
+                client.send_to(&waiting.to_vec().unwrap(), server.udp).await.unwrap();
+            }
+            assert_eq!(server.ask(&known).await.answers.len(), 1, "{link:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn cache_miss_waits_for_registration_and_stop_waits_for_its_answer() {
+    let master = Arc::new(FakeMaster::default());
+    master.link.send_replace(Link::Closed);
+    let dns = Dns::new(master.clone(), Vec::new());
+    let (server, query) =
+        (Server::serve(dns.clone()).await, query("web-prod.f.mesos", RecordType::A));
+    let stop_and_register = async {
+        while master.link.is_closed() {
+            tokio::task::yield_now().await;
+        }
+        tokio::join!(dns.stop(), async { master.link.send_replace(Link::Working) });
+    };
+    let (response, ()) = tokio::join!(server.ask(&query), stop_and_register);
+    assert_eq!(response.answers.len(), 1);
 }

@@ -17,7 +17,9 @@ use crate::enter::EnterSpec;
 use crate::features::{Features, explain_refusal};
 use crate::launch_files::LaunchFiles;
 use crate::socket::connect_to;
-use crate::wire::{Body, Call, ContainerCall, Empty, LauncherMessage, RefusalCode, Request};
+use crate::wire::{
+    Body, Call, ContainerCall, Empty, LauncherMessage, RefusalCode, Request, SocketName,
+};
 
 /// Failure of a call to the launcher.
 #[derive(Debug, thiserror::Error)]
@@ -196,6 +198,16 @@ impl LauncherClient {
         wait(|callback| self.request(call, &[socket], PendingCall::Done(callback))).map(|_| ())
     }
 
+    pub(crate) fn hold_sockets(&self, name: &str, sockets: &[BorrowedFd<'_>], done: Callback<i32>) {
+        let call = Call::HoldSockets(SocketName { name: name.to_owned() });
+        self.request(call, sockets, PendingCall::Done(done));
+    }
+
+    pub(crate) fn next_sockets(&self, previous: &str, sender: BorrowedFd<'_>) -> Outcome<()> {
+        let call = Call::NextSockets(SocketName { name: previous.to_owned() });
+        wait(|callback| self.request(call, &[sender], PendingCall::Done(callback))).map(|_| ())
+    }
+
     /// Stops the launcher. The launcher refuses with `Running` while a container is running.
     pub fn shutdown(&self) -> Outcome<()> {
         self.call_and_wait(Call::Shutdown(Empty {}))
@@ -267,11 +279,11 @@ fn container_call(container: &str, signal: i32) -> ContainerCall {
 }
 
 /// Ignores poisoning: a panic cannot leave the guarded data inconsistent.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-fn wait<T: Send + 'static>(send_request: impl FnOnce(Callback<T>)) -> Outcome<T> {
+pub(crate) fn wait<T: Send + 'static>(send_request: impl FnOnce(Callback<T>)) -> Outcome<T> {
     let (sender, receiver) = mpsc::sync_channel(1);
     send_request(Box::new(move |outcome| {
         // The send cannot fail, because the receiver waits below.

@@ -20,6 +20,7 @@
 //! - [`write_context_file`], [`read_context_file`]: a check's [`CommandContext`], known even if the launcher was killed;
 //! - [`Launcher`]: starts the daemon and waits until it answers;
 //! - [`create_exit_file`], [`read_exit_file`]: how a container ended, known even if the launcher was dead;
+//! - [`SocketStore`]: keeps the DNS sockets open while the agent restarts;
 //! - [`LastOutput`]: the last output of a killed container;
 //! - [`serve`], [`resume`]: the daemon, which `mezzo-launcher` runs.
 //!
@@ -49,6 +50,7 @@ mod exit_file;
 mod failure;
 mod features;
 mod file_systems;
+mod held_sockets;
 mod inspect;
 mod last_output;
 mod launch;
@@ -65,6 +67,7 @@ mod secrets;
 mod server;
 mod session;
 mod socket;
+mod socket_store;
 mod spawn;
 mod state;
 mod table;
@@ -81,12 +84,14 @@ pub use daemon::{ResumeConfig, ServeError, ServerConfig, resume, serve};
 pub use enter::{CheckReport, EnterSpec, RunAs, check_socket};
 pub use exit_file::{create_exit_file, read_exit_file};
 pub use failure::{Failure, Step};
+pub use held_sockets::SocketPair;
 pub use inspect::inspect_packet;
 pub use last_output::LastOutput;
 pub use launch_files::LaunchFiles;
 pub use protocol::KILL_REQUEST;
 pub use secrets::SECRETS;
 pub use session::{InputPacket, OutputPacket, SessionOptions};
+pub use socket_store::SocketStore;
 pub use spawn::{Launcher, SpawnError};
 pub use state::formats_line;
 pub use table::MAX_ENDED;

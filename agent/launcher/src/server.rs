@@ -10,14 +10,14 @@ use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use mezzo_agent_container::ProcessSpec;
 use mezzo_agent_sys::{KeptFds, Parent, fork, reap, start_time};
 use nix::errno::Errno;
 use nix::fcntl::OFlag;
 use nix::sched::CloneFlags;
-use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags};
+use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags, EpollTimeout};
 use nix::sys::signal::{SigSet, Signal, kill};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::unistd::{Pid, pipe2, read};
@@ -33,6 +33,7 @@ use crate::devices::Devices;
 use crate::enter::{BaseEnvironment, EnterPlan};
 use crate::failure::{Report, parse_report};
 use crate::features::{Features, UNKNOWN_REQUEST};
+use crate::held_sockets::HeldSockets;
 use crate::launch::ExecPlan;
 use crate::log::{Chain, log_line};
 use crate::protocol;
@@ -119,6 +120,7 @@ pub(crate) struct Server {
     next_source: u64,
     /// Socket that the launcher keeps open, so that the agent's API port stays reserved while the agent is down.
     held_port: Option<OwnedFd>,
+    held_sockets: HeldSockets,
     table: Table,
     buffer: Vec<u8>,
     /// Length of the current request, which is at the start of `buffer`.
@@ -163,6 +165,7 @@ impl Server {
             launching: BTreeMap::new(),
             next_source: FIRST_SOURCE_TOKEN,
             held_port: None,
+            held_sockets: HeldSockets::default(),
             table: Table::default(),
             buffer: vec![0; PACKET_BUFFER],
             request_length: 0,
@@ -193,7 +196,9 @@ impl Server {
     fn event_loop(&mut self) -> io::Result<()> {
         let mut events = [EpollEvent::empty(); EVENTS_PER_TURN];
         while !self.shutting_down {
-            let count = match self.poller.epoll.wait(&mut events, self.accepting_timeout()) {
+            let expiry = self.held_sockets.expire(Instant::now());
+            let timeout = epoll_timeout(expiry.into_iter().chain(self.accept_pause()).min());
+            let count = match self.poller.epoll.wait(&mut events, timeout) {
                 Ok(count) => count,
                 Err(Errno::EINTR) => continue,
                 Err(errno) => return Err(errno.into()),
@@ -351,6 +356,8 @@ impl Server {
                 self.held_port = descriptors.into_iter().next();
                 done
             }
+            Some(Call::HoldSockets(call)) => self.hold_sockets(requester, call.name, descriptors),
+            Some(Call::NextSockets(call)) => self.next_sockets(call.name, &descriptors),
             Some(Call::Forget(call)) => {
                 self.table.forget(&call.container).map_or_else(CallReply::from, |()| done)
             }
@@ -379,6 +386,43 @@ impl Server {
             // get here, because `Call::into_current` has translated them.
             _ => CallReply::from((RefusalCode::Invalid, UNKNOWN_REQUEST.to_owned())),
         }
+    }
+
+    fn hold_sockets(&mut self, requester: u64, name: String, sockets: Vec<OwnedFd>) -> CallReply {
+        if !sockets.is_empty()
+            && let Err(refusal) = self.check_open_files()
+        {
+            return refusal.into();
+        }
+        self.held_sockets.set(requester, name, sockets.try_into().ok());
+        CallReply::Done { pid: 0 }
+    }
+
+    fn next_sockets(&self, previous: String, descriptors: &[OwnedFd]) -> CallReply {
+        let [receiver] = descriptors else {
+            let message = "a request for held sockets must carry exactly one file descriptor";
+            return CallReply::from((RefusalCode::Invalid, message.to_owned()));
+        };
+        match self.held_sockets.send_next(previous, receiver.as_fd()) {
+            Ok(()) => CallReply::Done { pid: 0 },
+            Err(error) => syscall_refusal(errno_of(&error), "send the held sockets".to_owned()),
+        }
+    }
+
+    /// Checks the limit of open files. The launcher holds each container's exit file open, and also its status pipe
+    /// until the command has started.
+    fn check_open_files(&self) -> Result<(), (RefusalCode, String)> {
+        let (_, max_files) = self.child_context.open_files;
+        let live = self.table.live_count();
+        let open_files = live + self.launching.len() + self.held_sockets.open_files();
+        if open_files as u64 + RESERVED_FILES < max_files {
+            return Ok(());
+        }
+        let message = format!(
+            "the launcher has reached its limit of {max_files} open files with {live} running \
+             containers; raise the limit of open files (LimitNOFILE) and restart the launcher"
+        );
+        Err((RefusalCode::Full, message))
     }
 
     fn signal(&mut self, container: &str, signal: Signal) -> CallReply {
@@ -431,17 +475,8 @@ impl Server {
         if let Err(refusal) = self.table.check_new(&plan.spec.container) {
             return refusal.into();
         }
-        // Check the limit of open files. The launcher holds each container's exit file open, and also its status pipe
-        // until the command has started.
-        let (_, max_files) = self.child_context.open_files;
-        let open_files = self.table.live_count() + self.launching.len();
-        if open_files as u64 + RESERVED_FILES >= max_files {
-            let live = self.table.live_count();
-            let message = format!(
-                "the launcher has reached its limit of {max_files} open files with {live} running \
-                 containers; raise the limit of open files (LimitNOFILE) and restart the launcher"
-            );
-            return CallReply::from((RefusalCode::Full, message));
+        if let Err(refusal) = self.check_open_files() {
+            return refusal.into();
         }
         plan.devices = match self.devices.take(&plan.spec) {
             Ok(devices) => devices,
@@ -611,7 +646,10 @@ impl Server {
 
     fn close(&mut self, token: u64) {
         match self.sources.remove(&token) {
-            Some(Source::Connection(connection)) => self.unwatch(connection.as_fd()),
+            Some(Source::Connection(connection)) => {
+                self.unwatch(connection.as_fd());
+                self.held_sockets.connection_closed(token, Instant::now());
+            }
             Some(Source::Launching { pipe, .. }) => self.unwatch(pipe.as_fd()),
             None => {}
         }
@@ -624,6 +662,12 @@ impl Server {
             log_line(format_args!("cannot remove a file descriptor from epoll: {errno}"));
         }
     }
+}
+
+/// Rounds up to milliseconds, so that the loop does not wake before the deadline.
+fn epoll_timeout(timeout: Option<Duration>) -> EpollTimeout {
+    let Some(timeout) = timeout else { return EpollTimeout::NONE };
+    EpollTimeout::try_from(timeout + Duration::from_millis(1)).unwrap_or(EpollTimeout::MAX)
 }
 
 /// Truncates the error message for a refused request. The message may quote the request, and could then be too large

@@ -22,7 +22,7 @@ pub struct Request {
     /// Request number that the client chooses; the reply repeats it.
     #[prost(uint64, tag = "1")]
     pub sequence: u64,
-    #[prost(oneof = "Call", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16")]
+    #[prost(oneof = "Call", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18")]
     pub call: Option<Call>,
 }
 
@@ -67,6 +67,14 @@ pub enum Call {
     /// while the agent is down. Replaces the socket of an earlier `HoldPort`.
     #[prost(message, tag = "16")]
     HoldPort(Empty),
+    /// Asks the launcher to hold the sockets sent with this request under a name. Without sockets, closes the sockets of
+    /// that name. The first such request of a connection closes the sockets of earlier connections.
+    #[prost(message, tag = "17")]
+    HoldSockets(SocketName),
+    /// Asks for the held sockets whose name follows the given name. The request carries a packet socket, on which the
+    /// launcher sends their [`SocketName`] with copies before it replies. After the last name it sends nothing.
+    #[prost(message, tag = "18")]
+    NextSockets(SocketName),
 }
 
 impl Call {
@@ -93,6 +101,12 @@ impl Call {
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
 pub struct Empty {}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub struct SocketName {
+    #[prost(string, tag = "1")]
+    pub name: String,
+}
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub struct EnterCall {

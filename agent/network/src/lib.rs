@@ -36,4 +36,4 @@ pub use records::FAMILY;
 pub use request::{
     Attachment, BRIDGE, Bandwidth, Dns, Interface, Membership, PortMapping, Protocol, Request,
 };
-pub use services::Services;
+pub use services::{DnsClients, Services};

@@ -18,7 +18,7 @@ use crate::cni::{self, Cni};
 use crate::error::{failed_to, log_failure};
 use crate::namespace::{self, Namespace};
 use crate::records::{Record, Records};
-use crate::services::{LOCAL_ADDRESS, serve_inside};
+use crate::services::{DnsClients, LOCAL_ADDRESS, serve_inside};
 use crate::{Attachment, BRIDGE, Config, NetworkError, Request, Services, host_ports};
 
 /// Number of retries of a failed DEL. The pauses double from one second, and add up to more than an hour. A plugin
@@ -180,6 +180,7 @@ impl Shared {
         let Resources { record: Record { lease, cni: mut endpoints, .. }, host_ports, servers } =
             resources;
         drop(servers);
+        self.services.close_dns(DnsClients::Container(&id));
         self.cni.delete(&id, &mut endpoints).await;
         let (bridge, pin) = (self.bridge.clone(), self.namespace_dir.join(&id));
         unblock(move || {

@@ -16,11 +16,34 @@ pub(crate) const LOCAL_ADDRESS: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 11)
 
 pub(crate) const DNS_PORT: u16 = 53;
 
+/// The containers that share a pair of DNS sockets.
+#[derive(Debug, Clone, Copy)]
+pub enum DnsClients<'a> {
+    /// The whole bridge network.
+    Bridge,
+    /// The container with this id, which is on CNI networks.
+    Container(&'a str),
+}
+
 /// Serves sockets that only containers can reach. [`Networks`](crate::Networks) spawns the returned futures, and drops
 /// them when the sockets are no longer needed. An open socket keeps its namespace alive.
 pub trait Services: Send + Sync {
-    /// Answers the DNS queries of the whole bridge network, or of one container on CNI networks.
-    fn serve_dns(&self, udp: UdpSocket, tcp: TcpListener) -> BoxFuture<'static, ()>;
+    /// Answers the DNS queries of `clients`. May keep the sockets open until [`close_dns`](Self::close_dns), also beyond
+    /// the end of this process.
+    fn serve_dns(
+        &self,
+        clients: DnsClients<'_>,
+        udp: UdpSocket,
+        tcp: TcpListener,
+    ) -> BoxFuture<'static, ()>;
+
+    /// Returns the sockets that the agent's previous run has served for `clients`, if they are still open.
+    fn inherit_dns(&self, _clients: DnsClients<'_>) -> Option<(net::UdpSocket, net::TcpListener)> {
+        None
+    }
+
+    /// Closes the sockets that were kept open for `clients`, if any.
+    fn close_dns(&self, _clients: DnsClients<'_>) {}
 
     /// Serves the API inside the namespace of container `id`. The peers have loopback addresses, but must not be
     /// trusted like processes of the host.
@@ -42,9 +65,30 @@ impl DnsSockets {
         Ok(Self(udp, listen(address)?))
     }
 
-    pub(crate) fn serve(self, services: &dyn Services) -> io::Result<AbortOnDropHandle<()>> {
-        let server =
-            services.serve_dns(UdpSocket::from_std(self.0)?, TcpListener::from_std(self.1)?);
+    /// Returns the sockets of the agent's previous run, if they listen at `ip`.
+    pub(crate) fn inherit(
+        services: &dyn Services,
+        clients: DnsClients<'_>,
+        ip: IpAddr,
+    ) -> Option<Self> {
+        let (udp, tcp) = services.inherit_dns(clients)?;
+        (udp.local_addr().ok()?.ip() == ip).then_some(Self(udp, tcp))
+    }
+
+    pub(crate) fn port(&self) -> io::Result<u16> {
+        Ok(self.0.local_addr()?.port())
+    }
+
+    pub(crate) fn serve(
+        self,
+        services: &dyn Services,
+        clients: DnsClients<'_>,
+    ) -> io::Result<AbortOnDropHandle<()>> {
+        let server = services.serve_dns(
+            clients,
+            UdpSocket::from_std(self.0)?,
+            TcpListener::from_std(self.1)?,
+        );
         Ok(AbortOnDropHandle::new(tokio::spawn(server)))
     }
 }
@@ -65,9 +109,13 @@ pub(crate) fn serve_inside(
         )));
     }
     if attachment.dns.nameservers.contains(&LOCAL_ADDRESS) {
-        let sockets =
-            Namespace::open(pin)?.enter(|| DnsSockets::bind((LOCAL_ADDRESS, DNS_PORT).into()))?;
-        servers.push(sockets.serve(services)?);
+        let clients = DnsClients::Container(id);
+        let sockets = match DnsSockets::inherit(services, clients, LOCAL_ADDRESS) {
+            Some(sockets) => sockets,
+            None => Namespace::open(pin)?
+                .enter(|| DnsSockets::bind((LOCAL_ADDRESS, DNS_PORT).into()))?,
+        };
+        servers.push(sockets.serve(services, clients)?);
     }
     Ok(servers)
 }

@@ -10,7 +10,9 @@ use std::time::Duration;
 use futures::stream::{FuturesUnordered, SelectAll};
 use futures::{FutureExt, Stream, StreamExt};
 use mezzo_agent_core::LinkId;
-use mezzo_proto::internal::v1::MasterToAgent;
+use mezzo_proto::internal::v1::{
+    AgentToMaster, Heartbeat, MasterToAgent, agent_to_master, master_to_agent,
+};
 use mezzo_types::{ContainerId, IdSource, Now};
 use tokio::sync::watch;
 use tonic::Streaming;
@@ -45,6 +47,8 @@ pub(crate) struct ConnectionDriver {
     timers: BTreeSet<(u64, Index, Alarm)>,
     /// Random source for backoff jitter.
     jitter: IdSource,
+    /// False if the agents register like those of a version without heartbeats.
+    answers_heartbeats: bool,
     /// Buffer for the actions that a simulated agent requests, such as sending a message. Reused to avoid allocations.
     requests: Vec<DriverRequest>,
 }
@@ -124,6 +128,7 @@ impl ConnectionDriver {
         route: Route,
         machines: Vec<Machine>,
         jitter: IdSource,
+        answers_heartbeats: bool,
     ) -> ConnectionDriver {
         let agents = machines.into_iter().map(|machine| Agent {
             machine,
@@ -146,6 +151,7 @@ impl ConnectionDriver {
             to_dial,
             timers: BTreeSet::new(),
             jitter,
+            answers_heartbeats,
             requests: Vec::new(),
         }
     }
@@ -247,6 +253,10 @@ impl ConnectionDriver {
         let now = self.clock.now();
         let Some(state) = self.agents.get_mut(agent as usize) else { return };
         match message {
+            Some(MasterToAgent { message: Some(master_to_agent::Message::Heartbeat(_)) }) => {
+                let message = Some(agent_to_master::Message::Heartbeat(Heartbeat::default()));
+                self.requests.push(DriverRequest::Send(link, Box::new(AgentToMaster { message })));
+            }
             Some(message) => state.machine.on_message(now, link, message, &mut self.requests),
             None => {
                 state.link.take_if(|(current, _)| *current == link);
@@ -294,7 +304,11 @@ impl ConnectionDriver {
         let Some(state) = self.agents.get_mut(agent as usize) else { return };
         for request in self.requests.drain(..) {
             match request {
-                DriverRequest::Send(link, message) => {
+                DriverRequest::Send(link, mut message) => {
+                    if let Some(agent_to_master::Message::Register(register)) = &mut message.message
+                    {
+                        register.answers_heartbeats = self.answers_heartbeats;
+                    }
                     let Some((_, sender)) =
                         state.link.as_ref().filter(|(current, _)| *current == link)
                     else {

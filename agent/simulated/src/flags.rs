@@ -17,6 +17,10 @@ pub struct Flags {
     #[arg(long, alias = "agents_per_connection", default_value_t = 500, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pub agents_per_connection: u32,
 
+    /// Ask the master for no heartbeats, to measure their cost.
+    #[arg(long, alias = "no_heartbeats")]
+    pub no_heartbeats: bool,
+
     /// Resources that each agent offers.
     #[arg(long, default_value = "cpus:8;mem:16384;disk:65536;ports:[31000-32000]")]
     pub resources: String,

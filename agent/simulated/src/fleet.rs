@@ -124,8 +124,14 @@ impl Fleet {
             }
             let route = Route::new(&masters, &identity, Arc::clone(&counters));
             let jitter = IdSource::new([seeds.next_u64(), seeds.next_u64()]);
-            let driver =
-                ConnectionDriver::new(clock, Arc::clone(&counters), route, machines, jitter);
+            let driver = ConnectionDriver::new(
+                clock,
+                Arc::clone(&counters),
+                route,
+                machines,
+                jitter,
+                !flags.no_heartbeats,
+            );
             drivers.spawn(driver.run(stop_receiver.clone()));
             first = end;
         }

@@ -6,10 +6,11 @@
 //!
 //! A v0 executor has no token, and can act only for the container that owns the namespace.
 
+use std::net;
+
 use futures::future::BoxFuture;
 use mezzo_agent_containerizer::NamespaceKey;
-use mezzo_agent_dns::Dns;
-use mezzo_agent_network::{Namespace, Services};
+use mezzo_agent_network::{DnsClients, Namespace, Services};
 use mezzo_http_server::{ConnectionLimiter, PageRules, serve};
 use mezzo_types::ContainerId;
 use tokio::net::{TcpListener, UdpSocket};
@@ -17,18 +18,19 @@ use tokio::sync::watch;
 
 use super::routes::executor_router;
 use super::{Context, Drivers};
+use crate::dns::DnsServer;
 
 /// Serves the sockets that `mezzo-agent-network` opens for containers.
 #[derive(Debug)]
 pub(crate) struct NamespaceServices {
-    dns: Option<Dns>,
+    dns: Option<DnsServer>,
     key: NamespaceKey,
     /// `None` during recovery, when connections wait in the listen queues.
     api: watch::Sender<Option<(Context, ConnectionLimiter)>>,
 }
 
 impl NamespaceServices {
-    pub(crate) fn new(dns: Option<Dns>, key: NamespaceKey) -> Self {
+    pub(crate) fn new(dns: Option<DnsServer>, key: NamespaceKey) -> Self {
         NamespaceServices { dns, key, api: watch::Sender::new(None) }
     }
 
@@ -44,13 +46,26 @@ impl NamespaceServices {
 }
 
 impl Services for NamespaceServices {
-    fn serve_dns(&self, udp: UdpSocket, tcp: TcpListener) -> BoxFuture<'static, ()> {
-        let dns = self.dns.clone();
-        Box::pin(async move {
-            if let Some(dns) = dns {
-                dns.serve(udp, tcp).await;
-            }
-        })
+    fn serve_dns(
+        &self,
+        clients: DnsClients<'_>,
+        udp: UdpSocket,
+        tcp: TcpListener,
+    ) -> BoxFuture<'static, ()> {
+        match &self.dns {
+            Some(dns) => dns.serve(&socket_name(clients), udp, tcp),
+            None => Box::pin(async {}),
+        }
+    }
+
+    fn inherit_dns(&self, clients: DnsClients<'_>) -> Option<(net::UdpSocket, net::TcpListener)> {
+        self.dns.as_ref()?.inherit(&socket_name(clients))
+    }
+
+    fn close_dns(&self, clients: DnsClients<'_>) {
+        if let Some(dns) = &self.dns {
+            dns.close(&socket_name(clients));
+        }
     }
 
     fn serve_api(
@@ -71,5 +86,13 @@ impl Services for NamespaceServices {
             let router = drivers.wrap(executor_router(Context { tokens, ..context }));
             serve(listener, router, limits, limiter, budget, None, PageRules::default()).await;
         })
+    }
+}
+
+/// Returns the name under which the launcher holds DNS sockets. The next version of the agent must use the same names.
+fn socket_name(clients: DnsClients<'_>) -> String {
+    match clients {
+        DnsClients::Bridge => "bridge".to_owned(),
+        DnsClients::Container(id) => format!("container/{id}"),
     }
 }

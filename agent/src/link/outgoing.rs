@@ -4,7 +4,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use mezzo_proto::internal::v1::{AgentToMaster, agent_to_master};
+use mezzo_proto::internal::v1::{AgentToMaster, Heartbeat, agent_to_master};
 use mezzo_types::FrameworkId;
 use tokio::sync::{Notify, mpsc, oneshot};
 
@@ -29,12 +29,12 @@ const MESSAGE_BYTES_WAITING_MAX: usize = 64 << 20;
 const MESSAGE_OVERHEAD_BYTES: usize = 4 << 10;
 
 /// Creates the queue of one stream to the master. `closed` is dropped together with the handle.
-pub(super) fn queue(closed: oneshot::Sender<()>) -> (LinkHandle, Outgoing, BackPressure) {
+pub(super) fn queue(closed: oneshot::Sender<()>) -> (LinkHandle, Outgoing, LinkQueue) {
     let (outgoing, messages) = mpsc::channel(OUTGOING_MAX);
     let taken = Arc::new(Notify::new());
-    let back_pressure = BackPressure { outgoing: outgoing.downgrade(), taken: Arc::clone(&taken) };
+    let link_queue = LinkQueue { outgoing: outgoing.downgrade(), taken: Arc::clone(&taken) };
     let memory = WaitingMemory::new(MESSAGE_BYTES_WAITING_MAX, FRAMEWORK_MESSAGE_BYTES_MAX);
-    (LinkHandle { outgoing, memory, _closed: closed }, Outgoing { messages, taken }, back_pressure)
+    (LinkHandle { outgoing, memory, _closed: closed }, Outgoing { messages, taken }, link_queue)
 }
 
 /// The event loop's handle for sending messages on one stream to the master. Dropping it closes the stream.
@@ -114,15 +114,23 @@ impl Drop for Outgoing {
     }
 }
 
-/// Tells the link when it may read the master's next message.
+/// The link's own access to the queue. It tells the link when it may read the master's next message.
 #[derive(Debug)]
-pub(super) struct BackPressure {
+pub(super) struct LinkQueue {
     outgoing: mpsc::WeakSender<QueuedMessage<AgentToMaster>>,
     /// Notified when the connection takes a message or closes the queue.
     taken: Arc<Notify>,
 }
 
-impl BackPressure {
+impl LinkQueue {
+    /// Queues the answer to a heartbeat.
+    pub(super) fn answer_heartbeat(&self) {
+        let Some(queue) = self.outgoing.upgrade() else { return };
+        let message = Some(agent_to_master::Message::Heartbeat(Heartbeat::default()));
+        // If the queue is full or closed, the link is about to end.
+        queue.try_send(QueuedMessage::uncounted(AgentToMaster { message })).ok();
+    }
+
     /// Waits until fewer than [`OUTGOING_PAUSE`] messages are queued, or until the queue is closed. Cancel-safe.
     pub(super) async fn wait_for_capacity(&self) {
         let is_busy =
@@ -160,11 +168,11 @@ mod tests {
     /// Simulates an attack: a framework causes status updates faster than the master reads them.
     #[tokio::test]
     async fn backlog_of_updates_pauses_reading_and_does_not_close_link() {
-        let (handle, mut outgoing, back_pressure) = queue(oneshot::channel().0);
+        let (handle, mut outgoing, link_queue) = queue(oneshot::channel().0);
         for _ in 0..=OUTGOING_PAUSE {
             handle.send(AgentToMaster::default(), |_| None).unwrap();
         }
-        let mut capacity = pin!(back_pressure.wait_for_capacity());
+        let mut capacity = pin!(link_queue.wait_for_capacity());
         for _ in 0..2 {
             assert!(poll!(&mut capacity).is_pending());
             assert!(outgoing.next().await.is_some());
@@ -175,11 +183,11 @@ mod tests {
     /// The agent would never notice the end of the connection if reading stayed paused.
     #[tokio::test]
     async fn closed_connection_resumes_reading() {
-        let (handle, outgoing, back_pressure) = queue(oneshot::channel().0);
+        let (handle, outgoing, link_queue) = queue(oneshot::channel().0);
         for _ in 0..OUTGOING_PAUSE {
             handle.send(AgentToMaster::default(), |_| None).unwrap();
         }
-        let mut capacity = pin!(back_pressure.wait_for_capacity());
+        let mut capacity = pin!(link_queue.wait_for_capacity());
         assert!(poll!(&mut capacity).is_pending());
         drop(outgoing);
         assert!(poll!(capacity).is_ready());

@@ -203,7 +203,7 @@ impl Core {
         launch: &ExecutorLaunch,
         tasks: &[ReceivedTask],
     ) -> Result<(), Failure> {
-        self.check_accepting_tasks()?;
+        self.check_accepting_tasks(&launch.framework)?;
         if is_pod(&launch.executor) {
             launch.validate_pod(tasks).map_err(|rule| launch.invalid(rule))?;
         }

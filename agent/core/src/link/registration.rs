@@ -66,7 +66,9 @@ impl Core {
             reports_ended_frameworks: true,
             lists_completed_tasks: true,
             supports_preemption: true,
+            answers_heartbeats: true,
             resizes_tasks: true,
+            shutting_down: self.shutdown.is_some(),
             ..self.identity.registration()
         };
         self.output.send(id, agent_to_master::Message::Register(Box::new(register)));
@@ -101,6 +103,8 @@ impl Core {
         self.link.confirm_registration(now, message, &mut self.output);
         self.statistics.registrations += 1;
         if stays_registered {
+            // The shutdown may have begun after `Register` was sent.
+            self.announce_shutdown();
             for exited in self.link.take_held_exits() {
                 self.output.send(id, agent_to_master::Message::ExecutorExited(exited));
             }

@@ -31,6 +31,8 @@ struct Connection {
     register_sent: bool,
     /// The master's term, once it has confirmed the registration.
     term: Option<u64>,
+    /// True if the master has confirmed the registration, and supports `MachineShutdown`.
+    takes_shutdowns: bool,
     /// Longest silence before the master is considered dead.
     timeout: Duration,
     /// Monotonic time at which the latest message from the master arrived.
@@ -62,6 +64,10 @@ impl Link {
         self.takes_digests
     }
 
+    pub(crate) fn takes_shutdowns(&self) -> bool {
+        self.connection.as_ref().is_some_and(|connection| connection.takes_shutdowns)
+    }
+
     pub(super) fn has_sent_register(&self) -> bool {
         self.connection.as_ref().is_some_and(|connection| connection.register_sent)
     }
@@ -71,6 +77,7 @@ impl Link {
             id,
             register_sent: false,
             term: None,
+            takes_shutdowns: false,
             timeout: REGISTRATION_TIMEOUT,
             last_message_ns: now.mono_ns,
             due_ns: Some(now.plus(REGISTRATION_TIMEOUT)),
@@ -102,6 +109,7 @@ impl Link {
         let Some(connection) = &mut self.connection else { return };
         let timeout = Duration::from_millis(message.ping_timeout_ms);
         connection.term = Some(message.term);
+        connection.takes_shutdowns = message.heartbeat_interval_ms > 0;
         connection.timeout = timeout;
         connection.due_ns = (!timeout.is_zero()).then(|| now.plus(timeout));
         self.takes_digests = message.takes_digests;

@@ -95,7 +95,7 @@ impl Core {
         info: &v1::TaskInfo,
         framework: &v1::FrameworkInfo,
     ) -> Result<(String, Resources), Failure> {
-        self.check_accepting_tasks()?;
+        self.check_accepting_tasks(framework)?;
         let invalid =
             |rule: &str| Failure::error(Reason::TaskInvalid, format!("task '{id}': {rule}"));
         if info.executor.is_some() {
@@ -114,7 +114,10 @@ impl Core {
         Ok((command_user(Some(command), framework).map_err(invalid)?, resources))
     }
 
-    pub(crate) fn check_accepting_tasks(&self) -> Result<(), Failure> {
+    pub(crate) fn check_accepting_tasks(
+        &self,
+        framework: &v1::FrameworkInfo,
+    ) -> Result<(), Failure> {
         if self.departure.has_begun() {
             let message = "the agent is leaving the cluster";
             return Err(Failure::dropped(Reason::AgentRemoved, message));
@@ -123,6 +126,7 @@ impl Core {
             let message = "the task arrived while the agent was draining";
             return Err(Failure::dropped(Reason::AgentDraining, message));
         }
+        self.check_shutdown(framework)?;
         match &self.disk_shortage {
             Some(shortage) => {
                 Err(Failure::dropped(Reason::ContainerLaunchFailed, shortage.clone()))

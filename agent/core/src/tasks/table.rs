@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use mezzo_agent_container::CheckKind;
-use mezzo_types::is_terminal;
+use mezzo_types::{FrameworkId, TaskId, is_terminal};
 
 use super::task::Deadlines;
 use super::{Task, TaskKey};
@@ -46,6 +46,11 @@ impl Tasks {
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&TaskKey, &Task)> {
         self.by_key.iter()
+    }
+
+    pub(crate) fn of_framework(&self, id: FrameworkId) -> impl Iterator<Item = (&TaskKey, &Task)> {
+        let first = (id.clone(), TaskId::from(""));
+        self.by_key.range(first..).take_while(move |(key, _)| key.0 == id)
     }
 
     pub(crate) fn keys_where(&self, include: impl Fn(&TaskKey, &Task) -> bool) -> Vec<TaskKey> {

@@ -15,6 +15,7 @@ mod links;
 mod operations;
 mod property;
 mod recovery;
+mod shutdowns;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -483,6 +484,8 @@ fn sent_line(message: &AgentToMaster) -> String {
             format!("tasks {}", format_states(&list.tasks))
         }
         Some(agent_to_master::Message::Pong(_)) => "pong".to_owned(),
+        Some(agent_to_master::Message::Heartbeat(_)) => "heartbeat".to_owned(),
+        Some(agent_to_master::Message::MachineShutdown(_)) => "shutdown".to_owned(),
         Some(agent_to_master::Message::RevocableTotal(pool)) => {
             format!("lend {} cpus {} MB", pool.cpus_thousandths as f64 / 1e3, pool.mem_mb)
         }

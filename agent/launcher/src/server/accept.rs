@@ -2,10 +2,11 @@
 
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
+use std::time::Duration;
 
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use nix::sys::epoll::{EpollEvent, EpollFlags, EpollTimeout};
+use nix::sys::epoll::{EpollEvent, EpollFlags};
 use nix::sys::socket::{getsockopt, sockopt::PeerCredentials};
 use nix::unistd::geteuid;
 
@@ -22,9 +23,9 @@ const ACCEPTS_PER_TURN: usize = 16;
 /// A socket's buffer holds fewer requests than this limit, so all pending requests are read.
 const PENDING_REQUESTS_MAX: usize = 4096;
 
-/// Maximum time in milliseconds for which the launcher stops accepting connections after running out of descriptors. A
+/// Maximum time for which the launcher stops accepting connections after running out of descriptors. A
 /// timeout is needed because the kernel does not report when a descriptor becomes free.
-const ACCEPT_PAUSE_MS: u16 = 1000;
+const ACCEPT_PAUSE: Duration = Duration::from_secs(1);
 
 impl Server {
     pub(super) fn accept(&mut self) {
@@ -122,9 +123,9 @@ impl Server {
         self.accept_paused = self.listen_for(EpollFlags::empty()).is_ok();
     }
 
-    /// Returns the timeout for epoll.
-    pub(super) fn accepting_timeout(&self) -> EpollTimeout {
-        if self.accept_paused { EpollTimeout::from(ACCEPT_PAUSE_MS) } else { EpollTimeout::NONE }
+    /// Returns the length of the pause, if accepting is paused.
+    pub(super) fn accept_pause(&self) -> Option<Duration> {
+        self.accept_paused.then_some(ACCEPT_PAUSE)
     }
 
     /// Resumes polling the listener after an event or the end of the pause.

@@ -28,6 +28,7 @@ use crate::connection::Connection;
 use crate::container::{Container, ContainerState, container_of, failure_of};
 use crate::daemon::is_oom_protected;
 use crate::devices::Devices;
+use crate::held_sockets::HeldSockets;
 use crate::log::log_line;
 use crate::rate_limited_log::RateLimitedLog;
 use crate::state::{Envelope, FORMAT, LiveContainer, Peer, State, formats_line, parse_formats};
@@ -292,6 +293,7 @@ impl Server {
             launching,
             next_source: tokens.start,
             held_port: state.port.map(&mut take).transpose()?,
+            held_sockets: HeldSockets::default(),
             table,
             buffer: vec![0; PACKET_BUFFER],
             request_length: 0,

@@ -1,11 +1,13 @@
 //! Restarts of the agent and crashes of the launcher.
 
 use std::fs::{self, File};
+use std::net::UdpSocket;
 use std::os::fd::AsFd;
+use std::sync::Arc;
 
 use mezzo_agent_launcher::{
-    ClientError, ContainerState, Event, Launcher, LauncherClient, RefusalCode, SpawnError,
-    read_exit_file,
+    ClientError, ContainerState, Event, Launcher, LauncherClient, RefusalCode, SocketStore,
+    SpawnError, read_exit_file,
 };
 use mezzo_agent_sys::{PidFd, start_time};
 use nix::libc::{SIGKILL, SIGTERM};
@@ -38,6 +40,41 @@ fn reconnected_agent_sees_missed_changes() {
     // After the reconnect, the client receives the launcher's events again.
     fixture.client().signal("live", SIGTERM).expect("signal");
     assert_eq!(fixture.expect_exited("live"), SIGTERM);
+}
+
+#[test]
+fn next_agent_inherits_sockets_with_their_packets_also_after_an_upgrade() {
+    let mut fixture = Fixture::new();
+    let socket = UdpSocket::bind("127.0.0.1:0").expect("bind");
+    socket.send_to(b"query", socket.local_addr().expect("address")).expect("send");
+    let (store, client) =
+        (SocketStore::default(), Arc::new(fixture.client.take().expect("client")));
+    store.attach(&client).expect("attach");
+    for name in ["kept", "removed", "unused"] {
+        store.insert(name, socket.as_fd(), socket.as_fd()).expect("insert");
+    }
+    store.remove("removed");
+    client.hello().expect("hello");
+    drop((store, client, socket));
+
+    let store = SocketStore::inherit(&fixture.launcher.socket);
+    assert!(store.take_inherited("removed").is_none());
+    let [udp, tcp] = store.take_inherited("kept").expect("inherited");
+    store.insert("kept", udp.as_fd(), tcp.as_fd()).expect("insert");
+    fixture.reconnect();
+    let client = Arc::new(fixture.client.take().expect("client"));
+    let program = File::open(&fixture.launcher.program).expect("open");
+    client.upgrade(program.as_fd()).expect("upgrade");
+    store.attach(&client).expect("attach");
+    store.close_inherited();
+    client.hello().expect("hello");
+    drop((store, client, udp, tcp));
+
+    let store = SocketStore::inherit(&fixture.launcher.socket);
+    assert!(store.take_inherited("unused").is_none());
+    let [udp, _] = store.take_inherited("kept").expect("inherited");
+    assert_eq!(UdpSocket::from(udp).recv(&mut [0; 8]).expect("receive"), b"query".len());
+    fixture.reconnect();
 }
 
 #[test]

@@ -22,6 +22,7 @@ mod trial;
 mod veth;
 
 use std::io;
+use std::net::IpAddr;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
@@ -43,7 +44,7 @@ use crate::blocking::{lock, unblock};
 use crate::error::{failed_to, log_failure};
 use crate::links::Links;
 use crate::namespace::Namespace;
-use crate::services::DnsSockets;
+use crate::services::{DnsClients, DnsSockets};
 use crate::{Bandwidth, Config, NetworkError, PortMapping, Services};
 
 /// Ports for the DNS server, to which the rules redirect port 53. The host may need port 53 itself, and any user could
@@ -167,6 +168,7 @@ impl Bridge {
     pub(crate) fn remove_if_unused(&self) -> Result<(), NetworkError> {
         let mut state = lock(&self.state);
         if state.pool.is_empty() && state.host.take().is_some() {
+            self.services.close_dns(DnsClients::Bridge);
             tear_down(self.owner)?;
         }
         Ok(())
@@ -232,10 +234,18 @@ impl Bridge {
     }
 
     fn serve_dns(&self, subnets: Subnets) -> io::Result<(u16, AbortOnDropHandle<()>)> {
+        let sockets = self.dns_sockets(subnets.gateway_v4().into())?;
+        Ok((sockets.port()?, sockets.serve(&*self.services, DnsClients::Bridge)?))
+    }
+
+    fn dns_sockets(&self, gateway: IpAddr) -> io::Result<DnsSockets> {
+        if let Some(sockets) = DnsSockets::inherit(&*self.services, DnsClients::Bridge, gateway) {
+            return Ok(sockets);
+        }
         for port in DNS_PORTS {
-            match DnsSockets::bind((subnets.gateway_v4(), port).into()) {
+            match DnsSockets::bind((gateway, port).into()) {
                 Err(error) if error.kind() == io::ErrorKind::AddrInUse => {}
-                sockets => return Ok((port, sockets?.serve(&*self.services)?)),
+                sockets => return sockets,
             }
         }
         Err(io::ErrorKind::AddrInUse.into())

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use futures::FutureExt;
 use futures::future::{BoxFuture, join};
 use mezzo_agent_network::{
-    BRIDGE, Bandwidth, Config, FAMILY, Membership, Namespace, Networks, PortMapping, Protocol,
-    Request, Services,
+    BRIDGE, Bandwidth, Config, DnsClients, FAMILY, Membership, Namespace, Networks, PortMapping,
+    Protocol, Request, Services,
 };
 use mezzo_store::{Layout, Store};
 use nix::mount::{MntFlags, umount2};
@@ -139,7 +139,12 @@ impl Agent {
 struct Greeter;
 
 impl Services for Greeter {
-    fn serve_dns(&self, udp: UdpSocket, tcp: TcpListener) -> BoxFuture<'static, ()> {
+    fn serve_dns(
+        &self,
+        _: DnsClients<'_>,
+        udp: UdpSocket,
+        tcp: TcpListener,
+    ) -> BoxFuture<'static, ()> {
         let datagrams = async move {
             while let Ok((_, peer)) = udp.recv_from(&mut [0]).await {
                 udp.send_to(b"dns", peer).await.unwrap();
