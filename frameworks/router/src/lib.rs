@@ -3,22 +3,31 @@
 //! To stop a backend without a failed request, remove it with [`Router::set`], await [`Router::idle`], and only then
 //! signal the backend.
 //!
+//! The router avoids dead backends on its own evidence, so it needs no scheduler to survive the loss of a machine.
+//!
 //! | Module | Contents |
 //! |---|---|
 //! | `router` | the public handle |
 //! | `table` | routes, load balancing, and the requests in progress |
 //! | `listener` | admission and lifetime of client connections |
-//! | `proxy` | forwarding and retrying one request |
+//! | `proxy`, `attempts` | forwarding and repeating one request |
+//! | `dial`, `connection`, `pool` | the race for a connection to a backend, its use, and its reuse |
+//! | `backend`, `health`, `probe` | the evidence of whether a backend is alive |
 //! | `headers` | the headers that a proxy removes and adds |
-//! | `request_body` | a body that survives a failed attempt |
 //! | `activity` | detection of stalled connections |
 
 mod activity;
+mod attempts;
+mod backend;
+mod connection;
+mod dial;
 mod headers;
+mod health;
 mod limits;
 mod listener;
+mod pool;
+mod probe;
 mod proxy;
-mod request_body;
 mod router;
 mod table;
 

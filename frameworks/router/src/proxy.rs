@@ -7,22 +7,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::header::{CONTENT_TYPE, HeaderValue};
-use http::request::Parts;
-use http::uri::{Authority, Scheme};
 use http::{Method, Request, Response, StatusCode, Uri, Version};
 use http_body_util::combinators::BoxBody;
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::TokioIo;
 
 use crate::activity::Activity;
-use crate::limits::{
-    ATTEMPTS_MAX, BUFFER_BYTES, CONNECT_TIMEOUT, POOL_CONNECTIONS_MAX, POOL_TIMEOUT,
-};
-use crate::request_body::RequestBody;
+use crate::attempts::Attempts;
 use crate::table::{Lease, Table};
 use crate::{headers, lock};
 
@@ -61,23 +54,12 @@ pub(crate) struct Tunnel {
 #[derive(Clone)]
 pub(crate) struct Proxy {
     table: Table,
-    client: Client<HttpConnector, RequestBody>,
     response_timeout: Duration,
 }
 
 impl Proxy {
     pub(crate) fn new(table: Table, response_timeout: Duration) -> Self {
-        let mut connector = HttpConnector::new();
-        connector.set_nodelay(true);
-        connector.set_connect_timeout(Some(CONNECT_TIMEOUT));
-        let client = Client::builder(TokioExecutor::new())
-            .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(POOL_TIMEOUT)
-            .pool_max_idle_per_host(POOL_CONNECTIONS_MAX)
-            .http1_max_buf_size(BUFFER_BYTES)
-            .http1_preserve_header_case(true)
-            .build(connector);
-        Proxy { table, client, response_timeout }
+        Proxy { table, response_timeout }
     }
 
     pub(crate) async fn respond(&self, request: Request<Incoming>, peer: &Peer) -> ProxyResponse {
@@ -99,8 +81,10 @@ impl Proxy {
             head.extensions.remove::<OnUpgrade>().filter(|_| headers::is_websocket(&head.headers));
         headers::rewrite_request(&mut head.headers, &authority, peer.address);
         head.version = Version::HTTP_11;
+        head.uri = Uri::from(head.uri.path_and_query().ok_or(ProxyError::BadRequest)?.clone());
 
-        let (mut response, lease) = self.send(authority.host(), &head, body).await?;
+        let (mut response, lease) =
+            Attempts::new(&self.table, authority.host(), &head, body).run().await?;
         headers::remove_hop_by_hop(response.headers_mut());
         *response.version_mut() = Version::HTTP_11;
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
@@ -116,40 +100,6 @@ impl Proxy {
         };
         Ok(response.map(|body| body.map_err(report).boxed()))
     }
-
-    /// Sends a request, and tries another backend if the request cannot take effect twice.
-    async fn send(
-        &self,
-        host: &str,
-        head: &Parts,
-        body: Incoming,
-    ) -> Result<(Response<Incoming>, Lease), ProxyError> {
-        let mut body = RequestBody::new(body);
-        for _ in 0..ATTEMPTS_MAX {
-            let lease = self.table.lease(host)?;
-            let mut request = Request::from_parts(head.clone(), body.lend());
-            *request.uri_mut() = backend_uri(&head.uri, &lease.backend)?;
-            let error = match self.client.request(request).await {
-                Ok(response) => return Ok((response, lease)),
-                Err(error) => error,
-            };
-            tracing::debug!(backend = %lease.backend, ?error, "could not forward a request");
-            // A failed upload may be the client's fault, so it does not count against the backend.
-            body = body.reclaim().ok_or(ProxyError::Backend)?;
-            lease.report_failure();
-            if !error.is_connect() && !head.method.is_idempotent() {
-                break;
-            }
-        }
-        Err(ProxyError::Backend)
-    }
-}
-
-fn backend_uri(uri: &Uri, backend: &Authority) -> Result<Uri, ProxyError> {
-    let mut parts = uri.clone().into_parts();
-    parts.scheme = Some(Scheme::HTTP);
-    parts.authority = Some(backend.clone());
-    Uri::from_parts(parts).map_err(|_| ProxyError::BadRequest)
 }
 
 impl Tunnel {

@@ -1,5 +1,7 @@
 //! Tests the router over TCP. The tests play both client and backend, byte by byte.
 
+mod dead_backends;
+
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::task::{Context, Waker};

@@ -1,0 +1,96 @@
+//! One backend of a route, and the task that probes it while its health is in question.
+
+use std::sync::{Arc, Weak};
+
+use http::uri::Authority;
+use tokio::sync::{Semaphore, watch};
+use tokio::time::{Instant, sleep_until, timeout};
+
+use crate::health::{Contact, Health, Rank};
+use crate::limits::{CONNECT_STAGGER, PROBE_INTERVAL, RESPONSE_PATIENCE};
+use crate::pool::Pool;
+use crate::probe::probe;
+
+/// Lasts until it has left its route and its requests have ended.
+#[derive(Debug)]
+pub(crate) struct Backend {
+    pub(crate) address: Authority,
+    pub(crate) pool: Pool,
+    health: watch::Sender<Health>,
+    routine_probes: Arc<Semaphore>,
+}
+
+impl Backend {
+    pub(crate) fn new(address: Authority, routine_probes: Arc<Semaphore>) -> Arc<Self> {
+        Arc::new(Backend {
+            address,
+            pool: Pool::default(),
+            health: watch::Sender::default(),
+            routine_probes,
+        })
+    }
+
+    pub(crate) fn rank(&self, now: Instant) -> Option<Rank> {
+        self.health.borrow().rank(now)
+    }
+
+    /// Changes the health, and starts probing if the new health calls for that.
+    pub(crate) fn update(self: &Arc<Self>, change: impl FnOnce(&mut Health)) {
+        let mut needs_monitor = false;
+        self.health.send_if_modified(|health| {
+            let before = *health;
+            change(health);
+            needs_monitor = health.needs_probe() && !health.is_monitored;
+            health.is_monitored |= needs_monitor;
+            *health != before
+        });
+        if needs_monitor {
+            let permits = Arc::clone(&self.routine_probes);
+            tokio::spawn(monitor(Arc::downgrade(self), self.health.subscribe(), permits));
+        }
+    }
+
+    /// Makes requests prefer other backends until a probe has decided.
+    pub(crate) fn doubt(self: &Arc<Self>) {
+        self.update(|health| {
+            health.record(Contact::Unknown);
+            health.is_probe_requested = true;
+        });
+    }
+
+    /// Probes the backend while a response is overdue. Completes when the backend's machine does not answer. A refusal
+    /// does not count, because a server that shuts down closes its port before it finishes its requests.
+    pub(crate) async fn silence(self: &Arc<Self>) {
+        let (mut health, mut patience) = (self.health.subscribe(), RESPONSE_PATIENCE);
+        while timeout(patience, health.wait_for(Health::is_silent)).await.is_err() {
+            self.update(|health| health.is_probe_requested = true);
+            patience *= 2;
+        }
+    }
+}
+
+/// Probes a backend once. At the end of the interval, [`Backend::update`] starts the next monitor if necessary.
+async fn monitor(
+    backend: Weak<Backend>,
+    mut health: watch::Receiver<Health>,
+    permits: Arc<Semaphore>,
+) {
+    // The second arm also completes when the backend is gone.
+    let permit = tokio::select! {
+        permit = permits.acquire() => permit.ok(),
+        _ = health.wait_for(|health| health.is_probe_requested || !health.needs_probe()) => None,
+    };
+    let start = Instant::now();
+    if let Some(backend) = backend.upgrade().filter(|_| health.borrow().needs_probe()) {
+        backend.update(|health| health.is_probe_requested = false);
+        let contact = probe(&backend.address).await;
+        tracing::debug!(backend = %backend.address, ?contact, "probed a backend");
+        backend.update(|health| health.record(contact));
+    }
+    sleep_until(start + CONNECT_STAGGER).await;
+    drop(permit);
+    sleep_until(start + PROBE_INTERVAL).await;
+    if let Some(backend) = backend.upgrade() {
+        backend.update(|health| health.is_monitored = false);
+    }
+}

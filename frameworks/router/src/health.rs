@@ -1,0 +1,134 @@
+//! The evidence about one backend, and the conclusions from it. No I/O.
+
+use tokio::time::Instant;
+
+use crate::limits::FAILURE_PAUSE;
+
+/// The outcome of the latest connect or probe.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Contact {
+    #[default]
+    Accepted,
+    /// A probe has yet to decide.
+    Unknown,
+    /// The machine is alive, but no process listens on the port.
+    Refused,
+    /// The machine does not answer.
+    Silent,
+}
+
+/// The order in which requests prefer backends, best first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Rank {
+    Up,
+    RecentlyFailed,
+    Doubted,
+    Down,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Health {
+    contact: Contact,
+    failed_at: Option<Instant>,
+    is_suspect: bool,
+    is_stale: bool,
+    /// True if the port was closed while the backend was unconfirmed. A later listener may belong to another app.
+    is_dropped: bool,
+    /// True from the time that a request asks for a probe until the probe starts.
+    pub(crate) is_probe_requested: bool,
+    /// True while a task probes the backend.
+    pub(crate) is_monitored: bool,
+}
+
+impl Health {
+    /// Returns `None` if the backend must get no request.
+    pub(crate) fn rank(&self, now: Instant) -> Option<Rank> {
+        let has_failed = self.failed_at.is_some_and(|time| now < time + FAILURE_PAUSE);
+        match self.contact {
+            _ if self.is_dropped => None,
+            Contact::Accepted if has_failed => Some(Rank::RecentlyFailed),
+            Contact::Accepted => Some(Rank::Up),
+            Contact::Unknown => Some(Rank::Doubted),
+            Contact::Refused | Contact::Silent => Some(Rank::Down),
+        }
+    }
+
+    pub(crate) fn is_silent(&self) -> bool {
+        self.contact == Contact::Silent
+    }
+
+    pub(crate) fn needs_probe(&self) -> bool {
+        let is_in_question = self.contact != Contact::Accepted || self.is_unconfirmed();
+        self.is_probe_requested || is_in_question && !self.is_dropped
+    }
+
+    pub(crate) fn record(&mut self, contact: Contact) {
+        // A doubt must not improve the rank of a backend that is down.
+        if contact != Contact::Unknown || self.contact == Contact::Accepted {
+            self.contact = contact;
+        }
+        self.is_dropped |= contact == Contact::Refused && self.is_unconfirmed();
+    }
+
+    pub(crate) fn record_failure(&mut self, now: Instant) {
+        self.failed_at = Some(now);
+    }
+
+    pub(crate) fn set_suspect(&mut self, is_suspect: bool) {
+        if is_suspect && !self.is_suspect {
+            self.record(Contact::Unknown);
+        }
+        self.is_suspect = is_suspect;
+        self.is_dropped &= self.is_unconfirmed();
+    }
+
+    pub(crate) fn set_stale(&mut self, is_stale: bool) {
+        self.is_stale = is_stale;
+        self.is_dropped &= self.is_unconfirmed();
+    }
+
+    /// Returns whether the backend could end without being removed from the table.
+    fn is_unconfirmed(&self) -> bool {
+        self.is_suspect || self.is_stale
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn backend_is_down_until_it_accepts() {
+        for failure in [Contact::Silent, Contact::Refused] {
+            let (mut health, later) = (Health::default(), Instant::now() + 100 * FAILURE_PAUSE);
+            health.record(failure);
+            health.record(Contact::Unknown);
+            assert_eq!((health.rank(later), health.needs_probe()), (Some(Rank::Down), true));
+            health.record(Contact::Accepted);
+            assert_eq!((health.rank(later), health.needs_probe()), (Some(Rank::Up), false));
+        }
+    }
+
+    #[test]
+    fn suspect_backend_serves_once_it_accepts() {
+        let (mut health, now) = (Health::default(), Instant::now());
+        health.set_suspect(true);
+        assert_eq!(health.rank(now), Some(Rank::Doubted));
+        health.record(Contact::Silent);
+        health.record(Contact::Accepted);
+        health.set_suspect(true);
+        assert_eq!((health.rank(now), health.needs_probe()), (Some(Rank::Up), true));
+    }
+
+    #[test]
+    fn refusing_backend_stays_dropped_until_it_is_confirmed() {
+        let (mut health, now) = (Health::default(), Instant::now());
+        health.set_suspect(true);
+        health.record(Contact::Refused);
+        health.record(Contact::Accepted);
+        health.set_stale(false);
+        assert_eq!(health.rank(now), None);
+        health.set_suspect(false);
+        assert_eq!(health.rank(now), Some(Rank::Up));
+    }
+}
