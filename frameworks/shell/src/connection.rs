@@ -12,6 +12,7 @@ use tokio::time::Instant;
 
 use crate::Replica;
 use crate::postponed_roles::PostponedRoles;
+use crate::read_only::CallFilter;
 
 /// Time for which a new leader tries to subscribe before it lets another copy try.
 const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -48,6 +49,8 @@ pub struct Connection {
     /// Calls of the current round.
     outbox: Vec<Outgoing>,
     delayed_kills: JoinSet<()>,
+    /// `Some` in a read-only term.
+    pub(crate) filter: Option<CallFilter>,
 }
 
 impl Connection {
@@ -55,6 +58,7 @@ impl Connection {
         replica: &Replica,
         lease: &Lease,
         mut info: v1::FrameworkInfo,
+        is_read_only: bool,
     ) -> Result<Self, ConnectError> {
         let id = info.id.take();
         (info.hostname, info.webui_url) = (Some(replica.flags.host()), Some(replica.url()));
@@ -88,6 +92,7 @@ impl Connection {
             postponed: None,
             outbox: Vec::new(),
             delayed_kills: JoinSet::new(),
+            filter: is_read_only.then(CallFilter::default),
         })
     }
 
@@ -101,6 +106,9 @@ impl Connection {
 
     /// Sends `kill` when `requests` have ended, or after 20 seconds.
     pub fn kill_after(&mut self, requests: BoxFuture<'static, ()>, kill: Call) {
+        if self.filter.is_some() {
+            return;
+        }
         while self.delayed_kills.try_join_next().is_some() {}
         let calls = self.calls.clone();
         self.delayed_kills.spawn(async move {
@@ -120,6 +128,10 @@ impl Connection {
 
     /// Sends the calls of a round in order. The core repeats the calls that get lost.
     pub(crate) async fn flush(&mut self) {
+        if let Some(filter) = self.filter.as_mut().map(std::mem::take) {
+            self.outbox
+                .retain(|outgoing| matches!(outgoing, Outgoing::Call(call) if filter.allows(call)));
+        }
         if let Some((_, postponed)) = self.postponed.take_if(|(due, _)| *due <= Instant::now()) {
             self.outbox.splice(..0, postponed.into_calls());
         }

@@ -10,13 +10,14 @@ use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Response};
 use futures::StreamExt;
 use http::header::{ACCEPT, CONTENT_TYPE};
+use hyper::client::conn::http1::SendRequest;
 use mezzo_access::{
     Authenticator, Caller, ConnectionPrincipal, Principal, Realm, SchedulerLeader, Sender,
     SocketAddresses, Verifiers, refuse_restricted,
 };
 use mezzo_authorization::Action;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::election::Role;
 use crate::{Api, DispatchError, Handle, Replica, peer};
@@ -37,6 +38,12 @@ const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset
 const STANDBY: &str = "(standby)";
 
 type Reply = Result<Response, DispatchError>;
+
+/// The leader that answers a request.
+enum Destination<S> {
+    Local(Arc<Handle<S>>),
+    Remote(Arc<SchedulerLeader>, SendRequest<Body>),
+}
 
 struct Dispatcher<A: Api> {
     replica: Arc<Replica>,
@@ -86,14 +93,11 @@ impl<A: Api> Dispatcher<A> {
         let ip = request.extensions().get::<SocketAddresses>().map(|addresses| addresses.peer.ip());
         let sender = Sender::Client { principal: principal.map(Principal::to_string), ip };
         let mut roles = self.role.clone();
-        let _ = timeout(ELECTION_WAIT, roles.wait_for(Role::is_known)).await;
-        let role = roles.borrow_and_update().clone();
-        let peer = match role {
-            Role::Unknown => return Err(DispatchError::NoLeader),
-            Role::Leader(leader) => {
+        let (peer, client) = match self.find_leader(&mut roles).await? {
+            Destination::Local(leader) => {
                 return Ok(self.answer_as_leader(&leader, sender, request).await);
             }
-            Role::Standby(peer) => peer,
+            Destination::Remote(peer, client) => (peer, client),
         };
         // A frozen leader closes no connection, so end the request or its stream when that leader is replaced.
         let mut replaced = Box::pin(async move {
@@ -102,13 +106,40 @@ impl<A: Api> Dispatcher<A> {
         });
         let response = tokio::select! {
             biased;
-            response = peer::forward(&peer, &self.replica, sender, request) => response.map_err(DispatchError::Forward)?,
+            response = peer::forward(client, &peer, sender, request) => response.map_err(DispatchError::Forward)?,
             () = &mut replaced => return Err(DispatchError::Interrupted),
         };
         if response.headers().get(CONTENT_TYPE).is_none_or(|kind| kind != "text/event-stream") {
             return Ok(response);
         }
         Ok(response.map(|body| Body::from_stream(body.into_data_stream().take_until(replaced))))
+    }
+
+    /// Waits until this copy leads or has connected to the leader. The request was not sent yet, so it can wait for the
+    /// successor of an unreachable leader.
+    async fn find_leader(
+        &self,
+        roles: &mut watch::Receiver<Role<A::State>>,
+    ) -> Result<Destination<A::State>, DispatchError> {
+        let deadline = Instant::now() + ELECTION_WAIT;
+        while Instant::now() < deadline {
+            let role = roles.borrow_and_update().clone();
+            let error = match role {
+                Role::Unknown => DispatchError::NoLeader,
+                Role::Leader(leader) => return Ok(Destination::Local(leader)),
+                Role::Standby(peer) => tokio::select! {
+                    connection = peer::connect(&peer, &self.replica) => match connection {
+                        Ok(client) => return Ok(Destination::Remote(peer, client)),
+                        Err(error) => DispatchError::Forward(error),
+                    },
+                    Ok(()) = roles.changed() => continue,
+                },
+            };
+            if !matches!(timeout_at(deadline, roles.changed()).await, Ok(Ok(()))) {
+                return Err(error);
+            }
+        }
+        Err(DispatchError::NoLeader)
     }
 
     /// Answers a forwarded request, which a standby or a master has authenticated. Passes other requests to `next`.

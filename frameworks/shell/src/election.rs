@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use crate::leader::Leader;
-use crate::{Framework, Handle, Replica, ShellError};
+use crate::{Framework, Handle, Replica, ShellError, read_only};
 
 /// Pause between attempts to reach the masters, and after a term, so that another copy can take the lease.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -104,9 +104,17 @@ impl<F: Framework> Candidate<F> {
         let master = Master::connect_as(identity.clone(), Transport::Grpc, &flags.master).await?;
         let lease = self.campaign(&master).await?;
         self.lease = Some(lease.clone());
+        let disk_shortage = lease.disk_shortage();
+        let end_of_term = read_only::end_of_term(lease.clone(), disk_shortage.is_some());
         let leading = async {
-            let (leader, handle) =
-                Leader::start(&self.replica, master, lease.clone(), &mut self.framework).await?;
+            let (leader, handle) = Leader::start(
+                &self.replica,
+                master,
+                lease.clone(),
+                disk_shortage,
+                &mut self.framework,
+            )
+            .await?;
             tracing::info!(
                 epoch = lease.epoch(),
                 "this copy of the {} now leads",
@@ -119,14 +127,16 @@ impl<F: Framework> Candidate<F> {
         tokio::select! {
             outcome = leading => outcome,
             () = lease.lost() => Ok(()),
+            () = end_of_term => Ok(()),
         }
     }
 
     /// Serves as a standby until this copy gets the lease.
     async fn campaign(&mut self, master: &Master) -> Result<Lease, ShellError> {
         let namespace = master.namespace(&self.replica.name);
-        let mut election =
-            namespace.election(self.replica.address(), self.replica.flags.lease_timeout);
+        let mut election = namespace
+            .election(self.replica.address(), self.replica.flags.lease_timeout)
+            .probe_holder();
         let mut outcome = election.next().await?;
         loop {
             let leader = match outcome {

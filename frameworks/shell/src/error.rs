@@ -72,6 +72,10 @@ pub enum DispatchError {
         "the scheduler or its master lost the leadership; check whether the request took effect"
     )]
     Interrupted,
+    #[error("the scheduler refuses the request, because the leading master's disk is full: {0}")]
+    DiskFull(String),
+    #[error("the leading master's disk became full, so check whether the request took effect: {0}")]
+    InterruptedByFullDisk(String),
     #[error("could not forward the request to the leading scheduler: {0}")]
     Forward(std::io::Error),
     #[error("could not build the response; see the scheduler's log")]
@@ -79,10 +83,19 @@ pub enum DispatchError {
 }
 
 impl DispatchError {
+    /// Returns whether the request may have taken effect.
+    pub fn is_interruption(&self) -> bool {
+        matches!(self, Self::Interrupted | Self::InterruptedByFullDisk(_))
+    }
+
     pub fn status(&self) -> StatusCode {
         match self {
             Self::Denied(_) | Self::UnknownCaller => StatusCode::FORBIDDEN,
-            Self::NoLeader | Self::NoMaster | Self::Interrupted => StatusCode::SERVICE_UNAVAILABLE,
+            Self::NoLeader
+            | Self::NoMaster
+            | Self::Interrupted
+            | Self::DiskFull(_)
+            | Self::InterruptedByFullDisk(_) => StatusCode::SERVICE_UNAVAILABLE,
             Self::Forward(_) => StatusCode::BAD_GATEWAY,
             Self::Internal => StatusCode::INTERNAL_SERVER_ERROR,
         }

@@ -23,10 +23,14 @@ pub trait Framework: Send {
     ///
     /// `is_from_backup` is true if the masters were restored from a backup since a leader last finished its first
     /// round. The entries may then lack running tasks, and the first round must store that fact.
+    ///
+    /// With a `disk_shortage`, the term is read-only: its writes, launches and kills are discarded, so the core must
+    /// only follow its tasks.
     fn restore(
         &mut self,
         entries: Vec<Entry>,
         is_from_backup: bool,
+        disk_shortage: Option<String>,
     ) -> Result<(Self::State, v1::FrameworkInfo), ShellError>;
 
     /// Passes an event of the master to the core.
@@ -38,6 +42,9 @@ pub trait Framework: Send {
         state: &mut Self::State,
         term: &mut Term,
     ) -> impl Future<Output = Result<(), StateError>> + Send;
+
+    /// Reports, between two rounds, that the masters still regard this copy as the leader.
+    fn lease_renewed(&mut self, _state: &Self::State) {}
 
     /// Returns the time of the core's next timer.
     fn deadline(state: &Self::State) -> Option<Instant>;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use mezzo_access::SchedulerLeader;
 use mezzo_http_server::HeavyWork;
 use mezzo_sdk::Master;
+use mezzo_sdk::state::Lease;
 use tokio::sync::{RwLock, mpsc, oneshot};
 use tokio::time::timeout;
 
@@ -32,6 +33,9 @@ pub struct Handle<S> {
     pub(crate) peer: SchedulerLeader,
     pub(crate) shared: Arc<RwLock<Shared<S>>>,
     pub(crate) jobs: mpsc::Sender<Job<S>>,
+    pub(crate) lease: Lease,
+    /// The master's description of its full disk, in a read-only term.
+    pub(crate) read_only_cause: Option<String>,
 }
 
 impl<S: Send + Sync + 'static> Handle<S> {
@@ -48,13 +52,25 @@ impl<S: Send + Sync + 'static> Handle<S> {
         });
         timeout(TIMEOUT, reading)
             .await
-            .map_err(|_| DispatchError::NoMaster)?
+            .map_err(|_| self.explain(DispatchError::NoMaster))?
             .map_err(|_| DispatchError::Internal)?
-            .ok_or(DispatchError::NoLeader)
+            .ok_or_else(|| self.explain(DispatchError::NoLeader))
     }
 
     /// Calls `change` in the next round, and returns its reply once that round is stored.
     pub async fn write<T: Send + 'static>(
+        &self,
+        change: impl FnOnce(&mut S) -> T + Send + 'static,
+    ) -> Result<T, DispatchError> {
+        match &self.read_only_cause {
+            Some(shortage) => Err(DispatchError::DiskFull(shortage.clone())),
+            None => self.in_round(change).await,
+        }
+    }
+
+    /// Like [`write`](Self::write), for a change that needs no record, such as a new subscriber. Also works while the
+    /// masters' disks are full.
+    pub async fn in_round<T: Send + 'static>(
         &self,
         change: impl FnOnce(&mut S) -> T + Send + 'static,
     ) -> Result<T, DispatchError> {
@@ -69,6 +85,18 @@ impl<S: Send + Sync + 'static> Handle<S> {
             self.jobs.send(job).await.map_err(|_| DispatchError::NoLeader)?;
             reply.await.map_err(|_| DispatchError::Interrupted)
         };
-        timeout(TIMEOUT, writing).await.map_err(|_| DispatchError::Interrupted)?
+        let reply = timeout(TIMEOUT, writing).await.unwrap_or(Err(DispatchError::Interrupted));
+        reply.map_err(|error| self.explain(error))
+    }
+
+    /// Names the full disk, if that is why a round has not finished.
+    fn explain(&self, error: DispatchError) -> DispatchError {
+        match self.lease.disk_shortage() {
+            Some(shortage) if error.is_interruption() => {
+                DispatchError::InterruptedByFullDisk(shortage)
+            }
+            Some(shortage) => DispatchError::DiskFull(shortage),
+            None => error,
+        }
     }
 }

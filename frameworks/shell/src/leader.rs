@@ -4,13 +4,14 @@
 //! until then, and responses and calls to the master are held back, so an unstored change is never visible.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::FutureExt;
 use mezzo_access::SchedulerLeader;
 use mezzo_sdk::state::{Batch, Lease, StateError};
 use mezzo_sdk::{Event, Master};
 use tokio::sync::{RwLock, mpsc};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::handle::{Job, Shared};
 use crate::{Connection, Framework, Handle, Names, Replica, ShellError};
@@ -21,6 +22,9 @@ const EVENTS_PER_ROUND: usize = 1024;
 /// Capacity of the queue of requests, and their maximum number in one round.
 const JOBS_PER_ROUND: usize = 64;
 
+/// Maximum time for which a read-only term waits to publish names. A full disk accepts only a limited amount.
+const READ_ONLY_NAMES_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// The means to carry out a core's effects. Calls and names are sent at the end of the round.
 pub struct Term {
     lease: Lease,
@@ -30,11 +34,19 @@ pub struct Term {
 }
 
 impl Term {
+    /// Returns whether the masters' disk was full when this term began, so that nothing is stored.
+    pub fn is_read_only(&self) -> bool {
+        self.connection.filter.is_some()
+    }
+
     /// Writes keys atomically, and deletes the keys whose value is `None`.
     pub async fn persist(
         &mut self,
         changes: Vec<(String, Option<Vec<u8>>)>,
     ) -> Result<(), StateError> {
+        if self.is_read_only() {
+            return Ok(());
+        }
         let batch = changes.into_iter().fold(Batch::new(), |batch, (key, value)| match value {
             Some(value) => batch.put(key, value),
             None => batch.delete(key),
@@ -56,31 +68,47 @@ impl<'a, F: Framework> Leader<'a, F> {
         replica: &Replica,
         master: Master,
         lease: Lease,
+        disk_shortage: Option<String>,
         framework: &'a mut F,
     ) -> Result<(Self, Handle<F::State>), ShellError> {
         let peer = SchedulerLeader::new(replica.address(), uuid::Uuid::new_v4().to_string());
         let peer_entry =
-            Batch::new().put(SchedulerLeader::KEY, serde_json::json!(peer).to_string());
+            Batch::new().essential().put(SchedulerLeader::KEY, serde_json::json!(peer).to_string());
         let entries = lease.list("").await?;
         let last_leader = entries.iter().find(|entry| entry.key == SchedulerLeader::KEY);
         let is_from_backup = last_leader.is_some_and(|entry| lease.predates_restore(entry));
         if replica.flags.no_launches {
             tracing::warn!("leading with --no-launches; failed tasks are not replaced");
         }
-        let (state, info) = framework.restore(entries, is_from_backup)?;
-        let connection = Connection::open(replica, &lease, info).await?;
+        let is_read_only = disk_shortage.is_some();
+        if is_read_only {
+            tracing::warn!(
+                disk_shortage,
+                "refusing changes and launches, because the leading master's disk is full"
+            );
+        }
+        let (state, info) = framework.restore(entries, is_from_backup, disk_shortage.clone())?;
+        let connection = Connection::open(replica, &lease, info, is_read_only).await?;
         let names = Names::load(replica, &lease, connection.framework_id()).await?;
 
         let shared = Arc::new(RwLock::new(Shared { state, is_stored: true }));
         let (sender, jobs) = mpsc::channel(JOBS_PER_ROUND);
-        let handle =
-            Handle { peer, master: master.clone(), shared: Arc::clone(&shared), jobs: sender };
+        let handle = Handle {
+            peer,
+            master: master.clone(),
+            shared: Arc::clone(&shared),
+            jobs: sender,
+            lease: lease.clone(),
+            read_only_cause: disk_shortage,
+        };
         let mut leader =
             Leader { framework, shared, jobs, term: Term { lease, master, connection, names } };
         let subscribed = leader.term.connection.events.next().await?;
         leader.round(Some(subscribed), None).await?;
         // Written last, because its old version is the only sign of a restore until the core has stored the fact.
-        leader.term.lease.write(peer_entry).await?;
+        if !(is_read_only && is_from_backup) {
+            leader.term.lease.write(peer_entry).await?;
+        }
         Ok((leader, handle))
     }
 
@@ -97,6 +125,10 @@ impl<'a, F: Framework> Leader<'a, F> {
                 event = self.term.connection.events.next() => (Some(event?), None),
                 Some(job) = self.jobs.recv() => (None, Some(job)),
                 () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => (None, None),
+                () = self.term.lease.renewed() => {
+                    self.framework.lease_renewed(&self.shared.read().await.state);
+                    continue;
+                }
             };
             self.round(event, job).await?;
         }
@@ -112,11 +144,12 @@ impl<'a, F: Framework> Leader<'a, F> {
         let state = &mut shared.state;
         // The next call of `next` repeats an error.
         let more_events = std::iter::from_fn(|| term.connection.events.next().now_or_never()?.ok());
-        event
-            .into_iter()
-            .chain(more_events)
-            .take(EVENTS_PER_ROUND)
-            .for_each(|event| F::handle(state, event));
+        for event in event.into_iter().chain(more_events).take(EVENTS_PER_ROUND) {
+            if let Some(filter) = &mut term.connection.filter {
+                filter.observe(&event);
+            }
+            F::handle(state, event);
+        }
         let jobs = job.into_iter().chain(std::iter::from_fn(|| self.jobs.try_recv().ok()));
         let replies = Vec::from_iter(jobs.take(JOBS_PER_ROUND).filter_map(|job| job(state)));
         self.framework.finish_round(state, term).await?;
@@ -125,7 +158,13 @@ impl<'a, F: Framework> Leader<'a, F> {
 
         replies.into_iter().for_each(|send| send());
         // A task leaves DNS before it is killed.
-        term.names.flush(&term.lease).await;
+        if !term.is_read_only() {
+            term.names.flush(&term.lease).await;
+        } else if timeout(READ_ONLY_NAMES_TIMEOUT, term.names.flush(&term.lease)).await.is_err() {
+            tracing::warn!(
+                "could not publish DNS names, because the leading master's disk is full"
+            );
+        }
         term.connection.flush().await;
         Ok(())
     }

@@ -10,6 +10,7 @@
 //! | `election` | alternation between standby and leader |
 //! | `leader`, `handle` | the loop around the core, and the access of requests to its state |
 //! | `connection`, `postponed_roles`, `names` | calls to the master, and DNS names |
+//! | `read_only` | terms during which the masters' disks are full |
 //! | `offer_holders` | the frameworks that keep offers from a waiting task |
 //! | `dispatcher`, `peer` | authentication, and the choice between answering and forwarding a request |
 
@@ -26,6 +27,7 @@ mod names;
 mod offer_holders;
 mod peer;
 mod postponed_roles;
+mod read_only;
 mod server;
 
 pub use clock::Clock;

@@ -7,6 +7,7 @@ use axum::body::Body;
 use axum::extract::Request;
 use axum::response::Response;
 use http::header::{ACCEPT, CONNECTION, CONTENT_LENGTH, HOST, TRANSFER_ENCODING};
+use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
 use mezzo_access::{SchedulerLeader, Sender, dial};
 use tokio::time::timeout;
@@ -26,18 +27,37 @@ pub async fn get_from_leader(
     path: &str,
 ) -> io::Result<Body> {
     let request = Request::get(path).body(Body::empty()).map_err(io::Error::other)?;
+    let client = connect(leader, replica).await?;
     let response =
-        timeout(RESPONSE_TIMEOUT, forward(leader, replica, Sender::Standby, request)).await??;
+        timeout(RESPONSE_TIMEOUT, forward(client, leader, Sender::Standby, request)).await??;
     if !response.status().is_success() {
         return Err(io::Error::other(format!("the leader responded with {}", response.status())));
     }
     Ok(response.into_body())
 }
 
-/// Sends a request to the leader on a new connection. Both bodies are streamed.
-pub(crate) async fn forward(
+/// Opens a connection for one request. Cancel-safe.
+pub(crate) async fn connect(
     leader: &SchedulerLeader,
     replica: &Replica,
+) -> io::Result<SendRequest<Body>> {
+    let connecting = async {
+        replica
+            .identity
+            .secure(replica.kind.server, &leader.address, dial(&leader.address).await?)
+            .await
+    };
+    let stream = TokioIo::new(timeout(CONNECT_TIMEOUT, connecting).await??);
+    let (client, connection) = handshake(stream).await.map_err(io::Error::other)?;
+    // The task ends with the response, which also reports the connection's errors.
+    tokio::spawn(connection);
+    Ok(client)
+}
+
+/// Sends a request to the leader. Both bodies are streamed.
+pub(crate) async fn forward(
+    mut client: SendRequest<Body>,
+    leader: &SchedulerLeader,
     sender: Sender,
     request: Request,
 ) -> io::Result<Response> {
@@ -52,18 +72,6 @@ pub(crate) async fn forward(
     }
     let mut outgoing = outgoing.body(request.into_body()).map_err(io::Error::other)?;
     outgoing.headers_mut().extend(leader.vouch_for(sender).map_err(io::Error::other)?);
-
-    let connecting = async {
-        replica
-            .identity
-            .secure(replica.kind.server, &leader.address, dial(&leader.address).await?)
-            .await
-    };
-    let stream = TokioIo::new(timeout(CONNECT_TIMEOUT, connecting).await??);
-    let (mut client, connection) =
-        hyper::client::conn::http1::handshake(stream).await.map_err(io::Error::other)?;
-    // The task ends with the response, which also reports the connection's errors.
-    tokio::spawn(connection);
     let mut response = client.send_request(outgoing).await.map_err(io::Error::other)?;
     response.headers_mut().remove(CONNECTION);
     response.headers_mut().remove(TRANSFER_ENCODING);
