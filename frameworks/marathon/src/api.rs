@@ -80,7 +80,7 @@ async fn answer(
     let mut call = Call::new(caller, ip, &head, captures);
     match handler {
         Handler::Read(read) => leader.read(move |state| read(state, &call)).await?,
-        Handler::Stream(open) => leader.write(move |state| open(state, &call)).await?,
+        Handler::Stream(open) => leader.in_round(move |state| open(state, &call)).await?,
         Handler::Explain => explain::explain(leader, call).await,
         Handler::Write(change) => {
             let audit = AuditGuard::new(&call.caller, format!("{} {}", head.method, head.uri));
@@ -102,7 +102,7 @@ async fn answer(
             };
             let reply = writing.await;
             // Dropping the guard logs that the outcome is unknown.
-            if !matches!(reply, Err(ApiError::Dispatch(DispatchError::Interrupted))) {
+            if !matches!(&reply, Err(ApiError::Dispatch(error)) if error.is_interruption()) {
                 audit.log_outcome(&reply);
             }
             reply

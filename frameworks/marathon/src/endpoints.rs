@@ -12,7 +12,11 @@ use serde::{Deserialize, Serialize};
 /// Path of the stream of [`Update`]s.
 pub(crate) const PATH: &str = "/mezzo/v1/endpoints";
 
-/// The `host:port` of the ready instances, by the host name of each route.
+/// The line by which the leader confirms, after each renewal of its lease, that the updates so far are current. It is
+/// a comment, because older standbys reject unknown types of events.
+pub(crate) const CONFIRMATION: &str = ": current";
+
+/// The `host:port` of the ready and the suspect instances, by the host name of each route.
 pub(crate) type Backends = BTreeMap<String, Vec<String>>;
 
 /// An event of the endpoints stream.
@@ -39,12 +43,18 @@ pub(crate) enum Update {
         id: PathId,
         addresses: BTreeSet<String>,
     },
+    /// An event of a newer release.
+    #[serde(other)]
+    Unknown,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Endpoints {
     pub(crate) id: PathId,
     pub(crate) routes: Backends,
+    /// The addresses of the instances in `routes` whose agents do not answer.
+    #[serde(default)]
+    pub(crate) suspects: BTreeSet<String>,
     instances: Vec<Endpoint>,
 }
 
@@ -56,6 +66,8 @@ struct Endpoint {
     addresses: Vec<Option<String>>,
     healthy: Option<bool>,
     ready: bool,
+    #[serde(default)]
+    suspect: bool,
     draining: bool,
 }
 
@@ -77,11 +89,13 @@ impl Update {
             addresses: addresses(instance),
             healthy: instance.task.health.healthy,
             ready: instance.is_ready(),
+            suspect: instance.is_suspect(),
             draining: instance.task.stopping,
         });
         Update::App(Endpoints {
             id: id.clone(),
             routes: backends(core, id),
+            suspects: suspects(core, id),
             instances: instances.collect(),
         })
     }
@@ -101,10 +115,17 @@ pub(crate) fn backends(core: &Scheduler, id: &PathId) -> Backends {
                 .find(|former| is_outdated && former.host == route.host);
             addresses(instance).into_iter().nth(former.unwrap_or(route).port_index)?
         };
-        let ready = core.instances(id).filter(|instance| instance.is_ready());
-        (route.host.clone(), ready.filter_map(backend).collect())
+        let routed = core.instances(id).filter(|instance| instance.is_routed());
+        (route.host.clone(), routed.filter_map(backend).collect())
     });
     routes.collect()
+}
+
+/// Returns the addresses of an app's suspect backends.
+pub(crate) fn suspects(core: &Scheduler, id: &PathId) -> BTreeSet<String> {
+    let suspects =
+        core.instances(id).filter(|instance| instance.is_suspect() && instance.is_routed());
+    suspects.flat_map(addresses).flatten().collect()
 }
 
 /// Returns `host:port` for each port of an instance. A port without a host port is reached at the container's address.
@@ -122,5 +143,20 @@ fn host_address(agent: &AgentProfile, port: u16) -> String {
     match agent.ip.filter(|ip| !ip.is_unspecified()) {
         Some(ip) => SocketAddr::new(ip, port).to_string(),
         None => join_host_port(&agent.hostname, port),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    #[test]
+    fn reads_events_of_older_and_newer_leaders() {
+        let instance = json!({ "taskId": "a", "addresses": [], "ready": true, "draining": false });
+        let older = json!({ "type": "app", "id": "/web", "routes": {}, "instances": [instance] });
+        assert!(matches!(from_value(older), Ok(Update::App(_))));
+        assert!(matches!(from_value(json!({ "type": "new", "id": 1 })), Ok(Update::Unknown)));
     }
 }

@@ -49,8 +49,9 @@ impl Framework for Apps {
         &mut self,
         entries: Vec<Entry>,
         is_from_backup: bool,
+        disk_shortage: Option<String>,
     ) -> Result<(State, v1::FrameworkInfo), ShellError> {
-        let state = State::restore(Arc::clone(&self.node), entries, is_from_backup)
+        let state = State::restore(Arc::clone(&self.node), entries, is_from_backup, disk_shortage)
             .map_err(|error| ShellError::Restore(error.into()))?;
         if state.core.is_recovering(state.now()) {
             self.routes.apply(&Update::Recovering);
@@ -59,6 +60,7 @@ impl Framework for Apps {
         let flags = &self.node.flags;
         let framework = mezzo_sdk::Framework::new(&flags.framework_name, &flags.mesos_user)
             .roles([&flags.mesos_role])
+            .capability(Capability::AgentConditions)
             .capability(Capability::GpuResources)
             .capability(Capability::RegionAware);
         let id = state.core.framework_id().map(Into::into);
@@ -77,6 +79,13 @@ impl Framework for Apps {
         self.update_recovery(state);
         state.finish_round();
         Ok(())
+    }
+
+    fn lease_renewed(&mut self, state: &State) {
+        if state.master.is_some() {
+            self.routes.confirm();
+            state.subscribers.send_confirmation();
+        }
     }
 
     fn deadline(state: &State) -> Option<Instant> {
@@ -105,6 +114,8 @@ impl Apps {
         term: &mut Term,
     ) -> Result<(), StateError> {
         match effect {
+            // An event confirms a change, so the term that stores the change sends the event.
+            Effect::Persist(_) | Effect::Event(_) if term.is_read_only() => {}
             Effect::Persist(changes) => {
                 let _timing = state.node.metrics.writes.start();
                 term.persist(changes).await?;
@@ -141,7 +152,11 @@ impl Apps {
 
     fn publish_endpoints(&mut self, state: &mut State, id: &PathId, term: &mut Term) {
         match state.core.catalog().app(id) {
-            Some(_) => self.routes.set(id, &endpoints::backends(&state.core, id)),
+            Some(_) => self.routes.set_with_suspects(
+                id,
+                &endpoints::backends(&state.core, id),
+                endpoints::suspects(&state.core, id),
+            ),
             None => self.routes.apply(&Update::of(&state.core, id)),
         }
         term.names.set(&id.discovery_name(), dns_records(&state.core, id));
@@ -193,7 +208,7 @@ fn dns_records(core: &Scheduler, id: &PathId) -> Option<Name> {
     }
     // Keep an empty name while a removed app has tasks, because DNS would otherwise list those tasks again.
     let exists = core.catalog().app(id).is_some() || core.instances(id).next().is_some();
-    let ready = core.instances(id).filter(|instance| instance.is_ready());
-    let task_ids = ready.map(|instance| instance.task_id().to_string()).collect();
+    let routed = core.instances(id).filter(|instance| instance.is_routed());
+    let task_ids = routed.map(|instance| instance.task_id().to_string()).collect();
     exists.then(|| Name { task_ids, ..Name::default() })
 }

@@ -2,6 +2,7 @@
 
 use mezzo_marathon_core::{Event, Scheduler};
 use mezzo_marathon_model::PathId;
+use mezzo_router::Router;
 use mezzo_sdk::v1::TaskState;
 use mezzo_telemetry::{Counter, Metrics, Timer};
 use serde_json::{Value, json};
@@ -15,8 +16,9 @@ pub(crate) struct Instruments {
 }
 
 impl Instruments {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(router: Router) -> Self {
         let registry = Metrics::new();
+        registry.gauge_fn("marathon/routes_age_seconds", move || router.table_age().as_secs_f64());
         Self {
             writes: registry.timer("marathon/state_write_ms"),
             deployments_succeeded: registry.counter("marathon/deployments_succeeded"),

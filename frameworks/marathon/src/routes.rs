@@ -1,6 +1,6 @@
 //! The router's table. Several apps of a group may share a host name.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
@@ -17,11 +17,24 @@ pub(crate) struct Routes {
     unverified: Option<BTreeMap<PathId, Backends>>,
     /// The backends of both kinds, by host name.
     backends: BTreeMap<String, BTreeMap<PathId, Vec<String>>>,
+    /// The suspect backends of the apps that have any.
+    suspects: BTreeMap<PathId, BTreeSet<String>>,
 }
 
 impl Routes {
     pub(crate) fn new(router: Router) -> Self {
-        Self { router, current: BTreeMap::new(), unverified: None, backends: BTreeMap::new() }
+        Self {
+            router,
+            current: BTreeMap::new(),
+            unverified: None,
+            backends: BTreeMap::new(),
+            suspects: BTreeMap::new(),
+        }
+    }
+
+    /// Declares that the routes are those of a leader that the masters still accept.
+    pub(crate) fn confirm(&self) {
+        self.router.confirm();
     }
 
     pub(crate) fn is_recovering(&self) -> bool {
@@ -30,9 +43,11 @@ impl Routes {
 
     pub(crate) fn apply(&mut self, update: &Update) {
         match update {
-            Update::App(endpoints) => self.set(&endpoints.id, &endpoints.routes),
+            Update::App(endpoints) => {
+                self.set_with_suspects(&endpoints.id, &endpoints.routes, endpoints.suspects.clone())
+            }
             Update::Removed { id } => self.set(id, &Backends::new()),
-            Update::Synced => {}
+            Update::Synced | Update::Unknown => {}
             Update::Recovering => _ = self.unverified.get_or_insert_with(|| self.current.clone()),
             Update::Verified { hosts } => self.drop_unverified(|host| hosts.contains(host)),
             Update::Recovered => {
@@ -47,8 +62,21 @@ impl Routes {
         }
     }
 
+    fn set(&mut self, app: &PathId, routes: &Backends) {
+        self.set_with_suspects(app, routes, BTreeSet::new());
+    }
+
     /// Replaces the routes of an app.
-    pub(crate) fn set(&mut self, app: &PathId, routes: &Backends) {
+    pub(crate) fn set_with_suspects(
+        &mut self,
+        app: &PathId,
+        routes: &Backends,
+        suspects: BTreeSet<String>,
+    ) {
+        match suspects.is_empty() || routes.is_empty() {
+            true => self.suspects.remove(app),
+            false => self.suspects.insert(app.clone(), suspects),
+        };
         let before = self.combined(app);
         if let Some(unverified) = self.unverified.as_mut().and_then(|apps| apps.get_mut(app)) {
             retain_backends(unverified, |host, backend| {
@@ -123,6 +151,11 @@ impl Routes {
             self.router.remove_host(host);
         } else if let Err(error) = self.router.set(host, by_app.values().flatten()) {
             tracing::warn!(host, %error, "could not update a route");
+        } else {
+            let suspects = Vec::from_iter(by_app.keys().filter_map(|app| self.suspects.get(app)));
+            self.router.set_suspects(host, |backend| {
+                suspects.iter().any(|of_app| of_app.contains(backend))
+            });
         }
     }
 }

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use mezzo_access::SchedulerKind;
-use mezzo_router::Router;
+use mezzo_router::{Limits, Router};
 use mezzo_scheduler_shell::{self as shell, PortChoice, Replica, ShellError, listen};
 use mezzo_telemetry::Heartbeat;
 use tokio::net::TcpListener;
@@ -23,6 +23,7 @@ pub(crate) struct Node {
     pub(crate) flags: Flags,
     pub(crate) metrics: Instruments,
     pub(crate) master_hosts: MasterHosts,
+    pub(crate) router: Router,
 }
 
 impl Node {
@@ -59,11 +60,15 @@ impl Server {
             }
         };
         let master_hosts = MasterHosts::new(&flags.shell.master);
+        // At this age two renewals are missing, but the lease has not expired yet.
+        let table_age = Some(flags.shell.lease_timeout * 3 / 5);
+        let router = Router::new(Limits { table_age, ..Limits::default() });
         let node = Node {
+            router: router.clone(),
             replica: Arc::clone(shell.replica()),
             flags,
             master_hosts,
-            metrics: Instruments::new(),
+            metrics: Instruments::new(router),
         };
         Ok(Server { node: Arc::new(node), shell, router_listener })
     }
@@ -91,7 +96,7 @@ impl Server {
         shutdown: impl Future<Output = ()>,
     ) -> Result<(), ShellError> {
         let Server { node, shell, router_listener } = self;
-        let router = Router::new(mezzo_router::Limits::default());
+        let router = node.router.clone();
         let apps = Apps {
             node: Arc::clone(&node),
             routes: Routes::new(router.clone()),

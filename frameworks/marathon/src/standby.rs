@@ -3,21 +3,27 @@
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::io;
+use std::pin::pin;
 use std::time::Duration;
 
 use futures::TryStreamExt;
 use mezzo_access::SchedulerLeader;
 use mezzo_scheduler_shell::{Replica, get_from_leader};
-use tokio::io::{AsyncBufReadExt, AsyncReadExt};
-use tokio::time::timeout;
+use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt};
+use tokio::time::{interval, timeout};
 use tokio_util::io::StreamReader;
 
 use crate::endpoints::{self, Endpoints, Update};
 use crate::leader::KEEP_ALIVE;
 use crate::routes::Routes;
 
-/// Time without data after which the connection to the leader counts as lost.
+/// Time without data after which the connection to the leader counts as lost. The router stops trusting
+/// its routes much earlier, and the election reports a new leader without this timeout.
 const SILENCE_MAX: Duration = KEEP_ALIVE.saturating_mul(3);
+
+/// Interval at which a standby confirms its routes itself. A leader of an earlier release sends no confirmations, so its
+/// open stream must suffice.
+const OWN_CONFIRMATION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Maximum size of the endpoints of one app; enough for 100,000 instances.
 const LINE_BYTES_MAX: u64 = 64 << 20;
@@ -32,11 +38,19 @@ pub(crate) async fn mirror(
     let mut stream = StreamReader::new(body.into_data_stream().map_err(io::Error::other));
     let mut snapshot = Some(BTreeSet::new());
     let mut is_recovering = false;
+    let mut leader_confirms = false;
+    let mut own_confirmations = interval(OWN_CONFIRMATION_INTERVAL);
     loop {
-        let mut line = String::new();
-        timeout(SILENCE_MAX, (&mut stream).take(LINE_BYTES_MAX).read_line(&mut line)).await??;
-        if !line.ends_with('\n') {
-            return Err(io::ErrorKind::UnexpectedEof.into());
+        let mut reading = pin!(read_line(&mut stream));
+        let line = loop {
+            tokio::select! {
+                line = &mut reading => break line?,
+                _ = own_confirmations.tick(), if !leader_confirms && snapshot.is_none() => routes.confirm(),
+            }
+        };
+        if line.trim_end() == endpoints::CONFIRMATION {
+            leader_confirms = true;
+            routes.confirm();
         }
         let Some(data) = line.strip_prefix("data: ") else { continue };
         let update = serde_json::from_str(data)?;
@@ -58,4 +72,10 @@ pub(crate) async fn mirror(
             _ => {}
         }
     }
+}
+
+async fn read_line(stream: impl AsyncBufRead + Unpin) -> io::Result<String> {
+    let mut line = String::new();
+    timeout(SILENCE_MAX, stream.take(LINE_BYTES_MAX).read_line(&mut line)).await??;
+    if line.ends_with('\n') { Ok(line) } else { Err(io::ErrorKind::UnexpectedEof.into()) }
 }

@@ -40,6 +40,7 @@ pub enum AcceptedResources {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PortDemand {
     /// The lowest free port from 31000 upward, or else the highest free port below 31000.
+    /// A [`PortRotation`](crate::PortRotation) moves the starting point.
     Any,
     Fixed(u16),
 }

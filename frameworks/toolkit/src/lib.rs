@@ -4,11 +4,13 @@
 //! |---|---|
 //! | Fit an instance into an offer | [`Demand`], [`OfferPool`], [`Allocation`] |
 //! | Choose an agent, and spread instances | [`Constraint`], [`Placement`], [`AgentProfile`] |
+//! | Avoid reusing a port soon | [`PortRotation`] |
 //! | Keep data on an agent | [`VolumeDemand`], [`Owner`], [`OfferPool::reserve`] |
 //! | Give such an instance more resources | [`Demand::beyond`], [`OfferPool::reserve_more`], [`OfferPool::take_grown`] |
 //! | Tell the master which instances wait | [`Statement`], [`StatedDemands`] |
 //! | Explain why an instance waits | [`Mismatch`], [`Rejections`] |
 //! | Follow an instance, also through a failover | [`Phase`] |
+//! | Learn early that an agent is failing or shutting down | [`AgentConditions`] |
 //! | Delay launches after failures | [`Backoff`] |
 //! | Repeat kills and reconciliation until they are answered | [`Retries`], [`calls`] |
 //! | Follow a schedule | [`next_cron_time`] |
@@ -18,6 +20,7 @@
 //! pools, and answers each offer with [`OfferPool::into_operations`]. `mezzo run` is a short example
 //! (`cli/src/run/batch.rs`).
 
+mod agent_conditions;
 mod agent_filter;
 mod agent_profile;
 mod backoff;
@@ -33,6 +36,7 @@ mod owner;
 mod pattern;
 mod phase;
 mod placement;
+mod port_rotation;
 mod rejections;
 mod retries;
 mod selection;
@@ -40,6 +44,7 @@ mod shares;
 mod stated_demands;
 mod statement;
 
+pub use agent_conditions::{AgentConditions, Condition, Suspicion};
 pub use agent_profile::AgentProfile;
 pub use backoff::{Backoff, BackoffPolicy};
 pub use constraint::{Constraint, ConstraintError, Operator};
@@ -52,6 +57,7 @@ pub use owner::Owner;
 pub use pattern::{Pattern, PatternError};
 pub use phase::{Phase, Transition};
 pub use placement::{Crowding, Placement};
+pub use port_rotation::PortRotation;
 pub use rejections::{Rejection, Rejections};
 pub use retries::Retries;
 pub use shares::{Excess, Shares};

@@ -13,7 +13,9 @@ use mezzo_types::{
 
 use crate::owner::owner_of;
 use crate::selection::Selection;
-use crate::{AgentProfile, Allocation, Demand, Mismatch, OwnedVolume, Owner, VolumeDemand};
+use crate::{
+    AgentProfile, Allocation, Demand, Mismatch, OwnedVolume, Owner, PortDemand, VolumeDemand,
+};
 
 /// The unused resources of one offer, and the operations that use the rest. A method that returns mismatches changes
 /// nothing. The framework must have the capability `RESERVATION_REFINEMENT`.
@@ -26,6 +28,8 @@ pub struct OfferPool {
     remaining: Resources,
     operations: Vec<Operation>,
     tasks: Vec<v1::TaskInfo>,
+    /// The port after which [`take`](Self::take) continues.
+    pub(crate) last_port: Option<u16>,
 }
 
 impl OfferPool {
@@ -40,6 +44,7 @@ impl OfferPool {
             remaining: offer.resources.iter().flat_map(Resource::from_proto).collect(),
             operations: Vec::new(),
             tasks: Vec::new(),
+            last_port: None,
         }
     }
 
@@ -73,7 +78,10 @@ impl OfferPool {
     pub fn take(&mut self, demand: &Demand) -> Result<Allocation, Vec<Mismatch>> {
         self.check_role(demand)?;
         let usable = self.remaining.iter().filter(|resource| is_free_for(demand, resource));
-        let allocation = Selection::new(usable).finish(demand)?;
+        let allocation = Selection::new(usable).after_port(self.last_port).finish(demand)?;
+        if let Some(index) = demand.ports.iter().rposition(|port| *port == PortDemand::Any) {
+            self.last_port = allocation.ports.get(index).copied();
+        }
         self.remaining = self.remaining.without(&allocation.resources);
         Ok(allocation)
     }

@@ -3,11 +3,8 @@
 use mezzo_types::{Ranges, Resource, ResourceName, Resources, Scalar, Value};
 
 use crate::owner::owner_of;
+use crate::port_rotation::next_port;
 use crate::{Allocation, Demand, DiskType, Mismatch, PortDemand, VolumeDemand};
-
-/// Start of the port range that agents offer by default. Lower ports are used last, because tasks ask for them by
-/// number, and other programs on the host may listen on them.
-const FIRST_DYNAMIC_PORT: u64 = 31000;
 
 /// One attempt to satisfy a demand. It continues after a mismatch, to report all mismatches.
 pub(crate) struct Selection {
@@ -15,6 +12,7 @@ pub(crate) struct Selection {
     candidates: Vec<Resource>,
     taken: Resources,
     mismatches: Vec<Mismatch>,
+    last_port: Option<u16>,
 }
 
 impl Selection {
@@ -23,7 +21,12 @@ impl Selection {
         candidates.sort_by_key(|resource| {
             (owner_of(resource).is_none(), resource.reservations.is_empty())
         });
-        Selection { candidates, taken: Resources::new(), mismatches: Vec::new() }
+        Selection { candidates, taken: Resources::new(), mismatches: Vec::new(), last_port: None }
+    }
+
+    /// Chooses the ports that follow `last_port`.
+    pub(crate) fn after_port(self, last_port: Option<u16>) -> Self {
+        Selection { last_port, ..self }
     }
 
     /// Takes the space for a new volume from the smallest disk that fits. The space is not part of the allocation.
@@ -90,9 +93,10 @@ impl Selection {
                 self.mismatches.push(Mismatch::Port(port));
             }
         }
+        let last_port = self.last_port;
         let ports = Vec::from_iter(demands.iter().filter_map(|demand| match demand {
             PortDemand::Fixed(port) => Some(*port),
-            PortDemand::Any => self.take_port(dynamic_port),
+            PortDemand::Any => self.take_port(|free| next_port(free, last_port)),
         }));
         if ports.len() < demands.len() {
             let (needed, offered) = (demands.len() as u64, self.taken.ports().count());
@@ -113,14 +117,6 @@ impl Selection {
             Some(port)
         })
     }
-}
-
-fn dynamic_port(free: &Ranges) -> Option<u16> {
-    let port = match free.iter().find(|(_, end)| *end >= FIRST_DYNAMIC_PORT) {
-        Some((begin, _)) => begin.max(FIRST_DYNAMIC_PORT),
-        None => free.iter().last()?.1,
-    };
-    port.try_into().ok()
 }
 
 pub(crate) fn amount(resource: &Resource) -> Scalar {

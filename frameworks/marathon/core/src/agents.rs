@@ -10,6 +10,7 @@ use crate::{Instance, InstanceId};
 pub(crate) struct Agents {
     instances: BTreeMap<AgentId, BTreeSet<InstanceId>>,
     drains: BTreeMap<AgentId, Drain>,
+    shutting_down: BTreeSet<AgentId>,
 }
 
 /// A graceful drain. The master kills no task while the inverse offer is unanswered.
@@ -36,6 +37,20 @@ impl Agents {
         self.instances.get(agent).into_iter().flatten().cloned().collect()
     }
 
+    /// Returns true if this starts or ends the agent's shutdown.
+    pub fn set_shutting_down(&mut self, agent: &AgentId, is_shutting_down: bool) -> bool {
+        if is_shutting_down {
+            self.shutting_down.insert(agent.clone())
+        } else {
+            self.shutting_down.remove(agent)
+        }
+    }
+
+    /// Returns whether an agent is draining or shutting down.
+    pub fn is_leaving(&self, agent: &AgentId) -> bool {
+        self.drains.contains_key(agent) || self.shutting_down.contains(agent)
+    }
+
     pub fn start_drain(
         &mut self,
         agent: AgentId,
@@ -55,9 +70,9 @@ impl Agents {
         self.drains.remove(&instance.agent.id).map(|drain| drain.inverse_offer)
     }
 
-    /// Ends the drains whose inverse offers match, and returns the instances that can now stay.
-    pub fn cancel_drains(&mut self, matches: impl Fn(&OfferId) -> bool) -> Vec<InstanceId> {
+    /// Ends the drains whose inverse offers match, and returns their agents.
+    pub fn cancel_drains(&mut self, matches: impl Fn(&OfferId) -> bool) -> Vec<AgentId> {
         let cancelled = self.drains.extract_if(.., |_, drain| matches(&drain.inverse_offer));
-        cancelled.flat_map(|(_, drain)| drain.moving).collect()
+        cancelled.map(|(agent, _)| agent).collect()
     }
 }

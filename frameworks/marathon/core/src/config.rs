@@ -16,6 +16,8 @@ pub struct Config {
     pub preempt: bool,
     /// True if no task starts and no deployment advances, so that an administrator can remove an app.
     pub no_launches: bool,
+    /// The master's description of its full disk, if that is the reason for `no_launches`.
+    pub disk_shortage: Option<String>,
     /// Range from which service ports are assigned.
     pub service_ports: RangeInclusive<u16>,
     /// Maximum number of running deployments. Beyond it, a tenant still gets an equal share of this number.
@@ -54,6 +56,7 @@ impl Default for Config {
             principal: None,
             preempt: false,
             no_launches: false,
+            disk_shortage: None,
             service_ports: 10_000..=20_000,
             deployments_max: 100,
             versions_max: 50,

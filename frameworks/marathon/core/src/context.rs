@@ -6,7 +6,7 @@ use std::time::Duration;
 use mezzo_limits::Budget;
 use mezzo_marathon_model::{PathId, Timestamp};
 use mezzo_proto::v1::scheduler::Call;
-use mezzo_toolkit::{BackoffPolicy, Excess, Owner, Retries};
+use mezzo_toolkit::{AgentConditions, BackoffPolicy, Excess, Owner, PortRotation, Retries};
 use mezzo_types::{AgentId, FrameworkId, IdSource, Now, TaskId};
 
 use crate::agents::Agents;
@@ -14,6 +14,7 @@ use crate::holds::Holds;
 use crate::kept::KeptVolumes;
 use crate::kills::Kills;
 use crate::releases::Releases;
+use crate::returns::Returns;
 use crate::roles::Roles;
 use crate::store::Store;
 use crate::timers::{Timer, Timers};
@@ -38,10 +39,13 @@ pub(crate) struct Context {
     pub ids: IdSource,
     pub store: Store,
     pub agents: Agents,
+    pub conditions: AgentConditions,
     pub holds: Holds,
     pub kept: KeptVolumes,
     pub kills: Kills,
+    pub ports: PortRotation,
     pub releases: Releases,
+    pub returns: Returns,
     pub roles: Roles,
     /// Tasks whose state the master has yet to report.
     pub reconciliation: Retries<(TaskId, AgentId)>,
@@ -68,10 +72,13 @@ impl Context {
             ids: IdSource::new(seed),
             store,
             agents: Agents::default(),
+            conditions: AgentConditions::default(),
             holds: Holds::default(),
             kept: KeptVolumes::default(),
             kills: Kills::default(),
+            ports: PortRotation::default(),
             releases: Releases::default(),
+            returns: Returns::default(),
             roles: Roles::default(),
             reconciliation: Retries::new(RECONCILIATION_RETRIES),
             changed_instances: BTreeSet::new(),
@@ -126,6 +133,7 @@ impl Context {
         self.subscribed = subscribed;
         self.kills = Kills::default();
         self.reconciliation = Retries::new(RECONCILIATION_RETRIES);
+        self.returns.resubscribe();
         self.roles.resubscribe();
         self.effects.retain(|effect| matches!(effect, Effect::Event(_)));
         self.set_timer(Timer::Reconciliation, subscribed.then_some(Duration::ZERO));

@@ -7,7 +7,7 @@ use mezzo_types::{AgentId, FrameworkId, OfferId};
 use crate::{DeploymentId, Event, InstanceId, Quotas};
 
 /// An event of the subscription. The framework needs the capabilities `PARTITION_AWARE`, `MULTI_ROLE`,
-/// `TASK_KILLING_STATE` and `RESERVATION_REFINEMENT`.
+/// `TASK_KILLING_STATE`, `RESERVATION_REFINEMENT` and `AGENT_CONDITIONS`.
 #[derive(Clone, Debug)]
 pub enum Input {
     Subscribed {
@@ -23,6 +23,7 @@ pub enum Input {
     Update(v1::TaskStatus),
     /// A FAILURE event without an executor.
     AgentRemoved(AgentId),
+    AgentConditions(v1::scheduler::event::AgentConditions),
     /// The answer to [`Effect::TakeInventory`].
     Inventory(Box<v1::master::response::GetState>),
     /// The answer to [`Effect::ReadQuotas`]. It must be newer than all earlier inputs.
@@ -92,8 +93,8 @@ pub enum Effect {
     Call(v1::scheduler::Call),
     /// Sends UPDATE_FRAMEWORK.
     Roles { roles: Vec<String>, suppressed: Vec<String> },
-    /// Updates DNS and the router: the app's definition or its [ready](crate::Instance::is_ready) instances changed, or an
-    /// instance changed its health, began to stop or ended.
+    /// Updates DNS and the router: the app's definition or its [routed](crate::Instance::is_routed) instances changed, or an
+    /// instance changed its health or its suspicion, began to stop or ended.
     EndpointsChanged(PathId),
     /// Asks the master for its state, which describes the tasks and volumes that the records lack. The scheduler asks again
     /// if no [`Input::Inventory`] follows.

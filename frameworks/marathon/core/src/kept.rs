@@ -70,6 +70,8 @@ impl Kept {
             has_room_for: None,
             confirmed: true,
             evacuating: false,
+            suspicion: None,
+            is_spare: false,
         }
     }
 }

@@ -36,6 +36,7 @@ mod plan;
 mod queue;
 mod quota;
 mod releases;
+mod returns;
 mod roles;
 mod scheduler;
 mod store;

@@ -36,7 +36,8 @@ pub(crate) struct Offer {
 impl Offer {
     /// Reads an offer, and destroys the released volumes in it.
     pub fn receive(message: v1::Offer, framework: FrameworkId, cx: &mut Context) -> Offer {
-        let pool = OfferPool::new(&message);
+        let mut pool = OfferPool::new(&message);
+        cx.ports.resume(&mut pool, cx.now);
         let owners = pool.owners(&framework);
         let mut owners = Vec::from_iter(owners.iter().filter_map(|owner| InstanceId::parse(owner)));
         cx.releases.observe(cx.now, &pool, &owners, &mut cx.store, &mut cx.roles);
@@ -187,6 +188,7 @@ impl Offer {
             0 => REFUSAL,
             _ => Duration::ZERO,
         };
+        cx.ports.record(&self.pool);
         cx.call(calls::answer(self.message.id.clone(), self.pool.into_operations(), refuse));
     }
 

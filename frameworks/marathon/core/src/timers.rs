@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_marathon_model::PathId;
-use mezzo_types::Now;
+use mezzo_types::{AgentId, Now};
 
 use crate::InstanceId;
 
@@ -11,7 +11,10 @@ use crate::InstanceId;
 pub(crate) enum Timer {
     /// The end of the instance's current phase.
     Instance(InstanceId),
+    /// The stop of a spare whose original has returned.
+    Probation(InstanceId),
     App(PathId, AppTimer),
+    Shutdown(AgentId, ShutdownStep),
     /// The next search for tasks that belong to no instance.
     Reconciliation,
     /// The next check of the quota limits.
@@ -24,6 +27,16 @@ pub(crate) enum AppTimer {
     ProgressDeadline,
     Resize,
     Schedule,
+}
+
+/// A step in the shutdown of a machine.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum ShutdownStep {
+    /// Instances begin to move. The instances that are bound to the agent stop.
+    Start,
+    /// The instances stop for whose replacements no agent has room.
+    StopUnplaced,
+    StopAll,
 }
 
 /// At most one deadline for each timer, in monotonic nanoseconds.

@@ -12,6 +12,7 @@
 //! | `POST /rollback/ID` with [`Rollback`] | [`Plan`] |
 //! | `GET /volumes/GROUP` | List of [`Volume`], of the apps in a group or of one app |
 //! | `DELETE /volumes/ID` | List of the kept [`Volume`]s that are now deleted |
+//! | `GET /pinned/AGENT_ID` | List of [`PinnedInstance`] on an agent |
 //! | `GET /held` | List of [`Held`] |
 //! | `POST /adopt/ID` with [`Adopt`] | [`Plan`] |
 //! | `DELETE /held/ID` | 204; kills the tasks of an app without a definition |
@@ -148,6 +149,12 @@ pub struct AppStatus {
     pub target: u32,
     /// Number of ready instances of any version.
     pub ready: usize,
+    /// Number of instances in the state [`InstanceState::Unknown`].
+    #[serde(default)]
+    pub unknown: usize,
+    /// The agents of the unknown instances, longest silence first; at most [`SilentAgent::MAX_LISTED`].
+    #[serde(default)]
+    pub silent_agents: Vec<SilentAgent>,
     pub instances: Vec<Instance>,
     /// The deployment that is changing the app.
     pub deployment: Option<Deployment>,
@@ -165,6 +172,28 @@ pub struct AppStatus {
     pub router_port: Option<u16>,
     pub last_run: Option<Run>,
     pub next_run_at: Option<Timestamp>,
+}
+
+/// An agent that has stopped answering the master.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct SilentAgent {
+    pub host: String,
+    /// The time of the agent's last answer.
+    pub since: Timestamp,
+}
+
+impl SilentAgent {
+    /// Maximum number of agents in an [`AppStatus`], which keeps a page of apps small when a rack fails.
+    pub const MAX_LISTED: usize = 3;
+}
+
+/// An instance that a drain stops without starting it on another agent.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct PinnedInstance {
+    pub app: PathId,
+    pub index: u32,
+    /// A clause such as "its persistent volume is on this agent".
+    pub reason: String,
 }
 
 /// A part of the list of apps and jobs, ordered by id.
@@ -199,6 +228,11 @@ pub struct Instance {
     /// Host ports.
     pub ports: Vec<u16>,
     pub started_at: Option<Timestamp>,
+    /// The time of the agent's last answer, if the agent is silent.
+    pub silent_since: Option<Timestamp>,
+    /// True if the instance stands in for an instance with the same index on a suspect agent.
+    #[serde(default)]
+    pub spare: bool,
 }
 
 /// The state of an [`Instance`].
@@ -211,6 +245,8 @@ pub enum InstanceState {
     Unhealthy,
     /// The instance is finishing its requests, or is being killed.
     Stopping,
+    /// The agent is suspect: it has stopped answering, but the master has not given up on it yet.
+    Unknown,
     Unreachable,
 }
 

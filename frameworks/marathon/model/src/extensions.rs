@@ -30,6 +30,9 @@ pub struct Extensions {
     /// An update of only `cpus` and `mem` resizes the running tasks, and replaces only the tasks for which that fails.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub resize_in_place: Option<bool>,
+    /// Overrides the [default](crate::App::check_spares) for starting a spare when an instance's agent is suspect.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub spare: Option<bool>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restart: Option<RestartPolicy>,
     #[serde(skip_serializing_if = "Option::is_none")]

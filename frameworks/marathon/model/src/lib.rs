@@ -26,6 +26,7 @@ mod parser;
 mod path_id;
 mod pod;
 mod process;
+mod spare;
 mod strategy;
 mod task;
 mod time;
@@ -59,6 +60,7 @@ pub use pod::{
 pub use process::{
     Artifact, EnvValue, ExecutorResources, Limit, ResourceLimits, Secret, SecretRef,
 };
+pub use spare::NoSpares;
 pub use strategy::{
     KillSelection, Residency, TaskLostBehavior, UnreachableStrategy, UpgradeStrategy,
 };

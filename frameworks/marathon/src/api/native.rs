@@ -143,6 +143,11 @@ pub(super) fn volumes(state: &State, call: &Call) -> Reply {
     Ok(response::array(volumes.into_iter().filter(|volume| call.caller.may_view(&volume.app))))
 }
 
+pub(super) fn pinned(state: &State, call: &Call) -> Reply {
+    let pinned = state.core.pinned(&call.item().into());
+    Ok(response::array(pinned.into_iter().filter(|instance| call.caller.may_view(&instance.app))))
+}
+
 pub(super) fn delete_kept_volumes(state: &mut State, call: &mut Call) -> Reply {
     let id = call.id()?;
     call.caller.check_manage(&id)?;

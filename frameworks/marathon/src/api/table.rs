@@ -81,6 +81,7 @@ const ENDPOINTS: &[(&str, &str, Handler)] = &[
     ("POST", "/mezzo/v1/rollback/APP", Write(native::roll_back)),
     ("GET", "/mezzo/v1/volumes/GROUP", Read(native::volumes)),
     ("DELETE", "/mezzo/v1/volumes/APP", Write(native::delete_kept_volumes)),
+    ("GET", "/mezzo/v1/pinned/ITEM", Read(native::pinned)),
     ("GET", "/mezzo/v1/held", Read(holds::list)),
     ("DELETE", "/mezzo/v1/held/APP", Write(holds::discard)),
     ("POST", "/mezzo/v1/adopt/APP", Write(holds::adopt)),

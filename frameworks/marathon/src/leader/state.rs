@@ -38,6 +38,7 @@ impl State {
         node: Arc<Node>,
         entries: Vec<Entry>,
         is_from_backup: bool,
+        disk_shortage: Option<String>,
     ) -> Result<Self, RestoreError> {
         let flags = &node.flags;
         let config = Config {
@@ -45,7 +46,8 @@ impl State {
             new_group_enforce_role: flags.new_group_enforce_role == "top",
             principal: node.replica.principal.as_ref().map(ToString::to_string),
             preempt: flags.preempt,
-            no_launches: flags.shell.no_launches,
+            no_launches: flags.shell.no_launches || disk_shortage.is_some(),
+            disk_shortage,
             service_ports: flags.local_port_min..=flags.local_port_max,
             deployments_max: flags.max_running_deployments,
             launch_timeout: flags.task_launch_timeout,
@@ -104,6 +106,7 @@ impl State {
             Event::Offers(offers) => Input::Offers(offers),
             Event::InverseOffers(offers) => Input::InverseOffers(offers),
             Event::InverseRescinded(id) => Input::InverseRescinded((&id).into()),
+            Event::AgentConditions(conditions) => Input::AgentConditions(conditions),
             Event::Update(status) => Input::Update(status),
             Event::Failure { agent_id: Some(id), executor_id: None, .. } => {
                 Input::AgentRemoved((&id).into())

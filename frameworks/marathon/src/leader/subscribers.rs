@@ -17,7 +17,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::timeout;
 
 use crate::api::{ApiError, Permissions};
-use crate::endpoints::Update;
+use crate::endpoints::{CONFIRMATION, Update};
 use crate::view::{Audience, Notification};
 
 /// Interval of the empty lines that keep proxies from closing a quiet stream.
@@ -152,6 +152,13 @@ impl Subscribers {
             {
                 subscriber.send(&frame);
             }
+        }
+    }
+
+    pub(super) fn send_confirmation(&self) {
+        let frame = Bytes::from(format!("{CONFIRMATION}\n\n"));
+        for subscriber in self.all.iter().filter(|stream| stream.topic == Topic::Endpoints) {
+            subscriber.send(&frame);
         }
     }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mezzo_proto::v1;
 use mezzo_toolkit::PortDemand::{Any, Fixed};
-use mezzo_toolkit::{AcceptedResources, Demand, OfferPool, Rejections};
+use mezzo_toolkit::{AcceptedResources, Demand, OfferPool, PortRotation, Rejections};
 use mezzo_types::{Now, Scalar};
 
 use crate::{cpus, offer, phrases, pool, resources};
@@ -32,6 +32,24 @@ fn picks_ports_from_31000_upward_then_downward() {
     let mut take = |ports| pool.take(&Demand { ports, ..cpus(0) }).unwrap().ports;
     assert_eq!(take(vec![Any, Fixed(31000), Fixed(8080)]), [31001, 31000, 8080]);
     assert_eq!(take(vec![Any, Any]), [31002, 30999]);
+}
+
+#[test]
+fn rotation_uses_all_other_ports_before_a_freed_port() {
+    for (offered, unix_ns, expected) in [
+        ("ports:[80-80,31000-31002]", 0, [31001, 31002, 31000, 31001]),
+        ("ports:[80-80,31000-31002]", 1000, [31002, 31000, 31001, 31002]),
+        ("ports:[80-80,5000-5002]", 0, [5002, 5001, 5000, 5002]),
+    ] {
+        let mut rotation = PortRotation::default();
+        for port in expected {
+            let mut pool = pool(&resources(offered));
+            rotation.resume(&mut pool, Now { unix_ns, ..Now::default() });
+            let demand = Demand { ports: vec![Any, Fixed(80)], ..cpus(0) };
+            assert_eq!(pool.take(&demand).unwrap().ports, [port, 80]);
+            rotation.record(&pool);
+        }
+    }
 }
 
 #[test]

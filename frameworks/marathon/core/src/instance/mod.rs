@@ -6,9 +6,9 @@ mod task;
 
 use std::sync::Arc;
 
-use mezzo_marathon_model::{App, PodResources, Timestamp};
+use mezzo_marathon_model::{App, PodResources, Timestamp, UnreachableStrategy};
 use mezzo_proto::v1::{TaskState, TaskStatus};
-use mezzo_toolkit::{AgentProfile, OwnedVolume};
+use mezzo_toolkit::{AgentProfile, OwnedVolume, Suspicion};
 use mezzo_types::TaskId;
 use serde::{Deserialize, Serialize};
 
@@ -24,7 +24,7 @@ use crate::catalog::VersionCache;
 #[derive(Clone, Debug)]
 pub struct Instance {
     pub id: InstanceId,
-    /// Number that the instance shares only with its replacement.
+    /// Number that the instance shares only with its replacement or its spare.
     pub index: u32,
     /// Number of the job's run.
     pub run: Option<u64>,
@@ -50,6 +50,9 @@ pub struct Instance {
     pub(crate) confirmed: bool,
     /// True if the instance must leave its agent.
     pub(crate) evacuating: bool,
+    /// Set while the agent is silent.
+    pub(crate) suspicion: Option<Suspicion>,
+    pub(crate) is_spare: bool,
 }
 
 /// The future of an instance after the end of its task.
@@ -109,6 +112,8 @@ pub(crate) enum Phase {
     /// The task finishes its requests, or is being killed.
     Stopping,
     Unreachable,
+    /// The agent is suspect, so the task's state is unknown.
+    Suspect,
     /// The task does not run yet.
     Staging,
     /// The task does not pass its checks, or its agent is killing it.
@@ -138,16 +143,71 @@ impl Instance {
 
     /// Applies a status of one of the [`task_ids`](Self::task_ids).
     pub(crate) fn apply(&mut self, status: &TaskStatus, time: Timestamp) {
+        let was_routed = self.is_routed();
         let is_meant = |container| self.container_id(container) == *status.task_id.value;
         match self.task.containers.iter().position(is_meant) {
             Some(index) => self.task.apply_to_container(index, status, time),
             None => self.task.apply(status, time),
         }
+        self.task.was_routed = was_routed && self.is_unreachable();
     }
 
-    /// Returns whether the instance should receive requests.
+    /// Applies the master's view of the agent. A new master has no suspicion yet, and an unreachable agent has no
+    /// suspicion any more. The instance therefore stays suspect until the master has reported a reachable task.
+    pub(crate) fn set_suspicion(&mut self, reported: Option<Suspicion>) {
+        match (&mut self.suspicion, reported) {
+            (Some(known), Some(reported)) => known.spares_allowed = reported.spares_allowed,
+            (Some(_), None) if !self.confirmed || self.task.state == TaskState::TaskUnreachable => {
+            }
+            _ => self.suspicion = reported,
+        }
+    }
+
+    /// Returns whether the instance is known to pass its checks, and is not stopping.
     pub fn is_ready(&self) -> bool {
         self.phase() >= Phase::Ready
+    }
+
+    /// Returns whether the instance should receive requests: it is ready, or was ready when its agent fell silent.
+    /// Routers may reach a machine that the masters cannot reach.
+    pub fn is_routed(&self) -> bool {
+        match self.reported_phase() {
+            Phase::Inactive | Phase::Unreachable => self.task.was_routed,
+            phase => phase >= Phase::Ready,
+        }
+    }
+
+    /// Returns whether the agent is suspect or unreachable.
+    pub fn is_suspect(&self) -> bool {
+        self.suspicion.is_some() || self.is_unreachable()
+    }
+
+    /// Returns whether the instance stands in for another instance, whose agent is or was suspect.
+    pub fn is_spare(&self) -> bool {
+        self.is_spare
+    }
+
+    /// Returns the time of a silent agent's last answer or, if that is unknown, the time when it became unreachable.
+    pub(crate) fn silent_since(&self) -> Option<Timestamp> {
+        match self.suspicion {
+            Some(known) => Some(Timestamp::from_unix_ms(known.silent_since_unix_ns / 1_000_000)),
+            None => self.task.unreachable_since,
+        }
+    }
+
+    pub(crate) fn is_unreachable(&self) -> bool {
+        self.task.state == TaskState::TaskUnreachable
+    }
+
+    /// Returns whether the instance is unreachable, and no `expungeAfterSeconds` decides when it is given up.
+    pub(crate) fn is_retained(&self) -> bool {
+        self.phase() == Phase::Inactive
+            && self.app.unreachable_strategy == UnreachableStrategy::default()
+    }
+
+    /// Returns the key of the instance's slot.
+    pub(crate) fn slot(&self) -> (Option<u64>, u32) {
+        (self.run, self.index)
     }
 
     /// Returns Marathon's name of the instance's state, such as `Running`.
@@ -156,6 +216,12 @@ impl Instance {
     }
 
     pub(crate) fn phase(&self) -> Phase {
+        let reported = self.reported_phase();
+        if self.suspicion.is_some() { reported.min(Phase::Suspect) } else { reported }
+    }
+
+    /// Returns the phase according to the last status.
+    fn reported_phase(&self) -> Phase {
         let task = &self.task;
         let is_unchecked =
             self.app.health_checks.is_empty() && task.checked_containers().next().is_none();
@@ -214,6 +280,7 @@ impl Instance {
             has_surplus: self.has_surplus,
             is_foreign: self.is_foreign,
             found_size: self.found_size,
+            is_spare: self.is_spare,
         }
     }
 }
@@ -237,6 +304,8 @@ pub(crate) struct InstanceRecord {
     #[serde(default)]
     is_foreign: bool,
     found_size: Option<PodResources>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_spare: bool,
 }
 
 impl InstanceRecord {
@@ -268,6 +337,8 @@ impl InstanceRecord {
             volume_state: self.volume_state,
             confirmed: false,
             evacuating: false,
+            suspicion: None,
+            is_spare: self.is_spare,
         })
     }
 }

@@ -42,6 +42,9 @@ pub struct Task {
     pub(crate) unreachable_since: Option<Timestamp>,
     /// True if the task has been unreachable for `inactiveAfterSeconds`.
     pub(crate) inactive: bool,
+    /// True if the task is unreachable, and received requests until then.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) was_routed: bool,
 }
 
 /// The combined result of a task's health checks. The agent reports each failure, but only the first success in a row.

@@ -1,6 +1,7 @@
 //! The scheduler, which passes inputs to its parts.
 
 mod admission;
+mod agents;
 mod demands;
 mod domains;
 mod effects;
@@ -15,8 +16,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use mezzo_marathon_model::PathId;
+use mezzo_proto::v1::scheduler::event::AgentConditions;
 use mezzo_proto::v1::{self, TaskState};
-use mezzo_types::{AgentId, FrameworkId, Now, OfferId, TaskId, is_terminal};
+use mezzo_types::{FrameworkId, Now, TaskId, is_terminal};
 
 use crate::catalog::VersionCache;
 use crate::context::Context;
@@ -116,14 +118,8 @@ impl Scheduler {
             Input::Update(status) => self.update(status),
             Input::Inventory(state) => self.take_inventory(*state),
             Input::Quotas(quotas) => self.check_quotas(&quotas),
-            Input::AgentRemoved(agent) => {
-                self.queue.forget_agent(&agent);
-                self.review_demands();
-                for id in self.cx.agents.instances(&agent) {
-                    self.workloads
-                        .change(&id.app, |workload| workload.agent_lost(&id, &mut self.cx));
-                }
-            }
+            Input::AgentRemoved(agent) => self.agent_removed(&agent),
+            Input::AgentConditions(event) => self.apply_conditions(&event),
         }
         self.settle();
     }
@@ -198,6 +194,12 @@ impl Scheduler {
             Timer::Instance(id) => {
                 _ = workloads.change(&id.app, |workload| workload.handle_instance_timer(&id, cx))
             }
+            Timer::Probation(id) => {
+                _ = workloads.change(&id.app, |workload| workload.end_probation(&id, cx))
+            }
+            Timer::Shutdown(agent, step) => {
+                self.for_instances_on(&agent, |workload, id, cx| workload.shut_down(id, step, cx))
+            }
             Timer::App(id, timer) => {
                 _ = workloads.change(&id, |workload| workload.handle_timer(timer, cx))
             }
@@ -221,9 +223,15 @@ impl Scheduler {
         // The master repeats its inverse offers in each subscription.
         self.cancel_drains(|_| true);
         self.workloads.iter_mut().for_each(|workload| workload.reconcile(&mut self.cx));
+        // A master of an earlier release would never end the conditions.
+        self.apply_conditions(&AgentConditions { reset: Some(true), conditions: Vec::new() });
     }
 
     fn use_offers(&mut self, messages: Vec<v1::Offer>) {
+        for message in &messages {
+            self.agent_seen(&(&message.agent_id).into());
+        }
+        self.settle();
         let Scheduler { catalog, workloads, queue, cx, .. } = self;
         let Some([first_id, _]) = &self.framework_ids else { return };
         let mut by_role: BTreeMap<String, Vec<Offer>> = BTreeMap::new();
@@ -244,6 +252,11 @@ impl Scheduler {
     }
 
     fn update(&mut self, status: v1::TaskStatus) {
+        if status.state() == TaskState::TaskRunning
+            && let Some(agent) = &status.agent_id
+        {
+            self.agent_seen(&agent.into());
+        }
         let cx = &mut self.cx;
         let (task, state) = (TaskId::from(&status.task_id), status.state());
         let id = InstanceId::parse(task.as_str());
@@ -287,29 +300,6 @@ impl Scheduler {
         }
         if let Some(call) = calls::acknowledge(status) {
             self.cx.call(call);
-        }
-    }
-
-    /// Moves instances off a draining agent. As in Marathon, a maintenance schedule moves nothing.
-    fn start_drain(&mut self, offer: &v1::InverseOffer) {
-        let Some(agent) = offer.agent_id.as_ref().filter(|_| offer.draining()) else { return };
-        let (agent, inverse_offer, cx) =
-            (AgentId::from(agent), OfferId::from(&offer.id), &mut self.cx);
-        let mut moving = BTreeSet::from_iter(cx.agents.instances(&agent));
-        moving.retain(|id| {
-            self.workloads.change(&id.app, |workload| workload.evacuate(id, cx)) == Some(true)
-        });
-        if moving.is_empty() {
-            cx.call(calls::decline_inverse_offer(&inverse_offer));
-        } else {
-            cx.agents.start_drain(agent, inverse_offer, moving);
-        }
-    }
-
-    fn cancel_drains(&mut self, matches: impl Fn(&OfferId) -> bool) {
-        for id in self.cx.agents.cancel_drains(matches) {
-            self.workloads
-                .change(&id.app, |workload| workload.cancel_evacuation(&id, &mut self.cx));
         }
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use mezzo_marathon_model::api::{self, DeploymentState};
 use mezzo_marathon_model::{App, PathId, Stored};
 use mezzo_toolkit::{Mismatch, Rejections};
-use mezzo_types::{FrameworkId, Now};
+use mezzo_types::{AgentId, FrameworkId, Now};
 
 use super::Scheduler;
 use crate::workload::Workload;
@@ -48,6 +48,19 @@ impl Scheduler {
     /// Returns an instance that has a task or volumes.
     pub fn instance(&self, id: &InstanceId) -> Option<&Instance> {
         self.workloads.instance(id).filter(|instance| !instance.is_idle() || instance.is_resident())
+    }
+
+    /// Returns the instances that a drain of `agent` stops without starting them on another agent first.
+    pub fn pinned(&self, agent: &AgentId) -> Vec<api::PinnedInstance> {
+        let pinned = self.cx.agents.instances(agent).into_iter().filter_map(|id| {
+            let workload = self.workloads.get(&id.app)?;
+            let instance = workload.instance(&id)?;
+            let reason = workload.pin(instance, &self.cx)?;
+            Some(api::PinnedInstance { app: id.app, index: instance.index, reason })
+        });
+        let mut pinned = Vec::from_iter(pinned);
+        pinned.sort_by_key(|instance| (instance.app.clone(), instance.index));
+        pinned
     }
 
     /// Returns the latest failure of an app's tasks.
@@ -118,6 +131,8 @@ impl Scheduler {
                 .of(id)
                 .map(|running| self.status_of(running, vec![id.clone()])),
             ready: self.instances(id).filter(|instance| instance.is_ready()).count(),
+            unknown: workload.map_or(0, |workload| workload.unknown().count()),
+            silent_agents: workload.map(Workload::silent_agents).unwrap_or_default(),
             waiting: self.obstacle(now, app, may_view),
             drain_warning: workload.and_then(Workload::drain_warning),
             held: self.is_held(id),
@@ -140,7 +155,10 @@ impl Scheduler {
         may_view: impl Fn(&PathId) -> bool,
     ) -> Option<api::Explanation> {
         let obstacle = self.obstacle(now, self.catalog.app(id)?, may_view);
-        let summary = obstacle.or_else(|| Some(self.workloads.get(id)?.summary(now)))?;
+        let summary = match self.workloads.get(id) {
+            Some(workload) => workload.summary(now, obstacle),
+            None => obstacle?,
+        };
         let rejections = self.queue.rejections(id).into_iter().flat_map(Rejections::iter);
         let agents = rejections.map(|(_, rejection)| api::AgentReason {
             host: rejection.hostname.clone(),
@@ -152,6 +170,11 @@ impl Scheduler {
     fn obstacle(&self, now: Now, app: &App, may_view: impl Fn(&PathId) -> bool) -> Option<String> {
         if let Some(hold) = self.cx.holds.get(&app.id) {
             return Some(self.describe_hold(&app.id, hold));
+        }
+        if let Some(shortage) = &self.cx.config.disk_shortage {
+            return Some(format!(
+                "launches are off, because the leading master's disk is full: {shortage}"
+            ));
         }
         if self.cx.config.no_launches {
             return Some(

@@ -19,6 +19,7 @@ impl Workload {
             cx.changed_instances.insert(id.clone());
             self.instances.edit(&id, cx, |instance| {
                 instance.volume_state = instance.volume_state.max(VolumeState::Reserved);
+                instance.task.was_routed = false;
                 if instance.task.state == TaskState::TaskRunning {
                     instance.task.state = TaskState::TaskStaging;
                 }
@@ -145,7 +146,7 @@ impl Workload {
             ("stop", surplus, "beyond the defined number"),
             ("replace", outdated, update),
             ("start", desired.saturating_sub(running), "without a task"),
-            ("wait for", self.instances.counts().unconfirmed, "on agents that have not returned"),
+            ("wait for", self.unconfirmed(), "on agents that have not returned"),
         ];
         let steps = steps.into_iter().filter(|(_, count, _)| *count > 0);
         steps

@@ -102,14 +102,19 @@ impl Workload {
             return Vec::new();
         }
 
+        // A suspicion may be wrong, so a spare is not worth an eviction.
+        let (_, launches) = self.capacity().launches(&self.instances);
+        let only_spares = (1..=self.instances.count(Mark::NeedsSpare)).contains(&launches);
+        let preempt = cx.config.preempt && !only_spares;
+
         // An agent on which starts fail is still worth a try, but not an eviction.
         let mut demands = Vec::new();
         let avoided = self.failed_starts.avoided(cx.now);
-        if cx.config.preempt && !avoided.is_empty() {
+        if preempt && !avoided.is_empty() {
             demands.extend(statement.clone().into_message(false));
             statement.exclude_agents(avoided);
         }
-        demands.extend(statement.into_message(cx.config.preempt));
+        demands.extend(statement.into_message(preempt));
         demands
     }
 

@@ -59,6 +59,9 @@ impl Instances {
 
     pub fn restore(&mut self, instance: Instance, cx: &mut Context) {
         cx.agents.add(&instance);
+        if instance.is_unreachable() {
+            cx.returns.agent_lost(&instance.agent.id);
+        }
         self.slots.insert(instance);
     }
 
@@ -67,7 +70,9 @@ impl Instances {
         self.forget(&instance.id, cx);
         self.set_timer(&instance, cx);
         cx.emit(Event::InstanceChanged(instance.clone()));
+        let key = instance.slot();
         self.restore(instance, cx);
+        self.review_slot(key, cx);
     }
 
     /// Changes an instance, and returns the result.
@@ -80,18 +85,20 @@ impl Instances {
         let old = self.get(id)?;
         let mut new = old.clone();
         change(&mut new);
-        new.task.available &= new.is_ready();
+        new.task.available &= new.is_routed();
         // TASK_STARTING is not worth a write, which would delay its acknowledgement and thus TASK_RUNNING.
         let is_staging = (old.phase(), new.phase()) == (Phase::Staging, Phase::Staging)
             && old.task.live_containers().count() == new.task.live_containers().count();
-        let settings =
-            |instance: &Instance| (instance.goal, instance.app.version, instance.has_surplus);
+        let settings = |instance: &Instance| {
+            (instance.goal, instance.app.version, instance.has_surplus, instance.is_spare)
+        };
         if settings(old) != settings(&new) || (old.task != new.task && !is_staging) {
             cx.changed_instances.insert(id.clone());
         }
         let endpoint = |instance: &Instance| {
             (
-                instance.is_ready(),
+                instance.is_routed(),
+                instance.is_suspect(),
                 instance.is_idle(),
                 instance.task.stopping,
                 instance.task.health.healthy,
@@ -100,14 +107,29 @@ impl Instances {
         if endpoint(old) != endpoint(&new) {
             cx.changed_endpoints.insert(id.app.clone());
         }
-        if (old.phase(), old.confirmed) != (new.phase(), new.confirmed) {
+        let timed =
+            |instance: &Instance| (instance.phase(), instance.confirmed, instance.is_suspect());
+        if timed(old) != timed(&new) {
             self.set_timer(&new, cx);
+        }
+        if new.is_unreachable() && !old.is_unreachable() {
+            cx.returns.agent_lost(&new.agent.id);
         }
         if old.condition() != new.condition() {
             cx.emit(Event::InstanceChanged(new.clone()));
         }
+        let key = new.slot();
         self.slots.insert(new);
+        self.review_slot(key, cx);
         self.get(id)
+    }
+
+    /// Updates the instances that depend on the other instances of their slot.
+    fn review_slot(&mut self, key: SlotKey, cx: &mut Context) {
+        for retained in self.slot(key).iter().filter(|instance| instance.is_retained()) {
+            self.set_timer(retained, cx);
+        }
+        self.review_spares(key, cx);
     }
 
     /// Applies a status of the instance's live task. Returns the instance if the task has ended.
@@ -118,11 +140,13 @@ impl Instances {
         cx: &mut Context,
     ) -> Option<Instance> {
         let (old, time) = (self.get(id)?.task.clone(), cx.time());
+        let condition = cx.conditions.get(&self.get(id)?.agent.id);
         let instance = self.edit(id, cx, |instance| {
             instance.apply(status, time);
             instance.volume_state =
                 instance.volume_state.max(VolumeState::implied_by(status.state()));
             instance.confirmed = true;
+            instance.set_suspicion(condition.suspicion);
         })?;
         let health = &instance.task.health;
         if instance.task.state != old.state {
@@ -137,7 +161,7 @@ impl Instances {
         if health.healthy != old.health.healthy {
             cx.emit(Event::HealthChanged(instance.clone()));
         }
-        if instance.task.stopping && instance.task.state == TaskState::TaskUnreachable {
+        if instance.task.stopping && instance.is_unreachable() {
             return self.expunge(id, cx);
         }
         // The agent ends the rest of a pod by itself, unless only the master has given up on the container.
@@ -149,11 +173,8 @@ impl Instances {
             running.for_each(|container| cx.kills.request(instance.container_id(container)));
         }
         let ended = instance.is_idle().then(|| instance.clone())?;
-        self.dispose(
-            &ended,
-            status.reason() == Reason::AgentDraining || is_agent_lost(status.state()),
-            cx,
-        );
+        let is_agent_leaving = status.reason() == Reason::AgentDraining || condition.shutting_down;
+        self.dispose(&ended, is_agent_leaving || is_agent_lost(status.state()), cx);
         Some(ended)
     }
 
@@ -167,9 +188,7 @@ impl Instances {
         });
         match stopped.cloned() {
             Some(instance) if instance.is_idle() => self.dispose(&instance, false, cx),
-            Some(instance) if instance.task.state == TaskState::TaskUnreachable => {
-                _ = self.expunge(id, cx)
-            }
+            Some(instance) if instance.is_unreachable() => _ = self.expunge(id, cx),
             _ => {}
         }
     }
@@ -194,7 +213,7 @@ impl Instances {
         if is_agent_lost {
             cx.holds.abandon(&instance.id, instance.task.incarnation, &mut cx.store);
         }
-        let mut slot = self.slot((instance.run, instance.index)).iter();
+        let mut slot = self.slot(instance.slot()).iter();
         let is_replaced = slot.any(|other| other.id != instance.id && other.goal == Goal::Running);
         // These states prove that the task never ran, so its volumes are empty or missing.
         let is_unused = instance.volume_state == VolumeState::Requested
@@ -222,6 +241,7 @@ impl Instances {
         if let Some(instance) = self.slots.remove(id) {
             cx.agents.remove(&instance);
             cx.set_timer(Timer::Instance(id.clone()), None);
+            cx.set_timer(Timer::Probation(id.clone()), None);
         }
     }
 
@@ -254,12 +274,20 @@ impl Instances {
             {
                 Some(RESERVATION_TIMEOUT)
             }
+            (Phase::Unreachable, strategy) if strategy == UnreachableStrategy::default() => {
+                Some(cx.returns.remaining_wait(cx.now))
+            }
             (Phase::Unreachable, UnreachableStrategy::Enabled { inactive_after_seconds, .. }) => {
                 after(inactive_after_seconds)
+            }
+            (Phase::Inactive, _) if instance.is_retained() => {
+                self.retention(instance).map(|limit| limit.saturating_sub(unreachable))
             }
             (Phase::Inactive, UnreachableStrategy::Enabled { expunge_after_seconds, .. }) => {
                 after(expunge_after_seconds)
             }
+            // Unanswered kills would hold up the kills on other agents.
+            (Phase::Stopping, _) if instance.is_suspect() => None,
             (Phase::Stopping, _) if task.started_at.is_none() => Some(Duration::ZERO),
             // Routes can be added and removed without a restart.
             (Phase::Stopping, _) => {

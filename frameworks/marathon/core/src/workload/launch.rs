@@ -54,7 +54,9 @@ impl Workload {
             None => self.capacity().launches(&self.instances),
         };
         let watches_agents = self.kind() == Kind::PerAgent && self.app().instances > 0;
-        let wants_offers = count > 0 || watches_agents || self.misfits().next().is_some();
+        let has_lost_tasks = self.kind() == Kind::Job && self.instances.count(Mark::Lost) > 0;
+        let wants_offers =
+            count > 0 || watches_agents || has_lost_tasks || self.misfits().next().is_some();
         (wants_offers && app.check_expansion().is_ok()).then(|| Need {
             app: app.clone(),
             count,
@@ -122,6 +124,11 @@ impl Workload {
             self.save(cx);
         }
         self.adjust_reservations(offers, statistics, cx);
+        if self.kind() == Kind::Job {
+            for id in self.instances.lost() {
+                self.give_up(&id, cx);
+            }
+        }
     }
 
     fn launch_one(
@@ -176,7 +183,7 @@ impl Workload {
             Err(_) => Some(offer.take(demand, id, cx)?),
         };
         if let Some(allocation) = allocation {
-            let place = (id.clone(), (instance.run, instance.index));
+            let place = (id.clone(), instance.slot());
             self.start_task(attempt, place, allocation, offer, cx);
         }
         Ok(())
@@ -245,7 +252,9 @@ impl Workload {
             Some(job) => first(Mark::Vacant).or_else(|| self.record.runs.take_slot(job)),
             None if target.is_pinned() => None,
             None if self.capacity().missing_slots(&self.instances) > 0 => first(Mark::Vacant),
-            None => [Mark::Vacant, Mark::Leaving, Mark::Outdated].into_iter().find_map(first),
+            None => [Mark::Vacant, Mark::NeedsSpare, Mark::Leaving, Mark::Outdated]
+                .into_iter()
+                .find_map(first),
         };
         key.unwrap_or_else(|| self.instances.free_slot())
     }
@@ -301,6 +310,8 @@ impl Workload {
             }),
             confirmed: true,
             evacuating: false,
+            suspicion: None,
+            is_spare: self.instances.has((run, index), Mark::NeedsSpare),
         };
         self.instances.launch(instance, cx);
     }

@@ -3,6 +3,7 @@
 
 mod adoption;
 mod demands;
+mod evacuation;
 mod failed_starts;
 mod failures;
 mod growth;
@@ -14,9 +15,11 @@ mod resize;
 mod rollout;
 mod runs;
 mod slots;
+mod spares;
 mod stable;
 mod target;
 mod tasks;
+mod unreachable;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -273,7 +276,7 @@ impl Workload {
 
     pub fn handle_timer(&mut self, timer: AppTimer, cx: &mut Context) {
         match timer {
-            _ if cx.holds.contains(self.id()) || cx.config.no_launches => {}
+            _ if self.is_frozen(cx) => {}
             AppTimer::Backoff => {}
             AppTimer::Resize => {
                 if self.resize.take_if(|attempt| attempt.awaits_agents()).is_some() {
@@ -282,9 +285,10 @@ impl Workload {
                 }
             }
             AppTimer::ProgressDeadline => {
-                // The new version is not to blame while it waits for a user, a master, or the end of old tasks.
+                // The new version is not to blame while it waits for a user, a master, an agent, or the end of old tasks.
                 let is_excused = self.awaits_promotion()
                     || !cx.is_subscribed()
+                    || self.awaits_silent_agents()
                     || self.resize.as_ref().is_some_and(resize::Attempt::awaits_agents)
                     || self.instances.counts().unconfirmed > 0
                     || self.instances.count(Mark::Done)
@@ -303,6 +307,11 @@ impl Workload {
                 self.set_schedule_timer(cx);
             }
         }
+    }
+
+    /// Returns whether the scheduler must neither start nor stop instances by its own decision.
+    fn is_frozen(&self, cx: &Context) -> bool {
+        cx.holds.contains(self.id()) || cx.config.no_launches
     }
 
     fn capacity(&self) -> Capacity {

@@ -43,7 +43,10 @@ impl Workload {
     ) -> bool {
         self.quota.shortage = None;
         // A stopping task is about to return its share, and its end causes the next check.
-        if self.instances().any(|instance| instance.phase() == Phase::Stopping) {
+        if self
+            .instances()
+            .any(|instance| instance.phase() == Phase::Stopping && !instance.is_suspect())
+        {
             return false;
         }
         let Some(demand) = self.additional_demand(need, rejections, cx) else { return false };
@@ -126,6 +129,12 @@ impl Workload {
     /// Describes the limit that blocks the next launch or reservation, and the remedies.
     pub fn quota_phrase(&self) -> Option<String> {
         let shortage = self.quota.shortage.as_ref()?;
+        if self.instances.count(Mark::NeedsSpare) > 0 {
+            return Some(format!(
+                "{shortage}; tasks on a silent agent count until the agent is unreachable; to make \
+                 room for spares, {RAISE_LIMIT}"
+            ));
+        }
         if self.instances.count(Mark::Outdated) == 0 {
             return Some(format!("{shortage}; {RAISE_LIMIT}"));
         }

@@ -45,7 +45,7 @@ impl Workload {
 
     /// Returns the number of instances whose tasks the master has yet to report.
     pub fn unconfirmed(&self) -> u32 {
-        self.instances.counts().unconfirmed
+        self.instances().filter(|instance| !instance.confirmed).count() as u32
     }
 
     pub fn gave_up(&self) -> bool {
@@ -124,49 +124,61 @@ impl Workload {
             return Some(format!("the next instance cannot start: {limit}"));
         }
         let Some(need) = self.need(now).filter(|need| need.count > 0 || self.desired() == 0) else {
-            return self.room_phrase(rejections).or_else(|| self.checks_phrase());
+            return (self.no_spare_phrase())
+                .or_else(|| self.room_phrase(rejections))
+                .or_else(|| self.checks_phrase());
         };
         let instances = counted(need.count.max(1), "instance");
         if need.is_delayed {
             let seconds = self.delay(now).as_secs_f64().ceil();
             return Some(format!("{instances} will start in {seconds} s{failure}"));
         }
-        let summary = rejections?.summary()?;
+        let rejections = rejections?;
+        let summary = rejections.summary()?;
         let resident =
             self.instances().find(|instance| is_waiting(instance) && instance.is_resident());
-        let home = resident.map_or(String::new(), |instance| {
-            format!(
-                "; the volumes of instance {} are on {}",
-                instance.index, instance.agent.hostname
-            )
-        });
+        let home = resident.map(|instance| home_suffix(instance, rejections)).unwrap_or_default();
         Some(format!("{instances} cannot start: {summary}{home}"))
     }
 
-    /// Describes the instances when there is no [`obstacle`](Self::obstacle).
-    pub fn summary(&self, now: Now) -> String {
-        if let Some(need) = self.need(now).filter(|need| need.count > 0 || self.desired() == 0) {
-            let instances = counted(need.count.max(1), "instance");
-            return format!(
-                "{instances} cannot start: no agent has offered resources to the role {}",
-                need.app.role
-            );
+    /// Describes the instances in one sentence. An `obstacle` replaces their numbers, unless instances are unknown.
+    pub fn summary(&self, now: Now, obstacle: Option<String>) -> String {
+        let obstacle = obstacle.or_else(|| self.no_offers_phrase(now));
+        let (numbers, outlook) = (self.numbers_phrase(), self.outlook_suffix());
+        match (self.silence_phrase(now), obstacle) {
+            (None, None) => format!("{numbers}{outlook}"),
+            (None, Some(obstacle)) => obstacle,
+            (Some(silence), None) => format!("{numbers}, {silence}{outlook}"),
+            (Some(silence), Some(obstacle)) => format!("{numbers}, {silence}; {obstacle}"),
         }
+    }
+
+    fn no_offers_phrase(&self, now: Now) -> Option<String> {
+        let need = self.need(now).filter(|need| need.count > 0 || self.desired() == 0)?;
+        let instances = counted(need.count.max(1), "instance");
+        let role = &need.app.role;
+        Some(format!("{instances} cannot start: no agent has offered resources to the role {role}"))
+    }
+
+    fn numbers_phrase(&self) -> String {
         if self.kind() == Kind::Job {
-            let next = self
-                .record
-                .runs
-                .due()
-                .map_or(String::new(), |due| format!("; the next run starts at {due}"));
-            return format!("{} running{next}", counted(self.instances.counts().tasks, "task"));
+            let running = self.instances.counts().tasks - self.unknown().count() as u32;
+            return format!("{} running", counted(running, "task"));
         }
         let ready = self.instances().filter(|instance| self.serves(instance)).count();
-        let pause = match self.paused_state() {
-            Some((_, Some(reason))) => format!("; the update is paused: {reason}"),
-            Some(_) => "; the update waits for its promotion".to_owned(),
-            None => String::new(),
-        };
-        format!("{ready} of {} ready{pause}", counted(self.desired(), "instance"))
+        format!("{ready} of {} ready", counted(self.desired(), "instance"))
+    }
+
+    fn outlook_suffix(&self) -> String {
+        match (self.next_run(), self.paused_state()) {
+            (Some(due), _) => format!("; the next run starts at {due}"),
+            (_, Some((_, Some(reason)))) => format!("; the update is paused: {reason}"),
+            (_, Some(_)) => "; the update waits for its promotion".to_owned(),
+            _ if self.instances.count(Mark::Doubled) > 0 => {
+                "; an agent has returned, and its spares stop soon".to_owned()
+            }
+            _ => String::new(),
+        }
     }
 
     fn failure_phrase(&self) -> Option<String> {
@@ -207,6 +219,8 @@ impl Workload {
                 host: instance.agent.hostname.clone(),
                 ports: instance.task.ports.clone(),
                 started_at: instance.task.started_at,
+                silent_since: instance.silent_since(),
+                spare: instance.is_spare,
             })
         })
     }
@@ -220,10 +234,22 @@ impl Workload {
     }
 }
 
+/// Names the agent for which an instance with volumes waits.
+fn home_suffix(instance: &Instance, rejections: &Rejections) -> String {
+    let Instance { index, agent, .. } = instance;
+    let mut suffix = format!("; the volumes of instance {index} are on {}", agent.hostname);
+    if rejections.iter().all(|(offered, _)| *offered != agent.id) {
+        suffix +=
+            ", which makes no offers; check with `mezzo agents` whether it is drained or down";
+    }
+    suffix
+}
+
 fn state_of(instance: &Instance) -> Option<InstanceState> {
     Some(match instance.phase() {
         Phase::Idle => return None,
         Phase::Inactive | Phase::Unreachable => InstanceState::Unreachable,
+        Phase::Suspect => InstanceState::Unknown,
         Phase::Ready | Phase::Available => InstanceState::Ready,
         Phase::Stopping => InstanceState::Stopping,
         _ if instance.task.health.healthy == Some(false) => InstanceState::Unhealthy,

@@ -55,8 +55,10 @@ impl Capacity {
     /// Returns the definition and the number of the next launches.
     pub fn launches(self, slots: &Slots) -> (&Arc<App>, u32) {
         let target = slots.target();
-        let empty =
-            self.missing_slots(slots) + slots.count(Mark::Vacant) + slots.count(Mark::Leaving);
+        let empty = self.missing_slots(slots)
+            + slots.count(Mark::Vacant)
+            + slots.count(Mark::NeedsSpare)
+            + slots.count(Mark::Leaving);
         let outdated = slots.count(Mark::Outdated);
         let (app, count) = match &target.fallback {
             None => (&target.app, empty + outdated),
@@ -75,9 +77,9 @@ impl Capacity {
     /// Returns whether exactly the desired instances run, and are available.
     pub fn is_reached(self, slots: &Slots) -> bool {
         let counts = slots.counts();
+        let tasks = counts.tasks - slots.count(Mark::Doubled);
         counts.unconfirmed == 0
-            && [slots.count(Mark::Member), slots.count(Mark::Done), counts.tasks]
-                == [self.desired; 3]
+            && [slots.count(Mark::Member), slots.count(Mark::Done), tasks] == [self.desired; 3]
             && (self.desired > 0 || slots.target().app.instances == 0)
     }
 }
@@ -101,6 +103,11 @@ pub(super) fn converge(instances: &mut Instances, capacity: Capacity, cx: &mut C
     }
     for key in surplus_slots(instances, capacity.desired) {
         retire(instances, key, cx);
+    }
+    if instances.target().app.instances == 0 {
+        for id in instances.lost() {
+            instances.stop(&id, Goal::Stopped, cx);
+        }
     }
     while let Some(id) = next_to_stop(instances, capacity).map(|instance| instance.id.clone()) {
         instances.stop(&id, Goal::Running, cx);
@@ -135,14 +142,15 @@ fn next_to_stop(slots: &Slots, capacity: Capacity) -> Option<&Instance> {
         slot.iter().find(|instance| slots.target().reason_to_stop(instance, slot) == Some(mark))
     };
     let Counts { healthy, recovering, .. } = slots.counts();
-    let can_spare_ready = healthy > capacity.min_healthy;
+    let healthy = healthy - slots.count(Mark::Doubled);
+    let can_stop_ready = healthy > capacity.min_healthy;
     // A short fault that all instances share must not cost more instances than the strategy allows.
-    let can_spare_recovering = healthy + recovering > capacity.min_healthy;
+    let can_stop_recovering = healthy + recovering > capacity.min_healthy;
     let order = [
         (Mark::Useless, true),
-        (Mark::Recovering, can_spare_recovering),
-        (Mark::Superseded, can_spare_ready),
-        (Mark::Replaceable, can_spare_ready),
+        (Mark::Recovering, can_stop_recovering),
+        (Mark::Superseded, can_stop_ready),
+        (Mark::Replaceable, can_stop_ready),
     ];
     order.into_iter().filter(|(_, is_allowed)| *is_allowed).find_map(|(mark, _)| first(mark))
 }
@@ -167,7 +175,7 @@ fn surplus_slots(slots: &Slots, desired: u32) -> Vec<SlotKey> {
     if !groups.is_empty() && desired > 0 {
         candidates = balanced(candidates, &groups).take(surplus).collect();
     }
-    candidates[..surplus].iter().map(|instance| (instance.run, instance.index)).collect()
+    candidates[..surplus].iter().map(|instance| instance.slot()).collect()
 }
 
 /// Yields the instances by health, and then always from the most crowded group and agent. Ties keep their order.

@@ -22,7 +22,7 @@ pub(super) struct Counts {
     pub healthy: u32,
     /// Instances that would count toward the minimum health again if they recovered.
     pub recovering: u32,
-    /// Instances whose state may be out of date.
+    /// Instances whose state may be out of date. Suspect instances are left out, because no decision relies on them.
     pub unconfirmed: u32,
 }
 
@@ -80,6 +80,10 @@ impl Slots {
         self.marked[mark as usize].len() as u32
     }
 
+    pub fn has(&self, key: SlotKey, mark: Mark) -> bool {
+        self.marked[mark as usize].contains(&key)
+    }
+
     pub fn marked(&self, mark: Mark) -> impl Iterator<Item = SlotKey> {
         self.marked[mark as usize].iter().copied()
     }
@@ -107,7 +111,7 @@ impl Slots {
 
     /// Returns the slot with the lowest index that is no member.
     pub fn free_slot(&mut self) -> SlotKey {
-        while self.marked[Mark::Member as usize].contains(&(None, self.free_from)) {
+        while self.has((None, self.free_from), Mark::Member) {
             self.free_from += 1;
         }
         (None, self.free_from)
@@ -115,7 +119,7 @@ impl Slots {
 
     /// Adds an instance, or replaces the instance with the same id.
     pub fn insert(&mut self, instance: Instance) {
-        let key = (instance.run, instance.index);
+        let key = instance.slot();
         self.take(key, &instance.id);
         self.account(&instance, true);
         self.keys.insert(instance.id.uuid, key);
@@ -158,10 +162,10 @@ impl Slots {
     fn account(&mut self, instance: &Instance, is_added: bool) {
         let has_task = instance.phase() > Phase::Inactive;
         for (count, applies) in [
-            (&mut self.counts.tasks, has_task),
+            (&mut self.counts.tasks, self.target.counts_as_task(instance)),
             (&mut self.counts.healthy, self.target.counts_as_healthy(instance)),
             (&mut self.counts.recovering, self.target.counts_as_recovering(instance)),
-            (&mut self.counts.unconfirmed, !instance.confirmed),
+            (&mut self.counts.unconfirmed, !instance.confirmed && instance.suspicion.is_none()),
         ] {
             *count =
                 if is_added { *count + u32::from(applies) } else { *count - u32::from(applies) };

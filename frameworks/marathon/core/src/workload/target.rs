@@ -3,9 +3,10 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use mezzo_marathon_model::{App, PodResources};
+use mezzo_marathon_model::{App, NoSpares, PodResources};
 use mezzo_toolkit::Demand;
 
+use super::spares::is_redundant;
 use crate::instance::Phase;
 use crate::{Goal, Instance};
 
@@ -32,6 +33,12 @@ pub(super) enum Mark {
     Keeping,
     /// The slot needs a launch, because it has no task.
     Vacant,
+    /// The slot needs a launch, because its task is on a suspect agent.
+    NeedsSpare,
+    /// The slot has a healthy spare beside its original, and the two count as one instance.
+    Doubled,
+    /// The slot has only a [retained](Instance::is_retained) instance, beside which no replacement can start.
+    Lost,
     /// The slot needs a launch, because its task must leave its agent.
     Leaving,
     /// The slot needs a launch, because its task has an earlier configuration.
@@ -46,7 +53,7 @@ pub(super) enum Mark {
     NeedsRoom,
     /// The slot has an available task of the target's configuration, and its reservation may be too large.
     Surplus,
-    /// The slot has a task that must go and is not ready.
+    /// The slot has a task that must go, and that is not ready or is a second spare.
     Useless,
     /// The slot has a task that must go and [may recover](Instance::may_recover), but no available replacement.
     Recovering,
@@ -75,6 +82,8 @@ pub(super) struct Target {
     /// Set while an update waits for its promotion or for resizes. Outdated instances then stay, and this definition replaces the
     /// instances that fail.
     pub fallback: Option<Arc<App>>,
+    /// `Ok` if the instances on suspect agents get spares.
+    pub spares: Result<(), NoSpares>,
 }
 
 impl Target {
@@ -85,7 +94,8 @@ impl Target {
             _ if app.is_resident() => Kind::Resident,
             _ => Kind::Movable,
         };
-        Target { app, kind, fallback }
+        let spares = app.check_spares().and(fallback.as_deref().map_or(Ok(()), App::check_spares));
+        Target { app, kind, fallback, spares }
     }
 
     /// Returns whether a relaunch must use the same agent.
@@ -101,6 +111,16 @@ impl Target {
     /// Returns whether an instance is known to have the target's configuration.
     pub fn is_current(&self, instance: &Instance) -> bool {
         self.matches(&instance.app) && !instance.is_foreign
+    }
+
+    /// Returns whether an instance counts toward the maximum capacity. A suspect instance leaves room for its spare.
+    pub fn counts_as_task(&self, instance: &Instance) -> bool {
+        instance.phase() > Phase::Inactive && !self.may_have_spare(instance)
+    }
+
+    fn may_have_spare(&self, instance: &Instance) -> bool {
+        let is_allowed = instance.suspicion.is_some_and(|suspicion| suspicion.spares_allowed);
+        self.spares.is_ok() && is_allowed && !instance.is_unreachable()
     }
 
     /// Returns whether an instance counts toward the minimum health. Only new instances must prove themselves.
@@ -138,10 +158,25 @@ impl Target {
             marks.extend(has_goal(Goal::Stopped).then_some(Mark::Suspended));
             return marks;
         }
-        marks.push(Mark::Member);
         let is_movable = self.kind == Kind::Movable;
+        let mut running = slot.iter().filter(|instance| instance.goal == Goal::Running);
+        if !is_movable && running.all(Instance::is_retained) {
+            marks.push(Mark::Lost);
+            // The app follows the cluster, which has lost this agent.
+            if self.kind == Kind::PerAgent {
+                return marks;
+            }
+        }
+        marks.push(Mark::Member);
+        let needs_spare = self.needs_spare(slot);
+        if needs_spare {
+            marks.push(Mark::NeedsSpare);
+        }
         marks.extend(match active(slot).map(|instance| self.tier(instance)).max() {
+            // A singleton starts elsewhere only after its end is confirmed.
+            None if slot.iter().any(is_stopping_to_move) && self.app.is_singleton() => None,
             None => (is_movable || slot.iter().any(Instance::is_idle)).then_some(Mark::Vacant),
+            Some(Tier::Evacuating | Tier::Outdated) if needs_spare => None,
             Some(Tier::Evacuating) => Some(Mark::Leaving),
             Some(Tier::Outdated) => is_movable.then_some(Mark::Outdated),
             Some(Tier::Current) => Some(Mark::Current),
@@ -154,8 +189,26 @@ impl Target {
             marks.extend((is_done && instance.has_surplus).then_some(Mark::Surplus));
             marks.extend(self.missing_room(instance).map(|_| Mark::NeedsRoom));
             marks.extend(self.reason_to_stop(instance, slot));
+            if is_redundant(instance, slot) && self.counts_as_healthy(instance) {
+                marks.push(Mark::Doubled);
+            }
         }
         marks
+    }
+
+    /// Returns whether a slot has a suspect task, and no task on another agent that may stay.
+    fn needs_spare(&self, slot: &[Instance]) -> bool {
+        let mut wanted = active(slot).filter(|instance| !self.is_unwanted(instance));
+        active(slot).any(|instance| self.may_have_spare(instance))
+            && wanted.all(|instance| self.may_have_spare(instance))
+    }
+
+    fn is_unwanted(&self, instance: &Instance) -> bool {
+        match self.tier(instance) {
+            Tier::Evacuating => true,
+            Tier::Outdated => self.fallback.is_none(),
+            Tier::Current => false,
+        }
     }
 
     /// Returns `Useless`, `Recovering`, `Superseded` or `Replaceable` if the instance's task must go.
@@ -164,21 +217,26 @@ impl Target {
         let rank = |instance: &Instance| {
             (instance.phase(), Reverse(instance.task.staged_at), instance.id.uuid)
         };
-        // A tier has two instances if, for example, an unreachable instance returns after it was replaced.
-        let is_duplicate =
-            active(slot).any(|other| self.tier(other) == tier && rank(other) > rank(instance));
-        let is_unwanted =
-            tier == Tier::Evacuating || (tier == Tier::Outdated && self.fallback.is_none());
+        // A tier has two instances if, for example, an unreachable instance returns after it was replaced. A spare is no
+        // duplicate of its original, and a suspect instance cannot be compared.
+        let is_duplicate = active(slot).any(|other| {
+            self.tier(other) == tier
+                && other.is_spare == instance.is_spare
+                && ![other.phase(), instance.phase()].contains(&Phase::Suspect)
+                && rank(other) > rank(instance)
+        });
         let replaces =
             |other: &Instance| self.tier(other) > tier && other.phase() == Phase::Available;
         if !is_active(instance)
-            || !(is_duplicate || is_unwanted)
+            || !(is_duplicate || self.is_unwanted(instance))
             || self.missing_room(instance).is_some()
         {
             return None;
         }
         let is_replaced = is_duplicate || slot.iter().any(replaces);
         Some(match (instance.is_ready(), is_replaced) {
+            _ if is_duplicate && instance.is_spare => Mark::Useless,
+            (false, false) if instance.phase() == Phase::Suspect => return None,
             (true, true) => Mark::Superseded,
             (true, false) => Mark::Replaceable,
             (false, false) if instance.may_recover() => Mark::Recovering,
@@ -200,6 +258,10 @@ pub(super) fn is_active(instance: &Instance) -> bool {
     instance.phase() > Phase::Stopping
 }
 
-fn active(slot: &[Instance]) -> impl Iterator<Item = &Instance> {
+fn is_stopping_to_move(instance: &Instance) -> bool {
+    instance.evacuating && instance.phase() == Phase::Stopping
+}
+
+pub(super) fn active(slot: &[Instance]) -> impl Iterator<Item = &Instance> {
     slot.iter().filter(|instance| is_active(instance))
 }

@@ -77,11 +77,7 @@ impl Workload {
             Phase::Unreachable => {
                 _ = self.instances.edit(id, cx, |instance| instance.task.inactive = true)
             }
-            Phase::Inactive => {
-                if let Some(instance) = self.instances.expunge(id, cx) {
-                    self.task_ended(&instance, "the agent is unreachable".to_owned(), false, cx);
-                }
-            }
+            Phase::Inactive => self.give_up(id, cx),
             Phase::Stopping => {
                 instance.task_ids().into_iter().for_each(|task| cx.kills.request(task))
             }
@@ -97,12 +93,12 @@ impl Workload {
             Phase::Ready => {
                 _ = self.instances.edit(id, cx, |instance| instance.task.available = true)
             }
-            Phase::NotReady | Phase::Available => {}
+            Phase::Suspect | Phase::NotReady | Phase::Available => {}
         }
     }
 
     /// Counts the end of a task. `is_unresponsive` means that the task was killed because it did not work.
-    fn task_ended(
+    pub(super) fn task_ended(
         &mut self,
         instance: &Instance,
         message: String,
@@ -158,22 +154,6 @@ impl Workload {
         }
     }
 
-    /// Starts to move an instance to another agent. Returns false if the instance has no task or cannot move.
-    pub fn evacuate(&mut self, id: &InstanceId, cx: &mut Context) -> bool {
-        self.agent_lost(id, cx);
-        let has_task = self.instances.get(id).is_some_and(|instance| !instance.is_idle());
-        let can_move = has_task && self.kind() == Kind::Movable && !self.record.failures.gave_up();
-        if can_move {
-            self.instances.edit(id, cx, |instance| instance.evacuating = true);
-            self.record.failures.reset_delay();
-        }
-        can_move
-    }
-
-    pub fn cancel_evacuation(&mut self, id: &InstanceId, cx: &mut Context) {
-        self.instances.edit(id, cx, |instance| instance.evacuating = false);
-    }
-
     /// Stops an instance, which is then replaced.
     pub fn kill(&mut self, id: &InstanceId, wipe: bool, cx: &mut Context) {
         let wipes = wipe && self.kind() == Kind::Resident;
@@ -183,8 +163,7 @@ impl Workload {
     /// Stops an instance and gives up its index. If another instance of that index is ready, the app gives up its least
     /// healthy index instead.
     pub fn retire(&mut self, id: &InstanceId, cx: &mut Context) {
-        let Some(key) = self.instances.get(id).map(|instance| (instance.run, instance.index))
-        else {
+        let Some(key) = self.instances.get(id).map(Instance::slot) else {
             return;
         };
         if self.instances.slot(key).iter().any(|other| other.id != *id && other.is_ready()) {

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_marathon_core::Input;
 use mezzo_marathon_model::App;
-use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::scheduler::Call;
+use mezzo_proto::v1::{AgentCondition, TaskState};
 use mezzo_types::Scalar;
 
 use crate::cluster::Cluster;
@@ -21,8 +21,12 @@ pub struct Checker {
     healthy: BTreeMap<String, bool>,
     /// The latest state of each task in this subscription.
     states: BTreeMap<String, TaskState>,
+    /// The latest condition of each agent.
+    conditions: BTreeMap<String, AgentCondition>,
     /// The tasks that have received requests.
     served: BTreeSet<String>,
+    /// The tasks whose agents have been suspect.
+    suspected: BTreeSet<String>,
     /// The tasks that the scheduler has begun to stop.
     replaced: BTreeSet<String>,
     /// The tasks that receive requests, by app.
@@ -67,6 +71,16 @@ impl Checker {
                 *healthy =
                     status.state() == TaskState::TaskRunning && status.healthy.unwrap_or(*healthy);
             }
+            Input::AgentConditions(event) => {
+                for condition in &event.conditions {
+                    self.conditions.insert(condition.agent_id.value.clone(), condition.clone());
+                    for task in self.launched.values().filter(|_| condition.suspicion.is_some()) {
+                        if task.status.agent_id.as_ref() == Some(&condition.agent_id) {
+                            self.suspected.insert(task.id.clone());
+                        }
+                    }
+                }
+            }
             Input::Inventory(state) => {
                 let tasks = state.get_tasks.iter().flat_map(|list| &list.tasks);
                 for status in tasks.flat_map(|task| &task.statuses) {
@@ -79,10 +93,12 @@ impl Checker {
 
     /// Checks the minimum health. The stop of an instance begins when it is withdrawn from routing.
     pub fn publish(&mut self, app: &str, tasks: BTreeSet<String>) {
-        let healthy = tasks.iter().filter(|task| self.healthy.get(*task) == Some(&true)).count();
+        let healthy = tasks.iter().filter(|task| self.is_known_healthy(task)).count();
         for task in self.published.remove(app).unwrap_or_default().difference(&tasks) {
             let minimum = self.minimums[app];
-            let is_excused = self.healthy.get(task) == Some(&false) || matches(&self.killed, task);
+            let is_excused = self.healthy.get(task) == Some(&false)
+                || self.must_stop(task)
+                || self.is_covered(task, &tasks);
             assert!(
                 is_excused || healthy >= minimum,
                 "minimum-health: {healthy} of {minimum} without {task}"
@@ -92,12 +108,39 @@ impl Checker {
         self.published.insert(app.to_owned(), tasks);
     }
 
+    fn condition(&self, task: &str) -> Option<&AgentCondition> {
+        self.conditions.get(&self.launched.get(task)?.status.agent_id.as_ref()?.value)
+    }
+
+    fn is_known_healthy(&self, task: &str) -> bool {
+        let is_suspect = self.condition(task).is_some_and(|known| known.suspicion.is_some());
+        self.healthy.get(task) == Some(&true) && !is_suspect
+    }
+
+    /// Returns whether a user has killed the task, or its machine is shutting down.
+    fn must_stop(&self, task: &str) -> bool {
+        matches(&self.killed, task)
+            || self.condition(task).is_some_and(AgentCondition::shutting_down)
+    }
+
+    /// Returns whether the app loses nothing with a task, because the task's state is unknown or it was a spare.
+    fn is_covered(&self, id: &str, staying: &BTreeSet<String>) -> bool {
+        let Some(task) = self.launched.get(id) else { return false };
+        let is_twin = |other: &String| {
+            let twin = &self.launched[other];
+            (twin.index, &twin.command) == (task.index, &task.command)
+                && self.is_known_healthy(other)
+        };
+        let is_unknown = self.suspected.contains(id) && !self.is_known_healthy(id);
+        is_unknown || (!self.suspected.is_empty() && staying.iter().any(is_twin))
+    }
+
     /// Checks the stop of a task whose index stays. A task that has worked and now fails its health check may recover, so it
     /// counts toward the minimum health. `staying` are the app's other tasks.
     pub fn replace(&mut self, id: &str, staying: &[String]) {
         let is_running = |task: &str| self.states.get(task) == Some(&TaskState::TaskRunning);
         let may_recover = self.served.contains(id) && is_running(id) && !self.healthy[id];
-        if !self.replaced.insert(id.to_owned()) || !may_recover || matches(&self.killed, id) {
+        if !self.replaced.insert(id.to_owned()) || !may_recover || self.must_stop(id) {
             return;
         }
         let task = &self.launched[id];

@@ -6,12 +6,15 @@ use mezzo_marathon_core::{Input, QuotaUsage, Quotas};
 use mezzo_proto::v1::TaskState::{
     TaskDropped, TaskGone, TaskKilling, TaskUnknown, TaskUnreachable,
 };
+use mezzo_proto::v1::agent_condition::Suspicion;
 use mezzo_proto::v1::master::response::{GetState, get_agents};
+use mezzo_proto::v1::scheduler::event::AgentConditions;
 use mezzo_proto::v1::scheduler::{Call, Demand};
 use mezzo_proto::v1::{self, TaskState};
 use mezzo_types::{ResourceName, ResourceOperation, Resources};
 
 use crate::task::{Task, status};
+use crate::world::START;
 
 pub const ROLE: &str = "apps";
 /// The region of the master.
@@ -24,9 +27,18 @@ pub struct Agent {
     pub region: Option<&'static str>,
     pub is_unreachable: bool,
     pub is_draining: bool,
+    pub is_shutting_down: bool,
+    /// A suspect agent receives no kills, and the master says nothing about its tasks, as after an election.
+    pub suspicion: Option<Suspicion>,
     offer: Option<v1::OfferId>,
     /// End of the decline filter. Freed resources end it early.
     refused_until_ms: u64,
+}
+
+impl Agent {
+    pub fn is_silent(&self) -> bool {
+        self.is_unreachable || self.suspicion.is_some()
+    }
 }
 
 #[derive(Default)]
@@ -111,7 +123,7 @@ impl Cluster {
             [Input::Subscribed { id: framework.into(), region: Some(REGION.to_owned()) }].into();
         self.demands.clear();
         for agent in 0..self.agents.len() {
-            self.agents[agent].offer = None;
+            self.announce_condition(agent);
             self.tasks_on(agent).iter().for_each(|id| self.forward(id));
             if self.agents[agent].is_draining {
                 self.set_draining(agent, true);
@@ -121,6 +133,8 @@ impl Cluster {
 
     pub fn set_unreachable(&mut self, agent: usize, is_unreachable: bool) {
         (self.agents[agent].is_unreachable, self.agents[agent].offer) = (is_unreachable, None);
+        self.agents[agent].suspicion = None;
+        self.agents[agent].is_shutting_down = false;
         for id in self.tasks_on(agent) {
             self.reconcile(&v1::TaskId { value: id.clone() }, None);
             self.forward(&id);
@@ -128,6 +142,40 @@ impl Cluster {
         if is_unreachable {
             self.events.push_back(Input::AgentRemoved((&self.agents[agent].id).into()));
         }
+        self.announce_condition(agent);
+    }
+
+    pub fn suspect(&mut self, agent: usize, spares_allowed: bool) {
+        let nanoseconds = START.unix_ns + self.now_ms as i64 * 1_000_000;
+        let suspicion = self.agents[agent].suspicion.get_or_insert_default();
+        suspicion.silent_since.get_or_insert(v1::TimeInfo { nanoseconds });
+        suspicion.spares_allowed = Some(spares_allowed);
+        self.announce_condition(agent);
+    }
+
+    /// Ends the suspicion of an agent.
+    pub fn trust(&mut self, agent: usize) {
+        self.agents[agent].suspicion = None;
+        self.announce_condition(agent);
+        for id in self.tasks_on(agent) {
+            self.forward(&id);
+        }
+    }
+
+    pub fn set_shutting_down(&mut self, agent: usize, is_shutting_down: bool) {
+        self.agents[agent].is_shutting_down = is_shutting_down;
+        self.announce_condition(agent);
+    }
+
+    fn announce_condition(&mut self, agent: usize) {
+        let agent = &mut self.agents[agent];
+        agent.offer = None;
+        let conditions = vec![v1::AgentCondition {
+            agent_id: agent.id.clone(),
+            suspicion: agent.suspicion,
+            shutting_down: Some(agent.is_shutting_down),
+        }];
+        self.events.push_back(Input::AgentConditions(AgentConditions { reset: None, conditions }));
     }
 
     /// Lets an agent leave and join under a new id. It loses its tasks and their updates, and keeps its volumes.
@@ -204,7 +252,8 @@ impl Cluster {
         let cpus_left = self.cpu_limit.map(|limit| (limit - self.used_cpus()).max(0.0));
         for (index, agent) in self.agents.iter_mut().enumerate() {
             let is_withheld = self.is_suppressed || agent.refused_until_ms > self.now_ms;
-            if is_withheld || agent.is_unreachable || agent.is_draining || agent.offer.is_some() {
+            let is_leaving = agent.is_draining || agent.is_shutting_down;
+            if is_withheld || agent.is_silent() || is_leaving || agent.offer.is_some() {
                 continue;
             }
             self.serial += 1;
@@ -305,7 +354,7 @@ impl Cluster {
 
     fn kill(&mut self, id: &v1::TaskId) {
         match self.tasks.get_mut(&id.value) {
-            Some(task) if task.is_live() && !self.agents[task.agent].is_unreachable => {
+            Some(task) if task.is_live() && !self.agents[task.agent].is_silent() => {
                 task.next_step_ms = Some(self.now_ms + 100);
                 self.report(&id.value, TaskKilling);
             }
@@ -320,6 +369,7 @@ impl Cluster {
         self.events.push_back(Input::Update(match (agent, task) {
             (None, _) => status(id, agent_id, TaskUnknown),
             (Some(agent), _) if agent.is_unreachable => status(id, agent_id, TaskUnreachable),
+            (Some(agent), _) if agent.suspicion.is_some() => return,
             (_, None) => status(id, agent_id, TaskGone),
             (_, Some(task)) => task.status.clone(),
         }));
@@ -330,7 +380,7 @@ impl Cluster {
         let task = &self.tasks[id];
         if task.updates.is_empty() && !task.is_live() {
             self.tasks.remove(id);
-        } else if !self.agents[task.agent].is_unreachable {
+        } else if !self.agents[task.agent].is_silent() {
             self.events.extend(task.updates.front().cloned().map(Input::Update));
         }
     }

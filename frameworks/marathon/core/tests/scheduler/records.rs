@@ -11,7 +11,8 @@ use serde_json::{Value, json};
 
 use crate::world::{Records, World, app, id, job, resident};
 
-const SAMPLES: [&str; 2] = [include_str!("records/1.tsv"), include_str!("records/2.tsv")];
+const SAMPLES: [&str; 3] =
+    [include_str!("records/1.tsv"), include_str!("records/2.tsv"), include_str!("records/3.tsv")];
 
 fn parse(sample: &str) -> Records {
     let records = sample.lines().map(|line| line.split_once('\t').unwrap());
@@ -57,12 +58,24 @@ fn scenario() -> Records {
     let backup = world.records.clone();
     world.restore(&backup);
     world.run(1.0);
-    world.cluster.set_unreachable(0, true);
+    world.cluster.rejoin(0);
     world.run(1.0);
     world.records.retain(|key, _| {
         ["hold", "recovery", "abandoned"].iter().any(|table| key.starts_with(table))
     });
-    world.records.into_iter().chain(backup).collect()
+    records_of_silent_agents().into_iter().chain(world.records).chain(backup).collect()
+}
+
+/// Returns the records of an app with a spare, whose original is unreachable.
+fn records_of_silent_agents() -> Records {
+    let fields = json!({"unreachableStrategy": "disabled", "mezzo": {"spare": true}});
+    let mut world = World::running(2, &[app("/spared", 1, fields)]);
+    world.cluster.suspect(0, true);
+    world.run(1.0);
+    world.cluster.set_unreachable(0, true);
+    world.run(1.0);
+    world.records.retain(|key, _| key.contains("spared"));
+    world.records
 }
 
 /// Returns the paths of all values, such as `instance/task/state`.

@@ -130,12 +130,12 @@ fn apps(world: &mut World) -> [Value; 2] {
             "minimumHealthCapacity": pick(world, &[0.0, 0.5, 1.0, 1.0]),
             "maximumOverCapacity": pick(world, &[0.0, 0.5, 1.0]),
         },
-        "unreachableStrategy": pick(world, &[json!({}), patient, json!("disabled")]),
+        "unreachableStrategy": pick(world, &[json!({}), json!({}), patient, json!("disabled")]),
         "mezzo": pick(world, &[
             json!({}),
             json!({"progressDeadline": 5, "minHealthyTime": 1, "preStop": {"wait": 2}}),
             json!({"maxFailures": 2, "onFailure": "pause"}),
-            json!({"canary": 1}),
+            json!({"canary": 1, "spare": true}),
             json!({"resizeInPlace": true, "minHealthyTime": 1, "maxFailures": 2}),
             json!({"canary": 2, "promote": "auto", "maxFailures": 2}),
         ]),
@@ -145,7 +145,7 @@ fn apps(world: &mut World) -> [Value; 2] {
 
 fn fault(world: &mut World) {
     let agent = world.below(AGENTS);
-    match world.below(10) {
+    match world.below(14) {
         0 | 1 => world.cluster.set_unreachable(agent, !world.cluster.agents[agent].is_unreachable),
         2 => world.cluster.set_draining(agent, !world.cluster.agents[agent].is_draining),
         3 => world.cluster.rejoin(agent),
@@ -169,6 +169,12 @@ fn fault(world: &mut World) {
                 world.cluster.report(&task, TaskState::TaskRunning);
             }
         }
+        9..=11 if world.cluster.agents[agent].is_silent() => world.cluster.trust(agent),
+        9..=11 => {
+            let spares_allowed = world.below(4) > 0;
+            world.cluster.suspect(agent, spares_allowed);
+        }
+        12 => world.cluster.set_shutting_down(agent, !world.cluster.agents[agent].is_shutting_down),
         _ => world.reconnect(),
     }
     // The news of a fault can be lost too.
@@ -187,6 +193,8 @@ fn heal(world: &mut World) {
     world.crash_after = None;
     for agent in 0..AGENTS {
         world.cluster.set_draining(agent, false);
+        world.cluster.set_shutting_down(agent, false);
+        world.cluster.trust(agent);
         if world.cluster.agents[agent].is_unreachable {
             world.cluster.set_unreachable(agent, false);
         }

@@ -46,7 +46,7 @@ fn instance_waits_for_its_volume_under_new_agent_and_framework_ids() {
     world.fail_over();
     world.cluster.subscribe("new-framework");
     world.run(1000.0);
-    assert!(world.explain("/db").ends_with("the volumes of instance 0 are on host0"));
+    assert!(world.explain("/db").contains("instance 0 are on host0, which makes no offers"));
     world.cluster.set_unreachable(0, false);
     world.run(1.0);
     assert_eq!(world.volumes("/db"), before);

@@ -20,7 +20,7 @@ use crate::cluster::{Cluster, ROLE};
 use crate::task::Task;
 
 /// 2027-01-01T00:00:00Z.
-const START: Now = Now { mono_ns: 0, unix_ns: 1_798_761_600_000_000_000 };
+pub const START: Now = Now { mono_ns: 0, unix_ns: 1_798_761_600_000_000_000 };
 /// More steps in one call of [`World::run`] mean that the scheduler is in a loop.
 const STEPS_MAX: usize = 100_000;
 
@@ -311,10 +311,10 @@ impl World {
             Effect::EndpointsChanged(app) => {
                 let definition = self.scheduler.catalog().app(&app).map(Arc::as_ref);
                 self.checker.definition(app.as_str(), definition, true);
-                let ready = self.scheduler.instances(&app).filter(|instance| instance.is_ready());
+                let routed = self.scheduler.instances(&app).filter(|instance| instance.is_routed());
                 self.checker.publish(
                     app.as_str(),
-                    ready.map(|instance| instance.task_id().to_string()).collect(),
+                    routed.map(|instance| instance.task_id().to_string()).collect(),
                 );
                 let (stopping, staying): (Vec<_>, Vec<_>) =
                     self.scheduler.instances(&app).partition(|instance| instance.task.stopping);

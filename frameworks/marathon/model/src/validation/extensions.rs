@@ -66,6 +66,11 @@ fn deployment(app: &App, errors: &mut Invalid) {
 
 fn conflicts(app: &App, errors: &mut Invalid) {
     let mezzo = &app.mezzo;
+    if mezzo.spare == Some(true)
+        && let Err(reason) = app.check_spares()
+    {
+        errors.add("/spare", format!("cannot be true, because {reason}"));
+    }
     let settings = [
         (mezzo.canary.is_some_and(|count| count > 0), "canary"),
         (mezzo.instances.is_some(), "instances"),

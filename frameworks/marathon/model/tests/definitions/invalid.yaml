@@ -73,6 +73,7 @@
 # The key mezzo
 - [/mezzo/canery, {mezzo: {canery: 1}}]
 - [/mezzo/canary, {role: shop, container: *resident, mezzo: {canary: 1}}]
+- [/mezzo/spare, {role: shop, container: *resident, mezzo: {spare: true}}]
 - [/mezzo/routes(0)/host, {mezzo: {routes: ["http://web"]}}]
 - [/mezzo/routes(0)/portIndex, {ports: [], mezzo: {routes: [web]}}]
 - [/mezzo/progressDeadline, {mezzo: {progressDeadline: -1}}]

@@ -1,0 +1,101 @@
+//! The scheduler's reactions to agents that drain, shut down, fall silent, leave or return.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use mezzo_proto::v1;
+use mezzo_proto::v1::scheduler::event;
+use mezzo_toolkit::Condition;
+use mezzo_types::{AgentId, OfferId};
+
+use super::Scheduler;
+use crate::context::Context;
+use crate::timers::{ShutdownStep, Timer};
+use crate::workload::Workload;
+use crate::{InstanceId, calls};
+
+/// The steps of a machine's shutdown, with their times. The master needs 5 s to rescind the offers that a replacement
+/// needs. The agent kills the remaining tasks itself after 25 s, and the last instances must finish their requests before.
+const SHUTDOWN_STEPS: [(ShutdownStep, Duration); 3] = [
+    (ShutdownStep::Start, Duration::ZERO),
+    (ShutdownStep::StopUnplaced, Duration::from_secs(7)),
+    (ShutdownStep::StopAll, Duration::from_secs(20)),
+];
+
+impl Scheduler {
+    /// Passes each instance of an agent to its workload.
+    pub(super) fn for_instances_on(
+        &mut self,
+        agent: &AgentId,
+        mut change: impl FnMut(&mut Workload, &InstanceId, &mut Context),
+    ) {
+        for id in self.cx.agents.instances(agent) {
+            self.workloads.change(&id.app, |workload| change(workload, &id, &mut self.cx));
+        }
+    }
+
+    pub(super) fn apply_conditions(&mut self, event: &event::AgentConditions) {
+        for agent in self.cx.conditions.apply(event) {
+            let condition = self.cx.conditions.get(&agent);
+            if condition == Condition::default() {
+                self.cx.returns.suspicion_ended(self.cx.now, &agent);
+            }
+            // An explanation must not blame the last offer of an agent that makes no offers.
+            self.queue.forget_agent(&agent);
+            self.for_instances_on(&agent, |workload, id, cx| {
+                workload.set_suspicion(id, condition.suspicion, cx)
+            });
+            if self.cx.agents.set_shutting_down(&agent, condition.shutting_down) {
+                for (step, delay) in SHUTDOWN_STEPS {
+                    let delay = condition.shutting_down.then_some(delay);
+                    self.cx.set_timer(Timer::Shutdown(agent.clone(), step), delay);
+                }
+                self.end_evacuation(&agent);
+            }
+        }
+    }
+
+    pub(super) fn agent_removed(&mut self, agent: &AgentId) {
+        self.cx.returns.agent_lost(agent);
+        self.queue.forget_agent(agent);
+        self.review_demands();
+        self.for_instances_on(agent, Workload::agent_lost);
+    }
+
+    /// Notes a sign of life, which may be the end of an outage.
+    pub(super) fn agent_seen(&mut self, agent: &AgentId) {
+        for missing in self.cx.returns.agent_seen(self.cx.now, agent) {
+            self.for_instances_on(&missing, Workload::await_return);
+        }
+    }
+
+    /// Moves instances off a draining agent. As in Marathon, a maintenance schedule moves nothing.
+    pub(super) fn start_drain(&mut self, offer: &v1::InverseOffer) {
+        let Some(agent) = offer.agent_id.as_ref().filter(|_| offer.draining()) else { return };
+        let (agent, inverse_offer) = (AgentId::from(agent), OfferId::from(&offer.id));
+        let mut moving = BTreeSet::new();
+        self.for_instances_on(&agent, |workload, id, cx| {
+            if workload.evacuate(id, cx) {
+                moving.insert(id.clone());
+            }
+        });
+        if moving.is_empty() {
+            self.cx.call(calls::decline_inverse_offer(&inverse_offer));
+        } else {
+            self.cx.agents.start_drain(agent, inverse_offer, moving);
+        }
+    }
+
+    pub(super) fn cancel_drains(&mut self, matches: impl Fn(&OfferId) -> bool) {
+        for agent in self.cx.agents.cancel_drains(matches) {
+            self.end_evacuation(&agent);
+        }
+    }
+
+    /// Lets an agent's instances stay, unless the agent is still draining or shutting down.
+    fn end_evacuation(&mut self, agent: &AgentId) {
+        if !self.cx.agents.is_leaving(agent) {
+            self.for_instances_on(agent, Workload::cancel_evacuation);
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! Instances whose agent is being drained, or whose machine is shutting down.
+
+use mezzo_toolkit::Operator;
+
+use super::Workload;
+use super::target::{Kind, Mark};
+use crate::context::Context;
+use crate::timers::ShutdownStep;
+use crate::{Goal, Instance, InstanceId};
+
+impl Workload {
+    /// Starts to move an instance to another agent. Returns false if the instance has no task or cannot move.
+    pub fn evacuate(&mut self, id: &InstanceId, cx: &mut Context) -> bool {
+        self.agent_lost(id, cx);
+        let has_task = self.instances.get(id).is_some_and(|instance| !instance.is_idle());
+        let can_move = has_task && self.kind() == Kind::Movable && !self.record.failures.gave_up();
+        if can_move {
+            self.instances.edit(id, cx, |instance| instance.evacuating = true);
+            self.record.failures.reset_delay();
+        }
+        can_move
+    }
+
+    pub fn cancel_evacuation(&mut self, id: &InstanceId, cx: &mut Context) {
+        self.instances.edit(id, cx, |instance| instance.evacuating = false);
+    }
+
+    /// Moves or stops an instance whose machine is shutting down. Its stop counts as no failure.
+    pub fn shut_down(&mut self, id: &InstanceId, step: ShutdownStep, cx: &mut Context) {
+        let must_stop = match step {
+            // A job's task may still finish.
+            ShutdownStep::Start if self.kind() == Kind::Job => false,
+            ShutdownStep::Start => !self.evacuate(id, cx) || self.app().is_singleton(),
+            ShutdownStep::StopUnplaced => {
+                let is_leaving =
+                    |instance: &Instance| self.instances.has(instance.slot(), Mark::Leaving);
+                let lacks_room = self.need(cx.now).is_some_and(|need| need.count > 0);
+                lacks_room && self.instances.get(id).is_some_and(is_leaving)
+            }
+            ShutdownStep::StopAll => true,
+        };
+        // A silent machine cannot confirm a stop, so the rules for suspect agents apply.
+        let can_stop = |instance: &Instance| !instance.is_idle() && !instance.is_suspect();
+        if must_stop && self.instances.get(id).is_some_and(can_stop) && !self.is_frozen(cx) {
+            self.instances.stop(id, Goal::Running, cx);
+        }
+    }
+
+    /// Returns the reason why a drain cannot move an instance.
+    pub fn pin(&self, instance: &Instance, cx: &Context) -> Option<String> {
+        let reason = match self.kind() {
+            _ if instance.is_idle() || instance.goal != Goal::Running => return None,
+            Kind::Resident => "its persistent volumes are on this agent",
+            Kind::PerAgent => "the app has one instance per agent",
+            Kind::Job => "the job's task must start again from the beginning",
+            Kind::Movable if cx.holds.contains(self.id()) => "the app is held",
+            Kind::Movable if cx.config.disk_shortage.is_some() => {
+                "the leading master's disk is full"
+            }
+            Kind::Movable if cx.config.no_launches => "the scheduler runs with --no-launches",
+            Kind::Movable if self.gave_up() => "the app has given up after too many failures",
+            Kind::Movable => return self.pinning_constraint(instance),
+        };
+        Some(reason.to_owned())
+    }
+
+    fn pinning_constraint(&self, instance: &Instance) -> Option<String> {
+        let app = self.app();
+        let mut constraints = app.plain_constraints().into_iter().chain(app.pattern_constraints());
+        let constraint = constraints.find(|constraint| {
+            let wanted = match constraint.operator() {
+                Operator::Is(value) | Operator::Cluster(Some(value)) => value.as_str(),
+                Operator::Like(pattern) => pattern.as_str(),
+                _ => return false,
+            };
+            matches!(constraint.field(), "hostname" | "@hostname" | "@agent")
+                && instance.agent.field(constraint.field()) == Some(wanted)
+        })?;
+        Some(format!("the constraint {constraint} allows no other machine"))
+    }
+}

@@ -1,0 +1,134 @@
+//! Spares. A spare runs in the slot of an instance whose agent is suspect, which is its *original*.
+//!
+//! Suspicion may be wrong, so it never stops the original. The spare takes the slot if the original ends or is given up,
+//! and stops once the original has been ready again for [`PROBATION`].
+
+use std::time::Duration;
+
+use mezzo_marathon_model::Timestamp;
+use mezzo_marathon_model::api::SilentAgent;
+use mezzo_toolkit::Suspicion;
+use mezzo_types::Now;
+
+use super::instances::Instances;
+use super::slots::SlotKey;
+use super::target::{Mark, active};
+use super::{Workload, counted};
+use crate::context::Context;
+use crate::instance::Phase;
+use crate::timers::Timer;
+use crate::{Goal, Instance, InstanceId};
+
+/// Time for which an original must be ready before its spare stops. An agent that comes and goes then causes one spare,
+/// and not one spare each time.
+const PROBATION: Duration = Duration::from_secs(30);
+
+/// Returns the instances that `spare` stands in for. An instance that must go anyway has a replacement instead.
+fn originals<'a>(spare: &Instance, slot: &'a [Instance]) -> impl Iterator<Item = &'a Instance> {
+    active(slot).filter(|other| {
+        let stays = !other.evacuating && !other.is_foreign;
+        !other.is_spare && stays && other.app.config_version() == spare.app.config_version()
+    })
+}
+
+/// Returns whether `instance` is a spare whose original is ready again.
+pub(super) fn is_redundant(instance: &Instance, slot: &[Instance]) -> bool {
+    instance.is_spare
+        && originals(instance, slot).any(|original| original.is_ready() && original.confirmed)
+}
+
+impl Instances {
+    /// Lets a spare without an original take the slot, and times the probation of an original that has returned.
+    pub fn review_spares(&mut self, key: SlotKey, cx: &mut Context) {
+        let slot = self.slot(key);
+        let spares = || active(slot).filter(|instance| instance.is_spare);
+        for spare in spares() {
+            let timer = Timer::Probation(spare.id.clone());
+            if is_redundant(spare, slot) {
+                cx.ensure_timer(timer, PROBATION);
+            } else {
+                cx.set_timer(timer, None);
+            }
+        }
+        let orphans = spares().filter(|spare| originals(spare, slot).next().is_none());
+        if let Some(id) = orphans.max_by_key(|spare| spare.phase()).map(|spare| spare.id.clone()) {
+            self.edit(&id, cx, |instance| instance.is_spare = false);
+        }
+    }
+}
+
+impl Workload {
+    /// Records the start, a change or the end of the suspicion of an instance's agent.
+    pub fn set_suspicion(
+        &mut self,
+        id: &InstanceId,
+        suspicion: Option<Suspicion>,
+        cx: &mut Context,
+    ) {
+        self.instances.edit(id, cx, |instance| instance.set_suspicion(suspicion));
+        self.restart_deadline(cx);
+    }
+
+    /// Stops a spare whose original has passed its probation.
+    pub fn end_probation(&mut self, id: &InstanceId, cx: &mut Context) {
+        let Some(spare) = self.instances.get(id).filter(|instance| instance.is_spare) else {
+            return;
+        };
+        if self.is_frozen(cx) {
+            self.instances.review_spares(spare.slot(), cx);
+        } else {
+            self.instances.stop(id, Goal::Running, cx);
+        }
+    }
+
+    /// Returns the instances in the state `unknown`.
+    pub fn unknown(&self) -> impl Iterator<Item = &Instance> {
+        self.instances().filter(|instance| instance.phase() == Phase::Suspect)
+    }
+
+    /// Returns the agents of the unknown instances, longest silence first.
+    pub fn silent_agents(&self) -> Vec<SilentAgent> {
+        let mut agents = Vec::from_iter(
+            self.unknown()
+                .filter_map(|instance| Some((instance.silent_since()?, &instance.agent.hostname))),
+        );
+        agents.sort_unstable();
+        agents.dedup();
+        agents.truncate(SilentAgent::MAX_LISTED);
+        agents.into_iter().map(|(since, host)| SilentAgent { host: host.clone(), since }).collect()
+    }
+
+    /// Returns a phrase such as "1 unknown: node7 has not answered for 4 s".
+    pub(super) fn silence_phrase(&self, now: Now) -> Option<String> {
+        let agents = Vec::from_iter(self.silent_agents().iter().map(|agent| {
+            let seconds = Timestamp::from(now).since(agent.since).as_secs();
+            format!("{} has not answered for {seconds} s", agent.host)
+        }));
+        let count = self.unknown().count();
+        (count > 0).then(|| format!("{count} unknown: {}", agents.join(", ")))
+    }
+
+    /// Returns the reason why unknown instances neither have a spare nor wait for the launch of a spare.
+    pub(super) fn no_spare_phrase(&self) -> Option<String> {
+        let is_alone = |instance: &&Instance| {
+            self.instances.slot(instance.slot()).iter().all(|other| other.phase() <= Phase::Suspect)
+        };
+        let count = self.unknown().filter(is_alone).count() as u32;
+        if count == 0 || self.instances.count(Mark::NeedsSpare) > 0 {
+            return None;
+        }
+        let reason = match self.instances.target().spares {
+            Ok(()) => "too many agents are silent at once".to_owned(),
+            Err(reason) if reason.can_be_overridden() => {
+                format!(
+                    "{reason}; if an instance may run twice, update the app with `--spare true`"
+                )
+            }
+            Err(reason) => reason.to_string(),
+        };
+        Some(format!(
+            "no spare starts for {}, because {reason}",
+            counted(count, "unknown instance")
+        ))
+    }
+}
