@@ -37,11 +37,13 @@ impl Framework for Services {
         &mut self,
         entries: Vec<Entry>,
         is_from_backup: bool,
+        disk_shortage: Option<String>,
     ) -> Result<(State, v1::FrameworkInfo), ShellError> {
         let (daemon, clock) = (Arc::clone(&self.0), Clock::start());
         let principal = daemon.replica.principal.as_ref().map(ToString::to_string);
-        let no_launches = daemon.replica.flags.no_launches;
-        let config = Config { principal, packages: packages::built_in(), no_launches };
+        let no_launches = daemon.replica.flags.no_launches || disk_shortage.is_some();
+        let config =
+            Config { principal, packages: packages::built_in(), no_launches, disk_shortage };
         let records = entries.into_iter().map(|entry| (entry.key, entry.value.into())).collect();
         let mut core = Scheduler::restore(config, clock.now(), &records)
             .map_err(|error| ShellError::Restore(error.into()))?;
@@ -52,7 +54,8 @@ impl Framework for Services {
             tracing::error!(error = %chain(error), "leaving a service as it is");
         }
         // The core adds its roles afterwards, so that a denied role cannot prevent the subscription.
-        let framework = mezzo_sdk::Framework::new(&daemon.replica.name, &daemon.user);
+        let framework = mezzo_sdk::Framework::new(&daemon.replica.name, &daemon.user)
+            .capability(v1::framework_info::capability::Type::AgentConditions);
         let info = v1::FrameworkInfo {
             id: core.framework_id().map(Into::into),
             roles: Vec::new(),
@@ -77,6 +80,7 @@ impl Framework for Services {
             Event::Offers(offers) => Input::Offers(offers),
             Event::InverseOffers(offers) => Input::InverseOffers(offers),
             Event::InverseRescinded(id) => Input::InverseRescinded(id.into()),
+            Event::AgentConditions(conditions) => Input::AgentConditions(conditions),
             Event::OperationUpdate(status) => Input::OperationUpdate(status),
             Event::Update(status) => {
                 if mezzo_types::is_terminal(status.state()) {

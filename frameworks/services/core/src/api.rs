@@ -137,6 +137,11 @@ pub struct NodeStatus {
     pub id: Option<String>,
     /// The host name of the agent.
     pub agent: Option<String>,
+    #[serde(default)]
+    pub agent_id: Option<String>,
+    /// Unix time in seconds of the agent's last answer, while the agent is suspect.
+    #[serde(default)]
+    pub silent_since: Option<i64>,
     pub address: Option<String>,
     pub ports: BTreeMap<String, u16>,
     /// The id of the server's task.
@@ -158,12 +163,14 @@ pub enum NodeState {
     Stopping,
     Stopped,
     Maintenance,
+    /// The agent has stopped answering, so the server may or may not be running.
+    Unknown,
     Unreachable,
     Lost,
 }
 
 impl NodeState {
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::Pending,
         Self::Starting,
         Self::Ready,
@@ -171,6 +178,7 @@ impl NodeState {
         Self::Stopping,
         Self::Stopped,
         Self::Maintenance,
+        Self::Unknown,
         Self::Unreachable,
         Self::Lost,
     ];

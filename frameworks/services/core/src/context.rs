@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use mezzo_proto::v1;
-use mezzo_toolkit::{Owner, StatedDemands};
+use mezzo_toolkit::{AgentConditions, Owner, StatedDemands};
 use mezzo_types::{AgentId, FrameworkId, Now, OfferId};
 
 use crate::ids::VolumeId;
@@ -34,6 +34,7 @@ pub(crate) struct Context {
     pub was_restored: bool,
     /// The unanswered inverse offers.
     pub drains: BTreeMap<AgentId, Drain>,
+    pub conditions: AgentConditions,
     /// The demands of the services, by name.
     pub demands: StatedDemands<String>,
     pub effects: VecDeque<Effect>,
@@ -97,9 +98,10 @@ impl Context {
             .agent()
             .and_then(|agent| self.drains.get(agent))
             .map(|drain| &drain.window_unix_ns);
-        window.is_some_and(|window| {
-            self.is_due(self.deadline(window.start)) && !self.is_due(self.deadline(window.end))
-        })
+        node.condition.shutting_down
+            || window.is_some_and(|window| {
+                self.is_due(self.deadline(window.start)) && !self.is_due(self.deadline(window.end))
+            })
     }
 
     /// Returns the id that reservations carry.

@@ -18,6 +18,8 @@ pub struct Config {
     pub packages: BTreeMap<String, Files>,
     /// True if no task starts and no plan advances, so that an administrator can delete a service.
     pub no_launches: bool,
+    /// The master's description of its full disk, if that is the reason for `no_launches`.
+    pub disk_shortage: Option<String>,
 }
 
 /// An event of the subscription. The scheduler acknowledges updates itself.
@@ -34,6 +36,7 @@ pub enum Input {
     InverseRescinded(OfferId),
     Update(v1::TaskStatus),
     OperationUpdate(v1::OperationStatus),
+    AgentConditions(v1::scheduler::event::AgentConditions),
 }
 
 /// A request about one service; see [`Scheduler::draft`](crate::Scheduler::draft).

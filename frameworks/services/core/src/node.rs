@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use mezzo_toolkit::{AgentProfile, Backoff, Rejections};
+use mezzo_toolkit::{AgentProfile, Backoff, Condition, Rejections};
 use mezzo_types::AgentId;
 use serde::{Deserialize, Serialize};
 
@@ -70,6 +70,12 @@ pub(crate) struct Node {
     /// The plan that has last launched a task on the node.
     #[serde(skip)]
     pub latest_plan: Option<u64>,
+    /// The condition of the volume's agent.
+    #[serde(skip)]
+    pub condition: Condition,
+    /// The time at which the node's tasks are killed, while its machine shuts down.
+    #[serde(skip)]
+    pub shutdown_at_ns: Option<u64>,
 }
 
 /// The attempts to start a server since it was last ready.
@@ -113,6 +119,9 @@ pub(crate) struct Claim {
     pub operation: Operation,
     /// True while hooks prepare a stop, which may make the server exit by itself.
     pub expects_exit: bool,
+    /// True if no node was unreachable when the gate passed, so that an unreachable node voids its result.
+    #[serde(default)]
+    pub needs_all_reachable: bool,
 }
 
 /// A reservation with its persistent volume.
@@ -203,6 +212,11 @@ impl Node {
 
     pub fn is_unreachable(&self) -> bool {
         self.tasks().any(|(_, task)| task.is_unreachable)
+    }
+
+    /// Returns whether the node's agent has stopped answering, but is not unreachable yet.
+    pub fn is_suspect(&self) -> bool {
+        self.condition.suspicion.is_some()
     }
 
     /// Returns whether the server's state is current, and not just remembered from before a failover.
@@ -307,6 +321,11 @@ impl Node {
         match self.goal {
             _ if self.is_lost() => NodeState::Lost,
             _ if self.is_unreachable() => NodeState::Unreachable,
+            _ if self.is_suspect() && self.pod.is_some() => NodeState::Unknown,
+            Goal::Running if self.condition.shutting_down && self.pod.is_some() => {
+                NodeState::Stopping
+            }
+            Goal::Running if self.condition.shutting_down => NodeState::Maintenance,
             Goal::Running if self.is_ready() => NodeState::Ready,
             Goal::Running if self.is_serving() => NodeState::Unready,
             Goal::Running => NodeState::Starting,

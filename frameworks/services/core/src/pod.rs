@@ -18,6 +18,9 @@ pub(crate) struct Pod {
     /// The fingerprint of the node's release at the launch.
     pub fingerprint: u64,
     pub readiness: Readiness,
+    /// True if the leader's DNS name points to the server.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_leader_name: bool,
     /// True if all tasks must end, to make way for a new pod.
     pub is_broken: bool,
     /// The tasks that have not ended, by id.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_proto::v1::{self, TaskState};
-use mezzo_toolkit::{OfferPool, StatedDemands, calls};
+use mezzo_toolkit::{AgentConditions, OfferPool, StatedDemands, calls};
 use mezzo_types::{AgentId, FrameworkId, Now, is_terminal};
 
 use crate::api::{Endpoints, ServiceStatus};
@@ -54,6 +54,7 @@ impl Scheduler {
             unmanaged: Unmanaged::default(),
             was_restored: records.contains_key(RESTORED_KEY),
             drains: [].into(),
+            conditions: AgentConditions::default(),
             demands: StatedDemands::default(),
             effects: [].into(),
             wake_at_ns: u64::MAX.into(),
@@ -219,6 +220,10 @@ impl Scheduler {
             }
             Input::Update(status) => self.task_updated(status),
             Input::OperationUpdate(status) => self.operation_updated(status),
+            Input::AgentConditions(event) => {
+                let changed = BTreeSet::from_iter(self.cx.conditions.apply(&event));
+                self.settle_where(|service| service.agents().any(|agent| changed.contains(agent)));
+            }
         }
         self.accept_drains();
     }
@@ -320,8 +325,9 @@ impl Scheduler {
             self.cx.effects.push_front(Effect::Persist(vec![record]));
             self.cx.framework_ids = Some([first, id]);
         }
-        // The master repeats its inverse offers in each subscription.
+        // The master repeats its inverse offers and the agents' conditions in each subscription.
         self.cx.drains.clear();
+        self.cx.conditions = AgentConditions::default();
         self.update_roles();
         self.cx.call(calls::reconcile(&[]));
         self.cx.services.values_mut().for_each(Service::subscribed);

@@ -14,7 +14,7 @@ use http::{Method, Uri};
 use mezzo_access::{AuditGuard, Caller};
 use mezzo_authorization::{AccessDenied, Action, Object};
 use mezzo_http_server::query_value;
-use mezzo_scheduler_shell::{Api, DispatchError, Handle};
+use mezzo_scheduler_shell::{Api, Handle};
 use mezzo_services_core::Service;
 use mezzo_telemetry::Metrics;
 use serde::Serialize;
@@ -48,7 +48,7 @@ impl Api for Daemon {
         let audit = AuditGuard::new(&caller, format!("{} {uri}", request.method()));
         let reply = writes::answer(self, leader, caller, request).await;
         // Dropping the guard logs that the outcome is unknown.
-        if !matches!(reply, Err(ApiError::Dispatch(DispatchError::Interrupted))) {
+        if !matches!(&reply, Err(ApiError::Dispatch(error)) if error.is_interruption()) {
             audit.log_outcome(&reply);
         }
         reply.into_response()

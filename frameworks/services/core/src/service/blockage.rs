@@ -14,6 +14,8 @@ use crate::context::{Context, Services};
 pub(super) enum Blockage {
     #[error("launches are off, because the scheduler runs with --no-launches")]
     NoLaunches,
+    #[error("launches are off, because the leading master's disk is full: {0}")]
+    DiskFull(String),
     #[error(
         "no task can start, because the roles of all services exceed {ROLE_LIST_BYTES_MAX} bytes; delete services with `mezzo service delete --data`"
     )]
@@ -28,7 +30,7 @@ impl Blockage {
     /// Returns the phrase for `mezzo status`.
     pub fn problem(&self) -> &'static str {
         match self {
-            Blockage::NoLaunches => "launches are off",
+            Blockage::NoLaunches | Blockage::DiskFull(_) => "launches are off",
             Blockage::UnlistedRole => "its role gets no offers",
             Blockage::LargeRecord(_) => "its record is too large",
         }
@@ -37,7 +39,7 @@ impl Blockage {
     fn allows(&self, need: &Need) -> bool {
         match self {
             Blockage::NoLaunches => matches!(need, Need::Destruction { .. } | Need::Inventory),
-            Blockage::UnlistedRole => false,
+            Blockage::DiskFull(_) | Blockage::UnlistedRole => false,
             Blockage::LargeRecord(_) => !matches!(need, Need::Volume { .. }),
         }
     }
@@ -47,6 +49,8 @@ impl Service {
     pub(super) fn blockage(&self, cx: &Context) -> Option<Blockage> {
         if cx.unlisted.contains(self.name()) {
             Some(Blockage::UnlistedRole)
+        } else if let Some(shortage) = &cx.config.disk_shortage {
+            Some(Blockage::DiskFull(shortage.clone()))
         } else if cx.config.no_launches {
             Some(Blockage::NoLaunches)
         } else {
@@ -56,7 +60,10 @@ impl Service {
 
     /// Returns whether the plans must wait, because a node that they stop could not start again.
     pub(super) fn is_frozen(&self, cx: &Context) -> bool {
-        matches!(self.blockage(cx), Some(Blockage::NoLaunches | Blockage::UnlistedRole))
+        matches!(
+            self.blockage(cx),
+            Some(Blockage::NoLaunches | Blockage::DiskFull(_) | Blockage::UnlistedRole)
+        )
     }
 
     pub(super) fn drop_blocked_needs(&self, needs: &mut BTreeSet<Need>, cx: &Context) {

@@ -107,7 +107,8 @@ impl Service {
         if step.attempt.is_some() || awaits_server || !cx.is_due(step.retry_at_ns) {
             return Ok(Progress::Underway);
         }
-        let is_usable = |node: &Node| node.is_running() && !cx.is_draining(node);
+        let is_usable =
+            |node: &Node| node.is_running() && !node.is_suspect() && !cx.is_draining(node);
         let peer_type = subject
             .filter(|node| needs_peer(invocation.hook, step, node, cx))
             .map(|node| &node.kind);

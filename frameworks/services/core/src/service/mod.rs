@@ -9,6 +9,8 @@
 //! | `offers`, `placement`, `sizing`, `launches` | use offers to reserve and resize nodes, and to launch tasks |
 //! | `demands` | tells the master which offers the service waits for |
 //! | `supervision`, `blame`, `volumes`, `audit` | follow tasks and volumes, and repeat lost calls |
+//! | `conditions` | reacts to agents that are silent or shutting down |
+//! | `names` | publishes the DNS names of nodes and leaders |
 //! | `hold`, `adoption` | protect and adopt the tasks that a backup of the masters lacks |
 //! | `footprint`, `blockage` | measure the service for the limits, and stop its launches |
 //! | `status`, `problems`, `preview` | describe the service, and the effects of a command |
@@ -18,11 +20,13 @@ mod audit;
 mod blame;
 mod blockage;
 mod commands;
+mod conditions;
 mod demands;
 mod footprint;
 mod hold;
 mod hooks;
 mod launches;
+mod names;
 mod offers;
 mod placement;
 mod planning;
@@ -58,7 +62,7 @@ use crate::node::{Node, Volume};
 use crate::package::Scope;
 use crate::plan::{Origin, Plan, Step};
 use crate::release::Releases;
-use crate::{Effect, Operation, PackageError};
+use crate::{Operation, PackageError};
 
 /// The state of a service, which is stored as one record.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -169,6 +173,11 @@ impl Service {
         !self.session.needs.is_empty()
     }
 
+    /// Returns the agents of the nodes' volumes.
+    pub(crate) fn agents(&self) -> impl Iterator<Item = &AgentId> {
+        self.nodes.values().filter_map(Node::agent)
+    }
+
     pub(crate) fn runs_on(&self, agent: &AgentId) -> bool {
         let mut strays = self.session.inventory.strays.values();
         self.nodes.values().any(|node| node.pod.is_some() && node.agent() == Some(agent))
@@ -177,6 +186,7 @@ impl Service {
 
     /// Does everything that needs no further input.
     pub(crate) fn settle(&mut self, cx: &mut Context) {
+        self.observe_agents(cx);
         self.review_hold(cx);
         if !self.is_held() {
             self.act(cx);
@@ -188,6 +198,7 @@ impl Service {
 
     fn act(&mut self, cx: &mut Context) {
         self.sweep();
+        self.stop_for_shutdowns(cx);
         if !self.is_deleted() && !self.is_frozen(cx) {
             self.settle_releases(&cx.services);
             self.trigger_plans(cx);
@@ -199,30 +210,6 @@ impl Service {
             self.sweep();
         }
         self.kill_unwanted_tasks(cx);
-    }
-
-    fn publish_names(&mut self, cx: &mut Context) {
-        // The latest claim of the leadership comes last, and so replaces earlier claims.
-        let mut leaders = Vec::from_iter(self.nodes.values().filter(|node| node.is_leader()));
-        leaders.sort_by_key(|node| node.readiness());
-        let leaders = leaders
-            .into_iter()
-            .filter_map(|node| Some((self.definition.type_of(node).leader.as_ref()?, node)));
-        let mut names = BTreeMap::new();
-        names.extend(self.nodes.iter().chain(leaders).filter_map(|(label, node)| {
-            Some((format!("{label}.{}", self.name()), node.location()?.agent.ip?))
-        }));
-        for (label, ip) in self.stray_labels() {
-            names.insert(format!("{label}.{}", self.name()), ip);
-        }
-        let old = std::mem::replace(&mut self.session.names, names);
-        let new = &self.session.names;
-        let changed = BTreeSet::from_iter(
-            old.keys().chain(new.keys()).filter(|name| old.get(*name) != new.get(*name)),
-        );
-        cx.effects.extend(
-            changed.into_iter().map(|name| Effect::Name(name.clone(), new.get(name).copied())),
-        );
     }
 
     /// Renders the endpoints. Unless `services` is given, passwords and the endpoints of used services are masked.

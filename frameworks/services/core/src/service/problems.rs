@@ -3,6 +3,7 @@
 use mezzo_types::Now;
 
 use super::Service;
+use super::conditions::describe_silence;
 use crate::StepState;
 use crate::api::NodeState;
 use crate::node::Node;
@@ -25,6 +26,7 @@ impl Service {
         for node in self.nodes.values().filter(|node| node.has_failed_to_grow()) {
             problems.push(format!("the volume of {} could not grow", node.name));
         }
+        problems.extend(self.nodes.values().filter_map(|node| describe_silence(node, now)));
         let down = self.nodes.values().filter(|node| self.is_unexpectedly_down(node)).count();
         if down > 0 {
             let verb = if down == 1 { "is" } else { "are" };
@@ -36,7 +38,7 @@ impl Service {
     /// A node may be down during its own step or before its first start, if nothing is wrong and other nodes serve.
     fn is_unexpectedly_down(&self, node: &Node) -> bool {
         match node.state() {
-            NodeState::Ready | NodeState::Stopped => false,
+            NodeState::Ready | NodeState::Stopped | NodeState::Unknown => false,
             NodeState::Lost | NodeState::Unreachable | NodeState::Maintenance => true,
             _ => {
                 let is_planned = node.claim.is_some() || node.is_blank();

@@ -1,5 +1,6 @@
 //! Describes a service, and explains why it waits.
 
+use super::conditions::describe_silence;
 use super::turns::blocker;
 use super::{Deletion, Service};
 use crate::StepState;
@@ -90,7 +91,10 @@ impl Service {
         let overdue = self.overdue_plans(cx.now).into_iter().map(|plan| {
             format!("{plan} is overdue; `mezzo service run {} {plan}` starts it", self.name())
         });
-        let nodes = self.nodes.values().filter_map(|node| self.node_reason(node));
+        let nodes = self
+            .nodes
+            .values()
+            .filter_map(|node| describe_silence(node, cx.now).or_else(|| self.node_reason(node)));
         self.plans
             .iter()
             .flat_map(|plan| self.plan_reasons(plan))
@@ -178,10 +182,15 @@ impl Service {
             name: node.name.clone(),
             r#type: node.kind.clone(),
             state: node.state(),
-            leader: node.is_leader(),
+            leader: node.is_leader() && !node.is_suspect(),
             host: format!("{}.{}", node.name, self.definition.domain()),
             id: node.location().map(|volume| volume.id.to_string()),
             agent: node.location().map(|volume| volume.agent.hostname.clone()),
+            agent_id: node.location().map(|volume| volume.agent.id.to_string()),
+            silent_since: node
+                .condition
+                .suspicion
+                .map(|suspicion| suspicion.silent_since_unix_ns / 1_000_000_000),
             address: node.location().map(Volume::address),
             ports: node.ports.clone(),
             task: node.server().map(|(id, _)| id.clone()),

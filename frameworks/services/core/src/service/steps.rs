@@ -1,6 +1,7 @@
 //! Carries out the actions of a step.
 
 use super::Service;
+use super::conditions::obstacle_of_agent;
 use crate::action::{Action, Invocation};
 use crate::context::Context;
 use crate::node::{Claim, Goal, Mode, Node, Stage};
@@ -32,6 +33,10 @@ pub(super) enum Obstacle {
         "{0} may still be running on its unreachable agent; if the agent is lost, use `mezzo mark-agent-gone`"
     )]
     Unreachable(String),
+    #[error("the agent of {0} does not answer")]
+    Suspect(String),
+    #[error("the machine of {0} is shutting down")]
+    Shutdown(String),
     #[error("{0} is not ready")]
     Unready(String),
     #[error("{0} is down, or its agent is draining")]
@@ -106,15 +111,20 @@ impl Service {
                 false => self.change_node(action, plan, step),
             },
             (Action::Guard, Some(node)) if !plan.force => self.guard(node, step).into(),
+            (Action::Stop(_), Some(node)) if !plan.force => match self.guard_stop(node) {
+                Some(obstacle) => Progress::Blocked(obstacle),
+                None => self.change_node(action, plan, step),
+            },
             (Action::Hook(hook), Some(node)) => self.expand(*hook, node, plan, step),
             _ => self.change_node(action, plan, step),
         })
     }
 
     fn change_node(&mut self, action: &Action, plan: &Header, step: &mut Step) -> Progress {
+        let are_all_reachable = !self.nodes.values().any(Node::is_unreachable);
         let Some(node) = self.nodes.get_mut(&step.node) else { return Progress::Done };
         match action {
-            Action::Commit => return commit(node, plan, step),
+            Action::Commit => return commit(node, plan, step, are_all_reachable),
             Action::Stop(goal) => return stop(node, *goal, plan.force && step.gives_up_volume()),
             Action::Reserve if node.created_volume().is_none() => return Progress::Underway,
             // A new node that cannot start must not block its own removal.
@@ -145,9 +155,17 @@ impl Service {
         if !node.is_confirmed() {
             return Some(Obstacle::Unconfirmed(node.name.clone()));
         }
+        if node.pod.is_some()
+            && let Some(obstacle) = obstacle_of_agent(node)
+        {
+            return Some(obstacle);
+        }
         // A node that is down restarts for its decommission, and so serves again by the time of its stop.
         let is_disruptive = node.is_serving()
             || (step.operation == Some(Operation::Remove) && node.goal == Goal::Running);
+        if is_disruptive && let Some(obstacle) = self.agent_obstacle() {
+            return Some(obstacle);
+        }
         let mut others =
             self.nodes.values().filter(|other| is_disruptive && other.name != node.name);
         others.find_map(|other| match other.claim {
@@ -163,6 +181,26 @@ impl Service {
             }
             None => None,
         })
+    }
+
+    /// Checks the agents again just before a server stops, because the hooks after the gate can take hours.
+    fn guard_stop(&self, node: &Node) -> Option<Obstacle> {
+        if node.is_unreachable() {
+            return Some(Obstacle::Unreachable(node.name.clone()));
+        }
+        if !node.is_serving() || node.condition.shutting_down {
+            return None;
+        }
+        // In a new subscription, the master reports the agents' conditions before the tasks.
+        if !node.is_confirmed() {
+            return Some(Obstacle::Unconfirmed(node.name.clone()));
+        }
+        if node.claim.is_some_and(|claim| claim.needs_all_reachable)
+            && let Some(other) = self.nodes.values().find(|other| other.is_unreachable())
+        {
+            return Some(Obstacle::Unreachable(other.name.clone()));
+        }
+        self.agent_obstacle()
     }
 
     fn expand(&self, hook: Hook, node: &Node, plan: &Header, step: &Step) -> Progress {
@@ -214,7 +252,7 @@ fn await_reservation(step: &mut Step, shortage: Shortage, is_missing: bool) -> P
     })
 }
 
-fn commit(node: &mut Node, plan: &Header, step: &mut Step) -> Progress {
+fn commit(node: &mut Node, plan: &Header, step: &mut Step, are_all_reachable: bool) -> Progress {
     if let Some(claim) = node.claim.filter(|_| step.operation != Some(Operation::Replace)) {
         return Progress::Blocked(Obstacle::Busy(node.name.clone(), claim.operation));
     }
@@ -222,6 +260,7 @@ fn commit(node: &mut Node, plan: &Header, step: &mut Step) -> Progress {
         plan: plan.id,
         operation,
         expects_exit: operation.stops(),
+        needs_all_reachable: are_all_reachable,
     });
     (step.is_committed, step.retry_at_ns) = (true, 0);
     Progress::Done

@@ -184,8 +184,10 @@ fn server_ended(node: &mut Node, status: &v1::TaskStatus, cause: &str, cx: &Cont
     if let Some(pod) = &mut node.pod {
         pod.is_broken = true;
     }
-    // Neither a rescinded offer nor an eviction says anything about the server.
-    if matches!(status.reason(), Reason::InvalidOffers | Reason::ContainerPreempted) {
+    // A rescinded offer, an eviction and a shutdown say nothing about the server.
+    if matches!(status.reason(), Reason::InvalidOffers | Reason::ContainerPreempted)
+        || node.condition.shutting_down
+    {
         return;
     }
     node.message = format!("its task ended: {cause}; see `mezzo logs {}`", status.task_id.value);

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mezzo_proto::v1::scheduler::Call;
+use mezzo_proto::v1::scheduler::{Call, event};
 use mezzo_proto::v1::task_status::Reason;
 use mezzo_proto::v1::{self, TaskState, TaskStatus};
 use mezzo_services_core::api::{NodeState, ServiceStatus};
@@ -45,6 +45,9 @@ pub struct Checker {
     tasks: BTreeMap<String, Task>,
     killed: BTreeSet<String>,
     ready: BTreeSet<String>,
+    suspect_agents: BTreeSet<usize>,
+    /// The tasks whose machines have announced a shutdown.
+    leaving: BTreeSet<String>,
     /// The agents of the nodes that the scheduler has stopped, and that have not been ready since.
     pub stopped: BTreeMap<String, usize>,
     /// The node of each volume on which a server was launched. Newer volumes have higher ids.
@@ -107,6 +110,20 @@ impl Checker {
         }
     }
 
+    pub fn conditions(&mut self, event: &event::AgentConditions) {
+        self.suspect_agents.clear();
+        for condition in &event.conditions {
+            let agent = condition.agent_id.value.parse().unwrap();
+            if condition.suspicion.is_some() {
+                self.suspect_agents.insert(agent);
+            }
+            if condition.shutting_down() {
+                let tasks = self.tasks.iter().filter(|(_, task)| task.agent == agent);
+                self.leaving.extend(tasks.map(|(id, _)| id.clone()));
+            }
+        }
+    }
+
     pub fn call(&mut self, call: &Call) {
         if let Some(kill) = &call.kill {
             self.kill(&kill.task_id.value);
@@ -129,16 +146,23 @@ impl Checker {
         }
     }
 
-    /// One planned stop at a time, and only after a gate.
+    /// One planned stop at a time, only after a gate, and not while a server is suspect.
     fn kill(&mut self, id: &str) {
         let is_planned =
             self.killed.insert(id.to_owned()) && self.ready.contains(id) && !self.allows_stops;
         let Some(task) = self.tasks.get(id).filter(|_| is_planned) else { return };
         let node = &task.env["NODE_NAME"];
         self.history.push(format!("stop {node}"));
-        if self.forced_nodes.contains(node) {
+        if self.forced_nodes.contains(node) || self.leaving.contains(id) {
             return;
         }
+        // A forced replacement abandons its unreachable server.
+        let is_suspect = |other: &Task| {
+            other.command == "server"
+                && self.suspect_agents.contains(&other.agent)
+                && !self.ever_forced.contains(&other.env["NODE_NAME"])
+        };
+        assert!(!self.tasks.values().any(is_suspect), "{node} stops beside a suspect");
         assert!(
             self.passed.remove(&format!("gate {node}")) || node.starts_with("meta"),
             "{node} stops without a gate"

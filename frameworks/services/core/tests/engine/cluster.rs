@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use mezzo_proto::v1::OperationState::{self, *};
 use mezzo_proto::v1::TaskState::{self, *};
 use mezzo_proto::v1::offer::operation::LaunchGroup;
-use mezzo_proto::v1::scheduler::Call;
+use mezzo_proto::v1::scheduler::{Call, event};
 use mezzo_proto::v1::{self, task_status};
 use mezzo_services_core::{Executor, Input};
 use mezzo_types::{ResourceOperation, Resources, is_terminal};
@@ -18,6 +18,9 @@ pub enum Condition {
     #[default]
     Up,
     Draining,
+    /// The agent is cut off, but the master still reports the last states of its tasks.
+    Suspect,
+    ShuttingDown,
     Unreachable,
     Gone,
 }
@@ -98,6 +101,7 @@ impl Cluster {
     pub fn subscribe(&mut self) {
         self.demands.clear();
         self.events = [Input::Subscribed { id: "framework".into(), is_local: true }].into();
+        self.send_conditions();
         self.events.extend(self.unacknowledged.values().cloned());
         for index in 0..AGENTS {
             self.agents[index].offer = None;
@@ -124,10 +128,21 @@ impl Cluster {
             .iter()
             .for_each(|task| self.reconcile(task, index));
         self.tasks.retain(|_, task| task.agent != index || condition != Condition::Gone);
+        self.send_conditions();
+    }
+
+    fn send_conditions(&mut self) {
+        let conditions = self.agents.iter().enumerate().map(|(index, agent)| v1::AgentCondition {
+            agent_id: agent_id(index),
+            suspicion: (agent.condition == Condition::Suspect).then(Default::default),
+            shutting_down: Some(agent.condition == Condition::ShuttingDown),
+        });
+        let event = event::AgentConditions { reset: Some(true), conditions: conditions.collect() };
+        self.events.push_back(Input::AgentConditions(event));
     }
 
     pub fn is_reachable(&self, task: &Task) -> bool {
-        self.agents[task.agent].condition != Condition::Unreachable
+        !matches!(self.agents[task.agent].condition, Condition::Suspect | Condition::Unreachable)
     }
 
     pub fn report(&mut self, id: &str, state: TaskState) {

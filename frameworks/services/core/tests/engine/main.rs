@@ -5,6 +5,7 @@ mod checker;
 mod cluster;
 mod demands;
 mod faults;
+mod machines;
 mod packages;
 mod plans;
 mod records;

@@ -1,5 +1,6 @@
 //! Random requests and faults. `MEZZO_SIM_SEED=N` runs only the seed N.
 
+use mezzo_proto::v1::TaskState::TaskRunning;
 use mezzo_services_core::Command;
 use mezzo_services_core::api::{NodeAction, NodeState, PlanAction, ServiceState};
 
@@ -11,12 +12,15 @@ const DISTURBANCES: usize = 14;
 
 const REPAIRS: usize = 100;
 
+/// The first seed with silent agents, shutdowns and failed checks. Lower seeds keep the runs that have found bugs.
+const FIRST_MACHINE_SEED: u64 = 900;
+
 /// Seeds that have found bugs.
-const REGRESSIONS: [u64; 5] = [68, 236, 396, 713, 880];
+const REGRESSIONS: [u64; 6] = [68, 236, 396, 713, 880, 931];
 
 #[test]
 fn invariants_hold_and_service_converges() {
-    run_all((0..16).chain(REGRESSIONS));
+    run_all((0..16).chain((FIRST_MACHINE_SEED..).take(8)).chain(REGRESSIONS));
 }
 
 /// The suite `seeds`.
@@ -60,6 +64,10 @@ fn simulate(world: &mut World, seed: u64) {
             0..3 => request(world),
             _ => fault(world),
         }
+        if seed >= FIRST_MACHINE_SEED {
+            (0..world.random(6)).for_each(|_| world.tick());
+            machine_fault(world);
+        }
     }
     converge(world);
     delete(world);
@@ -100,6 +108,37 @@ fn fault(world: &mut World) {
     }
 }
 
+fn machine_fault(world: &mut World) {
+    let agents = Vec::from_iter(
+        (0..AGENTS).filter(|agent| world.cluster.agents[*agent].condition != Condition::Gone),
+    );
+    let agent = agents[world.random(agents.len() as u64) as usize];
+    match world.random(9) {
+        0 | 1 => world.set_condition(agent, Condition::Suspect),
+        2 | 3 => world.set_condition(agent, Condition::ShuttingDown),
+        4 => {
+            for condition in [Condition::Suspect, Condition::Unreachable, Condition::Up] {
+                for agent in &agents {
+                    world.set_condition(*agent, condition);
+                    world.tick();
+                }
+            }
+        }
+        5 => {
+            let Some(id) = world.cluster.find("server", "data-0") else { return };
+            let task = &world.cluster.tasks[&id];
+            if task.status.state() == TaskRunning
+                && task.status.check_status.is_some()
+                && world.cluster.is_reachable(task)
+            {
+                world.cluster.check(&id, 1);
+                world.cluster.check(&id, 10);
+            }
+        }
+        _ => heal(world),
+    }
+}
+
 /// Returns whether a lost node will find a peer. Without a peer, the engine rightly waits for the user.
 fn has_copies(world: &World) -> bool {
     world.cluster.tasks.values().filter(|task| task.status.check_status.is_some()).count() >= 5
@@ -108,10 +147,7 @@ fn has_copies(world: &World) -> bool {
 fn heal(world: &mut World) {
     world.exit_codes.clear();
     for agent in 0..AGENTS {
-        if matches!(
-            world.cluster.agents[agent].condition,
-            Condition::Draining | Condition::Unreachable
-        ) {
+        if !matches!(world.cluster.agents[agent].condition, Condition::Up | Condition::Gone) {
             world.set_condition(agent, Condition::Up);
         }
     }

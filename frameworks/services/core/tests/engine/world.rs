@@ -223,8 +223,10 @@ impl World {
             .for_each(|id| self.advance_task(id));
         for _ in 0..self.cluster.events.len() {
             let Some(input) = self.cluster.events.pop_front() else { break };
-            if let Input::Update(status) = &input {
-                self.checker.update(status);
+            match &input {
+                Input::Update(status) => self.checker.update(status),
+                Input::AgentConditions(event) => self.checker.conditions(event),
+                _ => {}
             }
             self.scheduler.handle(self.now, input);
             self.flush();

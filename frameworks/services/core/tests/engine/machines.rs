@@ -1,0 +1,132 @@
+//! Agents that fall silent or shut down, and the name of the leader.
+
+use std::net::IpAddr;
+
+use mezzo_services_core::api::{NodeAction, NodeState, ServiceState};
+
+use crate::cluster::{AGENTS, Condition};
+use crate::world::World;
+
+fn check(world: &mut World, node: &str, exit_code: i32) {
+    let id = world.cluster.find("server", node).unwrap();
+    world.cluster.check(&id, exit_code);
+}
+
+#[track_caller]
+fn expect_primary(world: &mut World, node: Option<&str>) {
+    world.tick();
+    let address: Option<IpAddr> = node.map(|node| world.names[&format!("{node}.db")].unwrap());
+    assert_eq!(world.names.get("primary.db").copied().flatten(), address);
+}
+
+fn has_stopped_a_node(world: &World) -> bool {
+    world.checker.history.iter().any(|line| line.starts_with("stop"))
+}
+
+#[test]
+fn leader_keeps_its_name_after_a_failed_check_until_it_denies_the_claim() {
+    let mut world = World::deployed();
+    check(&mut world, "data-0", 1);
+    expect_primary(&mut world, Some("data-0"));
+    world.names.clear();
+    world.fail_over();
+    expect_primary(&mut world, Some("data-0"));
+    for exit_code in [0, 1] {
+        check(&mut world, "data-0", exit_code);
+        expect_primary(&mut world, None);
+    }
+}
+
+#[test]
+fn silent_leader_keeps_its_name_until_another_node_claims_it() {
+    for condition in [Condition::Suspect, Condition::Unreachable] {
+        let mut world = World::deployed();
+        world.set_condition(world.agent_of("data-0"), condition);
+        expect_primary(&mut world, Some("data-0"));
+        for exit_code in [10, 1] {
+            check(&mut world, "data-1", exit_code);
+            expect_primary(&mut world, Some("data-1"));
+        }
+        world.crash("data-1");
+        expect_primary(&mut world, None);
+    }
+}
+
+#[test]
+fn suspect_node_is_unknown_and_delays_drains() {
+    let mut world = World::deployed();
+    let agent = world.agent_of("data-2");
+    world.set_condition(agent, Condition::Suspect);
+    world.tick();
+    let status = world.status();
+    let node = status.nodes.iter().find(|node| node.name == "data-2").unwrap();
+    assert_eq!((status.state, node.state), (ServiceState::Degraded, NodeState::Unknown));
+    let seconds = world.now.unix_ns / 1_000_000_000;
+    let sentence = format!("data-2 is unknown: {agent} has not answered for {seconds} s");
+    assert!(status.reasons.contains(&sentence) && status.problems.contains(&sentence));
+
+    world.set_condition(world.agent_of("data-1"), Condition::Draining);
+    world.wait(60);
+    assert!(world.checker.history.is_empty());
+    world.set_condition(agent, Condition::Up);
+    world.run_until(has_stopped_a_node);
+}
+
+#[test]
+fn silent_agent_delays_a_stop_that_has_passed_its_gate() {
+    let mut world = World::deployed();
+    world.act(NodeAction::Restart, "data-1").unwrap();
+    world.run_until(|world| world.cluster.find("before_stop", "").is_some());
+    world.set_condition(world.agent_of("data-2"), Condition::Suspect);
+    world.wait_because("the agent of data-2 does not answer");
+    world.fail_over();
+    world.wait(30);
+    world.set_condition(world.agent_of("data-2"), Condition::Unreachable);
+    world.wait(30);
+    assert!(!has_stopped_a_node(&world));
+    world.set_condition(world.agent_of("data-2"), Condition::Up);
+    assert!(world.finish().contains("stop data-1"));
+}
+
+#[test]
+fn no_server_stops_when_all_agents_return() {
+    let mut world = World::deployed();
+    for condition in [Condition::Suspect, Condition::Unreachable, Condition::Up] {
+        for agent in 0..AGENTS {
+            world.set_condition(agent, condition);
+            expect_primary(&mut world, Some("data-0"));
+        }
+        world.wait(900);
+        world.fail_over();
+    }
+    assert_eq!(world.finish(), "");
+}
+
+#[test]
+fn shutdown_stops_nodes_without_gates_or_failures_and_leader_hands_over() {
+    for (node, hook_exit_code, expected) in [
+        ("data-1", 0, "stop restart"),
+        ("data-0", 0, "before_stop stop restart after_start"),
+        ("data-0", 1, "stop restart after_start"),
+        ("data-0", 75, "stop restart after_start"),
+    ] {
+        let mut world = World::deployed();
+        world.exit_codes.extend([("gate", 1), ("before_stop", hook_exit_code)]);
+        world.set_condition(world.agent_of("data-2"), Condition::Suspect);
+        let agent = world.agent_of(node);
+        world.set_condition(agent, Condition::ShuttingDown);
+        for _ in 0..15 {
+            world.tick();
+            let status = world.status();
+            assert_ne!(status.state, ServiceState::Failed);
+            assert!(status.nodes.iter().all(|node| node.failed_task.is_none()));
+        }
+        assert!(world.cluster.tasks.values().all(|task| task.agent != agent));
+
+        (0..AGENTS).for_each(|agent| world.set_condition(agent, Condition::Up));
+        let history = world.finish();
+        let events = history.split(", ").filter_map(|line| line.strip_suffix(node));
+        assert_eq!(String::from_iter(events).trim_end(), expected);
+        assert_eq!(world.agent_of(node), agent);
+    }
+}
