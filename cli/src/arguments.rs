@@ -1,10 +1,11 @@
 //! Definition of the command line.
 
 use std::ffi::OsString;
+use std::sync::Arc;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, Args, Parser, Subcommand};
-use mezzo_sdk::{Identity, IdentityFlags, Master, Transport};
+use mezzo_sdk::{Identity, IdentityFlags, Master};
 
 use crate::admin::{DrainArguments, MaintenanceCommand, QuotaCommand, WeightsCommand};
 use crate::app::{AppArguments, DomainArguments, JobArguments};
@@ -13,7 +14,7 @@ use crate::can_i::CanIArguments;
 use crate::certs::CertsArguments;
 use crate::cluster::{ClusterCommand, LoginArguments, UsersCommand};
 use crate::completion::CompletionArguments;
-use crate::context::{ContextCommand, ContextName};
+use crate::context::{ContextCommand, ContextName, LeadersFile};
 #[cfg(feature = "daemons")]
 use crate::daemon::{self, dev::DevFlags};
 #[cfg(feature = "daemons")]
@@ -110,7 +111,8 @@ impl Global {
 
     /// Connects to the masters.
     pub(crate) async fn connect(&self) -> Result<Master, Failure> {
-        Ok(Master::connect_as(self.identity()?, Transport::Grpc, &self.master).await?)
+        let leaders = Arc::new(LeadersFile::locate());
+        Ok(Master::connect_with_memory(self.identity()?, &self.master, leaders).await?)
     }
 }
 
@@ -359,6 +361,7 @@ mod tests {
             ("completion", false, false),
             ("master repair", false, false),
             ("master recover-from-minority", false, false),
+            ("agent prepare-shutdown", false, false),
             ("agent repair", false, false),
             ("agent reset-term", false, false),
             ("log verify", false, false),

@@ -18,6 +18,7 @@ use serde::Serialize;
 
 use self::policy::PolicyFields;
 use crate::arguments::Global;
+use crate::conditions::warn_if_unknown;
 use crate::failure::Failure;
 use crate::find;
 use crate::output::{self, Row};
@@ -71,11 +72,14 @@ pub(crate) async fn explain(global: &Global, command: ExplainCommand) -> Result<
         }
         ExplainCommand::Pod { pod, framework } => {
             let framework = find::given_framework(&master, framework.as_deref()).await?;
-            let rows = pod::rows(&master.tasks().await?, &pod, framework.as_deref())?;
-            return output::print(global.output, &rows);
+            let tasks = master.tasks().await?;
+            let members = pod::members(&tasks, &pod, framework.as_deref())?;
+            warn_if_unknown(&master, &members).await;
+            return output::print(global.output, &pod::rows(&members));
         }
         ExplainCommand::Task { task, framework } => {
             let (task, _) = find::task_in_cluster(&master, &task, framework.as_deref()).await?;
+            warn_if_unknown(&master, &[&task]).await;
             return output::print(global.output, &history::status_rows(&task));
         }
     };
@@ -242,6 +246,7 @@ fn reason(verdict: &AgentsVerdict) -> String {
         }
         Obstacle::Constraints => "excluded by the framework's offer constraints",
         Obstacle::Kept => "held back for another framework that waits for a large offer",
+        Obstacle::Condition => "does not answer, or is shutting down",
         Obstacle::Policy => "excluded by the allocation policy",
     };
     text.to_owned()

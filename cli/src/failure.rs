@@ -108,6 +108,11 @@ impl Failure {
         ExitCode::from(self.code)
     }
 
+    /// Returns the message and its causes on one line.
+    pub(crate) fn without_hint(&self) -> String {
+        [std::slice::from_ref(&self.message), &self.causes].concat().join(": ")
+    }
+
     pub(crate) fn causes(&self) -> &[String] {
         &self.causes
     }

@@ -11,6 +11,7 @@
 //! | `scheduler` | the HTTP client of `app` and `service` |
 //! | `run` | `mezzo run`, a small framework |
 //! | `list` | `mezzo ps`, `mezzo agents`, `mezzo frameworks` |
+//! | `conditions` | agents that are suspect or shutting down |
 //! | `status`, `doctor`, `findings` | checks of the cluster and of this machine, and their report |
 //! | `masters` | listing and removing masters, leadership transfer |
 //! | `log` | inspection, backup and restore of the replicated log |
@@ -48,6 +49,7 @@ mod can_i;
 mod certs;
 mod cluster;
 mod completion;
+mod conditions;
 mod context;
 #[cfg(feature = "daemons")]
 mod daemon;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use mezzo_sdk::v1::master::{Call, call};
 
 use super::call_of;
+use super::pinned::Pinned;
 use crate::app::warn_about_quota_limits;
 use crate::arguments::Global;
 use crate::failure::{Failure, note};
@@ -31,13 +32,22 @@ pub(crate) struct DrainArguments {
     /// Mark the agent as permanently gone once all its tasks have ended.
     #[arg(long)]
     mark_gone: bool,
+
+    /// List the instances that cannot move to another agent, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
 }
 
 pub(crate) async fn drain(global: &Global, arguments: DrainArguments) -> Result<(), Failure> {
-    let DrainArguments { agent, graceful, deadline, max_grace, mark_gone } = arguments;
+    let DrainArguments { agent, graceful, deadline, max_grace, mark_gone, dry_run } = arguments;
     let master = global.connect().await?;
     let agent_id = find::agent_id(&master, &agent).await?;
     let id = agent_id.value.clone();
+    let pinned = Pinned::fetch(global, &master, &id).await;
+    if dry_run {
+        return pinned.print(global.output);
+    }
+    pinned.warn();
     let drain = call::DrainAgent {
         agent_id,
         max_grace_period: max_grace.and_then(|grace| grace.try_into().ok()),

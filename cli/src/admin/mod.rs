@@ -2,6 +2,7 @@
 
 mod agents;
 mod maintenance;
+mod pinned;
 mod quotas;
 mod weights;
 

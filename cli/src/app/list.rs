@@ -2,11 +2,12 @@
 
 use std::time::UNIX_EPOCH;
 
-use mezzo_marathon_model::api::{AppStatus, DeploymentState, InstanceState, PREFIX, Run, RunState};
+use mezzo_marathon_model::api::{AppStatus, DeploymentState, PREFIX, Run, RunState};
 use mezzo_marathon_model::{App, PathId, Timestamp};
 use serde::Serialize;
 
 use super::client::Client;
+use crate::conditions::Silence;
 use crate::failure::Failure;
 use crate::output::{self, Row};
 use crate::quantity::age;
@@ -17,7 +18,9 @@ const PROGRAM_CHARS_MAX: usize = 40;
 #[derive(Serialize)]
 pub(crate) struct AppRow {
     id: PathId,
-    pub(super) ready: usize,
+    ready: usize,
+    /// Number of instances on suspect agents.
+    unknown: usize,
     instances: u32,
     pub(crate) state: &'static str,
     /// The image, or else the command.
@@ -25,43 +28,44 @@ pub(crate) struct AppRow {
     version: Timestamp,
     /// URLs, separated by spaces.
     routes: Option<String>,
+    #[serde(skip)]
+    details: Option<String>,
 }
 
 impl AppRow {
     pub(crate) fn new(status: &AppStatus) -> AppRow {
-        let ready = status
-            .instances
-            .iter()
-            .filter(|instance| instance.state == InstanceState::Ready)
-            .count();
+        let AppStatus { app, target, ready, unknown, .. } = status;
         let state = match status.deployment.as_ref().map(|deployment| deployment.state) {
             _ if status.held => "held",
             Some(DeploymentState::AwaitingPromotion) => "canary",
             Some(DeploymentState::Paused) => "paused",
             _ if status.gave_up => "failed",
+            _ if *unknown > 0 => "degraded",
             _ if status.waiting.is_some() => "waiting",
             Some(_) => "deploying",
-            None if status.target == 0 => "stopped",
-            None if ready < status.target as usize => "degraded",
+            None if *target == 0 => "stopped",
+            None if *ready < *target as usize => "degraded",
             None => "running",
         };
-        let AppStatus { app, target, .. } = status;
         let routes = Some(urls(status).join(" ")).filter(|urls| !urls.is_empty());
         AppRow {
             id: app.id.clone(),
-            ready,
+            ready: *ready,
+            unknown: *unknown,
             instances: *target,
             state,
             program: program(app),
             version: app.version,
             routes,
+            details: unknown_instances(status),
         }
     }
 }
 
 impl Row for AppRow {
     const HEADINGS: &'static [&'static str] =
-        &["APP", "READY", "STATE", "PROGRAM", "CHANGED", "ROUTES"];
+        &["APP", "READY", "STATE", "PROGRAM", "CHANGED", "ROUTES", "DETAILS"];
+    const OPTIONAL_HEADINGS: &'static [&'static str] = &["DETAILS"];
 
     fn cells(&self) -> Vec<String> {
         vec![
@@ -71,6 +75,7 @@ impl Row for AppRow {
             output::truncated(&self.program, PROGRAM_CHARS_MAX),
             relative(self.version),
             or_dash(self.routes.clone()),
+            self.details.clone().unwrap_or_default(),
         ]
     }
 }
@@ -83,13 +88,16 @@ pub(super) struct JobRow {
     last_run_at: Option<Timestamp>,
     last_run_state: Option<RunState>,
     held: bool,
+    /// Number of tasks on suspect agents.
+    unknown: usize,
     program: String,
+    #[serde(skip)]
+    details: Option<String>,
 }
 
 impl JobRow {
-    pub(super) fn new(
-        AppStatus { app, last_run, next_run_at, held, .. }: &AppStatus,
-    ) -> Option<JobRow> {
+    pub(super) fn new(status: &AppStatus) -> Option<JobRow> {
+        let AppStatus { app, last_run, next_run_at, held, unknown, .. } = status;
         let schedule = app.mezzo.job.as_ref()?.schedule.as_ref();
         Some(JobRow {
             id: app.id.clone(),
@@ -101,14 +109,17 @@ impl JobRow {
             last_run_at: last_run.as_ref().map(|run| run.started_at),
             last_run_state: last_run.as_ref().map(|run| run.state),
             held: *held,
+            unknown: *unknown,
             program: program(app),
+            details: unknown_instances(status),
         })
     }
 }
 
 impl Row for JobRow {
     const HEADINGS: &'static [&'static str] =
-        &["JOB", "SCHEDULE", "NEXT RUN", "LAST RUN", "STATE", "PROGRAM"];
+        &["JOB", "SCHEDULE", "NEXT RUN", "LAST RUN", "STATE", "PROGRAM", "DETAILS"];
+    const OPTIONAL_HEADINGS: &'static [&'static str] = &["DETAILS"];
 
     fn cells(&self) -> Vec<String> {
         vec![
@@ -118,6 +129,7 @@ impl Row for JobRow {
             or_dash(self.last_run_at.map(relative)),
             if self.held { "held".to_owned() } else { or_dash(self.last_run_state.map(word)) },
             output::truncated(&self.program, PROGRAM_CHARS_MAX),
+            self.details.clone().unwrap_or_default(),
         ]
     }
 }
@@ -152,6 +164,21 @@ pub(super) async fn jobs(client: &Client, group: &PathId) -> Result<(), Failure>
 pub(super) async fn runs(client: &Client, id: &PathId) -> Result<(), Failure> {
     let runs: Vec<Run> = client.get(&format!("{PREFIX}/runs{id}")).await?;
     output::print(client.global.output, &runs)
+}
+
+/// Returns a text such as `2 of 3 ready, 1 unknown: 10.0.0.21 has not answered for 4 s`. Omits the ready tasks of a job.
+pub(crate) fn readiness(status: &AppStatus) -> String {
+    let mut parts = Vec::new();
+    if status.app.mezzo.job.is_none() {
+        parts.push(format!("{} of {} ready", status.ready, status.target));
+    }
+    parts.extend(unknown_instances(status));
+    parts.join(", ")
+}
+
+fn unknown_instances(AppStatus { unknown, silent_agents, .. }: &AppStatus) -> Option<String> {
+    let silences = silent_agents.iter().map(|agent| Silence::from(agent).to_string());
+    (*unknown > 0).then(|| format!("{unknown} unknown: {}", Vec::from_iter(silences).join(", ")))
 }
 
 /// Returns the URLs of an app's routes.

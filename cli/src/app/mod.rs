@@ -30,7 +30,7 @@ pub(crate) use self::drain::warn_about_quota_limits;
 pub(crate) use self::flags::persistent_volume_name;
 use self::flags::{Draft, ServiceFlags, TaskFlags};
 pub(crate) use self::job::{JobArguments, job};
-pub(crate) use self::list::AppRow;
+pub(crate) use self::list::{AppRow, readiness};
 use crate::arguments::Global;
 use crate::failure::Failure;
 use crate::logs::LogOptions;

@@ -12,6 +12,7 @@ use tokio::time::sleep;
 
 use super::client::{Client, RequestError};
 use super::list;
+use crate::conditions::Silence;
 use crate::failure::{Failure, note};
 
 /// Minimum time between two reads of the state. A busy scheduler reports changes all the time.
@@ -103,7 +104,13 @@ pub(super) async fn run(client: &Client, id: &PathId, number: u64) -> Result<(),
         };
         let status = client.status(id).await?;
         let wanted = status.app.mezzo.job.as_ref().map_or(0, |job| job.completions);
-        let others = counts([(status.instances.len(), "running"), (run.failed as usize, "failed")]);
+        let silent =
+            status.instances.iter().filter(|instance| instance.silent_since.is_some()).count();
+        let others = counts([
+            (status.instances.len() - silent, "running"),
+            (silent, "unknown"),
+            (run.failed as usize, "failed"),
+        ]);
         lines.report(
             &status,
             run.started_at,
@@ -171,14 +178,15 @@ async fn statuses(client: &Client, ids: &[PathId]) -> Result<Vec<AppStatus>, Req
 
 /// Returns a text such as `1 of 3 ready, 2 starting, 3 old`.
 fn instance_counts(status: &AppStatus) -> String {
-    let (old, others): (Vec<_>, Vec<_>) = status
-        .instances
-        .iter()
-        .partition(|instance| instance.outdated && instance.state != InstanceState::Stopping);
+    let (old, others): (Vec<_>, Vec<_>) = status.instances.iter().partition(|instance| {
+        instance.outdated
+            && !matches!(instance.state, InstanceState::Stopping | InstanceState::Unknown)
+    });
     let count = |state| others.iter().filter(|instance| instance.state == state).count();
     let rest = counts([
         (count(InstanceState::Starting), "starting"),
         (count(InstanceState::Unhealthy), "unhealthy"),
+        (count(InstanceState::Unknown), "unknown"),
         (count(InstanceState::Unreachable), "unreachable"),
         (old.len(), "old"),
         (count(InstanceState::Stopping), "stopping"),
@@ -206,11 +214,13 @@ struct Lines {
     start: Instant,
     /// The latest failure, progress and reason for waiting of each app.
     printed: BTreeMap<PathId, [Option<String>; 3]>,
+    /// The start of the latest reported silence of each host. The text of a silence changes every second.
+    silent_since: BTreeMap<String, Timestamp>,
 }
 
 impl Lines {
     fn new() -> Lines {
-        Lines { start: Instant::now(), printed: BTreeMap::new() }
+        Lines { start: Instant::now(), printed: BTreeMap::new(), silent_since: BTreeMap::new() }
     }
 
     fn report(&mut self, status: &AppStatus, since: Timestamp, progress: String) {
@@ -228,6 +238,12 @@ impl Lines {
             }
         }
         self.printed.insert(id.clone(), printed);
+        for agent in &status.silent_agents {
+            if self.silent_since.get(&agent.host).is_none_or(|reported| *reported < agent.since) {
+                self.silent_since.insert(agent.host.clone(), agent.since);
+                self.print(&Silence::from(agent).to_string());
+            }
+        }
     }
 
     fn print(&self, text: &str) {

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::client::Client;
 use super::holds;
-use super::list::{self, AppRow, JobRow, or_dash, relative, word};
+use super::list::{self, AppRow, JobRow, or_dash, readiness, relative, word};
 use super::logs::short_task_id;
 use crate::failure::Failure;
 use crate::output::{self, Format, Row};
@@ -29,7 +29,7 @@ pub(super) async fn definition(client: &Client, id: &PathId) -> Result<(), Failu
 
 pub(super) async fn status(client: &Client, id: &PathId) -> Result<(), Failure> {
     let mut status = client.status(id).await?;
-    status.instances.sort_by_key(|instance| instance.index);
+    status.instances.sort_by_key(|instance| (instance.index, instance.spare));
     let lines = facts(&status).into_iter().filter_map(|(label, value)| {
         let value = value.filter(|value| !value.is_empty())?;
         Some(format!("{label:<14}{}\n", terminal::escape_name(&value)))
@@ -53,8 +53,12 @@ pub(super) async fn explain(client: &Client, id: &PathId) -> Result<(), Failure>
 }
 
 fn facts(status: &AppStatus) -> Vec<(&'static str, Option<String>)> {
-    let AppStatus { app, target, deployment, last_run, last_failure, .. } = status;
-    let (AppRow { state, ready, .. }, job) = (AppRow::new(status), JobRow::new(status));
+    let AppStatus { app, deployment, last_run, last_failure, .. } = status;
+    let job = JobRow::new(status);
+    let state = match job {
+        Some(_) => readiness(status),
+        None => format!("{}, {}", AppRow::new(status).state, readiness(status)),
+    };
     let constraints = Vec::from_iter(app.constraints.iter().map(|words| words.join(":")));
     let last_run = last_run
         .as_ref()
@@ -65,7 +69,7 @@ fn facts(status: &AppStatus) -> Vec<(&'static str, Option<String>)> {
     let total = app.instance_resources();
     vec![
         ("Name:", Some(app.id.to_string())),
-        ("State:", job.is_none().then(|| format!("{state}, {ready} of {target} ready"))),
+        ("State:", Some(state)),
         ("Waiting:", status.waiting.clone()),
         ("Paused:", deployment.as_ref().and_then(|deployment| deployment.reason.clone())),
         ("Containers:", Some(list::containers(app))),
@@ -91,16 +95,24 @@ fn with_table(text: String, rows: &[impl Row]) -> String {
 
 impl Row for Instance {
     const HEADINGS: &'static [&'static str] =
-        &["INDEX", "STATE", "HOST", "PORTS", "STARTED", "TASK"];
+        &["INDEX", "STATE", "HOST", "PORTS", "STARTED", "TASK", "LAST ANSWER"];
+    const OPTIONAL_HEADINGS: &'static [&'static str] = &["LAST ANSWER"];
 
     fn cells(&self) -> Vec<String> {
+        let marks = match (self.spare, self.outdated) {
+            (true, true) => " (spare, old)",
+            (true, false) => " (spare)",
+            (false, true) => " (old)",
+            (false, false) => "",
+        };
         vec![
             self.index.to_string(),
-            word(self.state) + if self.outdated { " (old)" } else { "" },
+            word(self.state) + marks,
             self.host.clone(),
             or_dash(Some(Vec::from_iter(self.ports.iter().map(u16::to_string)).join(","))),
             or_dash(self.started_at.map(relative)),
             short_task_id(&self.task_id).to_owned(),
+            self.silent_since.map(relative).unwrap_or_default(),
         ]
     }
 }

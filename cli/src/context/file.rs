@@ -63,6 +63,11 @@ impl ContextsFile {
         self.path.with_extension("identities").join(name.to_string())
     }
 
+    /// Returns the path of the file with the latest leaders, or `None` for a user without contexts.
+    pub(super) fn leaders_path(&self) -> Option<PathBuf> {
+        self.path.is_file().then(|| self.path.with_extension("leaders"))
+    }
+
     pub(crate) fn read(&self) -> Result<Contexts, Failure> {
         let message = format!("could not read the contexts in {}", self.path.display());
         match fs::read(&self.path) {

@@ -8,12 +8,14 @@
 
 mod commands;
 mod file;
+mod leaders;
 mod renewal;
 mod selection;
 mod settings;
 
 pub(crate) use self::commands::{ContextCommand, context};
 pub(crate) use self::file::ContextsFile;
+pub(crate) use self::leaders::LeadersFile;
 pub(crate) use self::renewal::renew_certificate;
 pub(crate) use self::selection::select;
 #[cfg(feature = "daemons")]

@@ -1,16 +1,18 @@
 //! `mezzo agent`.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
-use mezzo_agent::Shutdown;
+use mezzo_agent::{Shutdown, ShutdownError, cancel_shutdown, prepare_shutdown};
 use mezzo_telemetry::{ServiceManager, init_logging};
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::repair;
 use super::signals::Signals;
 use crate::arguments::{Global, hidden_global_flags};
-use crate::failure::Failure;
+use crate::failure::{Failure, note};
 use crate::output::print_text;
+use crate::quantity::parse_duration;
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -38,6 +40,17 @@ pub(crate) struct Flags {
 
 #[derive(Debug, clap::Subcommand)]
 enum AgentCommand {
+    /// Move and stop this machine's apps and services before a shutdown or reboot.
+    #[command(long_about = "\
+Move and stop this machine's apps and services before a shutdown or reboot.
+
+Run this as root while the agent runs. Under systemd, the Debian package does so at each shutdown. \
+The schedulers have 25 s to move their tasks, and the agent then stops the rest. No app or service \
+starts here until the next boot, or until --cancel. Tasks of Mesos frameworks and of `mezzo run` \
+keep running.")]
+    #[command(args(hidden_global_flags()))]
+    PrepareShutdown(ShutdownArguments),
+
     /// Check and repair the store of an agent that no longer starts.
     #[command(long_about = "\
 Check and repair the store of an agent that no longer starts.
@@ -66,6 +79,46 @@ right cluster.")]
     ResetTerm(StoreArguments),
 }
 
+#[derive(Debug, clap::Args)]
+struct ShutdownArguments {
+    /// Let apps and services run here again, because the machine stays up.
+    #[arg(long)]
+    cancel: bool,
+
+    /// Stop waiting after this time, and exit with 1. The tasks continue to stop.
+    // The default covers the time for moves and the default grace period of a service's node.
+    #[arg(
+        long,
+        env = "MEZZO_SHUTDOWN_TIMEOUT",
+        value_name = "TIME",
+        default_value = "3m",
+        value_parser = parse_duration
+    )]
+    timeout: Duration,
+
+    /// The agent's runtime directory.
+    #[arg(
+        long,
+        alias = "runtime_dir",
+        env = "MEZZO_RUNTIME_DIR",
+        default_value = "/run/mezzo/agent"
+    )]
+    runtime_dir: PathBuf,
+}
+
+impl ShutdownArguments {
+    async fn run(self) -> Result<(), Failure> {
+        let failure = |error: ShutdownError| Failure::of(&error);
+        if self.cancel {
+            cancel_shutdown(&self.runtime_dir).await.map_err(failure)?;
+            return print_text("the agent expects no shutdown\n");
+        }
+        let summary =
+            prepare_shutdown(&self.runtime_dir, self.timeout, note).await.map_err(failure)?;
+        print_text(&format!("{summary}\n"))
+    }
+}
+
 /// Location of a stopped agent's store.
 #[derive(Debug, clap::Args)]
 struct StoreArguments {
@@ -83,6 +136,7 @@ struct StoreArguments {
 /// cluster.
 pub(crate) async fn run(global: &Global, flags: Flags) -> Result<(), Failure> {
     match flags.task {
+        Some(AgentCommand::PrepareShutdown(arguments)) => return arguments.run().await,
         Some(AgentCommand::Repair { records: StoreArguments { work_dir }, yes }) => {
             let report =
                 mezzo_agent::repair(&work_dir, yes).map_err(|error| Failure::of(&error))?;

@@ -1,5 +1,6 @@
 //! `mezzo explain pod`: the statuses of a pod's tasks, merged so that causes precede their effects.
 
+use mezzo_sdk::v1::Task;
 use mezzo_sdk::v1::master::response::GetTasks;
 use serde::Serialize;
 
@@ -15,12 +16,12 @@ pub(super) struct PodStatusRow {
     status: StatusRow,
 }
 
-/// Returns the statuses of all tasks of the pod, the oldest first.
-pub(super) fn rows(
-    tasks: &GetTasks,
+/// Returns the tasks of a pod.
+pub(super) fn members<'t>(
+    tasks: &'t GetTasks,
     pod: &str,
     framework: Option<&str>,
-) -> Result<Vec<PodStatusRow>, Failure> {
+) -> Result<Vec<&'t Task>, Failure> {
     let members = Vec::from_iter(all_tasks(tasks).filter(|task| {
         pod_of(task) == Some(pod) && framework.is_none_or(|id| task.framework_id.value == id)
     }));
@@ -32,12 +33,17 @@ pub(super) fn rows(
         return Err(Failure::new(format!("several frameworks have a pod '{pod}'"))
             .hint("choose a framework with --framework"));
     }
+    Ok(members)
+}
+
+/// Returns the statuses of all tasks of a pod, the oldest first.
+pub(super) fn rows(members: &[&Task]) -> Vec<PodStatusRow> {
     let mut rows = Vec::from_iter(members.iter().flat_map(|task| {
         let row = |status| PodStatusRow { task_id: task.task_id.value.clone(), status };
         status_rows(task).into_iter().map(row)
     }));
     rows.sort_by(|a, b| a.status.order(&b.status));
-    Ok(rows)
+    rows
 }
 
 impl Row for PodStatusRow {

@@ -4,6 +4,7 @@ use mezzo_sdk::v1::master::response::get_agents::{Agent, Away};
 use mezzo_sdk::v1::{AgentInfo, DrainState, TimeInfo};
 use serde::Serialize;
 
+use crate::conditions::{Condition, Suspect};
 use crate::list::amount;
 use crate::output::Row;
 use crate::quantity;
@@ -14,17 +15,23 @@ pub(crate) struct AgentRow {
     agent_id: String,
     hostname: String,
     port: i32,
+    /// True if the leader could not connect to `port` when the agent registered.
+    port_blocked: bool,
     /// One of:
     ///
     /// - `active`: connected and accepting tasks
     /// - `deactivated`: connected, but an operator stopped its offers
     /// - `draining`, `drained`: its tasks are being moved or killed, or were killed, at an operator's request
+    /// - `shutting_down`: its machine has announced a shutdown or reboot
+    /// - `suspect`: has stopped answering, so the states of its tasks are unknown
     /// - `disconnected`: not connected, but expected to return
     /// - `recovering`: in the registry, but not re-registered since the last failover
     /// - `unreachable`: unresponsive or disconnected for too long; may still return
     /// - `gone`: marked gone by an operator; not allowed to register again
     state: &'static str,
-    /// Time at which the state was entered, if the master reports it.
+    /// For a suspect agent: `machine`, `daemon` or `shutdown`.
+    cause: Option<&'static str>,
+    /// Time at which the state was entered, if the master reports it. For a suspect agent, the time of its last answer.
     since: Option<f64>,
     version: Option<String>,
     registered: Option<f64>,
@@ -62,6 +69,7 @@ impl AgentRow {
         let (allocated, lent) = &quantity::split_revocable(&agent.allocated_resources);
         let (offered, _) = &quantity::split_revocable(&agent.offered_resources);
         AgentRow {
+            port_blocked: agent.port_blocked(),
             state,
             since,
             version: Some(agent.version.clone()).filter(|version| !version.is_empty()),
@@ -91,7 +99,9 @@ impl AgentRow {
             agent_id: info.id.as_ref().map(|id| id.value.clone()).unwrap_or_default(),
             hostname: info.hostname.clone(),
             port: info.port(),
+            port_blocked: false,
             state: "recovering",
+            cause: None,
             since: None,
             version: None,
             registered: None,
@@ -121,12 +131,29 @@ impl AgentRow {
         AgentRow { state, since, age_seconds, ..AgentRow::recovered(&agent.agent_info) }
     }
 
+    /// Replaces the state with the agent's condition, which is more urgent than a drain or a lost connection.
+    pub(crate) fn with_condition(self, condition: Option<Condition<'_>>, now: f64) -> Self {
+        match condition {
+            Some(Condition::Suspect(Suspect { silence, cause, .. })) => AgentRow {
+                state: "suspect",
+                cause: Some(cause.name()),
+                since: Some(silence.since),
+                age_seconds: Some(now - silence.since),
+                ..self
+            },
+            Some(Condition::ShuttingDown) => {
+                AgentRow { state: "shutting_down", since: None, age_seconds: None, ..self }
+            }
+            None => self,
+        }
+    }
+
     pub(crate) fn sort_key(&self) -> (&str, i32) {
         (&self.hostname, self.port)
     }
 }
 
-/// Returns the state of a registered agent.
+/// Returns the state of a registered agent, without regard to its [`Condition`].
 pub(crate) fn agent_state(agent: &Agent) -> &'static str {
     let drain = agent.drain_info.as_ref().map(|info| info.state());
     if drain == Some(DrainState::Draining) {
@@ -142,7 +169,8 @@ pub(crate) fn agent_state(agent: &Agent) -> &'static str {
     }
 }
 
-fn seconds(time: TimeInfo) -> f64 {
+/// Converts a time to seconds since 1970.
+pub(crate) fn seconds(time: TimeInfo) -> f64 {
     time.nanoseconds as f64 / 1e9
 }
 
@@ -156,7 +184,10 @@ impl Row for AgentRow {
         vec![
             self.agent_id.clone(),
             format!("{}:{}", self.hostname, self.port),
-            self.state.to_owned(),
+            match self.cause {
+                Some(cause) => format!("{} ({cause})", self.state),
+                None => self.state.replace('_', " "),
+            },
             self.age_seconds.map_or_else(|| "-".to_owned(), quantity::age),
             usage(self.cpus_allocated, self.cpus),
             format!("{} MB", usage(self.mem_mb_allocated, self.mem_mb)),

@@ -20,7 +20,11 @@ pub(super) struct DiskUsage(HashMap<[String; 3], ResourceStatistics>);
 
 impl DiskUsage {
     /// Calls the agents that run `tasks`. Leaves out the agents that refuse or are slow.
-    pub(super) async fn fetch(master: &Master, agents: &[Agent], tasks: &[&Task]) -> Self {
+    pub(super) async fn fetch(
+        master: &Master,
+        agents: impl Iterator<Item = &Agent>,
+        tasks: &[&Task],
+    ) -> Self {
         let running = tasks.iter().filter(|task| task.state() == TaskState::TaskRunning);
         let wanted: HashSet<_> = running.map(|task| &task.agent_id.value).collect();
         let call = async |agent: &Agent| {

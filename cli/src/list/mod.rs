@@ -13,10 +13,11 @@ use mezzo_sdk::v1::master::response::GetTasks;
 use mezzo_sdk::{is_terminal, v1};
 
 use crate::arguments::Global;
-use crate::failure::{Failure, note};
+use crate::conditions::Conditions;
+use crate::failure::{Failure, note, warn};
 use crate::find;
 use crate::list::agent_row::AgentRow;
-pub(crate) use crate::list::agent_row::agent_state;
+pub(crate) use crate::list::agent_row::{agent_state, seconds};
 use crate::list::disk_usage::DiskUsage;
 use crate::list::framework_row::FrameworkRow;
 use crate::list::task_row::TaskRow;
@@ -79,10 +80,17 @@ pub(crate) async fn tasks(global: &Global, arguments: &PsArguments) -> Result<()
         .filter(|task| framework.as_ref().is_none_or(|id| task.framework_id.value == *id))
         .filter(|task| arguments.pod.as_deref().is_none_or(|pod| pod_of(task) == Some(pod)))
         .collect();
-    let usage = DiskUsage::fetch(&master, &agents.agents, &listed).await;
+    let conditions = Conditions::new(&agents);
+    if let Some(unlisted) = conditions.unlisted_tasks() {
+        warn(&unlisted);
+    }
+    let answering = agents.agents.iter().filter(|agent| !conditions.is_suspect(&agent.agent_info));
+    let usage = DiskUsage::fetch(&master, answering, &listed).await;
     let mut rows = Vec::from_iter(listed.into_iter().map(|task| {
         let hostname = hostnames.get(task.agent_id.value.as_str()).copied();
-        TaskRow::new(task, hostname, now).with_disk_usage(usage.of(task))
+        TaskRow::new(task, hostname, now)
+            .with_disk_usage(usage.of(task))
+            .with_silence(conditions.silence_of_task(task), now)
     }));
     let connected = frameworks.frameworks.iter().filter(|framework| framework.connected);
     let infos = connected.map(|framework| &framework.framework_info).filter(|info| {
@@ -120,11 +128,13 @@ pub(crate) async fn agents(global: &Global) -> Result<(), Failure> {
     let master = global.connect().await?;
     let agents = master.agents().await?;
     let now = now_seconds();
-    let mut rows: Vec<AgentRow> = agents
-        .agents
-        .iter()
-        .map(|agent| AgentRow::registered(agent, now))
-        .chain(agents.recovered_agents.iter().map(AgentRow::recovered))
+    let conditions = Conditions::new(&agents);
+    let registered =
+        agents.agents.iter().map(|agent| (&agent.agent_info, AgentRow::registered(agent, now)));
+    let recovered = agents.recovered_agents.iter().map(|info| (info, AgentRow::recovered(info)));
+    let mut rows: Vec<AgentRow> = registered
+        .chain(recovered)
+        .map(|(info, row)| row.with_condition(conditions.of_agent(info), now))
         .chain(
             agents
                 .unreachable_agents

@@ -5,6 +5,7 @@ use mezzo_sdk::v1::{CheckStatusInfo, FrameworkInfo, ResourceStatistics, Task, Ta
 use mezzo_sdk::{ProcessExit, is_terminal, state_name};
 use serde::Serialize;
 
+use crate::conditions::Silence;
 use crate::find::last_status_time;
 use crate::images::short_digest;
 use crate::list::task_network::TaskNetwork;
@@ -25,6 +26,8 @@ pub(crate) struct TaskRow {
     pod: Option<String>,
     /// State in Mesos' spelling, such as `TASK_RUNNING`; `waiting` for tasks that wait for an offer.
     state: &'static str,
+    /// Time of the last answer of a suspect agent. `state` is then only the last known state.
+    silent_since: Option<f64>,
     framework_id: String,
     agent_id: String,
     /// The agent's host name, if it is connected.
@@ -85,6 +88,7 @@ impl TaskRow {
             name: task.name.clone(),
             pod: pod_of(task).map(str::to_owned),
             state: state_name(task.state),
+            silent_since: None,
             framework_id: task.framework_id.value.clone(),
             agent_id: task.agent_id.value.clone(),
             agent: hostname.map(str::to_owned),
@@ -132,6 +136,20 @@ impl TaskRow {
             return self;
         };
         TaskRow { disk_used_bytes, disk_limit_bytes, ..self }
+    }
+
+    /// Marks the task as unknown if its agent is silent. The results of its checks are then out of date.
+    pub(crate) fn with_silence(self, silence: Option<Silence<'_>>, now: f64) -> Self {
+        let Some(silence) = silence else { return self };
+        TaskRow {
+            silent_since: Some(silence.since),
+            age_seconds: Some(now - silence.since),
+            message: Some(silence.to_string()),
+            healthy: None,
+            check: None,
+            unknown_health: false,
+            ..self
+        }
     }
 
     /// Builds a single row that stands for all of a framework's tasks that are still waiting for an offer.
@@ -202,10 +220,13 @@ impl TaskRow {
         }
     }
 
-    /// Returns why the task waits, which image it runs, or how it ended.
+    /// Returns why the task waits or is unknown, which image it runs, or how it ended.
     fn details(&self) -> String {
         let message = || shortened(self.message.as_deref().unwrap_or_default());
         let has_ended = TaskState::from_str_name(self.state).is_some_and(is_terminal);
+        if self.silent_since.is_some() {
+            return self.message.clone().unwrap_or_default();
+        }
         if let Some(cause) = self.kill_cause() {
             return cause.to_owned();
         }
@@ -256,7 +277,10 @@ impl Row for TaskRow {
             self.task_id.clone(),
             self.name.clone(),
             self.pod.clone().unwrap_or_default(),
-            self.state.trim_start_matches("TASK_").to_lowercase(),
+            match self.silent_since {
+                Some(_) => "unknown".to_owned(),
+                None => self.state.trim_start_matches("TASK_").to_lowercase(),
+            },
             self.health(),
             self.age_seconds.map_or_else(|| "-".to_owned(), quantity::age),
             self.agent.clone().unwrap_or_else(|| self.agent_id.clone()),
@@ -394,7 +418,7 @@ mod tests {
         assert_eq!(
             json,
             concat!(
-                r#"{"task_id":"web.1","name":"web","pod":null,"state":"TASK_FAILED","framework_id":"f","#,
+                r#"{"task_id":"web.1","name":"web","pod":null,"state":"TASK_FAILED","silent_since":null,"framework_id":"f","#,
                 r#""agent_id":"a","agent":null,"user":null,"role":"ads","#,
                 r#""image":null,"image_digest":null,"cpus":0.1,"mem_mb":32.0,"#,
                 r#""disk_mb":0.0,"disk_used_bytes":null,"disk_limit_bytes":null,"ports":"","addresses":[],"port_mappings":[],"#,

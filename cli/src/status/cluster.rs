@@ -6,6 +6,7 @@ use mezzo_sdk::v1::master::response::{GetAgents, GetFrameworks, GetTasks};
 use mezzo_sdk::v1::{Metric, Resource, TaskState};
 
 use super::tally::Tally;
+use crate::conditions::Conditions;
 use crate::findings::{Check, Finding};
 use crate::list::{agent_state, all_tasks, amount, now_seconds};
 use crate::masters::master_state;
@@ -69,26 +70,8 @@ pub(super) fn certificate(metrics: &[Metric]) -> Option<Finding> {
     })
 }
 
-pub(super) fn agents(list: &GetAgents) -> Finding {
-    let check = Check("agents");
-    let mut tally = Tally::new(&["disconnected", "recovering", "unreachable"]);
-    list.agents.iter().for_each(|agent| tally.add(agent_state(agent), &agent.agent_info.hostname));
-    list.recovered_agents.iter().for_each(|info| tally.add("recovering", &info.hostname));
-    list.unreachable_agents
-        .iter()
-        .for_each(|agent| tally.add("unreachable", &agent.agent_info.hostname));
-    let remedy = "run `mezzo doctor` on the missing agents";
-    if !tally.has("active") {
-        return check.error(
-            format!("{tally}, so no task can start"),
-            format!("add or reactivate an agent, or {remedy}"),
-        );
-    }
-    tally.finding(check, remedy)
-}
-
 /// Sums the resources of the active agents, without revocable resources.
-pub(super) fn resources(list: &GetAgents) -> Finding {
+pub(super) fn resources(list: &GetAgents, conditions: &Conditions<'_>) -> Finding {
     let kinds = [
         ("cpus", "CPUs", 1.0),
         ("gpus", "GPUs", 1.0),
@@ -99,7 +82,9 @@ pub(super) fn resources(list: &GetAgents) -> Finding {
         let of = |resources: &[Resource]| {
             quantity::scalar(&quantity::split_revocable(resources).0, name)
         };
-        let active = list.agents.iter().filter(|agent| agent_state(agent) == "active");
+        let active = list.agents.iter().filter(|agent| {
+            agent_state(agent) == "active" && conditions.of_agent(&agent.agent_info).is_none()
+        });
         let (allocated, total) = active.fold((0.0, 0.0), |(allocated, total), agent| {
             (allocated + of(&agent.allocated_resources), total + of(&agent.total_resources))
         });
@@ -118,11 +103,16 @@ pub(super) fn frameworks(list: &GetFrameworks) -> Finding {
     Check("frameworks").ok(format!("{connected} of {} connected", list.frameworks.len()))
 }
 
-pub(super) fn tasks(list: &GetTasks, frameworks: &GetFrameworks) -> Finding {
-    let mut tally = Tally::new(&["unhealthy", "unreachable", "waiting"]);
+pub(super) fn tasks(
+    list: &GetTasks,
+    frameworks: &GetFrameworks,
+    conditions: &Conditions<'_>,
+) -> Finding {
+    let mut tally = Tally::new(&["unhealthy", "unknown", "unreachable", "waiting"]);
     for task in all_tasks(list).filter(|task| !is_terminal(task.state())) {
         let is_unhealthy = task.statuses.last().is_some_and(|status| status.healthy == Some(false));
         let state = match task.state() {
+            _ if conditions.silence_of_task(task).is_some() => "unknown".to_owned(),
             TaskState::TaskRunning if is_unhealthy => "unhealthy".to_owned(),
             state => state.as_str_name().trim_start_matches("TASK_").to_lowercase(),
         };
@@ -133,5 +123,11 @@ pub(super) fn tasks(list: &GetTasks, frameworks: &GetFrameworks) -> Finding {
             tally.add_many("waiting", &framework.framework_info.name, waiting.count);
         }
     }
-    tally.finding(Check("tasks"), "`mezzo ps` shows the reasons")
+    let check = Check("tasks");
+    match conditions.unlisted_tasks() {
+        Some(unlisted) => {
+            check.warning(format!("{tally}; {unlisted}"), "`mezzo agents` shows the silent agents")
+        }
+        None => tally.finding(check, "`mezzo ps` shows the reasons"),
+    }
 }

@@ -8,13 +8,13 @@ use mezzo_services_core::api::{ServiceState, ServiceStatus};
 use serde::de::DeserializeOwned;
 
 use super::tally::Tally;
-use crate::app::AppRow;
+use crate::app::{AppRow, readiness};
 use crate::arguments::Global;
 use crate::findings::{Check, Finding, Level, in_time};
 use crate::scheduler::{Client, RequestError, candidates};
 
-/// Maximum number of services whose problems are listed, which keeps the report on one screen.
-const SERVICES_MAX: usize = 5;
+/// Maximum number of apps or services whose problems are listed, which keeps the report on one screen.
+const PROBLEMS_MAX: usize = 5;
 
 /// The answer of a scheduler.
 pub(super) struct Summary<T> {
@@ -54,7 +54,13 @@ fn summarize_apps(check: Check, statuses: &[AppStatus], held: &[Held]) -> Findin
     for held in held {
         tally.add("held", held.id.as_str());
     }
-    tally.finding(check, "`mezzo app explain APP` gives the reason")
+    let remedy = "`mezzo app explain APP` gives the reason";
+    let unknown = statuses.iter().filter(|status| status.unknown > 0);
+    let problems = unknown.map(|status| format!("{}: {}", status.app.id, readiness(status)));
+    match join_problems(problems.collect()) {
+        Some(problems) => check.warning(format!("{tally}; {problems}"), remedy),
+        None => tally.finding(check, remedy),
+    }
 }
 
 pub(super) async fn services(
@@ -86,8 +92,12 @@ fn service_problems(statuses: &[ServiceStatus]) -> Option<String> {
             parts.push(format!("{name}: {state}"));
         }
     }
-    if parts.len() > SERVICES_MAX {
-        let omitted = parts.split_off(SERVICES_MAX).len();
+    join_problems(parts)
+}
+
+fn join_problems(mut parts: Vec<String>) -> Option<String> {
+    if parts.len() > PROBLEMS_MAX {
+        let omitted = parts.split_off(PROBLEMS_MAX).len();
         parts.push(format!("{omitted} more"));
     }
     (!parts.is_empty()).then(|| parts.join("; "))

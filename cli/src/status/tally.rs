@@ -27,10 +27,19 @@ impl Tally {
     }
 
     pub(super) fn add_many(&mut self, state: &str, name: &str, count: usize) {
+        self.insert(state, count, || truncated(name, NAME_CHARS_MAX));
+    }
+
+    /// Adds an item with a clause instead of its name. The clause is not truncated.
+    pub(super) fn add_described(&mut self, state: &str, clause: String) {
+        self.insert(state, 1, || clause);
+    }
+
+    fn insert(&mut self, state: &str, count: usize, name: impl FnOnce() -> String) {
         let (total, names) = self.states.entry(state.to_owned()).or_default();
         *total = total.saturating_add(count);
         if self.faults.contains(&state) && names.len() < NAMES_MAX {
-            names.push(truncated(name, NAME_CHARS_MAX));
+            names.push(name());
         }
     }
 

@@ -17,6 +17,7 @@ use mezzo_sdk::v1::resource::disk_info::source;
 
 use super::tally::Tally;
 use super::volume_owner::Owner;
+use crate::conditions::Conditions;
 use crate::findings::{Check, Finding};
 use crate::usage::amount::bytes;
 
@@ -84,19 +85,25 @@ impl Volume {
 #[derive(Debug, Default)]
 pub(super) struct Usage {
     volumes: Vec<Volume>,
-    /// Host names of the agents that are disconnected, have refused the call, or were too slow.
+    /// Host names of the agents that are disconnected or suspect, have refused the call, or were too slow.
     silent_hosts: Vec<String>,
 }
 
 impl Usage {
-    pub(super) async fn fetch(master: &Master, list: &GetAgents) -> Self {
+    pub(super) async fn fetch(
+        master: &Master,
+        list: &GetAgents,
+        conditions: &Conditions<'_>,
+    ) -> Self {
         let mut pending = BTreeMap::new();
         for (index, agent) in list.agents.iter().enumerate() {
             if agent.total_resources.iter().any(is_persistent_volume) {
                 pending.insert(index, agent);
             }
         }
-        let calls = stream::iter(pending.clone())
+        let mut answering = pending.clone();
+        answering.retain(|_, agent| !conditions.is_suspect(&agent.agent_info));
+        let calls = stream::iter(answering)
             .map(async |(index, agent)| (index, volumes_of(master, agent).await));
         let answers = calls.buffer_unordered(AGENTS_AT_ONCE);
         let mut answers = pin!(answers.take_until(tokio::time::sleep(TIMEOUT)));

@@ -41,6 +41,11 @@ pub(crate) struct ServiceFlags {
     #[arg(long, value_name = "N")]
     max_restarts: Option<u32>,
 
+    /// Start a spare for an instance whose machine stops answering; both may then run [default: true for stateless apps
+    /// with several instances]
+    #[arg(long, value_name = "BOOL")]
+    spare: Option<bool>,
+
     /// Shell command to run in an instance before its stop signal.
     #[arg(long, value_name = "LINE")]
     pre_stop: Option<String>,
@@ -111,6 +116,7 @@ impl ServiceFlags {
         }
         draft.set("mezzo/routes", &self.route);
         draft.set("mezzo/restart/attempts", self.max_restarts);
+        draft.set("mezzo/spare", self.spare);
         draft.set("mezzo/preStop/command", &self.pre_stop);
         draft.set("mezzo/preStop/wait", self.pre_stop_wait.map(Seconds));
         let volumes = self
