@@ -15,3 +15,13 @@ test("a plan says why it waits, and can be paused and resumed", async ({ page, u
   await user.perform("Resume");
   await expect(user.rows("Ended plans", "restart")).toContainText("Complete");
 });
+
+test("a drain lists the nodes on its agent", async ({ page, user }) => {
+  await page.goto("/ui/agents");
+  await user.openRow("Agents");
+  await user.activate(user.button("Drain"));
+  await expect(user.dialog.getByRole("listitem")).toHaveText([/web-0 of notes/, /web-1 of notes/]);
+
+  const [agent] = JSON.parse(mezzo("agents", "--output=json"));
+  expect(mezzo("drain", agent.agent_id, "--dry-run")).toMatch(/service +notes +web-0/);
+});

@@ -67,6 +67,8 @@ export class User {
   async perform(action: string, values: Record<string, string> = {}, submit = action) {
     await this.activate(this.button(action));
     await this.fill(values);
+    // Content that arrives late moves the buttons.
+    await expect(this.dialog.locator("[aria-busy=true]")).toHaveCount(0);
     await this.activate(this.button(submit, this.dialog));
     await expect(this.dialog).toBeHidden();
   }

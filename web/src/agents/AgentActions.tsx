@@ -4,6 +4,7 @@ import { callOperator } from "../api/operator";
 import type { AgentRow } from "../api/protocol";
 import { ActionButton } from "../components/ActionButton";
 import { formatCount, shellQuote } from "../format";
+import { PinnedInstances } from "./PinnedInstances";
 
 /** The default of `mezzo drain --deadline`. */
 const MOVE_TIMEOUT_MINUTES = 10;
@@ -55,7 +56,8 @@ function Reactivate({ agent: { agentId, hostname } }: Props) {
   );
 }
 
-function Drain({ agent: { agentId, hostname, tasks } }: Props) {
+function Drain({ agent }: Props) {
+  const { agentId, hostname, tasks } = agent;
   const [isGraceful, setGraceful] = useState(true);
   const drain = () =>
     callOperator("DRAIN_AGENT", {
@@ -75,6 +77,7 @@ function Drain({ agent: { agentId, hostname, tasks } }: Props) {
         Draining kills {formatCount(tasks, "task")}. The agent gets no new tasks until you
         reactivate it.
       </p>
+      <PinnedInstances agent={agent} />
       <label className="row">
         <input type="checkbox" checked={isGraceful} onChange={() => setGraceful(!isGraceful)} />{" "}
         Give frameworks up to {MOVE_TIMEOUT_MINUTES} minutes to start replacements first

@@ -1,4 +1,5 @@
 import { useWatch } from "../api/hooks";
+import type { AgentRow } from "../api/protocol";
 import { MissingPage } from "../components/MissingPage";
 import { Notice } from "../components/Notice";
 import { Page } from "../components/Page";
@@ -13,6 +14,7 @@ import { AgentActions } from "./AgentActions";
 import { AgentImages } from "./AgentImages";
 import { AGENT_STATES, AgentState } from "./AgentState";
 import { AgentSummary } from "./AgentSummary";
+import { Silence } from "./Silence";
 
 const LIST = { label: "Agents", href: "/agents" };
 
@@ -23,7 +25,6 @@ export function AgentPage() {
   if (!agent) return <MissingPage kind="Agent" id={agentId} list={LIST} remote={remote} />;
 
   const path = agentPath(agentId);
-  const { tone, meaning } = AGENT_STATES[agent.state];
   return (
     <Page
       title={agent.hostname || agentId}
@@ -39,16 +40,7 @@ export function AgentPage() {
         { label: "Offers", href: `${path}/offers` },
       ]}
     >
-      {meaning && (
-        <Notice tone={tone}>
-          {meaning}{" "}
-          {agent.state !== "deactivated" && (
-            <span className="muted">
-              Since <Time at={agent.since} absolute />
-            </span>
-          )}
-        </Notice>
-      )}
+      <StateNotice agent={agent} />
       {!tab && <AgentSummary agent={agent} />}
       {tab === "tasks" && <TaskList scope={{ agentId }} />}
       {tab === "storage" && (
@@ -59,5 +51,28 @@ export function AgentPage() {
       )}
       {tab === "offers" && <OfferTable filter={{ agentId }} />}
     </Page>
+  );
+}
+
+function StateNotice({ agent: { state, hostname, since } }: { agent: AgentRow }) {
+  const { tone, meaning } = AGENT_STATES[state];
+  if (!meaning) return null;
+  if (state === "suspect") {
+    return (
+      <Notice tone={tone}>
+        <Silence host={hostname} since={since} />. {meaning}
+      </Notice>
+    );
+  }
+  const hasStartTime = state !== "deactivated" && state !== "shutting_down";
+  return (
+    <Notice tone={tone}>
+      {meaning}{" "}
+      {hasStartTime && (
+        <span className="muted">
+          Since <Time at={since} absolute />
+        </span>
+      )}
+    </Notice>
   );
 }

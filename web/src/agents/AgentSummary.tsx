@@ -62,7 +62,7 @@ export function AgentSummary({ agent }: { agent: AgentDetail }) {
         </div>
         <div className="stack">
           <Details agent={agent} />
-          <Enforcement agentId={agentId} />
+          {agent.state !== "suspect" && <Enforcement agentId={agentId} />}
         </div>
       </div>
     </>

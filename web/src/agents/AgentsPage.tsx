@@ -17,8 +17,8 @@ const COLUMNS: WindowColumn<AgentRow>[] = [
   {
     title: "State",
     sortBy: "state",
-    width: 130,
-    cell: ({ state }) => <AgentState state={state} />,
+    width: 150,
+    cell: ({ state, since }) => <AgentState state={state} since={since} />,
   },
   { title: "Zone", width: 120, from: "wide", cell: (agent) => agent.zone },
   { title: "Attributes", from: "wide", cell: (agent) => <Tags values={agent.attributes} /> },

@@ -164,6 +164,8 @@ export interface TaskRow extends TaskRef {
   /** For example "TASK_RUNNING". */
   state: string;
   healthy: boolean | null;
+  /** Time of the last answer of a suspect agent. `state` and `healthy` are then out of date. */
+  silentSince: number | null;
   frameworkName: string;
   agentId: string;
   hostname: string;
@@ -211,8 +213,10 @@ export type AgentState =
   | "deactivated"
   | "draining"
   | "drained"
+  | "shutting_down"
   | "disconnected"
-  | "recovered"
+  | "recovering"
+  | "suspect"
   | "unreachable"
   | "gone";
 
@@ -222,7 +226,7 @@ export interface AgentRow {
   hostname: string;
   port: number;
   state: AgentState;
-  /** Time of the last change of the connection, or of the start of the drain. */
+  /** Time of a suspect's last answer, the start of the drain, or the connection's last change. */
   since: number;
   version: string;
   region: string | null;
@@ -442,6 +446,7 @@ export type Obstacle =
   | "TOO_LITTLE"
   | "LIMIT"
   | "HEADROOM"
+  | "CONDITION"
   | "REFUSED"
   | "CONSTRAINTS"
   | "KEPT"

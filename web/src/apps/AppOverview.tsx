@@ -10,18 +10,16 @@ import { amountOf } from "./model";
 
 export function AppOverview(props: AppProps) {
   const { status } = props;
-  const { app, ready, target, deployment } = status;
+  const { app, ready, unknown, target, deployment } = status;
   const [cpus, mem] = [amountOf(app, "cpus"), amountOf(app, "mem")];
   const isChecked = app.healthChecks ?? app.containers?.some(({ healthCheck }) => healthCheck);
+  const criterion = isChecked ? "Passing their health check" : "No health check";
   return (
     <>
       <AppExplanation status={status} />
       {deployment && <DeploymentProgress status={status} deployment={deployment} />}
       <Stats>
-        <Stat
-          label="Ready instances"
-          detail={isChecked ? "Passing their health check" : "No health check"}
-        >
+        <Stat label="Ready instances" detail={unknown ? `${unknown} unknown` : criterion}>
           {ready} / {target}
         </Stat>
         <Stat label="CPUs" detail={`${formatNumber(cpus)} per instance`}>

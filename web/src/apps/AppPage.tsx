@@ -14,6 +14,7 @@ import { JobOverview } from "./JobOverview";
 import { kindOf } from "./model";
 import { appPath, crumbsOf, lastSegment } from "./paths";
 import { AppBadge } from "./states";
+import { UnknownInstances } from "./UnknownInstances";
 
 const SECTIONS = [
   { name: "", label: "Overview", Content: Overview },
@@ -55,6 +56,7 @@ export function AppPage({ status, frameworkId, section, error }: AppPageProps) {
           The state of this {kind} is out of date: {error.message}
         </Notice>
       )}
+      <UnknownInstances status={status} />
       <DeploymentOutcome running={status.deployment} />
       <Content status={status} frameworkId={frameworkId} />
     </Page>

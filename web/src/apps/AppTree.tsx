@@ -35,11 +35,12 @@ const COLUMNS: Record<Kind, Column<AppStatus>[]> = {
     STATE,
     {
       title: "Ready",
-      width: 130,
+      width: 190,
       from: "medium",
-      cell: ({ ready, target }) => (
+      cell: ({ ready, target, unknown = 0 }) => (
         <Meter label="Ready instances" value={ready} max={target}>
           {ready} / {target}
+          {unknown > 0 && `, ${unknown} unknown`}
         </Meter>
       ),
     },

@@ -22,7 +22,16 @@ const COLUMNS: Column<Instance>[] = [
       </code>
     ),
   },
-  { title: "State", width: 130, cell: ({ state }) => <StateBadge state={state} /> },
+  {
+    title: "State",
+    width: 170,
+    cell: ({ state, silentSince, spare }) => (
+      <>
+        <StateBadge state={state} silentSince={silentSince} />{" "}
+        {spare && <span className="tag">spare</span>}
+      </>
+    ),
+  },
   {
     title: "Address",
     from: "medium",

@@ -50,6 +50,9 @@ export interface AppStatus {
   app: App;
   target: number;
   ready: number;
+  /** Number of instances on suspect agents. An older scheduler omits this field and the next. */
+  unknown?: number;
+  silentAgents?: { host: string; since: Timestamp }[];
   instances: Instance[];
   deployment: Deployment | null;
   waiting: string | null;
@@ -64,12 +67,20 @@ export interface AppStatus {
 export interface Instance {
   index: number;
   taskId: string;
-  state: "starting" | "ready" | "unhealthy" | "stopping" | "unreachable";
+  state: "starting" | "ready" | "unhealthy" | "stopping" | "unknown" | "unreachable";
   version: Timestamp;
   outdated: boolean;
   host: string;
   ports: number[];
   startedAt: Timestamp | null;
+  silentSince?: Timestamp | null;
+  spare?: boolean;
+}
+
+export interface PinnedInstance {
+  app: string;
+  index: number;
+  reason: string;
 }
 
 export interface Deployment {

@@ -1,3 +1,4 @@
+import { SilentFor } from "../agents/Silence";
 import { Badge, type Tone } from "../components/Badge";
 import { formatConstant } from "../format";
 import type { AppStatus, Instance, Run } from "./model";
@@ -9,6 +10,7 @@ const TONES: Record<State, Tone> = {
   ready: "good",
   unhealthy: "bad",
   stopping: "idle",
+  unknown: "warning",
   unreachable: "warning",
   active: "busy",
   succeeded: "good",
@@ -17,8 +19,16 @@ const TONES: Record<State, Tone> = {
 };
 
 /** Shows the state of an instance or a run. */
-export function StateBadge({ state }: { state: State }) {
-  return <Badge tone={TONES[state]}>{formatConstant(state)}</Badge>;
+export function StateBadge({
+  state,
+  silentSince,
+}: { state: State } & Pick<Instance, "silentSince">) {
+  return (
+    <Badge tone={TONES[state]}>
+      {formatConstant(state)}
+      <SilentFor since={silentSince} />
+    </Badge>
+  );
 }
 
 export function AppBadge({ status }: { status: AppStatus }) {
@@ -27,17 +37,20 @@ export function AppBadge({ status }: { status: AppStatus }) {
   return <Badge tone={tone}>{word}</Badge>;
 }
 
-function appState({ app, target, ready, deployment, waiting, gaveUp }: AppStatus): [Tone, string] {
+function appState(status: AppStatus): [Tone, string] {
+  const { app, target, ready, unknown, deployment, waiting, gaveUp } = status;
   if (gaveUp) return ["bad", "Failed"];
   if (deployment?.state === "paused") return ["warning", "Paused"];
+  if (unknown) return ["warning", "Degraded"];
   if (deployment?.state === "awaitingPromotion") return ["busy", "Canary"];
   if (waiting) return ["warning", ready > 0 && ready < target ? "Degraded" : "Waiting"];
   if (deployment) return ["busy", "Deploying"];
   if (app.instances === 0) return ["idle", "Suspended"];
-  return ready < target ? ["busy", "Starting"] : ["good", "Running"];
+  return ready < target ? ["warning", "Degraded"] : ["good", "Running"];
 }
 
-function jobState({ app, lastRun, waiting }: AppStatus): [Tone, string] {
+function jobState({ app, lastRun, unknown, waiting }: AppStatus): [Tone, string] {
+  if (unknown) return ["warning", "Unknown"];
   if (lastRun?.state === "active") return waiting ? ["warning", "Waiting"] : ["busy", "Active"];
   if (app.mezzo.job?.schedule?.suspended) return ["idle", "Suspended"];
   return lastRun ? [TONES[lastRun.state], formatConstant(lastRun.state)] : ["idle", "Scheduled"];

@@ -26,13 +26,13 @@ interface Explanation {
 
 /** Shows nothing unless instances are missing. */
 export function AppExplanation({ status }: { status: AppStatus }) {
-  const { app, waiting, instances, target, deployment } = status;
+  const { waiting, instances, target, deployment } = status;
   const launched = instances.filter(({ outdated }) => !outdated).length;
   const isProgressing = instances.some(({ state }) => state === "starting" || state === "stopping");
   const needed = deployment && launched < instances.length ? 1 : target;
   // Without any offer, the scheduler has no obstacle to report in `waiting`.
   const isStuck = useLasting(launched < needed && !isProgressing);
-  return (waiting || isStuck) && <AppAnswer app={app} waiting={waiting} />;
+  return (waiting || isStuck) && <AppAnswer status={status} />;
 }
 
 function useLasting(condition: boolean): boolean {
@@ -44,7 +44,7 @@ function useLasting(condition: boolean): boolean {
   return hasLasted;
 }
 
-function AppAnswer({ app, waiting }: Pick<AppStatus, "app" | "waiting">) {
+function AppAnswer({ status: { app, waiting, unknown } }: { status: AppStatus }) {
   const remote = useSchedulerOnce<Explanation>(`/mezzo/v1/explain${app.id}`);
   const [answered, setAnswered] = useState(waiting);
   if (waiting !== answered) {
@@ -56,7 +56,8 @@ function AppAnswer({ app, waiting }: Pick<AppStatus, "app" | "waiting">) {
       {({ summary, agents }) => (
         <>
           <QuotaNotice app={app} />
-          <Notice tone="warning">{summary}</Notice>
+          {/* The summary would repeat `UnknownInstances`, with a time that stands still. */}
+          <Notice tone="warning">{unknown && waiting ? waiting : summary}</Notice>
           <Reasons reasons={reasonsOf(agents)} />
         </>
       )}

@@ -13,6 +13,7 @@ const OBSTACLES: Record<Obstacle, [cause: string, remedy: string]> = {
   HEADROOM: ["Kept free for other roles", "Lower their quota guarantees, or add an agent."],
   REFUSED: ["Declined by the framework", "The framework can call REVIVE to clear its filters."],
   CONSTRAINTS: ["Excluded by offer constraints", "Relax the framework's offer constraints."],
+  CONDITION: ["Not answering, or shutting down", "Check the machine and its agent."],
   POLICY: ["Excluded by the allocation policy", "Ask the operator about the policy plugin."],
   KEPT: ["Held back for another framework", "Wait until that framework has got its large offer."],
 };

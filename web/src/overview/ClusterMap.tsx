@@ -73,7 +73,10 @@ function TaskMap({ cells, resource }: MapProps) {
                 <span
                   key={taskPath(task)}
                   title={`${task.name}\n${formatAmounts(task.resources)}`}
-                  data-faded={highlighted !== undefined && highlighted !== task.name}
+                  data-faded={
+                    cell.state === "suspect" ||
+                    (highlighted !== undefined && highlighted !== task.name)
+                  }
                   style={{
                     flexGrow: share(task.resources[resource], cell.total[resource]),
                     color: colour(task.name),

@@ -53,8 +53,8 @@ function Health({ overview: { summary, problems } }: { overview: Overview }) {
         <ToneIcon tone={worst ? TONES[worst.severity] : "good"} />
         <strong>{summary}</strong>
       </p>
-      {problems.map(({ message, target }) => (
-        <Link key={message} className="truncate" href={targetPath(target)}>
+      {problems.map(({ message, target }, index) => (
+        <Link key={index} className="truncate" href={targetPath(target)}>
           {firstLine(message)}
         </Link>
       ))}

@@ -11,7 +11,11 @@ import { StateBadge } from "./StateBadge";
 
 const NODE_COLUMNS: Column<ServiceNode>[] = [
   { title: "Node", cell: ({ name, leader }) => (leader ? `${name} (leader)` : name) },
-  { title: "State", width: 140, cell: ({ state }) => <StateBadge state={state} /> },
+  {
+    title: "State",
+    width: 170,
+    cell: (node) => <StateBadge state={node.state} silentSince={node.silent_since} />,
+  },
   { title: "Agent", from: "medium", cell: ({ agent }) => agent },
   {
     title: "Ports",

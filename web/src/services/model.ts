@@ -12,6 +12,7 @@ export const TONES = {
   stopping: "busy",
   degraded: "warning",
   unready: "warning",
+  unknown: "warning",
   unreachable: "warning",
   maintenance: "warning",
   waiting: "warning",
@@ -41,7 +42,11 @@ export interface ServiceNode {
   name: string;
   state: State;
   leader: boolean;
+  task: string | null;
   agent: string | null;
+  /** An older scheduler omits this field and the next. */
+  agent_id?: string | null;
+  silent_since?: number | null;
   ports: Record<string, number>;
 }
 

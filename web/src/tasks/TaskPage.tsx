@@ -1,5 +1,6 @@
 import { lazy, Suspense } from "react";
 import { useLocation } from "wouter";
+import { Silence } from "../agents/Silence";
 import { connection } from "../api/connection";
 import { usePermission, useWatch } from "../api/hooks";
 import type { TaskDetail } from "../api/protocol";
@@ -69,6 +70,12 @@ export default function TaskPage() {
       {remote.data === null && (
         <Notice tone="warning">
           The leading master does not know this task now. This is its last known state.
+        </Notice>
+      )}
+      {task.silentSince && (
+        <Notice tone="warning">
+          The state of this task is unknown:{" "}
+          <Silence host={task.hostname} since={task.silentSince} />
         </Notice>
       )}
       {tab === "" && <TaskSummary task={task} />}

@@ -1,3 +1,4 @@
+import { SilentFor } from "../agents/Silence";
 import { Badge, type Tone } from "../components/Badge";
 import { formatConstant } from "../format";
 
@@ -16,7 +17,19 @@ function taskTone(state: string): Tone {
   return TONES[state] ?? "bad";
 }
 
-export function TaskState({ task }: { task: { state: string; healthy?: boolean | null } }) {
+interface TaskStateProps {
+  task: { state: string; healthy?: boolean | null; silentSince?: number | null };
+}
+
+export function TaskState({ task }: TaskStateProps) {
+  if (task.silentSince) {
+    return (
+      <Badge tone="warning">
+        Unknown
+        <SilentFor since={task.silentSince} />
+      </Badge>
+    );
+  }
   if (task.state === "TASK_RUNNING" && task.healthy === false) {
     return <Badge tone="warning">Unhealthy</Badge>;
   }

@@ -23,7 +23,7 @@ export function TaskSummary({ task }: { task: TaskDetail }) {
       {task.statuses.length === 0 && <p className="muted">The agent has not reported yet.</p>}
     </Card>
   );
-  const isRunning = task.state === "TASK_RUNNING";
+  const isRunning = task.state === "TASK_RUNNING" && !task.silentSince;
   return (
     <div className="split">
       <div className="stack">

@@ -13,7 +13,7 @@ import { TaskState } from "./TaskState";
 
 const COLUMNS: WindowColumn<TaskRow>[] = [
   { title: "Task", sortBy: "name", cell: (task) => <TaskName task={task} /> },
-  { title: "State", sortBy: "state", width: 128, cell: (task) => <TaskState task={task} /> },
+  { title: "State", sortBy: "state", width: 150, cell: (task) => <TaskState task={task} /> },
   {
     title: "Framework",
     width: 150,

@@ -1,0 +1,44 @@
+import { askHarness, mezzo } from "./support/cluster";
+import { expect, test } from "./support/test";
+
+const SILENCE = /127\.0\.0\.1 has not answered for \d+ (s|min)/;
+
+test("no screen is green while an agent is silent", async ({ page, user }) => {
+  const program = ["--wait", "--", "sleep", "3600"];
+  mezzo("app", "create", "web", "--spare=true", ...program);
+  mezzo("app", "create", "db", "--persistent-volume=data:10M", ...program);
+
+  await test.step("the drain dialog lists the instances that cannot move", async () => {
+    await page.goto("/ui/agents");
+    await user.openRow("Agents");
+    await user.activate(user.button("Drain"));
+    await expect(user.dialog.getByRole("listitem")).toHaveText([/\/db #0: .*volume/]);
+    await expect(user.dialog.getByRole("status")).toHaveCount(1);
+    await user.activate(user.button("Cancel", user.dialog));
+  });
+
+  await test.step("the agent is suspect, and its tasks are unknown", async () => {
+    askHarness("add an agent, and kill the first agent");
+    await expect(user.header).toContainText("Suspect");
+    await expect(user.main).toContainText(SILENCE);
+    await expect(user.rows("Tasks", "Unknown")).toHaveCount(2);
+    await user.openRow("Tasks");
+    await expect(user.header).toContainText("Unknown");
+    await expect(user.main).toContainText(SILENCE);
+    await user.openScreen("Overview");
+    await expect(page.getByRole("region", { name: "Health" })).toContainText(SILENCE);
+  });
+
+  await test.step("the app shows its unknown instance and its spare", async () => {
+    await user.openScreen("Apps");
+    await expect(user.rows("Apps", "Degraded")).toHaveCount(2);
+    await user.openRow("Apps", "web");
+    await expect(user.main).toContainText("1 of 1 ready, 1 unknown: 127.0.0.1 has not answered");
+    await expect(user.rows("Instances", "Unknown")).toHaveCount(1);
+    await expect(user.rows("Instances", "spare")).toContainText("Ready");
+  });
+
+  askHarness("start the first agent");
+  await expect(user.header).toContainText("Running");
+  await expect(user.main).not.toContainText(SILENCE);
+});
