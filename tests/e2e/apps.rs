@@ -6,11 +6,13 @@ mod clients;
 mod dashboard;
 pub mod dev;
 mod failover;
+mod full_disks;
 mod instances;
 mod pods;
 mod quotas;
 mod rest;
 mod rootless;
+mod shutdown;
 mod slow_requests;
 mod traffic;
 

@@ -2,6 +2,7 @@
 
 mod connections;
 mod host;
+mod silence;
 mod startup;
 mod status;
 

@@ -12,6 +12,7 @@ mod disks;
 mod drivers;
 mod enrollment;
 mod exec;
+mod false_alarms;
 mod framework;
 mod images;
 mod languages;

@@ -3,6 +3,7 @@
 mod attacks;
 mod bridge;
 mod cni;
+mod dns;
 mod nginx;
 mod recovery;
 mod trust;

@@ -5,5 +5,7 @@ mod log_tools;
 pub mod masters;
 mod partition;
 mod rolling;
+mod silent_agents;
+mod silent_leader;
 mod survival;
 mod upgrade;

@@ -14,6 +14,7 @@ mod images;
 mod machines;
 mod steps {
     mod growth;
+    mod power_loss;
     mod restore;
     mod rollback;
 }

@@ -1,5 +1,6 @@
 //! A secure cluster that is built with `mezzo cluster init`, `mezzo cluster join` and `mezzo login`.
 
+mod inspection;
 mod machine;
 
 use std::sync::Arc;
@@ -59,8 +60,13 @@ impl JoinedCluster {
 
     /// Joins a new machine with `token`. Returns when its agent has registered, or its master can vote.
     pub fn join(&mut self, token: &str) -> Result<Machine> {
+        self.join_with(token, &[])
+    }
+
+    /// Like [`join`](Self::join). `flags` are added to `mezzo cluster join`.
+    pub fn join_with(&mut self, token: &str, flags: &[&str]) -> Result<Machine> {
         let mut machine = self.machine()?;
-        machine.start(&["cluster", "join", token])?;
+        machine.start(&[&["cluster", "join", token], flags].concat())?;
         let ip = machine.ip().to_string();
         let has_row = |list, field: &str, value: &str, states: &[&str]| {
             let rows = self.first.rows(&[list]).unwrap_or_default();

@@ -13,9 +13,11 @@ use crate::wire::{Host, ip};
 
 /// Prefix of the isolated subnet. Host addresses start at .1.
 const NETWORK: [u8; 3] = [10, 78, 0];
-/// The nftables table for each host's drop rules.
-const TABLE: &str =
-    "table ip cuts { chain input { type filter hook input priority 0; policy accept; }; }";
+/// The nftables table for each host's drop rules, with a chain each for [`Network::cut`] and [`Network::drop_incoming`].
+const TABLE: &str = "table ip cuts {
+    chain input { type filter hook input priority 0; policy accept; }
+    chain matches { type filter hook prerouting priority raw; policy accept; }
+}";
 
 /// Hosts, numbered from 0. A host's namespace is removed once its last process exits.
 #[derive(Debug)]
@@ -23,7 +25,7 @@ pub struct Network {
     hosts: Vec<Host>,
     /// For each host, the hosts whose packets it drops.
     blocked: Mutex<Vec<BTreeSet<usize>>>,
-    _switch: Host,
+    switch: Host,
 }
 
 impl Network {
@@ -52,7 +54,7 @@ impl Network {
             })?;
         }
         let blocked = Mutex::new(vec![BTreeSet::new(); count]);
-        Ok(Network { hosts, blocked, _switch: switch })
+        Ok(Network { hosts, blocked, switch })
     }
 
     /// Returns the IP address of a host.
@@ -63,6 +65,26 @@ impl Network {
 
     pub fn host(&self, number: usize) -> &Host {
         &self.hosts[number]
+    }
+
+    /// Takes a host off the bridge, so that not even ARP reaches it. Its interface stays up.
+    pub fn disconnect(&self, number: usize) -> Result<()> {
+        self.switch.run(|| ip(&format!("link set port{number} nomaster")))
+    }
+
+    /// Undoes [`disconnect`](Self::disconnect).
+    pub fn reconnect(&self, number: usize) -> Result<()> {
+        self.switch.run(|| ip(&format!("link set port{number} master switch")))
+    }
+
+    /// Lets a host drop the packets from other hosts that meet one of the nftables `matches`, such as `tcp dport 5051`.
+    /// Replaces the matches of the previous call.
+    pub fn drop_incoming(&self, number: usize, matches: &[&str]) -> Result<()> {
+        let mut rules = "flush chain ip cuts matches\n".to_owned();
+        for condition in matches {
+            rules += &format!("add rule ip cuts matches iifname wire {condition} drop\n");
+        }
+        self.host(number).run(|| nft(&rules))
     }
 
     /// Drops all packets in the given `(from, to)` directions and restores all other directions.

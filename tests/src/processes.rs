@@ -11,6 +11,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use crate::cluster::Cluster;
+use crate::leftovers::Leftovers;
 
 /// One of the two daemons that an operator starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -102,18 +103,7 @@ impl Cluster {
 
     /// Returns the init processes of all containers.
     pub fn inits(&self) -> Vec<Init> {
-        let mut inits = Vec::new();
-        for pid in self.leftovers.containers().iter().flat_map(|group| processes(group)) {
-            let is_listed = inits.iter().any(|init: &Init| init.pid == pid);
-            if is_listed || name(pid).as_deref() != Some("mezzo-init") {
-                continue;
-            }
-            if let Some(task) = environment_variable(pid, "MESOS_TASK_ID") {
-                inits.push(Init { pid, task });
-            }
-        }
-        inits.sort_unstable_by_key(|init| init.pid);
-        inits
+        inits(&self.leftovers)
     }
 
     /// Kills a container's init with SIGKILL. Returns false if it had already exited.
@@ -159,6 +149,22 @@ impl Cluster {
         collect_sandboxes(&self.agent_work_dir(), &mut found);
         found
     }
+}
+
+/// Returns the init processes of an agent's containers.
+pub(crate) fn inits(leftovers: &Leftovers) -> Vec<Init> {
+    let mut inits = Vec::new();
+    for pid in leftovers.containers().iter().flat_map(|group| processes(group)) {
+        let is_listed = inits.iter().any(|init: &Init| init.pid == pid);
+        if is_listed || name(pid).as_deref() != Some("mezzo-init") {
+            continue;
+        }
+        if let Some(task) = environment_variable(pid, "MESOS_TASK_ID") {
+            inits.push(Init { pid, task });
+        }
+    }
+    inits.sort_unstable_by_key(|init| init.pid);
+    inits
 }
 
 fn collect_sandboxes(directory: &Path, found: &mut Vec<PathBuf>) {

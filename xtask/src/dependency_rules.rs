@@ -30,6 +30,7 @@ const PURE: &[&str] = &[
     "mezzo-status-updates",
     "mezzo-master-allocator",
     "mezzo-master-core",
+    "mezzo-master-detector",
     "mezzo-master-state",
     "mezzo-agent-container",
     "mezzo-agent-core",

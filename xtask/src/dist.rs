@@ -33,6 +33,7 @@ const FILES: &[(&str, &str)] = &[
     ("packaging/mezzo-marathon.service", "usr/lib/systemd/system/mezzo-marathon.service"),
     ("packaging/mezzo-master.service", "usr/lib/systemd/system/mezzo-master.service"),
     ("packaging/mezzo-services.service", "usr/lib/systemd/system/mezzo-services.service"),
+    ("packaging/mezzo-shutdown.service", "usr/lib/systemd/system/mezzo-shutdown.service"),
     ("packaging/mezzo.sysusers", "usr/lib/sysusers.d/mezzo.conf"),
     ("packaging/mezzo-agent.default", "etc/default/mezzo-agent"),
     ("packaging/mezzo-marathon.default", "etc/default/mezzo-marathon"),

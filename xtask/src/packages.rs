@@ -63,6 +63,7 @@ const IPROUTE: Package = program("iproute2", "ip", "sets up network namespaces")
 const IPTABLES: Package = program("iptables", "iptables", "maps ports for CNI plugins and Podman");
 const JDK: Package = program("default-jdk-headless", "javac", "compiles Java frameworks");
 const NFTABLES: Package = program("nftables", "nft", "publishes the ports of tasks");
+const DIG: Package = program("bind9-dnsutils", "dig", "provides the DNS client dig");
 const EXT4: Package = program("e2fsprogs", "mkfs.ext4", "formats disks with ext4");
 
 /// Packages without which Mezzo does not compile.
@@ -109,8 +110,9 @@ pub const TESTS: &[Package] = &[
     JAVA,
     FINCORE,
     OPENSSL,
-    program("bind9-dnsutils", "dig", "provides the DNS client dig"),
+    DIG,
     program("dnsmasq-base", "dnsmasq", "answers forwarded DNS queries"),
+    program("musl-tools", "musl-gcc", "compiles a DNS client with musl"),
     program("procps", "pgrep", "finds processes in containers"),
     program("iputils-ping", "ping", "tests the networks of tasks"),
     file("containernetworking-plugins", "/usr/lib/cni/bridge", "provides CNI plugins"),
@@ -139,6 +141,9 @@ pub const PACKAGING: &[Package] = &[
 pub const SYSTEMD: &[Package] =
     &[program("systemd", "systemd-analyze", "starts the packaged daemons in a container")];
 
+pub const MUSL: &[Package] =
+    &[program("musl-tools", "musl-gcc", "builds a task that looks names up with musl")];
+
 pub const DEBOOTSTRAP: &[Package] = &[
     program("debootstrap", "debootstrap", "creates a Debian root file system"),
     program("git", "git", "clones the repository"),
@@ -164,8 +169,13 @@ pub const SAMPLES: &[Package] = &[
     custom("libprotobuf-dev", || succeeds("pkg-config", &["protobuf"]), "provides C++ protobuf"),
 ];
 
-pub const BENCHMARKS: &[Package] =
-    &[JDK, IPROUTE, IPTABLES, program("crun", "crun", "is the baseline of the launch benchmarks")];
+pub const BENCHMARKS: &[Package] = &[
+    JDK,
+    IPROUTE,
+    IPTABLES,
+    DIG,
+    program("crun", "crun", "is the baseline of the launch benchmarks"),
+];
 
 pub const LIBMESOS: &[Package] = &[
     custom("libsvn1", || library("libsvn_delta-1.so.1").exists(), "is linked to Mesos"),

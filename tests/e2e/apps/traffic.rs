@@ -1,5 +1,7 @@
 //! Routes under constant load.
 
+use std::net::TcpListener;
+use std::path::Path;
 use std::sync::mpsc::{self, Sender, TryRecvError};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -8,13 +10,20 @@ use mezzo_tests::{Marathon, Options, http_request};
 use serde_json::{Value, json};
 
 use super::instances::cgi_server;
-use super::{Fixture, items, routed, text, wait, web_server, with};
+use super::{Fixture, WEB_SERVER, items, routed, text, wait, web_server, with};
 
 pub(super) const HOST: &str = "web.localhost";
 
 /// Returns `/web` with a route for [`HOST`].
 pub(super) fn routed_app(instances: u32, text: &str) -> Value {
     with(web_server("/web", instances, text), json!({ "mezzo": { "routes": [HOST] } }))
+}
+
+/// Like [`routed_app`], but an instance exits when `directory` has a file that is named after its task.
+pub(super) fn mortal_app(instances: u32, directory: &Path) -> Value {
+    let file = directory.join("$MESOS_TASK_ID");
+    let command = format!("({WEB_SERVER}) & until [ -e {} ]; do sleep 0.2; done", file.display());
+    with(routed_app(instances, "one"), json!({ "cmd": command }))
 }
 
 /// A client that sends one request after another to a router.
@@ -113,4 +122,41 @@ fn route_belongs_to_one_group_and_ends_with_its_apps() {
         http_request(router, HOST, "GET", "/", "").expect("the router should respond").status,
         404
     );
+}
+
+#[test]
+fn routers_without_master_avoid_a_reused_port() -> anyhow::Result<()> {
+    let (mut fixture, exits) = (Fixture::start(), tempfile::tempdir()?);
+    let standby = Marathon::start(fixture.cluster.address(), &[])?;
+    fixture.deploy(&mortal_app(1, exits.path()));
+    wait("the route of the standby", || routed(standby.router_address(), HOST));
+    let task = fixture.get("/v2/apps/web/tasks")["tasks"][0].take();
+    let status = |copy: &Marathon| {
+        http_request(copy.router_address(), HOST, "GET", "/", "").map(|reply| reply.status)
+    };
+    let age = |copy: &Marathon| {
+        let metrics = copy.request("GET", "/metrics", &Value::Null).ok()?.json();
+        metrics["gauges"]["marathon.routes.age.seconds.gauge"]["value"].as_f64()
+    };
+
+    fixture.cluster.kill_master()?;
+    std::fs::write(exits.path().join(text(&task["id"])), "")?;
+    let copies = [&fixture.marathon, &standby];
+    for copy in copies {
+        wait("the backend to be dropped", || status(copy).ok().filter(|status| *status == 503));
+    }
+    let stranger = TcpListener::bind(format!("0.0.0.0:{}", task["ports"][0]))?;
+    for copy in copies {
+        assert_eq!(status(copy)?, 503);
+        assert!(age(copy) >= Some(3.0));
+    }
+    drop(stranger);
+
+    fixture.cluster.start_master()?;
+    for copy in copies {
+        wait("the replacement", || routed(copy.router_address(), HOST));
+        wait("a confirmation", || age(copy).filter(|age| *age < 3.0));
+    }
+    assert_ne!(fixture.get("/v2/apps/web/tasks")["tasks"][0]["ports"], task["ports"]);
+    Ok(())
 }

@@ -51,7 +51,7 @@ fn shows_waiting_app_full_volume_dead_scheduler_and_lost_agent() -> Result<()> {
     drop(scheduler);
     until(&mut cluster, "apps", "error", "could not talk to the app scheduler")?;
     cluster.kill_agent()?;
-    until(&mut cluster, "agents", "error", "(127.0.0.1)")?.assert(
+    until(&mut cluster, "agents", "error", "(127.0.0.1")?.assert(
         "agents",
         "error",
         "no task can start",

@@ -7,7 +7,7 @@ use anyhow::Result;
 use super::machine::{Machine, text};
 use super::{AGENT, MARATHON, MASTER, SERVICES, dist, is_active, property};
 
-fn boot_with(package: &Path) -> Result<Machine> {
+pub(super) fn boot_with(package: &Path) -> Result<Machine> {
     let machine = Machine::boot()?;
     machine.put(package, "/root/mezzo.deb")?;
     machine.run_ok(&["dpkg", "--install", "/root/mezzo.deb"]);
@@ -15,11 +15,11 @@ fn boot_with(package: &Path) -> Result<Machine> {
 }
 
 #[track_caller]
-fn shell(machine: &Machine, line: &str) -> String {
+pub(super) fn shell(machine: &Machine, line: &str) -> String {
     machine.run_ok(&["sh", "-c", line])
 }
 
-fn wait_for(machine: &mut Machine, line: &str) -> Result<()> {
+pub(super) fn wait_for(machine: &mut Machine, line: &str) -> Result<()> {
     machine
         .wait(line, |machine| machine.run(&["sh", "-c", line]).ok()?.status.success().then_some(()))
 }

@@ -39,25 +39,35 @@ impl Machine {
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(stderr_file.try_clone()?);
         let unshare = command.spawn().context("cannot run machine.sh")?;
         let mut machine = Self { init: 0, unshare, stderr_file, cgroup, _directory: directory };
-        machine.init = machine.wait("systemd to start", Self::find_init)?;
-        machine.wait("systemd to have booted", |machine| {
-            let output = machine.run(&["systemctl", "is-system-running"]).ok()?;
-            matches!(text(&output.stdout).as_str(), "running" | "degraded").then_some(())
-        })?;
+        machine.wait_for_boot()?;
         Ok(machine)
     }
 
-    /// Returns the PID of the child of `unshare`, once that child has executed systemd.
+    /// Reboots the machine as an operator would, and waits until its enabled units have started.
+    pub fn reboot(&mut self) -> Result<()> {
+        // The shutdown may kill this command, so its exit status means nothing.
+        self.run(&["systemctl", "reboot"])?;
+        self.wait_for_boot()
+    }
+
+    fn wait_for_boot(&mut self) -> Result<()> {
+        self.init = self.wait("systemd to start", |machine| {
+            machine.find_init().filter(|init| *init != machine.init)
+        })?;
+        self.wait("systemd to have booted", |machine| {
+            let output = machine.run(&["systemctl", "is-system-running"]).ok()?;
+            matches!(text(&output.stdout).as_str(), "running" | "degraded").then_some(())
+        })
+    }
+
+    /// Returns the PID of the first descendant of `unshare` that has executed systemd.
     fn find_init(&self) -> Option<i32> {
-        let unshare_pid = self.unshare.id();
-        let children = std::fs::read_dir("/proc").ok()?.flatten().filter_map(|entry| {
-            let pid: i32 = entry.file_name().to_str()?.parse().ok()?;
-            let status = std::fs::read_to_string(entry.path().join("status")).ok()?;
-            let parent = status.lines().find_map(|line| line.strip_prefix("PPid:"))?;
-            (parent.trim().parse() == Ok(unshare_pid) && status.starts_with("Name:\tsystemd\n"))
-                .then_some(pid)
-        });
-        children.into_iter().next()
+        let mut pid = self.unshare.id().to_string();
+        while std::fs::read_to_string(format!("/proc/{pid}/comm")).ok()? != "systemd\n" {
+            let child = Command::new("pgrep").args(["--oldest", "--parent", &pid]).output().ok()?;
+            pid = text(&child.stdout);
+        }
+        pid.parse().ok()
     }
 
     /// Runs a command in the machine and waits for it to exit.

@@ -1,15 +1,17 @@
 #!/bin/sh
 # Boots systemd as PID 1 of a container with its own namespaces and cgroups, on an overlay of the host's files.
-# Changes in the container do not reach the host. After PID 1 exits, only the empty cgroups remain.
+# Changes in the container do not reach the host. A reboot keeps the files and the network, and changes the boot id.
+# After a power-off, only the empty cgroups remain.
 #
 #   machine.sh GROUP DIRECTORY
 #
 # GROUP: name of the container's cgroups; DIRECTORY: an empty directory for its file systems.
 set -eu
 group=$1 directory=$2
+root=$directory/root
 
 # On the host: save the list of cgroup hierarchies and enter a cgroup in each.
-if [ "${3-}" != inside ]; then
+if [ -z "${3-}" ]; then
     awk '$3 == "cgroup" || $3 == "cgroup2" { print $3, $2, $4 }' /proc/self/mounts |
         sort -u -k 2,2 >"$directory/hierarchies"
     while read -r _ mountpoint _; do
@@ -22,19 +24,52 @@ if [ "${3-}" != inside ]; then
         done
         echo $$ >"$mountpoint/$group/cgroup.procs"
     done <"$directory/hierarchies"
-    exec unshare --mount --pid --fork --kill-child --cgroup --ipc --uts --net \
-        sh "$0" "$group" "$directory" inside
+    exec unshare --mount --pid --fork --kill-child --cgroup --net sh "$0" "$group" "$directory" inside
 fi
 
-# In the new namespaces: mount the file systems.
-mount --make-rprivate /
-cp "$directory/hierarchies" /dev/shm/.hierarchies-"$group"
-mount -t tmpfs -o mode=755 tmpfs "$directory"
-mv /dev/shm/.hierarchies-"$group" "$directory/hierarchies"
-mkdir "$directory/upper" "$directory/work" "$directory/root"
-root=$directory/root
-mount -t overlay -o "lowerdir=/,upperdir=$directory/upper,workdir=$directory/work" overlay "$root"
+# In the namespaces that outlast a reboot: prepare the root file system, and boot.
+if [ "$3" = inside ]; then
+    mount --make-rprivate /
+    cp "$directory/hierarchies" /dev/shm/.hierarchies-"$group"
+    mount -t tmpfs -o mode=755 tmpfs "$directory"
+    mv /dev/shm/.hierarchies-"$group" "$directory/hierarchies"
+    mkdir "$directory/upper" "$directory/work" "$directory/root"
+    mount -t overlay -o "lowerdir=/,upperdir=$directory/upper,workdir=$directory/work" overlay "$root"
+    ip link set lo up
+
+    # Boot a minimal target without the host's services.
+    rm -rf "$root/etc/systemd/system" "$root/etc/fstab"
+    mkdir "$root/etc/systemd/system"
+    printf '%s\n' '[Unit]' Requires=basic.target After=basic.target AllowIsolate=yes \
+        >"$root/etc/systemd/system/bare.target"
+    # Mask the units that a container does not need or may not run.
+    for unit in dev-hugepages.mount dev-mqueue.mount sys-kernel-debug.mount sys-kernel-tracing.mount \
+        systemd-journal-flush.service systemd-modules-load.service systemd-pstore.service \
+        systemd-remount-fs.service systemd-sysctl.service systemd-timesyncd.service \
+        systemd-udev-trigger.service systemd-udevd.service systemd-udevd-control.socket \
+        systemd-udevd-kernel.socket; do
+        ln -s /dev/null "$root/etc/systemd/system/$unit"
+    done
+    # Set a machine id. Otherwise systemd treats this as a first boot and enables its preset units.
+    echo 6d657a7a6f2d7061636b6167652d7465 >"$root/etc/machine-id"
+
+    while true; do
+        status=0
+        unshare --mount --pid --fork --ipc --uts sh "$0" "$group" "$directory" boot || status=$?
+        # In a PID namespace, reboot(2) kills PID 1 with SIGHUP.
+        [ $status = 129 ] || exit $status
+        # Start the units that the test has enabled.
+        (cd "$root/etc/systemd/system" && cp -aT multi-user.target.wants bare.target.wants)
+        while read -r _ mountpoint _; do
+            find "$mountpoint/$group" -mindepth 1 -type d -delete
+        done <"$directory/hierarchies"
+    done
+fi
+
+# In the namespaces of one boot: mount the other file systems.
 mount -t proc proc "$root/proc"
+cat /proc/sys/kernel/random/uuid >"$directory/boot_id"
+mount --bind "$directory/boot_id" "$root/proc/sys/kernel/random/boot_id"
 mount -t sysfs -o ro sysfs "$root/sys"
 while read -r type mountpoint options; do
     if [ "$mountpoint" != /sys/fs/cgroup ] && ! mountpoint -q "$root/sys/fs/cgroup"; then
@@ -64,27 +99,6 @@ ln -s /proc/self/fd "$root/dev/fd"
 for stream in 0:stdin 1:stdout 2:stderr; do
     ln -s "/proc/self/fd/${stream%%:*}" "$root/dev/${stream#*:}"
 done
-ip link set lo up
-
-# Boot a minimal target without the host's services.
-rm -rf "$root/etc/systemd/system" "$root/etc/fstab"
-mkdir "$root/etc/systemd/system"
-cat >"$root/etc/systemd/system/bare.target" <<'UNIT'
-[Unit]
-Requires=basic.target
-After=basic.target
-AllowIsolate=yes
-UNIT
-# Mask the units that a container does not need or may not run.
-for unit in dev-hugepages.mount dev-mqueue.mount sys-kernel-debug.mount sys-kernel-tracing.mount \
-    systemd-journal-flush.service systemd-modules-load.service systemd-pstore.service \
-    systemd-remount-fs.service systemd-sysctl.service systemd-timesyncd.service \
-    systemd-udev-trigger.service systemd-udevd.service systemd-udevd-control.socket \
-    systemd-udevd-kernel.socket; do
-    ln -s /dev/null "$root/etc/systemd/system/$unit"
-done
-# Set a machine id. Otherwise systemd treats this as a first boot and enables its preset units.
-echo 6d657a7a6f2d7061636b6167652d7465 >"$root/etc/machine-id"
 
 cd "$root"
 mkdir -p mnt

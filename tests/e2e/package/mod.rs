@@ -3,6 +3,7 @@
 
 mod cluster;
 mod machine;
+mod reboot;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -92,6 +93,7 @@ const AGENT: &str = "mezzo-agent.service";
 const MARATHON: &str = "mezzo-marathon.service";
 const MASTER: &str = "mezzo-master.service";
 const SERVICES: &str = "mezzo-services.service";
+const SHUTDOWN: &str = "mezzo-shutdown.service";
 
 #[test]
 fn task_survives_package_restart_upgrade_and_removal() {
@@ -125,6 +127,7 @@ fn task_survives_package_restart_upgrade_and_removal() {
         assert!(!is_active(&machine, unit));
         assert_eq!(property(&machine, unit, "UnitFileState"), "disabled");
     }
+    assert_eq!(machine.run_ok(&["systemd-analyze", "verify", SHUTDOWN]), "");
 
     machine.run_ok(&["ldd", "/usr/lib/mezzo/libmezzo_jni.so"]);
 
@@ -252,7 +255,7 @@ fn task_survives_package_restart_upgrade_and_removal() {
 
     // Remove the package and install it again. The task must keep running throughout.
     machine.run_ok(&["dpkg", "--remove", "mezzo"]);
-    assert!(!is_active(&machine, AGENT) && !is_active(&machine, MASTER));
+    assert!([AGENT, MASTER, SHUTDOWN].iter().all(|unit| !is_active(&machine, unit)));
     assert_eq!(
         process(&machine, &task.pid).as_ref(),
         Some(&task),

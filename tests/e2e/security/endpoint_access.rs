@@ -362,6 +362,7 @@ fn master_table(fixture: &Fixture) -> Vec<String> {
         "/health",
         "/version",
         "/redirect",
+        "/next-leader",
         "/metrics",
         "/metrics/snapshot",
         "/state",
@@ -467,6 +468,7 @@ fn master_table(fixture: &Fixture) -> Vec<String> {
     ));
     rows.push(unary_grpc_row("mezzo.replicated_log.v1.ReplicatedLog/Messages", &empty_message));
     rows.push(unary_grpc_row("mezzo.replicated_log.v1.ReplicatedLog/State", &empty_message));
+    rows.push(unary_grpc_row("mezzo.replicated_log.v1.ReplicatedLog/DiskSpace", &empty_message));
 
     let mutations = mutating_calls(fixture);
     let mut read_only_types: BTreeSet<i32> = (1..=39).collect();

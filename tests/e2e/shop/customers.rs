@@ -24,7 +24,7 @@ struct Order {
 /// Dropping this value ends the load.
 pub(super) struct Customers {
     orders: Arc<Mutex<Vec<Order>>>,
-    _stop: Sender<()>,
+    routers: Sender<Vec<String>>,
 }
 
 /// A position in the sequence of orders.
@@ -34,12 +34,18 @@ pub(super) struct Mark(usize);
 impl Customers {
     /// Starts to send orders from `client` to each of the `routers` in turn.
     pub(super) fn start(client: &Machine, routers: Vec<String>) -> Self {
-        let (stop, stopped) = mpsc::channel();
+        let (sender, changes) = mpsc::channel();
         let orders = Arc::new(Mutex::new(Vec::new()));
         let shared = Arc::clone(&orders);
         // A thread inherits the network namespace of its parent.
-        client.host().run(|| thread::spawn(move || place_orders(&routers, &shared, &stopped)));
-        Self { orders, _stop: stop }
+        client.host().run(|| thread::spawn(move || place_orders(routers, &shared, &changes)));
+        Self { orders, routers: sender }
+    }
+
+    /// Sends further orders only to these `routers`, as a load balancer would.
+    pub(super) fn switch_to(&self, routers: Vec<String>) -> Result<()> {
+        self.routers.send(routers).context("the load has ended")?;
+        self.wait_until_served().map(drop)
     }
 
     /// Waits until the shop confirms new orders without a failure. Returns the position after these orders.
@@ -76,13 +82,21 @@ impl Customers {
     }
 }
 
-fn place_orders(routers: &[String], orders: &Mutex<Vec<Order>>, stopped: &Receiver<()>) {
-    for (number, router) in (1..).zip(routers.iter().cycle()) {
+fn place_orders(
+    mut routers: Vec<String>,
+    orders: &Mutex<Vec<Order>>,
+    changes: &Receiver<Vec<String>>,
+) {
+    for number in 1.. {
+        routers.rotate_left(1);
+        let router = &routers[0];
         let outcome = place_order(router, number);
         let error = outcome.err().map(|error| format!("order {number} at {router}: {error:#}"));
         orders.lock().unwrap_or_else(PoisonError::into_inner).push(Order { number, error });
-        if stopped.recv_timeout(ORDER_INTERVAL) != Err(RecvTimeoutError::Timeout) {
-            return;
+        match changes.recv_timeout(ORDER_INTERVAL) {
+            Ok(changed) => routers = changed,
+            Err(RecvTimeoutError::Timeout) => {}
+            Err(RecvTimeoutError::Disconnected) => return,
         }
     }
 }

@@ -1,15 +1,11 @@
 //! The machines of the shop, set up by `mezzo cluster` with default settings.
 
 use std::fs;
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
-use std::process::Output;
 
 use anyhow::{Context, Result};
 use mezzo_tests::{JoinedCluster, Machine, eventually, retry};
-
-const ROUTER_PORT: u16 = 8088;
-/// Number of lines of each machine's log in the report of a failure.
-const LOG_LINES: usize = 30;
 
 pub(super) struct Machines {
     /// The laptop of a developer with the role `shop`.
@@ -37,7 +33,13 @@ impl Machines {
 
     /// Returns the `host:port` of the router on each master's machine.
     pub(super) fn routers(&self) -> Vec<String> {
-        self.masters().map(|master| format!("{}:{ROUTER_PORT}", master.ip())).collect()
+        self.masters().map(Machine::router_address).collect()
+    }
+
+    /// Returns the master's machine that has this address.
+    pub(super) fn master(&mut self, ip: Ipv4Addr) -> Result<&mut Machine> {
+        let mut masters = [&mut self.cluster.first].into_iter().chain(&mut self.joined_masters);
+        masters.find(|master| master.ip() == ip).with_context(|| format!("{ip} is not a master"))
     }
 
     /// Takes a backup of the masters, and returns its file.
@@ -76,22 +78,7 @@ impl Machines {
 
     /// Describes the state of the cluster, for the report of a failure.
     pub(super) fn diagnosis(&self) -> String {
-        let mut text = String::new();
-        for machine in self.masters().chain(&self.agents) {
-            let log = machine.log();
-            let lines = Vec::from_iter(log.lines());
-            let tail = lines[lines.len().saturating_sub(LOG_LINES)..].join("\n");
-            text += &format!("log of {}:\n{tail}\n\n", machine.ip());
-        }
-        for command in [&["status"][..], &["ps", "--all"], &["app", "ls"]] {
-            // `mezzo status` prints its report also when it fails.
-            let Ok(Output { stdout, stderr, .. }) = self.operator().mezzo(command) else {
-                continue;
-            };
-            let output = String::from_utf8_lossy(&stdout) + String::from_utf8_lossy(&stderr);
-            text += &format!("mezzo {}:\n{output}\n", command.join(" "));
-        }
-        text
+        self.operator().diagnosis(self.masters().chain(&self.agents))
     }
 
     fn masters(&self) -> impl Iterator<Item = &Machine> {
@@ -99,7 +86,7 @@ impl Machines {
     }
 
     /// Waits until `mezzo LIST` shows `count` rows in `state`.
-    fn wait_for_rows(&self, list: &str, state: &str, count: usize) -> Result<()> {
+    pub(super) fn wait_for_rows(&self, list: &str, state: &str, count: usize) -> Result<()> {
         let found = eventually(&format!("{count} {list} to be {state}"), || {
             let rows = self.operator().rows(&[list]).ok()?;
             (rows.iter().filter(|row| row["state"] == state).count() == count).then_some(())

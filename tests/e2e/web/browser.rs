@@ -131,6 +131,23 @@ fn page_reports_outages_and_recovers() -> Result<()> {
     Ok(())
 }
 
+#[test]
+fn page_shows_silent_agent_unknown_instances_and_spare() -> Result<()> {
+    let mut cluster = Cluster::start(Options::default())?;
+    let _scheduler = Marathon::start(cluster.address(), &[])?;
+    let mut second_agent = Cluster::prepare(Options::default())?;
+    second_agent.set_master(cluster.address());
+    let mut browser = Playwright::start("silence", cluster.address());
+
+    browser.wait_for("add an agent, and kill the first agent");
+    second_agent.start_agent_alone()?;
+    cluster.kill_agent()?;
+    browser.wait_for("start the first agent");
+    cluster.start_agent_alone()?;
+    browser.expect_success();
+    Ok(())
+}
+
 /// The suite `accessibility`.
 mod accessibility {
     use super::{Result, run_on_open_cluster, run_on_secured_cluster};

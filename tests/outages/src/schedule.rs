@@ -19,7 +19,8 @@ pub enum Outage {
     LeaderSlow,
     /// The leader's disk completes no writes.
     LeaderStuck,
-    /// The leader's disk is full. It stays leader and rejects new writes.
+    /// The leader's disk is full. It rejects new writes, and hands over after 2 s unless it has done so in the last
+    /// minute.
     LeaderFull,
     FollowerFull,
 }
@@ -105,6 +106,7 @@ impl Iterator for Schedule {
         // later.
         let min_duration_ms = match outage {
             Outage::LeaderKilled => self.random.between(0, 200),
+            Outage::LeaderFull => self.random.between(200, 5000),
             _ => self.random.between(200, 2500),
         };
         let (after_ms, follower_offset) =

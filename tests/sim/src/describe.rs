@@ -55,6 +55,8 @@ pub(crate) fn to_master(message: &ToMaster) -> String {
             let update_status = update.status.as_ref().map(status).unwrap_or_default();
             format!("StatusUpdate {} {update_status} latest={latest}", update.framework_id)
         }
+        ToMaster::Heartbeat(_) => "Heartbeat".to_owned(),
+        ToMaster::MachineShutdown(_) => "MachineShutdown".to_owned(),
         ToMaster::Pong(_) => "Pong".to_owned(),
         ToMaster::RevocableTotal(pool) => format!("{pool:?}"),
         ToMaster::Unregister(_) => "Unregister".to_owned(),
@@ -93,6 +95,7 @@ pub(crate) fn to_agent(message: &ToAgent) -> String {
         ToAgent::ShutdownFramework(shutdown) => {
             format!("ShutdownFramework {}", shutdown.framework_id)
         }
+        ToAgent::Heartbeat(_) => "Heartbeat".to_owned(),
         ToAgent::Ping(_) => "Ping".to_owned(),
         ToAgent::Preempt(preempt) => format!("Preempt {:?}", preempt.container),
         ToAgent::ListTasks(_) => "ListTasks".to_owned(),
@@ -140,6 +143,18 @@ pub(crate) fn event(event: &Event) -> String {
         event::Type::Update => {
             let update = event.update.as_ref().map(|update| status(&update.status));
             format!("UPDATE {}", update.unwrap_or_default())
+        }
+        event::Type::AgentConditions => {
+            let mut text = "AGENT_CONDITIONS".to_owned();
+            for condition in event.agent_conditions.iter().flat_map(|update| &update.conditions) {
+                let state = match condition.suspicion {
+                    Some(suspicion) if suspicion.spares_allowed() => "spares",
+                    Some(_) => "suspect",
+                    None => "answers",
+                };
+                let _ = write!(text, " {}={state}", condition.agent_id.value);
+            }
+            text
         }
         event::Type::Error => {
             let message = event.error.as_ref().map(|error| error.message.as_str());

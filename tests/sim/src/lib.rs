@@ -16,6 +16,7 @@
 //! | `network` | Connections that delay messages and break in one or both directions |
 //! | `framework` | Greedy, slow, crashing and lying frameworks |
 //! | `faults` | Fault injection |
+//! | `suspicions` | False suspicions of agents |
 //! | `fresh` | Seeds that differ in every test run |
 //! | `fact` | The events that the invariant checkers observe |
 //! | `invariants` | One checker for each invariant of the design |
@@ -55,6 +56,7 @@ pub mod resizes;
 mod rng;
 mod run;
 mod store;
+pub mod suspicions;
 mod trace;
 mod volumes;
 mod world;

@@ -94,9 +94,21 @@ impl Outcome {
 
 /// Runs `seed` with `steps` faults.
 pub fn run(seed: u64, steps: u64, keep_trace: bool) -> Outcome {
+    run_with(seed, steps, keep_trace, |_| {})
+}
+
+/// Runs like [`run`], and calls `interfere` after each event until the faults end.
+pub(crate) fn run_with(
+    seed: u64,
+    steps: u64,
+    keep_trace: bool,
+    mut interfere: impl FnMut(&mut World),
+) -> Outcome {
     let mut world = World::new(seed, steps, keep_trace);
     let result = catch_unwind(AssertUnwindSafe(|| {
-        while !world.faults.is_done() && world.step() {}
+        while !world.faults.is_done() && world.step() {
+            interfere(&mut world);
+        }
         if world.monitor.failure().is_none() {
             world.heal();
             settle(&mut world);

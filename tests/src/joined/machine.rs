@@ -18,6 +18,7 @@ use super::{eventually, retry};
 use crate::cluster::{Options, binary};
 use crate::leftovers::Leftovers;
 use crate::network::Network;
+use crate::processes::{Init, inits};
 use crate::timeouts::{end_of, output_of};
 use crate::wire::{Host, ip};
 
@@ -30,6 +31,8 @@ pub struct Machine {
     leftovers: Leftovers,
     /// The process of `init` or `join`, which is the parent of the daemons.
     supervisor: Option<Child>,
+    /// The arguments with which the supervisor was last started.
+    start_arguments: Vec<String>,
 }
 
 impl Machine {
@@ -54,7 +57,15 @@ impl Machine {
         let environment = environment.map(|(name, value)| (name.to_owned(), value)).into();
         let cgroup = cgroup.to_string_lossy().into_owned();
         let leftovers = Leftovers { directory: root.to_owned(), cgroup };
-        Ok(Self { network, number, directory, environment, leftovers, supervisor: None })
+        Ok(Self {
+            network,
+            number,
+            directory,
+            environment,
+            leftovers,
+            supervisor: None,
+            start_arguments: Vec::new(),
+        })
     }
 
     pub fn ip(&self) -> Ipv4Addr {
@@ -64,6 +75,11 @@ impl Machine {
     /// Returns the `host:port` of this machine's master.
     pub fn master_address(&self) -> String {
         format!("{}:5050", self.ip())
+    }
+
+    /// Returns the `host:port` of the router, which runs on each master's machine.
+    pub fn router_address(&self) -> String {
+        format!("{}:8088", self.ip())
     }
 
     /// Returns the network namespace. A test reaches the cluster only from inside [`Host::run`].
@@ -136,11 +152,18 @@ impl Machine {
         self.wait_until_ready()
     }
 
+    /// Repeats the last [`start`](Self::start).
+    pub fn start_again(&mut self) -> Result<()> {
+        let arguments = self.start_arguments.clone();
+        self.start(&Vec::from_iter(arguments.iter().map(String::as_str))).map(drop)
+    }
+
     /// Like [`start`](Self::start), but does not wait.
     pub fn launch(&mut self, arguments: &[&str]) -> Result<()> {
         ensure!(self.supervisor.is_none(), "the daemons are already running");
         let stdout = File::create(self.directory().join("stdout"))?;
         let log = File::create(self.directory().join("log"))?;
+        self.start_arguments = arguments.iter().map(ToString::to_string).collect();
         let arguments = [arguments, &["--foreground"]].concat();
         self.supervisor = Some(self.spawn_with(&arguments, stdout.into(), log.into())?);
         Ok(())
@@ -180,6 +203,41 @@ impl Machine {
             let _ = supervisor.kill();
             let _ = supervisor.wait();
         }
+    }
+
+    /// Simulates a power loss: cuts the network, and then kills daemons and tasks. After a kill alone, the kernel would
+    /// close their connections and refuse new connections.
+    pub fn power_off(&mut self) -> Result<()> {
+        self.disconnect()?;
+        self.kill();
+        self.leftovers.remove();
+        Ok(())
+    }
+
+    /// Undoes [`power_off`](Self::power_off).
+    pub fn power_on(&mut self) -> Result<()> {
+        self.reconnect()?;
+        self.start_again()
+    }
+
+    /// Drops all packets from and to this machine.
+    pub fn disconnect(&self) -> Result<()> {
+        self.network.disconnect(self.number)
+    }
+
+    /// Undoes [`disconnect`](Self::disconnect).
+    pub fn reconnect(&self) -> Result<()> {
+        self.network.reconnect(self.number)
+    }
+
+    /// See [`Network::drop_incoming`].
+    pub fn drop_incoming(&self, matches: &[&str]) -> Result<()> {
+        self.network.drop_incoming(self.number, matches)
+    }
+
+    /// Returns the init processes of this machine's containers, without asking a daemon.
+    pub fn inits(&self) -> Vec<Init> {
+        inits(&self.leftovers)
     }
 
     /// Sends a signal to `init` or `join`, which passes SIGHUP on to the daemons.

@@ -25,3 +25,15 @@ tests:
     alert_rule_test:
       - {alertname: MezzoTaskFailed, eval_time: 6m, exp_alerts: []}
       - {alertname: MezzoTaskFailed, eval_time: 12m, exp_alerts: []}
+
+  - name: MezzoAgentSuspect fires even if the suspicion ends between two scrapes
+    interval: 1m
+    input_series:
+      - series: mezzo_master_slave_suspicions_total{instance="a"}
+        values: 0+0x9 1+0x10
+    alert_rule_test:
+      - {alertname: MezzoAgentSuspect, eval_time: 9m, exp_alerts: []}
+      - alertname: MezzoAgentSuspect
+        eval_time: 10m
+        exp_alerts:
+          - exp_annotations: {summary: "An agent stopped answering. Run: mezzo agents"}

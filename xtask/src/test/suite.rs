@@ -5,7 +5,7 @@ use clap::ValueEnum;
 
 use super::selection::ECOSYSTEM;
 use crate::packages::{
-    BROWSER, CLIENTS, DEBOOTSTRAP, GO, LIBMESOS, PACKAGING, PODMAN, SAMPLES, SYSTEMD, WINE,
+    BROWSER, CLIENTS, DEBOOTSTRAP, GO, LIBMESOS, MUSL, PACKAGING, PODMAN, SAMPLES, SYSTEMD, WINE,
 };
 use crate::preflight::Requirement;
 use crate::{apt, client, ebpf, fresh, host, kills, nextest, outages, prebuilt, vm, web};
@@ -25,7 +25,7 @@ pub enum Suite {
     Kills,
     /// Inject 440 outages into three masters
     Outages,
-    /// Install, upgrade and remove the Debian package under systemd
+    /// Install, upgrade and remove the Debian package under systemd, and reboot
     Package,
     /// Test isolation on Debian's kernel with cgroup v2, in a virtual machine
     Vm,
@@ -33,6 +33,8 @@ pub enum Suite {
     DeliberateBugs,
     /// Operate a web shop with PostgreSQL on six machines, under load
     Shop,
+    /// Check that overload, paused daemons, packet loss and partitions harm no app
+    FalseAlarms,
     /// Run Spark on two agents, with faults
     Spark,
     /// Build and run the sample frameworks in Java, Scala, C++ and Go
@@ -102,12 +104,14 @@ impl Suite {
             }
             Suite::Fresh => apt::install(DEBOOTSTRAP, &[]),
             Suite::DeliberateBugs | Suite::Ebpf => host::prepare(&[]),
-            Suite::Outages | Suite::Seeds | Suite::Shop => host::prepare_to_test(&[]),
+            Suite::Outages | Suite::Seeds | Suite::Shop | Suite::FalseAlarms => {
+                host::prepare_to_test(&[])
+            }
             Suite::Vm => {
                 vm::prepare()?;
                 host::prepare_to_test(&[])
             }
-            Suite::Package => host::prepare_to_test(&[PACKAGING, SYSTEMD]),
+            Suite::Package => host::prepare_to_test(&[PACKAGING, SYSTEMD, MUSL]),
             Suite::Samples => host::prepare_to_test(&[CLIENTS, SAMPLES]),
             Suite::Comparisons => host::prepare_to_test(&[CLIENTS, PODMAN]),
             Suite::Drivers => host::prepare_to_test(&[CLIENTS, LIBMESOS, GO]),
@@ -148,6 +152,7 @@ impl Suite {
             Suite::Package
             | Suite::DeliberateBugs
             | Suite::Shop
+            | Suite::FalseAlarms
             | Suite::Spark
             | Suite::Samples
             | Suite::Comparisons

@@ -1,10 +1,11 @@
-//! Persistent volumes in rollbacks and updates.
+//! Persistent volumes in rollbacks, updates and drains.
 
+use nix::sys::signal::Signal;
 use serde_json::json;
 
 use super::assert_contains;
 use crate::apps::{Fixture, sleeper, wait, with};
-use crate::images::assert_failed;
+use crate::images::{assert_failed, succeeded};
 
 #[test]
 fn database_outlives_rollbacks_and_grows_with_its_data() {
@@ -50,4 +51,25 @@ fn database_outlives_rollbacks_and_grows_with_its_data() {
     assert_eq!(volumes()[0]["sizeMb"], 48.0);
     assert_failed(&fixture.try_cli("app update db --persistent-volume data:32M"), "cannot shrink");
     assert_contains(&fixture.cli("app rm db --force --dry-run"), "delete the volume data");
+}
+
+#[test]
+fn drain_first_lists_instances_that_cannot_move() {
+    let fixture = Fixture::start();
+    fixture.cli("app create web --wait -- exec sleep 1000");
+    fixture.cli("app create db --persistent-volume data:10M --wait -- exec sleep 1000");
+    let pinned = fixture.cli_json("drain 127.0.0.1 --dry-run");
+    assert_eq!((&pinned[0]["name"], &pinned[1]), (&json!("/db"), &json!(null)));
+    assert_eq!(fixture.cli_json("agents")[0]["state"], "active");
+
+    let drain = fixture.try_cli("drain 127.0.0.1 --graceful");
+    assert_eq!(succeeded(&drain), "");
+    let notes = String::from_utf8_lossy(&drain.stderr);
+    assert_contains(notes.split_once("is draining").unwrap().0, "/db");
+
+    fixture.marathon.signal(Signal::SIGKILL).unwrap();
+    assert_failed(&fixture.try_cli("drain 127.0.0.1 --dry-run"), "could not find out");
+    let drain = fixture.try_cli("drain 127.0.0.1");
+    succeeded(&drain);
+    assert_contains(&String::from_utf8_lossy(&drain.stderr), "could not find out");
 }

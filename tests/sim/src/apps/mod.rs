@@ -7,12 +7,14 @@
 //! | `users` | Random requests of developers and operators |
 //! | `capacity` | The CPUs of machines and roles, counted on the hosts |
 //! | `fairness` | The checks of `guarantee-honoured` and `eviction-used` |
+//! | `false_alarms` | The check of `suspicion-harmless` |
 //!
 //! A run injects the faults of tier 1 while users work. It then makes a few more changes, one at a time and without
-//! faults, and checks the outcome of each change.
+//! faults, and checks the outcome of each change. Every fifth seed runs the scenario of `false_alarms` instead.
 
 mod capacity;
 mod fairness;
+mod false_alarms;
 mod scheduler;
 mod users;
 
@@ -48,8 +50,17 @@ const CHECK_INTERVAL_NS: u64 = 2_000 * MS;
 /// Runs `seed` with one fault for every three `steps`.
 pub fn run(seed: u64, steps: u64, keep_trace: bool) -> Outcome {
     let mut rng = Rng::new(seed, 0);
-    let mut world = new_world(&mut rng, steps / STEPS_PER_FAULT, keep_trace);
-    if let Err(panic) = catch_unwind(AssertUnwindSafe(|| simulate(&mut world, &mut rng))) {
+    let faults = steps / STEPS_PER_FAULT;
+    let has_only_false_alarms = seed % 5 == 4;
+    let mut world = match has_only_false_alarms {
+        true => false_alarms::new_world(&mut rng, keep_trace),
+        false => new_world(&mut rng, faults, keep_trace),
+    };
+    let scenario = || match has_only_false_alarms {
+        true => false_alarms::simulate(&mut world, &mut rng, faults),
+        false => simulate(&mut world, &mut rng),
+    };
+    if let Err(panic) = catch_unwind(AssertUnwindSafe(scenario)) {
         world.monitor.fail("no-panic", panic_text(&*panic));
     }
     Outcome {
@@ -75,8 +86,14 @@ fn new_world(rng: &mut Rng, faults: u64, keep_trace: bool) -> World {
     stopped.gone = rng.chance(50);
 
     let mut world = World::with(rng, agents, vec![stopped], faults, keep_trace);
-    // An idle agent sends nothing before its first ping, so it needs two intervals.
+    // A delayed pong must not make an agent unreachable after the faults.
     world.master_config.max_agent_ping_timeouts += 1;
+    start(&mut world, rng);
+    world
+}
+
+/// Enables preemption, and starts all processes.
+fn start(world: &mut World, rng: &mut Rng) {
     world.allocator_config = AllocatorConfig {
         preempt_after: Some(Duration::from_millis(rng.between(200, 2_000))),
         ..AllocatorConfig::default()
@@ -90,7 +107,6 @@ fn new_world(rng: &mut Rng, faults: u64, keep_trace: bool) -> World {
     world.schedule_starts(rng);
     world.apps = Some(AppScheduler::new(rng.fork(300)));
     world.queue.push(0, SimEvent::Apps(AppEvent::Subscribe));
-    world
 }
 
 fn simulate(world: &mut World, rng: &mut Rng) {
@@ -100,13 +116,15 @@ fn simulate(world: &mut World, rng: &mut Rng) {
     while !world.faults.is_done() && world.step() {
         if world.now_ns >= next_action_ns {
             next_action_ns = world.now_ns + rng.skewed(100 * MS, 8_000 * MS);
-            match rng.below(12) {
+            match rng.below(15) {
                 0 => world.restart_app_scheduler(),
                 1 => world.break_app_stream(),
+                2..5 => world.change_suspicion(rng, 50),
                 _ => world.act_as_user(rng),
             }
         }
     }
+    world.end_suspicions();
     world.heal();
     settle(world, None, RECOVERY_QUIET_NS, RECOVERY_TIMEOUT_NS);
     for _ in 0..CALM_CHANGES {

@@ -69,6 +69,7 @@ impl AppScheduler {
             Capability::TaskKillingState,
             Capability::ReservationRefinement,
             Capability::RegionAware,
+            Capability::AgentConditions,
         ];
         v1::FrameworkInfo {
             user: "nobody".to_owned(),
@@ -268,6 +269,7 @@ fn input_of(event: Event) -> Option<Input> {
         event::Type::RescindInverseOffer => {
             Input::InverseRescinded((&event.rescind_inverse_offer?.inverse_offer_id).into())
         }
+        event::Type::AgentConditions => Input::AgentConditions(event.agent_conditions?),
         event::Type::Update => Input::Update(event.update?.status),
         event::Type::Failure => {
             let failure = event.failure.filter(|failure| failure.executor_id.is_none())?;

@@ -21,7 +21,7 @@ pub(super) const BATCH: &str = "batch";
 /// The roles that may have a guarantee, and are never preempted.
 pub(super) const GUARANTEED: [&str; 2] = ["web", "db"];
 /// A role without a quota.
-const GUEST: &str = "guest";
+pub(super) const GUEST: &str = "guest";
 
 const CPUS: [f64; 6] = [0.1, 0.5, 0.5, 1.0, 1.5, 3.0];
 
@@ -67,7 +67,7 @@ fn command(rng: &mut Rng, run_time_ms: Option<u64>) -> Option<String> {
     Behaviour { run_time_ms, exit_code: 0, exits_on_sigterm: rng.chance(80) }.to_command().value
 }
 
-fn plain_app(rng: &mut Rng, role: &str, cpus: f64, instances: u64) -> Value {
+pub(super) fn plain_app(rng: &mut Rng, role: &str, cpus: f64, instances: u64) -> Value {
     json!({
         "id": format!("/{role}/a{}", rng.below(1_000_000)), "role": role, "cmd": command(rng, None),
         "cpus": cpus, "mem": 64, "instances": instances, "portDefinitions": [],
@@ -140,7 +140,7 @@ impl World {
         }
     }
 
-    fn define_app(&mut self, app: Value) {
+    pub(super) fn define_app(&mut self, app: Value) {
         self.note(format_args!("a user defines {app}"));
         self.deploy(|scheduler| define(scheduler, app));
     }

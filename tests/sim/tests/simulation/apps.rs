@@ -58,3 +58,12 @@ fn runs_evict_and_rescind_after_the_faults() {
         assert!(calm.contains(fragment), "no trace contains `{fragment}` after the faults");
     }
 }
+
+/// A run without spares always passes `suspicion-harmless`.
+#[test]
+fn false_alarms_start_and_kill_spares() {
+    let trace = run(4, STEPS, true).trace;
+    for fragment in ["KILLED", "UNREACHABLE"] {
+        assert!(trace.full_text().unwrap().contains(fragment), "the trace lacks `{fragment}`");
+    }
+}

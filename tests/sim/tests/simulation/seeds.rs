@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mezzo_tests_sim::{STEPS, fresh_seeds, invariants::deterministic, run};
+use mezzo_tests_sim::{STEPS, fresh_seeds, invariants::deterministic, run, suspicions};
 
 /// Number of fixed seeds, which every test run simulates.
 const FIXED_SEEDS: u64 = 300;
@@ -32,6 +32,13 @@ fn same_seed_gives_same_trace() {
     for seed in 0..10 {
         deterministic::check(|| run(seed, STEPS, true))
             .unwrap_or_else(|difference| panic!("{difference}"));
+    }
+}
+
+#[test]
+fn suspicions_change_nothing_for_mesos_frameworks() {
+    for seed in 0..20 {
+        suspicions::check_invisible(seed).unwrap_or_else(|difference| panic!("{difference}"));
     }
 }
 

@@ -1,0 +1,83 @@
+//! Machines lose power. Orders can fail meanwhile, because a router never repeats a POST; a static page must not fail.
+
+use anyhow::{Context, Result, ensure};
+use mezzo_tests::{Machine, Visitors, retry};
+
+use crate::shop::customers::HOST;
+use crate::shop::fixture::Shop;
+use crate::shop::run_step;
+
+const STATIC_PAGE: &str = "/health";
+
+#[test]
+fn power_loss_of_agents_fails_no_page_and_loses_no_order() -> Result<()> {
+    run_step(|shop| {
+        let visitors =
+            Visitors::start(&shop.machines.laptop, shop.machines.routers(), HOST, STATIC_PAGE)?;
+        let database = shop.task_ids("db")?;
+        let runs_database =
+            |agent: &Machine| agent.inits().iter().any(|init| database.contains(&init.task));
+        let with_database = shop.machines.agents.iter().position(runs_database);
+        let with_database = with_database.context("no agent runs the database")?;
+        let without_database = (with_database + 1) % shop.machines.agents.len();
+
+        shop.machines.agents[without_database].power_off()?;
+        wait_for_counts(shop, "web", Counts { ready: 3, unknown: 1 })?;
+        shop.check_orders()?;
+        shop.machines.agents[without_database].power_on()?;
+        wait_for_counts(shop, "web", Counts { ready: 3, unknown: 0 })?;
+
+        // The database waits for the machine that has its volume.
+        shop.machines.agents[with_database].power_off()?;
+        wait_for_counts(shop, "db", Counts { ready: 0, unknown: 1 })?;
+        visitors.check_no_failure()?;
+        ensure!(shop.task_ids("db")? == database, "a second database has started");
+        shop.machines.agents[with_database].power_on()?;
+        wait_for_counts(shop, "db", Counts { ready: 1, unknown: 0 })?;
+        wait_for_counts(shop, "web", Counts { ready: 3, unknown: 0 })?;
+        visitors.check_no_failure()
+    })
+}
+
+#[test]
+fn power_loss_of_leader_fails_no_page_and_no_order() -> Result<()> {
+    run_step(|shop| {
+        let (database, web) = (shop.task_ids("db")?, shop.task_ids("web")?);
+        let mut routers = shop.machines.routers();
+        let leader = shop.machines.laptop.leading_master()?;
+        let lost_router = shop.machines.master(leader)?.router_address();
+        routers.retain(|router| *router != lost_router);
+        shop.customers.switch_to(routers.clone())?;
+        let mark = shop.customers.wait_until_served()?;
+        let visitors = Visitors::start(&shop.machines.laptop, routers, HOST, STATIC_PAGE)?;
+
+        shop.machines.master(leader)?.power_off()?;
+        shop.run("app scale web 4 --wait")?;
+        shop.machines.master(leader)?.power_on()?;
+        shop.machines.wait_for_rows("masters", "following", 2)?;
+
+        let running = shop.task_ids("web")?;
+        ensure!(running.len() == 4 && running.is_superset(&web), "{running:#?} run after {web:#?}");
+        ensure!(shop.task_ids("db")? == database, "the database has restarted");
+        shop.customers.check_no_failure_since(mark)?;
+        visitors.check_no_failure()
+    })
+}
+
+/// Numbers of instances in `mezzo app show`.
+struct Counts {
+    ready: u64,
+    unknown: u64,
+}
+
+fn wait_for_counts(shop: &Shop, app: &str, Counts { ready, unknown }: Counts) -> Result<()> {
+    retry(&format!("{ready} ready and {unknown} unknown instances of {app}"), || {
+        let status = shop.json(&format!("app show {app}"))?;
+        ensure!(
+            status["ready"] == ready && status["unknown"] == unknown,
+            "{:#}",
+            status["instances"]
+        );
+        Ok(())
+    })
+}

@@ -1,0 +1,61 @@
+//! Questions that a machine's command line answers about the cluster.
+
+use std::net::{Ipv4Addr, SocketAddrV4};
+use std::process::Output;
+
+use anyhow::{Context, Result};
+
+use super::{Machine, retry};
+
+/// Number of lines of each machine's log in the report of a failure.
+const LOG_LINES: usize = 30;
+
+impl Machine {
+    /// Waits for a leading master, and returns the address of its machine.
+    pub fn leading_master(&self) -> Result<Ipv4Addr> {
+        let address = self.wait_for_cell("masters", ("state", "leading"), "address")?;
+        Ok(*address.parse::<SocketAddrV4>()?.ip())
+    }
+
+    /// Waits for a leading app scheduler, and returns the address of its machine.
+    pub fn leading_scheduler(&self) -> Result<Ipv4Addr> {
+        let url = self.wait_for_cell("frameworks", ("name", "marathon"), "webui_url")?;
+        let ip = url.split(['/', ':']).find_map(|part| part.parse().ok());
+        ip.with_context(|| format!("found no IP address in {url}"))
+    }
+
+    /// Describes the state of the cluster and the logs of its `machines`, for the report of a failure.
+    pub fn diagnosis<'a>(&self, machines: impl IntoIterator<Item = &'a Machine>) -> String {
+        let mut text = String::new();
+        for machine in machines {
+            let log = machine.log();
+            let lines = Vec::from_iter(log.lines());
+            let tail = lines[lines.len().saturating_sub(LOG_LINES)..].join("\n");
+            text += &format!("log of {}:\n{tail}\n\n", machine.ip());
+        }
+        for command in [&["status"][..], &["ps", "--all"], &["app", "ls"]] {
+            // `mezzo status` prints its report also when it fails.
+            let Ok(Output { stdout, stderr, .. }) = self.mezzo(command) else {
+                continue;
+            };
+            let output = String::from_utf8_lossy(&stdout) + String::from_utf8_lossy(&stderr);
+            text += &format!("mezzo {}:\n{output}\n", command.join(" "));
+        }
+        text
+    }
+
+    /// Waits for the row of `mezzo LIST` whose `key` has this `value`, and returns its `column`.
+    fn wait_for_cell(
+        &self,
+        list: &str,
+        (key, value): (&str, &str),
+        column: &str,
+    ) -> Result<String> {
+        retry(&format!("a row of `mezzo {list}` with the {key} {value}"), || {
+            let rows = self.rows(&[list])?;
+            let row = rows.iter().find(|row| row[key] == value);
+            let cell = row.and_then(|row| row[column].as_str());
+            cell.map(str::to_owned).with_context(|| format!("{rows:#?}"))
+        })
+    }
+}
