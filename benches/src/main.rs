@@ -14,10 +14,12 @@
 //! - `ebpf`: the overhead of eBPF accounting.
 //! - `exec`: commands in running tasks, and the start of pods.
 //! - `failover`: the downtime after the leader fails.
+//! - `heartbeats`: the cost and the speed of failure detection in a large cluster.
 //! - `images`: starts in an image, and pulls.
 //! - `log`: commits of the replicated log.
 //! - `network`: launches with mapped ports, and their throughput.
 //! - `plugins`: the cost of agent plugins and of an allocation policy.
+//! - `recovery`: the time to recover from the power loss of a machine.
 //! - `rivals`: the same workload on Mezzo, Mesos and Nomad.
 //! - `scheduling`: commits, resizes, lending and preemption.
 //! - `services`: the start and the throughput of Kafka.
@@ -39,11 +41,13 @@ mod drivers;
 mod ebpf;
 mod exec;
 mod failover;
+mod heartbeats;
 mod images;
 mod launch;
 mod log;
 mod network;
 mod plugins;
+mod recovery;
 mod result;
 mod rivals;
 mod scheduling;
@@ -65,7 +69,7 @@ use self::scheduling::lending;
 type Bench = fn(&Sizes, &mut dyn FnMut(Measurement)) -> Result<()>;
 
 /// All benchmarks. The argument `api` selects every name that starts with `api/`.
-const BENCHES: [(&str, Bench); 31] = [
+const BENCHES: [(&str, Bench); 38] = [
     ("allocator", allocator::run),
     ("api/state", api::state),
     ("api/watchers", api::watchers),
@@ -81,11 +85,18 @@ const BENCHES: [(&str, Bench); 31] = [
     ("ebpf", ebpf::run),
     ("exec", exec::run),
     ("failover", failover::run),
+    ("heartbeats/launches", heartbeats::cost::launches),
+    ("heartbeats/cpu", heartbeats::cost::cpu),
+    ("heartbeats/recovery", heartbeats::recovery::run),
     ("images", images::run),
     ("launch", launch::run),
     ("log", log::run),
     ("network", network::run),
     ("plugins", plugins::run),
+    ("recovery/agent", recovery::agents::one),
+    ("recovery/stopped-agent", recovery::agents::stopped),
+    ("recovery/two-agents", recovery::agents::two),
+    ("recovery/leader", recovery::leader::run),
     ("rivals", rivals::run),
     ("scheduling/commit/latency", scheduling::commits::latency),
     ("scheduling/commit/cost", scheduling::commits::cost),

@@ -56,6 +56,10 @@ impl Fixture {
         self.cluster.master_pid().context("the master is not running")
     }
 
+    pub fn master_metric(&self, name: &str) -> Result<f64> {
+        self.cluster.master_metric(name)
+    }
+
     pub fn simulators_pid(&self) -> Result<i32> {
         self.simulators.as_ref().context("the simulated agents have not been started")?.pid()
     }

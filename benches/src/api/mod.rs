@@ -28,6 +28,7 @@ pub use self::fixture::Fixture;
 pub use self::http::Chunks;
 pub use self::load::{Load, TaskDuration};
 pub use self::pollers::run_batch;
+pub use self::scale::Size as ScaleSize;
 use crate::launch;
 use crate::result::Measurement;
 
@@ -45,6 +46,11 @@ struct Sizes {
 /// The docs quote the results of `FULL`.
 fn sizes(sizes: &launch::Sizes) -> &'static Sizes {
     if sizes.quick { &QUICK } else { &FULL }
+}
+
+/// Returns the parameters of `api/scale`.
+pub fn scale_size(launch_sizes: &launch::Sizes) -> &'static ScaleSize {
+    &sizes(launch_sizes).scale
 }
 
 static FULL: Sizes = Sizes {

@@ -11,14 +11,14 @@
 //! - `client`: JSON over HTTP.
 
 mod client;
-mod daemon;
+pub mod daemon;
 mod figures;
 mod framework;
 pub mod mesos;
 mod mezzo;
 pub mod network;
 pub mod nomad;
-mod probe;
+pub mod probe;
 mod round;
 pub mod system;
 

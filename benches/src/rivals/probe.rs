@@ -1,7 +1,7 @@
 //! Observes the start of tasks without asking the system that runs them: each task sends a UDP
 //! datagram to the benchmark.
 
-use std::net::UdpSocket;
+use std::net::{Ipv4Addr, UdpSocket};
 
 use anyhow::{Context, Result};
 
@@ -10,8 +10,8 @@ use super::system::TIMEOUT;
 pub struct Probe(UdpSocket);
 
 impl Probe {
-    pub fn bind() -> Result<Probe> {
-        let socket = UdpSocket::bind("127.0.0.1:0").context("cannot bind a UDP socket")?;
+    pub fn bind(ip: Ipv4Addr) -> Result<Probe> {
+        let socket = UdpSocket::bind((ip, 0)).context("cannot bind a UDP socket")?;
         socket.set_read_timeout(Some(TIMEOUT)).context("cannot set a timeout")?;
         Ok(Probe(socket))
     }
@@ -41,7 +41,7 @@ mod tests {
 
     #[test]
     fn counts_each_task_once() {
-        let probe = Probe::bind().unwrap();
+        let probe = Probe::bind(Ipv4Addr::LOCALHOST).unwrap();
         Command::new(SHELL).args(["-c", &probe.script().unwrap()]).status().unwrap();
         probe.wait_for(1).unwrap();
         probe.0.set_nonblocking(true).unwrap();

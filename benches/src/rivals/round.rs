@@ -1,5 +1,6 @@
 //! One round on one system: a fresh cluster, a first task, long-running tasks, and a batch.
 
+use std::net::Ipv4Addr;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -65,7 +66,7 @@ pub struct Sample {
 pub fn measure(start: Start, workload: &Workload) -> Result<Sample> {
     // Flush the disk first. Otherwise this system's syncs would wait for the previous system's writes.
     nix::unistd::sync();
-    let probe = Probe::bind()?;
+    let probe = Probe::bind(Ipv4Addr::LOCALHOST)?;
     let begin = Instant::now();
     let mut system = start()?;
     let sample = run_workload(&mut *system, &probe, workload, begin);

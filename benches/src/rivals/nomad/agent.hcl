@@ -1,4 +1,4 @@
-# Settings on top of `nomad agent -dev`.
+# Settings of Nomad in all benchmarks. They change no timer.
 
 # Development mode would log at the level DEBUG.
 log_level            = "INFO"

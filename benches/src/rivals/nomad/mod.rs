@@ -7,6 +7,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use mezzo_tests::http_get;
 use serde_json::{Value, json};
+use tempfile::TempDir;
 
 use super::client::Endpoint;
 use super::daemon::Daemon;
@@ -25,15 +26,7 @@ pub struct Nomad {
 impl Nomad {
     /// Starts the Nomad that is installed in `prefix`, and waits until its node is ready.
     pub fn start(prefix: &Path) -> Result<Nomad> {
-        let directory = Daemon::directory()?;
-        let config = directory.path().join("agent.hcl");
-        std::fs::write(&config, include_str!("agent.hcl")).context("cannot write agent.hcl")?;
-        // Run Nomad as an ordinary user in a user namespace. As root, Nomad requires cgroups, and would use the same
-        // cgroup names as any other Nomad on the machine.
-        let mut command = Command::new("unshare");
-        command.args(["--map-user=65534", "--map-group=65534"]).arg(prefix.join("bin/nomad"));
-        command.args(["agent", "-dev", "-config"]).arg(config);
-        let daemon = Daemon::start(&command, directory)?;
+        let daemon = start_agent(prefix, Daemon::directory()?, &["-dev"])?;
         daemon.until_ready(|| {
             // Pass `stale`, which lets Nomad answer without a leader. Otherwise Nomad would delay the response until it
             // has elected a leader.
@@ -76,6 +69,18 @@ impl System for Nomad {
     fn logs(&self) -> String {
         self.daemon.logs()
     }
+}
+
+/// Starts `nomad agent` of the installation in `prefix`, with the settings of `agent.hcl`.
+pub fn start_agent(prefix: &Path, directory: TempDir, flags: &[&str]) -> Result<Daemon> {
+    let config = directory.path().join("agent.hcl");
+    std::fs::write(&config, include_str!("agent.hcl")).context("cannot write agent.hcl")?;
+    // Run Nomad as an ordinary user in a user namespace. As root, Nomad requires cgroups, and would use the same
+    // cgroup names as any other Nomad on the machine.
+    let mut command = Command::new("unshare");
+    command.args(["--map-user=65534", "--map-group=65534"]).arg(prefix.join("bin/nomad"));
+    command.arg("agent").args(flags).arg("-config").arg(config);
+    Daemon::start(&command, directory)
 }
 
 /// Returns a batch job. Retries are disabled, because a task that ran twice would count twice.
