@@ -150,9 +150,9 @@ impl Scheduler {
     }
 
     /// Describes a service that [`names`](Self::names) lists.
-    pub fn status_of(&self, name: &str) -> Option<ServiceStatus> {
+    pub fn status_of(&self, now: Now, name: &str) -> Option<ServiceStatus> {
         match (self.cx.services.get(name), self.cx.unreadable.get(name)) {
-            (Some(service), _) => Some(self.status(service)),
+            (Some(service), _) => Some(service.status(now, &self.cx)),
             (_, Some(unreadable)) => Some(unreadable.status(name)),
             _ => self.cx.unmanaged.status(name),
         }
@@ -160,7 +160,7 @@ impl Scheduler {
 
     /// Describes an existing service, or a service of a [`Draft`].
     pub fn status(&self, service: &Service) -> ServiceStatus {
-        service.status(&self.cx)
+        service.status(self.cx.now, &self.cx)
     }
 
     /// Describes the service of a draft, with the draft's effects.

@@ -60,7 +60,7 @@ pub(super) fn answer(state: &State, caller: &Caller, uri: &Uri) -> Reply {
 
 /// Describes a service, unless the caller may not view that service.
 pub(super) fn visible_status(state: &State, caller: &Caller, name: &str) -> Option<ServiceStatus> {
-    let status = state.core.status_of(name)?;
+    let status = state.core.status_of(state.clock.now(), name)?;
     caller.check_on(Action::ViewServices, Object::new(name, &status.role)).ok()?;
     Some(status)
 }

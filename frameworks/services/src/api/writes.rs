@@ -100,7 +100,7 @@ fn apply(
     }
     if matches!(command, Command::Delete { data: false, .. })
         && core.is_unmanaged(name)
-        && let Some(mut status) = core.status_of(name)
+        && let Some(mut status) = core.status_of(clock.now(), name)
     {
         caller.check_on(Action::ManageServices, Object::new(name, &status.role))?;
         if is_dry_run {

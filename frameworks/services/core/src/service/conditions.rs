@@ -107,10 +107,15 @@ pub(super) fn obstacle_of_agent(node: &Node) -> Option<Obstacle> {
     node.is_suspect().then(|| Obstacle::Suspect(node.name.clone()))
 }
 
-/// Returns a sentence for a node in the state `unknown`.
+/// Returns a sentence for a node that runs on a suspect agent, or waits for it.
 pub(super) fn describe_silence(node: &Node, now: Now) -> Option<String> {
-    let suspicion = node.condition.suspicion.filter(|_| node.state() == NodeState::Unknown)?;
+    let suspicion = node.condition.suspicion?;
+    let problem = match node.state() {
+        NodeState::Unknown => "is unknown",
+        NodeState::Pending | NodeState::Starting => "cannot start",
+        _ => return None,
+    };
     let seconds = now.unix_ns.saturating_sub(suspicion.silent_since_unix_ns).max(0) / 1_000_000_000;
     let host = &node.volume.as_ref()?.agent.hostname;
-    Some(format!("{} is unknown: {host} has not answered for {seconds} s", node.name))
+    Some(format!("{} {problem}: {host} has not answered for {seconds} s", node.name))
 }

@@ -1,5 +1,7 @@
 //! Describes a service, and explains why it waits.
 
+use mezzo_types::Now;
+
 use super::conditions::describe_silence;
 use super::turns::blocker;
 use super::{Deletion, Service};
@@ -15,11 +17,11 @@ use crate::node::{Node, Volume};
 use crate::plan::{Origin, Plan, Step};
 
 impl Service {
-    pub(crate) fn status(&self, cx: &Context) -> ServiceStatus {
+    pub(crate) fn status(&self, now: Now, cx: &Context) -> ServiceStatus {
         let package = &self.definition.package;
         let nodes = package.types.iter().flat_map(|kind| self.of_type(kind));
         let foreign = cx.unmanaged.namesake_reason(self.name());
-        let mut problems = self.problems(cx.now);
+        let mut problems = self.problems(now);
         if foreign.is_some() {
             problems.push("tasks of another service with this name are running".to_owned());
         }
@@ -28,7 +30,7 @@ impl Service {
             problems.push(blockage.problem().to_owned());
             reasons.push(blockage.to_string());
         }
-        reasons.extend(self.reasons(cx).into_iter().chain(foreign));
+        reasons.extend(self.reasons(now, cx).into_iter().chain(foreign));
         ServiceStatus {
             name: self.name().to_owned(),
             package: package.spec.name.clone(),
@@ -75,7 +77,7 @@ impl Service {
         }
     }
 
-    fn reasons(&self, cx: &Context) -> Vec<String> {
+    fn reasons(&self, now: Now, cx: &Context) -> Vec<String> {
         if self.is_held() {
             return self.hold_reasons();
         }
@@ -88,13 +90,13 @@ impl Service {
             .doomed
             .iter()
             .map(|volume| format!("deleting a volume on {}", volume.agent.hostname));
-        let overdue = self.overdue_plans(cx.now).into_iter().map(|plan| {
+        let overdue = self.overdue_plans(now).into_iter().map(|plan| {
             format!("{plan} is overdue; `mezzo service run {} {plan}` starts it", self.name())
         });
         let nodes = self
             .nodes
             .values()
-            .filter_map(|node| describe_silence(node, cx.now).or_else(|| self.node_reason(node)));
+            .filter_map(|node| describe_silence(node, now).or_else(|| self.node_reason(node)));
         self.plans
             .iter()
             .flat_map(|plan| self.plan_reasons(plan))

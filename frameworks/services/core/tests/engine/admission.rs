@@ -166,7 +166,7 @@ fn running_service_keeps_its_role_beside_too_many_stored_roles() {
     assert!(roles.contains(&"services/db".to_owned()));
     assert!(roles.iter().map(String::len).sum::<usize>() < 60_000);
     let is_blocked = |scheduler: &Scheduler, name: &str| {
-        scheduler.status_of(name).unwrap().reasons[0].starts_with("no task can start")
+        scheduler.status_of(NOW, name).unwrap().reasons[0].starts_with("no task can start")
     };
     assert!(is_blocked(&scheduler, "a75"));
 
@@ -188,9 +188,11 @@ fn stored_service_with_too_large_a_record_does_not_grow() {
     while let Some(effect) = scheduler.poll_effect() {
         assert!(!matches!(effect, Effect::Call(call) if call.revive.is_some()));
     }
-    assert!(scheduler.status_of("a").unwrap().reasons[0].starts_with("no new volume is reserved"));
+    assert!(
+        scheduler.status_of(NOW, "a").unwrap().reasons[0].starts_with("no new volume is reserved")
+    );
     apply(&mut scheduler, "a", DELETE).unwrap();
-    assert!(scheduler.status_of("a").is_none());
+    assert!(scheduler.status_of(NOW, "a").is_none());
 }
 
 #[test]
@@ -208,5 +210,5 @@ fn scheduler_without_launches_only_deletes() {
 
     (world.checker.allows_stops, world.checker.allows_deletion) = (true, true);
     world.command(DELETE).unwrap();
-    world.run_until(|world| world.scheduler.status_of("db").is_none());
+    world.run_until(|world| world.scheduler.status_of(world.now, "db").is_none());
 }

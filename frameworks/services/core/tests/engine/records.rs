@@ -129,9 +129,12 @@ fn unreadable_record_holds_only_its_service() {
         world.fail_over();
         (0..60).for_each(|_| world.tick());
 
-        let status = world.scheduler.status_of("db").unwrap();
+        let status = world.scheduler.status_of(world.now, "db").unwrap();
         assert!(status.state == ServiceState::Failed && status.reasons[0].contains(key));
-        assert_eq!(world.scheduler.status_of("other").unwrap().state, ServiceState::Busy);
+        assert_eq!(
+            world.scheduler.status_of(world.now, "other").unwrap().state,
+            ServiceState::Busy
+        );
         assert!(world.command(Command::Create(creation(MANIFEST))).is_err());
         assert_eq!(world.store.insert(key.to_owned(), intact), Some(damaged));
         world.fail_over();

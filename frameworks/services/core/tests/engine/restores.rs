@@ -103,7 +103,7 @@ fn service_that_the_backup_lacks_runs_until_it_is_deleted() {
     let mut backup = world.store.clone();
     backup.retain(|key, _| key == "framework");
     restore_and_hold(&mut world, &backup);
-    assert_eq!(world.scheduler.status_of("db").unwrap().state, ServiceState::Degraded);
+    assert_eq!(world.scheduler.status_of(world.now, "db").unwrap().state, ServiceState::Degraded);
     assert!(matches!(world.command(Command::Create(creation(MANIFEST))), Err(Error::Unmanaged(_))));
     world.checker.allows_stops = true;
     world.scheduler.kill_unmanaged("db");

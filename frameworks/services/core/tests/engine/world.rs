@@ -98,7 +98,7 @@ impl World {
         let draft = self.scheduler.draft("db", command, &mut || u128::MAX / 7)?;
         // The output of a failed test shows the order of commands and events.
         println!("after {:?}: {description:.150}", self.checker.history.last());
-        if let Some(status) = self.scheduler.status_of("db") {
+        if let Some(status) = self.scheduler.status_of(self.now, "db") {
             self.checker.observe(&status);
         }
         self.checker.announce(&self.scheduler.preview(&draft));
@@ -307,7 +307,7 @@ impl World {
                 }
                 Effect::Call(call) => {
                     if call.kill.is_some()
-                        && let Some(status) = self.scheduler.status_of("db")
+                        && let Some(status) = self.scheduler.status_of(self.now, "db")
                     {
                         self.checker.observe(&status);
                     }
