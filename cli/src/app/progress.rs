@@ -78,6 +78,7 @@ async fn follow(
     id: &str,
     lines: &mut Lines,
 ) -> Result<(Deployment, Vec<AppStatus>), Failure> {
+    let mut printed_reason = None;
     watch(client, async |client| {
         let deployment: Deployment = client.get(&format!("{PREFIX}/deployments/{id}")).await?;
         if deployment.rollback_id.is_some() {
@@ -89,6 +90,14 @@ async fn follow(
         }
         let is_waiting = statuses.iter().any(|status| status.held);
         let has_ended = deployment.state != DeploymentState::Running;
+        // A removed app has no status that could explain the wait.
+        if statuses.is_empty()
+            && !has_ended
+            && deployment.reason != printed_reason
+            && let Some(reason) = &deployment.reason
+        {
+            lines.print(printed_reason.insert(reason.clone()));
+        }
         Ok((has_ended || is_waiting).then_some((deployment, statuses)))
     })
     .await

@@ -15,6 +15,8 @@ pub(crate) const PATH: &str = "/mezzo/v1/endpoints";
 /// The line by which the leader confirms, after each renewal of its lease, that the updates so far are current. It is
 /// a comment, because older standbys reject unknown types of events.
 pub(crate) const CONFIRMATION: &str = ": current";
+/// The first line of the stream, which tells a standby that the leader is new enough to send confirmations.
+pub(crate) const GREETING: &str = ": confirmations follow";
 
 /// The `host:port` of the ready and the suspect instances, by the host name of each route.
 pub(crate) type Backends = BTreeMap<String, Vec<String>>;

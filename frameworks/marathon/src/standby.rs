@@ -48,9 +48,10 @@ pub(crate) async fn mirror(
                 _ = own_confirmations.tick(), if !leader_confirms && snapshot.is_none() => routes.confirm(),
             }
         };
-        if line.trim_end() == endpoints::CONFIRMATION {
-            leader_confirms = true;
-            routes.confirm();
+        match line.trim_end() {
+            endpoints::GREETING => leader_confirms = true,
+            endpoints::CONFIRMATION => routes.confirm(),
+            _ => {}
         }
         let Some(data) = line.strip_prefix("data: ") else { continue };
         let update = serde_json::from_str(data)?;

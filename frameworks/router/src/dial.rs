@@ -33,7 +33,7 @@ pub(crate) async fn dial(
     race(table, host, lease, excluded.clone()).await.ok_or(ProxyError::Backend)
 }
 
-/// Returns the first connection that opens. The number of connects doubles while none ends, so that many dead backends
+/// Returns the first connection that opens. The number of connects doubles while no connect ends, so that many dead backends
 /// cost little more time than one.
 async fn race(
     table: &Table,

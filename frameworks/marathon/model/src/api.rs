@@ -268,7 +268,7 @@ pub struct Deployment {
     pub version: Timestamp,
     pub apps: Vec<PathId>,
     pub state: DeploymentState,
-    /// The reason of a pause or failure, or the quota limit that blocks a running deployment.
+    /// The reason of a pause or failure, or the quota limit or silent agent that blocks a running deployment.
     pub reason: Option<String>,
     /// Id of the deployment that rolls this deployment back.
     pub rollback_id: Option<String>,

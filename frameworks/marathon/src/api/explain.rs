@@ -51,7 +51,11 @@ fn obstacles(answer: &ExplainResponse, claim: &Claim, holders: Option<String>) -
         1 => Some(format!("1 agent is {state}")),
         _ => Some(format!("{count} agents are {state}")),
     }));
-    if phrases.is_empty() { "no agent has free resources".to_owned() } else { phrases.join(", ") }
+    if phrases.is_empty() {
+        "no connected agent has free resources".to_owned()
+    } else {
+        phrases.join(", ")
+    }
 }
 
 fn describe(obstacle: Obstacle) -> &'static str {

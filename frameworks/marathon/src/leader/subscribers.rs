@@ -17,7 +17,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::timeout;
 
 use crate::api::{ApiError, Permissions};
-use crate::endpoints::{CONFIRMATION, Update};
+use crate::endpoints::{CONFIRMATION, GREETING, Update};
 use crate::view::{Audience, Notification};
 
 /// Interval of the empty lines that keep proxies from closing a quiet stream.
@@ -82,9 +82,10 @@ impl Subscribers {
         }
         let (queue, frames) = mpsc::unbounded_channel();
         let room = Arc::new(Semaphore::new(BACKLOG_BYTES));
+        let greeting = (topic == Topic::Endpoints).then(|| format!("{GREETING}\n\n"));
         self.all.push(Subscriber { caller: caller.clone(), ip, topic, queue, room });
-        let snapshot =
-            String::from_iter(snapshot.into_iter().map(|update| endpoints_frame(&update)));
+        let updates = snapshot.into_iter().map(|update| endpoints_frame(&update));
+        let snapshot = String::from_iter(greeting.into_iter().chain(updates));
         let frames = stream::unfold(frames, |mut frames| async move {
             match timeout(KEEP_ALIVE, frames.recv()).await {
                 Ok(next) => Some((next?.0, frames)),

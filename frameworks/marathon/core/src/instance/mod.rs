@@ -205,6 +205,16 @@ impl Instance {
             && self.app.unreachable_strategy == UnreachableStrategy::default()
     }
 
+    /// Returns whether the instance must stop, but its agent is suspect and cannot receive the kill.
+    pub(crate) fn awaits_kill(&self) -> bool {
+        self.is_suspect() && self.phase() == Phase::Stopping
+    }
+
+    /// Returns whether a deployment may end while the instance awaits its kill. The user of a singleton relies on its end.
+    pub(crate) fn may_stop_later(&self) -> bool {
+        self.awaits_kill() && !self.is_resident() && !self.app.is_singleton()
+    }
+
     /// Returns the key of the instance's slot.
     pub(crate) fn slot(&self) -> (Option<u64>, u32) {
         (self.run, self.index)

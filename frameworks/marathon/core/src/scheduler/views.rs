@@ -124,7 +124,7 @@ impl Scheduler {
         let last_failure = self.last_failure(id).cloned();
         Some(api::AppStatus {
             app: App::clone(app),
-            target: workload.map_or(app.instances, Workload::desired),
+            target: workload.map_or(app.instances, Workload::expected),
             instances: workload.into_iter().flat_map(Workload::instance_statuses).collect(),
             deployment: self
                 .deployments
@@ -208,10 +208,12 @@ impl Scheduler {
         let (state, reason) = match pending.clone().find_map(Workload::paused_state) {
             Some(paused) => paused,
             None => {
-                let limit = pending.find_map(|workload| {
-                    Some(format!("{}: {}", workload.id(), workload.quota_phrase()?))
+                let obstacle = pending.find_map(|workload| {
+                    let phrase =
+                        workload.quota_phrase().or_else(|| workload.unconfirmed_stop_phrase())?;
+                    Some(format!("{}: {phrase}", workload.id()))
                 });
-                (DeploymentState::Running, limit)
+                (DeploymentState::Running, obstacle)
             }
         };
         deployment.status(apps, state, reason)

@@ -14,6 +14,7 @@ mod report;
 mod resize;
 mod rollout;
 mod runs;
+mod silence;
 mod slots;
 mod spares;
 mod stable;
@@ -241,7 +242,8 @@ impl Workload {
         let delay = Some(self.delay(cx.now)).filter(|delay| !delay.is_zero());
         self.set_timer(AppTimer::Backoff, delay, cx);
         if self.record.removed {
-            return Progress::Ongoing;
+            let is_complete = self.instances.iter().all(Instance::may_stop_later);
+            return if is_complete { Progress::Complete } else { Progress::Ongoing };
         }
         if self.awaits_promotion() && self.app().mezzo.promote == Some(Promote::Auto) {
             self.set_pause(None, cx);

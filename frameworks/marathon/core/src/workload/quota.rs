@@ -45,7 +45,7 @@ impl Workload {
         // A stopping task is about to return its share, and its end causes the next check.
         if self
             .instances()
-            .any(|instance| instance.phase() == Phase::Stopping && !instance.is_suspect())
+            .any(|instance| instance.phase() == Phase::Stopping && !instance.awaits_kill())
         {
             return false;
         }

@@ -69,6 +69,12 @@ impl Workload {
         }
     }
 
+    /// Returns the number of instances that users expect. An app with one instance per agent still misses its lost agents.
+    pub fn expected(&self) -> u32 {
+        let lost = if self.kind() == Kind::PerAgent { self.instances.count(Mark::Lost) } else { 0 };
+        self.desired() + lost
+    }
+
     /// Returns the state of the app's deployment, and its reason, if the deployment waits for a user.
     pub fn paused_state(&self) -> Option<(DeploymentState, Option<String>)> {
         match &self.record.pause {
@@ -123,10 +129,12 @@ impl Workload {
         if let Some(limit) = self.quota_phrase().filter(|_| !is_delayed) {
             return Some(format!("the next instance cannot start: {limit}"));
         }
-        let Some(need) = self.need(now).filter(|need| need.count > 0 || self.desired() == 0) else {
+        let Some(need) = self.need(now).filter(|need| need.count > 0 || self.expected() == 0)
+        else {
             return (self.no_spare_phrase())
                 .or_else(|| self.room_phrase(rejections))
-                .or_else(|| self.checks_phrase());
+                .or_else(|| self.checks_phrase())
+                .or_else(|| self.unconfirmed_stop_phrase());
         };
         let instances = counted(need.count.max(1), "instance");
         if need.is_delayed {
@@ -154,7 +162,7 @@ impl Workload {
     }
 
     fn no_offers_phrase(&self, now: Now) -> Option<String> {
-        let need = self.need(now).filter(|need| need.count > 0 || self.desired() == 0)?;
+        let need = self.need(now).filter(|need| need.count > 0 || self.expected() == 0)?;
         let instances = counted(need.count.max(1), "instance");
         let role = &need.app.role;
         Some(format!("{instances} cannot start: no agent has offered resources to the role {role}"))
@@ -166,7 +174,7 @@ impl Workload {
             return format!("{} running", counted(running, "task"));
         }
         let ready = self.instances().filter(|instance| self.serves(instance)).count();
-        format!("{ready} of {} ready", counted(self.desired(), "instance"))
+        format!("{ready} of {} ready", counted(self.expected(), "instance"))
     }
 
     fn outlook_suffix(&self) -> String {
@@ -191,21 +199,19 @@ impl Workload {
             Vec::from_iter(self.instances().filter(|instance| state_of(instance) == Some(state)))
         };
         let of_all = |instances: &[&Instance]| {
-            format!("{} of {}", instances.len(), counted(self.desired(), "instance"))
+            format!("{} of {}", instances.len(), counted(self.expected(), "instance"))
         };
         let (unhealthy, unreachable) =
             (in_state(InstanceState::Unhealthy), in_state(InstanceState::Unreachable));
-        match unhealthy
-            .first()
-            .and_then(|instance| instance.task.health.last_failure_cause.as_ref())
+        if let Some(first) = unhealthy.first()
+            && let Some(cause) = &first.task.health.last_failure_cause
         {
-            Some(cause) => Some(format!("{} unhealthy: {cause}", of_all(&unhealthy))),
-            None => Some(format!(
-                "{} unreachable, on {}",
-                of_all(&unreachable),
-                unreachable.first()?.agent.hostname
-            )),
+            return Some(format!("{} unhealthy: {cause}", of_all(&unhealthy)));
         }
+        let host = &unreachable.first()?.agent.hostname;
+        let is_one_host = unreachable.iter().all(|instance| instance.agent.hostname == *host);
+        let others = if is_one_host { "" } else { " and other machines" };
+        Some(format!("{} unreachable, on {host}{others}", of_all(&unreachable)))
     }
 
     pub fn instance_statuses(&self) -> impl Iterator<Item = api::Instance> {

@@ -77,7 +77,7 @@ impl Capacity {
     /// Returns whether exactly the desired instances run, and are available.
     pub fn is_reached(self, slots: &Slots) -> bool {
         let counts = slots.counts();
-        let tasks = counts.tasks - slots.count(Mark::Doubled);
+        let tasks = counts.tasks - counts.stopping_later - slots.count(Mark::Doubled);
         counts.unconfirmed == 0
             && [slots.count(Mark::Member), slots.count(Mark::Done), tasks] == [self.desired; 3]
             && (self.desired > 0 || slots.target().app.instances == 0)

@@ -18,6 +18,8 @@ pub(super) type SlotKey = (Option<u64>, u32);
 pub(super) struct Counts {
     /// Instances that count toward the maximum capacity.
     pub tasks: u32,
+    /// Those of the `tasks` that [may stop later](Instance::may_stop_later).
+    pub stopping_later: u32,
     /// Instances that count toward the minimum health.
     pub healthy: u32,
     /// Instances that would count toward the minimum health again if they recovered.
@@ -161,8 +163,10 @@ impl Slots {
 
     fn account(&mut self, instance: &Instance, is_added: bool) {
         let has_task = instance.phase() > Phase::Inactive;
+        let counts_as_task = self.target.counts_as_task(instance);
         for (count, applies) in [
-            (&mut self.counts.tasks, self.target.counts_as_task(instance)),
+            (&mut self.counts.tasks, counts_as_task),
+            (&mut self.counts.stopping_later, counts_as_task && instance.may_stop_later()),
             (&mut self.counts.healthy, self.target.counts_as_healthy(instance)),
             (&mut self.counts.recovering, self.target.counts_as_recovering(instance)),
             (&mut self.counts.unconfirmed, !instance.confirmed && instance.suspicion.is_none()),

@@ -5,10 +5,7 @@
 
 use std::time::Duration;
 
-use mezzo_marathon_model::Timestamp;
-use mezzo_marathon_model::api::SilentAgent;
 use mezzo_toolkit::Suspicion;
-use mezzo_types::Now;
 
 use super::instances::Instances;
 use super::slots::SlotKey;
@@ -79,33 +76,6 @@ impl Workload {
         } else {
             self.instances.stop(id, Goal::Running, cx);
         }
-    }
-
-    /// Returns the instances in the state `unknown`.
-    pub fn unknown(&self) -> impl Iterator<Item = &Instance> {
-        self.instances().filter(|instance| instance.phase() == Phase::Suspect)
-    }
-
-    /// Returns the agents of the unknown instances, longest silence first.
-    pub fn silent_agents(&self) -> Vec<SilentAgent> {
-        let mut agents = Vec::from_iter(
-            self.unknown()
-                .filter_map(|instance| Some((instance.silent_since()?, &instance.agent.hostname))),
-        );
-        agents.sort_unstable();
-        agents.dedup();
-        agents.truncate(SilentAgent::MAX_LISTED);
-        agents.into_iter().map(|(since, host)| SilentAgent { host: host.clone(), since }).collect()
-    }
-
-    /// Returns a phrase such as "1 unknown: node7 has not answered for 4 s".
-    pub(super) fn silence_phrase(&self, now: Now) -> Option<String> {
-        let agents = Vec::from_iter(self.silent_agents().iter().map(|agent| {
-            let seconds = Timestamp::from(now).since(agent.since).as_secs();
-            format!("{} has not answered for {seconds} s", agent.host)
-        }));
-        let count = self.unknown().count();
-        (count > 0).then(|| format!("{count} unknown: {}", agents.join(", ")))
     }
 
     /// Returns the reason why unknown instances neither have a spare nor wait for the launch of a spare.

@@ -47,6 +47,7 @@ fn masters_that_lose_all_agents_keep_all_routes_and_tasks() {
     world.fail_over();
     world.run(420.0);
     assert_eq!(world.checker.published, before.1);
+    assert!(world.explain("/node").starts_with("0 of 3 instances ready, 3 unknown: host0"));
 
     // The agent with most instances returns last.
     for agent in [2, 1, 0] {

@@ -1,5 +1,6 @@
 //! Suspect agents and spares.
 
+use mezzo_marathon_core::Change;
 use mezzo_marathon_model::api::{DeploymentState, InstanceState};
 use mezzo_proto::v1::TaskState;
 use serde_json::{Value, json};
@@ -189,4 +190,33 @@ fn suspicion_pauses_deadline_and_stops_no_further_instance() {
     world.cluster.trust(0);
     world.run(5.0);
     assert_eq!(world.state(&plan), DeploymentState::Succeeded);
+}
+
+#[test]
+fn only_a_singleton_makes_a_deployment_wait_for_a_silent_agent() {
+    for (fields, expected) in [
+        (json!({}), DeploymentState::Succeeded),
+        (json!({"mezzo": {"spare": false}}), DeploymentState::Running),
+    ] {
+        for change in [Change::Restart(id("/web")), Change::RemoveApp(id("/web"))] {
+            let mut world = World::running(2, &[app("/web", 1, fields.clone())]);
+            let original = world.ids("/web").remove(0);
+            world.cluster.suspect(0, true);
+            world.run(1.0);
+            let plan = world.change(change);
+            world.run(5.0);
+            let status = world.scheduler.deployment_status(plan.id).unwrap();
+            let has_remedy =
+                status.reason.is_some_and(|text| text.contains("mark-agent-gone host0"));
+            assert_eq!(
+                (status.state, has_remedy),
+                (expected, expected == DeploymentState::Running)
+            );
+
+            world.fail_over();
+            world.cluster.trust(0);
+            world.run(31.0);
+            assert!(!world.ids("/web").contains(&original) && world.held().is_empty());
+        }
+    }
 }
