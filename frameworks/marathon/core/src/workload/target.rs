@@ -173,8 +173,8 @@ impl Target {
             marks.push(Mark::NeedsSpare);
         }
         marks.extend(match active(slot).map(|instance| self.tier(instance)).max() {
-            // A singleton starts elsewhere only after its end is confirmed.
-            None if slot.iter().any(is_stopping_to_move) && self.app.is_singleton() => None,
+            // A singleton starts again only after its end is confirmed, whatever the reason for its stop.
+            None if is_movable && slot.iter().any(is_stopping) && self.app.is_singleton() => None,
             None => (is_movable || slot.iter().any(Instance::is_idle)).then_some(Mark::Vacant),
             Some(Tier::Evacuating | Tier::Outdated) if needs_spare => None,
             Some(Tier::Evacuating) => Some(Mark::Leaving),
@@ -258,8 +258,8 @@ pub(super) fn is_active(instance: &Instance) -> bool {
     instance.phase() > Phase::Stopping
 }
 
-fn is_stopping_to_move(instance: &Instance) -> bool {
-    instance.evacuating && instance.phase() == Phase::Stopping
+fn is_stopping(instance: &Instance) -> bool {
+    instance.phase() == Phase::Stopping
 }
 
 pub(super) fn active(slot: &[Instance]) -> impl Iterator<Item = &Instance> {

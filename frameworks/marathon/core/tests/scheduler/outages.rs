@@ -98,6 +98,20 @@ fn shutdown_never_runs_a_singleton_twice() {
 }
 
 #[test]
+fn singleton_waits_for_its_end_after_new_leader_forgets_the_shutdown() {
+    let fields = json!({"mezzo": {"spare": false, "preStop": {"wait": 5}}});
+    let mut world = World::running(2, &[app("/web", 1, fields)]);
+    let original = world.ids("/web");
+    world.cluster.set_shutting_down(0, true);
+    world.run(1.0);
+    world.cluster.agents[0].is_shutting_down = false;
+    world.fail_over();
+    world.run(10.0);
+    assert_ne!(world.ids("/web"), original);
+    assert_eq!((world.ids("/web").len(), world.peak_tasks), (1, 1));
+}
+
+#[test]
 fn agent_that_stays_away_is_replaced_soon_after_the_others_return() {
     let mut world = every_kind();
     for agent in 0..3 {
