@@ -28,7 +28,7 @@ struct State {
     requests: HashMap<Authority, watch::Sender<usize>>,
     confirmed_at: watch::Sender<Instant>,
     is_stale: bool,
-    /// Has no permits before [`Table::supervise`], so that a router that does not serve does not probe.
+    /// Permits for probes. [`Table::supervise`] adds them, so that a router that does not serve does not probe.
     routine_probes: Arc<Semaphore>,
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use mezzo_types::{AgentId, IdMap, Now};
 
-/// At most one monotonic time for each agent.
+/// Monotonic deadlines, at most one for each agent.
 #[derive(Debug, Default)]
 pub(crate) struct Schedule {
     by_agent: IdMap<AgentId, u64>,

@@ -18,7 +18,7 @@ pub(super) type SlotKey = (Option<u64>, u32);
 pub(super) struct Counts {
     /// Instances that count toward the maximum capacity.
     pub tasks: u32,
-    /// Those of the `tasks` that [may stop later](Instance::may_stop_later).
+    /// Number of the `tasks` that [may stop later](Instance::may_stop_later).
     pub stopping_later: u32,
     /// Instances that count toward the minimum health.
     pub healthy: u32,
