@@ -28,7 +28,6 @@ pub use self::fixture::Fixture;
 pub use self::http::Chunks;
 pub use self::load::{Load, TaskDuration};
 pub use self::pollers::run_batch;
-pub use self::scale::Size as ScaleSize;
 use crate::launch;
 use crate::result::Measurement;
 
@@ -49,7 +48,7 @@ fn sizes(sizes: &launch::Sizes) -> &'static Sizes {
 }
 
 /// Returns the parameters of `api/scale`.
-pub fn scale_size(launch_sizes: &launch::Sizes) -> &'static ScaleSize {
+pub fn scale_size(launch_sizes: &launch::Sizes) -> &'static scale::Size {
     &sizes(launch_sizes).scale
 }
 

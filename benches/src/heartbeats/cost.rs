@@ -2,60 +2,66 @@
 //!
 //! The clusters run one after the other. Side by side, the heartbeats of one cluster would also slow the other cluster.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use tokio::runtime::Runtime;
 
-use crate::api::{Fixture, Load, ScaleSize, TaskDuration, scale_size};
+use crate::api::{Fixture, Load, TaskDuration, run_batch, scale_size};
 use crate::conditions::Conditions;
 use crate::counters;
 use crate::launch::Sizes;
-use crate::result::{Baseline, Goal, Measurement};
+use crate::result::{Baseline, Goal, Measurement, median};
 
 const NO_HEARTBEATS: &str = "--no-heartbeats";
 const OWN_CONNECTIONS: &str = "--agents-per-connection=1";
 const RESOURCES: &str = "cpus:2;mem:2048";
 /// The share of the launch rate that must remain with heartbeats.
 const RATE_GOAL: f64 = 0.95;
+const LAUNCH_ROUNDS: usize = 3;
+/// Number of tasks in a batch: about a second of work, so that no status update waits long enough to be resent.
+const BATCH: usize = 2000;
 /// Number of agents with their own connections. From 2,500 agents on, a master sends 5,000 heartbeats per second in total.
 const CONNECTED_AGENTS: u32 = 5000;
 
 #[derive(Debug)]
 struct Sample {
     launches_per_second: f64,
-    master_cores: f64,
     suspicions: f64,
 }
 
 /// Runs `heartbeats/launches`.
 pub fn launches(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
-    let size = scale_size(sizes);
     let conditions = Conditions::now()?;
     let measure = |agent_flags| {
-        with_master(agent_flags, |fixture| Runtime::new()?.block_on(launch_tasks(fixture, size)))
+        with_master(agent_flags, |fixture| Runtime::new()?.block_on(launch_tasks(fixture, sizes)))
     };
-    let (with, without) = (measure(&[])?, measure(&[NO_HEARTBEATS])?);
+    let (mut with, mut without) = (Vec::new(), Vec::new());
+    let mut suspicions = 0.0;
+    let rounds = if sizes.quick { 1 } else { LAUNCH_ROUNDS };
+    for _ in 0..rounds {
+        let sample = measure(&[])?;
+        suspicions += sample.suspicions;
+        with.push(sample.launches_per_second);
+        without.push(measure(&[NO_HEARTBEATS])?.launches_per_second);
+    }
     report(Measurement {
         name: "heartbeats/launches",
-        value: with.launches_per_second,
+        value: median(&with),
         unit: "tasks/s",
-        goal: Some(Goal::AtLeast((without.launches_per_second * RATE_GOAL).round())),
-        baseline: Some(Baseline::paired(
-            &[with.launches_per_second],
-            &[without.launches_per_second],
-        )),
+        goal: Some(Goal::AtLeast((median(&without) * RATE_GOAL).round())),
+        baseline: Some(Baseline::paired(&with, &without)),
         conditions: conditions.clone(),
         note: format!(
-            "as api/scale-launches, with {} simulated agents and {} launches/s requested; baseline: without heartbeats; \
-             the master used {:.2} and {:.2} cores; the goal is {RATE_GOAL} x the baseline",
-            size.agents, size.launches_per_second, with.master_cores, without.master_cores,
+            "tasks that end at once, in batches of {BATCH}, on {} simulated agents: {with:.0?}; baseline: without \
+             heartbeats: {without:.0?}; the goal is {RATE_GOAL} x the baseline",
+            scale_size(sizes).agents,
         ),
     });
     report(Measurement {
         name: "heartbeats/suspects",
-        value: with.suspicions,
+        value: suspicions,
         unit: "agents",
         goal: Some(Goal::AtMost(0.0)),
         baseline: None,
@@ -104,24 +110,23 @@ fn with_master<T>(agent_flags: &[&str], work: impl FnOnce(&mut Fixture) -> Resul
     work(&mut fixture).with_context(|| format!("logs: {}", fixture.logs()))
 }
 
-async fn launch_tasks(fixture: &mut Fixture, size: &ScaleSize) -> Result<Sample> {
-    let task_duration = TaskDuration::Normal(size.mean_s);
-    let mut load = Load::subscribe(fixture.address(), size.frameworks, task_duration).await?;
+/// Runs one batch after the other. A fixed rate would show no cost on a fast machine, and would overload a slow machine.
+async fn launch_tasks(fixture: &mut Fixture, sizes: &Sizes) -> Result<Sample> {
+    let size = scale_size(sizes);
+    let mut load = Load::subscribe(fixture.address(), size.frameworks, TaskDuration::Zero).await?;
     fixture.start_agents(size.agents, RESOURCES)?;
-    let rate = size.launches_per_second;
-    load.request_at_rate(rate, Duration::from_secs(size.warm_up_s.into())).await?;
+    run_batch(&mut load, BATCH).await?;
 
-    let (begin, started_before, cpu_before) =
-        (Instant::now(), load.counts().started, master_cpu_s(fixture)?);
-    load.request_at_rate(rate, Duration::from_secs(size.seconds.into())).await?;
-    let elapsed_s = begin.elapsed().as_secs_f64();
+    let (mut tasks, mut elapsed) = (0, Duration::ZERO);
+    while elapsed < Duration::from_secs(sizes.seconds.into()) {
+        elapsed += run_batch(&mut load, BATCH).await?;
+        tasks += BATCH;
+    }
     let sample = Sample {
-        launches_per_second: (load.counts().started - started_before) as f64 / elapsed_s,
-        master_cores: (master_cpu_s(fixture)? - cpu_before) / elapsed_s,
+        launches_per_second: tasks as f64 / elapsed.as_secs_f64(),
         suspicions: fixture.master_metric("master/slave_suspicions")?,
     };
     eprintln!("  {sample:.2?}");
-    ensure!(sample.launches_per_second > 0.0, "no task started: {:?}", load.counts());
     Ok(sample)
 }
 
