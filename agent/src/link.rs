@@ -409,6 +409,7 @@ async fn forward(
                     stream.link_queue.answer_heartbeat();
                 }
                 Ok(Some(message)) => {
+                    heartbeats.message_received();
                     if let Some(master_to_agent::Message::Registered(registered)) = &message.message {
                         heartbeats.expect_in(registered.heartbeat_interval_ms);
                         directory.connect(stream.channel.clone(), registered.agent_id.clone());

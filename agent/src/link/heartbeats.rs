@@ -22,19 +22,40 @@ const POLL_DURATION: Duration = Duration::from_secs(20);
 #[derive(Debug)]
 pub(super) struct Heartbeats {
     /// `None` if the master sends no heartbeats.
-    deadline: watch::Sender<Option<Instant>>,
+    deadline: watch::Sender<Option<Deadline>>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Deadline {
+    last_message: Instant,
+    silence_max: Duration,
+}
+
+impl Deadline {
+    fn after(silence_max: Duration) -> Self {
+        Self { last_message: Instant::now(), silence_max }
+    }
 }
 
 impl Heartbeats {
     /// Starts the timer for a new link, because the master can also fail before it answers the registration.
     pub(super) fn new() -> Self {
-        Self { deadline: watch::Sender::new(Some(Instant::now() + REGISTRATION_GRACE)) }
+        Self { deadline: watch::Sender::new(Some(Deadline::after(REGISTRATION_GRACE))) }
     }
 
     /// Records the time until the next heartbeat. 0 means that no heartbeat follows.
     pub(super) fn expect_in(&self, interval_ms: u64) {
         let interval = Duration::from_millis(interval_ms).min(INTERVAL_MAX);
-        self.deadline.send_replace((interval_ms > 0).then(|| Instant::now() + interval + GRACE));
+        self.deadline.send_replace((interval_ms > 0).then(|| Deadline::after(interval + GRACE)));
+    }
+
+    /// Restarts the timer, because the master omits heartbeats while other messages flow.
+    pub(super) fn message_received(&self) {
+        self.deadline.send_modify(|deadline| {
+            if let Some(deadline) = deadline {
+                deadline.last_message = Instant::now();
+            }
+        });
     }
 
     /// Runs `poll` whenever a heartbeat is overdue, and returns its first result. Cancel-safe.
@@ -51,7 +72,8 @@ impl Heartbeats {
         let mut deadlines = self.deadline.subscribe();
         loop {
             let Some(deadline) = *deadlines.borrow_and_update() else { return pending().await };
-            if timeout_at(deadline, deadlines.changed()).await.is_err() {
+            let due = deadline.last_message + deadline.silence_max;
+            if timeout_at(due, deadlines.changed()).await.is_err() {
                 return;
             }
         }
@@ -75,5 +97,9 @@ mod tests {
         let last_heartbeat = Instant::now();
         heartbeats.expect_in(1);
         assert!(polled.await > last_heartbeat + GRACE);
+
+        let last_message = Instant::now();
+        heartbeats.message_received();
+        assert!(heartbeats.when_overdue(|| ready(Instant::now())).await > last_message + GRACE);
     }
 }

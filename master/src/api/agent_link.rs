@@ -107,6 +107,7 @@ impl Outgoing {
         let Some(mut message) = queued else {
             return self.rejection.try_recv().ok().map(Err);
         };
+        self.heartbeats.message_sent();
         match &mut message.message {
             Some(master_to_agent::Message::Registered(registered)) => {
                 self.key = self.keys.share(registered);
@@ -182,7 +183,7 @@ async fn check_host(
         return Ok(());
     };
     let host = register.agent_info.as_ref().map_or("", |info| &info.hostname);
-    authority.check_agent_host(principal, host).await.map_err(|error| match error {
+    authority.admit_agent(principal, host).await.map_err(|error| match error {
         AuthorityError::NameTaken { .. } => Status::invalid_argument(error.to_string()),
         _ => Status::unavailable(error.to_string()),
     })

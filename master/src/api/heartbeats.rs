@@ -1,10 +1,12 @@
 //! The heartbeats of an agent's link. The leader loop hears of them only when they stop or resume, so they cost it
 //! nothing, and cannot keep an agent with a hung core reachable.
+//!
+//! Other messages in both directions replace a heartbeat, so a busy cluster needs fewer heartbeats than an idle cluster.
 
 use std::future::pending;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use mezzo_master_detector::{HEARTBEAT_GRACE, heartbeat_interval};
@@ -38,6 +40,15 @@ enum Phase {
     Running(Duration),
 }
 
+/// The record of an agent's messages, which both halves of its link share.
+#[derive(Debug, Default)]
+struct Answers {
+    /// Time of the last message, in milliseconds since [`Pace::start`].
+    last_ms: AtomicU64,
+    /// Number of heartbeats that were due since the last message.
+    missing: AtomicUsize,
+}
+
 impl Pace {
     pub(super) fn new() -> Arc<Self> {
         Arc::new(Self { start: Instant::now(), link_count: AtomicUsize::new(0) })
@@ -46,14 +57,29 @@ impl Pace {
     /// Returns the halves for the two directions of a new link.
     pub(super) fn link(self: &Arc<Self>) -> (HeartbeatTimer, SilenceMonitor) {
         let phase = watch::Sender::new(Phase::Off);
-        let unanswered = Arc::new(AtomicUsize::new(0));
+        let answers = Arc::new(Answers::default());
         let timer = HeartbeatTimer {
             pace: Arc::clone(self),
             phase: phase.clone(),
-            unanswered: Arc::clone(&unanswered),
+            answers: Arc::clone(&answers),
+            last_sent_ms: 0,
             due: None,
         };
-        (timer, SilenceMonitor { phase, unanswered })
+        (timer, SilenceMonitor { pace: Arc::clone(self), phase, answers })
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.start.elapsed().as_millis() as u64
+    }
+
+    fn interval(&self) -> Duration {
+        heartbeat_interval(self.link_count.load(Ordering::Relaxed))
+    }
+
+    /// Returns the last slot within `interval` after `time_ms`.
+    fn slot_after(&self, time_ms: u64, interval: Duration) -> Instant {
+        let due_ms = time_ms + interval.as_millis() as u64;
+        self.start + Duration::from_millis(due_ms - due_ms % SLOT_MS)
     }
 }
 
@@ -62,8 +88,9 @@ impl Pace {
 pub(super) struct HeartbeatTimer {
     pace: Arc<Pace>,
     phase: watch::Sender<Phase>,
-    /// Number of heartbeats that were due since the agent's last message.
-    unanswered: Arc<AtomicUsize>,
+    answers: Arc<Answers>,
+    /// Time of the last other message to the agent, in milliseconds since [`Pace::start`].
+    last_sent_ms: u64,
     due: Option<Instant>,
 }
 
@@ -76,12 +103,22 @@ impl HeartbeatTimer {
         }
     }
 
+    /// Notes that another message is being sent to the agent.
+    pub(super) fn message_sent(&mut self) {
+        self.last_sent_ms = self.pace.now_ms();
+    }
+
     /// Waits for the next heartbeat. Cancel-safe.
     pub(super) async fn next(&mut self) -> MasterToAgent {
         while let Some(due) = self.due {
             sleep_until(due).await;
+            let postponed = self.due_after_exchange();
+            if postponed > self.due {
+                self.due = postponed;
+                continue;
+            }
             let heartbeat = Heartbeat { interval_ms: self.schedule() };
-            if self.unanswered.fetch_add(1, Ordering::Relaxed) < UNANSWERED_MAX {
+            if self.answers.missing.fetch_add(1, Ordering::Relaxed) < UNANSWERED_MAX {
                 let message = Some(master_to_agent::Message::Heartbeat(heartbeat));
                 return MasterToAgent { message };
             }
@@ -89,11 +126,17 @@ impl HeartbeatTimer {
         pending().await
     }
 
+    /// Returns the time by which either side needs a heartbeat, counted from the last message that it has received.
+    fn due_after_exchange(&self) -> Option<Instant> {
+        let Phase::Running(announced) = *self.phase.borrow() else { return None };
+        let exchange_ms = self.last_sent_ms.min(self.answers.last_ms.load(Ordering::Relaxed));
+        Some(self.pace.slot_after(exchange_ms, announced.min(self.pace.interval())))
+    }
+
     /// Plans the next heartbeat, and returns the interval in milliseconds.
     fn schedule(&mut self) -> u64 {
-        let interval = heartbeat_interval(self.pace.link_count.load(Ordering::Relaxed));
-        let due_ms = (self.pace.start.elapsed() + interval).as_millis() as u64;
-        self.due = Some(self.pace.start + Duration::from_millis(due_ms - due_ms % SLOT_MS));
+        let interval = self.pace.interval();
+        self.due = Some(self.pace.slot_after(self.pace.now_ms(), interval));
         // Wake the monitor only at the start. Later it reads the interval after each message.
         self.phase.send_if_modified(|phase| {
             std::mem::replace(phase, Phase::Running(interval)) == Phase::Agreed
@@ -113,8 +156,9 @@ impl Drop for HeartbeatTimer {
 /// Notices when one agent misses a heartbeat.
 #[derive(Debug)]
 pub(super) struct SilenceMonitor {
+    pace: Arc<Pace>,
     phase: watch::Sender<Phase>,
-    unanswered: Arc<AtomicUsize>,
+    answers: Arc<Answers>,
 }
 
 impl SilenceMonitor {
@@ -132,7 +176,8 @@ impl SilenceMonitor {
         message: impl Future<Output = Result<Option<T>, E>>,
         sender: &LinkSender,
     ) -> Result<Option<T>, E> {
-        self.unanswered.store(0, Ordering::Relaxed);
+        self.answers.last_ms.store(self.pace.now_ms(), Ordering::Relaxed);
+        self.answers.missing.store(0, Ordering::Relaxed);
         let mut message = pin!(message);
         tokio::select! {
             biased;
@@ -215,6 +260,26 @@ mod tests {
         timeout(MINUTE, timer.next()).await.unwrap_err();
         reports(&monitor, Duration::ZERO, Some(())).await;
         timeout(MINUTE, timer.next()).await.unwrap();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_messages_in_both_directions_postpone_a_heartbeat() {
+        for (sends, receives, due_ms) in [(true, false, 500), (false, true, 500), (true, true, 800)]
+        {
+            let start = Instant::now();
+            let (mut timer, monitor) = Pace::new().link();
+            monitor.agree();
+            timer.start(&mut Registered::default());
+            sleep(Duration::from_millis(300)).await;
+            if sends {
+                timer.message_sent();
+            }
+            if receives {
+                reports(&monitor, Duration::ZERO, Some(())).await;
+            }
+            timer.next().await;
+            assert_eq!(start.elapsed(), Duration::from_millis(due_ms));
+        }
     }
 
     #[tokio::test(start_paused = true)]
