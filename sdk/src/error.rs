@@ -276,6 +276,13 @@ pub enum OperatorError {
         message: String,
     },
 
+    /// A stream has ended because a part of the file or output is missing.
+    #[error("{message}")]
+    DataLoss {
+        /// The server's description of the missing part.
+        message: String,
+    },
+
     /// The connection failed during the call, or the server is temporarily unavailable, for example because its disk is
     /// full.
     #[error("the {server} at {address} was unavailable during {call}: {message}")]
@@ -365,6 +372,7 @@ impl OperatorError {
             tonic::Code::Unknown if is_transport_error => {
                 OperatorError::Lost { server, address, call, message }
             }
+            tonic::Code::DataLoss => OperatorError::DataLoss { message },
             code => {
                 OperatorError::Refused { server, address, call, code: http_code(code), message }
             }

@@ -1,6 +1,7 @@
 //! The network, the published ports and the bandwidth limits of a [`Task`](crate::Task).
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 
 use mezzo_types::{BRIDGE_NETWORK, HOST_NETWORK, NO_NETWORK, PortProtocol};
 
@@ -19,13 +20,14 @@ use crate::v1::network_info::PortMapping;
 pub struct Port {
     container: u16,
     host: Option<u16>,
+    host_ip: Option<IpAddr>,
     protocol: PortProtocol,
 }
 
 impl Port {
     /// Publishes the task's TCP port `number` on any offered port.
     pub fn tcp(number: u16) -> Self {
-        Port { container: number, host: None, protocol: PortProtocol::Tcp }
+        Port { container: number, host: None, host_ip: None, protocol: PortProtocol::Tcp }
     }
 
     /// Publishes the task's UDP port `number` on any offered port.
@@ -36,6 +38,16 @@ impl Port {
     /// Sets the port of the agent's machine. The task then fits only offers that contain this port.
     pub fn on_host(self, number: u16) -> Self {
         Port { host: Some(number), ..self }
+    }
+
+    /// Opens the port on only this address. The task fails on a machine that lacks the address.
+    pub fn on_address(self, address: IpAddr) -> Self {
+        Port { host_ip: (!address.is_unspecified()).then_some(address), ..self }
+    }
+
+    /// Returns the address that was set with [`on_address`](Self::on_address).
+    pub fn host_ip(&self) -> Option<IpAddr> {
+        self.host_ip
     }
 
     /// Returns the port that was set with [`on_host`](Self::on_host).
@@ -81,7 +93,7 @@ impl NetworkSettings {
         let mapping = |port: &Port| PortMapping {
             host_port: port.host.or_else(|| free.next()).unwrap_or(0).into(),
             container_port: port.container.into(),
-            protocol: Some(port.protocol.as_str().to_owned()),
+            protocol: Some(mezzo_types::PortMapping::protocol_field(port.protocol(), port.host_ip)),
         };
         self.ports.iter().map(mapping).collect()
     }

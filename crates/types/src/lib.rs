@@ -6,6 +6,7 @@
 //! role. Resources are validated when they are read from messages or flags, so other code need not
 //! validate them again.
 
+mod agent_problems;
 mod attribute_sizes;
 mod attributes;
 mod container;
@@ -41,6 +42,7 @@ mod unattended;
 mod user;
 mod value;
 
+pub use agent_problems::{AgentProblems, ProblemKind};
 pub use attribute_sizes::{AttributeSizeError, check_attribute_sizes};
 pub use attributes::{
     Attribute, AttributeError, AttributeFault, AttributeValue, Attributes, ParseAttributesError,

@@ -32,7 +32,8 @@ pub enum Event {
     Availability(scheduler::event::Availability),
     /// The outcome of [`crate::Calls::commit`].
     CommitResult(scheduler::event::CommitResult),
-    /// A change of the agents that are suspect or shutting down. Needs the capability `AGENT_CONDITIONS`.
+    /// A change of the agents that are suspect, are shutting down or have problems. Needs the capability
+    /// `AGENT_CONDITIONS`, or [`Scheduler::watch_agent_conditions`](crate::Scheduler::watch_agent_conditions).
     AgentConditions(scheduler::event::AgentConditions),
     /// Data from an executor of the framework.
     Message {

@@ -76,6 +76,7 @@ pub struct Scheduler {
     suppressed_roles: Vec<String>,
     offer_constraints: Option<OfferConstraints>,
     fence: Option<v1::state::Fence>,
+    watches_agent_conditions: bool,
     /// The master to try first.
     likely_leader: Option<mezzo_discovery::Address>,
     acknowledgement: Acknowledgement,
@@ -117,6 +118,7 @@ impl Scheduler {
             suppressed_roles: Vec::new(),
             offer_constraints: None,
             fence: None,
+            watches_agent_conditions: false,
             likely_leader: None,
             acknowledgement: Acknowledgement::default(),
             implicit_reconciliation: None,
@@ -155,6 +157,12 @@ impl Scheduler {
     /// Restricts each role's offers to agents with matching attributes.
     pub fn offer_constraints(mut self, constraints: OfferConstraints) -> Self {
         self.offer_constraints = Some(constraints);
+        self
+    }
+
+    /// Asks for [`Event::AgentConditions`], without the other effects of the capability `AGENT_CONDITIONS`.
+    pub fn watch_agent_conditions(mut self) -> Self {
+        self.watches_agent_conditions = true;
         self
     }
 
@@ -206,6 +214,7 @@ impl Scheduler {
         // The JSON encoder omits Mezzo's extensions.
         let mut capabilities = self.framework.capabilities.iter().map(|known| known.r#type());
         let has_extensions = self.fence.is_some()
+            || self.watches_agent_conditions
             || capabilities.any(|kind| matches!(kind, OptimisticOffers | AgentConditions));
         let transport = match self.transport {
             Transport::HttpJson if has_extensions => Transport::Http,
@@ -216,6 +225,7 @@ impl Scheduler {
         let mut subscription =
             Subscription::new(self.framework, self.suppressed_roles, self.offer_constraints);
         subscription.fence = self.fence;
+        subscription.watches_agent_conditions = self.watches_agent_conditions;
         let deadline = Instant::now() + self.start_timeout;
         let mut backoff = self.backoff.clone();
         let subscribed = loop {

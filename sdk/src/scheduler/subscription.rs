@@ -16,6 +16,7 @@ pub(crate) struct Subscription {
     /// The generation from the last SUBSCRIBED event. With it, the master refuses this scheduler once another scheduler
     /// has taken the framework over.
     pub(super) generation: Option<u64>,
+    pub(super) watches_agent_conditions: bool,
 }
 
 impl Subscription {
@@ -25,7 +26,14 @@ impl Subscription {
         constraints: Option<OfferConstraints>,
     ) -> Self {
         let suppressed = suppressed.into_iter().collect();
-        Subscription { framework, suppressed, constraints, fence: None, generation: None }
+        Subscription {
+            framework,
+            suppressed,
+            constraints,
+            fence: None,
+            generation: None,
+            watches_agent_conditions: false,
+        }
     }
 
     pub(crate) fn call(&self) -> Call {
@@ -38,6 +46,7 @@ impl Subscription {
                 offer_constraints: self.constraints.clone(),
                 fence: self.fence.clone(),
                 generation: self.generation,
+                watch_agent_conditions: self.watches_agent_conditions.then_some(true),
             })),
             ..Default::default()
         }

@@ -247,6 +247,7 @@ pub(super) fn agent_records() -> Vec<Vec<u8>> {
         }),
         boot_id: "boot".to_owned(),
         highest_term: 3,
+        explicit: Some(Default::default()),
     };
     let last = LastLaunch { position: Some(LaunchPosition { term: 3, sequence: 9 }) };
     let record = |phase| TaskRecord {

@@ -58,6 +58,7 @@ pub(crate) fn to_master(message: &ToMaster) -> String {
         ToMaster::Heartbeat(_) => "Heartbeat".to_owned(),
         ToMaster::MachineShutdown(_) => "MachineShutdown".to_owned(),
         ToMaster::Pong(_) => "Pong".to_owned(),
+        ToMaster::ProblemReport(report) => format!("{report:?}"),
         ToMaster::RevocableTotal(pool) => format!("{pool:?}"),
         ToMaster::Unregister(_) => "Unregister".to_owned(),
         ToMaster::OperationUpdate(update) => {

@@ -95,6 +95,8 @@ impl NetworkMode {
     fn of_networks(networks: Vec<NetworkRequest>) -> Result<Self, ContainerError> {
         let mut names = BTreeSet::new();
         for NetworkRequest { name, port_mappings, .. } in &networks {
+            let mut host_ips = port_mappings.iter().filter_map(|mapping| mapping.host_ip);
+            let has_loopback_port = host_ips.any(|address| address.is_loopback());
             let rule = match name.as_str() {
                 HOST_NETWORK | NO_NETWORK if networks.len() > 1 => {
                     "it cannot be combined with other networks"
@@ -105,6 +107,11 @@ impl NetworkMode {
                 HOST_NETWORK => return Ok(NetworkMode::Host),
                 NO_NETWORK => return Ok(NetworkMode::None),
                 name if !names.insert(name) => "a container can join it only once",
+                // The plugin `portmap` also translates the packets that another machine sends to 127.0.0.1.
+                name if name != BRIDGE_NETWORK && has_loopback_port => {
+                    "CNI plugins do not keep other machines away from a port on a loopback address; \
+                     use the network 'bridge', or another address"
+                }
                 _ => continue,
             };
             return Err(ContainerError::with_value("the network", name, rule));
@@ -121,12 +128,19 @@ impl NetworkMode {
             let rule = format!("a container can map at most {MAPPINGS_MAX} ports");
             return Err(ContainerError::new("port_mappings", rule));
         }
-        let mut seen = BTreeSet::new();
-        let mut ports = self.port_mappings().map(|mapping| (mapping.host_port, mapping.protocol));
-        ports.find(|&port| !seen.insert(port)).map_or(Ok(()), |(port, protocol)| {
-            let setting = format!("host port {port}/{}", protocol.as_str());
-            Err(ContainerError::new(setting, "it can be mapped only once"))
-        })
+        let mut sorted = Vec::from_iter(self.port_mappings());
+        sorted.sort_unstable_by_key(|it| (it.host_port, it.protocol, it.host_ip));
+        for (mapping, next) in sorted.iter().zip(sorted.iter().skip(1)) {
+            if mapping.overlaps(next) {
+                let setting =
+                    format!("host port {}/{}", mapping.host_port, mapping.protocol.as_str());
+                return Err(ContainerError::new(
+                    setting,
+                    "it can be mapped only once on each address",
+                ));
+            }
+        }
+        Ok(())
     }
 
     fn check_bandwidth(&self, limits: v1::BandwidthLimits) -> Result<(), ContainerError> {

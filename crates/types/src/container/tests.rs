@@ -182,6 +182,14 @@ fn refuses_contradictory_networks_and_invalid_mappings() {
         (on_networks(&["a"], &[(65616, "tcp")]), "host_port 65616"),
         (on_networks(&["a"], &[(80, "sctp")]), "use tcp or udp"),
         (on_networks(&["a"], &[(80, "udp"), (80, ""), (80, "TCP")]), "host port 80/tcp"),
+        (on_networks(&["a"], &[(80, "tcp@10.0.0.1"), (80, "tcp@0.0.0.0")]), "host port 80/tcp"),
+        (on_networks(&["a"], &[(80, "tcp@127.0.0.1")]), "CNI plugins"),
+        (on_networks(&["bridge"], &[(53, "udp@127.0.53.2")]), "the agent's DNS server"),
+        (on_networks(&["bridge"], &[(53, "udp@::ffff:127.0.53.1")]), "as an IPv4 address"),
+        (on_networks(&["bridge"], &[(53, "udp@127.0.0.53")]), "systemd-resolved"),
+        (on_networks(&["bridge"], &[(53, "udp@224.0.0.251")]), "unicast"),
+        (on_networks(&["bridge"], &[(80, "tcp@::1")]), "use 127.0.0.1"),
+        (on_networks(&["bridge"], &[(80, "tcp@")]), "use an IP address"),
     ] {
         assert_refused(&info, fragment);
     }

@@ -53,7 +53,7 @@ pub enum OperationFault {
     )]
     ChangesStaticReservation,
     #[error(
-        "'unreserve.resources' has the persistent volume {0}: destroy the volume first, then unreserve its disk"
+        "'unreserve.resources' has the persistent volume {0}: destroy the volume first, which deletes its data, then unreserve its disk"
     )]
     UnreservesVolume(String),
     #[error(

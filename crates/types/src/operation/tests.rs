@@ -234,7 +234,7 @@ fn each_rule_has_its_error_message() {
             ),
             format!(
                 "'unreserve.resources' has the persistent volume {volume_text}: destroy the volume first, \
-                 then unreserve its disk"
+                 which deletes its data, then unreserve its disk"
             ),
         ),
         (

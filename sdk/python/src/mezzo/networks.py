@@ -11,9 +11,18 @@ _DOCKER_MODES = {"host": _Docker.HOST, "none": _Docker.NONE, "bridge": _Docker.B
 
 
 def port_mapping(
-    host_port: int, container_port: int, protocol: str = "tcp"
+    host_port: int,
+    container_port: int,
+    protocol: str = "tcp",
+    *,
+    host_ip: str | None = None,
 ) -> v1.NetworkInfo.PortMapping:
-    """Maps a host port, which must be among the task's :func:`ports`, to the task."""
+    """Maps a host port, which must be among the task's :func:`ports`, to the task.
+
+    With `host_ip`, the port is open on only that address of the machine.
+    """
+    if host_ip is not None:
+        protocol = f"{protocol}@{host_ip}"
     return v1.NetworkInfo.PortMapping(
         host_port=host_port, container_port=container_port, protocol=protocol
     )

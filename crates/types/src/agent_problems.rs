@@ -1,0 +1,133 @@
+//! Faults of a machine that keep new tasks from starting or working there.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+
+use mezzo_proto::v1;
+use mezzo_proto::v1::agent_problem::Kind;
+
+use crate::NetworkMode;
+
+/// Limits on the problems of one agent, which the master keeps in memory and sends to schedulers.
+const PROBLEMS_MAX: usize = 4;
+const MESSAGE_BYTES_MAX: usize = 1024;
+const NETWORK_BYTES_MAX: usize = 64;
+
+/// The part of a machine that has a problem. Displays as a clause, such as `the disk is nearly full`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ProblemKind {
+    /// The agent refuses new tasks without a persistent volume, because its disk is nearly full.
+    Disk,
+    /// The network with this name is broken.
+    Network(String),
+    /// The network with this name has a fault, but should still get new tasks.
+    DegradedNetwork(String),
+}
+
+impl ProblemKind {
+    /// Returns whether a new task with this network should avoid the agent.
+    pub fn excludes(&self, network: &NetworkMode) -> bool {
+        match self {
+            Self::Disk => true,
+            Self::Network(name) => network.networks().iter().any(|joined| joined.name == *name),
+            Self::DegradedNetwork(_) => false,
+        }
+    }
+}
+
+impl fmt::Display for ProblemKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Disk => write!(f, "the disk is nearly full"),
+            Self::Network(name) => write!(f, "the network '{name}' is broken"),
+            Self::DegradedNetwork(name) => write!(f, "the network '{name}' is degraded"),
+        }
+    }
+}
+
+/// The problems of one agent, each with a message that gives the cause and the remedy.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AgentProblems(BTreeMap<ProblemKind, Arc<str>>);
+
+impl AgentProblems {
+    /// Reads an untrusted report. Skips unknown kinds, cuts the report to its limits, and makes its text safe to print.
+    pub fn from_proto(reported: &[v1::AgentProblem]) -> Self {
+        let mut problems = Self::default();
+        for problem in reported.iter().take(PROBLEMS_MAX) {
+            let network = printable(problem.network(), NETWORK_BYTES_MAX);
+            let kind = match problem.kind() {
+                Kind::Unknown => continue,
+                Kind::Disk => ProblemKind::Disk,
+                Kind::Network => ProblemKind::Network(network),
+                Kind::DegradedNetwork => ProblemKind::DegradedNetwork(network),
+            };
+            problems.set(kind, Some(&printable(problem.message(), MESSAGE_BYTES_MAX)));
+        }
+        problems
+    }
+
+    /// Returns the problems as messages of the API.
+    pub fn to_proto(&self) -> Vec<v1::AgentProblem> {
+        let problems = self.iter().map(|(kind, message)| {
+            let (kind, network) = match kind {
+                ProblemKind::Disk => (Kind::Disk, None),
+                ProblemKind::Network(name) => (Kind::Network, Some(name.clone())),
+                ProblemKind::DegradedNetwork(name) => (Kind::DegradedNetwork, Some(name.clone())),
+            };
+            v1::AgentProblem { kind: Some(kind as i32), network, message: Some(message.to_owned()) }
+        });
+        problems.collect()
+    }
+
+    /// Records a problem, or its end if `message` is `None`. Returns whether that is a change.
+    pub fn set(&mut self, kind: ProblemKind, message: Option<&str>) -> bool {
+        let former = match message {
+            Some(message) => self.0.insert(kind, message.into()),
+            None => self.0.remove(&kind),
+        };
+        former.as_deref() != message
+    }
+
+    /// Gives all problems the same message.
+    pub fn replace_messages(&mut self, message: &str) {
+        self.0.values_mut().for_each(|former| *former = message.into());
+    }
+
+    /// Returns the problems with their messages.
+    pub fn iter(&self) -> impl Iterator<Item = (&ProblemKind, &str)> {
+        self.0.iter().map(|(kind, message)| (kind, &**message))
+    }
+
+    /// Returns whether the agent has no problem.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+/// Returns the start of `text`, without the characters that could control a terminal or reorder a line.
+fn printable(text: &str, bytes_max: usize) -> String {
+    let is_unsafe = |character: char| !character.is_ascii_graphic() && !character.is_alphanumeric();
+    text[..text.floor_char_boundary(bytes_max)].replace(is_unsafe, " ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hostile_report_is_bounded_and_printable() {
+        let problem = |number| v1::AgentProblem {
+            kind: Some(if number == 0 { 99 } else { Kind::Network as i32 }),
+            network: Some(format!("{number}\n{}", "n".repeat(5000))),
+            message: Some(format!("\x1b[2J\u{202e}{}", "é".repeat(5000))),
+        };
+        let problems = AgentProblems::from_proto(&Vec::from_iter((0..100).map(problem)));
+        let reported = problems.to_proto();
+        assert_eq!(reported.len(), PROBLEMS_MAX - 1);
+        let (network, message) = (reported[0].network(), reported[0].message());
+        assert!(network.starts_with("1 n") && network.len() <= NETWORK_BYTES_MAX);
+        assert!(message.starts_with(" [2J é") && message.len() <= MESSAGE_BYTES_MAX);
+        assert_eq!(AgentProblems::from_proto(&reported), problems);
+    }
+}
