@@ -1,4 +1,4 @@
-//! A small dedicated file system for tests: ext4, XFS or btrfs on a loop device.
+//! A small dedicated file system for tests: ext4, XFS or btrfs on a loop device, or a tmpfs.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -58,6 +58,21 @@ impl Disk {
         run("modprobe", &["-a", "loop", "quota_v2", "xfs"])?;
         run("mount", &["-o", "loop,prjquota", &image, &directory.display().to_string()])?;
         Ok(disk)
+    }
+
+    /// Creates `directory` and mounts a tmpfs of `mib` MiB on it. Only the used part takes memory.
+    pub fn tmpfs(directory: &Path, mib: u64) -> Result<Self> {
+        fs::create_dir_all(directory).context("cannot create the mount point")?;
+        let image = tempfile::Builder::new().prefix("mezzo-disk-").tempdir()?;
+        let options = format!("size={mib}M,mode=755");
+        run("mount", &["-t", "tmpfs", "-o", &options, "none", &directory.display().to_string()])?;
+        Ok(Self { image, mount_point: directory.to_owned(), is_frozen: false })
+    }
+
+    /// Changes the size of a [tmpfs](Disk::tmpfs) while it is in use.
+    pub fn resize_tmpfs(&self, mib: u64) -> Result<()> {
+        let options = format!("remount,size={mib}M");
+        run("mount", &["-o", &options, &self.mount_point.display().to_string()])
     }
 
     /// Returns the mount point.

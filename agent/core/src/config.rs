@@ -2,8 +2,11 @@
 
 use std::time::Duration;
 
+use mezzo_proto::storage::v1::PropertyNames;
 use mezzo_proto::v1;
 use mezzo_status_updates::Backoff;
+
+use crate::identity::explicit::property_names;
 
 /// Time between SIGTERM and SIGKILL unless a kill policy overrides it (Mesos' value).
 pub const DEFAULT_KILL_GRACE: Duration = Duration::from_secs(3);
@@ -18,6 +21,8 @@ pub const DEFAULT_EXECUTOR_SHUTDOWN_GRACE: Duration = Duration::from_secs(5);
 pub struct Config {
     /// The agent's description without `id`, which comes from the checkpoint or from the first registration.
     pub info: v1::AgentInfo,
+    /// The resources and attributes in `info` that flags have set. The machine or a plugin reported the rest.
+    pub explicit: PropertyNames,
     /// Version that the agent reports to the master.
     pub version: String,
     /// The kernel's boot id.
@@ -32,7 +37,7 @@ pub struct Config {
     /// Default time that an executor has to exit after SHUTDOWN.
     pub executor_shutdown_grace: Duration,
     pub backoff: Backoff,
-    /// Configuration changes that are allowed after the agent has joined the cluster.
+    /// Changes of flags that are allowed after the agent has joined the cluster.
     pub reconfiguration_policy: ReconfigurationPolicy,
     /// True if the agent listens on any free port (`--port=0`). A different port after a restart then does not count as
     /// a configuration change.
@@ -83,6 +88,7 @@ pub enum ReconfigurationPolicy {
 impl Config {
     pub fn new(info: v1::AgentInfo, version: &str, boot_id: &str, ip: &str) -> Self {
         Config {
+            explicit: property_names(&info.resources, &info.attributes),
             info,
             version: version.to_owned(),
             boot_id: boot_id.to_owned(),

@@ -2,9 +2,10 @@
 //! launch. The term lets the agent reject a former leader, and the position lets it ignore duplicate launches.
 
 pub(crate) mod compatibility;
+pub(crate) mod explicit;
 
 use mezzo_proto::internal::v1::{LaunchPosition, Register, Registered};
-use mezzo_proto::storage::v1::AgentIdentity;
+use mezzo_proto::storage::v1::{AgentIdentity, PropertyNames};
 use mezzo_proto::v1;
 use mezzo_types::deliberate_bug::{Bug, is_on};
 
@@ -17,6 +18,7 @@ use crate::output::Output;
 pub(crate) struct IdentityState {
     /// The agent's description; `id` is set once a master has admitted the agent.
     info: v1::AgentInfo,
+    explicit: PropertyNames,
     boot_id: String,
     /// The id that the agent gave up at this start, if any.
     former_id: Option<v1::AgentId>,
@@ -46,6 +48,7 @@ impl IdentityState {
         let record = record.filter(|old| old.info.as_ref().is_some_and(|info| info.id.is_some()));
         let mut identity = IdentityState {
             info: config.info.clone(),
+            explicit: config.explicit.clone(),
             boot_id: config.boot_id.clone(),
             former_id: None,
             highest_term: record.as_ref().map_or(0, |old| old.highest_term),
@@ -54,6 +57,7 @@ impl IdentityState {
         let startup = match record {
             Some(old) if keeps_id(config, &old)? => {
                 identity.info.id = old.info.as_ref().and_then(|info| info.id.clone());
+                identity.explicit = explicit::to_record(&old, config);
                 if old != identity.record() {
                     identity.persist(output);
                 }
@@ -147,6 +151,7 @@ impl IdentityState {
             info: Some(self.info.clone()),
             boot_id: self.boot_id.clone(),
             highest_term: self.highest_term,
+            explicit: Some(self.explicit.clone()),
         }
     }
 
@@ -165,12 +170,11 @@ pub(crate) fn launch_order(position: LaunchPosition) -> (u64, u64) {
 }
 
 fn keeps_id(config: &Config, record: &AgentIdentity) -> Result<bool, RecoverError> {
-    let Some(old) = &record.info else { return Ok(false) };
-    let mut new = config.info.clone();
+    let [old, mut new] = explicit::governed(record, config);
     if config.any_port {
         new.port = old.port;
     }
-    match compatibility::check(config.reconfiguration_policy, old, &new) {
+    match compatibility::check(config.reconfiguration_policy, &old, &new) {
         Ok(()) => Ok(true),
         // The record was rebuilt by `mezzo agent repair`, which can restore only the agent id. Such a record has no
         // hostname and no old configuration to compare against, so keep the id.

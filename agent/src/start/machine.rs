@@ -40,20 +40,25 @@ pub enum ResourcesError {
     },
 }
 
-/// Parses `configured` and adds detected values for the resources that it omits. `gpus` is the number of
-/// discovered GPUs, or `None` if the `gpus` isolator is off.
-pub(crate) fn resources(
-    configured: Option<&str>,
+/// Parses the value of `--resources`.
+pub(crate) fn explicit(
+    flag: Option<&str>,
+    default_role: &str,
+) -> Result<Resources, ResourcesError> {
+    let Some(text) = flag.map(str::trim).filter(|text| !text.is_empty()) else {
+        return Ok(Resources::default());
+    };
+    Ok(Resources::parse(text, default_role).map_err(ResourcesError::Flag)?.map(without_port_0))
+}
+
+/// Adds detected values for the names that `resources` omits. `gpus` is the number of discovered GPUs, or `None` if the
+/// `gpus` isolator is off.
+pub(crate) fn with_detected(
+    mut resources: Resources,
     default_role: &str,
     work_dir: &Path,
     gpus: Option<usize>,
 ) -> Result<Resources, ResourcesError> {
-    let mut resources = match configured.map(str::trim).filter(|text| !text.is_empty()) {
-        None => Resources::default(),
-        Some(text) => {
-            Resources::parse(text, default_role).map_err(ResourcesError::Flag)?.map(without_port_0)
-        }
-    };
     let configured_names: Vec<String> =
         resources.names().iter().map(|name| name.as_str().to_owned()).collect();
     let missing = |name: &str| !configured_names.iter().any(|given_name| given_name == name);
@@ -116,6 +121,10 @@ fn disk_mb(path: &Path) -> Result<u64, ResourcesError> {
 mod tests {
     use super::*;
 
+    fn resources(flag: &str, gpus: Option<usize>) -> Result<Resources, ResourcesError> {
+        with_detected(explicit(Some(flag), "*")?, "*", Path::new("/"), gpus)
+    }
+
     #[test]
     fn small_machines_offer_half_of_their_capacity() {
         assert_eq!(minus_system_reserve(8192, 1024), 7168);
@@ -131,24 +140,20 @@ mod tests {
 
     #[test]
     fn configured_resources_override_detection() {
-        let configured =
-            resources(Some("cpus:0.5;mem:64;disk:10;ports:[1-2]"), "*", Path::new("/"), None);
+        let configured = resources("cpus:0.5;mem:64;disk:10;ports:[1-2]", None);
         assert_eq!(
             configured.unwrap().to_string(),
             Resources::parse("cpus:0.5;mem:64;disk:10;ports:[1-2]", "*").unwrap().to_string()
         );
-        let partial = resources(Some("mem:64"), "*", Path::new("/"), None).unwrap();
+        let partial = resources("mem:64", None).unwrap();
         assert!(partial.cpus() >= mezzo_types::Scalar::from_f64(1.0).unwrap());
         assert_eq!(partial.ports().to_string(), "[31000-32000]");
-        assert!(matches!(
-            resources(Some("cpus:x"), "*", Path::new("/"), None),
-            Err(ResourcesError::Flag(_))
-        ));
+        assert!(matches!(resources("cpus:x", None), Err(ResourcesError::Flag(_))));
     }
 
     #[test]
     fn never_offers_port_0() {
-        let configured = resources(Some("ports:[0-10]"), "*", Path::new("/"), None).unwrap();
+        let configured = resources("ports:[0-10]", None).unwrap();
         assert_eq!(configured.ports().to_string(), "[1-10]");
     }
 
@@ -156,7 +161,7 @@ mod tests {
     fn detects_gpus_only_with_gpu_isolator() {
         let offered_gpus = |given: &str, gpus| {
             let given = format!("cpus:1;mem:64;disk:10;ports:[1-2]{given}");
-            let result = resources(Some(&given), "*", Path::new("/"), gpus);
+            let result = resources(&given, gpus);
             result.map(|total| total.gpus().to_string()).map_err(|error| error.to_string())
         };
         assert_eq!(offered_gpus("", Some(2)), Ok("2".to_owned()));
@@ -174,7 +179,7 @@ mod tests {
             let error = offered_gpus(given, gpus).expect_err(fragment);
             assert!(error.contains(fragment), "{error}");
         }
-        let fraction = resources(Some("gpus:0.5"), "*", Path::new("/"), Some(1));
+        let fraction = resources("gpus:0.5", Some(1));
         assert!(matches!(fraction, Err(ResourcesError::Flag(_))));
     }
 }

@@ -50,6 +50,9 @@ impl Master {
     ///
     /// Any number of tasks may use a shared volume, but the volume is in at most one offer. If an operation on the
     /// agent failed, tasks may hold reservations that do not exist, so only the quantities are compared.
+    ///
+    /// An agent may register with less than its tasks hold. That excess must not grow, and a resource must not be offered
+    /// while it is overcommitted.
     fn check_no_double_offer(&self) -> Result<(), Violation> {
         for agent in self.agents.iter().filter(|agent| agent.link().is_some()) {
             let mut used = Resources::default();
@@ -60,6 +63,7 @@ impl Master {
                     shared += &offer.resources.shared().unallocated();
                 }
             }
+            let offered = used.non_revocable().names();
             for (framework, task) in agent.tasks() {
                 let task = self.frameworks.task(framework, task);
                 if let Some(task) = task.filter(|task| task.holds_resources) {
@@ -75,9 +79,12 @@ impl Master {
             // A pool may shrink below the borrowed amount. The allocator checks that offers fit when it makes them.
             let used = used.non_revocable();
             let enough = if agent.has_failed_operation() {
-                agent.total().quantities().contains(&used.quantities())
+                (agent.total() + agent.excess()).quantities().contains(&used.quantities())
             } else {
-                agent.total().contains(&used) && agent.total().contains(&shared)
+                let excess = used.without(agent.total());
+                agent.excess().contains(&excess)
+                    && excess.names().is_disjoint(&offered)
+                    && agent.total().contains(&shared)
             };
             if !enough {
                 return Err(Violation {

@@ -1,4 +1,4 @@
-//! Checks at startup that other users cannot control the directories that lead to volumes.
+//! Checks at startup that the volumes exist, and that other users cannot control the directories that lead to them.
 //!
 //! The agent resolves these paths as root, to delete files and to change owners. A symbolic link on the way would
 //! redirect those changes to any directory. Once the check has passed, other users cannot add such a link.
@@ -10,10 +10,11 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use mezzo_access::{DirectoryError, protected_directory};
+use mezzo_proto::storage::v1::ResourcesRecord;
 use mezzo_types::Resources;
 use nix::unistd::geteuid;
 
-use super::{REMOVED, disk_root};
+use super::{REMOVED, disk_root, locate};
 use crate::host::open_directory::create_traversable;
 
 const WORLD_WRITABLE: u32 = 0o002;
@@ -30,12 +31,17 @@ pub enum DiskError {
     #[error("{0} is a symbolic link, but must be a directory; remove the link")]
     Link(PathBuf),
     #[error(
-        "{path} belongs to user {owner}, but must belong to root; remove it, or run `chown -h root \
-         {path}` if you trust its contents"
+        "{path} belongs to user {owner}, but must belong to root; run `chown -h root {path}` if you \
+         trust its contents, or remove it, which deletes any volumes in it"
     )]
     Owner { path: PathBuf, owner: u32 },
     #[error("all users may write to {0}; run `chmod o-w {0}` if you trust its contents")]
     WorldWritable(PathBuf),
+    #[error(
+        "the persistent volumes {0:?} are missing; mount their disk, or restore them from a backup. If \
+         the data is lost, create these directories with mode 700: their tasks then start with empty volumes"
+    )]
+    MissingVolumes(Vec<PathBuf>),
     #[error("could not inspect {path}")]
     Inspect {
         path: PathBuf,
@@ -62,8 +68,28 @@ pub fn check_disks(work_dir: &Path, resources: &Resources) -> Result<(), DiskErr
     check_tree(work_dir)
 }
 
+/// Checks that the persistent volumes that the agent has created still have their directories.
+///
+/// # Errors
+/// Fails if a directory is missing. Usually its disk is not mounted, so new volumes would go to the wrong disk.
+pub fn check_volumes(work_dir: &Path, record: &ResourcesRecord) -> Result<(), DiskError> {
+    // The core reports an invalid record.
+    let [total, configured] = [&record.total, &record.configured]
+        .map(|list| Resources::from_proto(list).unwrap_or_default());
+    let created = total.persistent_volumes().without(&configured);
+    let mut missing = Vec::new();
+    for path in created.iter().filter_map(|volume| Some(locate(work_dir, volume).ok()?.path)) {
+        match path.try_exists() {
+            Ok(true) => {}
+            Ok(false) => missing.push(path),
+            Err(source) => return Err(DiskError::Inspect { path, source }),
+        }
+    }
+    if missing.is_empty() { Ok(()) } else { Err(DiskError::MissingVolumes(missing)) }
+}
+
 /// Returns the roots of the PATH and MOUNT disks.
-pub(super) fn additional_roots(work_dir: &Path, resources: &Resources) -> BTreeSet<PathBuf> {
+pub(crate) fn additional_roots(work_dir: &Path, resources: &Resources) -> BTreeSet<PathBuf> {
     let disks = resources.iter().filter_map(|resource| disk_root(work_dir, resource).ok()?);
     disks.map(|(root, _)| root).collect()
 }

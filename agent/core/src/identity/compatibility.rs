@@ -13,7 +13,8 @@ use crate::config::ReconfigurationPolicy;
 pub enum RecoverError {
     #[error(
         "the agent's {field} changed from '{old_value}' to '{new_value}' since it joined the cluster; restore the old \
-         value, {other_fix}or remove the work directory to join as a new agent (its tasks are lost then)"
+         value, {other_fix}or reboot the machine to join as a new agent. That ends its tasks and keeps the data of its \
+         volumes, but stateful services must replace their nodes on it"
     )]
     Incompatible {
         /// The changed field: `hostname`, `port`, `domain`, `resources`, `attributes`, or a named resource or attribute.
@@ -25,12 +26,12 @@ pub enum RecoverError {
     },
     /// A checkpointed reservation or volume does not fit into the configured resources.
     #[error(
-        "the existing reservation or volume {checkpointed} needs {needed}, but the configured \
-         resources have only {remaining} left for it. Restore the old --resources; you can reduce \
-         them after you have destroyed the volume or released the reservation. Or remove the work \
-         directory to join as a new agent, which loses all tasks and volumes"
+        "the reservations and volumes need {needed}, but the agent now has {available}; \
+         give the agent its former resources ({former}) again, for cpus, mem and disk by setting that \
+         amount in --resources. To run with less, then release reservations, or destroy volumes, which \
+         deletes their data"
     )]
-    Reservations { checkpointed: String, needed: String, remaining: String },
+    Reservations { needed: String, available: String, former: String },
     /// The resources record is invalid. The agent does not guess, because volumes may hold data.
     #[error("could not read the checkpoint record of the agent's reservations and volumes: {0}")]
     Record(String),
@@ -44,9 +45,11 @@ pub(crate) fn reapply(
     let parse = |resources: &[v1::Resource]| {
         Resources::from_proto(resources).map_err(|error| RecoverError::Record(error.to_string()))
     };
-    let mut total = parse(configured)?;
+    let configured = parse(configured)?;
+    let mut total = configured.clone();
     let Some(record) = record else { return Ok(total) };
-    for checkpointed in parse(&record.total)?.filter(Resource::is_made_by_operation).iter() {
+    let reserved = parse(&record.total)?.filter(Resource::is_made_by_operation);
+    for checkpointed in reserved.iter() {
         // The volume may already be part of the configured resources, because `--resources` in JSON can declare
         // volumes.
         if total.contains_resource(checkpointed) {
@@ -54,10 +57,14 @@ pub(crate) fn reapply(
         }
         let conversion = checkpointed.conversion_from_configured();
         total = total.convert(std::slice::from_ref(&conversion)).map_err(|_| {
+            let former = parse(&record.configured).unwrap_or_default();
+            let is_alike = |part: &Resource| conversion.consumed.find_alike(part).is_some();
+            let needed: Resources =
+                reserved.iter().map(|part| part.conversion_from_configured().consumed).sum();
             RecoverError::Reservations {
-                checkpointed: checkpointed.to_string(),
-                needed: conversion.consumed.to_string(),
-                remaining: resources_text(&total),
+                needed: resources_text(&needed.filter(is_alike)),
+                available: resources_text(&configured.filter(is_alike)),
+                former: resources_text(&former.filter(|part| part.name == checkpointed.name)),
             }
         })?;
     }
@@ -109,7 +116,11 @@ fn check_equal(before: &v1::AgentInfo, after: &v1::AgentInfo) -> Result<(), Reco
         return Err(incompatible("domain", domain_text(before), domain_text(after)));
     }
     let check_same = |field, before: String, after: String| {
-        if before == after { Ok(()) } else { Err(incompatible(field, before, after)) }
+        if before == after {
+            Ok(())
+        } else {
+            Err(incompatible(field, or_none(before), or_none(after)))
+        }
     };
     check_same("resources", resources(before).to_string(), resources(after).to_string())?;
     check_same("attributes", attributes(before).to_string(), attributes(after).to_string())
@@ -165,7 +176,7 @@ fn is_same_or_larger(before: &Attribute, after: &Attribute) -> bool {
 }
 
 /// Parses resources that were validated before they were checkpointed.
-fn resources(info: &v1::AgentInfo) -> Resources {
+pub(super) fn resources(info: &v1::AgentInfo) -> Resources {
     Resources::from_proto(&info.resources).unwrap_or_default()
 }
 
@@ -307,16 +318,14 @@ mod tests {
         assert_eq!(
             error.to_string(),
             "the agent's resources changed from 'cpus:4' to 'cpus:8' since it joined the cluster; \
-             restore the old value, allow additions with --reconfiguration-policy=additive, or remove \
-             the work directory to join as a new agent (its tasks are lost then)"
+             restore the old value, allow additions with --reconfiguration-policy=additive, or reboot \
+             the machine to join as a new agent. That ends its tasks and keeps the data of its volumes, \
+             but stateful services must replace their nodes on it"
         );
         let error = check(ReconfigurationPolicy::Additive, &more, &old).expect_err("shrank");
-        assert_eq!(
-            error.to_string(),
-            "the agent's resource cpus changed from 'cpus:8' to 'cpus:4' since it joined the cluster; \
-             restore the old value, or remove the work directory to join as a new agent (its tasks are \
-             lost then)"
-        );
+        let expected = "resource cpus changed from 'cpus:8' to 'cpus:4' since it joined the cluster; \
+                        restore the old value, or reboot";
+        assert!(error.to_string().contains(expected), "{error}");
         let error = check(ReconfigurationPolicy::Additive, &more, &info("mem:1", ""));
         let error = error.expect_err("the change should be refused").to_string();
         assert!(error.contains("from 'cpus:8' to 'none'"), "{error}");

@@ -1,5 +1,6 @@
 //! Total, allocated and free resources of each agent.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -197,6 +198,12 @@ impl Agent {
             && !demand.excluded_agents.contains(&self.id)
             && !(demand.local_region_only && self.options.remote_region)
             && demand.constraints.as_ref().is_none_or(|rules| rules.allows(&self.options))
+    }
+
+    /// Returns whether more than the total is allocated of a resource that the demand needs.
+    pub(super) fn is_overcommitted(&self, demand: &Demand) -> bool {
+        let names = overcommitted(self.total(), &self.allocated.non_shared());
+        demand.quantities.iter().any(|(name, _)| names.contains(name))
     }
 
     pub(super) fn has_gpus(&self) -> bool {
@@ -413,7 +420,11 @@ fn unused(total: &Resources, used: &Resources) -> Resources {
     if let Some(rest) = total.checked_sub(used) {
         return rest;
     }
-    // A pool may shrink below the borrowed amount, which must not block the regular resources.
-    let overcommitted = used.without(total).non_revocable().names();
+    let overcommitted = overcommitted(total, used);
     total.without(used).filter(|resource| !overcommitted.contains(&resource.name))
+}
+
+fn overcommitted(total: &Resources, used: &Resources) -> BTreeSet<ResourceName> {
+    // A pool may shrink below the borrowed amount, which must not block the regular resources.
+    used.without(total).non_revocable().names()
 }

@@ -38,6 +38,8 @@ impl Claim<'_> {
         let claimant = self.claimant;
         if !claimant.could_use(now, agent)
             || !agent.suits(now.advanced(EVICTION_TIME), claimant.demand)
+            // The resources of a victim would only reduce the excess, and not become free.
+            || agent.is_overcommitted(claimant.demand)
         {
             return Err(PreemptionState::NoVictims);
         }

@@ -4,11 +4,13 @@ use std::time::Duration;
 
 use mezzo_proto::internal::v1::master_to_agent::Message as ToAgent;
 use mezzo_proto::internal::v1::preempt::Container;
+use mezzo_proto::internal::v1::{AgentTask, LaunchPosition};
 use mezzo_proto::v1;
 use mezzo_proto::v1::offer::{Operation, operation};
 use mezzo_proto::v1::offer_filters::{MinAllocatableResources, ResourceQuantities};
 use mezzo_proto::v1::quota::QuotaConfig;
 use mezzo_proto::v1::scheduler::call;
+use prost::Message;
 
 use super::cluster::{Cluster, PREEMPT_AFTER, task};
 use super::conditions::{opted_in, set_suspect};
@@ -211,4 +213,21 @@ fn evicts_nothing_on_a_suspect_that_the_framework_avoids() {
     assert!(fixture.victims.is_empty());
     set_suspect(&mut fixture.cluster, fixture.links[0], false);
     assert_eq!(fixture.run(&web, PREEMPT_AFTER * 10), 1);
+}
+
+#[test]
+fn overcommitted_agent_has_no_victims() {
+    let mut fixture = Fixture::new(1, preemptible(0.0), 1.0);
+    let agent = fixture.cluster.registry.agents.keys().next().unwrap().to_string();
+    let tasks = Vec::from_iter((0..4).map(|index| AgentTask {
+        framework_id: fixture.batch.value.clone(),
+        task_info: task(&format!("0.{index}"), &agent, "cpus:1").encode_to_vec().into(),
+        ..AgentTask::default()
+    }));
+    let last_launch = LaunchPosition { term: 1, sequence: 4 };
+    let (link, _) = fixture.cluster.register(Some(&agent), "cpus:2", last_launch, tasks, "boot-1");
+    fixture.links = vec![link];
+    let web = fixture.cluster.framework(demanding(1.0));
+    assert_eq!(fixture.run(&web, PREEMPT_AFTER * 2), 0);
+    assert!(fixture.victims.is_empty(), "{:?}", fixture.victims);
 }
