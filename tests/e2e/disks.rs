@@ -7,5 +7,6 @@ mod io_limits;
 mod limits;
 mod project_quotas;
 mod reserve;
+mod resized;
 mod slow;
 mod volumes;

@@ -14,7 +14,7 @@ use crate::{CheckKind, CheckOutcome, CommandExit, Limitation};
 /// 1. `Pulling` and `Pulled`, if the container has images; then `Attached`, if it has its own network namespace;
 ///    then `Labelled`, if plugins set labels.
 /// 2. `Started` or `LaunchFailed`.
-/// 3. `Limited`, if the container exceeded a limit.
+/// 3. `StopRequested`, `Limited` or both, if the container exceeded a limit.
 /// 4. `Reported`, if the command left a termination message; then `Exited`, if the command started.
 /// 5. `Destroyed`, in response to each destroy request.
 ///
@@ -41,6 +41,8 @@ pub enum ContainerEvent {
     Updated { container: ContainerId, resize_seq: u64, result: Result<(), String> },
     /// Replaces `Updated` if the new limits apply, but a plugin has failed. The container can keep running.
     UpdateRefused { container: ContainerId, resize_seq: u64, message: String },
+    /// The container uses too much disk space and must end, but may have its grace period. `Limited` ends that period.
+    StopRequested { container: ContainerId, limitation: Limitation },
     /// The container exceeded a resource limit and must be destroyed.
     Limited { container: ContainerId, limitation: Limitation },
     /// The result of a health check or a general check. Sent once for each requested check, unless the container ends
@@ -67,6 +69,7 @@ impl ContainerEvent {
             | Self::Started { container, .. }
             | Self::LaunchFailed { container, .. }
             | Self::Updated { container, .. }
+            | Self::StopRequested { container, .. }
             | Self::Limited { container, .. }
             | Self::Checked { container, .. }
             | Self::Exited { container, .. }

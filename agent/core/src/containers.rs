@@ -5,6 +5,7 @@ mod orphans;
 mod table;
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use mezzo_agent_container::{
     CommandExit, ContainerEvent, ContainerSpec, Limitation, ObservedState, Workload,
@@ -19,7 +20,11 @@ pub(crate) use self::table::{ContainerOwner, Containers, Process};
 use crate::core::Core;
 use crate::effect::{Change, Effect};
 use crate::identity::Startup;
-use crate::tasks::Failure;
+use crate::tasks::{Failure, KillCause};
+
+/// Maximum grace period of a container that exceeds a limit. A task chooses its own grace period, and could otherwise
+/// keep its excess forever.
+const LIMITED_GRACE_MAX: Duration = Duration::from_secs(600);
 
 impl Core {
     pub(crate) fn add_container(&mut self, owner: ContainerOwner) -> ContainerId {
@@ -110,6 +115,9 @@ impl Core {
                     self.executor_resize_refused(now, &key, resize_seq, &message);
                 }
             }
+            ContainerEvent::StopRequested { container, limitation } => {
+                self.container_must_stop(now, &container, limitation);
+            }
             ContainerEvent::Limited { container, limitation } => {
                 self.container_limited(&container, limitation);
             }
@@ -157,13 +165,42 @@ impl Core {
         }
     }
 
-    fn container_limited(&mut self, id: &ContainerId, limitation: Limitation) {
+    /// Stops the task or executor of a container with its grace period, but within `grace_max`.
+    pub(crate) fn stop_owner(&mut self, now: Now, id: &ContainerId, grace_max: Duration) {
+        match self.live_owner(id) {
+            Some(ContainerOwner::Task(_)) if grace_max.is_zero() => {
+                self.containers.destroy(id, &mut self.output)
+            }
+            Some(ContainerOwner::Task(key)) => {
+                let grace = self.kill_grace(&key).min(grace_max);
+                self.kill_task(now, &key, Some(grace), KillCause::Requested);
+            }
+            Some(ContainerOwner::Executor(key)) => {
+                self.shut_down_executor_within(now, &key, grace_max)
+            }
+            None => {}
+        }
+    }
+
+    fn record_limitation(&mut self, id: &ContainerId, limitation: Limitation) {
         // Checkpoint the limitation first. Destroying the container removes the kernel's evidence, such as the cgroup's
         // count of OOM kills, and the agent may crash before it has checkpointed the terminal update.
         if self.live_owner(id).is_some() && self.containers.limitation(id).is_none() {
             self.containers.set_limitation(id, limitation);
             self.persist_container(id);
         }
+    }
+
+    fn container_must_stop(&mut self, now: Now, id: &ContainerId, limitation: Limitation) {
+        self.record_limitation(id, limitation);
+        if let Some(ContainerOwner::Executor(key)) = self.live_owner(id) {
+            self.shut_down_pod_within(now, &key, LIMITED_GRACE_MAX);
+        }
+        self.stop_owner(now, id, LIMITED_GRACE_MAX);
+    }
+
+    fn container_limited(&mut self, id: &ContainerId, limitation: Limitation) {
+        self.record_limitation(id, limitation);
         if let Some(ContainerOwner::Executor(key)) = self.live_owner(id) {
             self.pod_limited(&key);
         }

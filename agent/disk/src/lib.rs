@@ -4,13 +4,15 @@
 //! - [`create_uncounted`], [`rename_uncounted`], [`stop_counting`]: files in such a tree that its quota ignores;
 //! - [`forbid_project_changes`]: the seccomp filter that keeps files in their project;
 //! - [`walk`](fn@walk), [`deleted_files`]: measuring without quotas;
-//! - [`Reserve`], [`Shortage`]: the free space to keep, and the choice of a victim when that space is missing.
+//! - [`Reserve`], [`Shortage`]: the free space to keep;
+//! - [`Cleanup`], [`Growth`]: the choice of victims when that space is missing.
 //!
 //! Hostile processes may change the trees at any time. They can also delay each call that accesses their files.
 
 mod deleted;
 mod file_system;
 mod filter;
+mod pressure;
 mod project;
 mod reserve;
 mod uncounted;
@@ -20,6 +22,7 @@ mod walk;
 pub use deleted::{DeletedFile, deleted_files};
 pub use file_system::{FileSystem, NoQuotas};
 pub use filter::forbid_project_changes;
+pub use pressure::{Cleanup, Ending, Footprint, Growth, RELEASE_TIME};
 pub use project::Project;
 pub use reserve::{Reserve, Shortage, Space};
 pub use uncounted::{create_uncounted, rename_uncounted, stop_counting};

@@ -1,5 +1,6 @@
-//! The free space that a file system must keep, and the choice of a victim when that space is missing.
+//! The free space that a file system must keep.
 
+use std::fmt;
 use std::io;
 use std::path::Path;
 
@@ -73,7 +74,7 @@ impl Reserve {
         self.shortage_of(Space::of(path).ok()?)
     }
 
-    fn shortage_of(self, space: Space) -> Option<Shortage> {
+    pub(crate) fn shortage_of(self, space: Space) -> Option<Shortage> {
         let reserve = self.amount(space);
         reserve.exceeds(space.free).then(|| Shortage { space, missing: reserve.beyond(space.free) })
     }
@@ -95,18 +96,31 @@ impl Shortage {
         usage.beyond(Usage { bytes: allocated_bytes, inodes: inodes as u64 })
     }
 
-    /// Returns the candidate with the largest [excess](Self::excess) of the resource that is short. Returns `None` if
-    /// each excess is negligible: the shortage then has another cause.
-    pub fn victim<'a, T>(
-        &self,
-        candidates: &'a [T],
-        excess: impl Fn(&T) -> Usage,
-    ) -> Option<&'a T> {
-        let resources: [fn(Usage) -> u64; 2] = [|usage| usage.bytes, |usage| usage.inodes];
-        resources.into_iter().filter(|amount| amount(self.missing) > 0).find_map(|amount| {
-            let largest = candidates.iter().max_by_key(|candidate| amount(excess(candidate)))?;
-            (amount(excess(largest)) > amount(self.space.negligible())).then_some(largest)
-        })
+    /// Returns whether more than a quarter of the reserve is missing.
+    pub(crate) fn is_serious(&self) -> bool {
+        let Usage { bytes, inodes } = self.space.free + self.missing;
+        self.missing.exceeds(Usage { bytes: bytes / 4, inodes: inodes / 4 })
+    }
+
+    /// Returns whether less than half of the reserve is left. The rest is not spent on grace periods.
+    pub fn is_critical(&self) -> bool {
+        self.missing.exceeds(self.space.free)
+    }
+
+    /// Returns whether less is missing than at an `earlier` time.
+    pub fn is_smaller_than(&self, earlier: &Shortage) -> bool {
+        self.missing != earlier.missing && !self.missing.exceeds(earlier.missing)
+    }
+}
+
+/// Names the missing resource and its reserve, so the text stays the same while the free space changes.
+impl fmt::Display for Shortage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let reserve = self.space.free + self.missing;
+        match self.missing.bytes {
+            0 => write!(f, "fewer than {} free inodes", reserve.inodes),
+            _ => write!(f, "less than {} MB free", reserve.bytes.div_ceil(1 << 20)),
+        }
     }
 }
 
@@ -118,15 +132,6 @@ mod tests {
         Usage { bytes: mib << 20, inodes }
     }
 
-    /// Chooses among candidates with a usage and an allocation in MiB, and returns the victim's name.
-    fn victim(free: Usage, candidates: &[(char, Usage, u64)]) -> Option<char> {
-        let shortage =
-            Reserve::Automatic.shortage_of(Space { total: usage(100_000, 1_000_000), free })?;
-        shortage
-            .victim(candidates, |(_, used, mib)| shortage.excess(*used, mib << 20))
-            .map(|victim| victim.0)
-    }
-
     #[test]
     fn reserve_fits_small_disks_and_can_be_turned_off() {
         let space = Space { total: usage(100, 0), free: usage(0, 0) };
@@ -135,22 +140,9 @@ mod tests {
     }
 
     #[test]
-    fn victim_has_the_largest_excess_of_the_missing_resource() {
-        let candidates = [
-            ('a', usage(50_100, 400_000), 50_000),
-            ('b', usage(200, 1), 0),
-            ('c', usage(1, 90_000), 1000),
-        ];
-        assert_eq!(victim(usage(1023, 20_000), &candidates), Some('b'));
-        assert_eq!(victim(usage(1024, 100), &candidates), Some('c'));
-        assert_eq!(victim(usage(1024, 20_000), &candidates), None);
-    }
-
-    #[test]
-    fn spares_candidates_with_negligible_excess() {
-        assert_eq!(
-            victim(usage(0, 0), &[('a', usage(16, 256), 0), ('b', usage(900, 10), 1000)]),
-            None
-        );
+    fn allocation_includes_its_share_of_the_inodes() {
+        let space = Space { total: usage(100_000, 1_000_000), free: usage(0, 0) };
+        let shortage = Reserve::Automatic.shortage_of(space).unwrap();
+        assert_eq!(shortage.excess(usage(50_100, 500_007), 50_000 << 20), usage(100, 7));
     }
 }

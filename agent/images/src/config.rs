@@ -22,8 +22,11 @@ pub struct ImagesConfig {
     pub local_dirs: Vec<PathBuf>,
     /// Source of App Container images: an absolute directory, or the beginning of an HTTP or HTTPS URL.
     pub appc_prefix: String,
-    /// Fraction of the file system, from 0 to 1, that garbage collection keeps free.
+    /// Fraction of the file system, from 0 to 1, that garbage collection keeps free. Once less is free, it frees one
+    /// and a half times as much, but spares [`Recent`](crate::Recent) data.
     pub disk_headroom: f64,
+    /// Time after their last use at which images and cached files are removed, even if the disk has room.
+    pub max_age: Duration,
     /// References of images that garbage collection never removes.
     pub excluded_images: Vec<String>,
     /// Whether to create the device nodes that a layer contains. Otherwise they are skipped.
@@ -37,7 +40,7 @@ pub struct ImagesConfig {
 }
 
 impl ImagesConfig {
-    /// Returns the defaults: Docker Hub, no credentials, no local sources and a headroom of 10 %.
+    /// Returns the defaults: Docker Hub, no credentials, no local sources, a headroom of 20 % and a maximum age of 30 days.
     pub fn new(directory: impl Into<PathBuf>) -> ImagesConfig {
         let architecture = match ARCH {
             "x86_64" => "amd64",
@@ -51,7 +54,8 @@ impl ImagesConfig {
             hosts_dir: None,
             local_dirs: Vec::new(),
             appc_prefix: "https://".to_owned(),
-            disk_headroom: 0.1,
+            disk_headroom: 0.2,
+            max_age: Duration::from_secs(30 * 24 * 3600),
             excluded_images: Vec::new(),
             allow_devices: false,
             architecture: architecture.to_owned(),

@@ -14,7 +14,7 @@ use crate::image::Image;
 use crate::pull::{Flights, Pull, PullError, PullRequest};
 use crate::reference::Reference;
 use crate::store::{
-    Access, CacheError, CachedFile, ImageStore, ImageSummary, LAYERS_DIR, PruneSummary,
+    Access, CacheError, CachedFile, ImageStore, ImageSummary, LAYERS_DIR, PruneSummary, Recent,
     RemoveError, StoreError,
 };
 use crate::sync::{blocking, lock};
@@ -148,13 +148,19 @@ impl Images {
         self.existing_store()?.map_or(Ok(PruneSummary::default()), |store| store.prune(&excluded))
     }
 
-    /// Runs garbage collection. Removes the least recently used images and cached files until
-    /// [`ImagesConfig::disk_headroom`] is met. Also removes the data of pulls that were abandoned more than an hour
+    /// Runs garbage collection. Removes unused images and cached files according to [`ImagesConfig::max_age`] and
+    /// [`ImagesConfig::disk_headroom`]. Also removes the data of pulls that were abandoned more than an hour
     /// ago. Logs failures. Does nothing if the store was never opened.
     pub fn collect(&self) {
         if let Some(store) = self.0.store.get() {
             store.collect(0);
         }
+    }
+
+    /// Removes unused images and cached files, least recently used first, until `bytes` are freed. Returns the
+    /// approximate size of the removed data. Logs failures.
+    pub fn reclaim(&self, bytes: u64, recent: Recent) -> u64 {
+        self.existing_store().ok().flatten().map_or(0, |store| store.reclaim(bytes, recent))
     }
 
     /// Returns the cached file of `key`. If there is none, calls `fill` to write it. Other callers with the same

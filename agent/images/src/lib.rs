@@ -65,7 +65,9 @@ pub use manifest::ManifestError;
 pub use pull::{Progress, PullError, PullRequest};
 pub use reference::{Reference, ReferenceError};
 pub use registry::{CredentialsError, HostsError, RegistryError, RegistryFault};
-pub use store::{CacheError, CachedFile, ImageSummary, PruneSummary, RemoveError, StoreError};
+pub use store::{
+    CacheError, CachedFile, ImageSummary, PruneSummary, Recent, RemoveError, StoreError,
+};
 pub use unpack::{
     DirectoryCopy, Entry as TarEntry, Kind as TarEntryKind, TarReader, UnpackError, UnpackLimits,
     unpack,

@@ -24,7 +24,7 @@ use crate::config::ImagesConfig;
 use crate::image::{Content, Image, ImageKey};
 use crate::image_config::CONFIG_VERSION;
 use crate::reference::Reference;
-use crate::store::{Access, ImageStore, Layer};
+use crate::store::{Access, ImageStore, Layer, Recent};
 use crate::sync::blocking;
 use crate::users::Accounts;
 use pipeline::Pipeline;
@@ -140,7 +140,7 @@ impl Pull {
         reporter.set_retrying(Some("the disk is full; removing unused images".to_owned()));
         leases.extend(stored_layers());
         let store = self.store.clone();
-        blocking(move || store.collect(u64::MAX)).await;
+        blocking(move || store.reclaim(u64::MAX, Recent::Remove)).await;
         self.attempt(key, plan, reporter).await
     }
 

@@ -20,10 +20,12 @@ mod paths;
 mod records;
 mod recovery;
 mod removal;
+mod retention;
 mod space_guard;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Condvar, Mutex, MutexGuard};
+use std::time::Instant;
 
 use mezzo_store::Store;
 
@@ -35,12 +37,14 @@ pub use error::{CacheError, RemoveError, StoreError};
 pub use files::CachedFile;
 pub(crate) use layers::Layer;
 pub(crate) use paths::{LAYERS_DIR, Space};
+pub use retention::Recent;
 pub(crate) use space_guard::SpaceGuard;
 
 use crate::reference::Reference;
 use crate::sync::lock;
 use index::Index;
 use paths::Paths;
+use retention::Retention;
 
 pub(crate) struct ImageStore {
     paths: Paths,
@@ -56,7 +60,8 @@ pub(crate) struct ImageStore {
     layer_numbers: Counter,
     /// Generates the numbers in the file names of blobs and cached files.
     file_numbers: Counter,
-    disk_headroom: f64,
+    retention: Retention,
+    opened_at: Instant,
     excluded: Vec<Reference>,
 }
 

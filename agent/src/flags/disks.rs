@@ -26,8 +26,8 @@ pub struct DiskFlags {
     /// Space to keep free on the work directory's disk, such as 10GB; 0 for no reserve. `auto` is 1GB, but at most a
     /// fifth of the disk.
     ///
-    /// If less is free, the agent removes unused images, cached files and old sandboxes. Then it ends the task that
-    /// exceeds its `disk` most.
+    /// If less is free, the agent removes unused images, cached files and old sandboxes, and trims logs. Then it refuses
+    /// new tasks, and stops the tasks that keep growing beyond their `disk`.
     #[arg(long, env = "MEZZO_DISK_RESERVE", default_value = "auto", value_name = "SIZE|auto", value_parser = parse_reserve)]
     #[arg(help_heading = "Isolation")]
     pub disk_reserve: Reserve,

@@ -1,12 +1,14 @@
 //! Flags for container images and volumes.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use mezzo_agent_containerizer::IMAGES;
 use mezzo_agent_containerizer::volumes::AllowedHostPaths;
 use mezzo_agent_images::{ImagesConfig, Reference};
+use mezzo_types::format_duration;
 
-use super::parse_fraction;
+use super::{parse_fraction, parse_interval};
 
 /// The part of [`Flags`](super::Flags) that concerns images and volumes.
 #[derive(Clone, Debug, clap::Args)]
@@ -53,9 +55,17 @@ pub struct ImageFlags {
     pub appc_simple_discovery_uri_prefix: String,
 
     /// Fraction of the work directory's disk, from 0 to 1, to keep free by removing unused images and cached files.
-    #[arg(long, env = "MEZZO_IMAGE_DISK_HEADROOM", default_value_t = 0.1, value_parser = parse_fraction)]
+    ///
+    /// Once less is free, the agent frees one and a half times this fraction. Recently used images stay until
+    /// --disk-reserve is at risk.
+    #[arg(long, env = "MEZZO_IMAGE_DISK_HEADROOM", default_value_t = 0.2, value_parser = parse_fraction)]
     #[arg(help_heading = "Images and volumes")]
     pub image_disk_headroom: f64,
+
+    /// Time after their last use at which images and cached files are removed, even if the disk has room.
+    #[arg(long, env = "MEZZO_IMAGE_MAX_AGE", default_value = "30days", value_parser = parse_interval)]
+    #[arg(help_heading = "Images and volumes")]
+    pub image_max_age: Duration,
 
     /// Comma-separated images that are never removed automatically.
     #[arg(long, env = "MEZZO_EXCLUDED_IMAGES", value_name = "IMAGE,…", value_delimiter = ',', value_parser = image_name)]
@@ -99,13 +109,14 @@ impl ImageFlags {
             local_dirs: self.image_local_dirs.clone(),
             appc_prefix: self.appc_simple_discovery_uri_prefix.clone(),
             disk_headroom: self.image_disk_headroom,
+            max_age: self.image_max_age,
             excluded_images: self.excluded_images.clone(),
             ..default
         }
     }
 
     /// Returns the name and the value of each flag, for `/flags`.
-    pub(super) fn flag_values(&self) -> [(&'static str, Option<String>); 10] {
+    pub(super) fn flag_values(&self) -> [(&'static str, Option<String>); 11] {
         let text = |path: &PathBuf| path.display().to_string();
         let list = |items: &[String]| (!items.is_empty()).then(|| items.join(","));
         [
@@ -118,6 +129,7 @@ impl ImageFlags {
                 Some(self.appc_simple_discovery_uri_prefix.clone()),
             ),
             ("image_disk_headroom", Some(self.image_disk_headroom.to_string())),
+            ("image_max_age", Some(format_duration(self.image_max_age))),
             ("excluded_images", list(&self.excluded_images)),
             ("allowed_host_paths", self.allowed_host_paths.as_ref().map(ToString::to_string)),
             ("allow_privileged", Some(self.allow_privileged.to_string())),

@@ -77,7 +77,9 @@ impl Volume {
         if self.is_mount_disk {
             return CHECK.warning(message, "delete files; a volume on a MOUNT disk cannot grow");
         }
-        CHECK.warning(message, owner.growth_advice(self.size_mb.saturating_mul(2)))
+        // Without project quotas, a volume can hold much more than its size.
+        let needed_mb = self.size_mb.max(self.used_bytes >> 20);
+        CHECK.warning(message, owner.growth_advice(needed_mb.saturating_mul(2)))
     }
 }
 

@@ -67,6 +67,7 @@ async fn full_agent_disk_rejects_launches_until_freed() {
     let mut cluster = Cluster::prepare(Options::default()).expect("the cluster should be set up");
     let disk =
         Disk::mount(&cluster.agent_work_dir(), SMALL_DISK_MIB).expect("the test disk should mount");
+    cluster.set_agent_flags(&["--disk-reserve=0"]);
     cluster.start_master().expect("the master should start");
     cluster.start_agent().expect("the agent should start");
     let address = cluster.agent_address().to_owned();

@@ -88,7 +88,7 @@ const KERNEL_FEATURES: &[Group] = &[
         requirement: Requirement::LoopDevices,
         filterset: "binary_id(mezzo-tests-outages::short_run)
             | package(mezzo-store) & test(/^(writes_wait|exceeded_quota|kill_9_on_full)/)
-            | binary(images) & test(/^(collection::(collects_the_least|full_disk_|sizes_that)|crashes::power_loss)/)
+            | binary(images) & test(/^(collection::(full_disk_|sizes_that)|crashes::power_loss)/)
             | test(/^(apps::full_disks|attacks::disk_attacks|disks::(reserve|slow))::/)
             | test(/^disks::(damaged::(task_survives|full_|agent_recovers)|limits::space_that_xfs)/)
             | test(/^disks::faults::(full_|agent_without|copy_to|unmounted|read_only)/)

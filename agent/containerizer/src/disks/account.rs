@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex};
 
-use mezzo_agent_disk::{Shortage, Usage, deleted_files};
+use mezzo_agent_disk::{Footprint, Reserve, Shortage, Usage, deleted_files};
 use mezzo_types::{ContainerId, Resources};
 
 use super::breach::BreachSignal;
@@ -14,6 +14,7 @@ use super::lock;
 use super::logs::Logs;
 use super::marker::Marker;
 use super::monitor::{Measurable, Turn};
+use super::overfill::CommandHash;
 use super::pace::Pace;
 use super::tree::Tree;
 use super::volume::Volume;
@@ -34,22 +35,31 @@ pub(super) struct State {
     /// True for a container that a release without disk isolation has started.
     pub(super) is_exempt: bool,
     pub(super) allocated_bytes: u64,
+    /// Usage that ends the grace period, once the container has exceeded its limit.
+    pub(super) ceiling: Option<Usage>,
+    /// `None` for an executor, a pod, and a recovered container.
+    pub(super) command: Option<CommandHash>,
     pub(super) sandbox: Option<(Tree, Marker)>,
     /// The writable layers of the container's images.
     pub(super) layers: Option<Tree>,
     pub(super) volumes: Vec<Arc<Volume>>,
     /// `None` for a pod, and while the agent prepares the sandbox, for example by fetching files.
     pub(super) cgroup: Option<ContainerCgroup>,
+    /// True for a container that an earlier run of the agent has started.
+    pub(super) is_recovered: bool,
     /// True from a restart of the agent until the first measurement.
     pub(super) needs_repair: bool,
     pub(super) latest: Option<Measurement>,
+    /// The latest measurement after which `reserve` was free.
+    pub(super) before_shortage: Option<Measurement>,
+    pub(super) reserve: Reserve,
     /// For a subcontainer, the account whose limit it shares.
     pub(super) owner: Option<Arc<Account>>,
     /// Usage of the subcontainers whose sandboxes still exist.
     pub(super) subcontainers: BTreeMap<ContainerId, Usage>,
 }
 
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Measurement {
     sandbox: Usage,
     layers: Usage,
@@ -107,11 +117,11 @@ impl State {
         logs: &Logs,
         visit: &mut impl FnMut(),
     ) -> io::Result<Measurement> {
-        // A walk ends at the limit, because a task can create files faster than they are counted.
-        let limit = self.limit().map(|limit| sandbox.tolerated(limit));
+        // A walk ends at the limit on files, because a task can create files faster than they are counted.
+        let limit = self.limit().map(|limit| self.ceiling.unwrap_or(sandbox.tolerated(limit)));
         let mut proceed = |usage: Usage| {
             visit();
-            limit.is_none_or(|limit| !usage.exceeds(limit))
+            limit.is_none_or(|limit| usage.inodes <= limit.inodes)
         };
         let names = logs.names();
         let files = sandbox.usage(|name| names.iter().any(|log| log == name), &mut proceed)?;
@@ -244,6 +254,7 @@ impl Account {
                 "the task",
                 current.used(),
                 limit,
+                &mut current.ceiling,
                 "remove the nested containers that have ended",
             );
         }
@@ -266,24 +277,54 @@ impl Account {
             None => (state.used(), state.limit()),
         };
         if let Some(limit) = limit.filter(|limit| used.exceeds(sandbox.tolerated(*limit))) {
-            self.breach.exceeded("the task", used, limit, "request more disk");
+            self.breach.exceeded("the task", used, limit, &mut state.ceiling, "request more disk");
         }
     }
 
-    /// Returns the amounts by which the sandbox and the layers exceed the allocation on one file system. Logs count
-    /// if the container has no allocation, or writes faster than they are rotated.
-    pub(super) fn excess(&self, device: u64, shortage: &Shortage) -> Usage {
+    /// Returns the space that the container's logs took on one file system at the latest measurement.
+    pub(super) fn log_bytes(&self, device: u64) -> u64 {
         let state = lock(&self.state);
-        let Some(((_, marker), latest)) = state.sandbox.as_ref().zip(state.latest) else {
-            return Usage::default();
+        let is_there = state.sandbox.as_ref().is_some_and(|(tree, _)| tree.device == device);
+        state.latest.filter(|_| is_there).map_or(0, |latest| latest.uncounted_log_bytes)
+    }
+
+    /// Notes that the latest measurement precedes the next shortage, unless the reserve is short now.
+    pub(super) fn advance_baseline(&self) {
+        let state = match &*lock(&self.state) {
+            state if state.before_shortage == state.latest => return,
+            state => state.clone(),
         };
-        let log_allowance =
-            if state.allocated_bytes > 0 { marker.logs.capacity_bytes() } else { 0 };
-        let logs =
-            Usage { bytes: latest.uncounted_log_bytes.saturating_sub(log_allowance), inodes: 0 };
-        let parts = state.trees().zip([latest.sandbox + logs, latest.layers]);
-        let used = parts.filter(|(tree, _)| tree.device == device).map(|(_, usage)| usage).sum();
-        shortage.excess(used, state.allocated_bytes)
+        if state.trees().all(|tree| state.reserve.shortage(&tree.path).is_none()) {
+            lock(&self.state).before_shortage = state.latest;
+        }
+    }
+
+    /// Returns the container's footprint on one file system, according to the chosen measurement. Returns `None` if
+    /// the container is exempt, or was recovered and lacks that measurement.
+    pub(super) fn footprint(
+        &self,
+        device: u64,
+        shortage: &Shortage,
+        choose: fn(&State) -> Option<Measurement>,
+    ) -> Option<Footprint> {
+        let state = self.snapshot();
+        let empty = (!state.is_recovered).then(Measurement::default);
+        let measured = choose(&state).or(empty).filter(|_| !state.is_exempt)?;
+        let on_device = |sandbox: Usage, layers: Usage| -> Usage {
+            let parts = state.trees().zip([sandbox, layers]);
+            parts.filter(|(tree, _)| tree.device == device).map(|(_, usage)| usage).sum()
+        };
+        let logs = Usage { bytes: measured.uncounted_log_bytes, inodes: 0 };
+        let volumes = state.volumes.iter();
+        Some(Footprint {
+            files: shortage
+                .excess(on_device(measured.sandbox, measured.layers), state.allocated_bytes),
+            logs: on_device(logs, Usage::default()),
+            volumes: volumes.filter_map(|volume| volume.excess(&self.id, device, shortage)).sum(),
+            cpu_ns: state.cpu_time_ns(),
+            ending: self.breach.ending(),
+            is_recovered: state.is_recovered,
+        })
     }
 }
 
@@ -310,6 +351,7 @@ impl Measurable for Account {
                 measurement.sandbox += deleted.sandbox;
                 measurement.layers += deleted.layers;
                 self.record(sandbox, Measurement { cpu_ns, ..measurement });
+                self.advance_baseline();
             }
             Err(error) => {
                 tracing::warn!(container = %self.id, %error, "could not measure the disk usage of a container")

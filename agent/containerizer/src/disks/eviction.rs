@@ -1,124 +1,189 @@
-//! Keeps the agent's reserve free: removes caches and old sandboxes, and then ends containers one at a time.
+//! Keeps the agent's reserve free: deletes data, then refuses launches, and then stops the containers that grow.
 
-use std::collections::{HashMap, HashSet};
-use std::fs::File;
-use std::os::unix::fs::MetadataExt;
-use std::sync::Arc;
-use std::time::Duration;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use mezzo_agent_disk::{FileSystem, Shortage, Space, Usage};
+use mezzo_agent_disk::{FileSystem, Footprint, Growth, RELEASE_TIME, Shortage, Space, Usage};
 use mezzo_agent_images::Images;
-use mezzo_types::ContainerId;
-use tokio::task::{JoinHandle, spawn_blocking};
-use tokio::time::{Instant, sleep, timeout};
+use mezzo_types::{ContainerId, ProblemKind};
+use tokio::time::{sleep, timeout};
 
-use super::account::Account;
+use super::account::{Measurement, State};
 use super::breach::megabytes;
-use super::monitor::{Measurable, measure_each};
-use super::{Disks, Reserve};
-use crate::chain;
+use super::cleanup::Cleaner;
+use super::monitor::measure_everything;
+use super::{Disks, Reserve, lock};
+use crate::problems::Problems;
 use crate::sandbox::Sandboxes;
 
 /// Assumed highest speed of all tasks together, per second. The free space is checked before they can reach the reserve.
 const WRITE_SPEED: Usage = Usage { bytes: 4 << 30, inodes: 200_000 };
 /// Shortest time between two checks of the free space.
 const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(100);
-/// Maximum time to wait for removals that gain no space, or for slow measurements. Tasks keep writing meanwhile.
-const STEP_TIMEOUT: Duration = Duration::from_secs(2);
-/// Time for a victim to exit, and for its files to be removed, before the next victim is chosen.
-const VICTIM_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time between two searches for a victim while a shortage does not get worse.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
+/// Time for which the reserve must stay free before launches are accepted again. Each change goes to all schedulers.
+const RECOVERY_TIME: Duration = Duration::from_secs(3);
 
 /// Watches the file systems that the agent needs, forever.
-pub(crate) async fn keep_reserve(disks: Arc<Disks>, sandboxes: Sandboxes, images: Images) {
+pub(crate) async fn keep_reserve(
+    disks: Arc<Disks>,
+    sandboxes: Sandboxes,
+    images: Images,
+    problems: Problems,
+) {
     if disks.options.reserve == Reserve::Bytes(0) {
         return;
     }
-    let guards = disks.file_systems.needed_by_agent().into_iter().map(|file_system| Guard {
-        disks: &disks,
-        sandboxes: &sandboxes,
-        images: &images,
-        file_system,
-        pruning: None,
-        stuck: HashSet::new(),
-    });
-    let running = Vec::from_iter(guards.map(Guard::run));
-    join_all(running).await;
+    let refusals = Refusals { problems, shortages: Mutex::default() };
+    let (disks, sandboxes, images) = (&*disks, &sandboxes, &images);
+    let mut guards = Vec::new();
+    for file_system in disks.file_systems.needed_by_agent() {
+        let cleaner = Cleaner { disks, sandboxes, images, file_system, image_removal: None };
+        guards.push(Guard { disks, file_system, refusals: &refusals }.run(cleaner));
+    }
+    join_all(guards).await;
+}
+
+/// The file systems because of which the agent refuses launches.
+struct Refusals {
+    problems: Problems,
+    shortages: Mutex<BTreeMap<PathBuf, Shortage>>,
+}
+
+impl Refusals {
+    fn set(&self, path: &Path, shortage: Option<Shortage>) {
+        let mut shortages = lock(&self.shortages);
+        if let Some(shortage) = shortage {
+            if shortages.insert(path.to_owned(), shortage).is_none() {
+                tracing::warn!(?path, missing = ?shortage.missing, "less than --disk-reserve is free; refusing new tasks");
+            }
+        } else if shortages.remove(path).is_some() {
+            tracing::info!(?path, "--disk-reserve is free again");
+        }
+        let message = shortages.first_key_value().map(|(path, shortage)| {
+            format!(
+                "the disk of {} has {shortage} (--disk-reserve); delete files there or enlarge the disk \
+                 (`mezzo ps` and `mezzo volumes` show the usage of tasks)",
+                path.display()
+            )
+        });
+        self.problems.set(ProblemKind::Disk, message);
+    }
 }
 
 /// Keeps the reserve of one file system.
 struct Guard<'a> {
     disks: &'a Disks,
-    sandboxes: &'a Sandboxes,
-    images: &'a Images,
     file_system: &'a FileSystem,
-    pruning: Option<JoinHandle<()>>,
-    /// Victims that did not end within [`VICTIM_TIMEOUT`]. Choosing them again would free nothing.
-    stuck: HashSet<ContainerId>,
+    refusals: &'a Refusals,
 }
 
-/// A container with the amounts by which it exceeds its allocation.
-struct Candidate {
-    account: Arc<Account>,
-    /// The part that is freed when the container ends.
-    in_sandbox: Usage,
-    in_volumes: Usage,
-}
-
-impl Candidate {
-    fn excess(&self) -> Usage {
-        self.in_sandbox + self.in_volumes
-    }
-}
-
-/// Returns the candidate with the largest excess. If the reserve would be short even without any excess, something else
-/// has filled the disk, and only the growth since the onset of the shortage counts.
-fn choose_victim<'a>(
-    shortage: &Shortage,
-    candidates: &'a [Candidate],
-    excess_at_onset: &HashMap<ContainerId, Usage>,
-) -> Option<&'a Candidate> {
-    let has_other_cause = shortage.missing.exceeds(candidates.iter().map(Candidate::excess).sum());
-    shortage.victim(candidates, |candidate| match excess_at_onset.get(&candidate.account.id) {
-        Some(at_onset) if has_other_cause => candidate.excess().beyond(*at_onset),
-        _ => candidate.excess(),
-    })
-}
-
-impl Guard<'_> {
-    async fn run(mut self) {
-        if self.shortage().is_some() {
-            // Otherwise all files of the recovered containers would count as written during the shortage.
-            self.measure_everything().await;
-        }
+impl<'a> Guard<'a> {
+    async fn run(self, mut cleaner: Cleaner<'a>) {
+        // A refusal must not lapse because the agent restarts.
+        self.refusals.set(&self.file_system.path, self.shortage());
         loop {
-            self.disks.wait_for_container().await;
+            while let Some(shortage) = self.shortage() {
+                tokio::select! {
+                    () = self.relieve(shortage, &mut cleaner) => {}
+                    () = self.limit_grace_periods() => {}
+                }
+                self.advance_baselines();
+                self.wait_until(RECOVERY_TIME, |shortage| shortage.is_some()).await;
+            }
+            self.refusals.set(&self.file_system.path, None);
+            self.advance_baselines();
+            // Other programs can fill the disk of an agent without containers, but that is not urgent.
+            let _ = timeout(self.disks.options.interval, self.disks.wait_for_container()).await;
             sleep(self.time_to_reserve()).await;
-            self.relieve_shortage().await;
         }
     }
 
     /// Returns when the reserve is free.
-    async fn relieve_shortage(&mut self) {
-        let Some(shortage) = self.shortage() else { return };
-        let entry = |candidate: &Candidate| (candidate.account.id.clone(), candidate.excess());
-        let excess_at_onset = HashMap::from_iter(self.candidates(&shortage).iter().map(entry));
-        while let Some(shortage) = self.shortage() {
-            self.sandboxes.free_reserve(self.disks.options.reserve);
-            self.start_pruning();
-            self.measure_everything().await;
-            let earlier = self.candidates(&shortage);
-            self.wait_for_removals().await;
-            self.evict(earlier, &excess_at_onset).await;
-            self.disks.wait_for_container().await;
+    async fn relieve(&self, onset: Shortage, cleaner: &mut Cleaner<'a>) {
+        let before = self.footprints(&onset, |state| state.before_shortage);
+        let Some(shortage) = self.measure().await else { return };
+        let mut growth =
+            Growth::new(&shortage, &before, self.footprints(&shortage, |state| state.latest));
+        loop {
+            cleaner.run().await;
+            let Some(remaining) = self.shortage() else { return };
+            self.refusals.set(&self.file_system.path, Some(remaining));
+
+            let Some(shortage) = self.measure().await else { return };
+            let now = Instant::now();
+            growth.observe(now, self.footprints(&shortage, |state| state.latest));
+            if let Some((id, added)) = growth.victim(now, &shortage) {
+                self.evict(id, added);
+                continue;
+            }
+            // On a full disk, growth no longer shows in the free space.
+            let is_full = shortage.space.negligible().exceeds(shortage.space.free);
+            let is_urgent = is_full || growth.awaits_release(now);
+            let delay = if is_urgent { RELEASE_TIME } else { RETRY_INTERVAL };
+            let worse = remaining.missing + remaining.space.negligible();
+            self.wait_until(delay, |now| now.is_none_or(|now| now.missing.exceeds(worse))).await;
+            // The cleanup needs the current sizes of the logs.
+            let Some(shortage) = self.measure().await else { return };
+            growth.observe(Instant::now(), self.footprints(&shortage, |state| state.latest));
+        }
+    }
+
+    /// Kills the containers that are stopping because of their disk usage whenever the shortage is critical. Never
+    /// returns, and waits for nothing that a task can delay.
+    async fn limit_grace_periods(&self) {
+        loop {
+            if self.shortage().is_some_and(|shortage| shortage.is_critical()) {
+                self.disks.accounts().iter().for_each(|account| account.breach.end_grace_period());
+            }
             sleep(CHECK_INTERVAL_MIN).await;
         }
     }
 
+    fn evict(&self, id: &ContainerId, added: Usage) {
+        let Some(account) = self.disks.account(id) else { return };
+        let path = &self.file_system.path;
+        tracing::warn!(?path, container = %id, ?added, "less than --disk-reserve is free; ending a container");
+        self.disks.evictions().inc();
+        let message = format!(
+            "The agent's disk is nearly full, and this task has grown most, by {} MB and {} files beyond its \
+             allocation; request enough disk, use a persistent instead of a named volume, or write less output",
+            megabytes(added.bytes),
+            added.inodes
+        );
+        account.breach.raise(message, added);
+    }
+
     fn shortage(&self) -> Option<Shortage> {
         self.disks.options.reserve.shortage(&self.file_system.path)
+    }
+
+    /// Measures all containers unless the shortage is over, and returns the shortage afterwards.
+    async fn measure(&self) -> Option<Shortage> {
+        self.shortage()?;
+        measure_everything(self.disks).await;
+        self.shortage()
+    }
+
+    fn footprints(
+        &self,
+        shortage: &Shortage,
+        choose: fn(&State) -> Option<Measurement>,
+    ) -> BTreeMap<ContainerId, Footprint> {
+        let footprints = self.disks.accounts().into_iter().filter_map(|account| {
+            let footprint = account.footprint(self.file_system.device, shortage, choose)?;
+            Some((account.id.clone(), footprint))
+        });
+        footprints.collect()
+    }
+
+    /// Keeps the files that exist now from counting as growth in the next shortage.
+    fn advance_baselines(&self) {
+        self.disks.accounts().iter().for_each(|account| account.advance_baseline());
     }
 
     fn time_to_reserve(&self) -> Duration {
@@ -132,138 +197,14 @@ impl Guard<'_> {
         Duration::from_secs_f64(seconds).min(options.interval).max(CHECK_INTERVAL_MIN)
     }
 
-    /// Waits for as long as the removal of unused images, cached files and old sandboxes reduces the shortage.
-    async fn wait_for_removals(&self) {
-        while let Some(before) = self.shortage() {
-            let is_done = || !self.is_pruning() && self.sandboxes.removals().pending == 0;
-            self.wait_for_space(STEP_TIMEOUT, |_| is_done()).await;
-            self.commit_journal().await;
-            if self.shortage().is_some_and(|now| {
-                now.missing == before.missing || now.missing.exceeds(before.missing)
-            }) {
-                break;
-            }
-        }
-    }
-
-    fn is_pruning(&self) -> bool {
-        self.pruning.as_ref().is_some_and(|pruning| !pruning.is_finished())
-    }
-
-    fn start_pruning(&mut self) {
-        let store = self.images.layers_dir().metadata();
-        if self.is_pruning() || !store.is_ok_and(|store| store.dev() == self.file_system.device) {
-            return;
-        }
-        let images = self.images.clone();
-        self.pruning = Some(spawn_blocking(move || {
-            if let Err(error) = images.prune(&[]) {
-                tracing::warn!(error = chain(&error), "could not remove unused images");
-            }
-        }));
-    }
-
-    /// Syncs a directory, because ext4 reports the blocks of deleted files as free only after its next commit.
-    async fn commit_journal(&self) {
-        let path = self.file_system.path.clone();
-        // After a failure, the space appears a few seconds later.
-        let _ = timeout(STEP_TIMEOUT, spawn_blocking(|| File::open(path)?.sync_all())).await;
-    }
-
-    /// Ends the container that exceeds its allocation most, and waits for the effect.
-    ///
-    /// The `earlier` candidates that have ended still compete, because their files may not have been removed yet. The task
-    /// that fills a disk often exits by itself.
-    async fn evict(
-        &mut self,
-        earlier: Vec<Candidate>,
-        excess_at_onset: &HashMap<ContainerId, Usage>,
-    ) {
-        let Some(before) = self.shortage() else { return };
-        self.measure_everything().await;
-        let Some(shortage) = self.shortage() else { return };
-        let mut candidates = self.candidates(&shortage);
-        self.stuck.retain(|id| self.disks.account(id).is_some());
-        candidates.retain(|candidate| !self.stuck.contains(&candidate.account.id));
-        candidates.extend(earlier.into_iter().filter(|candidate| self.has_ended(candidate)));
-        let (path, free) = (&self.file_system.path, shortage.space.free);
-        let Some(victim) = choose_victim(&shortage, &candidates, excess_at_onset) else {
-            tracing::warn!(
-                ?path,
-                ?free,
-                "less than --disk-reserve is free, but no running task is the cause; see `mezzo volumes`"
-            );
-            let worse = before.missing + before.space.negligible();
-            return self.wait_for_space(RETRY_INTERVAL, |now| now.missing.exceeds(worse)).await;
-        };
-        if self.has_ended(victim) {
-            return self.wait_for_space(STEP_TIMEOUT, |_| false).await;
-        }
-        let (id, excess) = (&victim.account.id, victim.excess());
-        tracing::warn!(?path, ?free, container = %id, ?excess, "less than --disk-reserve is free; ending a container");
-        self.disks.evictions().inc();
-        let message = format!(
-            "The agent's disk is nearly full, and this task exceeds its allocation most, by {} MB and {} files; request enough disk",
-            megabytes(excess.bytes),
-            excess.inodes
-        );
-        victim.account.breach.raise(message, excess);
-        let frees_space = victim.in_sandbox.exceeds(shortage.space.negligible());
-        self.wait_for_space(VICTIM_TIMEOUT, |_| !frees_space && self.has_ended(victim)).await;
-        if !self.has_ended(victim) && self.shortage().is_some() {
-            tracing::warn!(container = %id, "the container has not ended in time to free --disk-reserve");
-            self.stuck.insert(id.clone());
-        }
-    }
-
-    /// Measures also idle containers, into which other processes may have written.
-    async fn measure_everything(&self) {
-        let (accounts, mut volumes) = (self.disks.accounts(), self.disks.volumes.all());
-        volumes.retain(|volume| volume.usage().in_use);
-        self.disks.pace.set_urgent(true);
-        self.measure(&accounts).await;
-        self.measure(&volumes).await;
-        self.disks.pace.set_urgent(false);
-    }
-
-    /// Measures all subjects. A subject that takes too long keeps its previous usage.
-    async fn measure(&self, subjects: &[Arc<impl Measurable>]) {
-        measure_each(subjects, &self.disks.pace).await;
-        let finished = async {
-            for subject in subjects {
-                drop(subject.turn().lock().await);
-            }
-        };
-        let _ = timeout(STEP_TIMEOUT, finished).await;
-    }
-
-    fn has_ended(&self, candidate: &Candidate) -> bool {
-        self.disks.account(&candidate.account.id).is_none()
-    }
-
-    fn candidates(&self, shortage: &Shortage) -> Vec<Candidate> {
-        let accounts = self.disks.accounts().into_iter();
-        accounts.filter_map(|account| self.candidate(account, shortage)).collect()
-    }
-
-    fn candidate(&self, account: Arc<Account>, shortage: &Shortage) -> Option<Candidate> {
-        let (device, state) = (self.file_system.device, account.snapshot());
-        let in_volumes = state
-            .volumes
-            .iter()
-            .filter_map(|volume| volume.excess(&account.id, device, shortage))
-            .sum();
-        let in_sandbox = account.excess(device, shortage);
-        (!state.is_exempt).then_some(Candidate { account, in_sandbox, in_volumes })
-    }
-
-    /// Waits until the shortage ends, `limit` has passed, or `give_up` returns true.
-    async fn wait_for_space(&self, limit: Duration, give_up: impl Fn(&Shortage) -> bool) {
+    /// Checks the free space until `is_done` returns true, or `limit` has passed.
+    async fn wait_until(&self, limit: Duration, is_done: impl Fn(Option<Shortage>) -> bool) {
         let deadline = Instant::now() + limit;
-        while Instant::now() < deadline
-            && self.shortage().is_some_and(|shortage| !give_up(&shortage))
-        {
+        loop {
             sleep(CHECK_INTERVAL_MIN).await;
+            if Instant::now() >= deadline || is_done(self.shortage()) {
+                return;
+            }
         }
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_agent_container::{ContainerSpec, Limitation, limit_owner};
-use mezzo_agent_disk::{FileSystem, Project};
+use mezzo_agent_disk::{Ending, FileSystem, Project};
 use mezzo_telemetry::Counter;
 use mezzo_types::{ContainerId, ContainerRequest, Resources, VolumeSource};
 use tokio::sync::watch;
@@ -16,6 +16,7 @@ use tokio::time::timeout;
 use super::account::{Account, State, allocated_bytes};
 use super::logs::Logs;
 use super::marker::Marker;
+use super::overfill::CommandHash;
 use super::pace::Pace;
 use super::tree::{FileSystems, Tree};
 use super::volume_table::VolumeTable;
@@ -142,7 +143,9 @@ impl Disks {
         let (id, layers) = (&spec.container_id, self.layers_dir.join(spec.container_id.as_str()));
         let layers =
             request.images().next().map(|_| Tree::walked(self.file_systems.of(&layers), &layers));
-        let account = self.insert(id, &spec.resources, State { layers, ..State::default() });
+        let command = spec.task().and_then(|task| task.command.as_ref()).map(CommandHash::of);
+        let account =
+            self.insert(id, &spec.resources, State { layers, command, ..State::default() });
         for volume in &request.volumes {
             if let VolumeSource::Named { name, .. } = &volume.source {
                 let breach = (!volume.read_only).then(|| account.breach.clone());
@@ -184,7 +187,7 @@ impl Disks {
 
     /// Waits until a container must end because of its usage. Returns `None` if the container is unknown.
     pub(crate) async fn wait_for_breach(&self, id: &ContainerId) -> Option<Limitation> {
-        self.account(id)?.breach.watch().await.ok()
+        Some(self.account(id)?.breach.clone().wait_for(Ending::Stop).await)
     }
 
     /// Measures a container whose command has exited, unless quotas have enforced its limit. Otherwise a short task
@@ -249,6 +252,7 @@ impl Disks {
         });
         let state = State {
             is_enforced: self.options.enforce,
+            reserve: self.options.reserve,
             allocated_bytes: shared_bytes.unwrap_or_else(|| allocated_bytes(resources)),
             owner,
             ..state

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use mezzo_agent_container::Limitation;
-use mezzo_agent_disk::forbid_project_changes;
+use mezzo_agent_disk::{Ending, forbid_project_changes};
 use mezzo_proto::v1::volume::Mode;
 
 use super::account::{Account, State, allocated_bytes};
@@ -41,7 +41,9 @@ impl Isolator for Disks {
     }
 
     fn watch(&self, container: &Container) -> Result<Option<Breach>, BoxError> {
-        Ok(self.account(&container.id).map(|account| account.breach.watch()))
+        let Some(account) = self.account(&container.id) else { return Ok(None) };
+        let killed = account.breach.clone().wait_for(Ending::Kill);
+        Ok(Some(Box::pin(async { Ok(killed.await) })))
     }
 
     fn breached(&self, container: &Container) -> Result<Option<Limitation>, BoxError> {
@@ -51,7 +53,8 @@ impl Isolator for Disks {
     async fn update(&self, container: &Container) -> Result<(), BoxError> {
         let Some(account) = self.account(&container.id) else { return Ok(()) };
         self.set_persistent_volumes(&account, container);
-        account.snapshot().volumes.iter().for_each(|volume| volume.begin_use(&container.id));
+        let State { volumes, command, .. } = account.snapshot();
+        volumes.iter().try_for_each(|volume| volume.begin_use(&container.id, command))?;
         lock(&account.state).cgroup = writers(container);
         Ok(account.reallocate(&container.demand.resources)?)
     }
@@ -121,6 +124,7 @@ impl Disks {
             sandbox: Some((tree(sandbox), marker)),
             layers: layers.exists().then(|| tree(&layers)),
             cgroup: writers(container),
+            is_recovered: true,
             needs_repair: true,
             ..State::default()
         }

@@ -51,11 +51,6 @@ impl Logs {
         })
     }
 
-    /// Returns the size of all log files together, if rotation keeps up with the task.
-    pub(super) fn capacity_bytes(&self) -> u64 {
-        self.limits.max_bytes.saturating_mul(self.names().len() as u64)
-    }
-
     /// Measures the log files with these `names`.
     pub(super) fn measure(&self, sandbox: &Path, names: &[String]) -> LogUsage {
         let mut usage = LogUsage::default();

@@ -5,13 +5,15 @@
 //! - `logs`, `deleted`: the files that do not count, and the files that a walk cannot see;
 //! - `marker`: the data about a container that survives a restart of the agent;
 //! - `monitor`, `pace`: when to measure, and how fast;
-//! - `eviction`: keeps the agent's reserve free;
+//! - `breach`, `overfill`: the end of a container that exceeds a limit, and the next starts on a full volume;
+//! - `eviction`, `cleanup`: keep the agent's reserve free;
 //! - `isolator`: the connection to the life cycle of containers.
 //!
 //! A task can delay system calls on its files for hours, so no lock is held while such files are measured.
 
 mod account;
 mod breach;
+mod cleanup;
 mod deleted;
 mod eviction;
 mod handle;
@@ -20,6 +22,7 @@ mod logs;
 mod marker;
 mod monitor;
 mod options;
+mod overfill;
 mod pace;
 mod tree;
 mod volume;

@@ -16,6 +16,8 @@ use crate::blocking::spawn_detached;
 
 /// Time after which the next measurement starts, although the current measurement has not finished.
 const PATIENCE: Duration = Duration::from_millis(50);
+/// Maximum time to wait for slow measurements while the reserve is short. Tasks keep writing meanwhile.
+const URGENT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Locked during a measurement, so that each container and volume occupies at most one thread.
 pub(super) type Turn = Arc<Mutex<()>>;
@@ -59,9 +61,31 @@ async fn monitor_volumes(disks: &Disks) {
     }
 }
 
+/// Measures all containers and their volumes at full speed. Includes idle containers, into which other processes may
+/// have written.
+pub(super) async fn measure_everything(disks: &Disks) {
+    let (accounts, mut volumes) = (disks.accounts(), disks.volumes.all());
+    volumes.retain(|volume| volume.usage().in_use);
+    disks.pace.set_urgent(true);
+    measure_and_wait(&accounts, &disks.pace).await;
+    measure_and_wait(&volumes, &disks.pace).await;
+    disks.pace.set_urgent(false);
+}
+
+/// A subject that takes too long keeps its previous usage.
+async fn measure_and_wait(subjects: &[Arc<impl Measurable>], pace: &Arc<Pace>) {
+    measure_each(subjects, pace).await;
+    let finished = async {
+        for subject in subjects {
+            drop(subject.turn().lock().await);
+        }
+    };
+    let _ = timeout(URGENT_TIMEOUT, finished).await;
+}
+
 /// Measures one subject after another, and skips those that are being measured. Slow measurements continue in the
 /// background.
-pub(super) async fn measure_each(subjects: &[Arc<impl Measurable>], pace: &Arc<Pace>) {
+async fn measure_each(subjects: &[Arc<impl Measurable>], pace: &Arc<Pace>) {
     for subject in subjects {
         let Ok(turn) = Arc::clone(subject.turn()).try_lock_owned() else { continue };
         let (subject, pace) = (Arc::clone(subject), Arc::clone(pace));

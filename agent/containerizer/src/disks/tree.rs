@@ -50,7 +50,7 @@ impl FileSystems {
     }
 
     /// Returns the file systems that a launch writes to. A disk that holds only volumes may fill up.
-    pub(super) fn needed_by_agent(&self) -> Vec<&Arc<FileSystem>> {
+    pub fn needed_by_agent(&self) -> Vec<&Arc<FileSystem>> {
         let needed = ["", SANDBOXES, WRITABLE_LAYERS]
             .map(|name| self.of(&self.work_dir.path.join(name)).device);
         self.distinct()

@@ -1,7 +1,7 @@
 //! The disk usage and the limit of one persistent or named volume.
 //!
 //! A container is never ended for data that it found in a volume, only for adding to that data. So the owner of an
-//! overfull volume can start a task that cleans up.
+//! overfull volume can start a task that cleans up. [`Overfills`] limits such starts.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -16,12 +16,13 @@ use tokio::sync::Notify;
 use super::breach::BreachSignal;
 use super::lock;
 use super::monitor::{Measurable, Turn};
+use super::overfill::{CLEANUP_ROOM, CommandHash, Overfills, VolumeFull};
 use super::pace::Pace;
 use super::tree::Tree;
 use crate::isolators::memory_bytes;
 
-/// Amount that a container may add to a full volume, for example for a lock file.
-const CLEANUP_ROOM: Usage = Usage { bytes: 1 << 20, inodes: 64 };
+/// Usage of a volume, in percent of its size, above which the agent warns. `mezzo status` warns at the same level.
+const WARNING_PERCENT: u64 = 85;
 /// Maximum number of files that a launch visits in a volume. A larger volume is measured after the launch.
 const LAUNCH_VISITS_MAX: u32 = 10_000;
 
@@ -61,6 +62,7 @@ struct State {
     used: Option<Usage>,
     /// False if the content or the size may have changed since the last measurement began.
     is_current: bool,
+    overfills: Overfills,
 }
 
 #[derive(Debug, Default)]
@@ -71,6 +73,8 @@ struct User {
     since: Option<Instant>,
     /// Usage that the container found.
     baseline: Option<Usage>,
+    /// Usage that ends the grace period, once the container has overfilled the volume.
+    ceiling: Option<Usage>,
     /// Deleted files that the container keeps open.
     deleted: Usage,
 }
@@ -136,14 +140,32 @@ impl Volume {
         user.breach = user.breach.take().or(breach);
     }
 
-    /// Sets the quota, and notes the usage that a new user finds. Blocks.
-    pub(super) fn begin_use(&self, id: &ContainerId) {
-        if lock(&self.state).users.get(id).is_none_or(|user| user.since.is_some()) {
-            return;
+    /// Sets the quota, and notes the usage that a new user finds. Blocks. Fails if the user may not write to the full
+    /// volume.
+    pub(super) fn begin_use(
+        &self,
+        id: &ContainerId,
+        command: Option<CommandHash>,
+    ) -> Result<(), VolumeFull> {
+        let can_write = match lock(&self.state).users.get(id) {
+            Some(user) if user.since.is_none() => user.breach.is_some(),
+            _ => return Ok(()),
+        };
+        let (tree, mut visits) = (self.apply_limit(), 0..LAUNCH_VISITS_MAX);
+        let found = tree.usage(|_| false, |_| visits.next().is_some());
+        let found = found.ok().filter(|_| !visits.is_empty());
+        let used = found.or(lock(&self.state).used);
+        if can_write && let Some((used, limit)) = used.zip(self.limit()) {
+            let admitted = lock(&self.state).overfills.admit(command, used, tree.tolerated(limit));
+            admitted.map_err(|source| VolumeFull {
+                path: self.path.clone(),
+                used,
+                limit,
+                source,
+            })?;
         }
-        let mut visits = 0..LAUNCH_VISITS_MAX;
-        let found = self.apply_limit().usage(|_| false, |_| visits.next().is_some());
-        self.set_baseline(id, found.ok().filter(|_| !visits.is_empty()));
+        self.set_baseline(id, found);
+        Ok(())
     }
 
     /// Like [`begin_use`](Self::begin_use), for a container that has survived a restart of the agent.
@@ -233,6 +255,12 @@ impl Volume {
         if tree.project.is_none() {
             used += state.users.values().map(|user| user.deleted).sum();
         }
+        let is_almost_full = |used: Usage| {
+            limit.is_some_and(|limit| used.bytes > limit.bytes / 100 * WARNING_PERCENT)
+        };
+        if is_almost_full(used) && !state.used.is_some_and(is_almost_full) {
+            tracing::warn!(path = ?self.path, "a volume is more than {WARNING_PERCENT}% full; see `mezzo status`");
+        }
         state.used = Some(used);
         for user in
             state.users.values_mut().filter(|user| user.since.is_some_and(|since| since <= started))
@@ -244,7 +272,8 @@ impl Volume {
                     &subject,
                     used,
                     limit,
-                    "its data is kept; grow it, or start a task that deletes files",
+                    &mut user.ceiling,
+                    "its data is kept; grow it (see `mezzo status`), or run another command that deletes files",
                 );
             } else if baseline.exceeds(limit) && !used.exceeds(limit) {
                 // The container has cleaned up, and may not overfill the volume again.

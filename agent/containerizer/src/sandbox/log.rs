@@ -25,6 +25,7 @@
 //! | – | hole of `.1`'s length | collapsed, if the file system can |
 
 mod locks;
+mod trim;
 
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
@@ -328,6 +329,7 @@ impl Log {
     }
 
     fn rotate_once(&self, limits: LogLimits, method: Method) -> io::Result<bool> {
+        let _turn = self.lock.rewriting.lock().unwrap_or_else(PoisonError::into_inner);
         let metadata = self.file.metadata()?;
         // Do not rotate a file that the task has deleted, so that its content does not reappear in rotated files.
         if metadata.nlink() == 0 {
@@ -349,8 +351,8 @@ impl Log {
         if length == 0 {
             return Ok(false);
         }
-        // Delete old rotated files first, to make room on a full disk.
-        for number in limits.pieces..=PIECES_MAX {
+        // Delete old rotated files first, to make room on a full disk. Readers need `.1` for their positions.
+        for number in limits.pieces.max(2)..=PIECES_MAX {
             self.remove(&self.piece_name(number))?;
         }
         self.remove(&self.draft_name())?;
@@ -371,6 +373,9 @@ impl Log {
         self.rename(&draft, &self.piece_name(1))?;
         if method.collapse {
             collapse(&self.file, head.offset, length)?;
+        }
+        if limits.pieces == 1 {
+            self.remove(&self.piece_name(2))?;
         }
         Ok(true)
     }
@@ -558,11 +563,12 @@ impl Log {
         self.open_piece(&self.piece_name(1))
     }
 
-    /// Returns the rotated files, newest first.
+    /// Returns the rotated files, newest first, up to the empty file that marks a [trim](Self::trim).
     fn pieces(&self) -> io::Result<Vec<RotatedFile>> {
         let mut pieces = Vec::new();
         for number in 1..=PIECES_MAX {
-            let Some(piece) = self.open_piece(&self.piece_name(number))? else { break };
+            let piece = self.open_piece(&self.piece_name(number))?;
+            let Some(piece) = piece.filter(|piece| piece.length > 0) else { break };
             pieces.push(piece);
         }
         Ok(pieces)

@@ -21,7 +21,7 @@ const DEPTH_MAX: usize = 32;
 
 /// Failure to remove all of a tree.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum RemovalError {
+pub enum RemovalError {
     #[error("{path} is a mount point; unmount it so that it can be removed")]
     Mounted { path: PathBuf },
     #[error("could not remove {path}")]

@@ -98,6 +98,8 @@ struct WatchedFile {
     inode: u64,
     /// True while the file is measured or rotated, or waits for its rotation.
     rotating: AtomicBool,
+    /// True while the file is trimmed, so that a task that delays this occupies only one thread.
+    trimming: AtomicBool,
     /// True if the last attempt to rotate or watch this file failed. Further failures are not logged until a rotation
     /// succeeds.
     failed: AtomicBool,
@@ -192,6 +194,19 @@ impl Rotation {
         let _ = ended.recv_timeout(remaining.min(CHECK_TIMEOUT));
     }
 
+    /// Discards all but the newest `tail_bytes` of each output of a running container, and returns the freed disk
+    /// space. A task can make this call wait for hours.
+    pub(crate) async fn trim(&self, container: &ContainerId, tail_bytes: u64) -> u64 {
+        let files = self.0.rotator.state().files_of(container);
+        let mut freed_bytes: u64 = 0;
+        for watched in files {
+            let (rotator, (sender, freed)) = (Arc::clone(&self.0.rotator), oneshot::channel());
+            start_thread(move || _ = sender.send(rotator.trim(&watched, tail_bytes)));
+            freed_bytes = freed_bytes.saturating_add(freed.await.unwrap_or(0));
+        }
+        freed_bytes
+    }
+
     /// Stops watching the output of an ended container.
     pub(crate) fn forget(&self, container: &ContainerId) {
         let mut state = self.0.rotator.state();
@@ -215,6 +230,11 @@ impl Drop for Shared {
 }
 
 impl State {
+    fn files_of(&self, container: &ContainerId) -> Vec<Arc<WatchedFile>> {
+        let keys = self.keys_by_container.get(container).into_iter().flatten();
+        keys.filter_map(|key| self.logs.get(key).cloned()).collect()
+    }
+
     fn is_idle(&self) -> bool {
         self.due.is_empty() && self.unchecked.is_empty()
     }
@@ -272,6 +292,7 @@ impl Rotator {
             name,
             inode,
             rotating: AtomicBool::new(false),
+            trimming: AtomicBool::new(false),
             failed: AtomicBool::new(false),
             discarded: AtomicU32::new(0),
         };
@@ -394,6 +415,25 @@ impl Rotator {
         } else {
             watched.rotating.store(false, Ordering::Release);
         }
+    }
+
+    fn trim(&self, watched: &WatchedFile, tail_bytes: u64) -> u64 {
+        let Some(method) = self.method else { return 0 };
+        if watched.trimming.swap(true, Ordering::AcqRel) {
+            return 0;
+        }
+        let log = self.open(&watched.sandbox, watched.name, Some(watched.inode));
+        let freed = log.and_then(|log| log.trim(tail_bytes, method));
+        watched.trimming.store(false, Ordering::Release);
+        match &freed {
+            Ok(0) => {}
+            Ok(bytes) => tracing::info!(
+                container = %watched.container, name = watched.name, bytes,
+                "discarded a task's older output to keep --disk-reserve free"
+            ),
+            Err(error) => watched.warn_once(error, "could not trim a task's log file"),
+        }
+        freed.unwrap_or(0)
     }
 
     fn rotate(&self, key: u64, watched: &WatchedFile) {

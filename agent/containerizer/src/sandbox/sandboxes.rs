@@ -127,6 +127,11 @@ impl Sandboxes {
         self.collector.free_reserve(reserve);
     }
 
+    /// See [`Rotation::trim`].
+    pub(crate) async fn trim_logs(&self, container: &ContainerId, tail_bytes: u64) -> u64 {
+        self.rotation.trim(container, tail_bytes).await
+    }
+
     pub fn removals(&self) -> Removals {
         self.collector.removals()
     }

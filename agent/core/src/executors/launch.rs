@@ -204,6 +204,8 @@ impl Core {
         tasks: &[ReceivedTask],
     ) -> Result<(), Failure> {
         self.check_accepting_tasks(&launch.framework)?;
+        let of_tasks = tasks.iter().flat_map(|task| &task.info.resources);
+        self.problems.check_disk(of_tasks.chain(&launch.executor.resources))?;
         if is_pod(&launch.executor) {
             launch.validate_pod(tasks).map_err(|rule| launch.invalid(rule))?;
         }

@@ -9,6 +9,8 @@
 //! in a nested container, and from then on the task behaves like a command task. A task that ends in any state but
 //! `TASK_FINISHED` ends the other tasks of its group, but no other group.
 
+use std::time::Duration;
+
 use mezzo_agent_container::{CommandExit, Limitation, ObservedState, Workload};
 use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::task_status::Reason;
@@ -175,6 +177,19 @@ impl Core {
         }
         self.recover_limitation(id, limitation);
         self.shut_down_pod_if_done(now, key);
+    }
+
+    /// Shuts a pod down so that its tasks have their own grace periods up to `grace_max`, instead of the executor's.
+    pub(crate) fn shut_down_pod_within(
+        &mut self,
+        now: Now,
+        key: &ExecutorKey,
+        grace_max: Duration,
+    ) {
+        if self.pod(key).is_some_and(|pod| !pod.is_terminating()) {
+            self.shut_down_executor(now, key);
+            self.executors.update(key, |pod| pod.set_deadline(now.plus(grace_max)));
+        }
     }
 
     /// Keeps further groups out of a pod that exceeded a limit, because its container is being destroyed.

@@ -18,7 +18,7 @@ use super::{Amount, CpuSample, DEFICIT_MAX};
 use crate::containers::ContainerOwner;
 use crate::core::Core;
 use crate::executors::{Executor, ExecutorKey};
-use crate::tasks::{Failure, KillCause, ReceivedTask, Task, TaskKey};
+use crate::tasks::{Failure, ReceivedTask, Task, TaskKey};
 use crate::time::elapsed_since;
 
 /// The cause of an eviction.
@@ -117,25 +117,13 @@ impl Core {
             self.statistics.evictions += 1;
             self.statistics.qos_evictions += u64::from(matches!(cause, Cause::Delay { .. }));
         }
-        let grace = self.config.lending.eviction_grace;
-        match owner {
-            ContainerOwner::Task(_) if grace.is_zero() => {
-                self.containers.destroy(id, &mut self.output)
-            }
-            ContainerOwner::Task(key) => self.kill_task(
-                now,
-                &key,
-                Some(grace.min(self.kill_grace(&key))),
-                KillCause::Requested,
-            ),
-            ContainerOwner::Executor(key) => self.shut_down_executor_within(now, &key, grace),
-        }
+        self.stop_owner(now, id, self.config.lending.eviction_grace);
     }
 
-    /// Returns the terminal status of a task whose container is being evicted.
+    /// Returns the terminal status of a task whose container is being evicted, or stopped for its disk usage.
     pub(crate) fn evicted_status(&self, now: Now, key: &TaskKey) -> Option<v1::TaskStatus> {
         let limitation = self.containers.limitation(self.tasks.get(key)?.container()?)?;
-        (limitation.reason == Reason::ContainerPreempted)
+        matches!(limitation.reason, Reason::ContainerPreempted | Reason::ContainerLimitationDisk)
             .then(|| self.limitation_status(now, key, limitation))
     }
 

@@ -96,6 +96,7 @@ impl Core {
         framework: &v1::FrameworkInfo,
     ) -> Result<(String, Resources), Failure> {
         self.check_accepting_tasks(framework)?;
+        self.problems.check_disk(&info.resources)?;
         let invalid =
             |rule: &str| Failure::error(Reason::TaskInvalid, format!("task '{id}': {rule}"));
         if info.executor.is_some() {

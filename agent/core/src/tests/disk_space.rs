@@ -1,9 +1,11 @@
 //! A full disk: launches are rejected, and running tasks continue.
 
+use mezzo_agent_container::{ContainerEvent, Limitation};
+use mezzo_proto::v1;
 use mezzo_proto::v1::framework_info::capability;
 use mezzo_proto::v1::task_status::{Reason, Source};
 
-use super::{World, framework, task};
+use super::{World, framework, grace, task};
 use crate::Input;
 
 const SHORTAGE: &str = "the file system of /data is full";
@@ -76,4 +78,29 @@ fn restart_forgets_shortage() {
     world.transcript();
     world.run(&task("u"), framework(&[]));
     assert!(world.transcript().contains("launch u as nobody"));
+}
+
+#[test]
+fn disk_limit_stops_a_task_with_its_grace_period_up_to_a_maximum() {
+    for (grace_s, expected_s) in [(30.0, 30.0), (1e6, 600.0)] {
+        let mut world = World::registered();
+        world.run(&v1::TaskInfo { kill_policy: Some(grace(grace_s)), ..task("t") }, framework(&[]));
+        let container = world.container_of("t");
+        world.started(&container);
+        let reason = Reason::ContainerLimitationDisk;
+        let limitation = Limitation { reason, message: "full".into(), resources: Vec::new() };
+        let stop = ContainerEvent::StopRequested { container: container.clone(), limitation };
+        world.handle(Input::Container(stop));
+        world.advance(expected_s - 1.0);
+        let transcript = world.transcript();
+        assert!(
+            transcript.contains("signal 15") && !transcript.contains("destroy"),
+            "{transcript}"
+        );
+        world.advance(1.0);
+        assert!(world.transcript().contains("destroy"));
+        world.exited(&container, 0);
+        let status = world.latest("t");
+        assert_eq!((status.state(), status.reason()), (v1::TaskState::TaskFailed, reason));
+    }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use mezzo_store::{Batch, Ticket};
 use rustix::fs::syncfs;
 
-use super::index::{ImageEntry, Index, is_leased, now_micros, push_bounded};
+use super::index::{ImageEntry, Index, is_leased, push_bounded};
 use super::records::{IMAGES, ImageRecord, LAYERS, LayerRecord, USES, encode};
 use super::{ImageStore, StoreError};
 use crate::digest::Digest;
@@ -60,7 +60,7 @@ impl ImageStore {
     pub(crate) fn cached_image(&self, reference: &Arc<Reference>, access: Access) -> Option<Image> {
         let mut index = self.index();
         let entry = index.find(reference).filter(|entry| entry.admits(access))?;
-        entry.last_used_micros = now_micros();
+        entry.mark_used();
         Some(Image::new(reference.clone(), entry.content.clone()))
     }
 
@@ -159,19 +159,23 @@ impl Index {
                 LayerRecord { number: layer.number, size_bytes: layer.size_bytes, origins };
             batch.add_put(LAYERS, layer.chain_id.to_string(), encode(&record));
         }
+        for older in self.images_at(&content.key.location).filter(|_| is_new) {
+            older.successors = older.successors.saturating_add(1);
+        }
         let entry = self.images.entry(content.key.clone()).or_insert_with(|| ImageEntry {
             content,
             tags: Vec::new(),
             is_public: false,
             credentials: Vec::new(),
             last_used_micros: 0,
+            successors: 0,
         });
         let was_public = entry.is_public;
         match access {
             Access::Public => entry.is_public = true,
             Access::Task(digest) => push_bounded(&mut entry.credentials, digest, CREDENTIALS_MAX),
         }
-        entry.last_used_micros = now_micros();
+        entry.mark_used();
         if is_new || entry.is_public != was_public {
             entry.record(batch);
         }

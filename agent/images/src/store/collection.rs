@@ -1,14 +1,14 @@
 //! Garbage collection.
 //!
 //! *Leftovers* are the blobs and layers of pulls that did not finish. They are removed first, then images and cached
-//! files in the order of their last use.
+//! files in the order of their last use, as far as `retention` allows.
 
 use std::error::Error;
 
 use super::blobs::Origin;
 use super::index::is_leased;
 use super::removal::Removal;
-use super::{ImageStore, RemoveError, Space, StoreError};
+use super::{ImageStore, Recent, RemoveError, Space, StoreError};
 use crate::digest::Digest;
 use crate::reference::Reference;
 use crate::sync::lock;
@@ -27,38 +27,32 @@ impl ImageStore {
         self.paths.space()
     }
 
-    /// Removes unused data until the free disk space is at least the configured `disk_headroom` plus `extra_bytes`.
+    /// Removes expired data, and old data if writing `extra_bytes` would leave less than the configured `disk_headroom`.
     /// Errors are logged instead of returned.
     pub(crate) fn collect(&self, extra_bytes: u64) {
-        match self.free(|| Ok(self.missing_bytes(self.space()?, extra_bytes)), &[]) {
-            Ok(PruneSummary { images: 0, bytes: 0 }) => {}
-            Ok(PruneSummary { images, bytes }) => {
-                tracing::info!(images, bytes, "removed unused images")
-            }
-            Err(error) => {
-                tracing::warn!(error = &error as &dyn Error, "could not remove unused images");
-            }
-        }
+        let missing_bytes = || Ok(self.retention.missing_bytes(self.space()?, extra_bytes));
+        log_removal(self.free(missing_bytes, Recent::Keep, &[]));
     }
 
-    /// Runs garbage collection if writing `bytes` would leave less free space than the configured `disk_headroom`.
-    /// Returns whether the bytes fit on the disk.
+    pub(crate) fn reclaim(&self, bytes: u64, recent: Recent) -> u64 {
+        log_removal(self.free(|| Ok(bytes), recent, &[]))
+    }
+
+    /// Makes room for writing `bytes`, and returns whether they fit on the disk.
     pub(super) fn ensure_free_space(&self, bytes: u64) -> Result<bool, StoreError> {
-        let mut space = self.space()?;
-        if self.missing_bytes(space, bytes) > 0 {
+        if self.retention.missing_bytes(self.space()?, bytes) > 0 {
             self.collect(bytes);
-            space = self.space()?;
         }
-        Ok(space.usable() >= bytes)
-    }
-
-    fn missing_bytes(&self, space: Space, extra_bytes: u64) -> u64 {
-        let headroom = (space.total as f64 * self.disk_headroom) as u64;
-        headroom.saturating_add(extra_bytes).saturating_sub(space.available)
+        while self.space()?.usable() < bytes {
+            if self.reclaim(bytes, Recent::Remove) == 0 {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     pub(crate) fn prune(&self, excluded: &[Reference]) -> Result<PruneSummary, StoreError> {
-        self.free(|| Ok(u64::MAX), excluded)
+        self.free(|| Ok(u64::MAX), Recent::Remove, excluded)
     }
 
     pub(crate) fn remove(&self, reference: &Reference) -> Result<(), RemoveError> {
@@ -96,19 +90,32 @@ impl ImageStore {
     fn free(
         &self,
         missing_bytes: impl Fn() -> Result<u64, StoreError>,
+        recent: Recent,
         excluded: &[Reference],
     ) -> Result<PruneSummary, StoreError> {
         let _collecting = lock(&self.collecting);
-        let is_short_of_space = missing_bytes()? > 0;
-        let mut removal = Removal::new(self);
-        removal.remove_leftovers(is_short_of_space);
-        let leftovers = removal.finish()?;
-
         let missing_bytes = missing_bytes()?;
         let mut removal = Removal::new(self);
+        removal.remove_leftovers(missing_bytes > 0);
+        let leftovers = removal.finish()?;
+
+        let missing_bytes = missing_bytes.saturating_sub(leftovers.bytes);
+        let mut removal = Removal::new(self);
         removal.remove_largest_in_memory(excluded);
-        removal.remove_least_recently_used(missing_bytes, excluded);
+        removal.remove_least_recently_used(missing_bytes, recent, excluded);
         let removed = removal.finish()?;
         Ok(PruneSummary { images: removed.images, bytes: leftovers.bytes + removed.bytes })
     }
+}
+
+/// Logs the outcome of a garbage collection, and returns the freed bytes.
+fn log_removal(outcome: Result<PruneSummary, StoreError>) -> u64 {
+    match &outcome {
+        Ok(PruneSummary { images: 0, bytes: 0 }) => {}
+        Ok(PruneSummary { images, bytes }) => {
+            tracing::info!(images, bytes, "removed unused images")
+        }
+        Err(error) => tracing::warn!(error = error as &dyn Error, "could not remove unused images"),
+    }
+    outcome.map_or(0, |removed| removed.bytes)
 }

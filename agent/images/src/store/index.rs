@@ -46,6 +46,14 @@ pub(super) struct ImageEntry {
     /// Digests of the task credentials that the registry accepted. They are never written to disk.
     pub(super) credentials: Vec<Digest>,
     pub(super) last_used_micros: u64,
+    /// Number of new images of the same repository since the last use, or since the store was opened.
+    pub(super) successors: u32,
+}
+
+impl ImageEntry {
+    pub(super) fn mark_used(&mut self) {
+        (self.last_used_micros, self.successors) = (now_micros(), 0);
+    }
 }
 
 pub(super) struct BlobEntry {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use mezzo_store::{Batch, Progress};
 
-use super::index::{Index, now_micros};
+use super::index::Index;
 use super::records::{LEASES, LeaseRecord, encode};
 use super::{ImageStore, StoreError};
 use crate::image::Image;
@@ -71,7 +71,7 @@ impl Index {
     fn touch(&mut self, images: &[Image], batch: &mut Batch) {
         for image in images {
             if let Some(entry) = self.images.get_mut(&image.content.key) {
-                entry.last_used_micros = now_micros();
+                entry.mark_used();
                 entry.record_use(batch);
             }
         }

@@ -5,6 +5,7 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex};
+use std::time::Instant;
 
 use mezzo_store::{Batch, Store};
 
@@ -16,7 +17,7 @@ use super::records::{
     FILES, FileRecord, IMAGES, ImageRecord, LAYERS, LEASES, LayerRecord, LeaseRecord, USES, layout,
     load,
 };
-use super::{Counter, ImageStore, Layer, StoreError};
+use super::{Counter, ImageStore, Layer, Retention, StoreError};
 use crate::config::ImagesConfig;
 use crate::image::{Content, Image, ImageKey};
 use crate::image_config::CONFIG_VERSION;
@@ -71,7 +72,11 @@ impl ImageStore {
             collecting: Mutex::default(),
             layer_numbers,
             file_numbers,
-            disk_headroom: config.disk_headroom.clamp(0.0, 1.0),
+            retention: Retention {
+                headroom: config.disk_headroom.clamp(0.0, 1.0),
+                max_age: config.max_age,
+            },
+            opened_at: Instant::now(),
             excluded,
         })
     }
@@ -126,7 +131,14 @@ impl Recovery<'_> {
         let config_version = config_version.min(CONFIG_VERSION);
         let content = Arc::new(Content::new(key.clone(), config, config_version, accounts, layers));
         let credentials = Vec::new();
-        let entry = ImageEntry { content, tags, is_public, credentials, last_used_micros: 0 };
+        let entry = ImageEntry {
+            content,
+            tags,
+            is_public,
+            credentials,
+            last_used_micros: 0,
+            successors: 0,
+        };
         self.index.images.insert(key, entry);
         Some(())
     }

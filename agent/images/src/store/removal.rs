@@ -4,6 +4,7 @@ use std::collections::BinaryHeap;
 use std::fs;
 use std::path::PathBuf;
 use std::sync::{Arc, MutexGuard};
+use std::time::Duration;
 
 use mezzo_store::Batch;
 
@@ -11,7 +12,8 @@ use super::blobs::Origin;
 use super::index::{ImageEntry, Index, is_leased, now_micros};
 use super::paths::{Paths, TemporaryPath, delete, sync_directory};
 use super::records::{FILES, IMAGES, LAYERS, USES};
-use super::{ImageStore, PruneSummary, StoreError};
+use super::retention::Age;
+use super::{ImageStore, PruneSummary, Recent, StoreError};
 use crate::digest::Digest;
 use crate::image::ImageKey;
 use crate::reference::Reference;
@@ -109,39 +111,58 @@ impl Removal<'_> {
         images.filter(move |(key, entry)| !is_leased(&entry.content) && !excluded.contains(key))
     }
 
+    /// Removes the expired images and cached files, and then further ones until `missing_bytes` are freed.
     pub(super) fn remove_least_recently_used(
         &mut self,
         missing_bytes: u64,
+        recent: Recent,
         excluded: &[Reference],
     ) {
         let Index { images, files, .. } = &*self.index;
-        if missing_bytes == 0 && images.len() <= IMAGES_MAX && files.len() <= FILES_MAX {
-            return;
-        }
-        let images = self.removable_images(excluded);
-        let mut candidates = Vec::from_iter(
-            images.map(|(key, entry)| (entry.last_used_micros, Candidate::Image(key.clone()))),
-        );
-        let files = self.index.files.iter();
-        let files = files
-            .filter(|(_, entry)| !entry.file.is_leased())
-            .map(|(key, entry)| (entry.last_used_micros, Candidate::File(*key)));
-        candidates.extend(files);
-        candidates.sort_by_key(|(last_used_micros, _)| *last_used_micros);
-        for (_, candidate) in candidates {
-            let is_short_of_space = self.removed.bytes < missing_bytes;
+        let is_crowded = images.len() > IMAGES_MAX || files.len() > FILES_MAX;
+        let is_due = |age, freed_bytes| match age {
+            Age::Expired => true,
+            Age::Recent if recent == Recent::Keep => false,
+            Age::Old | Age::Recent => freed_bytes < missing_bytes,
+        };
+        for (age, _, candidate) in self.candidates(excluded, |age| is_crowded || is_due(age, 0)) {
+            let is_due = is_due(age, self.removed.bytes);
             match candidate {
-                Candidate::Image(key)
-                    if is_short_of_space || self.index.images.len() > IMAGES_MAX =>
-                {
+                Candidate::Image(key) if is_due || self.index.images.len() > IMAGES_MAX => {
                     self.remove_image(&key);
                 }
-                Candidate::File(key) if is_short_of_space || self.index.files.len() > FILES_MAX => {
+                Candidate::File(key) if is_due || self.index.files.len() > FILES_MAX => {
                     self.remove_file(key);
                 }
                 _ => {}
             }
         }
+    }
+
+    /// Returns the unused images and cached files with their age and their last use, in the order of their removal.
+    fn candidates(
+        &mut self,
+        excluded: &[Reference],
+        include: impl Fn(Age) -> bool,
+    ) -> Vec<(Age, u64, Candidate)> {
+        let retention = self.store.retention.at_uptime(self.store.opened_at.elapsed());
+        let now = now_micros();
+        let since = |micros| Duration::from_micros(now.saturating_sub(micros));
+        let mut candidates = Vec::new();
+        for (key, entry) in self.removable_images(excluded) {
+            let age = retention.age_of_image(since(entry.last_used_micros), entry.successors);
+            if include(age) {
+                candidates.push((age, entry.last_used_micros, Candidate::Image(key.clone())));
+            }
+        }
+        for (key, entry) in &self.index.files {
+            let age = retention.age_of_file(since(entry.last_used_micros));
+            if include(age) && !entry.file.is_leased() {
+                candidates.push((age, entry.last_used_micros, Candidate::File(*key)));
+            }
+        }
+        candidates.sort_by_key(|(age, last_used_micros, _)| (*age, *last_used_micros));
+        candidates
     }
 
     /// Removes an image, and the layers that only this image uses. The caller must have checked that the image is not

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 
-use mezzo_agent_images::{Image, ImageSummary, RemoveError};
+use mezzo_agent_images::{Image, ImageSummary, ImagesConfig, Recent, RemoveError};
 use serde_json::json;
 
 use crate::support::archive::{archive, file};
@@ -138,29 +138,50 @@ async fn start_deletes_unrecorded_data_but_not_layer_zero() {
 }
 
 #[tokio::test]
-async fn collects_the_least_recently_used_images_until_the_headroom_is_met() {
-    let disk = Mount::ext4(64);
-    let mut agent = on_small_disk(&disk);
-    for name in ["a", "b", "c"] {
-        agent.load(name, &zero_filled_image(name, 8)).await.unwrap();
-    }
-    let used = agent.load("a", &zero_filled_image("a", 8)).await.unwrap();
+async fn recently_used_images_outlast_the_headroom_and_go_in_the_order_of_their_use() {
+    let mut agent = Agent::with_config(|config| config.disk_headroom = 1.0);
+    let used = agent.load("a", &zero_filled_image("a", 1)).await.unwrap();
     agent.images.hold("container", &[used]).unwrap();
-    agent.images.release("container");
-
-    // Reopen the store before measuring the free space. Reopening frees the space that RocksDB preallocated for its
-    // write-ahead log.
-    agent.restart();
-    agent.images.list().unwrap();
-    let space = rustix::fs::statvfs(disk.path()).unwrap();
-    let missing_blocks = MIB as u64 / space.f_frsize;
-    agent.config.disk_headroom = (space.f_bavail + missing_blocks) as f64 / space.f_blocks as f64;
-    agent.restart();
-    assert_eq!(repositories(&agent), ["a", "b", "c"]);
+    for name in ["b", "c"] {
+        agent.load(name, &zero_filled_image(name, 1)).await.unwrap();
+    }
+    // The container ends while the agent is down, which counts as the image's last use.
+    for _ in 0..2 {
+        agent.restart();
+        agent.images.recover(&BTreeSet::new()).unwrap();
+    }
     agent.images.collect();
+    assert_eq!(repositories(&agent), ["a", "b", "c"]);
+    agent.images.reclaim(1, Recent::Remove);
     assert_eq!(repositories(&agent), ["a", "c"]);
-    agent.load("d", &zero_filled_image("d", 8)).await.unwrap();
-    assert_eq!(repositories(&agent), ["a", "d"]);
+}
+
+#[tokio::test]
+async fn images_expire_although_the_disk_has_room() {
+    let agent = Agent::with_config(|config| config.max_age = std::time::Duration::ZERO);
+    let _used = agent.load("used", &zero_filled_image("a", 0)).await.unwrap();
+    agent.load("unused", &zero_filled_image("b", 0)).await.unwrap();
+    agent.images.collect();
+    assert_eq!(repositories(&agent), ["used"]);
+}
+
+#[tokio::test]
+async fn full_disk_is_not_reached_by_deployments() {
+    let (disk, registry) = (Mount::ext4(64), Registry::start());
+    let agent = Agent::with_config(|config| {
+        config.directory = disk.path().join("store");
+        config.disk_headroom = ImagesConfig::new("").disk_headroom;
+    });
+    agent.pull(&registry.push("paused", &zero_filled_image("job", 1))).await.unwrap();
+    for version in 0..16 {
+        let image = zero_filled_image(&format!("v{version}"), 3);
+        let name = registry.push("app", &image);
+        agent.pull(&format!("{name}@{}", image.digest())).await.unwrap();
+    }
+    rustix::fs::syncfs(fs::File::open(disk.path()).unwrap()).unwrap();
+    let space = rustix::fs::statvfs(disk.path()).unwrap();
+    assert!(space.f_bavail * 100 / space.f_blocks >= 19, "{:?}", agent.image_names());
+    assert!(repositories(&agent).contains(&"paused".to_owned()));
 }
 
 /// Bug 8 in `main.rs`: a full disk must not leave partial layers.

@@ -83,7 +83,7 @@ fn files_survive_a_restart_and_are_collected_unless_leased() {
     let mut agent = Agent::new();
     get(&agent, "leased", "first");
     get(&agent, "unused", "first");
-    agent.config.disk_headroom = 1.0;
+    agent.config.max_age = std::time::Duration::ZERO;
     agent.restart();
     let leased = get(&agent, "leased", "second");
     agent.images.collect();

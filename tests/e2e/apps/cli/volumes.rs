@@ -54,6 +54,25 @@ fn database_outlives_rollbacks_and_grows_with_its_data() {
 }
 
 #[test]
+fn full_volume_stops_its_app_gracefully_until_it_grows() {
+    let fixture = Fixture::start();
+    let script = "trap 'sleep 1; printf stop, >>data/log; exit' TERM; printf start, >>data/log; cat data/log; \
+                  head -c 6M /dev/zero >>data/table; while :; do sleep 0.2; done";
+    let create = ["app", "create", "db", "--grace=30s", "--persistent-volume=data:4M", "--"];
+    fixture.mezzo(&[&create[..], &["sh", "-c", script]].concat());
+    wait("the refusal", || {
+        fixture.cli("app explain db").contains("has overfilled it").then_some(())
+    });
+
+    let grow = "app update /db --persistent-volume data:";
+    assert_contains(&String::from_utf8_lossy(&fixture.try_cli("status").stdout), grow);
+    fixture.cli(&format!("{grow}20M"));
+    wait("the second start", || {
+        (fixture.try_cli("app logs db").stdout.trim_ascii() == b"start,stop,start,").then_some(())
+    });
+}
+
+#[test]
 fn drain_first_lists_instances_that_cannot_move() {
     let fixture = Fixture::start();
     fixture.cli("app create web --wait -- exec sleep 1000");

@@ -15,6 +15,8 @@ pub struct LogLocks(Arc<Mutex<BTreeMap<u64, Weak<LogLock>>>>);
 #[derive(Debug)]
 pub(crate) struct LogLock {
     pub(crate) offsets: RwLock<()>,
+    /// Held during a rotation or a trim, and taken before `offsets`.
+    pub(crate) rewriting: Mutex<()>,
     inode: u64,
     locks: LogLocks,
 }
@@ -23,7 +25,8 @@ impl LogLocks {
     pub(crate) fn for_inode(&self, inode: u64) -> Arc<LogLock> {
         let mut by_inode = self.by_inode();
         by_inode.get(&inode).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let lock = Arc::new(LogLock { offsets: RwLock::new(()), inode, locks: self.clone() });
+            let (offsets, rewriting) = Default::default();
+            let lock = Arc::new(LogLock { offsets, rewriting, inode, locks: self.clone() });
             by_inode.insert(inode, Arc::downgrade(&lock));
             lock
         })

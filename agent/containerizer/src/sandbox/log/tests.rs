@@ -321,3 +321,43 @@ fn ignores_link_in_place_of_rotated_file() {
 
     assert_eq!(log.pieces().expect("lists").len(), 1);
 }
+
+#[test]
+fn trimming_keeps_the_tail_and_its_positions_between_rotations() {
+    const TAIL_BYTES: u64 = 5000;
+    for fixture in fixtures() {
+        let (log, mut file) = (fixture.log(), fixture.append());
+        let (output, mut written) = (lines(0..40_000), 0);
+        for (round, part) in output.chunks(35_000).enumerate() {
+            file.write_all(part).expect("writes");
+            written += part.len();
+            if round % 3 > 0 {
+                log.rotate(LIMITS, fixture.method).expect("rotates");
+                assert!(output[..written].ends_with(&fixture.read()));
+            }
+            assert!(log.trim(TAIL_BYTES, fixture.method).expect("trims") > 0);
+            let kept = fixture.read();
+            assert!(output[..written].ends_with(&kept));
+            assert!((TAIL_BYTES..TAIL_BYTES + LIMITS.max_bytes).contains(&(kept.len() as u64)));
+            let (position, data) = log.read(0, 1).expect("reads");
+            assert_eq!((position as usize, &data[..]), (written - kept.len(), &kept[..1]));
+        }
+    }
+}
+
+#[test]
+fn positions_survive_rotations_with_a_single_piece() {
+    for fixture in fixtures() {
+        let (log, output) = (fixture.log(), lines(0..20_000));
+        fixture.append().write_all(&output).expect("writes");
+        let limits = LogLimits { pieces: 1, ..LIMITS };
+        std::thread::scope(|scope| {
+            let rotating =
+                scope.spawn(|| while log.rotate(limits, fixture.method).expect("rotates") > 0 {});
+            while !rotating.is_finished() {
+                assert_eq!(fixture.log().span().expect("span").end, output.len() as u64);
+            }
+        });
+        assert!(output.ends_with(&fixture.read()) && !fixture.path("stdout.2").exists());
+    }
+}

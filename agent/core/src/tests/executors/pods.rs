@@ -161,3 +161,16 @@ fn restart_launches_a_queued_group_only_if_its_pod_exists() {
         assert_eq!(world.has_status("a"), !is_launched);
     }
 }
+
+#[test]
+fn full_volume_of_a_pod_leaves_its_tasks_their_grace_periods() {
+    let patient = v1::TaskInfo { kill_policy: Some(grace(60.0)), ..task("a") };
+    let (mut world, container, [a]) = World::with_pod(pod(), [patient]);
+    let reason = Reason::ContainerLimitationDisk;
+    let limitation = Limitation { reason, message: "full".into(), resources: Vec::new() };
+    world.handle(Input::Container(ContainerEvent::StopRequested { container, limitation }));
+    world.advance(59.0);
+    world.assert_commands(&[("signal", &a)]);
+    world.exited(&a, 0);
+    assert_eq!(world.latest("a").reason(), reason);
+}
