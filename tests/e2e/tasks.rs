@@ -6,6 +6,7 @@ mod gpus;
 mod guards;
 mod health;
 mod lifecycle;
+mod limits;
 mod placement;
 mod resize;
 pub mod sandbox;

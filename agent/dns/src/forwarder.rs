@@ -21,6 +21,8 @@ use crate::server::{DATAGRAM_BYTES_MAX, read_message, write_message};
 const RELOAD_AFTER: Duration = Duration::from_secs(5);
 /// Number of resolvers in `/etc/resolv.conf` that the C library uses.
 const RESOLVERS_MAX: usize = 3;
+/// The default of the C library.
+const DEFAULT_RESOLVER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), PORT);
 /// Head start of each resolver over the next.
 const STAGGER: Duration = Duration::from_secs(1);
 /// Time after which a query fails. Clients wait five seconds by default.
@@ -43,7 +45,10 @@ impl Forwarder {
     /// Returns the first response that is neither a failure nor a refusal.
     pub(crate) async fn forward(&self, query: &[u8], transport: Transport) -> Option<Vec<u8>> {
         let resolvers = match self.configured.is_empty() {
-            true => self.of_host.get_with((), host_resolvers),
+            true => self
+                .of_host
+                .optionally_get_with((), host_resolvers)
+                .unwrap_or_else(|| [DEFAULT_RESOLVER].into()),
             false => Arc::clone(&self.configured),
         };
         let mut attempts = FuturesUnordered::new();
@@ -62,22 +67,16 @@ impl Forwarder {
     }
 }
 
-fn host_resolvers() -> Arc<[SocketAddr]> {
+/// Returns `None` if the file names no resolver. That result must not be cached, because a program may be rewriting the file.
+fn host_resolvers() -> Option<Arc<[SocketAddr]>> {
     let text = std::fs::read("/etc/resolv.conf").unwrap_or_default();
     let mut addresses = Vec::from_iter(
         resolv_conf::Config::parse_with_errors(&text).0.nameservers.iter().map(IpAddr::from),
     );
     // The operator may have listed an agent in the file, and queries must not circle.
     addresses.retain(|address| !is_agent_address(address));
-    if addresses.is_empty() {
-        // The default of the C library.
-        addresses.push(Ipv4Addr::LOCALHOST.into());
-    }
-    addresses
-        .into_iter()
-        .take(RESOLVERS_MAX)
-        .map(|address| SocketAddr::new(address, PORT))
-        .collect()
+    let resolvers = addresses.iter().take(RESOLVERS_MAX).map(|ip| SocketAddr::new(*ip, PORT));
+    (!addresses.is_empty()).then(|| resolvers.collect())
 }
 
 async fn ask(

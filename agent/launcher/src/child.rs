@@ -44,7 +44,7 @@ const ENTER_TIMEOUT_SECONDS: u16 = 5;
 pub(crate) struct ChildContext {
     /// A memfd that holds the `mezzo-init` binary.
     pub init: OwnedFd,
-    /// Soft and hard limit of open files that the launcher itself was started with.
+    /// Soft and hard limit of open files for commands that request no such limit.
     pub open_files: (rlim_t, rlim_t),
     /// True if the launcher has a negative OOM score adjustment. Its children must then reset the adjustment, so that
     /// containers do not inherit it.

@@ -11,16 +11,15 @@ use mezzo_agent_sys::{
 };
 use nix::sched::CloneFlags;
 use nix::sys::prctl::{set_dumpable, set_name};
-use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::SigSet;
 use nix::unistd::{chdir, dup2_stderr, dup2_stdin, dup2_stdout, setsid};
 
 use crate::child::ChildContext;
 use crate::log::{Chain, log_line};
-use crate::protocol;
 use crate::server::{Endpoint, Server, roll_back};
 use crate::socket::listen_at;
 use crate::state::read_all;
+use crate::{default_limits, protocol};
 
 /// The `mezzo-init` binary, which the build script compiles.
 const INIT: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/mezzo-init"));
@@ -99,7 +98,8 @@ pub fn serve(config: ServerConfig) -> Result<(), ServeError> {
     let foreground = config.foreground;
     let run = move || -> Result<(), ServeError> {
         detach(log, foreground).map_err(ServeError::Daemon)?;
-        let open_files = raise_open_files().map_err(ServeError::Daemon)?;
+        let open_files =
+            default_limits::apply().map_err(|errno| ServeError::Daemon(errno.into()))?;
         let endpoint = Endpoint { socket: config.socket, lock, listener };
         let mut server = Server::new(
             endpoint,
@@ -238,12 +238,4 @@ fn detach(log: Option<File>, foreground: bool) -> io::Result<()> {
         None => dup2_stderr(&null)?,
     }
     Ok(())
-}
-
-/// Raises the open file limit, because the launcher holds a descriptor for each container. Returns the original soft
-/// and hard limits, which the containers get.
-fn raise_open_files() -> io::Result<(u64, u64)> {
-    let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE)?;
-    setrlimit(Resource::RLIMIT_NOFILE, hard, hard)?;
-    Ok((soft, hard))
 }

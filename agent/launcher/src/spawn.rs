@@ -25,7 +25,7 @@ pub struct Launcher {
     pub log: Option<PathBuf>,
     /// The `cgroup.procs` files of the cgroups that the launcher joins, which are outside the agent's cgroups.
     pub cgroup_procs: Vec<PathBuf>,
-    /// Soft and hard open file limits for the launcher and its containers. `None` inherits the caller's current limits.
+    /// Soft and hard open file limits that the launcher starts with. `None` inherits the caller's current limits.
     pub open_files: Option<(u64, u64)>,
 }
 

@@ -37,9 +37,7 @@ pub use browser::web_pages::{PageError, PageRules};
 pub use connections::busy_connections::Priority;
 pub use connections::connection_limiter::ConnectionLimiter;
 pub use connections::connection_permit::KeepOpen;
-pub use connections::open_files::{
-    Share, connection_limit_for, open_files_at_start, raise_open_files,
-};
+pub use connections::open_files::{Share, connection_limit_for, raise_open_files};
 pub use connections::upgrades::{Upgraded, on_upgrade};
 pub use grpc::messages::{Messages, SMALL_MESSAGE_BYTES, detach_messages};
 pub use grpc::outgoing_messages::{attach_messages, send_messages};

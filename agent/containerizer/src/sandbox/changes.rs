@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
 /// An inotify instance that the runtime waits on.
-pub(super) struct AsyncInotify {
+pub(crate) struct AsyncInotify {
     inotify: Inotify,
     /// A duplicate of the inotify descriptor, registered with tokio to wait until events can be read.
     ready: AsyncFd<OwnedFd>,
@@ -27,14 +27,14 @@ impl AsyncInotify {
         reason = "the replacement of this function is unsafe; the call is sound because the \
              descriptor is owned"
     )]
-    pub(super) fn open() -> io::Result<AsyncInotify> {
+    pub(crate) fn open() -> io::Result<AsyncInotify> {
         let inotify = Inotify::init(InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC)?;
         let duplicate = inotify.as_fd().try_clone_to_owned()?;
         let ready = AsyncFd::with_interest(duplicate, Interest::READABLE)?;
         Ok(AsyncInotify { inotify, ready })
     }
 
-    pub(super) fn add(&self, file: &File, flags: AddWatchFlags) -> io::Result<WatchDescriptor> {
+    pub(crate) fn add(&self, file: &File, flags: AddWatchFlags) -> io::Result<WatchDescriptor> {
         // inotify needs a path. Use the `/proc` path of the open descriptor, because the task may have put another file
         // at the original path.
         let path = format!("/proc/self/fd/{}", file.as_raw_fd());
@@ -47,7 +47,7 @@ impl AsyncInotify {
     }
 
     /// Waits for events and returns them.
-    pub(super) async fn next(&self) -> io::Result<Vec<InotifyEvent>> {
+    pub(crate) async fn next(&self) -> io::Result<Vec<InotifyEvent>> {
         let mut ready = self.ready.readable().await?;
         // Clear the readiness before reading, so that an event that arrives in between makes the descriptor ready again.
         ready.clear_ready();
@@ -55,7 +55,7 @@ impl AsyncInotify {
     }
 
     /// Returns the pending events without waiting.
-    pub(super) fn read_pending(&self) -> io::Result<Vec<InotifyEvent>> {
+    pub(crate) fn read_pending(&self) -> io::Result<Vec<InotifyEvent>> {
         match self.inotify.read_events() {
             Ok(events) => Ok(events),
             Err(Errno::EAGAIN) => Ok(Vec::new()),

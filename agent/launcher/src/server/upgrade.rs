@@ -27,6 +27,7 @@ use crate::channel::PACKET_BUFFER;
 use crate::connection::Connection;
 use crate::container::{Container, ContainerState, container_of, failure_of};
 use crate::daemon::is_oom_protected;
+use crate::default_limits;
 use crate::devices::Devices;
 use crate::held_sockets::HeldSockets;
 use crate::log::log_line;
@@ -282,7 +283,8 @@ impl Server {
         for container in ended {
             table.restore_ended(container);
         }
-        let open_files = (state.soft_files, state.hard_files);
+        // The previous binary may have had other defaults.
+        let open_files = default_limits::apply().unwrap_or((state.soft_files, state.hard_files));
         let mut server = Server {
             endpoint,
             poller,

@@ -129,9 +129,9 @@ fn no_descriptor_signal_or_limit_leaks_in() {
         assert_eq!(next_line(&mut output), expected);
     }
     assert_eq!(next_line(&mut output), "SigBlk: 0000000000000000 SigIgn: 0000000000000000");
-    let (soft, _) =
+    let (_, hard) =
         nix::sys::resource::getrlimit(nix::sys::resource::Resource::RLIMIT_NOFILE).expect("limit");
-    assert_eq!(next_line(&mut output), soft.to_string());
+    assert_eq!(next_line(&mut output), hard.min(65_536).to_string());
     assert_eq!(next_line(&mut output), "ready");
     // Init holds the two log files, the two output pipes and the signalfd, but not the exit file.
     assert_eq!(descriptors(pid), [1, 2, 3, 6, 8]);

@@ -132,12 +132,12 @@ fn upgrade_preserves_state() {
         fixture.client().forget(id).expect("forget");
     }
     let (_, mut output) = fixture.shell("new", "ulimit -Sn; ls /proc/self/fd | wc -l").launch();
-    let (soft, _) =
+    let (_, hard) =
         nix::sys::resource::getrlimit(nix::sys::resource::Resource::RLIMIT_NOFILE).expect("limit");
     assert_eq!(
         next_line(&mut output),
-        soft.to_string(),
-        "containers should keep the original limits"
+        hard.min(65_536).to_string(),
+        "containers should keep the default limits"
     );
     assert_eq!(next_line(&mut output), "4", "three streams and the directory");
     fixture.expect_started("new");

@@ -1,16 +1,11 @@
 //! Divides the open file limit between connections and the daemon's own files.
 
-use std::sync::OnceLock;
-
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
-
-static LIMITS_AT_START: OnceLock<(u64, u64)> = OnceLock::new();
 
 /// Raises the soft limit of open files to the hard limit, if possible. Returns the limit in effect, or the
 /// POSIX minimum if the limit cannot be read.
 pub fn raise_open_files() -> u64 {
     let Ok((soft, hard)) = getrlimit(Resource::RLIMIT_NOFILE) else { return OPEN_FILES_MIN };
-    LIMITS_AT_START.get_or_init(|| (soft, hard));
     if soft >= hard {
         return soft;
     }
@@ -21,12 +16,6 @@ pub fn raise_open_files() -> u64 {
             soft
         }
     }
-}
-
-/// Returns the soft and hard limits from before [`raise_open_files`]. Child processes should get these, because
-/// programs that use select(2) break with a soft limit above 1024.
-pub fn open_files_at_start() -> Option<(u64, u64)> {
-    LIMITS_AT_START.get().copied()
 }
 
 /// The minimum open file limit that POSIX guarantees.
@@ -73,11 +62,9 @@ mod tests {
     }
 
     #[test]
-    fn the_limit_is_raised_and_the_old_one_remembered() {
+    fn raises_soft_limit_to_hard_limit() {
         let before = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
         assert_eq!(raise_open_files(), before.1);
         assert_eq!(getrlimit(Resource::RLIMIT_NOFILE).unwrap(), (before.1, before.1));
-        raise_open_files();
-        assert_eq!(open_files_at_start(), Some(before));
     }
 }
