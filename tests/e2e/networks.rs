@@ -4,6 +4,8 @@ mod attacks;
 mod bridge;
 mod cni;
 mod dns;
+mod etc_files;
+mod firewalls;
 mod nginx;
 mod recovery;
 mod trust;
@@ -77,7 +79,8 @@ impl Fixture {
     fn wait_until_clean(&self) {
         wait("the containers to be removed", || self.cluster.leaks().is_empty().then_some(()));
         wait("the links to be removed", || {
-            on_host("ip link show type veth").is_empty().then_some(())
+            // The link of the agent's probe stays.
+            on_host("ip -brief link show type veth | sed /-0@/d").is_empty().then_some(())
         });
     }
 }
@@ -89,7 +92,7 @@ fn page(address: &str) -> String {
 }
 
 #[track_caller]
-fn on_host(script: &str) -> String {
+pub(crate) fn on_host(script: &str) -> String {
     succeeded(&output(Command::new("sh").args(["-ec", script])).expect("the shell should run"))
 }
 

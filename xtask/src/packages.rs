@@ -111,6 +111,7 @@ pub const TESTS: &[Package] = &[
     FINCORE,
     OPENSSL,
     DIG,
+    program("ufw", "ufw", "is the firewall in the tests of networks"),
     program("dnsmasq-base", "dnsmasq", "answers forwarded DNS queries"),
     program("musl-tools", "musl-gcc", "compiles a DNS client with musl"),
     program("procps", "pgrep", "finds processes in containers"),

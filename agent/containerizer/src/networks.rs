@@ -19,9 +19,12 @@ use mezzo_proto::v1::network_info::{self, IpAddress};
 use mezzo_store::Store;
 use mezzo_types::{
     ContainerId, ContainerRequest, NO_NETWORK, NetworkMode, NetworkRequest, PortProtocol,
+    ProblemKind,
 };
+use tokio::sync::watch;
 
 use crate::launch::LaunchError;
+use crate::problems::Problems;
 use crate::{Container, ContainerizerConfig};
 
 /// Subdirectory of the runtime directory for the network namespaces.
@@ -35,8 +38,6 @@ pub struct NetworkSettings {
     pub store: Store,
     /// The servers that such containers reach: DNS and the executor API.
     pub services: Arc<dyn Services>,
-    /// False if `services` does not answer DNS queries.
-    pub serves_dns: bool,
     /// Port of the executor API inside an executor's namespace.
     pub api_port: u16,
     pub executor_key: NamespaceKey,
@@ -73,7 +74,7 @@ pub(crate) struct OwnNetwork {
 
 impl OwnNetwork {
     fn new(settings: &NetworkSettings, mut attachment: Attachment, namespace: OwnedFd) -> Self {
-        if !settings.serves_dns {
+        if !settings.services.has_dns() {
             // Keep only the servers that a CNI plugin has named.
             let is_bridged =
                 attachment.interfaces.iter().any(|interface| interface.network == BRIDGE);
@@ -106,10 +107,12 @@ impl ContainerNetworks {
         &self,
         config: &ContainerizerConfig,
         live: &HashSet<String>,
+        problems: &Problems,
     ) -> Result<(), NetworkError> {
         let directory = config.runtime_dir.join(NAMESPACES);
         if let Some(NetworkSettings { config, store, services, .. }) = config.networks.clone() {
             let networks = Networks::recover(config, store, directory, services, live).await?;
+            report_bridge_problem(networks.bridge_problem(), problems.clone());
             self.0.get_or_init(|| networks);
         }
         Ok(())
@@ -196,8 +199,20 @@ impl ContainerNetworks {
     }
 }
 
+/// Reports the state of the bridge network now, before the agent registers, and then until the networks are dropped.
+fn report_bridge_problem(mut problem: watch::Receiver<Option<String>>, problems: Problems) {
+    let report = move |message| problems.set(ProblemKind::Network(BRIDGE.to_owned()), message);
+    report(problem.borrow().clone());
+    tokio::spawn(async move {
+        while problem.changed().await.is_ok() {
+            report(problem.borrow().clone());
+        }
+    });
+}
+
 fn membership(network: &NetworkRequest) -> Membership {
     let ports = network.port_mappings.iter().map(|mapping| PortMapping {
+        host_ip: mapping.host_ip,
         host_port: mapping.host_port,
         container_port: mapping.container_port,
         protocol: match mapping.protocol {
@@ -245,7 +260,7 @@ fn network_info(interface: &Interface) -> v1::NetworkInfo {
     let mappings = interface.ports.iter().map(|mapping| network_info::PortMapping {
         host_port: mapping.host_port.into(),
         container_port: mapping.container_port.into(),
-        protocol: Some(mapping.protocol.to_string()),
+        protocol: Some(mezzo_types::PortMapping::protocol_field(mapping.protocol, mapping.host_ip)),
     });
     v1::NetworkInfo {
         name: Some(interface.network.clone()),

@@ -1,6 +1,7 @@
 //! Reasons why a container gets no network.
 
 use std::io;
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::process::ExitStatus;
 use std::time::Duration;
@@ -32,9 +33,23 @@ pub enum NetworkError {
     )]
     FixedAddress,
     #[error(
-        "host port {port}/{protocol} is already in use on this machine; choose another port or stop the process that uses it"
+        "host port {port}/{protocol} is already in use on this machine; choose another port, publish it on a single free address (-p IP:{port}:PORT), or stop the process that uses it"
     )]
     PortTaken { port: u16, protocol: Protocol },
+    #[error(
+        "cannot publish a port on {0}: this machine does not have that address; use one of its addresses, or \
+         place the task on the right machine with a constraint"
+    )]
+    ForeignAddress(IpAddr),
+    #[error(
+        "cannot publish a port on {0}: that address is the gateway of a bridge network; use another address"
+    )]
+    GatewayAddress(IpAddr),
+    #[error(
+        "cannot publish a port on {address}: the network '{network}' has no subnet of that IP version; use \
+         another address, or add a subnet (for the bridge, with the agent's --bridge-subnet-v6)"
+    )]
+    AddressFamily { address: IpAddr, network: String },
     #[error(
         "the bridge network has no free address: the pool {0} is exhausted; give the agent a larger --bridge-subnet"
     )]
@@ -55,17 +70,24 @@ pub enum NetworkError {
         "this machine already has {0} bridge networks; delete those of former agents with `ip link delete mezzoN`"
     )]
     TooManyBridges(usize),
+    #[error("a firewall drops forwarded packets of the bridge network; {remedy}")]
+    ForwardingBlocked { remedy: String },
     #[error(
-        "Docker or a firewall drops forwarded packets, so containers on the bridge network can talk only to \
-         this machine; allow forwarding for the interfaces mezzo*, for example with `iptables -I FORWARD -i \
-         mezzo+ -j ACCEPT` and `iptables -I FORWARD -o mezzo+ -j ACCEPT`"
+        "another program has turned IP forwarding off, so containers on the bridge network can talk only to their \
+         own machine; run `sysctl -w {sysctl}=1`, and remove {sysctl}=0 from /etc/sysctl.conf and /etc/sysctl.d"
     )]
-    ForwardingBlocked,
+    ForwardingDisabled { sysctl: &'static str },
     #[error(
-        "another program has turned IP forwarding off, so containers on the bridge network can talk only to this \
-         machine; remove net.ipv4.ip_forward=0 from /etc/sysctl.conf and /etc/sysctl.d, and restart the agent"
+        "a firewall drops the DNS packets between the agent and containers on the bridge network; allow all \
+         packets on the interface lo and outgoing packets on the interfaces mezzo*, for example with \
+         `ufw allow out on mezzo+`"
     )]
-    ForwardingDisabled,
+    DnsBlocked,
+    #[error(
+        "the rules of the bridge network do not survive `flush ruleset`, so a firewall's reload can reset \
+         connections; use Linux 5.12 and nft 0.9.9 or later, or make the firewall flush only its own tables"
+    )]
+    FlushNotSurvived(#[source] Box<NetworkError>),
     #[error("nft rejected the rules of the bridge network: {stderr}")]
     Rules { stderr: String },
     #[error("unknown network '{name}'; this agent has these networks: host, none, {}", known.join(", "))]

@@ -3,13 +3,17 @@
 //! A mapping diverts packets before they reach a socket, so it would silently take over the port of a service on the
 //! host. A bound socket detects that conflict, and also keeps later services and other agents away from the port.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr};
 use std::time::Duration;
 
 use socket2::{Domain, Socket, Type};
 
+use crate::blocking::unblock;
+use crate::bridge::is_gateway;
 use crate::error::failed_to;
+use crate::links::Links;
 use crate::{NetworkError, PortMapping, Protocol, Request};
 
 /// Pause before a taken port is tried again. A plugin process that is just starting has copies of the agent's
@@ -18,6 +22,10 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Reserves all host ports of `request`, or none.
 pub(crate) async fn reserve_all(request: &Request) -> Result<Vec<Socket>, NetworkError> {
+    let addresses = request.ports().filter_map(|mapping| mapping.host_ip);
+    for address in BTreeSet::from_iter(addresses.filter(|address| !address.is_loopback())) {
+        unblock(move || check_address(address)).await?;
+    }
     let attempt = || request.ports().map(reserve).collect();
     match attempt() {
         Err(NetworkError::PortTaken { .. }) => {
@@ -28,11 +36,22 @@ pub(crate) async fn reserve_all(request: &Request) -> Result<Vec<Socket>, Networ
     }
 }
 
+/// Checks that the host has `address`. A `bind` proves nothing: it also accepts broadcast addresses, and with
+/// `ip_nonlocal_bind` the addresses of other machines.
+fn check_address(address: IpAddr) -> Result<(), NetworkError> {
+    let link = Links::open().and_then(|mut links| links.with_address(address));
+    match link.map_err(failed_to("list the host's addresses"))? {
+        None => Err(NetworkError::ForeignAddress(address)),
+        Some(link) if is_gateway(&link.name) => Err(NetworkError::GatewayAddress(address)),
+        Some(_) => Ok(()),
+    }
+}
+
 /// Returns a socket that holds the host port of `mapping`, but accepts no connections.
 pub(crate) fn reserve(mapping: &PortMapping) -> Result<Socket, NetworkError> {
-    let PortMapping { host_port: port, protocol, .. } = *mapping;
-    let bound = match bind(Ipv6Addr::UNSPECIFIED.into(), port, protocol) {
-        Err(error) if error.raw_os_error() == Some(libc::EAFNOSUPPORT) => {
+    let PortMapping { host_ip, host_port: port, protocol, .. } = *mapping;
+    let bound = match bind(host_ip.unwrap_or(Ipv6Addr::UNSPECIFIED.into()), port, protocol) {
+        Err(error) if host_ip.is_none() && error.raw_os_error() == Some(libc::EAFNOSUPPORT) => {
             bind(Ipv4Addr::UNSPECIFIED.into(), port, protocol)
         }
         bound => bound,

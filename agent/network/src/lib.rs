@@ -9,7 +9,7 @@
 //! - Interface: `networks`, `config`, `request`, `error`, `services` (DNS and the agent's API).
 //! - Kinds of networks: `bridge`, `cni`.
 //! - Shared by both: `namespace`, `host_ports`, `records` (the stored state), `blocking`.
-//! - Kernel access: `netlink` (requests and replies), `links` (interfaces, addresses and routes), `sysctl`.
+//! - Kernel access: `netlink` (requests and replies), `links` (interfaces, addresses and routes), `nftables`, `sysctl`.
 
 mod blocking;
 mod bridge;
@@ -21,12 +21,13 @@ mod links;
 mod namespace;
 mod netlink;
 mod networks;
+mod nftables;
 mod records;
 mod request;
 mod services;
 mod sysctl;
 
-pub use bridge::probe_forwarding;
+pub use bridge::Trial;
 pub use config::Config;
 pub use error::{NetworkError, PluginError};
 pub use ipnet::{Ipv4Net, Ipv6Net};

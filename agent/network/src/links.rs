@@ -22,6 +22,7 @@ pub(crate) struct Link {
     pub name: String,
     pub mac: Vec<u8>,
     pub mtu: u32,
+    pub is_running: bool,
 }
 
 #[derive(Default)]
@@ -52,8 +53,12 @@ impl Links {
 
     /// Returns the index of a link. Fails with `ENODEV` if the link does not exist.
     pub(crate) fn index(&mut self, name: &str) -> io::Result<u32> {
+        Ok(self.get(name)?.index)
+    }
+
+    pub(crate) fn get(&mut self, name: &str) -> io::Result<Link> {
         let reply = self.0.request(Message::GetLink(link_message(name, &[])), 0)?.pop();
-        Ok(reply.and_then(parse_link).ok_or(io::ErrorKind::InvalidData)?.index)
+        Ok(reply.and_then(parse_link).ok_or(io::ErrorKind::InvalidData)?)
     }
 
     pub(crate) fn list(&mut self) -> io::Result<Vec<Link>> {
@@ -84,6 +89,16 @@ impl Links {
         message.header.index = index;
         message.attributes.push(AddressAttribute::Local(address.addr()));
         self.0.request(Message::NewAddress(message), NLM_F_CREATE | NLM_F_REPLACE).map(drop)
+    }
+
+    /// Returns the link that has `address`.
+    pub(crate) fn with_address(&mut self, address: IpAddr) -> io::Result<Option<Link>> {
+        let replies = self.0.dump(Message::GetAddress(AddressMessage::default()))?;
+        let found = replies.into_iter().filter_map(parse_address).find(|(_, own)| *own == address);
+        let Some((index, _)) = found else { return Ok(None) };
+        let mut message = LinkMessage::default();
+        message.header.index = index;
+        Ok(self.0.request(Message::GetLink(message), 0)?.pop().and_then(parse_link))
     }
 
     /// Adds a default route. `gateway` need not be in a subnet of the link.
@@ -142,7 +157,8 @@ fn family(address: IpAddr) -> AddressFamily {
 
 fn parse_link(reply: Message) -> Option<Link> {
     let Message::NewLink(message) = reply else { return None };
-    let mut link = Link { index: message.header.index, ..Link::default() };
+    let is_running = message.header.flags.contains(LinkFlags::Running);
+    let mut link = Link { index: message.header.index, is_running, ..Link::default() };
     for attribute in message.attributes {
         match attribute {
             LinkAttribute::IfName(name) => link.name = name,
@@ -152,6 +168,21 @@ fn parse_link(reply: Message) -> Option<Link> {
         }
     }
     Some(link)
+}
+
+/// Returns the index of a link and one of its addresses.
+fn parse_address(reply: Message) -> Option<(u32, IpAddr)> {
+    let Message::NewAddress(message) = reply else { return None };
+    let (mut local, mut other) = (None, None);
+    for attribute in message.attributes {
+        match attribute {
+            AddressAttribute::Local(address) => local = Some(address),
+            // On a point-to-point link, this is the address of the peer.
+            AddressAttribute::Address(address) => other = Some(address),
+            _ => {}
+        }
+    }
+    Some((message.header.index, local.or(other)?))
 }
 
 fn parse_route(reply: Message) -> Option<Route> {

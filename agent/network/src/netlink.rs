@@ -7,9 +7,10 @@ use netlink_packet_core::{
     NetlinkMessage, NetlinkPayload, NetlinkSerializable,
 };
 use netlink_sys::Socket;
+use nix::sys::socket::{setsockopt, sockopt};
 
 /// The kernel puts at most 32 KiB into one datagram of a dump.
-pub(crate) const DATAGRAM_BYTES: usize = 32 << 10;
+const DATAGRAM_BYTES: usize = 32 << 10;
 
 /// A netlink socket. It belongs to the network namespace of the thread that opened it.
 pub(crate) struct Netlink {
@@ -60,8 +61,12 @@ impl Netlink {
             datagram.resize(start + message.buffer_len(), 0);
             message.serialize(&mut datagram[start..]);
         }
+        if datagram.len() > DATAGRAM_BYTES {
+            // A transaction must fit into the send buffer.
+            setsockopt(&self.socket, sockopt::SndBufForce, &datagram.len())?;
+        }
         self.socket.send(&datagram, 0)?;
-        self.receive()
+        self.receive().inspect_err(|_| drain(&self.socket))
     }
 
     fn receive<M: NetlinkDeserializable>(&self) -> io::Result<Vec<M>> {
@@ -88,9 +93,15 @@ impl Netlink {
     }
 }
 
+/// Discards the queued messages. After an overflow, the kernel keeps dropping messages until the socket is empty.
+pub(crate) fn drain(socket: &Socket) {
+    let discard = || socket.recv(&mut [0_u8].as_mut_slice(), libc::MSG_DONTWAIT);
+    while optional(libc::ENOBUFS, discard()).is_ok() {}
+}
+
 /// Returns the messages in a datagram. Skips undecodable messages, so that an exotic link or rule of another program
 /// does not fail a whole dump.
-pub(crate) fn decode<M: NetlinkDeserializable>(
+fn decode<M: NetlinkDeserializable>(
     mut datagram: &[u8],
 ) -> impl Iterator<Item = NetlinkMessage<M>> {
     std::iter::from_fn(move || {

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use mezzo_store::Store;
 use socket2::Socket;
+use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{Instrument, Span};
 
@@ -56,7 +57,7 @@ struct Resources {
 impl Networks {
     /// Resumes the networks of the `live` containers, and removes those of all other containers. CNI plugins run in
     /// the background. `store` must have the column family [`FAMILY`](crate::FAMILY). Namespaces are mounted in
-    /// `namespace_dir`, which must contain nothing else. Files named `<namespace_dir>.*` hold the filter for IP forwarding.
+    /// `namespace_dir`, which must contain nothing else. Files named `<namespace_dir>.*` hold further state of the host.
     ///
     /// # Errors
     /// The store is unreadable. All other failures are logged.
@@ -121,6 +122,12 @@ impl Networks {
         join(tokio::spawn(work.instrument(span))).await;
     }
 
+    /// Returns the cause and the remedy for as long as the bridge network is broken. The checks begin with the network's
+    /// first container, and continue without containers. A problem does not make [`attach`](Self::attach) fail.
+    pub fn bridge_problem(&self) -> watch::Receiver<Option<String>> {
+        self.0.bridge.problem()
+    }
+
     /// Removes the bridge network from the host, unless a container uses it.
     pub async fn shut_down(&self) {
         let bridge = self.0.bridge.clone();
@@ -160,6 +167,10 @@ impl Shared {
             let (lease, namespace) = unblock(attach).await;
             (record.lease.insert(lease?).attachment(), namespace)
         };
+        attachment
+            .interfaces
+            .iter()
+            .try_for_each(|interface| interface.check_address_families())?;
         attachment.api = request.api_port.map(|port| (LOCAL_ADDRESS, port).into());
         resources.servers = self.serve(id, &attachment)?;
         record.attachment = Some(attachment.clone());

@@ -67,10 +67,13 @@ pub struct Membership {
     pub labels: Vec<(String, String)>,
 }
 
-/// Forwards a port on all addresses of the host to a container. The JSON form is that of CNI's `portMappings`.
+/// Forwards a port of the host to a container. The JSON form is that of CNI's `portMappings`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct PortMapping {
+    /// The only address on which the port is open; `None` for all addresses of the host.
+    #[serde(rename = "hostIP", skip_serializing_if = "Option::is_none")]
+    pub host_ip: Option<IpAddr>,
     pub host_port: u16,
     pub container_port: u16,
     pub protocol: Protocol,
@@ -124,6 +127,18 @@ pub struct Interface {
     /// The router for the first address, if known. On the bridge network, this is an address of the host.
     pub gateway: Option<IpAddr>,
     pub ports: Vec<PortMapping>,
+}
+
+impl Interface {
+    /// Checks that each mapping leads to an address of this interface. NAT does not translate between IPv4 and IPv6.
+    pub(crate) fn check_address_families(&self) -> Result<(), NetworkError> {
+        for address in self.ports.iter().filter_map(|mapping| mapping.host_ip) {
+            if !self.addresses.iter().any(|own| own.is_ipv4() == address.is_ipv4()) {
+                return Err(NetworkError::AddressFamily { address, network: self.network.clone() });
+            }
+        }
+        Ok(())
+    }
 }
 
 /// Settings for a container's `resolv.conf`. The JSON form is that of CNI's `dns`.

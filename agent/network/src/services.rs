@@ -2,6 +2,7 @@
 
 use std::io;
 use std::net::{self, IpAddr, Ipv4Addr, SocketAddr};
+use std::ops::Range;
 use std::path::Path;
 
 use futures::future::BoxFuture;
@@ -37,6 +38,11 @@ pub trait Services: Send + Sync {
         tcp: TcpListener,
     ) -> BoxFuture<'static, ()>;
 
+    /// Returns false if [`serve_dns`](Self::serve_dns) only closes the sockets.
+    fn has_dns(&self) -> bool {
+        true
+    }
+
     /// Returns the sockets that the agent's previous run has served for `clients`, if they are still open.
     fn inherit_dns(&self, _clients: DnsClients<'_>) -> Option<(net::UdpSocket, net::TcpListener)> {
         None
@@ -59,7 +65,18 @@ pub trait Services: Send + Sync {
 pub(crate) struct DnsSockets(net::UdpSocket, net::TcpListener);
 
 impl DnsSockets {
-    pub(crate) fn bind(address: SocketAddr) -> io::Result<Self> {
+    /// Binds the first free port of `ports`.
+    pub(crate) fn bind_any(ip: IpAddr, ports: Range<u16>) -> io::Result<Self> {
+        for port in ports {
+            match Self::bind((ip, port).into()) {
+                Err(error) if error.kind() == io::ErrorKind::AddrInUse => {}
+                sockets => return sockets,
+            }
+        }
+        Err(io::ErrorKind::AddrInUse.into())
+    }
+
+    fn bind(address: SocketAddr) -> io::Result<Self> {
         let udp = net::UdpSocket::bind(address)?;
         udp.set_nonblocking(true)?;
         Ok(Self(udp, listen(address)?))

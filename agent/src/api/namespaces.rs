@@ -58,6 +58,10 @@ impl Services for NamespaceServices {
         }
     }
 
+    fn has_dns(&self) -> bool {
+        self.dns.is_some()
+    }
+
     fn inherit_dns(&self, clients: DnsClients<'_>) -> Option<(net::UdpSocket, net::TcpListener)> {
         self.dns.as_ref()?.inherit(&socket_name(clients))
     }

@@ -37,6 +37,14 @@ pub struct NetworkFlags {
     #[arg(long, env = "MEZZO_NETWORK_CNI_TIMEOUT", default_value = "30secs", value_parser = parse_duration)]
     #[arg(value_name = "TIME", help_heading = "Networks")]
     pub network_cni_timeout: Duration,
+
+    /// Keep getting tasks for a network that fails the agent's checks.
+    ///
+    /// Use this if the firewall restricts forwarding on purpose, or if only this machine must reach the tasks.
+    #[arg(long, env = "MEZZO_TOLERATE_BROKEN_NETWORKS", num_args = 0..=1, require_equals = true)]
+    #[arg(default_value_t = false, default_missing_value = "true", action = clap::ArgAction::Set)]
+    #[arg(help_heading = "Networks")]
+    pub tolerate_broken_networks: bool,
 }
 
 impl NetworkFlags {
@@ -51,13 +59,14 @@ impl NetworkFlags {
     }
 
     /// Returns the name and value of each flag; the value is `None` if the flag is unset.
-    pub(super) fn flag_values(&self) -> [(&'static str, Option<String>); 5] {
+    pub(super) fn flag_values(&self) -> [(&'static str, Option<String>); 6] {
         [
             ("bridge_subnet", self.bridge_subnet.map(|subnet| subnet.to_string())),
             ("bridge_subnet_v6", self.bridge_subnet_v6.map(|subnet| subnet.to_string())),
             ("network_cni_config_dir", path_list(self.network_cni_config_dir.as_slice())),
             ("network_cni_plugins_dir", path_list(&self.network_cni_plugins_dir)),
             ("network_cni_timeout", Some(format_duration(self.network_cni_timeout))),
+            ("tolerate_broken_networks", Some(self.tolerate_broken_networks.to_string())),
         ]
     }
 }

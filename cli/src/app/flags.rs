@@ -3,6 +3,7 @@
 
 mod container;
 mod job;
+mod ports;
 mod service;
 mod task;
 

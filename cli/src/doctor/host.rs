@@ -10,7 +10,7 @@ use mezzo_agent_containerizer::cgroups::{CgroupMounts, Layout, Version};
 use mezzo_agent_containerizer::disks::FileSystems;
 use mezzo_agent_containerizer::isolators::{IsolationOptions, Isolators};
 use mezzo_agent_containerizer::volumes::VolumeRoot;
-use mezzo_agent_network::probe_forwarding;
+use mezzo_agent_network::{NetworkError, Trial};
 use mezzo_types::Resources;
 use nix::unistd::{AccessFlags, access, geteuid};
 
@@ -21,7 +21,10 @@ const CGROUPS: Check = Check("cgroups");
 const FEATURES: Check = Check("ebpf-features");
 const PROGRAMS: Check = Check("ebpf-programs");
 const QUOTAS: Check = Check("quotas");
+const RESERVE: Check = Check("disk-reserve");
 const FORWARDING: Check = Check("forwarding");
+const BRIDGE_DNS: Check = Check("bridge-dns");
+const RELOAD: Check = Check("nft-flush");
 
 const NEWER_KERNEL: &str = "boot a current kernel with CONFIG_CGROUP_BPF and CONFIG_DEBUG_INFO_BTF";
 
@@ -36,7 +39,7 @@ pub(super) fn check(flags: &Flags) -> Vec<Finding> {
     let cgroups = cgroups(flags).unwrap_or_else(|failure| {
         CGROUPS.failed(Level::Error, &failure, "check /proc/mounts and --isolation")
     });
-    [cgroups].into_iter().chain(ebpf(flags)).chain(quotas(flags)).chain([forwarding()]).collect()
+    [cgroups].into_iter().chain(ebpf(flags)).chain(disks(flags)).chain(bridge_network()).collect()
 }
 
 fn cgroups(flags: &Flags) -> Result<Finding, Failure> {
@@ -121,10 +124,7 @@ fn programs(flags: &Flags, tree: &Path, supported: &State) -> Finding {
     }
 }
 
-fn quotas(flags: &Flags) -> Vec<Finding> {
-    if !flags.disks.enforce_container_disk_quota {
-        return vec![QUOTAS.skipped("disk limits are not enforced")];
-    }
+fn disks(flags: &Flags) -> Vec<Finding> {
     // The agent will create a missing work directory on the file system of its parent.
     let directory = flags.work_dir.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
     let resources =
@@ -137,6 +137,23 @@ fn quotas(flags: &Flags) -> Vec<Finding> {
             return vec![QUOTAS.error(message, "repair the disk, or choose another --work-dir")];
         }
     };
+    let reserves = file_systems.needed_by_agent().into_iter().map(|file_system| {
+        let path = file_system.path.display();
+        match flags.disks.disk_reserve.shortage(&file_system.path) {
+            None => RESERVE.ok(format!("{path} has its reserve free")),
+            Some(shortage) => RESERVE.error(
+                format!("{path} has {shortage}, so the agent refuses new tasks"),
+                "delete files, enlarge the disk, or lower --disk-reserve",
+            ),
+        }
+    });
+    reserves.chain(quotas(flags, &file_systems)).collect()
+}
+
+fn quotas(flags: &Flags, file_systems: &FileSystems) -> Vec<Finding> {
+    if !flags.disks.enforce_container_disk_quota {
+        return vec![QUOTAS.skipped("disk limits are not enforced")];
+    }
     let findings = file_systems.distinct().into_iter().map(|file_system| {
         let path = file_system.path.display();
         match file_system.quotas {
@@ -151,13 +168,26 @@ fn quotas(flags: &Flags) -> Vec<Finding> {
 }
 
 /// A fault is only a warning, because tasks on the host's network are not affected.
-fn forwarding() -> Finding {
-    match probe_forwarding() {
-        Ok(()) => FORWARDING.ok("the host forwards the packets of the bridge network"),
-        Err(error) => FORWARDING.failed(
-            Level::Warning,
-            &Failure::of(&error),
-            "boot a kernel with veth, bridge and nftables NAT",
+fn bridge_network() -> Vec<Finding> {
+    let warn = |check: Check, error: NetworkError| {
+        let remedy = "boot a kernel with veth, bridge and nftables NAT";
+        check.failed(Level::Warning, &Failure::of(&error), remedy)
+    };
+    let trial = match Trial::run() {
+        Ok(trial) => trial,
+        Err(error) => return vec![warn(FORWARDING, error)],
+    };
+    let results = [
+        (FORWARDING, trial.forwarding, "the host forwards the packets of the bridge network"),
+        (BRIDGE_DNS, trial.dns, "tasks on the bridge network can reach the agent's DNS server"),
+        (
+            RELOAD,
+            trial.flush,
+            "the rules of the bridge network survive `flush ruleset` while the agent runs",
         ),
-    }
+    ];
+    Vec::from(results.map(|(check, result, success)| match result {
+        Ok(()) => check.ok(success),
+        Err(error) => warn(check, error),
+    }))
 }

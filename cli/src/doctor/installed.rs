@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use shlex::Shlex;
 use tokio::process::Command;
 
 use crate::arguments::hidden_connection_flags;
-use crate::cluster::{DEFAULT_PATH, Daemon};
+use crate::cluster::{DEFAULT_PATH, Daemon, environment};
 use crate::failure::Failure;
 use crate::findings::{Check, Finding, Level};
 
@@ -48,14 +47,11 @@ fn settings_files(daemon: Daemon, config_dir: &Path) -> Option<Vec<PathBuf>> {
 async fn check_in_child(daemon: Daemon, files: &[PathBuf]) -> Result<Vec<Finding>, Failure> {
     let mut variables = BTreeMap::new();
     for file in files {
-        let failed =
-            |error| Failure::from_error(format!("could not read {}", file.display()), &error);
-        variables.extend(parse_environment_file(&std::fs::read_to_string(file).map_err(failed)?));
+        variables.extend(environment::read_file(file)?);
     }
-    let options = variables.get(&format!("MEZZO_{}_OPTIONS", daemon.name().to_uppercase()));
     let mut command = Command::new("/proc/self/exe");
     command.args(["doctor", "--output=json", "--", daemon.command()]);
-    command.args(Shlex::new(options.map_or("", String::as_str)));
+    command.args(environment::options(daemon, &variables));
     // The caller's own connection must not replace the daemon's defaults.
     for variable in
         hidden_connection_flags().filter_map(|flag| flag.get_env().map(ToOwned::to_owned))
@@ -66,35 +62,4 @@ async fn check_in_child(daemon: Daemon, files: &[PathBuf]) -> Result<Vec<Finding
     let output = output.map_err(|error| Failure::from_error("could not run the checks", &error))?;
     serde_json::from_slice(&output.stdout)
         .map_err(|_| super::first_line(&String::from_utf8_lossy(&output.stderr)))
-}
-
-/// Returns the `MEZZO_…` variables of a file in the format of systemd's `EnvironmentFile=`.
-fn parse_environment_file(text: &str) -> BTreeMap<String, String> {
-    let text = text.replace("\\\n", "");
-    let starts = [0].into_iter().chain(text.match_indices('\n').map(|(index, _)| index + 1));
-    let assignments = starts.filter_map(|start| {
-        let rest = text[start..].trim_start();
-        let (name, value) =
-            rest.lines().next()?.split_once('=').filter(|(name, _)| name.starts_with("MEZZO_"))?;
-        // A quoted value may span lines.
-        let value = match value.trim().starts_with(['"', '\'']) {
-            true => Shlex::new(rest.split_once('=')?.1).next()?,
-            false => value.trim().to_owned(),
-        };
-        Some((name.trim().to_owned(), value))
-    });
-    assignments.collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn parses_comments_quotes_and_continued_lines() {
-        let text =
-            "# MEZZO_A=it's\n\nMEZZO_B=a:1;b \\\nc\nMEZZO_C=\"--x \\\"y\\\"\n--z=1\"\nMEZZO_D=\"\"";
-        let values = Vec::from_iter(parse_environment_file(text).into_values());
-        assert_eq!(values, ["a:1;b c", "--x \"y\"\n--z=1", ""]);
-    }
 }

@@ -2,7 +2,7 @@
 //!
 //! - `installed`: finds this machine's daemons and their settings.
 //! - `daemon`: the certificate, the port and the registration of one daemon.
-//! - `host`: cgroups, eBPF, quotas and forwarding.
+//! - `host`: cgroups, eBPF, quotas and the bridge network.
 //! - `masters`: the connections to the masters, and the clock.
 
 mod daemon;

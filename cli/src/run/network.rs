@@ -1,8 +1,10 @@
 //! The network, the published ports and the bandwidth limits of `mezzo run`.
 
+use std::net::IpAddr;
 use std::num::NonZeroU16;
 
 use mezzo_sdk::{Port, Task, v1};
+use mezzo_types::PortMapping;
 
 use crate::arguments::Global;
 use crate::failure::Failure;
@@ -16,8 +18,9 @@ pub(crate) struct NetworkArguments {
     network: Option<String>,
 
     /// Make a port of the task reachable on the agent's machine; may be repeated. Without HOSTPORT, the task gets any
-    /// free port, which `mezzo ps` shows.
-    #[arg(short, long, value_name = "[HOSTPORT:]PORT[/udp]", value_parser = parse_port)]
+    /// free port, which `mezzo ps` shows. With IP, the port is open on only that address, as in 127.0.0.1:8000:80 or
+    /// 127.0.0.1::80.
+    #[arg(short, long, value_name = "[[IP:]HOSTPORT:]PORT[/udp]", value_parser = parse_port)]
     publish: Vec<Port>,
 
     /// Bandwidth limit for the traffic to each instance, such as 100Mbit. Needs the bridge or a CNI network.
@@ -66,8 +69,8 @@ impl NetworkArguments {
         let message =
             format!("no agent offers host port {port}; {hostname} offers the ports [{ports}]");
         Err(Failure::new(message).hint(format!(
-            "choose an offered port, leave out `{port}:` to get any free port, or add the port to an \
-             agent's --resources"
+            "choose an offered port, use `-p PORT` or `-p IP::PORT` to get any free port, or add \
+             port {port} to an agent's --resources"
         )))
     }
 }
@@ -90,14 +93,35 @@ pub(crate) fn parse_port(text: &str) -> Result<Port, String> {
         "udp" => Port::udp,
         _ => return Err(format!("unknown protocol '{protocol}'; use tcp or udp")),
     };
-    match numbers.rsplit_once(':') {
-        None => Ok(port(number(numbers)?)),
-        Some((host, _)) if host.contains(':') => {
-            Err("a port is published on all addresses of the machine; remove the address"
-                .to_owned())
+    let Some((host, container)) = numbers.rsplit_once(':') else {
+        return Ok(port(number(numbers)?));
+    };
+    let port = port(number(container)?);
+    match host.rsplit_once(':') {
+        Some((address, "")) => Ok(port.on_address(parse_host_ip(address)?)),
+        Some((address, host)) => {
+            Ok(port.on_address(parse_host_ip(address)?).on_host(number(host)?))
         }
-        Some((host, container)) => Ok(port(number(container)?).on_host(number(host)?)),
+        None if host.contains('.') => Err(format!(
+            "use {host}:HOSTPORT:{container}, or {host}::{container} for any host port"
+        )),
+        None => Ok(port.on_host(number(host)?)),
     }
+}
+
+/// Parses an IPv4 address, or an IPv6 address in brackets.
+fn parse_host_ip(text: &str) -> Result<IpAddr, String> {
+    let address = match text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
+        Some(inside) => inside.parse().map(IpAddr::V6),
+        None => text.parse().map(IpAddr::V4),
+    };
+    let address = address.map_err(|_| {
+        format!(
+            "'{text}' is not an IP address; use for example 127.0.0.1:8000:80 or [fd00::1]:8000:80"
+        )
+    })?;
+    PortMapping::check_host_ip(address).map_err(|error| error.to_string())?;
+    Ok(address)
 }
 
 /// Parses a rate such as `1.5Mbit` into bits per second. The unit is required, because `M` alone could mean bytes.
@@ -121,7 +145,10 @@ mod tests {
     fn parses_ports_as_docker_does() {
         assert_eq!(parse_port("80"), Ok(Port::tcp(80)));
         assert_eq!(parse_port("5353:53/udp"), Ok(Port::udp(53).on_host(5353)));
-        for text in ["", "0", "70000:80", "80/sctp", "127.0.0.1:80:80"] {
+        let on = |address: &str| Port::tcp(80).on_address(address.parse().unwrap());
+        assert_eq!(parse_port("127.0.0.1::80"), Ok(on("127.0.0.1")));
+        assert_eq!(parse_port("[fd00::1]:8000:80/tcp"), Ok(on("fd00::1").on_host(8000)));
+        for text in ["", "0", "70000:80", "80/sctp", "127.0.0.1:80", "fd00::1:80:80", "::80"] {
             parse_port(text).expect_err(text);
         }
     }

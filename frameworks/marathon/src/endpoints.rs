@@ -64,7 +64,8 @@ pub(crate) struct Endpoints {
 #[serde(rename_all = "camelCase")]
 struct Endpoint {
     task_id: String,
-    /// `host:port` for each port of the app; `None` while the container has no address.
+    /// `host:port` for each port of the app; `None` while the container has no address, and for a port that is
+    /// not open on the agent's address.
     addresses: Vec<Option<String>>,
     healthy: Option<bool>,
     ready: bool,
@@ -135,6 +136,8 @@ pub(crate) fn addresses(instance: &Instance) -> Vec<Option<String>> {
     let Instance { app, agent, task, .. } = instance;
     let own_ip = LazyCell::new(|| task.addresses.first().filter(|_| app.has_routable_address()));
     let ports = app.assigned_ports(&task.ports).into_iter().map(|port| match port.host_port {
+        // Any other address, such as 127.0.0.1 or Docker's 172.17.0.1, could lead a router to its own machine.
+        Some(_) if port.host_ip.is_some_and(|ip| agent.ip != Some(ip)) => None,
         Some(port) => Some(host_address(agent, port)),
         None => own_ip.map(|ip| SocketAddr::new(*ip, port.container_port).to_string()),
     });

@@ -66,12 +66,15 @@ fn finds_detached_ebpf_program_until_agent_restarts() -> Result<()> {
 }
 
 #[test]
-fn finds_disk_without_project_quotas() -> Result<()> {
+fn finds_disk_without_project_quotas_or_reserve() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let disk = Disk::mount(directory.path(), 16)?;
     let work_dir = format!("--work-dir={}/not/created", disk.path().display());
     let report = doctor_after("true", &["agent", "--ebpf=off", &work_dir])?;
     report.assert("quotas", "warning", "no project quotas", "tune2fs -O project,quota");
+    disk.fill()?;
+    let report = doctor_after("true", &["agent", "--ebpf=off", &work_dir])?;
+    report.assert("disk-reserve", "error", "refuses new tasks", "enlarge the disk");
     Ok(())
 }
 
@@ -104,6 +107,20 @@ fn finds_missing_nft() -> Result<()> {
 }
 
 #[test]
+fn finds_nft_that_cannot_load_owned_tables() -> Result<()> {
+    let script = r#"
+        printf '#!/bin/sh\nsed "s/flags owner/flags unknown/" | %s "$@"' $(command -v nft) >$bin/nft
+        chmod +x $bin/nft
+        PATH=$bin:$PATH"#;
+    let directory = tempfile::tempdir()?;
+    let report =
+        doctor_after(&format!("bin={}; {script}", directory.path().display()), &WITHOUT_EBPF)?;
+    report.assert("nft-flush", "warning", "flush ruleset", "only its own tables");
+    report.assert("forwarding", "ok", "", "");
+    Ok(())
+}
+
+#[test]
 fn leaves_network_unchanged() -> Result<()> {
     let script = r#"
         state() { ip -o link; ip route; nft list ruleset; cat /proc/sys/net/ipv4/ip_forward; }
@@ -112,6 +129,9 @@ fn leaves_network_unchanged() -> Result<()> {
         "$@" || code=$?
         [ "$(state)" = "$before" ] || state
         exit ${code:-0}"#;
-    doctor_after(script, &WITHOUT_EBPF)?.assert("forwarding", "ok", "", "");
+    let report = doctor_after(script, &WITHOUT_EBPF)?;
+    for check in ["forwarding", "bridge-dns", "nft-flush"] {
+        report.assert(check, "ok", "", "");
+    }
     Ok(())
 }

@@ -1,8 +1,6 @@
 //! Networks across crashes of the agent, and beside other users of the machine.
 
-use mezzo_tests::Daemon;
-
-use super::{Fixture, on_host, page, wait};
+use super::{Fixture, on_host, page};
 
 #[test]
 fn addresses_and_mappings_survive_the_agent_and_the_launcher() -> anyhow::Result<()> {
@@ -47,17 +45,4 @@ fn two_agents_share_a_machine() {
     assert_ne!(first.serve("a", &["-p", "31080:80"]), second.serve("b", &["-p", "31081:80"]));
     second.assert_refused(&["-p", "31080:80"], "31080");
     assert_eq!([page("127.0.0.1:31080"), page("127.0.0.1:31081")], ["a", "b"]);
-}
-
-#[test]
-fn agent_warns_of_a_firewall_that_drops_forwarded_packets() {
-    on_host(
-        "nft 'add table ip wall; add chain ip wall strict { type filter hook forward priority 0; policy drop; }'",
-    );
-    let fixture = Fixture::start(&[]);
-    fixture.shell(&["--network=bridge"], "true");
-    wait("the warning", || {
-        (fixture.cluster.count_log_lines(Daemon::Agent, "drops forwarded packets") > 0)
-            .then_some(())
-    });
 }

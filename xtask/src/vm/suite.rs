@@ -47,7 +47,10 @@ const SELECTIONS: &[TestSelection] = &[
         ],
     },
     // Tests of the nftables rules and bandwidth limits, which must work on an older kernel too.
-    TestSelection { binary_id: "mezzo-agent-network::kernel", names: &["bridge::", "attacks::"] },
+    TestSelection {
+        binary_id: "mezzo-agent-network::kernel",
+        names: &["bridge::", "reloads::", "attacks::", "host_addresses::"],
+    },
     // End-to-end tests, except those with many tasks, which take minutes under emulation.
     TestSelection {
         binary_id: "mezzo-tests::e2e",

@@ -4,7 +4,7 @@
 //! never reach the next owner of a host port.
 
 use std::io;
-use std::net::UdpSocket;
+use std::net::{IpAddr, UdpSocket};
 use std::sync::Mutex;
 
 use netlink_packet_core::{DefaultNla, Emitable, NLA_F_NESTED};
@@ -21,7 +21,7 @@ use super::Lease;
 use crate::blocking::lock;
 use crate::error::failed_to;
 use crate::netlink::{Netlink, optional};
-use crate::{NetworkError, Protocol};
+use crate::{NetworkError, PortMapping, Protocol};
 
 // The filter for dumps of Linux 5.8, for which the netlink crate has no types.
 const CTA_TUPLE_ORIG: u16 = 1;
@@ -37,32 +37,32 @@ pub(super) struct Conntrack(Mutex<Option<Netlink>>);
 impl Conntrack {
     /// Deletes the flows to the UDP host ports of `lease`. Call it after the mappings have changed.
     pub(super) fn forget_udp_flows(&self, lease: &Lease) -> Result<(), NetworkError> {
-        for mapping in lease.ports.iter().filter(|mapping| mapping.protocol == Protocol::Udp) {
+        for mapping in lease.mappings().filter(|mapping| mapping.protocol == Protocol::Udp) {
             for address in lease.addresses() {
                 let family = if address.is_ipv4() {
                     NetfilterProtoFamily::IPv4
                 } else {
                     NetfilterProtoFamily::IPv6
                 };
-                self.forget(family, mapping.host_port)
+                self.forget(family, mapping)
                     .map_err(failed_to("delete the UDP flows of a host port"))?;
             }
         }
         Ok(())
     }
 
-    fn forget(&self, family: NetfilterProtoFamily, port: u16) -> io::Result<()> {
+    fn forget(&self, family: NetfilterProtoFamily, mapping: &PortMapping) -> io::Result<()> {
         let socket = &mut *lock(&self.0);
         let netlink = match socket {
             Some(netlink) => netlink,
             None => socket.insert(Netlink::open(NETLINK_NETFILTER)?),
         };
         let message = |inner| NetfilterMessage::new(NetfilterHeader::new(family, 0, 0), inner);
-        let flows = netlink.dump(message(query(port)))?;
+        let flows = netlink.dump(message(query(mapping.host_port)))?;
         for tuple in flows
             .into_iter()
             .filter_map(original_tuple)
-            .filter(|tuple| is_for_host_port(tuple, port))
+            .filter(|tuple| is_for_host_port(tuple, mapping))
         {
             let deletion = message(ConntrackMessage::Delete(vec![CtaTupleOrig(tuple)]));
             optional(libc::ENOENT, netlink.request(deletion, 0))?;
@@ -101,13 +101,20 @@ fn original_tuple(flow: NetfilterMessage) -> Option<Vec<Tuple>> {
     })
 }
 
-/// Excludes flows to other machines. Also repeats the filter, which older kernels ignore.
-fn is_for_host_port(tuple: &[Tuple], port: u16) -> bool {
-    // Only the host's own addresses can be bound.
-    let is_host = |field: &IPTuple| matches!(field, IPTuple::DestinationAddress(address) if UdpSocket::bind((*address, 0)).is_ok());
+/// Excludes flows to other addresses. Also repeats the filter, which older kernels ignore.
+fn is_for_host_port(tuple: &[Tuple], mapping: &PortMapping) -> bool {
+    let is_mapped = |address: IpAddr| match mapping.host_ip {
+        Some(host_ip) => address == host_ip,
+        // Only the host's own addresses can be bound.
+        None => UdpSocket::bind((address, 0)).is_ok(),
+    };
+    let is_host =
+        |field: &IPTuple| matches!(field, IPTuple::DestinationAddress(ip) if is_mapped(*ip));
     tuple.iter().all(|part| match part {
         Tuple::Ip(fields) => fields.iter().any(is_host),
-        Tuple::Proto(fields) => udp_port(port).iter().all(|field| fields.contains(field)),
+        Tuple::Proto(fields) => {
+            udp_port(mapping.host_port).iter().all(|field| fields.contains(field))
+        }
         _ => true,
     })
 }

@@ -114,3 +114,8 @@ impl Gateway {
 fn slot_of(link: &str) -> Option<usize> {
     link.strip_prefix(PREFIX)?.parse().ok()
 }
+
+/// Returns whether `link` is the name of any agent's gateway.
+pub(crate) fn is_gateway(link: &str) -> bool {
+    slot_of(link).is_some()
+}

@@ -4,52 +4,54 @@
 //! - `subnets`, `pool`: addresses, without I/O.
 //! - `gateway`: the link that holds the host's addresses.
 //! - `veth`, `shaping`: the links of one container, and their rate limits.
-//! - `rules`, `rules_watch`, `conntrack`: port mappings, masquerading and filters.
+//! - `host`: setup and removal of the parts that all containers share.
+//! - `rules`, `elements`, `owned_table`, `conntrack`: port mappings, masquerading and filters.
 //! - `forwarding`: the host's setting for IP forwarding.
-//! - `probe`: detection of firewalls that drop forwarded packets.
-//! - `trial`: a temporary network that sends that probe.
+//! - `probe`, `firewalls`: detection of firewalls that drop packets, and the remedies.
+//! - `monitor`, `upkeep`, `health`: the reaction to changes by other programs.
+//! - `trial`: a temporary network that sends the probe.
 
 mod conntrack;
+mod elements;
+mod firewalls;
 mod forwarding;
 mod gateway;
+mod health;
+mod host;
+mod monitor;
+mod owned_table;
 mod pool;
 mod probe;
 mod rules;
-mod rules_watch;
 mod shaping;
 mod subnets;
 mod trial;
+mod upkeep;
 mod veth;
 
-use std::io;
-use std::net::IpAddr;
-use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use std::{fs, io};
 
+use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
 use self::conntrack::Conntrack;
 use self::forwarding::TransitFilter;
+pub(crate) use self::gateway::is_gateway;
 use self::gateway::{Gateway, Owner};
+use self::host::{FailedSetup, Host, tear_down};
 pub(crate) use self::pool::Lease;
 use self::pool::Pool;
-use self::probe::Probe;
-use self::rules::Rules;
 pub(crate) use self::shaping::burst_bytes;
-use self::subnets::Subnets;
-pub use self::trial::probe_forwarding;
+pub use self::trial::Trial;
 use crate::blocking::{lock, unblock};
 use crate::error::{failed_to, log_failure};
 use crate::links::Links;
 use crate::namespace::Namespace;
-use crate::services::{DnsClients, DnsSockets};
+use crate::services::DnsClients;
 use crate::{Bandwidth, Config, NetworkError, PortMapping, Services};
-
-/// Ports for the DNS server, to which the rules redirect port 53. The host may need port 53 itself, and any user could
-/// take an unprivileged port while the agent is down.
-const DNS_PORTS: Range<u16> = 1000..1024;
 
 /// Time for the kernel to remove a veth pair along with its namespace, which is much cheaper than deleting the pair.
 const LINK_GRACE: Duration = Duration::from_secs(1);
@@ -60,7 +62,9 @@ pub(crate) struct Bridge {
     services: Arc<dyn Services>,
     state: Mutex<State>,
     conntrack: Conntrack,
-    probe: Probe,
+    problem: watch::Sender<Option<String>>,
+    /// Keeps the problem across a restart, after which schedulers would otherwise use the broken network.
+    problem_file: PathBuf,
     transit: TransitFilter,
 }
 
@@ -69,15 +73,8 @@ struct State {
     pool: Pool,
     /// `None` until the first container needs the network.
     host: Option<Host>,
-}
-
-/// The part of the network that all containers share.
-struct Host {
-    gateway: Gateway,
-    subnets: Subnets,
-    mtu: u32,
-    rules: Rules,
-    _tasks: [AbortOnDropHandle<()>; 2],
+    failed_setup: Option<FailedSetup>,
+    monitor: Option<AbortOnDropHandle<()>>,
 }
 
 impl Bridge {
@@ -95,24 +92,41 @@ impl Bridge {
             services,
             state: Mutex::default(),
             conntrack: Conntrack::default(),
-            probe: Probe::default(),
+            problem: watch::Sender::default(),
+            problem_file: namespace_dir.with_extension("problem"),
             transit: TransitFilter { stem: namespace_dir.to_owned() },
         })
     }
 
-    /// Makes the host's links and rules match the `running` leases.
+    /// Returns the cause and the remedy while the network is broken.
+    pub(crate) fn problem(&self) -> watch::Receiver<Option<String>> {
+        self.problem.subscribe()
+    }
+
+    /// Makes the host's links and rules match the `running` leases, and keeps them so.
     pub(crate) fn recover(
         self: &Arc<Self>,
         running: impl Iterator<Item = Lease>,
         ended: impl Iterator<Item = Lease>,
     ) {
+        log_failure(
+            self.transit.upgrade().map_err(failed_to("convert the filter for IP forwarding")),
+        );
         let mut state = lock(&self.state);
         running.for_each(|lease| state.pool.insert(lease));
-        if !state.pool.is_empty() {
-            state.host = log_failure(self.set_up(&state.pool));
-        } else {
-            log_failure(self.restore_transit_filter());
+        self.problem.send_replace(fs::read_to_string(&self.problem_file).ok());
+        if state.pool.is_empty() {
             log_failure(tear_down(self.owner));
+        }
+        // Only a probe can end the problem, and the probe needs the network.
+        if !state.pool.is_empty() || self.problem.borrow().is_some() {
+            log_failure(self.set_up(&mut state));
+        }
+        drop(state);
+        match monitor::start(self) {
+            Ok(monitor) => lock(&self.state).monitor = Some(monitor),
+            // Such an agent cannot have a bridge network either.
+            Err(error) => tracing::debug!(%error, "could not subscribe to changes of nftables"),
         }
         for lease in ended {
             log_failure(self.conntrack.forget_udp_flows(&lease));
@@ -127,18 +141,14 @@ impl Bridge {
         bandwidth: Bandwidth,
     ) -> Result<Lease, NetworkError> {
         let (lease, gateway, mtu) = {
-            let State { pool, host } = &mut *lock(&self.state);
-            let host = match host {
-                Some(host) => host,
-                None => host.insert(self.set_up(pool)?),
-            };
-            (pool.allocate(host.subnets, ports)?, host.gateway, host.mtu)
+            let state = &mut *lock(&self.state);
+            let &Host { subnets, gateway, mtu, .. } = self.set_up(state)?;
+            (state.pool.allocate(subnets, ports)?, gateway, mtu)
         };
         let connect = || {
-            let socket = veth::create(gateway, &lease, namespace, mtu, bandwidth)?;
-            self.probe.warn_if_forwarding_fails(&socket, lease.subnets.gateway_v4());
-            if let Some(host) = &mut lock(&self.state).host {
-                host.rules.add(&lease).map_err(failed_to("add the port mappings"))?;
+            veth::create(gateway, &lease, namespace, mtu, bandwidth)?;
+            if let State { pool, host: Some(host), .. } = &mut *lock(&self.state) {
+                host.rules.add(&lease, pool)?;
             }
             self.conntrack.forget_udp_flows(&lease)
         };
@@ -149,10 +159,10 @@ impl Bridge {
     /// Removes the mappings and frees the address at once. The links follow after [`LINK_GRACE`] at the latest.
     pub(crate) fn detach(self: &Arc<Self>, lease: &Lease) {
         let gateway = {
-            let State { pool, host } = &mut *lock(&self.state);
+            let State { pool, host, .. } = &mut *lock(&self.state);
             pool.remove(lease.number);
             let Some(host) = host else { return };
-            log_failure(host.rules.remove(lease).map_err(failed_to("remove the port mappings")));
+            log_failure(host.rules.remove(lease, pool));
             host.gateway
         };
         log_failure(self.conntrack.forget_udp_flows(lease));
@@ -167,6 +177,7 @@ impl Bridge {
 
     pub(crate) fn remove_if_unused(&self) -> Result<(), NetworkError> {
         let mut state = lock(&self.state);
+        state.monitor = None;
         if state.pool.is_empty() && state.host.take().is_some() {
             self.services.close_dns(DnsClients::Bridge);
             tear_down(self.owner)?;
@@ -186,98 +197,4 @@ impl Bridge {
         }
         Ok(())
     }
-
-    fn set_up(self: &Arc<Self>, pool: &Pool) -> Result<Host, NetworkError> {
-        self.build_host(pool).inspect_err(|_| {
-            if pool.is_empty() {
-                log_failure(tear_down(self.owner));
-            }
-        })
-    }
-
-    /// Creates the shared part of the network, or takes it over from the agent's previous run.
-    fn build_host(self: &Arc<Self>, pool: &Pool) -> Result<Host, NetworkError> {
-        let links = &mut Links::open().map_err(failed_to("open a netlink socket"))?;
-        let gateway = Gateway::claim(links, self.owner)?;
-        let routes = links.routes().map_err(failed_to("list the host's routes"))?;
-        let destinations = Vec::from_iter(routes.iter().map(|route| route.destination));
-        let subnets = match pool.subnets() {
-            Some(subnets) => subnets,
-            None => Subnets::choose(&self.config, gateway.slot, &destinations)?,
-        };
-        if !subnets.matches(&self.config) {
-            tracing::warn!(
-                "the bridge network keeps its subnets until the agent restarts without containers on that network"
-            );
-        }
-        let mtu = veth::mtu(links, &routes).map_err(failed_to("determine the host's MTU"))?;
-        gateway
-            .configure(links, subnets)
-            .map_err(failed_to("configure the gateway of the bridge network"))?;
-        gateway
-            .delete_unleased_links(links, pool)
-            .map_err(failed_to("delete the links of ended containers"))?;
-        let (dns_port, dns) = self
-            .serve_dns(subnets)
-            .map_err(failed_to("listen for DNS queries of the bridge network"))?;
-        let watch = rules_watch::spawn(Arc::downgrade(self))
-            .map_err(failed_to("subscribe to changes of nftables"))?;
-        let filter = self
-            .transit
-            .save(links, subnets)
-            .and_then(|()| self.transit.script())
-            .map_err(failed_to("save the filter for IP forwarding"))?;
-        let rules = Rules::install(gateway, subnets, dns_port, pool, &filter)?;
-        forwarding::enable(subnets).map_err(failed_to("enable IP forwarding"))?;
-        tracing::info!(link = gateway.name(), subnet = %subnets.v4, "the bridge network is ready");
-        Ok(Host { gateway, subnets, mtu, rules, _tasks: [dns, watch] })
-    }
-
-    fn serve_dns(&self, subnets: Subnets) -> io::Result<(u16, AbortOnDropHandle<()>)> {
-        let sockets = self.dns_sockets(subnets.gateway_v4().into())?;
-        Ok((sockets.port()?, sockets.serve(&*self.services, DnsClients::Bridge)?))
-    }
-
-    fn dns_sockets(&self, gateway: IpAddr) -> io::Result<DnsSockets> {
-        if let Some(sockets) = DnsSockets::inherit(&*self.services, DnsClients::Bridge, gateway) {
-            return Ok(sockets);
-        }
-        for port in DNS_PORTS {
-            match DnsSockets::bind((gateway, port).into()) {
-                Err(error) if error.kind() == io::ErrorKind::AddrInUse => {}
-                sockets => return sockets,
-            }
-        }
-        Err(io::ErrorKind::AddrInUse.into())
-    }
-
-    fn restore_rules(&self) -> Result<(), NetworkError> {
-        let State { pool, host } = &mut *lock(&self.state);
-        let Some(host) = host else { return Ok(()) };
-        if host.rules.restore(pool)? {
-            tracing::warn!(
-                table = host.gateway.name(),
-                "restored the nftables rules that another program had deleted"
-            );
-            pool.leases().try_for_each(|lease| self.conntrack.forget_udp_flows(lease))?;
-        }
-        Ok(())
-    }
-
-    fn restore_transit_filter(&self) -> Result<(), NetworkError> {
-        let script =
-            self.transit.script().map_err(failed_to("read the filter for IP forwarding"))?;
-        if script.is_empty() { Ok(()) } else { rules::apply(&script) }
-    }
-}
-
-/// Deletes all links and rules. The gateway goes last, so that an agent that crashes here finds the rest again.
-fn tear_down(owner: Owner) -> Result<(), NetworkError> {
-    let remove = || {
-        let links = &mut Links::open()?;
-        let Some(gateway) = Gateway::find(links, owner)? else { return Ok(()) };
-        gateway.delete_unleased_links(links, &Pool::default())?;
-        rules::delete_table(gateway).and(links.delete(gateway.index))
-    };
-    remove().map_err(failed_to("remove the unused bridge network"))
 }

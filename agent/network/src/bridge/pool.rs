@@ -16,16 +16,29 @@ const NUMBER_LIMIT: u32 = 1 << 24;
 pub(crate) struct Lease {
     pub(super) subnets: Subnets,
     pub(super) number: u32,
-    pub(super) ports: Vec<PortMapping>,
+    ports: Vec<PortMapping>,
+    /// The mappings that have a host address. In `ports`, an older agent would open them on all addresses.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    address_ports: Vec<PortMapping>,
 }
 
 impl Lease {
+    /// Returns a lease of the subnet's lowest address, which no container gets.
+    pub(super) fn for_probe(subnets: Subnets) -> Self {
+        let subnets = Subnets { v6: None, ..subnets };
+        Self { subnets, number: 0, ports: Vec::new(), address_ports: Vec::new() }
+    }
+
+    pub(super) fn mappings(&self) -> impl Iterator<Item = &PortMapping> {
+        self.ports.iter().chain(&self.address_ports)
+    }
+
     pub(super) fn addresses(&self) -> impl Iterator<Item = IpAddr> {
         self.subnets.addresses(self.number)
     }
 
     pub(crate) fn attachment(&self) -> Attachment {
-        let (addresses, ports) = (self.addresses().collect(), self.ports.clone());
+        let (addresses, ports) = (self.addresses().collect(), self.mappings().copied().collect());
         let gateway = self.subnets.gateway_v4().into();
         Attachment {
             interfaces: vec![Interface {
@@ -58,10 +71,13 @@ impl Pool {
         let (first, end) = (GATEWAY + 1, subnets.v4.hostmask().to_bits().min(NUMBER_LIMIT));
         let next = (self.latest + 1).max(first);
         let number = (next..end).chain(first..end).find(|number| !self.contains(*number));
+        let (ports, address_ports) =
+            ports.into_iter().partition(|mapping| mapping.host_ip.is_none());
         let lease = Lease {
             subnets,
             number: number.ok_or(NetworkError::PoolExhausted(subnets.v4))?,
             ports,
+            address_ports,
         };
         self.insert(lease.clone());
         Ok(lease)

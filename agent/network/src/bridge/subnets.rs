@@ -79,7 +79,11 @@ impl Subnets {
     }
 
     pub(super) fn gateway_v4(self) -> Ipv4Addr {
-        self.v4.network() | Ipv4Addr::from_bits(GATEWAY)
+        self.address_v4(GATEWAY)
+    }
+
+    pub(super) fn address_v4(self, number: u32) -> Ipv4Addr {
+        self.v4.network() | Ipv4Addr::from_bits(number)
     }
 }
 

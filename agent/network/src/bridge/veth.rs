@@ -1,8 +1,8 @@
 //! The veth pair between the host and one container.
 
-use std::io;
-use std::net::{Ipv4Addr, UdpSocket};
 use std::os::fd::{AsFd, AsRawFd};
+use std::time::{Duration, Instant};
+use std::{io, thread};
 
 use netlink_packet_route::link::{
     InfoData, InfoKind, InfoVeth, LinkAttribute, LinkFlags, LinkInfo,
@@ -24,14 +24,18 @@ pub(super) const ETHERNET_MTU: u32 = 1500;
 /// neither end asks or believes the other.
 const FLAGS: LinkFlags = LinkFlags::Up.union(LinkFlags::Noarp);
 
-/// Connects `namespace` to the host. Returns a socket inside the namespace, for testing the connection.
+/// Older kernels handle changes of a link's carrier at least once a second, and mostly within a millisecond.
+const ACTIVATION_TIMEOUT: Duration = Duration::from_secs(1);
+const ACTIVATION_PAUSE: Duration = Duration::from_millis(1);
+
+/// Connects `namespace` to the host.
 pub(super) fn create(
     gateway: Gateway,
     lease: &Lease,
     namespace: &Namespace,
     mtu: u32,
     bandwidth: Bandwidth,
-) -> Result<UdpSocket, NetworkError> {
+) -> Result<(), NetworkError> {
     let [name, ifb_name] = gateway.link_names(lease.number);
     let links = &mut Links::open().map_err(failed_to("open a netlink socket"))?;
     // In a nearly full pool, the links of the previous lease may still exist.
@@ -44,12 +48,20 @@ pub(super) fn create(
     shaping::limit(links, index, &ifb_name, bandwidth).map_err(failed_to("limit the bandwidth"))?;
     configure_host(links, &name, index, lease)
         .map_err(failed_to("route packets to the container"))?;
-    let socket = namespace
+    namespace
         .enter(|| configure_container(lease))
         .map_err(failed_to("configure the container's interface"))?;
-    // The kernel activates the host's end in the background, unless a query makes it do so now.
-    links.index(&name).map_err(failed_to("activate the veth pair"))?;
-    Ok(socket)
+    activate(links, &name).map_err(failed_to("activate the veth pair"))
+}
+
+/// Waits until the host's end passes packets. A query makes newer kernels activate it at once; older kernels do so in the
+/// background.
+fn activate(links: &mut Links, name: &str) -> io::Result<()> {
+    let begin = Instant::now();
+    while !links.get(name)?.is_running && begin.elapsed() < ACTIVATION_TIMEOUT {
+        thread::sleep(ACTIVATION_PAUSE);
+    }
+    Ok(())
 }
 
 /// Returns the indexes of the host's links for a lease's number.
@@ -70,9 +82,9 @@ pub(super) fn mtu(links: &mut Links, routes: &[Route]) -> io::Result<u32> {
 /// Describes a pair whose second end is created inside `namespace`. Moving a link there later is as slow as a deletion.
 fn attributes(lease: &Lease, namespace: &Namespace, mtu: u32) -> Vec<LinkAttribute> {
     const MAC_PREFIX: &[u8] = &[0x02, 0x6d];
-    let address = lease.subnets.v4.network().to_bits() | lease.number;
+    let address = lease.subnets.address_v4(lease.number);
     let mut attributes = vec![
-        LinkAttribute::Address([MAC_PREFIX, &address.to_be_bytes()].concat()),
+        LinkAttribute::Address([MAC_PREFIX, &address.octets()].concat()),
         LinkAttribute::Mtu(mtu),
         // By default the kernel creates a queue for each CPU, and then waits while it removes all but one.
         LinkAttribute::NumTxQueues(1),
@@ -96,7 +108,7 @@ fn configure_host(links: &mut Links, name: &str, index: u32, lease: &Lease) -> i
     Ok(())
 }
 
-fn configure_container(lease: &Lease) -> io::Result<UdpSocket> {
+fn configure_container(lease: &Lease) -> io::Result<()> {
     let mut links = Links::open()?;
     sysctl::set_ipv6(CONTAINER_LINK, lease.subnets.v6.is_some())?;
     links.set_flags(CONTAINER_LINK, FLAGS)?;
@@ -105,5 +117,5 @@ fn configure_container(lease: &Lease) -> io::Result<UdpSocket> {
         links.add_address(index, address.into())?;
         links.add_default_route(index, gateway)?;
     }
-    UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))
+    Ok(())
 }

@@ -7,7 +7,7 @@ use mezzo_agent_network::Protocol::{Tcp, Udp};
 use mezzo_agent_network::{Config, Request};
 
 use crate::fixture::{LIMITS, Machine, bridge, dual_stack, network};
-use crate::node::{ip, receive, wait_until};
+use crate::node::{ip, receive};
 
 #[test]
 fn namespace_without_network_leaves_host_unchanged() {
@@ -164,36 +164,4 @@ fn rejects_invalid_requests_without_changing_the_host() {
     agent.assert_fails("e", bridge(&[]), "overlaps the host's route to 192.0.2.0/24");
     assert_eq!(machine.host.links(), ["wire"]);
     assert!(agent.is_empty());
-}
-
-#[test]
-fn warns_when_firewall_drops_forwarded_packets() {
-    let machine = Machine::new();
-    let warnings = || machine.read("log").matches("drops forwarded packets").count();
-    let agent = machine.agent(Config::default());
-    agent.attach("a", bridge(&[]));
-    assert_eq!(warnings(), 0);
-    // Docker sets this policy when it starts.
-    machine.host.sh("iptables -P FORWARD DROP");
-    agent.attach("b", bridge(&[]));
-    agent.attach("c", bridge(&[]));
-    assert_eq!(warnings(), 1);
-    for suggested_command in machine.read("log").split('`').skip(1).step_by(2) {
-        machine.host.sh(suggested_command);
-    }
-    drop(agent);
-    machine.agent(Config::default()).attach("d", bridge(&[]));
-    assert_eq!(warnings(), 1);
-}
-
-#[test]
-fn restores_rules_after_firewall_reload() {
-    let machine = Machine::new();
-    let agent = machine.agent(Config::default());
-    let container = agent.attach("a", bridge(&[8000]));
-    machine.host.sh("nft flush ruleset");
-    wait_until("the rules are back", || {
-        machine.read("log").contains("restored the nftables rules")
-    });
-    machine.host.reach(Tcp, (ip("127.0.0.1"), 8000), &container);
 }

@@ -7,8 +7,8 @@ use mezzo_agent_network::Protocol::{Tcp, Udp};
 use mezzo_agent_network::{Config, Request};
 use serde_json::{Value, json};
 
-use crate::fixture::{Agent, LIMITS, Machine, assert_limited, network};
-use crate::node::{ip, wait_until};
+use crate::fixture::{Agent, LIMITS, Machine, assert_limited, network, on_address};
+use crate::node::{ip, receive, wait_until};
 
 /// Returns settings that find definitions and additional plugins in the machine's directory.
 fn config(machine: &Machine) -> Config {
@@ -71,6 +71,18 @@ fn reference_plugins_map_ports_and_limit_bandwidth() {
     fs::remove_file(machine.path("blue.conflist")).unwrap();
     agent.detach("d");
     assert_no_leaks(&machine, &agent);
+}
+
+#[test]
+fn plugin_maps_port_on_only_its_address() {
+    let machine = Machine::new();
+    let (remote, agent) = (machine.remote(), machine.agent(config(&machine)));
+    define_blue(&machine, &[json!({"type": "portmap", "capabilities": {"portMappings": true}})]);
+    let container = agent.attach("a", on_address("192.0.2.1", network("blue", &[8000])));
+    remote.reach(Tcp, (ip("192.0.2.1"), 8000), &container);
+    let service = machine.host.udp(container.gateway(), 8000);
+    machine.host.udp(ip("::"), 0).send_to(b"unmapped", service.local_addr().unwrap()).unwrap();
+    assert_eq!(receive(&service), "unmapped");
 }
 
 #[test]

@@ -172,6 +172,7 @@ pub fn dual_stack() -> Config {
 pub fn network(name: &str, host_ports: &[u16]) -> Request {
     let mappings = |&host_port| {
         [Protocol::Tcp, Protocol::Udp].map(|protocol| PortMapping {
+            host_ip: None,
             host_port,
             container_port: 80,
             protocol,
@@ -186,6 +187,14 @@ pub fn network(name: &str, host_ports: &[u16]) -> Request {
 
 pub fn bridge(host_ports: &[u16]) -> Request {
     network(BRIDGE, host_ports)
+}
+
+/// Restricts the mappings of `request` to one address of the host.
+pub fn on_address(address: &str, mut request: Request) -> Request {
+    for mapping in &mut request.networks[0].ports {
+        mapping.host_ip = Some(ip(address));
+    }
+    request
 }
 
 pub const LIMITS: Bandwidth = Bandwidth {

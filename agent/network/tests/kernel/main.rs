@@ -4,6 +4,9 @@
 mod attacks;
 mod bridge;
 mod cni;
+mod firewalls;
 mod fixture;
+mod host_addresses;
 mod node;
 mod recovery;
+mod reloads;

@@ -23,7 +23,7 @@ fn restart_keeps_live_containers_and_removes_the_rest() {
     let changed = Config { bridge_subnet: "10.9.0.0/24".parse().ok(), ..Config::default() };
     let agent = machine.start("agent", changed.clone(), &["live"]);
     assert_eq!(agent.networks.attachment("live").unwrap(), live.attachment);
-    assert_eq!(host.links(), ["mezzo0", "mezzo0-2"]);
+    assert_eq!(host.links(), ["mezzo0", "mezzo0-2", "mezzo0-0"]);
     transfer(&client, &server);
     host.reach(Udp, (ip("fd00:1::1"), 8000), &live);
     assert_eq!(live.fetch((live.gateway(), 53)), "dns");
@@ -58,9 +58,40 @@ fn restart_restores_transit_filter_of_same_boot() {
     restart(&[]);
     assert_eq!(filter(), original);
 
-    host.sh(&format!("sed -i '1c # Boot earlier' {}.*.nft", machine.path("agent-pins").display()));
+    host.sh(&format!(
+        "sed -i '1c # Boot earlier' {}.*.closed",
+        machine.path("agent-pins").display()
+    ));
     restart(&[]);
     assert_eq!(host.sh("nft list tables"), "");
+}
+
+#[test]
+fn upgrade_converts_transit_filter_to_names() {
+    let machine = Machine::new();
+    machine.host.sh(&format!(
+        "ip link add closed index 50 type bridge; ip link add later index 500 type bridge
+         exec >{}.ipv4.nft; echo '# Boot' $(cat /proc/sys/kernel/random/boot_id)
+         echo 'add element ip mezzo_transit closed {{ 50 }}'",
+        machine.path("agent-pins").display()
+    ));
+    machine.agent(Config::default());
+    let set = machine.host.sh("nft list set ip mezzo_transit closed_links");
+    assert!(set.contains(r#"{ "closed" }"#), "{set}");
+}
+
+#[test]
+fn maximum_number_of_mappings_fits_into_one_transaction() {
+    let machine = Machine::new();
+    let container = machine.agent(dual_stack()).attach("a", bridge(&Vec::from_iter(8000..8128)));
+    let agent = machine.start("agent", dual_stack(), &["a"]);
+    machine.host.reach(Tcp, (ip("127.0.0.1"), 8127), &container);
+    let stamps = || machine.host.sh("nft list ruleset | grep comment");
+    let before = stamps();
+    agent.detach("a");
+    agent.attach("b", bridge(&Vec::from_iter(9000..9128)));
+    assert_eq!(stamps(), before, "the tables should change without another load");
+    assert!(!machine.read("log").contains("WARN"));
 }
 
 #[test]
@@ -74,8 +105,8 @@ fn detach_cleans_up_after_cancelled_attach_and_open_namespace() {
     agent.detach("b");
     agent.detach("a");
     assert!(agent.is_empty());
-    assert!(!machine.host.sh("nft list table inet mezzo0").contains("elements"));
-    wait_until("the links are gone", || machine.host.links() == ["mezzo0"]);
+    assert!(!machine.host.sh("nft list ruleset inet").contains("tcp_"));
+    wait_until("the links are gone", || machine.host.links() == ["mezzo0", "mezzo0-0"]);
     assert!(!machine.read("log").contains("WARN"));
 }
 
@@ -92,7 +123,7 @@ fn agents_share_a_machine() {
     first.detach("a");
     first.shut_down();
     second.shut_down();
-    assert_eq!(machine.host.links(), ["mezzo1", "mezzo1-2"]);
+    wait_until("the probes are gone", || machine.host.links() == ["mezzo1", "mezzo1-2"]);
     assert_eq!(machine.host.sh("nft list tables"), "table ip mezzo_transit\ntable inet mezzo1");
     machine.host.reach(Tcp, (ip("127.0.0.1"), 9000), &server);
 }

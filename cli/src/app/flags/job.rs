@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use mezzo_marathon_model::Seconds;
+use mezzo_sdk::Port;
 use serde_json::json;
 
-use super::Draft;
+use super::{Draft, ports};
 use crate::quantity::parse_duration;
+use crate::run::parse_published_port;
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Job")]
@@ -26,6 +28,10 @@ pub(crate) struct JobFlags {
     /// Kill each task after this time, such as 30s or 5m.
     #[arg(long, value_name = "TIME", value_parser = parse_duration)]
     timeout: Option<Duration>,
+
+    /// Make a port of each task reachable on its machine, as in `mezzo run`; may be repeated.
+    #[arg(short, long, value_name = "[[IP:]HOSTPORT:]PORT[/udp]", value_parser = parse_published_port)]
+    publish: Vec<Port>,
 
     /// Times to run at, as in crontab: '30 2 * * *', '*/5 * * * *' or @daily.
     #[arg(long, alias = "cron", value_name = "CRON")]
@@ -50,6 +56,9 @@ pub(crate) struct JobFlags {
 
 impl JobFlags {
     pub(in crate::app) fn write(&self, draft: &mut Draft) {
+        if !self.publish.is_empty() {
+            ports::publish(&self.publish, draft);
+        }
         draft.set("mezzo/job", draft.is_new().then(|| json!({})));
         draft.set("mezzo/job/completions", self.completions);
         draft.set("mezzo/job/parallelism", self.parallelism);

@@ -6,7 +6,7 @@ use mezzo_marathon_model::{HealthCheck, HealthCommand, HealthProtocol, Seconds};
 use mezzo_sdk::{CheckPort, Port};
 use serde_json::{Value, json};
 
-use super::{Draft, whole_seconds};
+use super::{Draft, ports, whole_seconds};
 use crate::failure::warn;
 use crate::quantity::{parse_duration, parse_megabytes};
 use crate::run::{HealthArguments, parse_duration_or_zero, parse_published_port};
@@ -22,7 +22,8 @@ pub(crate) struct ServiceFlags {
     instances: Option<Instances>,
 
     /// Port on which the app listens; may be repeated. Without HOSTPORT, each instance gets any free port of its agent.
-    #[arg(short, long, value_name = "[HOSTPORT:]PORT[/udp]", value_parser = parse_published_port)]
+    /// With IP, the port is open on only that address, as in 127.0.0.1:8000:80 or 127.0.0.1::80.
+    #[arg(short, long, value_name = "[[IP:]HOSTPORT:]PORT[/udp]", value_parser = parse_published_port)]
     publish: Vec<Port>,
 
     /// Number of ports on the host's network, passed in the variables PORT0, PORT1 and so on.
@@ -126,6 +127,13 @@ impl ServiceFlags {
         draft.merge_list("container/volumes", "containerPath", volumes.collect());
         let had_port = !first_port(draft).is_null();
         self.write_ports(draft);
+        if let Some(address) = first_port(draft)["hostIp"].as_str()
+            && !draft.get("mezzo/routes").is_null()
+        {
+            warn(&format!(
+                "the router reaches the app only if {address} is the address that its agent advertises"
+            ));
+        }
         let is_listening = !first_port(draft).is_null() && first_port(draft)["protocol"] != "udp";
         let needs_check = is_listening && !had_port && draft.get("healthChecks").is_null();
         match self.no_health_check {
@@ -151,18 +159,7 @@ impl ServiceFlags {
     }
 
     fn write_mappings(&self, draft: &mut Draft) {
-        if draft.changes["networks"][0]["mode"] == "host" {
-            warn("--publish needs a network of its own; using the bridge");
-        }
-        if draft.get("networks/0/mode").as_str().is_none_or(|mode| mode == "host") {
-            draft.set("networks", json!([{ "mode": "container/bridge" }]));
-        }
-        let mappings = self.publish.iter().map(|port| {
-            let (number, host_port) = (port.container_port(), port.host_port().unwrap_or(0));
-            json!({ "containerPort": number, "hostPort": host_port, "protocol": port.protocol() })
-        });
-        draft.set("container/portMappings", Vec::from_iter(mappings));
-        *draft.field("portDefinitions") = Value::Null;
+        ports::publish(&self.publish, draft);
         // A new instance may have to wait for the host port of an old instance.
         if self.publish.iter().any(|port| port.host_port().is_some()) {
             let has_several = draft.get("instances").as_u64().is_some_and(|count| count > 1);

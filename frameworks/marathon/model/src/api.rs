@@ -43,6 +43,10 @@ pub struct Apply {
     pub force: bool,
     /// True to return the plan without changing anything.
     pub dry_run: bool,
+    /// True if the definition has a `hostIp`. An older scheduler then refuses the request for this unknown field,
+    /// instead of opening the port on all addresses.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub needs_host_ip: bool,
 }
 
 /// The treatment of existing apps.

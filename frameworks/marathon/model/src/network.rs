@@ -1,5 +1,7 @@
 //! Networks and ports.
 
+use std::net::IpAddr;
+
 use serde::{Deserialize, Serialize};
 
 use crate::{App, Endpoint, Labels};
@@ -71,6 +73,8 @@ pub struct PortMapping {
     pub container_port: u16,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub host_port: Option<u16>,
+    #[serde(alias = "hostIP", skip_serializing_if = "Option::is_none")]
+    pub host_ip: Option<IpAddr>,
     pub labels: Labels,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
@@ -89,6 +93,8 @@ pub struct Port<'a> {
     pub labels: &'a Labels,
     /// Port to take from the offer; 0 for any port. `None` if the port is open only on the container's address.
     pub host_port: Option<u16>,
+    /// The only address on which the host port is open; `None` for all addresses. Marathon lacks this setting.
+    pub host_ip: Option<IpAddr>,
     /// Port on which the process listens; 0 for the number of the host port.
     pub container_port: u16,
     /// Port for load balancers, unique in the cluster; 0 until the scheduler assigns it, and in pods.
@@ -118,6 +124,7 @@ impl App {
             protocol: definition.protocol,
             labels: &definition.labels,
             host_port: Some(if self.require_ports { definition.port } else { 0 }),
+            host_ip: None,
             container_port: 0,
             service_port: definition.port,
             network_names: &[],
@@ -127,6 +134,7 @@ impl App {
             protocol: mapping.protocol,
             labels: &mapping.labels,
             host_port: mapping.host_port,
+            host_ip: mapping.host_ip.filter(|address| !address.is_unspecified()),
             container_port: mapping.container_port,
             service_port: mapping.service_port,
             network_names: &mapping.network_names,

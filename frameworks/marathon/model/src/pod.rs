@@ -1,6 +1,7 @@
 //! The containers and volumes of a pod. A pod is an [`App`] that has containers instead of a command.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
@@ -80,6 +81,8 @@ pub struct Endpoint {
     pub container_port: Option<u16>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub host_port: Option<u16>,
+    #[serde(alias = "hostIP", skip_serializing_if = "Option::is_none")]
+    pub host_ip: Option<IpAddr>,
     pub protocol: Vec<Protocol>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub labels: Labels,
@@ -188,6 +191,7 @@ impl Endpoint {
             protocol: self.protocol.iter().copied().reduce(both).unwrap_or_default(),
             labels: &self.labels,
             host_port: self.host_port,
+            host_ip: self.host_ip.filter(|address| !address.is_unspecified()),
             container_port: self.container_port.unwrap_or(0),
             service_port: 0,
             network_names: &self.network_names,

@@ -52,7 +52,7 @@ impl App {
     /// Checks that this definition may replace `old`. A resident app keeps its role and its volumes.
     pub fn validate_change(&self, old: &App) -> Result<(), Invalid> {
         let mut errors = Invalid::default();
-        let rule = "cannot be added or removed; remove the app and create it again";
+        let rule = "cannot be added or removed; remove the app with its tasks and volumes, and create it again";
         errors.require(self.mezzo.job.is_some() == old.mezzo.job.is_some(), "/mezzo/job", rule);
         errors.require(self.mezzo.instances == old.mezzo.instances, "/mezzo/instances", rule);
         errors.require(self.is_pod() == old.is_pod(), "/containers", rule);

@@ -6,7 +6,7 @@ use mezzo_master_core::TaskLocation;
 use mezzo_proto::internal::v1::{Instance, LookupRequest};
 use mezzo_proto::v1::state::{Name, Port};
 use mezzo_proto::v1::{NetworkInfo, TaskState};
-use mezzo_types::{BRIDGE_NETWORK, FrameworkId, TaskId, dns_label};
+use mezzo_types::{BRIDGE_NETWORK, FrameworkId, PortMapping, TaskId};
 
 use super::zones::Zones;
 use super::{ADDRESSES_MAX, PORTS_MAX, published};
@@ -103,7 +103,7 @@ fn of_task(task: &TaskLocation, declared: &[Port], asking_agent: &str) -> Option
     let (host_ports, mut ports) = match own_networks.is_empty() {
         true if declared.is_empty() => (allocated_ports(task), Vec::new()),
         true => (declared.to_vec(), Vec::new()),
-        false => split_ports(&own_networks, declared),
+        false => split_ports(&own_networks, declared, task.agent_address?),
     };
     // Each agent has its own bridge, so other agents reach a bridged task only through its mapped ports.
     let is_neighbour = task.agent.as_str() == asking_agent;
@@ -126,19 +126,26 @@ fn allocated_ports(task: &TaskLocation) -> Vec<Port> {
 }
 
 /// Returns the mapped host ports, and the declared ports that have no mapping. A declared port may give either number of
-/// a mapping.
-fn split_ports(networks: &[&NetworkInfo], declared: &[Port]) -> (Vec<Port>, Vec<Port>) {
+/// a mapping. Only the mappings that are open on the address `agent` count.
+fn split_ports(
+    networks: &[&NetworkInfo],
+    declared: &[Port],
+    agent: IpAddr,
+) -> (Vec<Port>, Vec<Port>) {
     let mut unmapped = declared.to_vec();
     let mappings = networks.iter().flat_map(|network| &network.port_mappings).take(PORTS_MAX);
+    let mappings = mappings
+        .filter_map(|it| PortMapping::parse(it.host_port, it.container_port, it.protocol()).ok())
+        .filter(|mapping| mapping.host_ip.is_none_or(|address| address == agent));
     let mapped = Vec::from_iter(mappings.map(|mapping| {
-        let protocol = dns_label(mapping.protocol.as_deref().unwrap_or("tcp"));
+        let protocol = mapping.protocol.as_str().to_owned();
         let is_mapped = |port: &Port| {
-            [mapping.host_port, mapping.container_port].contains(&port.number)
+            [mapping.host_port, mapping.container_port].map(u32::from).contains(&port.number)
                 && (port.protocol.is_empty() || port.protocol == protocol)
         };
         unmapped.retain(|port| !is_mapped(port));
         let name = declared.iter().find(|port| is_mapped(port)).map(|port| port.name.clone());
-        Port { number: mapping.host_port, protocol, name: name.unwrap_or_default() }
+        Port { number: mapping.host_port.into(), protocol, name: name.unwrap_or_default() }
     }));
     (mapped, unmapped)
 }

@@ -188,6 +188,19 @@ fn unchanged_name_is_not_written_and_orphaned_name_is_deleted() {
 }
 
 #[test]
+fn lists_only_ports_that_are_open_on_the_agents_address() {
+    let mut masters = Masters::new();
+    masters.observe(&framework("1", "shop", "ann"));
+    masters.observe(&task("1", "t"));
+    let network = br#"{"name":"bridge","ip_addresses":[{"ip_address":"10.0.0.2"}],"port_mappings":[
+        {"host_port":31000,"container_port":80,"protocol":"tcp@127.0.0.1"},
+        {"host_port":31001,"container_port":80,"protocol":"tcp@192.0.2.1"}]}"#;
+    let instance = masters.look_up("away", &[json::from_slice(network).unwrap()]).remove(0);
+    let open = Port { number: 31001, protocol: "tcp".to_owned(), name: "http".to_owned() };
+    assert_eq!(instance.host_ports, [open]);
+}
+
+#[test]
 fn bridge_address_is_given_only_to_the_same_agent() {
     let mut masters = Masters::new();
     masters.observe(&framework("1", "shop", "ann"));

@@ -22,6 +22,11 @@ impl App {
         ContainerRequest::parse(build(self, 0, &self.placeholder_ports()).as_ref())
     }
 
+    /// Returns the networks of an instance as its agent will read them, which includes Docker's parameters.
+    pub fn task_network(&self) -> mezzo_types::NetworkMode {
+        self.container_request().map(|request| request.network).unwrap_or_default()
+    }
+
     /// Returns whether requests may be sent to the address in a task's status. That needs a CNI network: the address of
     /// the host or of a bridge also leads to the ports of other programs, and a custom executor can report any address.
     pub fn has_routable_address(&self) -> bool {
@@ -123,7 +128,7 @@ fn network(network: &Network, ports: &[Port<'_>]) -> v1::NetworkInfo {
         port_mappings.extend(port.protocol.names().iter().map(|&protocol| PortMapping {
             host_port: host_port.into(),
             container_port: port.container_port.into(),
-            protocol: Some(protocol.to_owned()),
+            protocol: Some(mezzo_types::PortMapping::protocol_field(protocol, port.host_ip)),
         }));
     }
     v1::NetworkInfo {

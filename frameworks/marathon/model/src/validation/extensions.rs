@@ -41,6 +41,12 @@ fn routes(app: &App, errors: &mut Invalid) {
         let is_tcp =
             app.ports().nth(route.port_index).is_none_or(|port| port.protocol != Protocol::Udp);
         errors.require(is_tcp, "/portIndex", "must refer to a TCP port");
+        let host_ip = app.ports().nth(route.port_index).and_then(|port| port.host_ip);
+        errors.require(
+            host_ip.is_none_or(|address| !address.is_loopback()),
+            "/portIndex",
+            "refers to a port on a loopback address, which routers on other machines cannot reach",
+        );
     });
 }
 

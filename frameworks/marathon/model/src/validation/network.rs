@@ -55,6 +55,17 @@ pub(super) fn validate(app: &App, errors: &mut Invalid) {
             "/networkNames",
             "must name the one network that gets the host port",
         );
+        if let Some(address) = mapping.host_ip {
+            let is_mapped = mapping.host_port.is_some() && !app.uses_host_network();
+            errors.require(
+                is_mapped,
+                "/hostIp",
+                "needs a hostPort, and a network other than 'host'",
+            );
+            if let Err(error) = mezzo_types::PortMapping::check_host_ip(address) {
+                errors.add("/hostIp", error);
+            }
+        }
     });
     ports(app, errors);
 }

@@ -1,0 +1,116 @@
+//! The part of the network that all containers share: its setup and its removal.
+
+use std::io;
+use std::net::SocketAddrV4;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Instant;
+
+use tokio_util::task::AbortOnDropHandle;
+
+use super::forwarding::Family;
+use super::gateway::{Gateway, Owner};
+use super::pool::{Lease, Pool};
+use super::probe::Probe;
+use super::rules::{self, Rules};
+use super::subnets::Subnets;
+use super::{Bridge, State, veth};
+use crate::NetworkError;
+use crate::error::{failed_to, log_failure};
+use crate::links::Links;
+use crate::services::{DnsClients, DnsSockets};
+
+/// Ports for the DNS server, to which the rules redirect port 53. The host may need port 53 itself, and any user could
+/// take an unprivileged port while the agent is down.
+pub(super) const DNS_PORTS: Range<u16> = 1000..1024;
+
+pub(super) struct Host {
+    pub gateway: Gateway,
+    pub subnets: Subnets,
+    pub mtu: u32,
+    pub rules: Rules,
+    pub probe: Option<Arc<Probe>>,
+    _dns: AbortOnDropHandle<()>,
+}
+
+pub(super) struct FailedSetup {
+    pub time: Instant,
+    pub message: String,
+}
+
+impl Bridge {
+    /// Returns the host's part of the network, which this function builds if necessary.
+    pub(super) fn set_up<'a>(&self, state: &'a mut State) -> Result<&'a Host, NetworkError> {
+        state.failed_setup = None;
+        match state.host.take().map_or_else(|| self.build_host(&state.pool), Ok) {
+            Ok(host) => Ok(state.host.insert(host)),
+            Err(error) => {
+                if state.pool.is_empty() {
+                    log_failure(tear_down(self.owner));
+                }
+                let message = mezzo_telemetry::chain(&error).to_string();
+                state.failed_setup = Some(FailedSetup { time: Instant::now(), message });
+                Err(error)
+            }
+        }
+    }
+
+    /// Creates the shared part of the network, or takes it over from the agent's previous run.
+    fn build_host(&self, pool: &Pool) -> Result<Host, NetworkError> {
+        let links = &mut Links::open().map_err(failed_to("open a netlink socket"))?;
+        let gateway = Gateway::claim(links, self.owner)?;
+        let routes = links.routes().map_err(failed_to("list the host's routes"))?;
+        let destinations = Vec::from_iter(routes.iter().map(|route| route.destination));
+        let subnets = match pool.subnets() {
+            Some(subnets) => subnets,
+            None => Subnets::choose(&self.config, gateway.slot, &destinations)?,
+        };
+        if !subnets.matches(&self.config) {
+            tracing::warn!(
+                "the bridge network keeps its subnets until the agent restarts without containers on that network"
+            );
+        }
+        let mtu = veth::mtu(links, &routes).map_err(failed_to("determine the host's MTU"))?;
+        gateway
+            .configure(links, subnets)
+            .map_err(failed_to("configure the gateway of the bridge network"))?;
+        gateway
+            .delete_unleased_links(links, pool)
+            .map_err(failed_to("delete the links of ended containers"))?;
+        let (dns_address, dns) = self
+            .serve_dns(subnets)
+            .map_err(failed_to("listen for DNS queries of the bridge network"))?;
+        let mut rules = Rules::install(gateway, dns_address, pool)?;
+        log_failure(rules.protect(pool));
+        Family::all_of(subnets).try_for_each(|family| self.transit.enable_forwarding(family))?;
+        let probe = log_failure(Probe::create(gateway, &Lease::for_probe(subnets))).map(Arc::new);
+        if let Some(probe) = probe.as_ref().filter(|_| self.services.has_dns()) {
+            // The first container may need the detour. The monitor reports a failure if it lasts.
+            probe.check_dns(|| rules.add_dns_detour()).ok();
+        }
+        tracing::info!(link = gateway.name(), subnet = %subnets.v4, "the bridge network is ready");
+        Ok(Host { gateway, subnets, mtu, rules, probe, _dns: dns })
+    }
+
+    fn serve_dns(&self, subnets: Subnets) -> io::Result<(SocketAddrV4, AbortOnDropHandle<()>)> {
+        let gateway = subnets.gateway_v4();
+        let sockets = match DnsSockets::inherit(&*self.services, DnsClients::Bridge, gateway.into())
+        {
+            Some(sockets) => sockets,
+            None => DnsSockets::bind_any(gateway.into(), DNS_PORTS)?,
+        };
+        let address = SocketAddrV4::new(gateway, sockets.port()?);
+        Ok((address, sockets.serve(&*self.services, DnsClients::Bridge)?))
+    }
+}
+
+/// Deletes all links and rules. The gateway goes last, so that an agent that crashes here finds the rest again.
+pub(super) fn tear_down(owner: Owner) -> Result<(), NetworkError> {
+    let remove = || {
+        let links = &mut Links::open()?;
+        let Some(gateway) = Gateway::find(links, owner)? else { return Ok(()) };
+        gateway.delete_unleased_links(links, &Pool::default())?;
+        rules::delete_tables(gateway).and(links.delete(gateway.index))
+    };
+    remove().map_err(failed_to("remove the unused bridge network"))
+}

@@ -1,0 +1,116 @@
+//! Reacts to other programs that change the host's firewall or its IP forwarding.
+
+use std::io;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use netlink_sys::Socket;
+use netlink_sys::protocols::{NETLINK_NETFILTER, NETLINK_ROUTE};
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
+use tokio::sync::Notify;
+use tokio::time::sleep;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::Bridge;
+use super::health::Health;
+use crate::blocking::unblock;
+use crate::netlink::drain;
+use crate::nftables::Nftables;
+
+/// Maximum time between two probes. The kernel reports no changes of iptables-legacy.
+const PROBE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Minimum time between two probes. Every launch on the bridge network causes events.
+const PROBE_PAUSE: Duration = Duration::from_secs(1);
+
+/// Minimum time between two checks of the tables. It is short, because a stale table acts until the next check.
+const RESTORE_PAUSE: Duration = Duration::from_millis(20);
+
+/// Restores the tables of `bridge`, and starts a task that keeps restoring and probing. Blocks.
+///
+/// # Errors
+/// This process cannot use nftables.
+pub(super) fn start(bridge: &Arc<Bridge>) -> io::Result<AbortOnDropHandle<()>> {
+    let rule_events = Events::subscribe(NETLINK_NETFILTER, &[libc::NFNLGRP_NFTABLES as u32])?;
+    let setting_events = Events::subscribe(
+        NETLINK_ROUTE,
+        &[libc::RTNLGRP_IPV4_NETCONF, libc::RTNLGRP_IPV6_NETCONF],
+    )?;
+    let mut nftables = Nftables::open()?;
+    bridge.restore_tables(&mut nftables);
+    let health = Health::new(bridge.problem.borrow().clone());
+    let bridge = Arc::downgrade(bridge);
+    Ok(AbortOnDropHandle::new(tokio::spawn(async move {
+        let restored = Notify::new();
+        tokio::join!(
+            keep_restoring(&bridge, nftables, &rule_events, &restored),
+            keep_probing(&bridge, health, &setting_events, &restored),
+        );
+    })))
+}
+
+async fn keep_restoring(
+    bridge: &Weak<Bridge>,
+    mut nftables: Nftables,
+    events: &Events,
+    restored: &Notify,
+) {
+    loop {
+        events.next().await;
+        let Some(bridge) = bridge.upgrade() else { return };
+        let restore = move || {
+            bridge.restore_tables(&mut nftables);
+            nftables
+        };
+        nftables = unblock(restore).await;
+        restored.notify_one();
+        sleep(RESTORE_PAUSE).await;
+    }
+}
+
+async fn keep_probing(
+    bridge: &Weak<Bridge>,
+    mut health: Health,
+    events: &Events,
+    restored: &Notify,
+) {
+    while let Some(bridge) = bridge.upgrade() {
+        let probe = move || {
+            bridge.update_health(&mut health);
+            health
+        };
+        health = unblock(probe).await;
+        sleep(PROBE_PAUSE).await;
+        if !health.is_in_doubt() {
+            // All arms are cancel-safe.
+            tokio::select! {
+                () = events.next() => {}
+                () = restored.notified() => {}
+                () = sleep(PROBE_INTERVAL.saturating_sub(PROBE_PAUSE)) => {}
+            }
+        }
+    }
+}
+
+/// A subscription to multicast groups of netlink.
+struct Events(AsyncFd<Socket>);
+
+impl Events {
+    fn subscribe(protocol: isize, groups: &[u32]) -> io::Result<Self> {
+        let mut socket = Socket::new(protocol)?;
+        socket.bind_auto()?;
+        groups.iter().try_for_each(|group| socket.add_membership(*group))?;
+        socket.set_non_blocking(true)?;
+        #[expect(deprecated, reason = "the replacement is unsafe; the socket owns its descriptor")]
+        let socket = AsyncFd::with_interest(socket, Interest::READABLE)?;
+        Ok(Self(socket))
+    }
+
+    /// Waits for an event, and discards all queued events.
+    async fn next(&self) {
+        // An error means that events were lost, which is an event too.
+        self.0.async_io(Interest::READABLE, Socket::recv_from_full).await.ok();
+        drain(self.0.get_ref());
+    }
+}
