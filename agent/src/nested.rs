@@ -13,6 +13,7 @@ mod supervisor;
 
 use std::collections::BTreeMap;
 use std::io;
+use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -130,6 +131,7 @@ impl NestedContainers {
         self: &Arc<Self>,
         mut record: Record,
         spec: ContainerSpec,
+        output: Option<OwnedFd>,
     ) -> Result<Arc<Entry>, AddError> {
         let paths = self.containerizer.paths(
             &spec.agent_id,
@@ -150,7 +152,7 @@ impl NestedContainers {
         let entry = self.add(record)?;
         self.records.put(&entry.record).inspect_err(|_| self.forget(&entry))?;
         let supervisor = Supervisor::new(self, &entry);
-        self.containerizer.launch(spec);
+        self.containerizer.launch_with_output(spec, output);
         tokio::spawn(supervisor.run(ObservedState::Launching));
         Ok(entry)
     }
@@ -171,6 +173,15 @@ impl NestedContainers {
             entry.forgotten.run_until_cancelled(tokio::time::sleep(SESSION_RETENTION)).await;
             containers.forget(&entry);
         });
+    }
+
+    /// Kills the standalone containers, and removes them.
+    pub(crate) async fn kill_standalone(&self) {
+        for entry in self.list().iter().filter(|entry| entry.record.owner.is_standalone) {
+            entry.kill();
+            entry.termination().await;
+            self.remove(entry);
+        }
     }
 
     fn remove_files(&self, entry: &Entry) {

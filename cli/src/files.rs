@@ -12,6 +12,8 @@ use tokio::io::{AsyncWrite, AsyncWriteExt};
 
 use crate::arguments::Global;
 use crate::failure::{Failure, note};
+use crate::gaps::Cursor;
+use crate::interrupt::Interrupts;
 use crate::output::{self, Row};
 use crate::session::archive;
 use crate::{find, platform, quantity};
@@ -96,9 +98,12 @@ pub(crate) async fn cp(global: &Global, arguments: &CpArguments) -> Result<(), F
         return Err(Failure::new(format!("{} is not a regular file", local.display()))
             .hint("copy to -, and redirect the output"));
     }
+    // After a rotation, the file `stdout` alone would be only the end of the output.
+    let with_rotated = matches!(path.trim_start_matches("./"), "stdout" | "stderr");
+    let request = FileRequest { with_rotated, ..request(&task, path) };
     match (is_sandbox_file(&agent, &task, path).await, is_stdout) {
-        (true, true) => print(&agent, request(&task, path)).await,
-        (true, false) => save(&agent, request(&task, path), &local).await,
+        (true, true) => print(&agent, request).await,
+        (true, false) => save(&agent, request, &local).await,
         (false, true) => archive::print(&agent, &task, path).await,
         (false, false) => archive::download(&agent, &task, path, &local).await,
     }
@@ -124,9 +129,17 @@ async fn save(agent: &Agent, request: FileRequest, to: &Path) -> Result<(), Fail
     let write_error = |error: std::io::Error| {
         Failure::from_error(format!("could not write {}", to.display()), &error)
     };
+    let mut interrupts = Interrupts::listen()?;
     let temporary = temporary_next_to(to).map_err(write_error)?;
-    let file = File::from_std(temporary.as_file().try_clone().map_err(write_error)?);
-    let bytes = copy(agent, request, file, write_error).await?;
+    let mut file = File::from_std(temporary.as_file().try_clone().map_err(write_error)?);
+    // Returning removes the partial file, which the default action of a signal would not do.
+    let bytes = tokio::select! {
+        copied = copy(agent, request, &mut file, write_error) => copied?,
+        _ = interrupts.next() => return Err(Failure::new("the copy was interrupted")),
+    };
+    // A network file system may report a full disk only now.
+    file.sync_data().await.map_err(write_error)?;
+    drop(file);
     temporary.persist(to).map_err(|error| write_error(error.error))?;
     note(&format!("{bytes} bytes copied to {}", to.display()));
     Ok(())
@@ -229,17 +242,18 @@ async fn copy(
     mut sink: impl AsyncWrite + Unpin,
     write_failure: impl Fn(std::io::Error) -> Failure,
 ) -> Result<u64, Failure> {
-    let mut reader = agent.read_file(request).await?;
-    let mut bytes = 0;
+    let mut reader = agent.read_file(request.clone()).await?;
+    let mut cursor = Cursor::default();
     while let Some(chunk) = reader.next().await? {
-        if chunk.offset != bytes {
-            return Err(Failure::new("the file was truncated during the copy; try again"));
+        if let Some(gap) = cursor.advance(&chunk).next() {
+            let (path, task) = (request.path, request.task_id.value);
+            return Err(Failure::from_error(format!("could not copy all of {path}"), &gap)
+                .hint(format!("`mezzo logs --file {path} {task}` prints the part that exists")));
         }
         sink.write_all(&chunk.data).await.map_err(&write_failure)?;
-        bytes += chunk.data.len() as u64;
     }
     sink.flush().await.map_err(write_failure)?;
-    Ok(bytes)
+    Ok(cursor.offset())
 }
 
 #[derive(Debug, Serialize)]

@@ -9,6 +9,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use crate::failure::warn;
+use crate::gaps::Cursor;
 
 /// Pause between attempts to reach an unavailable agent, for example during its restart.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -33,6 +34,8 @@ pub(crate) enum CopyError {
     Write(std::io::Error),
     /// The agent refused the request or was unavailable for too long.
     Read(String),
+    /// The file or its sandbox does not exist.
+    Missing(String),
 }
 
 impl From<std::io::Error> for CopyError {
@@ -50,30 +53,29 @@ pub(crate) struct Source {
     /// Client for the master, which relays the calls to the agent.
     pub(crate) master: Master,
     pub(crate) agent: get_agents::Agent,
+    /// The offset must not be negative.
     pub(crate) request: FileRequest,
 }
 
 /// Copies a file until the task has ended and all data is read. `task_ended` becomes true when the task ends.
-/// A missing file counts as empty.
+/// Warns of each gap.
 pub(crate) async fn copy(
     source: Source,
     mut sink: impl AsyncWrite + Unpin,
     task_ended: watch::Receiver<bool>,
 ) -> Result<(), CopyError> {
-    let mut request = source.request;
-    // File offset at which the next chunk should start, used to warn about gaps in the output. `None` while the offset
-    // is not known.
-    let mut expected_offset = u64::try_from(request.offset).ok().filter(|offset| *offset > 0);
+    let mut cursor = Cursor::at(u64::try_from(source.request.offset).unwrap_or(0));
     let mut retry = RetryState::default();
     loop {
         let failure = match source.master.agent(&source.agent).await {
             Err(error) => error,
             Ok(agent) => {
-                match read(&agent, &mut request, &mut expected_offset, &mut retry, &mut sink).await
-                {
+                match read(&agent, &source.request, &mut cursor, &mut retry, &mut sink).await {
                     Ok(()) => return Ok(()),
                     Err(ReadError::Copy(error)) => return Err(error),
-                    Err(ReadError::Operator(error)) if error.is_not_found() => return Ok(()),
+                    Err(ReadError::Operator(error)) if error.is_not_found() => {
+                        return Err(CopyError::Missing(error.to_string()));
+                    }
                     Err(ReadError::Operator(error)) => error,
                 }
             }
@@ -112,55 +114,28 @@ enum ReadError {
     Copy(CopyError),
 }
 
-/// Copies the file from the agent to `sink`, starting at `request.offset`. Advances that offset as data is written, so
-/// that a retry resumes where this call stopped.
+/// Copies the file from the agent to `sink`. Advances `cursor`, so that a retry resumes where this call stopped.
 async fn read(
     agent: &Agent,
-    request: &mut FileRequest,
-    expected_offset: &mut Option<u64>,
+    request: &FileRequest,
+    cursor: &mut Cursor,
     retry: &mut RetryState,
     sink: &mut (impl AsyncWrite + Unpin),
 ) -> Result<(), ReadError> {
-    let mut reader = agent.read_file(request.clone()).await.map_err(ReadError::Operator)?;
+    let offset = i64::try_from(cursor.offset()).unwrap_or(i64::MAX);
+    let rest = FileRequest { offset, ..request.clone() };
+    let mut reader = agent.read_file(rest).await.map_err(ReadError::Operator)?;
     *retry = RetryState::default();
     while let Some(chunk) = reader.next().await.map_err(ReadError::Operator)? {
-        if let Some(warning) =
-            expected_offset.and_then(|expected_offset| gap_warning(expected_offset, chunk.offset))
-        {
-            warn(&warning);
+        for gap in cursor.advance(&chunk) {
+            warn(&format!("{} of task {}: {gap}", request.path, request.task_id.value));
         }
         write(sink, &chunk.data).await.map_err(ReadError::Copy)?;
-        let end = chunk.offset.saturating_add(chunk.data.len() as u64);
-        request.offset = i64::try_from(end).unwrap_or(i64::MAX);
-        *expected_offset = Some(end);
     }
     Ok(())
-}
-
-/// Returns a warning if a chunk does not start where the previous chunk ended.
-fn gap_warning(expected_offset: u64, offset: u64) -> Option<String> {
-    match offset.checked_sub(expected_offset) {
-        Some(0) => None,
-        Some(lost) => Some(format!(
-            "{lost} bytes of output are missing: log rotation deleted them, or they were never written"
-        )),
-        None => Some("the file was truncated; reading it again".to_owned()),
-    }
 }
 
 async fn write(sink: &mut (impl AsyncWrite + Unpin), data: &[u8]) -> Result<(), CopyError> {
     sink.write_all(data).await?;
     Ok(sink.flush().await?)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn reports_gaps_and_truncation() {
-        assert_eq!(gap_warning(5, 5), None);
-        assert!(gap_warning(5, 12).expect("a jump").contains("7 bytes"));
-        assert!(gap_warning(5, 0).expect("a jump").contains("truncated"));
-    }
 }

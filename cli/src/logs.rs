@@ -224,7 +224,7 @@ async fn copy(
         Ok(()) => Ok(()),
         Err(CopyError::ReaderGone) => Err(Failure::broken_pipe()),
         Err(CopyError::Write(error)) => Err(Failure::from(error)),
-        Err(CopyError::Read(problem)) => Err(Failure::new(format!(
+        Err(CopyError::Read(problem) | CopyError::Missing(problem)) => Err(Failure::new(format!(
             "could not read the file {path} of task {} to its end: {problem}",
             task_id.value
         ))),

@@ -1,6 +1,7 @@
 //! The commands that work inside a running task: `exec`, `attach`, `run -it`, `debug`, `cp` and `port-forward`.
 
 mod commands;
+mod losses;
 mod streams;
 mod transfers;
 

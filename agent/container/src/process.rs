@@ -120,6 +120,9 @@ pub struct ProcessSpec {
     /// Needs `rootfs`, and excludes `pid_namespace`.
     #[prost(bool, tag = "34")]
     pub join_pid_namespace: bool,
+    /// The standard output and error of the request are one socket, to which `mezzo-init` sends output packets.
+    #[prost(bool, tag = "35")]
+    pub output_packets: bool,
 }
 
 /// Arguments of setrlimit(2).

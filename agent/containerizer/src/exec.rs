@@ -2,6 +2,7 @@
 //!
 //! The command starts like the command of a check. One socket to its supervisor carries the input, the output and the
 //! exit status. Output is read only on demand, so a slow client stalls the command instead of filling the agent's memory.
+//! A command in a container of its own sends only its output in this way, through an [`OutputStream`].
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -9,7 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use mezzo_agent_launcher::{CheckReport, Failure, OutputPacket, Step};
+use mezzo_agent_launcher::{CheckReport, Failure, OutputPacket, Step, check_socket};
+use mezzo_permits::NestedPermit;
 use mezzo_proto::v1;
 use mezzo_types::ContainerId;
 use tokio::io::Interest;
@@ -62,11 +64,26 @@ pub enum ExecError {
     Killed,
 }
 
+/// A part of a command's output.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Output {
+    Stdout(Bytes),
+    Stderr(Bytes),
+}
+
+impl Output {
+    fn parse(packet: &[u8]) -> Option<Output> {
+        Some(match OutputPacket::parse(packet)? {
+            OutputPacket::Stdout(bytes) => Output::Stdout(Bytes::copy_from_slice(bytes)),
+            OutputPacket::Stderr(bytes) => Output::Stderr(Bytes::copy_from_slice(bytes)),
+        })
+    }
+}
+
 /// Output of an [`Exec`], or its end.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ExecEvent {
-    Stdout(Bytes),
-    Stderr(Bytes),
+    Output(Output),
     /// The command ended with this status of wait(2).
     Exited(i32),
     /// The command's supervisor was killed, for example because the container ended.
@@ -76,9 +93,8 @@ pub enum ExecEvent {
 /// A running command. Dropping it kills the command and its descendants.
 #[derive(Debug)]
 pub struct Exec {
-    socket: Arc<AsyncFd<ReportSocket>>,
+    stream: OutputStream,
     is_terminal: bool,
-    buffer: Box<[u8]>,
 }
 
 impl Exec {
@@ -87,9 +103,7 @@ impl Exec {
         id: &ContainerId,
         spec: ExecSpec,
     ) -> Result<Exec, ExecError> {
-        let target = target(shared, id).ok_or(ExecError::NotRunning)?;
-        let permits = shared.exec_permits.acquire(&target.framework, &target.tenant);
-        let permits = timeout(PERMIT_TIMEOUT, permits).await.map_err(|_| ExecError::TooMany)?;
+        let (target, permits) = admit(shared, id).await?;
         let ExecSpec { command, terminal, executable } = spec;
         let program = if command.shell() { "/bin/sh" } else { command.value() }.to_owned();
         let request = EnterRequest { command, session: Some(Session { terminal, executable }) };
@@ -98,14 +112,9 @@ impl Exec {
             move || shared.link.client().ok()
         };
         let socket = shared.checks.enter(target, request, permits, launcher).await?;
-        #[expect(deprecated, reason = "the replacement is unsafe; the socket owns its descriptor")]
-        let socket = AsyncFd::with_interest(socket, Interest::READABLE | Interest::WRITABLE);
-        let mut exec = Exec {
-            socket: Arc::new(socket.map_err(EnterError::from)?),
-            is_terminal: terminal.is_some(),
-            buffer: vec![0; OutputPacket::SIZE_MAX].into(),
-        };
-        match CheckReport::parse(exec.receive().await) {
+        let stream = OutputStream::new(socket).map_err(EnterError::from)?;
+        let mut exec = Exec { stream, is_terminal: terminal.is_some() };
+        match CheckReport::parse(exec.stream.receive().await.unwrap_or_default()) {
             Some(CheckReport::Started) => Ok(exec),
             Some(CheckReport::Failed(Failure { step: Step::Exec, errno, .. })) => {
                 Err(ExecError::Program { program, source: io::Error::from_raw_os_error(errno) })
@@ -116,26 +125,56 @@ impl Exec {
     }
 
     pub fn input(&self) -> Input {
-        Input::of_exec(Arc::clone(&self.socket), self.is_terminal)
+        Input::of_exec(Arc::clone(&self.stream.socket), self.is_terminal)
     }
 
     /// Waits for output or for the end of the command. Cancel-safe.
     pub async fn next(&mut self) -> ExecEvent {
-        let packet = self.receive().await;
-        match (OutputPacket::parse(packet), CheckReport::parse(packet)) {
-            (Some(OutputPacket::Stdout(bytes)), _) => {
-                ExecEvent::Stdout(Bytes::copy_from_slice(bytes))
-            }
-            (Some(OutputPacket::Stderr(bytes)), _) => {
-                ExecEvent::Stderr(Bytes::copy_from_slice(bytes))
-            }
+        let packet = self.stream.receive().await.unwrap_or_default();
+        match (Output::parse(packet), CheckReport::parse(packet)) {
+            (Some(output), _) => ExecEvent::Output(output),
             (None, Some(CheckReport::Ended(status))) => ExecEvent::Exited(status),
             (None, _) => ExecEvent::Killed,
         }
     }
+}
 
-    /// Returns the next packet, which is empty if the socket has closed or failed.
-    async fn receive(&mut self) -> &[u8] {
+/// The output of a command, straight from its supervisor. The command waits while the stream is not read.
+#[derive(Debug)]
+pub struct OutputStream {
+    socket: Arc<AsyncFd<ReportSocket>>,
+    buffer: Box<[u8]>,
+}
+
+impl OutputStream {
+    fn new(socket: ReportSocket) -> io::Result<Self> {
+        #[expect(deprecated, reason = "the replacement is unsafe; the socket owns its descriptor")]
+        let socket = AsyncFd::with_interest(socket, Interest::READABLE | Interest::WRITABLE)?;
+        Ok(OutputStream {
+            socket: Arc::new(socket),
+            buffer: vec![0; OutputPacket::SIZE_MAX].into(),
+        })
+    }
+
+    pub(crate) async fn pair(
+        shared: &Shared,
+        parent: &ContainerId,
+    ) -> Result<(Self, OwnedFd), ExecError> {
+        let (_, permits) = admit(shared, parent).await?;
+        let (own, peer) = check_socket().map_err(EnterError::from)?;
+        Ok((Self::new(ReportSocket::new(own, permits)).map_err(EnterError::from)?, peer))
+    }
+
+    /// Waits for output. Returns `None` once the supervisor has exited and all output is read. Cancel-safe.
+    pub async fn next(&mut self) -> io::Result<Option<Output>> {
+        match self.receive().await? {
+            [] => Ok(None),
+            packet => Ok(Some(Output::parse(packet).ok_or(io::ErrorKind::InvalidData)?)),
+        }
+    }
+
+    /// Returns the next packet, which is empty if the socket has closed.
+    async fn receive(&mut self) -> io::Result<&[u8]> {
         // A command that never pauses its output must not monopolize a thread of the runtime.
         tokio::task::consume_budget().await;
         let receive = |socket: &ReportSocket| match socket.receive(&mut self.buffer) {
@@ -145,16 +184,24 @@ impl Exec {
             }
             received => received,
         };
-        let length = self.socket.async_io(Interest::READABLE, receive).await.unwrap_or(0);
-        &self.buffer[..length]
+        let length = self.socket.async_io(Interest::READABLE, receive).await?;
+        Ok(&self.buffer[..length])
     }
 }
 
-impl Drop for Exec {
+impl Drop for OutputStream {
     fn drop(&mut self) {
         // An `Input` may keep the socket open. Shutting down a connected socket cannot fail.
         let _ = self.socket.get_ref().hang_up();
     }
+}
+
+/// Waits for a place for one more command in the container `id`.
+async fn admit(shared: &Shared, id: &ContainerId) -> Result<(Target, NestedPermit), ExecError> {
+    let target = target(shared, id).ok_or(ExecError::NotRunning)?;
+    let permits = shared.exec_permits.acquire(&target.framework, &target.tenant);
+    let permits = timeout(PERMIT_TIMEOUT, permits).await.map_err(|_| ExecError::TooMany)?;
+    Ok((target, permits))
 }
 
 fn target(shared: &Shared, id: &ContainerId) -> Option<Target> {

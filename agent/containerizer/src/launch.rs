@@ -30,6 +30,7 @@ mod settings;
 mod start;
 mod user;
 
+use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
 use mezzo_agent_container::{ContainerEvent, ContainerSpec, LaunchStage};
@@ -68,6 +69,7 @@ async fn unless_cancelled<T>(
 pub(crate) async fn launch(
     shared: Arc<Shared>,
     spec: ContainerSpec,
+    output: Option<OwnedFd>,
     cancellation: CancellationToken,
 ) -> Result<SentRequest, LaunchError> {
     let spec = Arc::new(spec);
@@ -103,6 +105,7 @@ pub(crate) async fn launch(
         network,
         parent,
         plugin_variables,
+        output,
     });
     admit_to_disks(&shared, &spec, &launch).await?;
 

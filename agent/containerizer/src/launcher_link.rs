@@ -47,7 +47,7 @@ impl LauncherLink {
             socket: config.runtime_dir.join(LAUNCHER_SOCKET),
             log: Some(config.runtime_dir.join("launcher.log")),
             cgroup_procs: cgroup.directories().map(|dir| dir.join("cgroup.procs")).collect(),
-            open_files: config.open_files,
+            open_files: None,
         };
         let port_reservation = config.port_reservation.clone();
         let dns_sockets = Arc::clone(&config.dns_sockets);

@@ -9,6 +9,7 @@
 //! parent could replace it.
 //!
 //! - `log`, `rotation`: output is rotated by size while the task writes it.
+//! - `dropped`: output that could not be written is counted.
 //! - `collector`, `removal`: sandboxes of ended runs are removed by age and free disk space.
 //! - `beneath`, `changes`: safely reading and following files that a hostile task controls.
 //! - `sandboxes`: the facade for the containerizer.
@@ -16,6 +17,7 @@
 pub mod beneath;
 pub mod changes;
 mod collector;
+pub(crate) mod dropped;
 pub mod log;
 mod removal;
 mod retention;
@@ -36,8 +38,10 @@ use nix::sys::stat::{Mode, fchmod};
 use crate::host::open_directory::{create_traversable, make_traversable};
 
 pub(crate) use collector::{REMOVING, SANDBOXES};
+pub use dropped::DroppedOutput;
 pub use log::LogLimits;
 pub use log::PIECES_MAX;
+pub use removal::RemovalError;
 pub(crate) use removal::remove_tree;
 pub use retention::{Collection, Retention};
 pub use rotation::OUTPUTS;

@@ -2,7 +2,9 @@
 
 mod connect;
 mod download;
+mod fingerprint;
 mod header;
+mod replacement;
 mod upload;
 
 use std::env;

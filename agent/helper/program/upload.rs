@@ -1,13 +1,13 @@
 //! Unpacks a file or directory. The paths in the archive need no checks, because the sender may run any command with the
 //! same permissions.
 
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, DirBuilder};
 use std::io::{self, Read};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, symlink};
+use std::os::unix::fs::{DirBuilderExt, symlink};
 use std::path::Path;
 
-use crate::failed;
 use crate::header::{BLOCK_BYTES, DIRECTORY, FILE, Header, SYMLINK};
+use crate::{failed, replacement};
 
 /// Works like `cp -r`: creates the top-level entry in `destination` if that is a directory, and else as `destination`.
 pub(crate) fn unpack(archive: &mut impl Read, destination: &Path) -> io::Result<()> {
@@ -36,12 +36,12 @@ fn create(path: &Path, header: &Header, archive: &mut impl Read) -> io::Result<(
             }
             symlink(&header.target, path)
         }
-        FILE => {
-            let mut file =
-                File::options().write(true).create(true).truncate(true).mode(mode).open(path)?;
-            io::copy(&mut archive.take(header.size), &mut file)?;
+        FILE => replacement::write(path, mode, |file| {
+            if io::copy(&mut archive.take(header.size), file)? < header.size {
+                return Err(io::Error::other("the archive ends within this file"));
+            }
             archive.read_exact(&mut [0; BLOCK_BYTES][..header.padding()])
-        }
+        }),
         _ => Err(io::Error::other("only files, directories and symbolic links can be copied")),
     }
 }

@@ -10,7 +10,13 @@
 //! | `upload PATH` | Unpacks a tar archive from stdin |
 //! | `connect PORT` | Connects stdin and stdout to a TCP port on loopback |
 //!
-//! On failure the helper writes one line to stderr and exits with 1.
+//! On failure the helper writes one line to stderr and exits with 1. After a success, its stderr holds warnings.
+
+// The agent's file API checks its copies in the same way as the program.
+#[path = "../program/fingerprint.rs"]
+mod fingerprint;
+
+pub use fingerprint::Fingerprint;
 
 /// The executable file.
 pub static PROGRAM: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/mezzo-helper"));

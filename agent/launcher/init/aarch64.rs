@@ -31,6 +31,7 @@ pub mod number {
     pub const CLONE: usize = 220;
     pub const EXECVE: usize = 221;
     pub const MMAP: usize = 222;
+    pub const MADVISE: usize = 233;
     pub const WAIT4: usize = 260;
     pub const EXECVEAT: usize = 281;
 }

@@ -20,7 +20,7 @@ pub fn supervise(command: i32, signals: i32, mut input: Input, mut output: Outpu
             if pid == command {
                 output.copy_rest();
                 // Report the command's status before killing its descendants, because that may take a long time.
-                syscall::write(STATUS_FD, &record(KIND_ENDED, 0, 0, status));
+                syscall::write(STATUS_FD, &record(KIND_ENDED, 0, 0, output.final_status(status)));
                 break 'command;
             }
         }

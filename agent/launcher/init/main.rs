@@ -92,19 +92,19 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
     // Map the exit file, which will receive the command's wait status. The supervisor of a check (such as a health
     // check) has no exit file, because it reports the status on a socket.
     let record = if is_check { Ok(core::ptr::null_mut()) } else { syscall::map_record(EXIT_FD) };
+    let record = record.unwrap_or_else(|errno| fail(errno));
     if options.executable { syscall::set_close_on_exec(EXIT_FD) } else { syscall::close(EXIT_FD) }
     if options.nested_namespace {
         command::move_proc_socket();
     }
     // Open the output pipes before the signalfd, because the order determines their descriptor numbers. The agent opens
     // the pipes by those numbers to save the last output of a killed container (see `src/last_output.rs`).
-    let output = Output::open(options);
-    let (record, mut output, signals) =
-        match (record, output, syscall::signal_descriptor()) {
-            (Ok(record), Ok(output), signals @ 0..) => (record, output, signals),
-            (Err(errno), ..) | (_, Err(errno), _) => fail(errno),
-            (.., signals) => fail(-signals),
-        };
+    // SAFETY: `record` is null, or the mapped exit file.
+    let mut output = unsafe { Output::open(options, record) }.unwrap_or_else(|errno| fail(errno));
+    let signals = syscall::signal_descriptor();
+    if signals < 0 {
+        fail(-signals);
+    }
     let input = if options.input { Input::open(output.terminal()) } else { Ok(Input::NONE) };
     let mut input = input.unwrap_or_else(|errno| fail(errno));
 
@@ -162,6 +162,7 @@ unsafe extern "C" fn mezzo_init(stack: *mut usize) -> ! {
             && !forwarder.is_waiting()
         {
             output.copy_rest();
+            let status = output.final_status(status);
             write_exit_status(record, status);
             if options.rootless {
                 processes::kill_descendants(command);

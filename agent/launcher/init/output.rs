@@ -2,10 +2,12 @@
 //!
 //! The command writes into pipes, and this process appends the data to the log files. If the command's stdout were the
 //! log file itself, every `> /dev/stdout` in a script would reopen that file and truncate it.
+//!
+//! A full disk must not stop the task. Output that cannot be written is therefore dropped, and counted for its readers.
 
 use crate::input::Input;
 use crate::options::Options;
-use crate::protocol::{KIND_STDERR, KIND_STDOUT, OUTPUT_PACKET_SIZE};
+use crate::protocol::{DROPPED_OFFSET, KIND_STDERR, KIND_STDOUT, OUTPUT_PACKET_SIZE};
 use crate::syscall::{self, EAGAIN, PollFd};
 
 /// Maximum number of times that the pipes are read after the command has exited. The limit is needed because other
@@ -24,12 +26,18 @@ pub struct Output {
     /// side, and `readers[1]` is unused.
     is_terminal: bool,
     in_packets: bool,
+    has_lost_packet: bool,
+    /// The mapped exit file, or null for a check.
+    exit_file: *mut u64,
 }
 
 impl Output {
     /// Makes the pipes or the pseudo-terminal. With a terminal, all output counts as stdout, as with `docker run --tty`.
     /// Returns the errno on failure.
-    pub fn open(options: Options) -> Result<Output, i32> {
+    ///
+    /// # Safety
+    /// `exit_file` is null, or a result of `syscall::map_record`.
+    pub unsafe fn open(options: Options, exit_file: *mut u64) -> Result<Output, i32> {
         let stdout = if options.terminal { syscall::pseudo_terminal()? } else { syscall::pipe()? };
         let stderr = if options.terminal { (-1, stdout.1) } else { syscall::pipe()? };
         Ok(Output {
@@ -37,6 +45,8 @@ impl Output {
             writers: [stdout.1, stderr.1],
             is_terminal: options.terminal,
             in_packets: options.output_packets,
+            has_lost_packet: false,
+            exit_file,
         })
     }
 
@@ -93,6 +103,11 @@ impl Output {
         }
     }
 
+    /// Returns the wait status to report. A session whose output did not reach the agent ends as by a broken pipe.
+    pub fn final_status(&self, status: i32) -> i32 {
+        if self.has_lost_packet && status == 0 { crate::SIGPIPE } else { status }
+    }
+
     fn copy(&mut self, ready: [bool; 2]) {
         for ((reader, file), is_ready) in self.readers.iter_mut().zip([1, 2]).zip(ready) {
             if !is_ready {
@@ -107,7 +122,15 @@ impl Output {
                 EAGAIN => {}
                 length @ 1.. => {
                     let start = usize::from(!self.in_packets);
-                    syscall::write(file, buffer.get(start..=length as usize).unwrap_or_default());
+                    let dropped = syscall::write(file, buffer.get(start..=length as usize).unwrap_or_default());
+                    self.has_lost_packet |= self.in_packets && dropped > 0;
+                    if dropped > 0 && !self.exit_file.is_null() && syscall::is_record_writable(self.exit_file) {
+                        // SAFETY: the mapping includes both counters, and only this process writes to it.
+                        unsafe {
+                            let counter = self.exit_file.byte_add(DROPPED_OFFSET).add(file as usize - 1);
+                            counter.write_volatile(counter.read_volatile() + dropped as u64);
+                        }
+                    }
                 }
                 _ => syscall::close(core::mem::replace(reader, -1)),
             }

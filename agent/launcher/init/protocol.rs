@@ -8,7 +8,7 @@
 //!
 //! The exit file receives the command's raw status of wait(2), as decimal text and a line feed, in its first
 //! `EXIT_RECORD_SIZE` bytes. The file is filled with spaces in advance, so that the status can be written on a full
-//! disk. If the line feed is missing, no status was recorded. `mezzo-init` maps these bytes and closes the descriptor,
+//! disk. If the line feed is missing, no status was recorded. `mezzo-init` maps the file and closes the descriptor,
 //! so that a compromised init cannot grow the file.
 
 /// The `argv[0]` of a container's init, and its name in process lists.
@@ -64,6 +64,12 @@ pub const EXIT_FD: i32 = 3;
 
 /// Size of the record in the exit file, which is written atomically.
 pub const EXIT_RECORD_SIZE: usize = size_of::<u64>();
+
+/// Offset of two `u64` counters in the exit file: the bytes of stdout and of stderr that init could not write.
+pub const DROPPED_OFFSET: usize = 2 * EXIT_RECORD_SIZE;
+
+/// Size of the exit file. The file of an older agent ends at `DROPPED_OFFSET`, so the kernel discards the counters.
+pub const EXIT_FILE_SIZE: usize = DROPPED_OFFSET + size_of::<[u64; 2]>();
 
 /// Descriptor number of the pipe on which init reports the outcome of the launch.
 pub const STATUS_FD: i32 = 4;

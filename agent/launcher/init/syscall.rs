@@ -13,10 +13,11 @@ mod machine;
 
 use machine::number;
 
-use crate::protocol::EXIT_RECORD_SIZE;
+use crate::protocol::EXIT_FILE_SIZE;
 
 const EINTR: isize = -4;
 pub const EAGAIN: isize = -11;
+const EFAULT: isize = -14;
 const F_SETFD: usize = 2;
 const F_SETFL: usize = 4;
 const F_DUPFD_CLOEXEC: usize = 1030;
@@ -24,6 +25,7 @@ const FD_CLOEXEC: usize = 1;
 const PROT_READ: usize = 1;
 const PROT_WRITE: usize = 2;
 const MAP_SHARED: usize = 1;
+const MADV_POPULATE_WRITE: usize = 23;
 const PR_SET_DUMPABLE: usize = 4;
 const PR_SET_NAME: usize = 15;
 const PR_SET_CHILD_SUBREAPER: usize = 36;
@@ -97,17 +99,18 @@ pub fn copy_descriptor(fd: i32) -> Result<i32, i32> {
     if copy < 0 { Err(-copy) } else { Ok(copy) }
 }
 
-/// Writes `bytes` to `fd`. On an error, such as a full disk, silently drops the unwritten bytes. A closed pipe also
-/// raises SIGPIPE, which stays pending because this process blocks all signals.
-pub fn write(fd: i32, mut bytes: &[u8]) {
+/// Writes `bytes` to `fd`. Returns the number of bytes that an error, such as a full disk, left unwritten. A closed pipe
+/// also raises SIGPIPE, which stays pending because this process blocks all signals.
+pub fn write(fd: i32, mut bytes: &[u8]) -> usize {
     while !bytes.is_empty() {
         let written = write_once(fd, bytes);
         match written {
             EINTR => {}
             1.. => bytes = bytes.get(written as usize..).unwrap_or_default(),
-            _ => return,
+            _ => break,
         }
     }
+    bytes.len()
 }
 
 /// Writes once. Returns the number of bytes, or a negative errno.
@@ -171,16 +174,23 @@ pub fn duplicate(fd: i32, number: i32) {
     unsafe { call(number::DUP3, [fd as usize, number as usize, 0, 0]) };
 }
 
-/// Maps the first `EXIT_RECORD_SIZE` bytes of the exit file, where init will write the command's wait status. `fd` must
+/// Maps the first `EXIT_FILE_SIZE` bytes of the exit file, where init will write the command's wait status. `fd` must
 /// be open for reading and writing, and may be closed afterwards. Returns the errno on failure.
 pub fn map_record(fd: i32) -> Result<*mut u64, i32> {
     let protection = PROT_READ | PROT_WRITE;
-    let arguments = [0, EXIT_RECORD_SIZE, protection, MAP_SHARED, fd as usize, 0];
+    let arguments = [0, EXIT_FILE_SIZE, protection, MAP_SHARED, fd as usize, 0];
     // SAFETY: the kernel chooses an address where nothing is mapped.
     match unsafe { machine::call(number::MMAP, arguments) } {
         errno @ -4095..0 => Err(-errno as i32),
         address => Ok(address as *mut u64),
     }
+}
+
+/// Returns false if a write to the mapped exit file would raise SIGBUS, as on a full copy-on-write file system. Before
+/// Linux 5.14, the kernel cannot tell, and the result is true.
+pub fn is_record_writable(record: *mut u64) -> bool {
+    // SAFETY: this advice changes the content of no page.
+    unsafe { call(number::MADVISE, [record as usize, EXIT_FILE_SIZE, MADV_POPULATE_WRITE, 0]) != EFAULT }
 }
 
 pub fn change_directory(path: &CStr) {

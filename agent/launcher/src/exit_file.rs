@@ -2,29 +2,31 @@
 //!
 //! Layout: the raw status of wait(2) as decimal text and a line feed, at offset 0. A file without a
 //! line feed holds no record yet. The file is created full of blanks, so that the status can be written
-//! even if the disk fills up later. `mezzo-init` maps the file, so it must not shrink.
+//! even if the disk fills up later. `mezzo-init` maps the file, so it must not shrink. Two counters of dropped output
+//! follow the text.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 
-/// Size of the file, enough for the longest record, "-2147483648\n".
-const SIZE: usize = 16;
+use crate::protocol::{DROPPED_OFFSET, EXIT_FILE_SIZE};
 
 /// Creates the exit file of a new container, open for reading and writing. Fails if the file exists, so that a stale
 /// status is never reported.
 pub fn create_exit_file(path: &Path) -> io::Result<File> {
     let mut file =
         OpenOptions::new().read(true).write(true).create_new(true).mode(0o600).open(path)?;
-    file.write_all(&[b' '; SIZE])?;
+    let mut content = [0; EXIT_FILE_SIZE];
+    content[..DROPPED_OFFSET].fill(b' ');
+    file.write_all(&content)?;
     Ok(file)
 }
 
 /// Returns the command's raw wait status, or `None` if it is not recorded yet. Fails with `InvalidData` if the line is
 /// not a number.
 pub fn read_exit_file(file: &File) -> io::Result<Option<i32>> {
-    let mut bytes = [0; SIZE];
+    let mut bytes = [0; DROPPED_OFFSET];
     let length = file.read_at(&mut bytes, 0)?;
     let bytes = &bytes[..length];
     let Some(end) = bytes.iter().position(|&byte| byte == b'\n') else {
@@ -37,6 +39,14 @@ pub fn read_exit_file(file: &File) -> io::Result<Option<i32>> {
             format!("the exit status file contains {text:?}, which is not a wait status: {error}"),
         )
     })
+}
+
+/// Returns the number of bytes of stdout and of stderr that `mezzo-init` could not write to the log files. Both are zero
+/// for a container that an older agent has started.
+pub fn read_dropped_bytes(file: &File) -> io::Result<[u64; 2]> {
+    let mut counters = [[0; size_of::<u64>()]; 2];
+    file.read_at(counters.as_flattened_mut(), DROPPED_OFFSET as u64)?;
+    Ok(counters.map(u64::from_ne_bytes))
 }
 
 #[cfg(test)]

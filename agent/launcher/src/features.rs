@@ -18,7 +18,7 @@ pub(crate) const UNKNOWN_REQUEST: &str = "the request asks for nothing that this
 pub(crate) struct Features(pub u64);
 
 /// Feature names in the order of their bits. Add new names only at the end.
-const NAMES: [&str; 16] = [
+const NAMES: [&str; 17] = [
     "confinement",
     "secret files",
     "system call filters",
@@ -35,6 +35,7 @@ const NAMES: [&str; 16] = [
     "stop signals and commands that are process 1",
     "container networks",
     "interactive commands",
+    "streaming the output of a container",
 ];
 
 impl Features {
@@ -55,6 +56,7 @@ impl Features {
     pub const INIT_OPTIONS: Features = Features(1 << 13);
     pub const NETWORKS: Features = Features(1 << 14);
     pub const SESSIONS: Features = Features(1 << 15);
+    pub const OUTPUT_PACKETS: Features = Features(1 << 16);
 
     pub fn required_by(spec: &ProcessSpec) -> Features {
         let has_options = |mount: &Mount| match mount.source {
@@ -84,6 +86,7 @@ impl Features {
             (Features::NETWORKS, spec.join_network),
             (Features::TERMINAL, spec.terminal),
             (Features::SESSIONS, spec.input || spec.join_pid_namespace),
+            (Features::OUTPUT_PACKETS, spec.output_packets),
             (Features::INIT_OPTIONS, spec.stop_signal.is_some() || spec.nested_pid_namespace),
             (Features::LIMITS, !spec.rlimits.is_empty() || spec.ambient_capabilities != 0),
         ])

@@ -89,6 +89,7 @@ fn init_options(spec: &ProcessSpec) -> Vec<u8> {
         (option::SIGNAL_COMMAND_ONLY, spec.rootfs.is_some() && spec.pid_namespace),
         (option::NESTED_NAMESPACE, spec.has_separate_init()),
         (option::INPUT, spec.input),
+        (option::OUTPUT_PACKETS, spec.output_packets),
         (option::DROP_KILL, init_needs_kill(spec)),
         (option::ROOTLESS, mezzo_agent_sys::is_rootless()),
     ];

@@ -6,24 +6,26 @@
 use std::io;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use mezzo_access::{AuditGuard, Caller};
 use mezzo_agent_containerizer::sandbox::beneath::{SandboxPathError, is_beneath};
-use mezzo_agent_containerizer::sandbox::changes::{Changes, FileSubscription};
+use mezzo_agent_containerizer::sandbox::changes::Changes;
 use mezzo_agent_containerizer::sandbox::log::LogLocks;
-use mezzo_agent_containerizer::sandbox::{SandboxId, sandbox_path};
+use mezzo_agent_containerizer::sandbox::{DroppedOutput, SandboxId, sandbox_path};
 use mezzo_agent_core::TaskStage;
+use mezzo_agent_helper::Fingerprint;
 use mezzo_authorization::{AccessDenied, Action};
-use mezzo_proto::v1::agent::{FileChunk, ReadFileRequest};
+use mezzo_proto::v1::agent::ReadFileRequest;
 use mezzo_types::{AgentId, ContainerId, ExecutorId, FrameworkId, TaskId};
 use nix::fcntl::{OFlag, open};
 use nix::sys::stat::Mode;
 use tokio::sync::watch;
 use tokio::task::JoinError;
 
-use super::open_files::{OpenFile, OpenFiles, TooManyFiles};
-use super::read_threads::{PrincipalThreads, ReadThreads};
+use super::open_files::{OpenFiles, TooManyFiles};
+use super::read_threads::ReadThreads;
+use super::reader::{Content, Cursor, Follow, Loss, Reader};
 use super::source::Source;
 use crate::nested::NestedContainers;
 use crate::view::{TaskLocation, View};
@@ -31,10 +33,6 @@ use crate::view::{TaskLocation, View};
 /// Maximum number of file bytes in one response message: large enough to keep the overhead low, small enough to keep
 /// the latency low.
 pub(super) const CHUNK_BYTES: usize = 64 * 1024;
-
-/// Reads skip a hole in a sparse file only if the hole has at least this many bytes. Smaller holes are not skipped,
-/// because the kernel can report freshly written data as a small hole while a task appends to the file.
-const HOLE_BYTES_MIN: u64 = 64 << 20;
 
 /// Failure to read a sandbox file.
 #[derive(Debug, thiserror::Error)]
@@ -60,6 +58,8 @@ pub(crate) enum FileError {
     Denied(#[from] AccessDenied),
     #[error(transparent)]
     TooMany(#[from] TooManyFiles),
+    #[error("'{path}' is incomplete: {loss}")]
+    Lost { path: String, loss: Loss },
     #[error("could not read '{path}'")]
     Read {
         path: String,
@@ -118,29 +118,30 @@ impl Files {
         let permit = self.open_files.open(caller)?;
         let read_error = |source| FileError::Read { path: name.to_owned(), source };
         let (threads, locks) = (self.threads.of(caller), self.locks.clone());
+        let dropped = self.dropped_output(&sandbox, name);
         let opened = threads.run(move || {
             let source = open_run(&sandbox)
                 .and_then(|run| Source::open(run, name, locks))
                 .map_err(io::Error::other)?;
-            Ok((source.span()?, source))
+            let span = source.span()?;
+            let position = if replay { span.oldest } else { span.end };
+            let content = Content {
+                source,
+                base: 0,
+                end: None,
+                skips_holes: true,
+                dropped,
+                fingerprint: None,
+            };
+            Ok((Cursor { position, dropped_bytes: content.dropped_bytes()? }, content))
         });
-        let (span, source) = opened
+        let (cursor, content) = opened
             .await
             .unwrap_or_else(|error| Err(io::Error::other(error)))
             .map_err(read_error)?;
-        let writes = self.changes.follow(source.file()).map_err(read_error)?;
-        Ok(Reader {
-            path: name.to_owned(),
-            source: Arc::new(source),
-            position: if replay { span.oldest } else { span.end },
-            base: 0,
-            skips_holes: true,
-            end_position: u64::MAX,
-            follow_state: Some(FollowState { writes, stage }),
-            is_finished: false,
-            threads,
-            _permit: permit,
-        })
+        let writes = self.changes.follow(content.source.file()).map_err(read_error)?;
+        let follow = Some(Follow { writes, stage });
+        Ok(Reader::new(name.to_owned(), content, cursor, follow, threads, permit))
     }
 
     /// Reads a file from an offset. With `follow`, also reads appended data until the task has ended.
@@ -201,45 +202,52 @@ impl Files {
         };
         let (path, locks) = (request.path.clone(), self.locks.clone());
         let absolute_offsets = request.follow || request.with_rotated;
+        let dropped = self.dropped_output(&directory, &path).filter(|_| absolute_offsets);
+        let is_copy = !absolute_offsets && request.offset == 0;
         let opened = threads.run(move || {
             let source = Source::open(open_run(&directory)?, &path, locks)?;
-            let span = source.span()?;
-            Ok((source, span))
+            let fingerprint = match &source {
+                Source::File(file) if is_copy => Some(Mutex::new(Fingerprint::new(file)?)),
+                _ => None,
+            };
+            Ok((source.span()?, source, fingerprint))
         });
         let opened = opened.await.map_err(thread_error)?;
-        let (source, span) = opened.map_err(|error| match error {
+        let (span, source, fingerprint) = opened.map_err(|error| match error {
             SandboxPathError::Missing => FileError::NoFile { path: request.path.clone(), task },
             SandboxPathError::Failed(source) => read_error(source),
             reason => FileError::Refused { path: request.path.clone(), task, reason },
         })?;
         let min_position = if absolute_offsets { span.oldest } else { span.unrotated };
         let base = if absolute_offsets { 0 } else { span.unrotated };
-        let start = match u64::try_from(request.offset) {
-            Ok(offset) => base.saturating_add(offset),
-            Err(_) => span.end.saturating_sub(request.offset.unsigned_abs()),
+        let position = match u64::try_from(request.offset) {
+            // If this part of a log is deleted, the first chunk shows the gap.
+            Ok(offset) => base.saturating_add(offset).min(span.end),
+            Err(_) => span.end.saturating_sub(request.offset.unsigned_abs()).max(min_position),
         };
-        let source = Arc::new(source);
         // Start the inotify watch before the first read, so that no later write to the file is missed.
-        let follow_state = match stage.filter(|_| request.follow) {
+        let follow = match stage.filter(|_| request.follow) {
             Some(stage) => {
                 let writes = self.changes.follow(source.file()).map_err(read_error)?;
-                Some(FollowState { writes, stage })
+                Some(Follow { writes, stage })
             }
             None => None,
         };
-        Ok(Reader {
-            path: request.path,
-            source,
-            position: start.clamp(min_position, span.end.max(min_position)),
-            base,
-            skips_holes: absolute_offsets,
-            // Without `follow`, stop at the file's current end, even if the task appends more during the read.
-            end_position: if request.follow { u64::MAX } else { span.end },
-            follow_state,
-            is_finished: false,
-            threads,
-            _permit: permit,
-        })
+        // Without `follow`, stop at the file's current end, even if the task appends more during the read.
+        let end = (!request.follow).then_some(span.end);
+        let content =
+            Content { source, base, end, skips_holes: absolute_offsets, dropped, fingerprint };
+        let cursor = Cursor { position, dropped_bytes: 0 };
+        Ok(Reader::new(request.path, content, cursor, follow, threads, permit))
+    }
+
+    fn dropped_output(&self, sandbox: &Path, path: &str) -> Option<DroppedOutput> {
+        // A sandbox directory is named after its container.
+        let container = sandbox.file_name()?.to_str()?.into();
+        self.nested
+            .as_ref()?
+            .containerizer
+            .dropped_output(&container, path.trim_start_matches("./"))
     }
 
     fn sandbox(&self, location: &TaskLocation) -> Result<PathBuf, FileError> {
@@ -327,92 +335,6 @@ pub(super) fn open_run(path: &Path) -> Result<OwnedFd, SandboxPathError> {
     Ok(open(path, flags, Mode::empty())?)
 }
 
-/// A file that is being read. Each chunk is read on demand, so that nothing is buffered for a slow caller.
-#[derive(Debug)]
-pub(crate) struct Reader {
-    path: String,
-    source: Arc<Source>,
-    position: u64,
-    /// Position in `source` that is reported to the caller as offset 0. It is non-zero if the task's output was rotated
-    /// and the caller reads only the current file.
-    base: u64,
-    /// True if the reader skips large holes in a sparse file. Such holes can span terabytes.
-    skips_holes: bool,
-    end_position: u64,
-    follow_state: Option<FollowState>,
-    is_finished: bool,
-    threads: PrincipalThreads,
-    _permit: OpenFile,
-}
-
-#[derive(Debug)]
-struct FollowState {
-    writes: FileSubscription,
-    stage: watch::Receiver<TaskStage>,
-}
-
-impl Reader {
-    /// Returns the next chunk. When following the file, waits until more data is written.
-    pub(super) async fn next(&mut self) -> Option<Result<FileChunk, FileError>> {
-        if self.is_finished {
-            return None;
-        }
-        let next = self.read_or_wait().await.transpose();
-        self.is_finished = !matches!(next, Some(Ok(_)));
-        let read_error = |source| FileError::Read { path: self.path.clone(), source };
-        next.map(|chunk| chunk.map_err(read_error))
-    }
-
-    async fn read_or_wait(&mut self) -> io::Result<Option<FileChunk>> {
-        loop {
-            // Check whether the task has ended before reading the file. In the opposite order, data that the task
-            // writes between the read and the check would be missed.
-            let has_ended = match &mut self.follow_state {
-                Some(follow_state) => *follow_state.stage.borrow_and_update() == TaskStage::Ended,
-                None => true,
-            };
-            let chunk = self.read().await?;
-            if chunk.is_some() || has_ended {
-                return Ok(chunk);
-            }
-            let Some(FollowState { writes, stage }) = &mut self.follow_state else {
-                return Ok(None);
-            };
-            let is_task_dropped = tokio::select! {
-                // Both are cancel-safe.
-                () = writes.changed() => false,
-                changed = stage.changed() => changed.is_err(),
-            };
-            if is_task_dropped {
-                // The agent has dropped the task from its state, which happens only after the task has ended. No more
-                // data will be appended, so stop following the file.
-                self.follow_state = None;
-            }
-        }
-    }
-
-    async fn read(&mut self) -> io::Result<Option<FileChunk>> {
-        if self.position >= self.end_position {
-            return Ok(None);
-        }
-        let (source, position, end_position) =
-            (Arc::clone(&self.source), self.position, self.end_position);
-        let skips_holes = self.skips_holes;
-        let read = move || {
-            let data_start = if skips_holes { source.next_written(position)? } else { position };
-            let is_hole = data_start.saturating_sub(position) >= HOLE_BYTES_MIN;
-            let position = if is_hole { data_start } else { position };
-            let remaining =
-                usize::try_from(end_position.saturating_sub(position)).unwrap_or(usize::MAX);
-            source.read(position, remaining.min(CHUNK_BYTES))
-        };
-        let (position, data) = self.threads.run(read).await.map_err(io::Error::other)??;
-        self.position = position + data.len() as u64;
-        let offset = position.saturating_sub(self.base);
-        Ok((!data.is_empty()).then_some(FileChunk { offset, data }))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::fs::File;
@@ -480,9 +402,7 @@ mod tests {
             let mut reader = self.files.read(&anonymous(), request).await?;
             let mut contents = Vec::new();
             while let Some(chunk) = reader.next().await {
-                let chunk = chunk?;
-                assert!(!chunk.data.is_empty());
-                contents.extend_from_slice(&chunk.data);
+                contents.extend_from_slice(&chunk?.data);
             }
             Ok(contents)
         }
@@ -530,6 +450,43 @@ mod tests {
                 assert_eq!(text, b"ab", "{name} {follow}");
             }
         }
+    }
+
+    #[tokio::test]
+    async fn copy_fails_unless_the_file_has_only_grown() {
+        let fixture = Fixture::new();
+        fixture.put_task(TaskStage::Running);
+        let (path, length) = (fixture.sandbox().join("data"), 2 * CHUNK_BYTES);
+        for (byte, new_length, is_valid) in [
+            (1, length + 1, true),
+            (2, length + 1, false),
+            (2, length, false),
+            (1, length - 1, false),
+            (1, 0, false),
+        ] {
+            std::fs::write(&path, vec![1; length]).unwrap();
+            File::open(&path).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+            let mut reader = fixture.files.read(&anonymous(), request("data")).await.unwrap();
+            let mut last = reader.next().await.unwrap();
+            std::fs::write(&path, vec![byte; new_length]).unwrap();
+            while let Some(chunk) = reader.next().await {
+                last = chunk;
+            }
+            assert_eq!(last.is_ok(), is_valid, "{byte} {new_length}");
+        }
+    }
+
+    #[tokio::test]
+    async fn follower_learns_of_a_truncation_without_further_output() {
+        let fixture = Fixture::new();
+        fixture.put_task(TaskStage::Ended);
+        std::fs::write(fixture.sandbox().join("stdout"), vec![1; 2 * CHUNK_BYTES]).unwrap();
+        let follow = ReadFileRequest { follow: true, ..request("stdout") };
+        let mut reader = fixture.files.read(&anonymous(), follow).await.unwrap();
+        reader.next_contiguous().await.unwrap();
+        std::fs::write(fixture.sandbox().join("stdout"), "").unwrap();
+        let error = reader.next_contiguous().await.unwrap_err();
+        assert!(matches!(error, FileError::Lost { loss: Loss::Changed, .. }), "{error}");
     }
 
     #[tokio::test]

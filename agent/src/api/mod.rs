@@ -18,6 +18,7 @@ mod open_files;
 mod operator;
 mod operator_grpc;
 mod read_threads;
+mod reader;
 mod routes;
 mod source;
 mod state;

@@ -89,7 +89,7 @@ pub(super) fn http_error_status(HttpError { code, message }: HttpError) -> Statu
     }
 }
 
-fn file_error_status(error: FileError) -> Status {
+pub(super) fn file_error_status(error: FileError) -> Status {
     let message = mezzo_telemetry::chain(&error).to_string();
     match error {
         FileError::Incomplete(_) | FileError::Path { .. } | FileError::Ambiguous { .. } => {
@@ -101,6 +101,7 @@ fn file_error_status(error: FileError) -> Status {
         FileError::Denied(_) => Status::permission_denied(message),
         FileError::TooMany(_) => Status::resource_exhausted(message),
         FileError::Refused { .. } => Status::failed_precondition(message),
+        FileError::Lost { .. } => Status::data_loss(message),
         FileError::Read { .. } => Status::internal(message),
     }
 }

@@ -66,7 +66,9 @@ impl Supervisor {
             match event {
                 ContainerEvent::Started { .. } => self.entry.start(None),
                 ContainerEvent::LaunchFailed { message, .. } => return launch_failed(message),
-                ContainerEvent::Limited { limitation, .. } => return limited(limitation),
+                // These containers have no kill policy, and so no grace period.
+                ContainerEvent::StopRequested { limitation, .. }
+                | ContainerEvent::Limited { limitation, .. } => return limited(limitation),
                 ContainerEvent::Exited { exit, .. } => return ended(exit),
                 _ => {}
             }

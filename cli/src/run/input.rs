@@ -48,7 +48,7 @@ impl<'g> Input<'g> {
         Input(Some(Box::pin(async move {
             let master = global.connect().await?;
             let agent = find::agent(&master, &agent_id).await?;
-            let attach = Kind::Attach(Attach { stdin: true, replay: false });
+            let attach = Kind::Attach(Attach { stdin: true, replay: false, no_output: true });
             let _raw_mode =
                 match (Target { master, agent, framework_id, task_id }).open(attach).await {
                     // The output comes from the task's log, which also has the output from before the session.

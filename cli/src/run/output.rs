@@ -26,12 +26,14 @@ pub(crate) struct Output {
 }
 
 impl Output {
-    /// Starts copying the task's stdout and stderr from its agent in the background.
+    /// Starts copying the task's stdout and stderr from its agent in the background. The files must exist only if the
+    /// task `has_run`.
     pub(crate) fn start(
         global: Global,
         agent_id: v1::AgentId,
         framework_id: v1::FrameworkId,
         task_id: v1::TaskId,
+        has_run: bool,
     ) -> Self {
         let (ended_sender, ended) = watch::channel(false);
         let (gone_sender, reader_gone) = mpsc::channel(2);
@@ -49,16 +51,18 @@ impl Output {
             let (ended, gone_sender) = (ended.clone(), gone_sender.clone());
             copies.spawn(async move {
                 let copied = copy(&global, &agent_id, request, ended).await;
-                let is_complete = copied.is_ok();
+                // Output that the agent no longer has is only a warning, so that a script does not repeat the task.
+                let is_complete = matches!(copied, Ok(()) | Err(CopyError::Missing(_)));
                 match copied {
                     Ok(()) => {}
+                    Err(CopyError::Missing(_)) if !has_run => {}
                     // Ignore a full channel. It means that the copy of the other stream (stdout or stderr) has already
                     // reported a closed pipe, and one notification is enough.
                     Err(CopyError::ReaderGone) => drop(gone_sender.try_send(())),
                     Err(CopyError::Write(error)) => {
                         warn(&format!("could not print {path}: {error}"))
                     }
-                    Err(CopyError::Read(problem)) => {
+                    Err(CopyError::Read(problem) | CopyError::Missing(problem)) => {
                         warn(&format!("the task's {path} is missing or incomplete: {problem}"));
                     }
                 }

@@ -15,6 +15,7 @@ use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::runtime::Handle;
 
+use super::packer::pack;
 use super::streams::{self, CHUNK_BYTES};
 use crate::failure::{Failure, warn};
 use crate::interrupt::Interrupts;
@@ -36,14 +37,12 @@ pub(crate) async fn upload(
     from: &Path,
     path: &str,
 ) -> Result<(), Failure> {
-    let unreadable = |error: io::Error| {
-        Failure::from_error(format!("could not read {}", from.display()), &error)
-    };
-    let source = from.canonicalize().map_err(unreadable)?;
     let name = PathBuf::from(name_of_copy(from).unwrap_or(OsStr::new(".")));
-    let kind = Kind::Upload(Archive { path: path.to_owned() });
-    match exchange(agent, task, kind, move |pipe| pack(&source, &name, pipe)).await? {
-        (_, Err(error)) if error.kind() != io::ErrorKind::BrokenPipe => Err(unreadable(error)),
+    let (from, kind) = (from.to_owned(), Kind::Upload(Archive { path: path.to_owned() }));
+    match exchange(agent, task, kind, move |pipe| pack(&from, &name, pipe)).await? {
+        (_, Err(error)) if error.source.kind() != io::ErrorKind::BrokenPipe => {
+            Err(Failure::of(&error))
+        }
         (remote, _) => remote,
     }
 }
@@ -73,42 +72,40 @@ pub(crate) async fn download(
 
 /// Writes the task's file `path` to stdout.
 pub(crate) async fn print(agent: &Agent, task: &Task, path: &str) -> Result<(), Failure> {
-    let print_first = |pipe| match tar::Archive::new(pipe).entries()?.next().transpose()? {
-        Some(mut file) if file.header().entry_type().is_file() => {
-            io::copy(&mut file, &mut io::stdout()).map(drop)
-        }
-        _ => Err(io::Error::other("the source is not a regular file")),
-    };
     let kind = Kind::Download(Archive { path: path.to_owned() });
-    let (remote, local) = exchange(agent, task, kind, print_first).await?;
+    let (remote, local) = exchange(agent, task, kind, print_first_entry).await?;
     remote?;
     Ok(local?)
 }
 
+fn print_first_entry(archive: &mut Pipe) -> io::Result<()> {
+    match tar::Archive::new(archive).entries()?.next().transpose()? {
+        Some(mut file) if file.header().entry_type().is_file() => {
+            io::copy(&mut file, &mut io::stdout())?;
+            io::stdout().flush()
+        }
+        _ => Err(io::Error::other("the source is not a regular file")),
+    }
+}
+
 /// Connects a session to `work`, which may block. Returns the results of the task's side and of this side.
-async fn exchange<T: Send + 'static>(
+async fn exchange<T: Send + 'static, E: Send + 'static>(
     agent: &Agent,
     task: &Task,
     kind: Kind,
-    work: impl FnOnce(Pipe) -> io::Result<T> + Send + 'static,
-) -> Result<(Result<(), Failure>, io::Result<T>), Failure> {
+    work: impl FnOnce(&mut Pipe) -> Result<T, E> + Send + 'static,
+) -> Result<(Result<(), Failure>, Result<T, E>), Failure> {
     let session = agent.session(task.framework_id.clone(), task.task_id.clone(), kind).await?;
     let (near, far) = tokio::io::duplex(CHUNK_BYTES);
-    let local = tokio::task::spawn_blocking(|| work(Pipe(far)));
+    let local = tokio::task::spawn_blocking(|| {
+        let mut pipe = Pipe(far);
+        // The task's side can still fail after its last byte, so keep the session open until its end. Reading from
+        // memory cannot fail.
+        work(&mut pipe).inspect(|_| drop(io::copy(&mut pipe, &mut io::sink())))
+    });
     let (from, to) = tokio::io::split(near);
     let remote = streams::transfer(session, from, to).await;
     Ok((remote, local.await.map_err(|error| Failure::of(&error))?))
-}
-
-fn pack(source: &Path, name: &Path, pipe: Pipe) -> io::Result<()> {
-    let mut archive = tar::Builder::new(pipe);
-    archive.follow_symlinks(false);
-    archive.sparse(false);
-    match source.is_dir() {
-        true => archive.append_dir_all(name, source)?,
-        false => archive.append_path_with_name(source, name)?,
-    }
-    archive.finish()
 }
 
 /// Returns the path of the top-level entry.

@@ -54,7 +54,8 @@ pub(crate) struct DebugArguments {
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Exits with the task's exit code. To leave the task running, press Ctrl-C; with --interactive in a \
+Exits with the task's exit code, or with 1 if output is lost: the task does not wait for a slow \
+reader. To leave the task running, press Ctrl-C; with --interactive in a \
 task that has a terminal, press Ctrl-P and then Ctrl-Q.")]
 pub(crate) struct AttachArguments {
     #[command(flatten)]
@@ -83,7 +84,7 @@ pub(crate) async fn debug(global: &Global, arguments: DebugArguments) -> Result<
 }
 
 pub(crate) async fn attach(global: &Global, arguments: AttachArguments) -> Result<u8, Failure> {
-    let attach = Attach { stdin: arguments.interactive, replay: false };
+    let attach = Attach { stdin: arguments.interactive, ..Attach::default() };
     let session = arguments.task.find(global).await?.open(Kind::Attach(attach)).await?;
     run(if attach.stdin { Console::Detachable } else { Console::ReadOnly }, session).await
 }

@@ -3,6 +3,7 @@
 //! - `commands`: `mezzo exec`, `mezzo debug` and `mezzo attach`
 //! - `port_forward`: `mezzo port-forward`
 //! - `archive`: the transfers of `mezzo cp` that go through the task's container
+//! - `packer`: the archive of an upload
 //! - `target`: the task and the way to its agent
 //! - `streams`: copying between a session and local streams
 //! - `console`: this process's standard input and terminal
@@ -10,6 +11,7 @@
 pub(crate) mod archive;
 mod commands;
 mod console;
+mod packer;
 mod port_forward;
 mod streams;
 mod target;

@@ -6,14 +6,14 @@ use mezzo_sdk::v1::agent::session_response::Message;
 use mezzo_sdk::{SessionInput, SessionOutput};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use crate::failure::Failure;
+use crate::failure::{Failure, warn};
 
 pub(super) const CHUNK_BYTES: usize = 64 << 10;
 /// Size from which further parts of an error message are ignored. A task can make the message endless.
 const MESSAGE_BYTES_MAX: usize = 8 << 10;
 
-/// Runs a session that transfers data, such as an archive, until its end. Its stderr is the reason of a failure. A
-/// local stream that fails ends the session without an error; the stream's other end knows the reason.
+/// Runs a session that transfers data, such as an archive, until its end. Its stderr is the reason of a failure, or
+/// else warnings. A local stream that fails ends the session without an error; the stream's other end knows the reason.
 pub(super) async fn transfer(
     (input, output): (SessionInput, SessionOutput),
     from: impl AsyncRead + Unpin,
@@ -50,7 +50,10 @@ async fn receive(
     };
     let reason = format!("{}{}", String::from_utf8_lossy(&stderr), exited.message);
     match (exited.code, reason.trim()) {
-        (0, _) => Ok(()),
+        (0, warnings) => {
+            warnings.lines().for_each(warn);
+            Ok(())
+        }
         (code, "") => Err(Failure::new(format!("the transfer ended with the exit code {code}"))),
         (_, reason) => Err(Failure::new(reason)),
     }

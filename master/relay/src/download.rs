@@ -2,13 +2,14 @@
 
 use axum::body::Body;
 use axum::response::Response;
-use futures::TryStreamExt;
+use futures::StreamExt;
 use http::HeaderValue;
 use http::header::CONTENT_DISPOSITION;
 use mezzo_http_server::query_value;
-use mezzo_proto::v1::agent::ReadFileRequest;
 use mezzo_proto::v1::agent::operator_client::OperatorClient;
+use mezzo_proto::v1::agent::{FileChunk, ReadFileRequest};
 use mezzo_proto::v1::{FrameworkId, TaskId};
+use tonic::Status;
 
 use crate::RelayError;
 use crate::agent::AgentChannel;
@@ -28,7 +29,16 @@ pub(crate) async fn download(
     };
     let disposition = HeaderValue::try_from(attachment(&file.path)).map_err(http::Error::from)?;
     let chunks = OperatorClient::new(agent).read_file(file).await?.into_inner();
-    let mut response = inert(Response::new(Body::from_stream(chunks.map_ok(|chunk| chunk.data))));
+    // A log may begin at any offset. A later gap aborts the response, so the browser shows the download as failed.
+    let mut next_offset = None;
+    let data = chunks.map(move |chunk| {
+        let FileChunk { offset, data, .. } = chunk?;
+        match next_offset.replace(offset.saturating_add(data.len() as u64)) {
+            Some(expected) if expected != offset => Err(Status::data_loss("the file has a gap")),
+            _ => Ok(data),
+        }
+    });
+    let mut response = inert(Response::new(Body::from_stream(data)));
     response.headers_mut().insert(CONTENT_DISPOSITION, disposition);
     Ok(response)
 }

@@ -1,6 +1,7 @@
 //! The methods of [`Containerizer`] that serve API callers instead of the agent's core.
 
 use std::io;
+use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -9,7 +10,8 @@ use mezzo_types::ContainerId;
 use tokio::sync::mpsc;
 
 use super::Containerizer;
-use crate::{Container, Exec, ExecError, ExecSpec, Input};
+use crate::sandbox::DroppedOutput;
+use crate::{Container, Exec, ExecError, ExecSpec, Input, OutputStream};
 
 impl Containerizer {
     /// Returns a container that has a cgroup.
@@ -20,6 +22,21 @@ impl Containerizer {
     /// Starts a command in a running container, with the user, environment and restrictions of its launch.
     pub async fn exec(&self, container: &ContainerId, spec: ExecSpec) -> Result<Exec, ExecError> {
         Exec::start(&self.shared, container, spec).await
+    }
+
+    /// Creates a stream for the output of a new container in `parent`. Also returns the container's end, for
+    /// [`launch_with_output`](Self::launch_with_output). The stream counts as a command of [`exec`](Self::exec).
+    pub async fn output_stream(
+        &self,
+        parent: &ContainerId,
+    ) -> Result<(OutputStream, OwnedFd), ExecError> {
+        OutputStream::pair(&self.shared, parent).await
+    }
+
+    /// Returns the counter of the output that the file `name` of a container lacks. Returns `None` unless the file is
+    /// `stdout` or `stderr`.
+    pub fn dropped_output(&self, container: &ContainerId, name: &str) -> Option<DroppedOutput> {
+        DroppedOutput::new(self.shared.exit_path(container), name)
     }
 
     /// Opens the input of a container's command. Returns `None` if the command accepts no input.

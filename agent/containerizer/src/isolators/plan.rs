@@ -33,6 +33,8 @@ pub struct IsolationPlan {
     pub(crate) parent_user_namespace: Option<OwnedFd>,
     /// The pipe of input packets, if the command accepts input.
     pub(crate) input: Option<OwnedFd>,
+    /// The socket for output packets, if the output does not go to the log files.
+    pub(crate) output: Option<OwnedFd>,
 }
 
 impl IsolationPlan {

@@ -2,6 +2,7 @@
 //! and no process yet.
 
 use std::collections::BTreeMap;
+use std::os::fd::OwnedFd;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::Path;
 
@@ -52,6 +53,8 @@ pub(super) struct ValidatedLaunch {
     pub(super) is_revocable: bool,
     /// Environment variables from plugins, which override all other variables.
     pub(super) plugin_variables: BTreeMap<String, String>,
+    /// The socket that gets the output instead of the log files.
+    pub(super) output: Option<OwnedFd>,
 }
 
 impl ValidatedLaunch {
@@ -178,12 +181,16 @@ pub(super) fn prepare(
     Ok(PreparedLaunch { demand, plan, sandbox })
 }
 
-/// Connects the container's process to its input, and to the parent of a subcontainer.
+/// Connects the container's process to its input and output, and to the parent of a subcontainer.
 fn connect(launch: &ValidatedLaunch, plan: &mut IsolationPlan) -> Result<(), LaunchError> {
     let io_error = LaunchError::at_stage(LaunchStage::Isolate);
     if launch.request.open_stdin {
         plan.input = Some(input::create_pipe(launch.request.window_size).map_err(&io_error)?);
         plan.process.input = true;
+    }
+    if let Some(socket) = &launch.output {
+        plan.output = Some(socket.try_clone().map_err(&io_error)?);
+        plan.process.output_packets = true;
     }
     let Some(inheritance) = launch.inheritance() else { return Ok(()) };
     inheritance.restrict(&launch.request, &mut plan.process).map_err(invalid_task)?;

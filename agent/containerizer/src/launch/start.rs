@@ -205,8 +205,8 @@ fn send_launch_request(
         directory: sandbox.directory.as_fd(),
         stdio: [
             plan.input.as_ref().unwrap_or(services.stdin).as_fd(),
-            sandbox.stdout.as_fd(),
-            sandbox.stderr.as_fd(),
+            plan.output.as_ref().unwrap_or(&sandbox.stdout).as_fd(),
+            plan.output.as_ref().unwrap_or(&sandbox.stderr).as_fd(),
         ],
         exit_file: exit_file.as_fd(),
         cgroup_procs: cgroup_procs.iter().map(AsFd::as_fd).collect(),

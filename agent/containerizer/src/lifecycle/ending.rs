@@ -12,6 +12,7 @@ use super::output_saver::OutputSaver;
 use super::{ContainerTask, Message, State, destroy};
 use crate::process::{ExitWatch, recorded_exit};
 use crate::sandbox::beneath::open_beneath;
+use crate::sandbox::dropped;
 use crate::{Process, chain};
 
 /// The file in which a task of a pod can leave a message for its framework, and the size limit, as in Kubernetes.
@@ -101,6 +102,13 @@ impl ContainerTask {
         }
         self.shared.config.plugins.mark_ended(self.id.as_str());
         destroy::destroy(&self.shared, &self.id).await;
+        if let Err(error) = dropped::preserve(&self.shared.exit_path(&self.id), &self.sandbox).await
+        {
+            tracing::warn!(
+                container = %self.id, error = chain(&error),
+                "could not record that the log of a container is incomplete"
+            );
+        }
         self.shared.sandboxes.mark_ended(&self.id).await;
         // Remove the container's mailbox before emitting `Destroyed`, so that the receiver of the event can launch a
         // container with the same id.

@@ -1,6 +1,7 @@
 //! Supervision of a container whose command has not started yet.
 
 use std::mem::take;
+use std::os::fd::OwnedFd;
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -17,10 +18,10 @@ const MESSAGE_CHARS_MAX: usize = 4096;
 
 impl ContainerTask {
     /// Launches the container and supervises it until it is destroyed.
-    pub(crate) async fn launch(mut self, spec: ContainerSpec) {
+    pub(crate) async fn launch(mut self, spec: ContainerSpec, output: Option<OwnedFd>) {
         let cancellation = CancellationToken::new();
         let is_pod = spec.is_pod();
-        match self.run_pipeline(spec, &cancellation).await {
+        match self.run_pipeline(spec, output, &cancellation).await {
             Ok(_) if is_pod => {
                 self.set_state(State::Pod);
                 let container = self.id.clone();
@@ -53,9 +54,11 @@ impl ContainerTask {
     async fn run_pipeline(
         &mut self,
         spec: ContainerSpec,
+        output: Option<OwnedFd>,
         cancellation: &CancellationToken,
     ) -> Result<Vec<Message>, LaunchError> {
-        let mut pipeline = pin!(launch(Arc::clone(&self.shared), spec, cancellation.clone()));
+        let mut pipeline =
+            pin!(launch(Arc::clone(&self.shared), spec, output, cancellation.clone()));
         let mut launcher_events = Vec::new();
         loop {
             // Both branches are cancel-safe.

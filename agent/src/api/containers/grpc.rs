@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use futures::stream::{self, BoxStream, StreamExt};
 use http::StatusCode;
 use mezzo_access::{AuditGuard, Caller};
-use mezzo_agent_containerizer::{ExecError, Input, chain};
+use mezzo_agent_containerizer::{ExecError, Input, Output, chain};
 use mezzo_agent_core::TaskStage;
 use mezzo_authorization::Action;
 use mezzo_http_server::{Messages, send_messages};
@@ -27,7 +27,7 @@ use super::session::{Event, Events};
 use super::{ContainerApi, MESSAGE_BYTES_MAX, Target, audited};
 use crate::api::encoding::HttpError;
 use crate::api::operator::missing_field;
-use crate::api::operator_grpc::http_error_status;
+use crate::api::operator_grpc::{file_error_status, http_error_status};
 use crate::nested::{Termination, exited};
 
 /// Exit codes of a program that is missing or cannot be executed, as in a shell.
@@ -154,7 +154,7 @@ impl ContainerApi {
         let code =
             if source.kind() == io::ErrorKind::NotFound { NOT_FOUND } else { NOT_EXECUTABLE };
         let end = Event::Ended(Termination { message: Some(chain(&error)), ..exited(code << 8) });
-        Ok(Session { input: None, events: stream::iter([end]).boxed() })
+        Ok(Session { input: None, events: stream::iter([Ok(end)]).boxed() })
     }
 
     async fn attach(
@@ -169,7 +169,11 @@ impl ContainerApi {
             target.check(caller, Action::AttachContainersInput)?;
             input = self.input(target).await?;
         }
-        Ok(Session { input, events: self.output(caller, target, attach.replay).await? })
+        let events = match attach.no_output {
+            true => self.events(target, stream::empty()),
+            false => self.output(caller, target, attach.replay).await?,
+        };
+        Ok(Session { input, events })
     }
 }
 
@@ -243,23 +247,24 @@ type Streams = (Events, Option<AbortOnDropHandle<Result<(), Status>>>);
 async fn next_message(
     (mut events, mut forwarding): Streams,
 ) -> Option<(Result<Outgoing, Status>, Streams)> {
+    let message = |event: Result<Event, _>| event.map(Outgoing::from).map_err(file_error_status);
     if let Some(task) = &mut forwarding {
         // Both branches are cancel-safe.
         tokio::select! {
-            event = events.next() => return Some((Ok(event?.into()), (events, forwarding))),
+            event = events.next() => return Some((message(event?), (events, forwarding))),
             outcome = task => if let Ok(Err(status)) = outcome {
                 return Some((Err(status), (events, None)));
             },
         }
     }
-    Some((Ok(events.next().await?.into()), (events, None)))
+    Some((message(events.next().await?), (events, None)))
 }
 
 impl From<Event> for Outgoing {
     fn from(event: Event) -> Self {
         match event {
-            Event::Stdout(bytes) => Outgoing::Stdout(bytes),
-            Event::Stderr(bytes) => Outgoing::Stderr(bytes),
+            Event::Output(Output::Stdout(bytes)) => Outgoing::Stdout(bytes),
+            Event::Output(Output::Stderr(bytes)) => Outgoing::Stderr(bytes),
             Event::Ended(Termination { exit_status, message, .. }) => {
                 let code = match exit_status.map(i32::unsigned_abs) {
                     Some(status) if status & 0x7f != 0 => 128 + (status & 0x7f),

@@ -1,5 +1,6 @@
 //! Authorizes and validates a new container. The containerizer keeps a nested container within its parent's privileges.
 
+use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
 use http::StatusCode;
@@ -136,7 +137,7 @@ impl ContainerApi {
             None => self.standalone_owner(caller, &launch)?,
         };
         let entry =
-            self.begin_launch(launch.record(caller, owner, false), parent.as_ref(), launch)?;
+            self.begin_launch(launch.record(caller, owner, false), parent.as_ref(), launch, None)?;
         self.finish_launch(&entry).await
     }
 
@@ -192,12 +193,13 @@ impl ContainerApi {
         })
     }
 
-    /// Hands an authorized launch to the containerizer.
+    /// Hands an authorized launch to the containerizer. The socket `output` replaces the log files.
     pub(super) fn begin_launch(
         &self,
         record: Record,
         parent: Option<&Target>,
         launch: Launch,
+        output: Option<OwnedFd>,
     ) -> Result<Arc<Entry>, HttpError> {
         if self.find(&launch.name).is_ok() {
             return Err(AddError::Exists(record.name).into());
@@ -223,7 +225,7 @@ impl ContainerApi {
             resources: launch.resources()?,
             workload: Workload::Task(Arc::new(launch.task)),
         };
-        Ok(self.nested.launch(record, spec)?)
+        Ok(self.nested.launch(record, spec, output)?)
     }
 
     /// Waits until the command runs. Removes a container that could not start, so that the call can be repeated.

@@ -1,15 +1,14 @@
 //! Mesos' streaming calls over HTTP: RecordIO streams of `ProcessIO` messages.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use axum::body::{Body, BodyDataStream};
 use axum::response::{IntoResponse, Response};
-use futures::{StreamExt, stream};
+use futures::{StreamExt, TryStreamExt, stream};
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, StatusCode, header};
 use mezzo_access::Caller;
-use mezzo_agent_containerizer::Input;
+use mezzo_agent_containerizer::{Input, Output};
 use mezzo_authorization::Action;
 use mezzo_proto::v1::DurationInfo;
 use mezzo_proto::v1::agent::call::{
@@ -26,6 +25,7 @@ use super::launch::Launch;
 use super::session::{Event, Events};
 use super::{ContainerApi, MESSAGE_BYTES_MAX, audited, parse_name};
 use crate::api::encoding::{Encoding, HttpError};
+use crate::api::files::FileError;
 use crate::api::operator::missing_field;
 
 const RECORDIO: &str = "application/recordio";
@@ -63,11 +63,12 @@ impl ContainerApi {
             Type::AttachContainerOutput => self.attach_output(caller, call).await?,
             _ => self.start_session(caller, call).await?,
         };
-        let records = stream::unfold(events, next_message).map(move |message| {
-            Ok::<_, Infallible>(recordio::encode(&match encoding {
+        // `ProcessIO` has no message for an error. An error aborts the response instead, which every client notices.
+        let records = stream::try_unfold(events, next_message).map_ok(move |message| {
+            recordio::encode(&match encoding {
                 Encoding::Json => json::to_vec(&message),
                 Encoding::Protobuf => message.encode_to_vec(),
-            }))
+            })
         });
         let content_type = if is_recordio { RECORDIO } else { encoding.mime() };
         let headers = [("content-type", content_type), ("message-content-type", encoding.mime())];
@@ -152,16 +153,21 @@ impl ContainerApi {
     }
 }
 
-async fn next_message(mut events: Events) -> Option<(ProcessIo, Events)> {
+async fn next_message(mut events: Events) -> Result<Option<(ProcessIo, Events)>, FileError> {
     let interval = Duration::from_secs(HEARTBEAT_SECONDS.into());
-    let (kind, bytes) = match timeout(interval, events.next()).await {
-        Ok(Some(Event::Stdout(bytes))) => (data::Type::Stdout, bytes),
-        Ok(Some(Event::Stderr(bytes))) => (data::Type::Stderr, bytes),
-        Ok(Some(Event::Ended(_)) | None) => return None,
-        Err(_) => return Some((heartbeat(), events)),
+    let Ok(event) = timeout(interval, events.try_next()).await else {
+        return Ok(Some((heartbeat(), events)));
+    };
+    let log =
+        |error: &FileError| tracing::warn!(%error, "aborting the output stream of a container");
+    let (kind, bytes) = match event.inspect_err(log)? {
+        Some(Event::Output(Output::Stdout(bytes))) => (data::Type::Stdout, bytes),
+        Some(Event::Output(Output::Stderr(bytes))) => (data::Type::Stderr, bytes),
+        Some(Event::Ended(_)) | None => return Ok(None),
     };
     let data = Some(Data { r#type: Some(kind as i32), data: Some(bytes) });
-    Some((ProcessIo { r#type: Some(process_io::Type::Data as i32), data, control: None }, events))
+    let message = ProcessIo { r#type: Some(process_io::Type::Data as i32), data, control: None };
+    Ok(Some((message, events)))
 }
 
 fn heartbeat() -> ProcessIo {
@@ -201,7 +207,7 @@ impl InputCalls {
     }
 
     /// Passes the records to `input`. Empty data closes the input; the end of the stream does not.
-    async fn forward(&mut self, input: Option<Input>) -> Result<(), HttpError> {
+    async fn forward(mut self, input: Option<Input>) -> Result<(), HttpError> {
         while let Some(call) = self.next().await? {
             let message = call
                 .process_io
@@ -218,6 +224,6 @@ impl InputCalls {
                 (None, None) => Ok(()),
             };
         }
-        Ok(())
+        self.decoder.finish().map_err(|error| HttpError::caused_by(StatusCode::BAD_REQUEST, &error))
     }
 }

@@ -1,16 +1,19 @@
 //! Connects a caller to a command, whatever the protocol.
 //!
-//! The output of an executed command comes straight from its supervisor. The output of a container comes from its log
-//! files, so a slow caller never stalls a task. Both are read only as fast as the caller reads.
+//! The output of a command that a session has started comes straight from its supervisor, and the command waits for a
+//! slow caller. A caller that attaches must never stall a task. It therefore reads the log files, and gets an error if
+//! output is missing there.
 
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures::stream::{self, BoxStream, Stream, StreamExt};
+use futures::stream::{self, BoxStream, Stream, StreamExt, TryStreamExt};
 use http::StatusCode;
 use mezzo_access::Caller;
-use mezzo_agent_containerizer::{EnterError, Exec, ExecError, ExecEvent, ExecSpec, Input};
+use mezzo_agent_containerizer::{
+    EnterError, Exec, ExecError, ExecEvent, ExecSpec, Input, Output, OutputStream,
+};
 use mezzo_agent_core::TaskStage;
 use mezzo_authorization::Action;
 use mezzo_types::ContainerRequest;
@@ -18,18 +21,19 @@ use mezzo_types::ContainerRequest;
 use super::launch::Launch;
 use super::{ContainerApi, Target};
 use crate::api::encoding::HttpError;
-use crate::api::files::{FileError, Reader};
+use crate::api::files::FileError;
+use crate::api::reader::Reader;
 use crate::nested::{Entry, NestedContainers, Termination, exited, killed};
 
 pub(super) enum Event {
-    Stdout(Bytes),
-    Stderr(Bytes),
+    Output(Output),
     /// The last event.
     Ended(Termination),
 }
 
-/// The events of a command. Dropping them kills the processes that the session has started.
-pub(super) type Events = BoxStream<'static, Event>;
+/// The events of a command. Dropping them kills the processes that the session has started. An error means that
+/// output is missing, and must end the session.
+pub(super) type Events = BoxStream<'static, Result<Event, FileError>>;
 
 /// Ends the named session when its caller has gone.
 struct SessionGuard {
@@ -40,7 +44,7 @@ struct SessionGuard {
 impl SessionGuard {
     /// Keeps the session for as long as `events`, and records their end for WAIT_CONTAINER.
     fn watch(self, events: Events) -> Events {
-        events.inspect(move |event| self.record(event)).boxed()
+        events.inspect_ok(move |event| self.record(event)).boxed()
     }
 
     fn record(&self, event: &Event) {
@@ -96,7 +100,7 @@ impl ContainerApi {
         let spec =
             ExecSpec { command: launch.task.command.unwrap_or_default(), terminal, executable };
         let exec = self.nested.containerizer.exec(&parent.id, spec).await?;
-        Ok((exec.input(), stream::unfold(Some(exec), next_event).boxed()))
+        Ok((exec.input(), stream::unfold(Some(exec), next_event).map(Ok).boxed()))
     }
 
     /// Starts a checked session under its name, so that other calls can refer to it. With an image, the session is a
@@ -118,11 +122,12 @@ impl ContainerApi {
         let container = launch.task.container.get_or_insert_default();
         container.open_stdin = Some(true);
         container.linux_info.get_or_insert_default().share_pid_namespace.get_or_insert(true);
-        let guard =
-            SessionGuard { entry: self.begin_launch(record, Some(parent), launch)?, containers };
+        let (output, socket) = containers.containerizer.output_stream(&parent.id).await?;
+        let entry = self.begin_launch(record, Some(parent), launch, Some(socket))?;
+        let guard = SessionGuard { entry, containers };
         self.finish_launch(&guard.entry).await?;
         let target = Target::of(Arc::clone(&guard.entry));
-        let events = self.output(caller, &target, true).await?;
+        let events = self.events(&target, packets(output));
         Ok((target, guard.watch(events)))
     }
 
@@ -155,37 +160,50 @@ impl ContainerApi {
         let find =
             move || files.find_run(&owner.framework.into(), &owner.executor.into(), Some(id));
         let sandbox = self.files.threads.of(caller).run(find).await.ok().flatten();
-        let sandbox = sandbox.ok_or_else(|| {
+        let is_session = target.entry.as_ref().is_some_and(|entry| entry.record.is_session);
+        let sandbox = sandbox.filter(|_| !is_session).ok_or_else(|| {
             HttpError::new(StatusCode::CONFLICT, "the container has no log files to attach to")
         })?;
         let follow = |name| {
             self.files.follow_output(caller, sandbox.clone(), name, replay, target.stage.clone())
         };
-        let stdout = chunks(follow("stdout").await.map_err(output_error)?).map(Event::Stdout);
-        let stderr = chunks(follow("stderr").await.map_err(output_error)?).map(Event::Stderr);
+        let stdout = chunks(follow("stdout").await.map_err(output_error)?).map_ok(Output::Stdout);
+        let stderr = chunks(follow("stderr").await.map_err(output_error)?).map_ok(Output::Stderr);
+        Ok(self.events(target, stream::select(stdout, stderr)))
+    }
+
+    /// Returns `output`, followed by the end of the container.
+    pub(super) fn events(
+        &self,
+        target: &Target,
+        output: impl Stream<Item = Result<Output, FileError>> + Send + 'static,
+    ) -> Events {
         let (api, target) = (self.clone(), target.clone());
-        let end = stream::once(async move { Event::Ended(api.termination(&target).await) });
-        Ok(stream::select(stdout, stderr).chain(end).boxed())
+        let end = stream::once(async move { Ok(Event::Ended(api.termination(&target).await)) });
+        output.map_ok(Event::Output).chain(end).boxed()
     }
 }
 
 async fn next_event(exec: Option<Exec>) -> Option<(Event, Option<Exec>)> {
     let mut exec = exec?;
     Some(match exec.next().await {
-        ExecEvent::Stdout(bytes) => (Event::Stdout(bytes), Some(exec)),
-        ExecEvent::Stderr(bytes) => (Event::Stderr(bytes), Some(exec)),
+        ExecEvent::Output(output) => (Event::Output(output), Some(exec)),
         ExecEvent::Exited(status) => (Event::Ended(exited(status)), None),
         ExecEvent::Killed => (Event::Ended(killed()), None),
     })
 }
 
-fn chunks(reader: Reader) -> impl Stream<Item = Bytes> {
-    stream::unfold(reader, async |mut reader| {
-        let log =
-            |error: &FileError| tracing::warn!(?error, "could not read the output of a container");
-        let chunk = reader.next().await?.inspect_err(log).ok()?;
-        Some((chunk.data, reader))
+fn chunks(reader: Reader) -> impl Stream<Item = Result<Bytes, FileError>> {
+    stream::try_unfold(reader, async |mut reader| {
+        Ok(reader.next_contiguous().await?.map(|data| (data, reader)))
     })
+}
+
+fn packets(output: OutputStream) -> impl Stream<Item = Result<Output, FileError>> {
+    let packets = stream::try_unfold(output, async |mut output| {
+        std::io::Result::Ok(output.next().await?.map(|packet| (packet, output)))
+    });
+    packets.map_err(|source| FileError::Read { path: "stdout".to_owned(), source })
 }
 
 fn output_error(error: FileError) -> HttpError {
