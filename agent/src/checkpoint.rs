@@ -62,8 +62,8 @@ pub enum CheckpointError {
     /// running.
     #[error(
         "there are sandboxes in {work_dir}, but the agent's checkpoint records in {path} are \
-         missing: restore the records from a backup, or set --work-dir to an empty directory to \
-         join as a new agent"
+         missing: restore the records from a backup, or set --work-dir to another directory to \
+         join as a new agent, which kills the running tasks and leaves the volumes unused in {work_dir}"
     )]
     Missing { path: PathBuf, work_dir: PathBuf },
     #[error(

@@ -1,6 +1,6 @@
 //! Connects the DNS server (`mezzo-agent-dns`) to the host and to the leading master.
 
-mod cache_file;
+pub(crate) mod cache_file;
 
 use std::fs;
 use std::net::{self, AddrParseError, IpAddr, SocketAddr};

@@ -17,7 +17,7 @@
 //! | `meter` | Resource usage of running tasks |
 //! | `metrics` | Counters and gauges |
 //! | `shutdown` | `mezzo agent prepare-shutdown` and its socket |
-//! | `offline` | `mezzo agent repair` and `mezzo agent reset-term` |
+//! | `offline` | `mezzo agent repair`, `mezzo agent reset-term` and `mezzo cluster reset` |
 
 mod api;
 mod checkpoint;
@@ -41,6 +41,7 @@ pub use flags::Flags;
 pub use flags::access::{AccessError, AccessFlags};
 pub use link::MasterAddressError;
 pub use offline::repair::repair;
+pub use offline::reset::{Reset, ResetError};
 pub use offline::reset_term::{ResetTermError, reset_term};
 pub use shutdown::client::{ShutdownError, cancel_shutdown, prepare_shutdown};
 pub use start::advertised::{advertised_ip, local_ip};

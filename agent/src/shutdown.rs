@@ -12,7 +12,7 @@ use std::os::fd::AsRawFd;
 use std::path::PathBuf;
 
 /// File in the runtime directory that holds the boot id while a shutdown is announced.
-const MARKER: &str = "shutdown";
+pub(crate) const MARKER: &str = "shutdown";
 
 // The requests.
 const PREPARE: &str = "prepare";

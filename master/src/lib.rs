@@ -35,6 +35,7 @@ pub use leader::policy::validate_policy;
 pub use master::{MasterError, run};
 pub use offline::backup::{Backup, BackupError, BackupFileError, BackupHeader, back_up};
 pub use offline::entry::EntryLine;
+pub use offline::erase::erase;
 pub use offline::recovery::{Recovery, RecoveryError, recover_from_minority};
 pub use offline::repair::repair;
 pub use offline::restore::{RestoreError, restore};

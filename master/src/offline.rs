@@ -2,6 +2,7 @@
 
 pub(crate) mod backup;
 pub(crate) mod entry;
+pub(crate) mod erase;
 pub(crate) mod fresh_ids;
 pub(crate) mod peers;
 pub(crate) mod recovery;

@@ -1,7 +1,8 @@
-//! Tokens, renewal and lock-out in a cluster that manages its own certificates.
+//! Tokens, renewal, lock-out and reset in a cluster that manages its own certificates.
 
 mod lockout;
 mod renewal;
+mod reset;
 mod tokens;
 
 use std::process::Command;
@@ -39,7 +40,11 @@ struct Curl<'a> {
 
 impl<'a> Curl<'a> {
     fn with_certificate(machine: &'a Machine, holder: Holder) -> Result<Self> {
-        let path = directory(machine, holder)?.path().display().to_string();
+        Self::with_key_in(machine, holder, &directory(machine, holder)?)
+    }
+
+    fn with_key_in(machine: &'a Machine, holder: Holder, directory: &Directory) -> Result<Self> {
+        let path = directory.path().display();
         let (certificate, key) = (format!("{path}/cert.pem"), format!("{path}/key.pem"));
         Self::new(machine, holder, &["--cert", &certificate, "--key", &key])
     }

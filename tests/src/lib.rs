@@ -21,6 +21,7 @@ mod throttle;
 mod timeouts;
 mod visitors;
 mod wire;
+mod wrong_clock;
 pub mod zookeeper;
 
 pub use cluster::{Cluster, Options, binary, http_get};
@@ -43,3 +44,4 @@ pub use throttle::{Speed, Throttle};
 pub use timeouts::{end_of, first_line, output, output_of, scaled_timeout};
 pub use visitors::{Visit, Visitors};
 pub use wire::{FAR, Host, NEAR, Wire};
+pub use wrong_clock::WrongClock;

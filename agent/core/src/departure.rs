@@ -8,7 +8,10 @@
 
 mod state;
 
-use mezzo_proto::internal::v1::{Unregister, agent_to_master};
+use std::time::Duration;
+
+use mezzo_proto::internal::v1::{Drain, Unregister, agent_to_master};
+use mezzo_proto::v1;
 use mezzo_types::Now;
 
 pub(crate) use self::state::Departure;
@@ -36,6 +39,19 @@ impl Core {
             self.departure.begin_ending_tasks();
             self.end_all_tasks(now);
         }
+    }
+
+    /// Like [`Self::end_tasks_and_leave`], but each task gets its own grace period, up to `max_grace`.
+    pub(crate) fn drain_and_leave(&mut self, now: Now, max_grace: Duration) {
+        if self.departure.has_begun() {
+            return;
+        }
+        self.departure.begin_ending_tasks();
+        let nanoseconds = max_grace.as_nanos().try_into().unwrap_or(i64::MAX);
+        let max_grace_period = Some(v1::DurationInfo { nanoseconds });
+        let config = v1::DrainConfig { max_grace_period, ..v1::DrainConfig::default() };
+        self.drain_requested(now, Drain { config: Some(config), ..Drain::default() });
+        self.finish_departure_if_idle();
     }
 
     fn end_all_tasks(&mut self, now: Now) {

@@ -17,7 +17,7 @@ const NAME: &str = "agent-id";
      in {work_dir} are {missing_or_foreign}. Mount the disk with the records of that \
      agent or correct --work-dir. To \
      run a second agent, use another --runtime-dir and --cgroups-root. To abandon agent \
-     '{agent_id}' and kill its tasks, remove {path}"
+     '{agent_id}' with its volumes, and kill its tasks, remove {path}"
 )]
 pub struct MarkerError {
     path: PathBuf,

@@ -12,7 +12,7 @@ use tokio::time::sleep;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// File in the runtime directory with one length-delimited [`LookupRequest`] for each name.
-const FILE: &str = "dns-cache";
+pub(crate) const FILE: &str = "dns-cache";
 
 /// Minimum time between two writes, because each write covers the whole cache.
 const SAVE_PAUSE: Duration = Duration::from_secs(5);

@@ -200,6 +200,7 @@ fn reconstruct_identity(
         info: Some(info),
         boot_id: container_records.next().map(|record| record.boot_id).unwrap_or_default(),
         highest_term: last_launch.term,
+        explicit: None,
     })
 }
 

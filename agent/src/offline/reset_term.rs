@@ -58,8 +58,12 @@ mod tests {
         let work = tempfile::tempdir().expect("a directory");
         assert!(matches!(reset_term(work.path()), Err(ResetTermError::NoRecords(_))));
         let info = v1::AgentInfo { hostname: "a1".to_owned(), ..v1::AgentInfo::default() };
-        let identity =
-            AgentIdentity { info: Some(info), boot_id: "boot".to_owned(), highest_term: u64::MAX };
+        let identity = AgentIdentity {
+            info: Some(info),
+            boot_id: "boot".to_owned(),
+            highest_term: u64::MAX,
+            explicit: None,
+        };
         let mut batch = Batch::new();
         add_change(&mut batch, Change::PutIdentity(Box::new(identity.clone())));
         let position = LaunchPosition { term: u64::MAX, sequence: 3 };

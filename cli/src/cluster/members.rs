@@ -66,7 +66,7 @@ pub(super) async fn remove(global: &Global, name: &str) -> Result<(), Failure> {
     note(&format!("machine {name} is removed and locked out"));
     if member.is_master() {
         warn(
-            "the machine still has the key of the cluster's certificate authority; delete /etc/mezzo there",
+            "the machine still has the key of the cluster's certificate authority; run `mezzo cluster reset` there, which first lists what it deletes",
         );
     } else if tokens.iter().any(|token| token.purpose == Purpose::Agent) {
         warn(

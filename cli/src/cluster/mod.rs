@@ -1,7 +1,7 @@
 //! `mezzo cluster`, `mezzo users` and `mezzo login`: the machines and users of a cluster that issues its own
 //! certificates. The crate `mezzo-enrollment` handles the keys and the calls.
 //!
-//! - `machine`: `init` and `join`, which configure and start this machine's daemons
+//! - `machine`: `init` and `join`, which configure and start this machine's daemons, and `reset`
 //! - `members`: listing and removing machines
 //! - `tokens`, `users`, `login`: the commands with these names
 
@@ -18,7 +18,7 @@ use mezzo_enrollment::{Client, EnrollmentError};
 
 pub(crate) use self::login::{LoginArguments, login};
 #[cfg(feature = "daemons")]
-pub(crate) use self::machine::{DEFAULT_PATH, Daemon};
+pub(crate) use self::machine::{DEFAULT_PATH, Daemon, environment};
 pub(crate) use self::users::{UsersCommand, users};
 use crate::arguments::Global;
 use crate::failure::Failure;
@@ -33,6 +33,14 @@ pub(crate) enum ClusterCommand {
     #[cfg(feature = "daemons")]
     #[command(args(crate::arguments::hidden_global_flags()))]
     Join(machine::JoinArguments),
+    /// Take this machine out of its cluster: stop its daemons and tasks, and delete its keys and state, but keep the files of its volumes.
+    #[cfg(feature = "daemons")]
+    #[command(args(crate::arguments::hidden_global_flags()))]
+    Reset(machine::reset::ResetArguments),
+    /// Run one step of `reset` for one daemon.
+    #[cfg(feature = "daemons")]
+    #[command(hide = true)]
+    ResetStep(machine::reset_step::StepArguments),
     /// Create, list and revoke tokens.
     #[command(subcommand)]
     Token(tokens::TokenCommand),
@@ -53,6 +61,10 @@ pub(crate) async fn cluster(global: &Global, command: ClusterCommand) -> Result<
         ClusterCommand::Init(arguments) => machine::init(arguments).await,
         #[cfg(feature = "daemons")]
         ClusterCommand::Join(arguments) => machine::join(arguments).await,
+        #[cfg(feature = "daemons")]
+        ClusterCommand::Reset(arguments) => machine::reset::reset(arguments).await,
+        #[cfg(feature = "daemons")]
+        ClusterCommand::ResetStep(arguments) => machine::reset_step::run(arguments).await,
         ClusterCommand::Token(command) => tokens::token(global, command).await,
         ClusterCommand::Ls => members::list(global).await,
         ClusterCommand::Rm { machine } => members::remove(global, &machine).await,

@@ -90,7 +90,7 @@ impl ContextsFile {
     }
 
     /// Changes the file atomically. Concurrent changes wait for each other.
-    pub(super) fn update<T>(
+    pub(crate) fn update<T>(
         &self,
         change: impl FnOnce(&mut Contexts) -> Result<T, Failure>,
     ) -> Result<T, Failure> {

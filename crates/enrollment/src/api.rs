@@ -15,6 +15,8 @@ pub const PREFIX: &str = "/cluster/v1";
 pub const JOIN_PATH: &str = "/cluster/v1/join";
 /// Answers a [`SigningRequest`] of an enrolled key with a [`Renewal`]. The caller needs no valid certificate.
 pub const RENEW_PATH: &str = "/cluster/v1/renew";
+/// Executes a [`LeaveRequest`], or answers 410 (Gone) if the machine is no member. The caller needs no valid certificate.
+pub const LEAVE_PATH: &str = "/cluster/v1/leave";
 /// Streams a line with the [`Roster`] to a daemon, at once and after each change.
 pub const ROSTER_PATH: &str = "/cluster/v1/roster";
 /// Executes an administrator's [`Call`].
@@ -57,6 +59,26 @@ pub struct JoinResponse {
 pub struct Renewal {
     pub certificate: String,
     pub masters: Vec<String>,
+}
+
+/// A machine's request to remove itself.
+#[derive(Serialize, Deserialize)]
+pub struct LeaveRequest {
+    /// Signed with the key of the machine's master or, if the machine has no master, of its agent.
+    pub proof: SigningRequest,
+    pub step: LeaveStep,
+}
+
+/// A step of leaving the cluster. Each step includes the earlier steps, and can be repeated.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum LeaveStep {
+    /// Checks that the other masters have a quorum without this machine.
+    Check,
+    /// Removes the machine's master from the Raft group, which may need that master's vote.
+    RemoveMaster,
+    /// Marks the machine's stopped agent gone, and revokes the machine's keys.
+    RemoveMachine,
 }
 
 /// An administrator's request. The methods of [`Client`](crate::Client) describe the calls and their responses.
@@ -109,9 +131,27 @@ pub struct Member {
     pub machine: Machine,
     pub keys: BTreeMap<Holder, Fingerprint>,
     pub joined: u64,
+    /// The fraction of a second that `joined` omits.
+    #[serde(default)]
+    pub joined_subsec_ms: u32,
+    /// True if the machine's agents were marked gone, and no agent has registered since.
+    #[serde(default)]
+    pub is_gone: bool,
 }
 
 impl Member {
+    /// Creates the record of a machine that joins at `now`, the time since 1970.
+    pub fn new(machine: Machine, keys: BTreeMap<Holder, Fingerprint>, now: Duration) -> Self {
+        let (joined, joined_subsec_ms) = (now.as_secs(), now.subsec_millis());
+        Self { machine, keys, joined, joined_subsec_ms, is_gone: false }
+    }
+
+    /// Returns the time of the join since 1970.
+    pub fn joined_at(&self) -> Duration {
+        let fraction = Duration::from_millis(self.joined_subsec_ms.into());
+        Duration::from_secs(self.joined).saturating_add(fraction)
+    }
+
     pub fn is_master(&self) -> bool {
         self.keys.contains_key(&Holder::Master)
     }

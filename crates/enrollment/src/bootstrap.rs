@@ -50,14 +50,14 @@ pub fn init(
         keys.insert(*holder, key.fingerprint());
         certificates.insert(*holder, (subject, certificate));
     }
-    let joined = UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+    let now = UNIX_EPOCH.elapsed().unwrap_or_default();
     let response = JoinResponse {
         ca: ca.certificate_pem().to_owned(),
         ca_key: Some(ca.key_pem()),
         certificates,
         lifetime_secs: lifetime.as_secs(),
         roster,
-        member: Some(Member { machine, keys, joined }),
+        member: Some(Member::new(machine, keys, now)),
         acls: None,
         user: None,
     };

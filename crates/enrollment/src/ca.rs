@@ -21,6 +21,12 @@ pub const CA_LIFETIME: Duration = Duration::from_hours(3650 * 24);
 /// Certificates are backdated by this much, to allow for clock skew.
 const BACKDATE: Duration = Duration::from_hours(1);
 
+/// The start of 2026, as the time since 1970. A clock that shows an earlier time has not been set.
+const EARLIEST_TIME: Duration = Duration::from_hours(20_454 * 24);
+
+/// The common name in a request to leave. A replayed request of a join or renewal thus cannot remove a machine.
+const LEAVE_NAME: &str = "leave the cluster";
+
 /// The identity that a certificate states.
 #[derive(Debug)]
 pub struct Certified {
@@ -42,6 +48,20 @@ impl ProvenKey {
 impl SigningRequest {
     pub(crate) fn new(key: &KeyPair) -> Result<Self, Error> {
         CertificateParams::default().serialize_request(key)?.pem().map(Self)
+    }
+
+    pub(crate) fn for_leaving(key: &KeyPair) -> Result<Self, Error> {
+        let mut params = CertificateParams::default();
+        params.distinguished_name.push(DnType::CommonName, LEAVE_NAME);
+        params.serialize_request(key)?.pem().map(Self)
+    }
+
+    /// Returns the signer's key if this is a correctly signed request to leave.
+    #[cfg(feature = "daemon")]
+    pub fn verify_leave(&self) -> Option<ProvenKey> {
+        let request = rcgen::CertificateSigningRequestParams::from_pem(&self.0).ok()?;
+        let name = request.params.distinguished_name.get(&DnType::CommonName)?;
+        (*name == LEAVE_NAME.into()).then_some(ProvenKey(request.public_key))
     }
 
     /// Checks the signature, and discards the requested names and extensions.
@@ -70,6 +90,9 @@ impl Ca {
         // "bad signature".
         let name = format!("Mezzo cluster authority {}", Uuid::new_v4());
         let mut params = params(&name, Vec::new(), CA_LIFETIME)?;
+        // This certificate is never renewed, so it must still be valid after a wrong clock is corrected.
+        params.not_before = OffsetDateTime::UNIX_EPOCH;
+        params.not_after = params.not_after.max(params.not_before + EARLIEST_TIME + CA_LIFETIME);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         Ok(Self { certificate: params.self_signed(&key)?.pem(), issuer: Issuer::new(params, key) })
@@ -131,4 +154,16 @@ fn params(name: &str, hosts: Vec<String>, lifetime: Duration) -> Result<Certific
     let now = OffsetDateTime::now_utc();
     (params.not_before, params.not_after) = (now - BACKDATE, now + lifetime.min(CA_LIFETIME));
     Ok(params)
+}
+
+#[cfg(all(test, feature = "daemon"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn renewal_request_is_no_request_to_leave() {
+        let key = KeyPair::generate().unwrap();
+        assert!(SigningRequest::new(&key).unwrap().verify_leave().is_none());
+        assert!(SigningRequest::for_leaving(&key).unwrap().verify_leave().is_some());
+    }
 }

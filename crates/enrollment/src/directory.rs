@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use mezzo_access::{IdentityFlags, Roster};
 use rcgen::KeyPair;
@@ -14,6 +14,7 @@ use tempfile::NamedTempFile;
 #[cfg(feature = "daemon")]
 use crate::Ca;
 use crate::api::{JoinResponse, SigningRequest};
+use crate::validity::is_valid_at;
 use crate::{EnrollmentError, Holder, Member, Subject};
 
 const CA: &str = "ca.pem";
@@ -146,8 +147,17 @@ impl Directory {
         fs::metadata(self.0.join(CERTIFICATE)).ok()?.modified().ok()?.elapsed().ok()
     }
 
+    /// Returns whether the certificate is readable, and `time` is in its validity period.
+    pub(crate) fn is_valid_at(&self, time: SystemTime) -> bool {
+        self.read(CERTIFICATE).is_ok_and(|pem| is_valid_at(&pem, time))
+    }
+
     pub(crate) fn renewal_request(&self) -> Result<SigningRequest> {
         self.request_for(KEY)
+    }
+
+    pub(crate) fn leave_request(&self) -> Result<SigningRequest> {
+        Ok(SigningRequest::for_leaving(&KeyPair::from_pem(&self.read(KEY)?)?)?)
     }
 
     /// Returns a request for the key of the previous attempt, if there was an attempt. The masters recognise that key.

@@ -1,10 +1,16 @@
-//! Gets the first certificates of a machine or user, and renews them.
+//! Gets the first certificates of a machine or user, renews them, and gives them up.
+
+use std::time::SystemTime;
 
 use http::StatusCode;
 use mezzo_access::{Identity, IdentityFlags};
 
-use crate::api::{JOIN_PATH, JoinRequest, JoinResponse, RENEW_PATH, Renewal, SigningRequest};
+use crate::api::{
+    JOIN_PATH, JoinRequest, JoinResponse, LEAVE_PATH, LeaveRequest, LeaveStep, RENEW_PATH, Renewal,
+    SigningRequest,
+};
 use crate::transport::{Transport, Trust};
+use crate::validity::is_valid_at;
 use crate::{Directory, EnrollmentError, Holder, Machine, Token, User};
 
 type Result<T> = std::result::Result<T, EnrollmentError>;
@@ -62,7 +68,8 @@ pub async fn renew_if_due(flags: &IdentityFlags) -> Result<()> {
     let Some(directory) = Directory::of(flags) else { return Ok(()) };
     let enrollment = directory.enrollment()?;
     let is_fresh =
-        directory.certificate_age().is_some_and(|age| age < enrollment.renewal_interval());
+        directory.certificate_age().is_some_and(|age| age < enrollment.renewal_interval())
+            && directory.is_valid_at(SystemTime::now());
     if is_fresh || enrollment.subject.holder.is_daemon() {
         return Ok(());
     }
@@ -72,7 +79,30 @@ pub async fn renew_if_due(flags: &IdentityFlags) -> Result<()> {
 }
 
 pub(crate) async fn request_renewal(directory: &Directory, identity: &Identity) -> Result<Renewal> {
-    // Present no certificate, because an expired certificate would fail the handshake.
-    let transport = Transport::new(Trust::Identity(identity.anonymous()), &directory.masters()?)?;
-    transport.call_once(RENEW_PATH, &directory.renewal_request()?).await
+    let transport = anonymous_transport(directory, identity)?;
+    let renewal: Renewal = transport.call_once(RENEW_PATH, &directory.renewal_request()?).await?;
+    // A leader with a wrong clock must not replace a certificate that works.
+    if !is_valid_at(&renewal.certificate, SystemTime::now()) {
+        return Err(EnrollmentError::IssuerClock);
+    }
+    Ok(renewal)
+}
+
+/// Takes a step towards the removal of this machine. `directory` belongs to the machine's master or, if the machine has no
+/// master, to its agent. Succeeds if the machine is already removed.
+///
+/// # Errors
+/// The masters are unreachable, or would have no quorum without this machine.
+pub async fn leave(directory: &Directory, step: LeaveStep) -> Result<()> {
+    let transport = anonymous_transport(directory, &Identity::read(&directory.identity_flags())?)?;
+    let request = LeaveRequest { proof: directory.leave_request()?, step };
+    match transport.call(LEAVE_PATH, &request).await {
+        Err(EnrollmentError::Refused { status: StatusCode::GONE, .. }) => Ok(()),
+        outcome => outcome,
+    }
+}
+
+/// Presents no certificate, because an expired certificate would fail the handshake.
+fn anonymous_transport(directory: &Directory, identity: &Identity) -> Result<Transport> {
+    Transport::new(Trust::Identity(identity.anonymous()), &directory.masters()?)
 }

@@ -45,6 +45,11 @@ pub enum EnrollmentError {
          clocks of both machines"
     )]
     Clock { address: String, source: rustls::Error },
+    #[error(
+        "the leading master issued a certificate that is not valid at this machine's time; check the \
+         clocks of both machines"
+    )]
+    IssuerClock,
     /// The message is the master's reason.
     #[error("{message}")]
     Refused { status: StatusCode, message: String },

@@ -10,10 +10,10 @@
 //! | `api` | the paths and JSON messages of the masters' API |
 //! | `token` | the text of a token |
 //! | `subject` | the principal and names in each certificate |
-//! | `ca` | signing requests and certificates |
+//! | `ca`, `validity` | signing requests and certificates |
 //! | `directory` | the files of a daemon or user |
 //! | `client`, `transport`, `pinned` | calls to the leading master |
-//! | `bootstrap`, `enroll` | init, join and renewal |
+//! | `bootstrap`, `enroll` | init, join, renewal and leaving |
 //! | `upkeep` | the background work of a daemon |
 
 pub mod api;
@@ -30,14 +30,15 @@ mod token;
 mod transport;
 #[cfg(feature = "daemon")]
 mod upkeep;
+mod validity;
 
-pub use api::{Member, Purpose, TokenInfo, User};
+pub use api::{LeaveStep, Member, Purpose, TokenInfo, User};
 #[cfg(feature = "daemon")]
 pub use bootstrap::{DEFAULT_LIFETIME, init};
 pub use ca::{CA_LIFETIME, Ca, Certified, ProvenKey};
 pub use client::Client;
 pub use directory::{Directory, Enrollment};
-pub use enroll::{Joined, join, renew_if_due};
+pub use enroll::{Joined, join, leave, renew_if_due};
 pub use error::EnrollmentError;
 pub use subject::{Holder, Machine, NameError, Subject, check_user_name};
 pub use token::{Secret, Token, TokenError, TokenKind};

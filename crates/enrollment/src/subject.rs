@@ -122,6 +122,12 @@ impl Machine {
         std::iter::once(&self.name).chain(&self.hosts)
     }
 
+    /// Returns whether a `host:port` is on this machine.
+    pub fn has_address(&self, address: &str) -> bool {
+        let (host, _) = address.rsplit_once(':').unwrap_or_default();
+        Self::canonical_host(host).is_ok_and(|host| self.hosts.contains(&host))
+    }
+
     pub fn subject(&self, holder: Holder) -> Subject {
         let hosts = if holder.is_daemon() { self.hosts.clone() } else { Vec::new() };
         Subject { holder, name: self.name.clone(), hosts }

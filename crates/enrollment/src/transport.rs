@@ -15,10 +15,11 @@ use mezzo_discovery::{Address, Detector, Dialer, Search};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep, timeout};
-use tokio_rustls::rustls::{self, CertificateError};
+use tokio_rustls::rustls;
 use tokio_util::either::Either;
 
 use crate::error::Cause;
+use crate::validity::is_outside_period;
 use crate::{EnrollmentError, pinned};
 
 /// Maximum size of a response: the list of 100,000 machines.
@@ -160,15 +161,12 @@ async fn read(body: Incoming) -> Result<Bytes> {
 
 /// Distinguishes a false master and a wrong clock from an outage.
 fn explain(address: &Address, cause: Cause) -> EnrollmentError {
-    use CertificateError::{ExpiredContext, NotValidYetContext};
     use rustls::Error::{InvalidCertificate, InvalidMessage};
 
     let address = address.to_string();
     let inner = cause.downcast_ref().and_then(io::Error::get_ref);
     match inner.and_then(|inner| inner.downcast_ref::<rustls::Error>()).cloned() {
-        Some(source @ InvalidCertificate(ExpiredContext { .. } | NotValidYetContext { .. })) => {
-            EnrollmentError::Clock { address, source }
-        }
+        Some(source) if is_outside_period(&source) => EnrollmentError::Clock { address, source },
         Some(source @ (InvalidCertificate(_) | InvalidMessage(_))) => {
             EnrollmentError::FalseMaster { address, source }
         }

@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use http_body_util::BodyExt;
 use mezzo_access::{CurrentAcls, Identity, IdentityFlags, Roster};
@@ -15,11 +15,14 @@ use tokio::time::{sleep, timeout};
 use crate::api::{HEARTBEAT, ROSTER_PATH};
 use crate::enroll::request_renewal;
 use crate::transport::{RESPONSE_BYTES_MAX, Transport, Trust};
+use crate::validity::is_valid_at;
 use crate::{Ca, Directory, Enrollment, EnrollmentError, Holder};
 
 /// Initial and maximum delay after a failure. The delay doubles each time.
 const RETRY_INITIAL: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(3);
+/// Interval at which a daemon compares its certificate with the clock, which may be set at any time.
+const VALIDITY_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 type Result<T> = std::result::Result<T, EnrollmentError>;
 
@@ -89,11 +92,12 @@ impl Upkeep {
         self.daemon.ca.as_ref()
     }
 
-    /// Waits for the first renewal, if the certificate has expired or is about to expire. Cancel-safe.
+    /// Waits for the first renewal, if the certificate is not valid now or is about to expire. Cancel-safe.
     pub async fn valid_certificate(&self) {
-        let Daemon { identity, enrollment, is_renewed, .. } = &*self.daemon;
-        let soon = time::OffsetDateTime::now_utc() + enrollment.renewal_interval();
-        if identity.certificate_expiry() < Some(soon.unix_timestamp()) {
+        let Daemon { directory, enrollment, is_renewed, .. } = &*self.daemon;
+        let now = SystemTime::now();
+        let soon = now + enrollment.renewal_interval();
+        if !directory.is_valid_at(now) || !directory.is_valid_at(soon) {
             is_renewed.subscribe().wait_for(|is_renewed| *is_renewed).await.ok();
         }
     }
@@ -106,19 +110,26 @@ impl Upkeep {
 
 impl Daemon {
     /// Renews at the start, and then at intervals of the monotonic clock. A wrong date thus cannot postpone a renewal.
+    /// Renews early if a correction of the clock has made the certificate invalid.
     async fn keep_renewed(self: Arc<Self>) -> Infallible {
         loop {
             let mut retry = Retry::new("renew the certificate");
-            while let Err(error) = self.renew().await {
-                retry.pause(error).await;
-            }
+            let certificate = loop {
+                match self.renew().await {
+                    Ok(certificate) => break certificate,
+                    Err(error) => retry.pause(error).await,
+                }
+            };
             tracing::info!(holder = ?self.enrollment.subject.holder, "renewed the certificate");
             self.is_renewed.send_replace(true);
-            sleep(self.enrollment.renewal_interval()).await;
+            timeout(self.enrollment.renewal_interval(), wait_until_invalid(&certificate))
+                .await
+                .ok();
         }
     }
 
-    async fn renew(&self) -> Result<()> {
+    /// Stores a new certificate, and returns it.
+    async fn renew(&self) -> Result<String> {
         let Self { directory, enrollment, identity, .. } = self;
         let certificate = match &self.ca {
             // A master signs its own certificate, because masters with expired certificates could not elect a leader.
@@ -128,7 +139,9 @@ impl Daemon {
             }
             None => request_renewal(directory, identity).await?.certificate,
         };
-        self.write(move |directory| directory.save_certificate(&certificate)).await
+        let copy = certificate.clone();
+        self.write(move |directory| directory.save_certificate(&copy)).await?;
+        Ok(certificate)
     }
 
     /// Stores each roster, so that a daemon that starts during an outage of the masters still knows the revocations.
@@ -190,6 +203,14 @@ impl Daemon {
         }
         Ok(())
     }
+}
+
+async fn wait_until_invalid(certificate: &str) {
+    sleep(VALIDITY_CHECK_INTERVAL).await;
+    while is_valid_at(certificate, SystemTime::now()) {
+        sleep(VALIDITY_CHECK_INTERVAL).await;
+    }
+    tracing::warn!("the certificate is not valid at this machine's time; renewing it");
 }
 
 /// Exponential backoff. Logs each new error once, but no error that passes as quickly as an election.

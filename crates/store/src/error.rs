@@ -77,7 +77,7 @@ pub enum OpenError {
 
     #[error(
         "store {dir} is damaged; run `mezzo {kind} repair` to see which records can be recovered, \
-         or restore the store from a backup"
+         or restore the store from a backup, which loses all later changes"
     )]
     Damaged {
         dir: PathBuf,
@@ -89,7 +89,7 @@ pub enum OpenError {
     #[error(
         "the write-ahead log of store {dir} is damaged at byte {offset} of {log}, which affects \
          records that were already synced; run `mezzo {kind} repair` to see which records can be \
-         recovered, or restore the store from a backup"
+         recovered, or restore the store from a backup, which loses all later changes"
     )]
     DamagedLog { dir: PathBuf, kind: &'static str, log: String, offset: u64 },
 

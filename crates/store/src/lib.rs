@@ -60,6 +60,7 @@ pub use error::{EngineError, OpenError, ReadError, WriteError};
 pub use group_commit::{Counts, FLUSH_INTERVAL};
 pub use layout::Layout;
 pub use merged_batch::MergedBatch;
+pub use open::erase;
 pub use report::RepairReport;
 pub use salvage::{FamilyContents, Salvage, SalvageError};
 pub use store::{ClaimError, Progress, Store};

@@ -40,6 +40,25 @@ pub(crate) fn open_read_only(dir: &Path, layout: &Layout) -> Result<(DB, File), 
     Ok((db, lock))
 }
 
+/// Deletes the files of the store in `dir`, even if the store is damaged. The directory stays, because it may be a mount point.
+///
+/// # Errors
+/// Another process has opened the store, or a file cannot be deleted.
+pub fn erase(dir: &Path) -> std::io::Result<()> {
+    if !dir.try_exists()? {
+        return Ok(());
+    }
+    let locked = dir.join("LOCK").exists().then(|| lock(dir)).transpose();
+    let _lock = locked.map_err(std::io::Error::other)?;
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        if !entry.file_type()?.is_dir() {
+            fs::remove_file(entry.path())?;
+        }
+    }
+    File::open(dir)?.sync_all()
+}
+
 /// Takes the same lock as RocksDB: a POSIX write lock on the whole file `LOCK`.
 fn lock(dir: &Path) -> Result<File, OpenError> {
     let io_error = |source| OpenError::from_io(dir.to_owned(), source);

@@ -1,5 +1,7 @@
 //! The API that [`mezzo_enrollment::api`] describes.
 
+mod departures;
+
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -12,8 +14,8 @@ use futures::{StreamExt, stream};
 use http::header::CONTENT_TYPE;
 use mezzo_access::{AuditGuard, Caller, CurrentRoster, Roster};
 use mezzo_enrollment::api::{
-    ADMIN_PATH, Call, HEARTBEAT, JOIN_PATH, JoinRequest, JoinResponse, RENEW_PATH, ROSTER_PATH,
-    Renewal, SigningRequest,
+    ADMIN_PATH, Call, HEARTBEAT, JOIN_PATH, JoinRequest, JoinResponse, LEAVE_PATH, RENEW_PATH,
+    ROSTER_PATH, Renewal, SigningRequest,
 };
 use mezzo_enrollment::{
     Ca, Enrollment, EnrollmentError, Holder, ProvenKey, Purpose, Secret, Subject, Token, Upkeep,
@@ -21,6 +23,7 @@ use mezzo_enrollment::{
 use mezzo_telemetry::chain;
 use serde::Serialize;
 use serde_json::from_slice;
+use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 
 use crate::Leader;
@@ -40,6 +43,8 @@ pub struct Authority {
     ca: Arc<Ca>,
     own: Enrollment,
     store: Arc<Store>,
+    /// Held while a master leaves, so that two leaving masters do not count each other towards the quorum.
+    leaving_master: Mutex<()>,
 }
 
 impl Authority {
@@ -51,11 +56,19 @@ impl Authority {
     ) -> Option<Arc<Self>> {
         let (ca, own) = (Arc::clone(upkeep.ca()?), upkeep.enrollment().clone());
         let store = Arc::new(Store::new(Arc::clone(&leader), own.clone(), roster));
-        Some(Arc::new(Self { leader, ca, own, store }))
+        Some(Arc::new(Self { leader, ca, own, store, leaving_master: Mutex::default() }))
     }
 
-    /// Publishes the roster now, and whenever the masters change. Abort this future when the term ends.
+    /// Does the background work. Abort this future when the term ends.
     pub async fn run(self: Arc<Self>) {
+        tokio::select! {
+            () = self.keep_published() => {}
+            never = self.keep_noting_gone() => match never {},
+        }
+    }
+
+    /// Publishes the roster now, and whenever the masters change.
+    async fn keep_published(&self) {
         let mut masters = self.leader.masters();
         loop {
             let published =
@@ -69,9 +82,15 @@ impl Authority {
         }
     }
 
-    /// Checks that an agent does not register with a host name of another machine, whose tasks it would then get.
-    pub async fn check_agent_host(&self, principal: Option<&str>, host: &str) -> Result<()> {
-        self.store.lock().await?.check_agent_host(principal, host)
+    /// Checks that an agent does not register with a host name of another machine, whose tasks it would then get. Records
+    /// that the agent's machine is not gone.
+    pub async fn admit_agent(&self, principal: Option<&str>, host: &str) -> Result<()> {
+        let records = self.store.lock().await?;
+        records.check_agent_host(principal, host)?;
+        if let Some(change) = records.note_registration(host) {
+            self.store.commit(records, vec![change]).await?;
+        }
+        Ok(())
     }
 
     /// Answers a request.
@@ -86,6 +105,7 @@ impl Authority {
                 audited(AuditGuard::new(caller, description), self.join(request)).await
             }
             RENEW_PATH => self.renew(&from_slice(body)?).await,
+            LEAVE_PATH => self.leave(caller, from_slice(body)?).await,
             ROSTER_PATH => self.stream_roster(caller).await,
             ADMIN_PATH => {
                 let call: Call = from_slice(body)?;
@@ -103,9 +123,18 @@ impl Authority {
         let keys = requests.iter().map(|(holder, request)| Ok((*holder, verify(request)?)));
         let keys = keys.collect::<Result<BTreeMap<_, _>>>()?;
         let fingerprints = keys.iter().map(|(holder, key)| (*holder, key.fingerprint())).collect();
-        let records = self.store.lock().await?;
+        let mut records = self.store.lock().await?;
         let changes = match &machine {
-            Some(machine) => records.join(now(), &secret, machine, &fingerprints)?,
+            Some(machine) => match records.join(now(), &secret, machine, &fingerprints) {
+                // Only a request with a valid token gets this error.
+                Err(AuthorityError::NameTaken { .. }) => {
+                    // Registrations of agents need the lock, and must not wait for the scan of all agents.
+                    drop(records);
+                    records = self.free_names(machine).await?;
+                    records.join(now(), &secret, machine, &fingerprints)?
+                }
+                changes => changes?,
+            },
             None => records.log_in(now(), &secret, &fingerprints)?,
         };
         let records = self.store.commit(records, changes).await?;

@@ -49,12 +49,14 @@ pub enum AuthorityError {
     #[error("the key belongs to another user; generate a new key")]
     KeyOfOtherUser,
     #[error(
-        "this machine has already joined as '{0}'; use that name, or run `mezzo cluster rm {0}`"
+        "this machine has already joined as '{0}'; use that name, or run `mezzo cluster rm {0}`, \
+         which ends its tasks and gives up its persistent volumes"
     )]
     KeyTaken(String),
     #[error(
         "the name or address '{name}' belongs to the machine '{owner}'; use another, or run `mezzo \
-         cluster rm {owner}` if this machine replaces it"
+         cluster rm {owner}` if this machine replaces it, which ends the tasks of '{owner}' and \
+         gives up its persistent volumes"
     )]
     NameTaken { name: String, owner: String },
     #[error("no {kind} matches '{name}'; `mezzo {command} ls` lists them")]
@@ -63,6 +65,16 @@ pub enum AuthorityError {
     Limit { items: &'static str, max: usize },
     #[error("'{0}' runs the leading master; run `mezzo master hand-over` first")]
     IsLeader(String),
+    #[error("this machine runs the last voting master; add another master first")]
+    LastMaster,
+    #[error(
+        "the cluster would lose its quorum, because only {live} of the other {remaining} masters \
+         can vote now; start the masters that `mezzo masters` shows as silent, or remove their \
+         machines permanently with `mezzo cluster rm`"
+    )]
+    NoQuorum { live: usize, remaining: usize },
+    #[error("agent {0} is still connected from this machine's address; stop that agent")]
+    AgentConnected(String),
     #[error("the master has not left the Raft group yet; check `mezzo masters`, and try again")]
     StillInGroup,
     #[error("this master is no longer the leader; try again")]
@@ -82,9 +94,16 @@ impl IntoResponse for AuthorityError {
                 StatusCode::FORBIDDEN
             }
             NotManaged | UnknownEndpoint | NotFound { .. } => StatusCode::NOT_FOUND,
-            KeyTaken(_) | NameTaken { .. } | Limit { .. } | IsLeader(_) => StatusCode::CONFLICT,
+            KeyTaken(_)
+            | NameTaken { .. }
+            | Limit { .. }
+            | IsLeader(_)
+            | LastMaster
+            | NoQuorum { .. } => StatusCode::CONFLICT,
             KeyRevoked | KeyUnknown | KeyOfOtherUser => StatusCode::GONE,
-            StillInGroup | NoLeader | Store(_) => StatusCode::SERVICE_UNAVAILABLE,
+            AgentConnected(_) | StillInGroup | NoLeader | Store(_) => {
+                StatusCode::SERVICE_UNAVAILABLE
+            }
         };
         (status, format!("{}\n", chain(&self))).into_response()
     }

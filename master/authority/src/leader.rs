@@ -3,10 +3,11 @@
 use std::fmt::Debug;
 
 use mezzo_enrollment::Machine;
+use mezzo_proto::v1::master::MasterStatus;
 use mezzo_proto::v1::state::{Call, Response};
 use tokio::sync::watch;
 
-use crate::AuthorityError;
+use crate::{Agents, AuthorityError};
 
 /// One term of the leading master.
 #[async_trait::async_trait]
@@ -22,6 +23,15 @@ pub trait Leader: Debug + Send + Sync {
 
     /// Returns the `host:port` of each master.
     fn masters(&self) -> watch::Receiver<Vec<String>>;
+
+    /// Returns the state of each master.
+    fn master_statuses(&self) -> Vec<MasterStatus>;
+
+    /// Returns all agents, after all earlier changes. The cost grows with the cluster.
+    async fn agents(&self) -> Result<Agents, AuthorityError>;
+
+    /// Marks an agent gone.
+    async fn mark_agent_gone(&self, id: &str) -> Result<(), AuthorityError>;
 
     /// Removes the masters on `machine`, and waits until they have left the Raft group.
     async fn remove_masters(&self, machine: &Machine) -> Result<(), AuthorityError>;

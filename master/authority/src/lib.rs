@@ -6,16 +6,20 @@
 //! | Module | Contents |
 //! |---|---|
 //! | `records` | the records and the rules for changing them, without I/O |
+//! | `agents`, `quorum` | the conditions for replacing a machine and for leaving, without I/O |
 //! | `store` | loads and commits the records, and publishes the roster |
 //! | `authority` | the API |
 //! | `leader` | the interface to the master |
 
+mod agents;
 mod authority;
 mod error;
 mod leader;
+mod quorum;
 mod records;
 mod store;
 
+pub use agents::{Agents, Presence};
 pub use authority::{Authority, REQUEST_BYTES_MAX};
 pub use error::AuthorityError;
 pub use leader::Leader;

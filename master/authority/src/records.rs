@@ -3,6 +3,7 @@
 //! A method that decides a request changes nothing. It returns [`Change`]s, which the caller commits and then passes to
 //! [`Records::apply`]. The argument `now` is the time since 1970.
 
+mod departures;
 mod joins;
 mod removals;
 #[cfg(test)]

@@ -8,18 +8,21 @@ use axum::response::{IntoResponse, Response};
 use mezzo_access::{AclsFlag, Caller};
 use mezzo_enrollment::Machine;
 use mezzo_http_server::read_body;
-use mezzo_master_authority::{Authority, AuthorityError, Leader, REQUEST_BYTES_MAX};
+use mezzo_master_authority::{Agents, Authority, AuthorityError, Leader, REQUEST_BYTES_MAX};
 use mezzo_master_core::OperatorCommand;
+use mezzo_proto::v1::master::MasterStatus;
 use mezzo_proto::v1::state;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::Context;
+use super::masters_service::statuses;
 use crate::cluster::addresses::Masters;
 use crate::cluster::membership;
 use crate::cluster::membership_requests::MembershipRequests;
 use crate::leader::handle::Handle;
 use crate::leader::leadership::SharedState;
+use crate::view::View;
 
 /// Time to wait for a master to leave the Raft group, which normally takes one commit.
 const DEPARTURE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -28,10 +31,11 @@ const DEPARTURE_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) fn authority(
     shared: &SharedState,
     handle: Handle,
+    view: View,
     masters: Masters,
     membership: MembershipRequests,
 ) -> Option<Arc<Authority>> {
-    let term = Term { handle, masters, membership, acls: shared.flags.access.acls.clone() };
+    let term = Term { handle, view, masters, membership, acls: shared.flags.access.acls.clone() };
     Authority::new(Arc::new(term), shared.upkeep.as_ref()?, shared.identity.roster())
 }
 
@@ -52,6 +56,7 @@ pub(super) async fn handle(context: Context, request: Request) -> Response {
 #[derive(Debug)]
 struct Term {
     handle: Handle,
+    view: View,
     masters: Masters,
     membership: MembershipRequests,
     acls: Option<AclsFlag>,
@@ -81,17 +86,37 @@ impl Leader for Term {
         self.masters.watch_addresses()
     }
 
+    fn master_statuses(&self) -> Vec<MasterStatus> {
+        statuses(&self.masters, &self.membership)
+    }
+
+    async fn agents(&self) -> Result<Agents, AuthorityError> {
+        self.confirm().await?;
+        let view = self.view.clone();
+        let agents = tokio::task::spawn_blocking(move || view.agents_by_host()).await;
+        agents.map_err(|error| AuthorityError::Store(error.into()))
+    }
+
+    async fn mark_agent_gone(&self, id: &str) -> Result<(), AuthorityError> {
+        let answer = self.handle.mark_agent_gone(id.into()).await;
+        let result = answer.map_err(|_| AuthorityError::NoLeader)?;
+        result.map(drop).map_err(|refusal| AuthorityError::Store(refusal.into()))
+    }
+
     async fn remove_masters(&self, machine: &Machine) -> Result<(), AuthorityError> {
         for (node_id, master) in self.masters.all() {
-            let (host, _) = master.address.rsplit_once(':').unwrap_or_default();
-            if Machine::canonical_host(host).is_ok_and(|host| machine.hosts.contains(&host)) {
+            if machine.has_address(&master.address) {
                 let answer = self.handle.execute(OperatorCommand::RemoveMaster(node_id)).await;
                 let result = answer.map_err(|_| AuthorityError::NoLeader)?;
                 result.map_err(|refusal| AuthorityError::Store(refusal.into()))?;
             }
         }
         let departed = membership::departures_finished(&self.masters, &self.membership);
-        timeout(DEPARTURE_TIMEOUT, departed).await.map_err(|_| AuthorityError::StillInGroup)
+        tokio::select! {
+            done = timeout(DEPARTURE_TIMEOUT, departed) => done.map_err(|_| AuthorityError::StillInGroup),
+            // A leaving leader hands over, and the caller then repeats the request at the next leader.
+            () = self.handle.gone() => Err(AuthorityError::NoLeader),
+        }
     }
 
     fn acls(&self) -> Option<String> {

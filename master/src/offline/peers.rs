@@ -59,13 +59,15 @@ impl StoredMembership {
         if self.is_alone() {
             return format!(
                 "run `mezzo master repair --work-dir {dir}` to see what can be recovered, or \
-                 move {dir} away and restore a backup: `mezzo log restore FILE --work-dir {dir}`"
+                 move {dir} away and restore a backup, which loses all later changes: \
+                 `mezzo log restore FILE --work-dir {dir}`"
             );
         }
         format!(
             "the other masters have all the data: delete {dir} and join the cluster again with \
              `mezzo master join {} --work-dir {dir}`; only if the other masters are permanently \
-             lost, run `mezzo master recover-from-minority --work-dir {dir}`",
+             lost, run `mezzo master recover-from-minority --work-dir {dir}`, which loses the changes \
+             that only they had",
             self.addresses()
         )
     }

@@ -124,8 +124,8 @@ impl fmt::Display for Recovery {
         )?;
         writeln!(
             f,
-            "  next step: delete the other masters' work directories; starting them with their old data \
-             would create two clusters"
+            "  next step: delete the other masters' work directories, with the last copies of the lost \
+             changes; starting them with their old data would create two clusters"
         )?;
         let Some(old_store_path) = &report.replaced else { return Ok(()) };
         let address = membership.address.as_deref().unwrap_or("HOST:PORT");

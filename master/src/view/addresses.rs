@@ -1,10 +1,15 @@
-//! Tells the relay where agents, tasks and frameworks are.
+//! Tells the relay and the authority where agents, tasks and frameworks are.
+
+use std::time::Duration;
 
 use mezzo_access::Caller;
-use mezzo_master_core::FrameworkOwner;
+use mezzo_master_authority::{self as authority, Presence};
+use mezzo_master_core::{AgentState, FrameworkOwner};
 use mezzo_master_relay::{Registration, TaskRoute};
 
 use super::View;
+use super::pages::Pages;
+use super::state::Agents;
 use super::visibility::Viewer;
 
 impl View {
@@ -16,6 +21,26 @@ impl View {
             Ok(ip) => format!("[{ip}]:{}", info.port()),
             Err(_) => format!("{}:{}", info.hostname, info.port()),
         })
+    }
+
+    /// Returns the state of all agents.
+    pub(crate) fn agents_by_host(&self) -> authority::Agents {
+        let Agents { registered, recovered, unreachable, gone } = self.lock().agents.clone();
+        let mut agents = authority::Agents::default();
+        for agent in [registered, recovered, unreachable, gone].iter().flat_map(Pages::iter) {
+            let facts = &agent.facts;
+            let Some(id) = &facts.info.id else { continue };
+            let since = Duration::from_nanos(facts.since_unix_ns.try_into().unwrap_or(0));
+            let presence = match facts.state {
+                AgentState::Active => Presence::Connected,
+                AgentState::Disconnected | AgentState::Recovered | AgentState::Unreachable => {
+                    Presence::Absent
+                }
+                AgentState::Gone => Presence::Gone(since),
+            };
+            agents.insert(&facts.info.hostname, &id.value, presence);
+        }
+        agents
     }
 
     /// Locates the latest run of a task that `caller` may view.

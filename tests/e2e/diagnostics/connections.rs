@@ -1,27 +1,20 @@
 //! The checks of settings, certificates, connections and clocks.
 
 use std::fs;
-use std::process::Command;
 
 use anyhow::Result;
-use mezzo_tests::{Cluster, JoinedCluster, Masters, Options, eventually, output};
+use mezzo_tests::{Cluster, JoinedCluster, Masters, Options, WrongClock, eventually};
 use nix::sys::signal::Signal::SIGKILL;
 
 use super::{Report, check_agent, doctor};
-use crate::images::succeeded;
 use crate::security::access::Certificates;
 
 /// Checks a daemon that has the TLS flags `tls`, with a clock that is ahead by `hours`.
 fn doctor_at(hours: i32, daemon: &[&str], tls: &[String]) -> Result<Report> {
-    let directory = tempfile::tempdir()?;
-    let library = directory.path().join("wrong_clock.so");
-    let source = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/diagnostics/wrong_clock.c");
-    succeeded(&output(Command::new("cc").args(["-shared", "-fPIC", source, "-o"]).arg(&library))?);
+    let clock = WrongClock::new(hours)?;
+    let [library, offset] = clock.environment().map(|(name, value)| format!("{name}={value}"));
     let line = Vec::from_iter(daemon.iter().copied().chain(tls.iter().map(String::as_str)));
-    doctor(
-        &[&format!("LD_PRELOAD={}", library.display()), &format!("CLOCK_OFFSET_HOURS={hours}")],
-        &line,
-    )
+    doctor(&[&library, &offset], &line)
 }
 
 #[test]

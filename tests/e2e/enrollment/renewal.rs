@@ -5,7 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::Result;
 use mezzo_enrollment::{Ca, Certified, Directory, Holder};
-use mezzo_tests::{JoinedCluster, Machine, eventually};
+use mezzo_tests::{JoinedCluster, Machine, WrongClock, eventually, retry};
 use rcgen::KeyPair;
 
 use super::{ADMIN, Curl, deploy, directory, metrics_urls, unix_time, wait_until_after};
@@ -102,4 +102,23 @@ fn cluster_returns_after_all_certificates_have_expired() -> Result<()> {
     agent.launch(&["cluster", "join", &token])?;
     first.start(&["cluster", "init"])?;
     assert_cluster_works(first, &task)
+}
+
+#[test]
+fn corrected_clock_repairs_all_certificates() -> Result<()> {
+    let clock = WrongClock::new(3)?;
+    let first = JoinedCluster::init_with(&["--agent"], &clock.environment())?.first;
+    let task = deploy(&first, "web")?;
+
+    clock.set(0)?;
+    retry("the master", || first.run(&["agents"]))?;
+    // Unlike rustls, curl also checks the validity of the CA.
+    let client = Curl::with_certificate(&first, Holder::Admin)?;
+    for url in metrics_urls(&[&first], &first) {
+        client.wait_for("200", &url)?;
+    }
+
+    // The correction of a clock that was behind expires the certificates.
+    clock.set(40 * 24)?;
+    assert_cluster_works(&first, &task)
 }

@@ -129,3 +129,24 @@ fn only_administrators_manage_the_cluster() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+fn new_machine_takes_the_address_of_a_gone_agent() -> Result<()> {
+    let mut cluster = JoinedCluster::init(&[])?;
+    let token = cluster.token(&["agent"])?;
+    let (mut machine, first) = (cluster.join(&token)?, &cluster.first);
+    let old_id = first.rows(&["agents"])?[0]["agent_id"].as_str().unwrap().to_owned();
+    let old_key = directory(&machine, Holder::Agent)?;
+    machine.power_off()?;
+    machine.reconnect()?;
+    for variable in ["MEZZO_CONFIG_DIR", "MEZZO_WORK_DIR", "MEZZO_RUNTIME_DIR"] {
+        machine.set_variable(variable, machine.directory().join(variable).to_str().unwrap());
+    }
+    assert_contains(&machine.start_again().unwrap_err().to_string(), "belongs to the machine");
+
+    first.run(&["mark-agent-gone", &old_id])?;
+    machine.start_again()?;
+    first.run(&["run", "--", "true"])?;
+    Curl::with_key_in(&machine, Holder::Agent, &old_key)?
+        .wait_for("401", &url(first, "5050/version"))
+}

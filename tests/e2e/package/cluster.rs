@@ -1,4 +1,4 @@
-//! `mezzo cluster init` and `mezzo cluster join` with the packaged systemd units.
+//! `mezzo cluster init`, `join` and `reset` with the packaged systemd units.
 
 use std::path::Path;
 
@@ -64,5 +64,36 @@ fn init_and_join_start_the_units() -> Result<()> {
     shell(&second, &join);
     wait_for(&mut first, "mezzo run -- true")?;
     assert_eq!(shell(&second, "pgrep --full --exact 'sleep 1000'"), task);
+    Ok(())
+}
+
+#[test]
+fn reset_disables_the_units_and_keeps_volumes() -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    let package = dist(1, directory.path());
+    let (mut first, second) = (boot_with(&package)?, boot_with(&package)?);
+    first.connect(&second)?;
+    first
+        .write("/etc/default/mezzo-agent", "MEZZO_AGENT_OPTIONS=\"--work-dir /var/lib/tasks\"\n")?;
+    shell(&first, "mezzo cluster init && mezzo cluster init --agent");
+    shell(&second, &shell(&first, "mezzo cluster token create master"));
+    wait_for(&mut first, "mezzo masters | grep following")?;
+    shell(&first, "mezzo run -v notes:data -- sh -c 'echo kept >data/file'");
+    shell(&first, "mezzo app create nap --wait -- sleep 1000");
+
+    let report = shell(&first, "mezzo cluster reset --yes");
+    assert!(report.contains("/var/lib/tasks/volumes/named/"), "{report}");
+    for unit in [MASTER, MARATHON, SERVICES, AGENT] {
+        assert!(!is_active(&first, unit));
+        assert_eq!(property(&first, unit, "UnitFileState"), "disabled");
+    }
+    wait_for(&mut first, "! pgrep '^(mezzo|sleep)'")?;
+
+    shell(&first, &shell(&second, "mezzo cluster token create agent"));
+    assert_eq!(shell(&second, "mezzo run -v notes:data -- cat data/file"), "kept");
+
+    shell(&second, "mezzo cluster reset --yes --force && mezzo cluster init");
+    // The agent's cluster no longer exists.
+    shell(&first, "! mezzo cluster reset --yes && mezzo cluster reset --yes --force");
     Ok(())
 }

@@ -242,6 +242,20 @@ fn task_survives_package_restart_upgrade_and_removal() {
     let settings = machine.read("/etc/default/mezzo-agent").expect("the file should be readable");
     assert!(text(&settings).contains("cpus:2"), "the upgrade should keep the settings");
 
+    // An agent that refuses to start must not make the upgrade fail.
+    let configure_with_cpus = |cpus: &str| {
+        let settings = text(&settings).replace("cpus:2", cpus);
+        machine.write("/etc/default/mezzo-agent", &settings).expect("the write should succeed");
+    };
+    configure_with_cpus("cpus:1");
+    machine.run_ok(&["/var/lib/dpkg/info/mezzo.postinst", "configure", "1"]);
+    assert!(!is_active(&machine, AGENT));
+    configure_with_cpus("cpus:2");
+    machine
+        .wait("systemd to restart the agent", |machine| is_active(machine, AGENT).then_some(()))
+        .expect("the wait should succeed");
+    assert_task_survived(&mut machine, "after a refused start");
+
     // Stop the agent. The task must keep running, and the agent must recover it at the next start.
     machine.run_ok(&["systemctl", "stop", AGENT]);
     assert_eq!(property(&machine, AGENT, "ActiveState"), "inactive");

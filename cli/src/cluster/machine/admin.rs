@@ -1,4 +1,4 @@
-//! The administrator on a master's machine: root's context, and the first tokens.
+//! The administrator on a master's machine: root's context, the first tokens, and a later agent.
 
 use std::time::Duration;
 
@@ -7,6 +7,7 @@ use mezzo_enrollment::{Client, Holder, Purpose};
 use mezzo_sdk::Identity;
 
 use super::config_dir::ConfigDir;
+use super::node::Node;
 use crate::cluster::login;
 use crate::cluster::tokens::command_for;
 use crate::context::{Context, ContextName, ContextsFile};
@@ -16,6 +17,8 @@ use crate::quantity::age;
 
 /// Name of root's context, and of the first user.
 const NAME: &str = "admin";
+/// Lifetime of a token that this process uses at once; enough for a few elections.
+const OWN_TOKEN_TTL: Duration = Duration::from_mins(2);
 
 /// Makes the calling user's later commands act as an administrator.
 pub(super) fn save_context(config: &ConfigDir) -> Result<(), Failure> {
@@ -28,13 +31,31 @@ pub(super) fn save_context(config: &ConfigDir) -> Result<(), Failure> {
     login::save_context(&ContextsFile::locate()?, &name, context)
 }
 
+/// Removes the calling user's contexts that use this machine's key.
+pub(super) fn remove_context(config: &ConfigDir) -> Result<(), Failure> {
+    let key = config.identity(Holder::Admin).identity_flags().tls_key;
+    ContextsFile::locate()?.update(|stored| {
+        stored.contexts.retain(|_, context| context.tls_key != key);
+        stored.current.take_if(|name| !stored.contexts.contains_key(name));
+        Ok(())
+    })
+}
+
+/// Gets the certificate of an agent that was added to a master's machine. Does nothing if the agent has a certificate.
+pub(super) async fn enroll_agent(config: &ConfigDir, node: &Node) -> Result<(), Failure> {
+    if !node.is_master || config.identity(Holder::Agent).is_enrolled() {
+        return Ok(());
+    }
+    let (token, _) = client(config).await?.create_token(Purpose::Master, OWN_TOKEN_TTL).await?;
+    // The masters recognise the machine by root's key. The other directories belong to running daemons.
+    let identities = [Holder::Admin, Holder::Agent].map(|holder| (holder, config.identity(holder)));
+    mezzo_enrollment::join(&token, Some(&node.names()), &identities).await?;
+    Ok(())
+}
+
 /// Adds the first user, and prints the commands that complete a cluster of three masters.
 pub(super) async fn print_first_tokens(config: &ConfigDir, ttl: Duration) -> Result<(), Failure> {
-    let directory = config.identity(Holder::Admin);
-    let flags = directory.identity_flags();
-    mezzo_enrollment::renew_if_due(&flags).await?;
-    let identity = Identity::read(&flags).map_err(|error| Failure::of(&error))?;
-    let client = Client::new(identity, &directory.master_flag())?;
+    let client = client(config).await?;
     client.put_user(NAME, grant()?).await?;
     let mut text = String::new();
     for (purpose, instruction) in [
@@ -50,6 +71,18 @@ pub(super) async fn print_first_tokens(config: &ConfigDir, ttl: Duration) -> Res
         "{text}\nKeep the tokens secret. They expire in {}.\n",
         age(ttl.as_secs_f64())
     ))
+}
+
+async fn client(config: &ConfigDir) -> Result<Client, Failure> {
+    let flags = config.identity(Holder::Admin).identity_flags();
+    // The master has just started, so an election may be in progress. The old certificate is usually still valid.
+    if let Err(error) = mezzo_enrollment::renew_if_due(&flags).await
+        && !error.is_temporary()
+    {
+        return Err(error.into());
+    }
+    let identity = Identity::read(&flags).map_err(|error| Failure::of(&error))?;
+    Ok(Client::new(identity, &config.identity(Holder::Master).master_flag())?)
 }
 
 fn grant() -> Result<Grant, Failure> {

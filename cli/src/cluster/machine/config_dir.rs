@@ -3,21 +3,25 @@
 //! | Path | Content |
 //! |---|---|
 //! | `cluster.json` | the [`Record`] |
+//! | `foreground.json` | the [`Inherited`] settings, if the last start used `--foreground` |
 //! | `acls.json` | the ACLs of all daemons |
 //! | `DAEMON.env` | a daemon's [`Settings`], one `NAME=value` per line |
 //! | `DAEMON/`, `admin/` | the key and certificate of a daemon, or of root's commands |
 
 use std::fs::{self, DirBuilder, File, Permissions, TryLockError};
 use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use mezzo_access::{Fingerprint, create_and_check, create_owner_writable};
 use mezzo_enrollment::{Directory, Holder};
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tempfile::NamedTempFile;
 
 use super::daemon::{Daemon, Settings};
+use super::environment::Inherited;
+use super::lock::Lock;
 use super::node::Node;
 use crate::certs::replaceable_message;
 use crate::failure::{Failure, warn};
@@ -25,6 +29,7 @@ use crate::failure::{Failure, warn};
 /// The directory that the packaged systemd units read.
 pub(crate) const DEFAULT_PATH: &str = "/etc/mezzo";
 const RECORD: &str = "cluster.json";
+const INHERITED: &str = "foreground.json";
 
 /// The proof that a machine is completely configured.
 #[derive(Debug, Serialize, Deserialize)]
@@ -33,6 +38,34 @@ pub(super) struct Record {
     pub(super) ca: Fingerprint,
     pub(super) node: Node,
     pub(super) origin: Origin,
+    /// The progress of an unfinished `mezzo cluster reset`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) reset: Option<ResetStage>,
+}
+
+impl Record {
+    /// Returns the error for a command that contradicts this record. `cluster` is a phrase such as "another cluster".
+    pub(super) fn conflict(&self, cluster: &str) -> Failure {
+        let mut hint =
+            "to set it up again, run `mezzo cluster reset`, which first lists what is lost"
+                .to_owned();
+        if !self.node.is_agent {
+            hint += "; to run tasks beside the master, pass --agent and a token of its cluster to `mezzo cluster join`";
+        }
+        Failure::new(format!("this machine is already {} in {cluster}", self.node)).hint(hint)
+    }
+}
+
+/// A point of a reset after which the daemons cannot start again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum ResetStage {
+    /// The master is out of the Raft group.
+    MasterRemoved,
+    /// The daemons and tasks have ended.
+    Stopped,
+    /// Only the keys and settings are left.
+    Erased,
 }
 
 /// The command that has configured the machine.
@@ -45,12 +78,18 @@ pub(super) enum Origin {
 
 pub(super) struct ConfigDir {
     path: PathBuf,
-    _lock: File,
+    pub(super) lock: Lock,
 }
 
 impl ConfigDir {
     /// Creates the directory, and locks it against concurrent commands.
     pub(super) fn open(path: &Path) -> Result<Self, Failure> {
+        let config = Self::open_unlocked(path)?;
+        config.acquire_lock()?;
+        Ok(config)
+    }
+
+    pub(super) fn open_unlocked(path: &Path) -> Result<Self, Failure> {
         let failed = |error: &dyn std::error::Error| {
             Failure::from_error(format!("could not use the directory {}", path.display()), error)
                 .hint("run this command as root, or choose another --config-dir")
@@ -61,38 +100,53 @@ impl ConfigDir {
             warn(&replaceable_message(&shared));
         }
         let path = path.canonicalize().map_err(|error| failed(&error))?;
-        let lock = File::options().create(true).append(true).mode(0o600).open(path.join(".lock"));
-        let lock = lock.map_err(|error| failed(&error))?;
-        match lock.try_lock() {
-            Ok(()) => Ok(Self { path, _lock: lock }),
-            Err(TryLockError::WouldBlock) => Err(Failure::new(format!(
+        let lock = Lock::open(&path).map_err(|error| failed(&error))?;
+        Ok(Self { path, lock })
+    }
+
+    pub(super) fn acquire_lock(&self) -> Result<(), Failure> {
+        self.lock.try_acquire().map_err(|error| match error {
+            TryLockError::WouldBlock => Failure::new(format!(
                 "another `mezzo cluster` command is using {}; stop that command first",
-                path.display()
-            ))),
-            Err(error) => Err(failed(&error)),
-        }
+                self.path.display()
+            )),
+            TryLockError::Error(error) => file_failure("lock", &self.path, &error),
+        })
     }
 
     pub(super) fn record(&self) -> Result<Option<Record>, Failure> {
-        let path = self.path.join(RECORD);
-        match fs::read(&path).and_then(|json| Ok(serde_json::from_slice(&json)?)) {
-            Ok(record) => Ok(Some(record)),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(file_failure("read", &path, &error)),
-        }
+        self.read_json(RECORD)
+    }
+
+    pub(super) fn inherited(&self) -> Result<Option<Inherited>, Failure> {
+        self.read_json(INHERITED)
+    }
+
+    /// Records that this process runs the daemons.
+    pub(super) fn use_foreground(&self) -> Result<(), Failure> {
+        let json = serde_json::to_string(&Inherited::from_process());
+        let json = json.map_err(|error| Failure::of(&error))?;
+        // The variables may contain passwords.
+        self.write_with_mode(&self.path.join(INHERITED), &json, 0o600)?;
+        self.lock.become_supervisor().map_err(|error| file_failure("lock", &self.path, &error))
+    }
+
+    /// Records that systemd runs the daemons.
+    pub(super) fn use_systemd(&self) -> Result<(), Failure> {
+        remove(&self.path.join(INHERITED))
+    }
+
+    /// Deletes the files of `node`. The record goes last, so that the command can be repeated.
+    pub(super) fn erase(&self, node: &Node) -> Result<(), Failure> {
+        node.holders().try_for_each(|holder| remove(self.identity(holder).path()))?;
+        node.daemons().try_for_each(|daemon| remove(&self.settings_path(daemon)))?;
+        remove(&self.acls_path())?;
+        remove(&self.path.join(INHERITED))?;
+        remove(&self.path.join(RECORD))
     }
 
     pub(super) fn save(&self, record: &Record) -> Result<(), Failure> {
         self.write(&self.path.join(RECORD), &format!("{}\n", serde_json::json!(record)))
-    }
-
-    /// Returns the error for a command that contradicts `record`. `cluster` is a phrase such as "another cluster".
-    pub(super) fn occupied(&self, record: &Record, cluster: &str) -> Failure {
-        Failure::new(format!("this machine is already {} in {cluster}", record.node)).hint(format!(
-            "to set it up again, remove it with `mezzo cluster rm`, stop its daemons, and move {} and \
-             /var/lib/mezzo away",
-            self.path.display()
-        ))
     }
 
     pub(super) fn identity(&self, holder: Holder) -> Directory {
@@ -111,8 +165,7 @@ impl ConfigDir {
             created.map_err(|error| file_failure("create", directory.path(), &error))?;
             Ok((holder, directory))
         };
-        let admin = node.is_master.then_some(Holder::Admin);
-        node.daemons().map(Daemon::holder).chain(admin).map(create).collect()
+        node.holders().map(create).collect()
     }
 
     pub(super) fn acls_path(&self) -> PathBuf {
@@ -153,17 +206,41 @@ impl ConfigDir {
         self.path.join(daemon.name()).with_extension("env")
     }
 
+    fn read_json<T: DeserializeOwned>(&self, name: &str) -> Result<Option<T>, Failure> {
+        let path = self.path.join(name);
+        match fs::read(&path).and_then(|json| Ok(serde_json::from_slice(&json)?)) {
+            Ok(value) => Ok(Some(value)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(file_failure("read", &path, &error)),
+        }
+    }
+
     /// Replaces a file atomically. All users can read it.
     fn write(&self, path: &Path, text: &str) -> Result<(), Failure> {
+        self.write_with_mode(path, text, 0o644)
+    }
+
+    fn write_with_mode(&self, path: &Path, text: &str, mode: u32) -> Result<(), Failure> {
         let replace = || {
             let mut file = NamedTempFile::new_in(&self.path)?;
             file.write_all(text.as_bytes())?;
-            file.as_file().set_permissions(Permissions::from_mode(0o644))?;
+            file.as_file().set_permissions(Permissions::from_mode(mode))?;
             file.as_file().sync_all()?;
             file.persist(path)?;
             File::open(&self.path)?.sync_all()
         };
         replace().map_err(|error| file_failure("write", path, &error))
+    }
+}
+
+/// Deletes a file or a directory, if it exists.
+fn remove(path: &Path) -> Result<(), Failure> {
+    let removed = if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
+    match removed {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            Err(file_failure("delete", path, &error))
+        }
+        _ => Ok(()),
     }
 }
 

@@ -14,14 +14,13 @@ use tokio::task::JoinSet;
 
 use super::config_dir::ConfigDir;
 use super::daemon::Daemon;
+use super::environment::CLIENT_VARIABLES;
 use crate::daemon::SUPERVISOR_VARIABLE;
 use crate::failure::{Failure, warn};
 
 const RESTART_DELAY: Duration = Duration::from_secs(1);
 /// Exit code for invalid flags, which a restart cannot fix.
 const USAGE_ERROR: i32 = 2;
-/// Variables with the operator's own credentials, which a daemon must not inherit.
-const CLIENT_VARIABLES: [&str; 3] = ["MEZZO_CREDENTIAL", "MEZZO_JOIN_TOKEN", "MEZZO_TOKEN"];
 
 /// The parent of this machine's daemons.
 #[derive(Default)]

@@ -5,15 +5,21 @@
 //!
 //! - `node`: this machine's address and daemons
 //! - `daemon`: the names and settings of each daemon
-//! - `config_dir`: the files in `/etc/mezzo`
+//! - `config_dir`, `lock`: the files in `/etc/mezzo`
+//! - `environment`: the operator's own settings
 //! - `admin`: root's context, and the first tokens
 //! - `systemd`, `foreground`: the two ways to run the daemons
+//! - `reset`, `reset_step`: `mezzo cluster reset`, which undoes both commands
 
 mod admin;
 mod config_dir;
 mod daemon;
+pub(crate) mod environment;
 mod foreground;
+mod lock;
 mod node;
+pub(super) mod reset;
+pub(super) mod reset_step;
 mod systemd;
 
 use std::path::PathBuf;
@@ -77,7 +83,12 @@ pub(super) async fn init(arguments: InitArguments) -> Result<(), Failure> {
         Some(record) if record.node == node && matches!(record.origin, Origin::Init { .. }) => {
             record
         }
-        Some(record) => return Err(config.occupied(&record, "a cluster")),
+        Some(record)
+            if node.adds_agent_to(&record.node) && matches!(record.origin, Origin::Init { .. }) =>
+        {
+            add_agent(&config, record)?
+        }
+        Some(record) => return Err(record.conflict("a cluster")),
         None => create_cluster(&config, &node, certificate_lifetime.unwrap_or(DEFAULT_LIFETIME))?,
     };
     let announce = async {
@@ -95,8 +106,12 @@ fn create_cluster(config: &ConfigDir, node: &Node, lifetime: Duration) -> Result
     let identities = config.create_identities(node)?;
     mezzo_enrollment::init(&node.names(), &node.master_address(), lifetime, &identities)?;
     let ca = config.identity(Holder::Master).ca()?.fingerprint();
-    let record =
-        Record { ca, node: node.clone(), origin: Origin::Init { has_printed_tokens: false } };
+    let record = Record {
+        ca,
+        node: node.clone(),
+        origin: Origin::Init { has_printed_tokens: false },
+        reset: None,
+    };
     configure(config, &record, CLUSTER_ACLS, &[])?;
     Ok(record)
 }
@@ -113,19 +128,33 @@ pub(super) async fn join(arguments: JoinArguments) -> Result<(), Failure> {
     let origin = Origin::Join { token_id: token.secret.id() };
     match previous {
         Some(record) if record.ca != token.ca => {
-            return Err(config.occupied(&record, "another cluster"));
+            return Err(record.conflict("another cluster"));
         }
-        Some(record) if record.node != node => return Err(config.occupied(&record, "this cluster")),
+        Some(record) if node.adds_agent_to(&record.node) => {
+            add_agent(&config, record)?;
+        }
+        Some(record) if record.node != node => return Err(record.conflict("this cluster")),
+        // The command that has added the agent is repeated.
+        Some(_) if node.is_master && token.kind == TokenKind::Agent => {}
         Some(record) if record.origin == origin => {}
         _ => {
             let identities = config.create_identities(&node)?;
             let joined = mezzo_enrollment::join(&token, Some(&node.names()), &identities).await?;
             let acls = joined.acls.as_deref().unwrap_or(CLUSTER_ACLS);
-            let record = Record { ca: token.ca, node: node.clone(), origin };
+            let record = Record { ca: token.ca, node: node.clone(), origin, reset: None };
             configure(&config, &record, acls, &joined.masters)?;
         }
     }
     start.run(&config, &node, async { print_text(&format!("This machine is {node}.\n")) }).await
+}
+
+/// Adds an agent to a master's machine. The agent gets its certificate when the master runs.
+fn add_agent(config: &ConfigDir, mut record: Record) -> Result<Record, Failure> {
+    record.node.is_agent = true;
+    config.create_identities(&record.node)?;
+    config.save_settings(Daemon::Agent, &Daemon::Agent.settings(config, &record.node, &[]))?;
+    config.save(&record)?;
+    Ok(record)
 }
 
 /// Writes all files but the certificates. `peers` are the masters that a master joins.
@@ -153,6 +182,10 @@ impl StartFlags {
         }
         let config = ConfigDir::open(&self.config_dir)?;
         let record = config.record()?;
+        if record.as_ref().is_some_and(|record| record.reset.is_some()) {
+            return Err(Failure::new("the reset of this machine has not finished")
+                .hint("repeat `mezzo cluster reset`"));
+        }
         if !self.foreground && record.is_none() {
             systemd::check_stopped()?;
         }
@@ -167,14 +200,15 @@ impl StartFlags {
         announce: impl Future<Output = Result<(), Failure>>,
     ) -> Result<(), Failure> {
         if !self.foreground {
-            node.daemons().try_for_each(|daemon| systemd::start(config, daemon))?;
+            config.use_systemd()?;
+            start_daemons(config, node, async |daemon| systemd::start(config, daemon)).await?;
             return announce.await;
         }
         let (mut signals, mut supervisor) = (Signals::listen()?, Supervisor::default());
+        config.use_foreground()?;
         let serve = async {
-            for daemon in node.daemons() {
-                supervisor.start(config, daemon).await?;
-            }
+            start_daemons(config, node, async |daemon| supervisor.start(config, daemon).await)
+                .await?;
             announce.await?;
             print_text("ready\n")?;
             supervisor.wait().await
@@ -188,4 +222,18 @@ impl StartFlags {
         supervisor.stop().await;
         outcome
     }
+}
+
+async fn start_daemons(
+    config: &ConfigDir,
+    node: &Node,
+    mut start: impl AsyncFnMut(Daemon) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    for daemon in node.daemons() {
+        if daemon == Daemon::Agent {
+            admin::enroll_agent(config, node).await?;
+        }
+        start(daemon).await?;
+    }
+    Ok(())
 }

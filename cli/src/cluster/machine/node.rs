@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket}
 use std::{fmt, io};
 
 use mezzo_access::is_local_address;
-use mezzo_enrollment::{Machine, TokenKind};
+use mezzo_enrollment::{Holder, Machine, TokenKind};
 use serde::{Deserialize, Serialize};
 
 use super::daemon::Daemon;
@@ -28,7 +28,7 @@ pub(super) struct NodeFlags {
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     master_port: Option<u16>,
 
-    /// Also run tasks on this master's machine.
+    /// Also run tasks on this master's machine. You can add this flag later.
     #[arg(long)]
     agent: bool,
 }
@@ -62,7 +62,8 @@ impl NodeFlags {
                 .master_port
                 .or(previous.map(|node| node.master_port))
                 .unwrap_or(DEFAULT_PORT),
-            is_master: kind == TokenKind::Master,
+            is_master: kind == TokenKind::Master
+                || (self.agent && previous.is_some_and(|node| node.is_master)),
             is_agent: kind == TokenKind::Agent
                 || self.agent
                 || previous.is_some_and(|node| node.is_agent),
@@ -93,7 +94,7 @@ pub(super) struct Node {
     pub(super) hostname: String,
     pub(super) master_port: u16,
     pub(super) is_master: bool,
-    is_agent: bool,
+    pub(super) is_agent: bool,
 }
 
 impl Node {
@@ -103,6 +104,16 @@ impl Node {
             Daemon::Agent => self.is_agent,
             Daemon::Master | Daemon::Apps | Daemon::Services => self.is_master,
         })
+    }
+
+    /// Returns the holders of this machine's keys.
+    pub(super) fn holders(&self) -> impl Iterator<Item = Holder> {
+        self.daemons().map(Daemon::holder).chain(self.is_master.then_some(Holder::Admin))
+    }
+
+    /// Returns whether this node is `previous` with an agent added.
+    pub(super) fn adds_agent_to(&self, previous: &Self) -> bool {
+        self.is_agent && Self { is_agent: false, ..self.clone() } == *previous
     }
 
     pub(super) fn names(&self) -> Machine {

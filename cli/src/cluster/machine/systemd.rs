@@ -8,7 +8,8 @@ use std::{fs, io};
 use nix::unistd::{User, geteuid};
 
 use super::config_dir::{ConfigDir, DEFAULT_PATH, file_failure};
-use super::daemon::Daemon;
+use super::daemon::{Daemon, Settings};
+use super::environment;
 use crate::failure::{Failure, note};
 
 /// Checks that this process can start the units, and that they read `config_dir`.
@@ -52,7 +53,8 @@ pub(super) fn check_stopped() -> Result<(), Failure> {
             return Err(Failure::new(format!("the {daemon} already runs with other settings"))
                 .hint(format!(
                     "to replace it, run `systemctl disable --now {unit}`, remove its flags from \
-                 /etc/default/{unit}, and move /var/lib/mezzo away"
+                 /etc/default/{unit}, and move /var/lib/mezzo away; that directory holds the old \
+                 cluster's state and all volumes"
                 )));
         }
     }
@@ -74,6 +76,21 @@ pub(super) fn start(config: &ConfigDir, daemon: Daemon) -> Result<(), Failure> {
     })?;
     note(&format!("started {unit}"));
     Ok(())
+}
+
+/// Disables and stops a daemon.
+pub(super) fn stop(daemon: Daemon) -> Result<(), Failure> {
+    systemctl(&["disable", "--now", &unit(daemon)])?;
+    if daemon == Daemon::Agent {
+        systemctl(&["stop", "mezzo-shutdown"])?;
+    }
+    Ok(())
+}
+
+/// Returns the operator's settings of a daemon, which override the generated settings.
+pub(super) fn overrides(daemon: Daemon) -> Result<Settings, Failure> {
+    let path = Path::new("/etc/default").join(unit(daemon));
+    if path.exists() { environment::read_file(&path) } else { Ok(Settings::new()) }
 }
 
 /// Gives a directory and its files to `user`. Follows no links, because that user may have created them.

@@ -36,12 +36,12 @@ impl Records {
             return Err(AuthorityError::TokenKind(kind));
         }
         let used = token.redeem(now, &Vec::from_iter(keys.values().copied()));
-        let mut member = Member { machine, keys: keys.clone(), joined: now.as_secs() };
+        let mut member = Member::new(machine, keys.clone(), now);
         if let Some(own) = own {
             // Keep the earlier hosts reserved, because certificates that contain them are still valid.
             member.machine.hosts.extend(own.machine.hosts.clone());
             member.keys.extend(&own.keys);
-            member = Member { machine: member.machine.normalized()?, joined: own.joined, ..member };
+            member = Member { machine: member.machine.normalized()?, keys: member.keys, ..*own };
             if member == *own {
                 return Ok(used.into_iter().flatten().collect());
             }

@@ -3,6 +3,7 @@ use mezzo_enrollment::{Purpose, Secret};
 
 use super::*;
 use crate::AuthorityError::*;
+use crate::{Agents, Presence};
 
 const DAY: Duration = Duration::from_hours(24);
 
@@ -61,6 +62,11 @@ impl Cluster {
     fn remove_machine(&mut self, name: &str) {
         self.commit(|records, now| Ok(records.remove_machine(now, records.machine(name)?)))
             .unwrap();
+    }
+
+    fn free_names(&mut self, [name, host]: [&str; 2], agents: &Agents) -> Result<()> {
+        let machine = Machine { name: name.to_owned(), hosts: vec![host.to_owned()] };
+        self.commit(|records, now| records.depart(now, &records.gone_owners(&machine, agents)?))
     }
 
     fn remove_user(&mut self, name: &str) {
@@ -189,12 +195,75 @@ fn restore_does_not_undo_removals() {
     assert!(restored.records.machines().is_empty());
 }
 
+/// Returns a cluster with the machines `a` and `m`. Both have an agent, and `m` also has a master.
+fn two_machines() -> Cluster {
+    let mut cluster = Cluster::new();
+    let [agent, master] = [Purpose::Agent, Purpose::Master].map(|purpose| cluster.token(purpose));
+    cluster.join(&agent, ["a"; 2], &[(Holder::Agent, 1)]).unwrap();
+    let keys = [(Holder::Master, 2), (Holder::Agent, 3), (Holder::AppScheduler, 4)];
+    cluster.join(&master, ["m"; 2], &keys).unwrap();
+    cluster
+}
+
+/// Returns agents in these states on both machines.
+fn agents(states: &[Presence]) -> Agents {
+    let mut agents = Agents::default();
+    for state in states {
+        agents.insert("A.", "id", *state);
+        agents.insert("m", "id", *state);
+    }
+    agents
+}
+
+#[test]
+fn frees_only_names_of_gone_machines_without_masters() {
+    use Presence::{Absent, Connected, Gone};
+    let (mut cluster, gone) = (two_machines(), Gone(2 * DAY));
+    for states in [&[][..], &[Absent], &[gone, Connected], &[gone, Absent], &[Gone(DAY / 2)]] {
+        assert!(cluster.free_names(["a"; 2], &agents(states)).is_err(), "{states:?}");
+    }
+    assert!(cluster.free_names(["a", "m"], &agents(&[gone])).is_err());
+    cluster.free_names(["b", "a"], &agents(&[gone])).unwrap();
+    assert!(matches!(cluster.records.subject(key(1)), Err(KeyRevoked)));
+}
+
+#[test]
+fn join_checks_the_token_before_the_names() {
+    let mut cluster = two_machines();
+    let token = cluster.token(Purpose::Agent);
+    cluster.now += DAY;
+    assert!(matches!(cluster.join(&token, ["a"; 2], &[(Holder::Agent, 9)]), Err(TokenExpired)));
+}
+
+#[test]
+fn machine_stays_gone_until_an_agent_registers() {
+    for registers in [false, true] {
+        let mut cluster = two_machines();
+        let gone = agents(&[Presence::Gone(2 * DAY)]);
+        cluster.commit(|records, _| Ok(records.note_gone(&gone))).unwrap();
+        if registers {
+            cluster.records.apply(cluster.records.note_registration("a").unwrap());
+        }
+        assert_eq!(cluster.free_names(["a"; 2], &agents(&[])).is_err(), registers);
+    }
+}
+
+#[test]
+fn only_master_or_lone_agent_removes_its_machine() {
+    let mut cluster = two_machines();
+    let token = cluster.add_user("a").unwrap();
+    cluster.log_in(&token, 5).unwrap();
+    let may_leave = |number| cluster.records.leaving_machine(key(number)).is_ok();
+    assert_eq!([1, 2, 3, 4, 5].map(may_leave), [true, true, false, false, false]);
+}
+
 /// Never change these samples: clusters have stored such records.
 #[test]
 fn reads_stored_records() {
     let samples = r#"[
         {"token": ["0a", {"info": {"id": "0a", "purpose": {"user": "ann"}, "expires": 9}, "digest": "KEY", "state": {"used": "KEY"}}]},
         {"machine": ["m", {"machine": {"name": "m", "hosts": ["m"]}, "keys": {"app_scheduler": "KEY"}, "joined": 1}]},
+        {"machine": ["a", {"machine": {"name": "a", "hosts": ["a"]}, "keys": {"agent": "KEY"}, "joined": 1, "joined_subsec_ms": 2, "is_gone": true}]},
         {"user": ["ann", {"name": "ann", "grant": {"permissions": "viewer"}, "keys": ["KEY"], "added": 1}]},
         {"revoked_key": ["KEY", 9]},
         {"cutoff": ["ann", {"added_again_ms": 1000, "until": 9}]}

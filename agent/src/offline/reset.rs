@@ -1,0 +1,141 @@
+//! The agent's part of `mezzo cluster reset`.
+
+use std::collections::BTreeSet;
+use std::future::ready;
+use std::net::Ipv4Addr;
+use std::path::PathBuf;
+use std::time::Duration;
+use std::{fs, io};
+
+use mezzo_access::IdentityFlags;
+use mezzo_agent_containerizer::leftovers::{self, RemovalError};
+use mezzo_telemetry::{Heartbeat, chain};
+use mezzo_types::Resources;
+
+use crate::checkpoint::{marker, store_path};
+use crate::flags::access::EXECUTOR_KEY;
+use crate::start::{PLUGINS, machine};
+use crate::{AccessFlags, AgentError, Flags, Shutdown, dns, run, shutdown};
+
+/// Failure of a step of a [`Reset`].
+#[derive(Debug, thiserror::Error)]
+pub enum ResetError {
+    #[error(transparent)]
+    Agent(#[from] Box<AgentError>),
+    #[error("could not delete {path}")]
+    Delete { path: PathBuf, source: io::Error },
+    #[error(transparent)]
+    Removal(#[from] RemovalError),
+}
+
+/// Removes a stopped agent from its machine. Each step can be repeated.
+#[derive(Debug)]
+pub struct Reset {
+    flags: Flags,
+    /// The configured resources, which name the disks with volumes.
+    resources: Resources,
+}
+
+impl Reset {
+    /// Prepares the reset of the agent that has run with `flags`.
+    ///
+    /// # Errors
+    /// `--resources` is invalid.
+    pub fn new(flags: Flags) -> Result<Self, ResetError> {
+        let resources = machine::explicit(flags.resources.as_deref(), &flags.default_role);
+        let resources = resources.map_err(|error| Box::new(AgentError::Resources(error)))?;
+        Ok(Self { flags: Flags { is_resetting: true, ..flags }, resources })
+    }
+
+    /// Returns the directories of all persistent and named volumes. Also works while the agent runs.
+    pub fn volumes(&self) -> Vec<PathBuf> {
+        leftovers::volumes(&self.flags.work_dir, &self.resources)
+    }
+
+    /// Returns the configured disks that seem not to be mounted.
+    pub fn missing_disks(&self) -> BTreeSet<PathBuf> {
+        leftovers::missing_disks(&self.flags.work_dir, &self.resources)
+    }
+
+    /// Runs the agent without a master until it has stopped its tasks and removed their containers and networks. With
+    /// `force`, an agent that fails is replaced by a new agent, which kills the containers as orphans.
+    ///
+    /// # Errors
+    /// The agent fails, or its directories belong to another agent.
+    pub async fn end_tasks(&self, max_grace: Duration, force: bool) -> Result<(), ResetError> {
+        let Flags { work_dir, runtime_dir, .. } = &self.flags;
+        let has_never_run =
+            !store_path(work_dir).exists() && marker::check(runtime_dir, work_dir, None).is_ok();
+        if has_never_run {
+            return Ok(());
+        }
+        match drain(self.flags.clone(), max_grace).await {
+            Err(error) if force && !matches!(*error, AgentError::Marker(_)) => {
+                tracing::warn!(error = %chain(&*error), "the agent failed; killing its tasks");
+                self.erase_records()?;
+                Ok(drain(self.minimal_flags(), max_grace).await?)
+            }
+            outcome => Ok(outcome?),
+        }
+    }
+
+    /// Deletes the records, sandboxes and images. Volumes and unknown files stay.
+    ///
+    /// # Errors
+    /// An agent is running, or a file cannot be deleted.
+    pub fn erase(&self) -> Result<(), ResetError> {
+        let Flags { work_dir, runtime_dir, .. } = &self.flags;
+        self.erase_records()?;
+        leftovers::remove_container_files(work_dir)?;
+        leftovers::empty_directory(&work_dir.join(PLUGINS))?;
+        for path in [
+            work_dir.join(EXECUTOR_KEY),
+            runtime_dir.join(dns::cache_file::FILE),
+            runtime_dir.join(shutdown::MARKER),
+        ] {
+            if let Err(source) = fs::remove_file(&path)
+                && source.kind() != io::ErrorKind::NotFound
+            {
+                return Err(ResetError::Delete { path, source });
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes all volumes. Call [`erase`](Self::erase) first.
+    ///
+    /// # Errors
+    /// A file cannot be deleted.
+    pub fn delete_volumes(&self) -> Result<(), ResetError> {
+        Ok(leftovers::remove_volumes(&self.flags.work_dir, &self.resources)?)
+    }
+
+    fn erase_records(&self) -> Result<(), ResetError> {
+        let path = store_path(&self.flags.work_dir);
+        mezzo_store::erase(&path).map_err(|source| ResetError::Delete { path, source })?;
+        marker::clear(&self.flags.runtime_dir);
+        Ok(())
+    }
+
+    /// Returns flags that need no address, key, disk or plugin, any of which may be the cause of the failure.
+    fn minimal_flags(&self) -> Flags {
+        Flags {
+            master: "127.0.0.1:5050".to_owned(),
+            ip: Ipv4Addr::LOCALHOST.into(),
+            port: 0,
+            resources: None,
+            attributes: None,
+            plugins: Vec::new(),
+            identity: IdentityFlags::default(),
+            access: AccessFlags::default(),
+            // The API has no authentication now, so it must refuse other users.
+            single_user: true,
+            ..self.flags.clone()
+        }
+    }
+}
+
+async fn drain(flags: Flags, max_grace: Duration) -> Result<(), Box<AgentError>> {
+    let shutdown = ready(Shutdown::DrainAndLeave(max_grace));
+    Ok(Box::pin(run(flags, Heartbeat::default(), |_| {}, shutdown)).await?)
+}

@@ -1,0 +1,153 @@
+//! The steps of `mezzo cluster reset` that need a daemon's flags. They run in a child process, because only a new process can
+//! parse the flags with the daemon's environment.
+
+use std::path::Path;
+use std::time::Duration;
+
+use clap::{Parser, ValueEnum};
+use mezzo_agent::{Reset, ResetError};
+use mezzo_telemetry::init_logging;
+
+use super::config_dir::file_failure;
+use crate::arguments::{Arguments, Command};
+use crate::failure::{Failure, note, warn};
+use crate::output::print_text;
+use crate::quantity::parse_duration;
+
+#[derive(Debug, clap::Args)]
+pub(super) struct ResetFlags {
+    /// Also delete the data of all persistent and named volumes on this machine.
+    #[arg(long)]
+    pub(super) delete_volumes: bool,
+
+    /// Continue if this is the last master, the quorum would be lost, the masters are unreachable, or the agent cannot start.
+    /// On a master, this can stop or destroy the cluster.
+    #[arg(long)]
+    pub(super) force: bool,
+
+    /// Upper limit for the grace period of each task.
+    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = parse_duration)]
+    max_grace: Duration,
+}
+
+#[derive(Debug, Clone, Copy, ValueEnum)]
+pub(super) enum Step {
+    Describe,
+    EndTasks,
+    Erase,
+}
+
+impl Step {
+    /// Returns the command line for [`StepArguments`], up to the daemon.
+    pub(super) fn arguments(self, flags: &ResetFlags) -> Vec<String> {
+        let mut line = vec!["cluster".to_owned(), "reset-step".to_owned()];
+        line.extend(self.to_possible_value().map(|step| step.get_name().to_owned()));
+        line.push(format!("--max-grace={}ms", flags.max_grace.as_millis()));
+        line.extend(flags.delete_volumes.then(|| "--delete-volumes".to_owned()));
+        line.extend(flags.force.then(|| "--force".to_owned()));
+        line
+    }
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct StepArguments {
+    /// Step to run.
+    step: Step,
+
+    #[command(flatten)]
+    flags: ResetFlags,
+
+    /// Subcommand and flags of the daemon.
+    #[arg(last = true)]
+    daemon: Vec<String>,
+}
+
+pub(crate) async fn run(arguments: StepArguments) -> Result<(), Failure> {
+    let StepArguments { step, flags, daemon } = arguments;
+    let no_daemon = || Failure::new("the command after -- starts no master or agent");
+    let Arguments { global, command } =
+        Arguments::parse_from(["mezzo".to_owned()].into_iter().chain(daemon));
+    match command {
+        Command::Master(master) => {
+            reset_master(step, &master.into_server().ok_or_else(no_daemon)?.work_dir)
+        }
+        Command::Agent(agent) => {
+            let agent = mezzo_agent::Flags { identity: global.identity, ..agent.agent };
+            reset_agent(step, &flags, agent).await
+        }
+        _ => Err(no_daemon()),
+    }
+}
+
+fn reset_master(step: Step, work_dir: &Path) -> Result<(), Failure> {
+    match step {
+        Step::Describe => print_text(&format!(
+            "  - deletes this master's copy of the cluster's state in {}\n",
+            work_dir.display()
+        )),
+        Step::EndTasks => Ok(()),
+        Step::Erase => mezzo_master::erase(work_dir)
+            .map_err(|error| file_failure("delete the registry in", work_dir, &error)),
+    }
+}
+
+async fn reset_agent(
+    step: Step,
+    flags: &ResetFlags,
+    agent: mezzo_agent::Flags,
+) -> Result<(), Failure> {
+    let work_dir = agent.work_dir.clone();
+    let reset = Reset::new(agent)?;
+    match step {
+        Step::Describe => describe_agent(&work_dir, &reset, flags),
+        Step::EndTasks => {
+            note("stopping the tasks");
+            init_logging(Some("error,mezzo_agent::offline=warn"))
+                .map_err(|error| Failure::of(&error))?;
+            let ended = reset.end_tasks(flags.max_grace, flags.force).await;
+            ended.map_err(|error| match flags.force {
+                true => Failure::of(&error),
+                false => Failure::of(&error).hint("--force kills the tasks without a grace period"),
+            })
+        }
+        Step::Erase => {
+            reset.erase()?;
+            if flags.delete_volumes {
+                reset.delete_volumes()?;
+            }
+            Ok(())
+        }
+    }
+}
+
+fn describe_agent(work_dir: &Path, reset: &Reset, flags: &ResetFlags) -> Result<(), Failure> {
+    let mut text = format!(
+        "  - stops all tasks on this machine\n  \
+         - marks the agent gone: services replace their nodes, but an app's instance with a persistent\n    \
+         volume here STAYS DOWN, even after a new join, until you give up that volume; see `mezzo app explain`\n  \
+         - deletes the reservations, sandboxes, logs and images in {}\n",
+        work_dir.display()
+    );
+    let volumes = reset.volumes();
+    if !volumes.is_empty() {
+        text += match flags.delete_volumes {
+            true => "  - DELETES these volumes:\n",
+            false => "  - keeps the files of these volumes:\n",
+        };
+        text.extend(volumes.iter().map(|path| format!("      {}\n", path.display())));
+    }
+    print_text(&text)?;
+    for disk in reset.missing_disks() {
+        warn(&format!(
+            "the disk {} seems not to be mounted; its volumes are neither listed nor deleted",
+            disk.display()
+        ));
+    }
+    Ok(())
+}
+
+impl From<ResetError> for Failure {
+    fn from(error: ResetError) -> Self {
+        Failure::of(&error)
+    }
+}

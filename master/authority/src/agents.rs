@@ -1,0 +1,47 @@
+//! The agents in the masters' registry, by machine.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use mezzo_enrollment::{Machine, Member};
+
+/// The state of an agent id.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Presence {
+    Connected,
+    /// The agent is disconnected or unreachable, and may return.
+    Absent,
+    /// The agent was marked gone at this time since 1970.
+    Gone(Duration),
+}
+
+/// A snapshot of the registry's agents.
+#[derive(Debug, Default)]
+pub struct Agents {
+    by_host: HashMap<String, Vec<(String, Presence)>>,
+}
+
+impl Agents {
+    /// Adds an agent, unless no machine can have its host name.
+    pub fn insert(&mut self, host: &str, id: &str, presence: Presence) {
+        if let Ok(host) = Machine::canonical_host(host) {
+            self.by_host.entry(host).or_default().push((id.to_owned(), presence));
+        }
+    }
+
+    /// Returns the id and state of each agent that has registered with a host of `machine`.
+    pub(crate) fn on(&self, machine: &Machine) -> Vec<&(String, Presence)> {
+        machine.hosts.iter().filter_map(|host| self.by_host.get(host)).flatten().collect()
+    }
+
+    /// Returns whether a new machine may take the names of `member`.
+    pub(crate) fn is_replaceable(&self, member: &Member) -> bool {
+        let mut is_gone = member.is_gone;
+        for (_, presence) in self.on(&member.machine) {
+            let Presence::Gone(since) = presence else { return false };
+            // An agent that was gone before the join belonged to an earlier machine.
+            is_gone |= *since > member.joined_at();
+        }
+        is_gone && !member.is_master()
+    }
+}
