@@ -25,7 +25,7 @@ use mezzo_agent_containerizer::host::clock::Clock;
 use mezzo_agent_core::{Core, Effect, Input, LinkId, Statistics, ViewChange};
 use mezzo_store::{Batch, WriteError};
 use mezzo_telemetry::Heartbeat;
-use mezzo_types::{Position, Uuid16};
+use mezzo_types::{AgentProblems, Position, Uuid16};
 use tokio::sync::{mpsc, watch};
 
 use crate::checkpoint::CheckpointStore;
@@ -71,6 +71,8 @@ pub enum Shutdown {
     /// Leave the cluster like `Leave`, but kill the tasks first and notify the master last. If the agent process is
     /// killed before it has left, its next start recovers the remaining tasks.
     EndTasksAndLeave,
+    /// Like `EndTasksAndLeave`, but give each task its own grace period, up to this maximum.
+    DrainAndLeave(Duration),
 }
 
 /// Why the event loop ended.
@@ -174,6 +176,8 @@ impl Agent {
         if event_loop.agent.shutdown_server.was_announced() {
             event_loop.handle_input(Input::MachineShutdown);
         }
+        let mut problems = event_loop.agent.containers.problems();
+        event_loop.handle_problems(&mut problems);
         tokio::pin!(shutdown);
         let mut shutdown_requested = false;
         loop {
@@ -214,6 +218,8 @@ impl Agent {
                 Some(request) = event_loop.agent.shutdown_server.next_request() => {
                     event_loop.handle_shutdown_request(request)?;
                 }
+                // Cancel-safe.
+                Ok(()) = problems.changed() => event_loop.handle_problems(&mut problems),
                 () = sleep_until(event_loop.agent.clock, timeout) => event_loop.handle_timeout(),
                 () = tokio::time::sleep(FULL_DISK_CHECK_DELAY), if event_loop.outbox.needs_review() => {}
                 () = heartbeat.due() => {}
@@ -224,6 +230,7 @@ impl Agent {
                         Shutdown::Stop => return event_loop.write().map(|()| Outcome::Stopped),
                         Shutdown::Leave => event_loop.handle_input(Input::Leave),
                         Shutdown::EndTasksAndLeave => event_loop.handle_input(Input::EndTasksAndLeave),
+                        Shutdown::DrainAndLeave(max_grace) => event_loop.handle_input(Input::DrainAndLeave(max_grace)),
                     }
                     tracing::info!("leaving the cluster and killing all tasks");
                 }
@@ -266,6 +273,11 @@ impl EventLoop {
     fn handle_input(&mut self, input: Input) {
         let now = self.agent.clock.now();
         self.agent.core.handle(now, input);
+    }
+
+    fn handle_problems(&mut self, receiver: &mut watch::Receiver<AgentProblems>) {
+        let problems = receiver.borrow_and_update().clone();
+        self.handle_input(Input::Problems(problems));
     }
 
     fn handle_timeout(&mut self) {
@@ -335,6 +347,7 @@ impl EventLoop {
             | ContainerEvent::Labelled { .. }
             | ContainerEvent::UpdateRefused { .. }
             | ContainerEvent::Updated { .. }
+            | ContainerEvent::StopRequested { .. }
             | ContainerEvent::Limited { .. }
             | ContainerEvent::Checked { .. } => {}
         }

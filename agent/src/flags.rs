@@ -111,10 +111,10 @@ pub struct Flags {
     #[arg(help_heading = "Resources")]
     pub domain: Option<v1::DomainInfo>,
 
-    /// Configuration changes allowed after the agent has joined the cluster.
+    /// Changes of flags allowed after the agent has joined the cluster.
     ///
     /// `equal` allows no change. `additive` allows adding resources, attributes and a domain, and increasing existing
-    /// resources.
+    /// resources. Detected resources, and the resources and attributes of plugins, may always change.
     #[arg(
         long,
         alias = "reconfiguration_policy",
@@ -360,6 +360,10 @@ pub struct Flags {
     /// Serve only root and the user of this process. Set by `mezzo dev` when it runs without root.
     #[arg(skip)]
     pub single_user: bool,
+
+    /// Do not register with a master, and kill the standalone containers. Set by `mezzo cluster reset`.
+    #[arg(skip)]
+    pub is_resetting: bool,
 
     /// User that runs the master on this machine, if not root.
     ///

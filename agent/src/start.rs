@@ -25,14 +25,17 @@ use mezzo_agent_containerizer::host::clock::Clock;
 use mezzo_agent_containerizer::host::open_directory::{create_traversable, untraversable_ancestor};
 use mezzo_agent_containerizer::isolators::{AllowedDevicesError, Isolators};
 use mezzo_agent_containerizer::secrets::Secrets;
-use mezzo_agent_containerizer::volumes::{DiskError, VolumeRoot, Volumes, check_disks};
+use mezzo_agent_containerizer::volumes::{
+    DiskError, VolumeRoot, Volumes, check_disks, check_volumes,
+};
 use mezzo_agent_containerizer::{Containerizer, ContainerizerConfig, NetworkSettings, StartError};
-use mezzo_agent_core::{Checkpoint, Config, Core, Lend, RecoverError};
+use mezzo_agent_core::{Checkpoint, Config, Core, Lend, RecoverError, property_names};
 use mezzo_enrollment::{EnrollmentError, Upkeep, register_expiry, with_users};
 use mezzo_http_server::{
     Budget, ConnectionLimiter, Limits, MEMORY_BYTES, Share, connection_limit_for, raise_open_files,
 };
 use mezzo_plugins::{AgentPlugins, Monitor, SetupError, monitored_acls};
+use mezzo_proto::storage::v1::PropertyNames;
 use mezzo_proto::v1;
 use mezzo_store::WriteError;
 use mezzo_telemetry::{Heartbeat, Metrics};
@@ -72,7 +75,7 @@ use crate::view::View;
 const GPU_DISCOVERY_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Subdirectory of the work directory with the agent's records about plugins.
-const PLUGINS: &str = "plugins";
+pub(crate) const PLUGINS: &str = "plugins";
 
 /// A fatal error of the agent.
 #[derive(Debug, thiserror::Error)]
@@ -200,14 +203,14 @@ pub async fn run(
     ready: impl FnOnce(SocketAddr),
     shutdown: impl Future<Output = Shutdown> + Send + 'static,
 ) -> Result<(), AgentError> {
-    // Raise the open file limit first: this also saves the original limit, which containers inherit.
     raise_open_files();
     let mut prepared = PreparedAgent::new(&flags).await?;
-    let (mut shutdown, is_new) = (Box::pin(shutdown), prepared.is_new());
+    let mut shutdown = Box::pin(shutdown);
+    let is_new = prepared.is_new() && !flags.is_resetting;
     // A new agent waits for its plugins without a time limit, so it must be able to stop meanwhile.
     tokio::select! {
         biased;
-        added = prepared.add_plugins(&flags) => added?,
+        added = prepared.add_plugins(&flags, is_new) => added?,
         _ = &mut shutdown, if is_new => return Ok(()),
     }
     let with_containers = prepared.recover_containers(&flags).await?;
@@ -217,6 +220,9 @@ pub async fn run(
     {
         recovered.containers.stop().await;
         return Err(AgentError::UseNotMeasurable(reason));
+    }
+    if flags.is_resetting {
+        recovered.nested.kill_standalone().await;
     }
     recovered.serve(&flags, heartbeat, ready, shutdown).await
 }
@@ -235,6 +241,8 @@ struct PreparedAgent {
     runtime_dir: PathBuf,
     launcher: PathBuf,
     info: v1::AgentInfo,
+    /// The names in `--resources` and `--attributes`.
+    explicit: PropertyNames,
     records: CheckpointStore,
     checkpoint: Checkpoint,
     listener: TcpListener,
@@ -309,14 +317,16 @@ impl PreparedAgent {
         };
         let inventory = inventory.transpose().map_err(AgentError::Gpus)?;
         let gpu_count = inventory.as_ref().map(Inventory::len);
-        let resources = machine::resources(
-            flags.resources.as_deref(),
-            &flags.default_role,
-            &work_dir,
-            gpu_count,
-        )
-        .map_err(AgentError::Resources)?;
+        let resources = machine::explicit(flags.resources.as_deref(), &flags.default_role)
+            .map_err(AgentError::Resources)?;
+        let explicit = property_names(&resources.to_proto(), &attributes.to_proto());
+        let resources =
+            machine::with_detected(resources, &flags.default_role, &work_dir, gpu_count)
+                .map_err(AgentError::Resources)?;
         check_disks(&work_dir, &resources).map_err(AgentError::Disk)?;
+        if let Some(record) = &checkpoint.resources {
+            check_volumes(&work_dir, record).map_err(AgentError::Disk)?;
+        }
         let offered_gpus = usize::try_from(resources.gpus().thousandths() / 1000).unwrap_or(0);
         let gpus = Gpus::new(inventory.unwrap_or_default(), offered_gpus);
         let address = SocketAddr::new(flags.ip, flags.port);
@@ -356,6 +366,7 @@ impl PreparedAgent {
             runtime_dir,
             launcher,
             info,
+            explicit,
             records,
             checkpoint,
             listener,
@@ -374,11 +385,28 @@ impl PreparedAgent {
         info.is_none_or(|info| info.id.is_none())
     }
 
+    /// Logs how the resources and attributes differ from those of the previous run.
+    fn log_changes(&self) {
+        let recorded = self.checkpoint.identity.as_ref().and_then(|record| record.info.as_ref());
+        let Some(recorded) = recorded else { return };
+        let infos = [recorded, &self.info];
+        let [old, new] =
+            infos.map(|info| Resources::from_proto(&info.resources).unwrap_or_default());
+        if old != new {
+            tracing::warn!(%old, %new, "the agent's resources have changed");
+        }
+        let [old, new] =
+            infos.map(|info| Attributes::from_proto(&info.attributes).unwrap_or_default());
+        if old != new {
+            tracing::warn!(%old, %new, "the agent's attributes have changed");
+        }
+    }
+
     /// Gets the descriptions of the plugins, and adds their attributes and resources.
-    async fn add_plugins(&mut self, flags: &Flags) -> Result<(), SetupError> {
+    async fn add_plugins(&mut self, flags: &Flags, is_new: bool) -> Result<(), SetupError> {
         let directory = self.work_dir.join(PLUGINS);
         let mut plugins = AgentPlugins::new(&flags.plugins, &directory, &self.plugin_monitor)?;
-        plugins.describe(self.is_new()).await;
+        plugins.describe(is_new).await;
         plugins.extend(&mut self.info, &flags.default_role)?;
         self.plugins = Arc::new(plugins);
         Ok(())
@@ -397,6 +425,7 @@ impl PreparedAgent {
         let config = ContainerizerConfig {
             cgroups_root: flags.cgroups_root.clone(),
             lends: flags.lending.config().mode != Lend::Off,
+            tolerates_broken_networks: flags.networks.tolerate_broken_networks,
             isolation: flags.isolation.clone(),
             isolation_options: flags
                 .isolation_options(self.gpus.clone())
@@ -415,8 +444,6 @@ impl PreparedAgent {
             secrets: Secrets::new(flags.secrets.as_deref(), &self.plugin_monitor),
             plugins: Arc::clone(&self.plugins),
             hidden: private_files.into_iter().chain(plugin_records).chain(secret_paths).collect(),
-            // The agent has raised its own open file limit for its connections; tasks get the original limit.
-            open_files: mezzo_http_server::open_files_at_start(),
             volume_roots: VolumeRoot::all(&self.work_dir, &resources),
             images: flags.images.config(&self.work_dir),
             allowed_host_paths: flags.images.allowed_host_paths.clone().unwrap_or_default(),
@@ -425,7 +452,6 @@ impl PreparedAgent {
                 config: flags.networks.config(),
                 store: self.records.store().clone(),
                 services: Arc::clone(&namespaces) as _,
-                serves_dns: self.dns.server.is_some(),
                 api_port: self.address.port(),
                 executor_key,
             }),
@@ -467,7 +493,11 @@ impl AgentWithContainers {
             self;
         let mut id_source = random_id_source().map_err(AgentError::Seed)?;
         let ip = prepared.advertised_ip.to_string();
-        let config = core_config(flags, prepared.info.clone(), containers.boot_id(), &ip);
+        let config = Config {
+            explicit: prepared.explicit.clone(),
+            ..core_config(flags, prepared.info.clone(), containers.boot_id(), &ip)
+        };
+        prepared.log_changes();
         let networks =
             observed.keys().filter_map(|id| Some((id.clone(), containers.networks(id)?))).collect();
         let plugin_labels =
@@ -635,8 +665,8 @@ impl RecoveredAgent {
         let (link_events, links) = mpsc::channel(LINK_EVENTS_MAX);
         let master_user = flags.master_user.as_ref().map(|user| user.uid);
         let local_masters = LocalMasters::new(Some(containers.accounts().clone()), master_user);
-        let link_task =
-            tokio::spawn(link::keep_connected(masters, local_masters, link_events, host));
+        let link_task = (!flags.is_resetting)
+            .then(|| tokio::spawn(link::keep_connected(masters, local_masters, link_events, host)));
         let agent = Agent {
             core,
             clock,
@@ -670,7 +700,9 @@ impl RecoveredAgent {
             never = serving => match never {},
         };
         prepared.dns.stop().await;
-        link_task.abort();
+        if let Some(link_task) = link_task {
+            link_task.abort();
+        }
         namespaces.close();
         match outcome {
             Ok(Outcome::Stopped) => {

@@ -1,4 +1,4 @@
-//! The agents that are suspect or shutting down.
+//! The agents that are suspect, are shutting down or have problems.
 //!
 //! A condition changes no Mesos state: a task on a machine without power stays `TASK_RUNNING` until its agent is
 //! unreachable. Commands that show the states of agents or tasks therefore look up the conditions too.
@@ -11,6 +11,7 @@ use mezzo_sdk::v1::agent_condition::suspicion;
 use mezzo_sdk::v1::master::response::GetAgents;
 use mezzo_sdk::v1::{AgentCondition, AgentInfo, Task};
 use mezzo_sdk::{Master, is_terminal};
+use mezzo_types::AgentProblems;
 
 use crate::failure::warn;
 use crate::list::{now_seconds, seconds};
@@ -18,6 +19,7 @@ use crate::list::{now_seconds, seconds};
 /// The conditions in a list of agents.
 pub(crate) struct Conditions<'a> {
     list: &'a GetAgents,
+    reports: HashMap<&'a str, &'a AgentCondition>,
     by_agent_id: HashMap<&'a str, Condition<'a>>,
 }
 
@@ -63,12 +65,18 @@ impl<'a> Conditions<'a> {
             let id = info.id.as_ref()?.value.as_str();
             Some((id, Condition::new(reports.get(id)?, &info.hostname)?))
         });
-        Conditions { list, by_agent_id: conditions.collect() }
+        Conditions { list, by_agent_id: conditions.collect(), reports }
     }
 
-    /// Returns the condition of an agent, unless the condition is normal.
+    /// Returns the condition of an agent, if it is suspect or shutting down.
     pub(crate) fn of_agent(&self, info: &AgentInfo) -> Option<Condition<'a>> {
         self.by_agent_id.get(info.id.as_ref()?.value.as_str()).copied()
+    }
+
+    /// Returns the faults that an agent reports about its machine.
+    pub(crate) fn problems(&self, info: &AgentInfo) -> AgentProblems {
+        let report = info.id.as_ref().and_then(|id| self.reports.get(id.value.as_str()));
+        report.map(|report| AgentProblems::from_proto(&report.problems)).unwrap_or_default()
     }
 
     pub(crate) fn is_suspect(&self, info: &AgentInfo) -> bool {
@@ -161,6 +169,7 @@ pub(crate) mod tests {
     use mezzo_sdk::v1::agent_condition::Suspicion;
     use mezzo_sdk::v1::master::response::get_agents::Agent;
     use mezzo_sdk::v1::{AgentId, TaskState, TimeInfo};
+    use mezzo_types::ProblemKind;
 
     use super::*;
 
@@ -183,9 +192,16 @@ pub(crate) mod tests {
         });
         GetAgents {
             agents: vec![agent("a"), agent("b")],
-            conditions: vec![AgentCondition { agent_id: id("b"), suspicion, shutting_down: None }],
+            conditions: vec![AgentCondition { agent_id: id("b"), suspicion, ..Default::default() }],
             ..GetAgents::default()
         }
+    }
+
+    pub(crate) fn broken_bridge(agent: &str) -> AgentCondition {
+        let mut problems = AgentProblems::default();
+        problems.set(ProblemKind::Network("bridge".to_owned()), Some("allow forwarding"));
+        let agent_id = AgentId { value: agent.to_owned() };
+        AgentCondition { agent_id, problems: problems.to_proto(), ..Default::default() }
     }
 
     #[test]

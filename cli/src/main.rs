@@ -62,6 +62,7 @@ mod files;
 mod find;
 mod findings;
 mod follow;
+mod gaps;
 mod gone;
 mod images;
 mod instances;

@@ -139,6 +139,7 @@ fn read_statistics(statistics: &Statistics, clock: Clock, readings: &mut Reading
         ("master/slaves_inactive", registered_agents - statistics.agents_active),
         ("master/slaves_suspect", statistics.agents_suspect),
         ("master/slaves_unreachable", statistics.agents_unreachable),
+        ("master/slaves_with_problems", statistics.agents_with_problems),
         ("master/outstanding_offers", statistics.outstanding_offers),
     ] {
         readings.gauge(name, value as f64);

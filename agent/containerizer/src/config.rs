@@ -30,8 +30,6 @@ pub struct ContainerizerConfig {
     pub runtime_dir: PathBuf,
     /// The `mezzo-launcher` program.
     pub launcher: PathBuf,
-    /// Soft and hard limit of open files for tasks. `None` passes on the limits of this process.
-    pub open_files: Option<(u64, u64)>,
     /// Name of the agent's cgroup in each hierarchy (`--cgroups-root`). Agents must not share it.
     pub cgroups_root: String,
     /// True if the agent lends resources, and so needs a second root cgroup for revocable containers.
@@ -74,6 +72,8 @@ pub struct ContainerizerConfig {
     pub allow_privileged: bool,
     /// `None` restricts containers to the host's network.
     pub networks: Option<NetworkSettings>,
+    /// Report a broken network as degraded, so that schedulers still place tasks on it.
+    pub tolerates_broken_networks: bool,
     /// Address of the agent's DNS server for containers on the host's network.
     pub host_nameserver: Option<IpAddr>,
 }
@@ -92,11 +92,11 @@ impl ContainerizerConfig {
             allowed_host_paths: AllowedHostPaths::default(),
             allow_privileged: false,
             networks: None,
+            tolerates_broken_networks: false,
             host_nameserver: None,
             work_dir,
             runtime_dir: runtime_dir.into(),
             launcher: launcher.into(),
-            open_files: None,
             cgroups_root: "mezzo".to_owned(),
             lends: false,
             isolation: DEFAULT_ISOLATION.to_owned(),

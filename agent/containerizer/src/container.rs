@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use mezzo_agent_container::{Namespaces, Tenant, limit_owner};
 use mezzo_agent_sys::in_mount_namespace;
 use mezzo_types::ContainerId;
+use tokio::sync::Notify;
 
 use crate::Process;
 use crate::cgroups::ContainerCgroup;
@@ -72,7 +73,10 @@ impl Container {
 /// All containers that have a cgroup. A lookup returns an immutable snapshot of the container, so the mutex is not held
 /// while an isolator works on that container.
 #[derive(Debug, Default)]
-pub(crate) struct Containers(Mutex<HashMap<ContainerId, Arc<Container>>>);
+pub(crate) struct Containers {
+    by_id: Mutex<HashMap<ContainerId, Arc<Container>>>,
+    started: Notify,
+}
 
 impl Containers {
     /// Adds a container, or replaces the container with the same id.
@@ -90,6 +94,18 @@ impl Containers {
         if let Some(container) = self.lock().get_mut(id) {
             Arc::make_mut(container).process = process;
         }
+        if process.is_some() {
+            self.started.notify_one();
+        }
+    }
+
+    /// Waits until a container has got a process since the previous call. Supports only one caller.
+    pub(crate) async fn next_start(&self) {
+        self.started.notified().await;
+    }
+
+    pub(crate) fn ids(&self) -> Vec<ContainerId> {
+        self.lock().keys().cloned().collect()
     }
 
     pub(crate) fn remove(&self, id: &ContainerId) {
@@ -97,6 +113,6 @@ impl Containers {
     }
 
     fn lock(&self) -> MutexGuard<'_, HashMap<ContainerId, Arc<Container>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.by_id.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

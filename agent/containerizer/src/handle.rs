@@ -5,6 +5,7 @@ mod nested;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
+use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -17,8 +18,8 @@ use mezzo_agent_images::Images;
 use mezzo_proto::storage::v1::ContainerRecord;
 use mezzo_proto::v1::NetworkInfo;
 use mezzo_telemetry::Counter;
-use mezzo_types::{AgentId, ContainerId, ExecutorId, FrameworkId, Resources};
-use tokio::sync::mpsc;
+use mezzo_types::{AgentId, AgentProblems, ContainerId, ExecutorId, FrameworkId, Resources};
+use tokio::sync::{mpsc, watch};
 use tokio::task::{self, JoinSet};
 
 use crate::accounts::Accounts;
@@ -132,11 +133,13 @@ impl Containerizer {
             self.shared.config.sandboxes.disk_watch_interval,
         ));
         self.spawn(Arc::clone(&self.shared.config.plugins).run());
+        self.spawn(crate::etc_mounts::keep(Arc::clone(&self.shared)));
         self.spawn(disks::monitor(Arc::clone(self.disks())));
         self.spawn(disks::keep_reserve(
             Arc::clone(self.disks()),
             self.sandboxes().clone(),
             self.images().clone(),
+            self.shared.problems.clone(),
         ));
         Ok(observed)
     }
@@ -155,6 +158,11 @@ impl Containerizer {
 
     /// Starts a container. Success and failure are both reported as a [`ContainerEvent`].
     pub fn launch(&self, spec: ContainerSpec) {
+        self.launch_with_output(spec, None);
+    }
+
+    /// Like [`launch`](Self::launch). A socket from [`output_stream`](Self::output_stream) replaces the log files.
+    pub fn launch_with_output(&self, spec: ContainerSpec, output: Option<OwnedFd>) {
         let id = spec.container_id.clone();
         let fail = |stage, message| {
             self.emit(ContainerEvent::LaunchFailed { container: id.clone(), stage, message });
@@ -168,7 +176,7 @@ impl Containerizer {
                 if spec.is_pod() {
                     self.shared.pods.add(id.clone());
                 }
-                self.spawn(task.launch(spec));
+                self.spawn(task.launch(spec, output));
             }
             None => fail(
                 LaunchStage::Task,
@@ -408,6 +416,11 @@ impl Containerizer {
         &self.shared.disks
     }
 
+    /// Watches the problems that keep the machine from running new containers.
+    pub fn problems(&self) -> watch::Receiver<AgentProblems> {
+        self.shared.problems.subscribe()
+    }
+
     pub fn runtime_dir(&self) -> &Path {
         &self.shared.config.runtime_dir
     }
@@ -472,7 +485,7 @@ impl Containerizer {
     }
 }
 
-/// Periodically removes unused images if the disk is too full. Polls, because the kernel has no event for disk usage.
+/// Periodically removes images that are too old, or take needed space. Polls, because the kernel has no event for disk usage.
 async fn collect_images(images: Images, interval: Duration) {
     loop {
         tokio::time::sleep(interval).await;

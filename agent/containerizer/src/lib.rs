@@ -18,8 +18,10 @@
 //! | [`cgroups`], [`accounts`], [`seccomp`], [`gpus`] | The mechanisms behind the isolators: cgroups, eBPF, filters, devices |
 //! | [`sandbox`], [`fetcher`], [`volumes`], [`secrets`] | The files of a container |
 //! | [`disks`] | Limits on the space that those files take |
+//! | [`leftovers`] | Deletes those files after the agent has left its cluster |
 //! | `provisioner` | Protects the images in use from garbage collection, and creates writable layers |
 //! | `networks` | Network namespaces, addresses and port mappings |
+//! | `etc_mounts` | Restores a container's `/etc/resolv.conf` after the host has replaced its own |
 //! | `pods` | Containers without a process, whose tasks have their own containers |
 //! | `exec`, `input` | Interactive commands in containers, and the input of commands |
 //! | `checks` | Health checks |
@@ -33,6 +35,7 @@ mod config;
 mod container;
 mod device_guard;
 pub mod disks;
+mod etc_mounts;
 mod event_routes;
 mod exec;
 pub mod fetcher;
@@ -45,11 +48,13 @@ pub mod isolators;
 mod launch;
 mod launch_limits;
 mod launcher_link;
+pub mod leftovers;
 mod lifecycle;
 mod mailbox;
 mod networks;
 mod paths;
 mod pods;
+mod problems;
 mod process;
 mod provisioner;
 mod recover;
@@ -71,7 +76,7 @@ pub use checks::EnterError;
 pub use config::{ContainerizerConfig, StartError};
 pub use container::Container;
 pub use device_guard::DeviceGuard;
-pub use exec::{Exec, ExecError, ExecEvent, ExecSpec};
+pub use exec::{Exec, ExecError, ExecEvent, ExecSpec, Output, OutputStream};
 pub use handle::Containerizer;
 pub use input::Input;
 pub(crate) use launch::{CommandLine, plain_value};

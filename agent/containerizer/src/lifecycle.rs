@@ -110,7 +110,9 @@ impl ContainerTask {
 
     /// Handles messages and watches limits until the container is destroyed.
     async fn supervise(mut self) {
+        let mut is_stopping = false;
         loop {
+            let may_stop = !is_stopping && matches!(self.state, State::Running(_) | State::Pod);
             // All branches are cancel-safe.
             tokio::select! {
                 message = self.mailbox.recv() => match message {
@@ -119,6 +121,10 @@ impl ContainerTask {
                     Some(message) => self.handle(message).await,
                 },
                 limitation = &mut self.breach => self.report_limitation(limitation).await,
+                Some(limitation) = self.shared.disks.wait_for_breach(&self.id), if may_stop && !self.limitation_reported => {
+                    is_stopping = true;
+                    self.shared.emit(ContainerEvent::StopRequested { container: self.id.clone(), limitation }).await;
+                }
                 () = self.exit_watch.wait_for_exit() => self.handle_exit(self.recorded_exit()).await,
             }
         }

@@ -117,7 +117,11 @@ async fn recover_networks(
     recovered: &[RecoveredContainer],
 ) -> Result<(), StartError> {
     let live = recovered.iter().map(|container| container.id.to_string()).collect();
-    shared.networks.recover(&shared.config, &live).await.map_err(StartError::Networks)?;
+    shared
+        .networks
+        .recover(&shared.config, &live, &shared.problems)
+        .await
+        .map_err(StartError::Networks)?;
     for RecoveredContainer { id, .. } in recovered {
         if let Some(container) = shared.networks.attachment(id).and(shared.containers.get(id)) {
             let mut container = Arc::unwrap_or_clone(container);

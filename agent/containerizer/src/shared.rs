@@ -32,6 +32,7 @@ use crate::launcher_link::LauncherLink;
 use crate::mailbox::Mailboxes;
 use crate::networks::ContainerNetworks;
 use crate::pods::Pods;
+use crate::problems::Problems;
 use crate::provisioner::Provisioner;
 use crate::sandbox::{SANDBOXES, Sandboxes};
 use crate::visibility::{create_top_directory, unfetchable_paths};
@@ -78,6 +79,7 @@ pub(crate) struct Shared {
     pub(crate) provisioner: Arc<Provisioner>,
     pub(crate) user_namespaces: Arc<UserNamespaces>,
     pub(crate) networks: ContainerNetworks,
+    pub(crate) problems: Problems,
     pub(crate) checks: Arc<Checks>,
     pub(crate) exec_permits: FrameworkPermits,
     pub(crate) link: LauncherLink,
@@ -130,6 +132,7 @@ impl Shared {
                 tracing::warn!(?path, %error, "could not create a directory for sandboxes or volumes");
             }
         }
+        let problems = Problems::new(config.tolerates_broken_networks);
         let sandboxes = Sandboxes::start(&config.work_dir, config.sandboxes)
             .map_err(|source| StartError::Sandboxes { path: config.work_dir.clone(), source })?;
         let disks = Disks::open(&config).map_err(|source| StartError::ReadDirectory {
@@ -178,6 +181,7 @@ impl Shared {
             isolators,
             sandboxes,
             disks,
+            problems,
             checks,
             link,
             mailboxes,

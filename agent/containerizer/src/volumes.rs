@@ -14,7 +14,7 @@
 //! agent finishes the deletion. If the move fails, the volume is deleted in place. Nothing else ever deletes a volume's
 //! data.
 //!
-//! - `disks`: the check that other users cannot redirect these paths;
+//! - `disks`: the checks that these paths exist, and that other users cannot redirect them;
 //! - `link`: a task's volumes in its sandbox;
 //! - `parent`, `posix_acl`: the directories that the tasks of a pod share;
 //! - `named`, `host_paths`: volumes that are not resources;
@@ -43,12 +43,13 @@ use mezzo_types::{DiskKind, Resource, Resources};
 use nix::errno::Errno;
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
 
-pub use self::disks::{DiskError, check_disks};
+pub(crate) use self::disks::additional_roots;
+pub use self::disks::{DiskError, check_disks, check_volumes};
 pub use self::host_paths::AllowedHostPaths;
 pub(crate) use self::host_paths::{HostPath, HostPathError};
 pub(crate) use self::link::{PersistentVolume, claim, link, list, put_link};
 pub(crate) use self::live_mount::mount_into_container;
-pub(crate) use self::named::{fill_named, list_named, named_path, open_named};
+pub(crate) use self::named::{NAMED, fill_named, list_named, named_path, open_named};
 pub(crate) use self::parent::{share_directory, share_volume};
 use self::remover::Remover;
 pub(crate) use self::visible::Visibility;
@@ -59,7 +60,7 @@ use crate::sandbox::remove_tree;
 /// Longest name of a directory on Linux's file systems, in bytes.
 const NAME_MAX: usize = 255;
 /// Subdirectory of a disk's `volumes` directory to which destroyed volumes are moved for deletion.
-const REMOVED: &str = ".removed";
+pub(crate) const REMOVED: &str = ".removed";
 
 /// Failure to create or remove a volume.
 #[derive(Debug, thiserror::Error)]

@@ -17,6 +17,7 @@ use crate::input::Input;
 use crate::link::Link;
 use crate::operations::{Operations, Resizes};
 use crate::output::Output;
+use crate::problems::Problems;
 use crate::revocable::Lending;
 use crate::shutdown::ShutdownStage;
 use crate::statistics::Statistics;
@@ -45,6 +46,7 @@ pub struct Core {
     pub(crate) resizes: Resizes,
     pub(crate) drain: DrainState,
     pub(crate) departure: Departure,
+    pub(crate) problems: Problems,
     /// `None` unless the machine is shutting down.
     pub(crate) shutdown: Option<ShutdownStage>,
     /// The error message with which the agent rejects launches and operations while its disk is full; otherwise `None`.
@@ -81,6 +83,7 @@ impl Core {
             resizes: Resizes::default(),
             drain: DrainState::default(),
             departure: Departure::default(),
+            problems: Problems::default(),
             shutdown: None,
             disk_shortage: None,
             overloaded_at: None,
@@ -107,9 +110,11 @@ impl Core {
             }
             Input::CpuSampled(samples) => self.cpu_sampled(now, &samples),
             Input::DiskSpace { shortage } => self.disk_shortage = shortage,
+            Input::Problems(problems) => self.set_problems(problems),
             Input::PortOverloaded => self.overloaded_at = Some(now),
             Input::Leave => self.leave(now, None),
             Input::EndTasksAndLeave => self.end_tasks_and_leave(now),
+            Input::DrainAndLeave(max_grace) => self.drain_and_leave(now, max_grace),
             Input::MachineShutdown => self.begin_shutdown(now),
             Input::MachineShutdownCancelled => self.cancel_shutdown(),
         }

@@ -1,11 +1,12 @@
 //! Inputs that the I/O shell passes to the core.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use mezzo_agent_container::ContainerEvent;
 use mezzo_proto::internal::v1::MasterToAgent;
 use mezzo_proto::v1;
-use mezzo_types::{ContainerId, Uuid16};
+use mezzo_types::{AgentProblems, ContainerId, Uuid16};
 
 use crate::revocable::CpuSample;
 
@@ -71,9 +72,13 @@ pub enum Input {
     /// Leaves the cluster like `Leave`, but ends all tasks first and unregisters afterwards. If the agent is killed in
     /// between, it recovers the remaining tasks at its next start.
     EndTasksAndLeave,
+    /// Like `EndTasksAndLeave`, but each task gets its own grace period, up to this maximum.
+    DrainAndLeave(Duration),
     /// The machine is about to power off or reboot. [`Core::shutdown_progress`](crate::Core::shutdown_progress) tells
     /// when it may.
     MachineShutdown,
     /// The machine stays up after all. Kills that have begun continue.
     MachineShutdownCancelled,
+    /// All current problems of the machine, which the core reports to the master.
+    Problems(AgentProblems),
 }

@@ -64,6 +64,7 @@ mod link;
 mod memory_budget;
 mod operations;
 mod output;
+mod problems;
 mod recovery;
 mod revocable;
 mod role_shares;
@@ -91,6 +92,7 @@ pub use effect::{
 };
 pub use executors::{ExecutorPhase, ExecutorRefusal, REPLAYED_UPDATES_MAX, validate_call};
 pub use identity::compatibility::RecoverError;
+pub use identity::explicit::property_names;
 pub use input::{ExecutorStreamId, Input, LinkId, RequestId};
 pub use invariants::Violation;
 pub use memory_budget::FrameworkBudget;

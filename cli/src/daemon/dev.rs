@@ -348,6 +348,8 @@ fn agent_flags(
         "--allowed-host-paths=/:idmap".into(),
         "--image-local-dirs=/".into(),
         "--allow-privileged".into(),
+        // Docker often blocks forwarding on a developer's machine, but local clients still reach the tasks.
+        "--tolerate-broken-networks".into(),
         // Recover the tasks of a previous run that offered fewer ports.
         "--reconfiguration-policy=additive".into(),
     ];

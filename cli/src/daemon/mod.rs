@@ -18,6 +18,7 @@ use nix::sys::stat::{Mode, umask};
 
 pub(crate) use self::signals::Signals;
 use crate::arguments::Command;
+use crate::cluster::ClusterCommand;
 use crate::failure::Failure;
 
 /// The variable in which `mezzo cluster … --foreground` passes its pid to the daemons.
@@ -71,6 +72,8 @@ fn is_daemon(command: &Command) -> bool {
             | Command::Marathon(_)
             | Command::ServiceScheduler(_)
             | Command::Dev(_)
+            // This step runs the agent for the last time.
+            | Command::Cluster(ClusterCommand::ResetStep(_))
     )
 }
 
@@ -102,7 +105,7 @@ fn lower_oom_score(command: &Command) {
 /// Drops the privileges that an agent does not need, if this process will run an agent.
 fn give_up_privileges(command: &Command) -> Result<(), Failure> {
     match command {
-        Command::Agent(_) | Command::Dev(_) => {
+        Command::Agent(_) | Command::Dev(_) | Command::Cluster(ClusterCommand::ResetStep(_)) => {
             mezzo_agent::give_up_privileges().map_err(|error| Failure::of(&error))
         }
         _ => Ok(()),

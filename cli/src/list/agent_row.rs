@@ -2,6 +2,7 @@
 
 use mezzo_sdk::v1::master::response::get_agents::{Agent, Away};
 use mezzo_sdk::v1::{AgentInfo, DrainState, TimeInfo};
+use mezzo_types::AgentProblems;
 use serde::Serialize;
 
 use crate::conditions::{Condition, Suspect};
@@ -31,6 +32,7 @@ pub(crate) struct AgentRow {
     state: &'static str,
     /// For a suspect agent: `machine`, `daemon` or `shutdown`.
     cause: Option<&'static str>,
+    problems: Vec<Problem>,
     /// Time at which the state was entered, if the master reports it. For a suspect agent, the time of its last answer.
     since: Option<f64>,
     version: Option<String>,
@@ -54,6 +56,14 @@ pub(crate) struct AgentRow {
 
     #[serde(skip)]
     age_seconds: Option<f64>,
+}
+
+/// A fault that an agent reports about its machine.
+#[derive(Debug, Serialize)]
+struct Problem {
+    summary: String,
+    /// The cause and the remedy.
+    message: String,
 }
 
 impl AgentRow {
@@ -102,6 +112,7 @@ impl AgentRow {
             port_blocked: false,
             state: "recovering",
             cause: None,
+            problems: Vec::new(),
             since: None,
             version: None,
             registered: None,
@@ -148,6 +159,14 @@ impl AgentRow {
         }
     }
 
+    pub(crate) fn with_problems(self, problems: &AgentProblems) -> Self {
+        let problems = problems.iter().map(|(kind, message)| Problem {
+            summary: kind.to_string(),
+            message: message.to_owned(),
+        });
+        AgentRow { problems: problems.collect(), ..self }
+    }
+
     pub(crate) fn sort_key(&self) -> (&str, i32) {
         (&self.hostname, self.port)
     }
@@ -176,8 +195,8 @@ pub(crate) fn seconds(time: TimeInfo) -> f64 {
 
 impl Row for AgentRow {
     const HEADINGS: &'static [&'static str] =
-        &["AGENT", "HOST", "STATE", "SINCE", "CPUS", "MEM", "DISK", "PORTS", "LENT"];
-    const OPTIONAL_HEADINGS: &'static [&'static str] = &["LENT"];
+        &["AGENT", "HOST", "STATE", "SINCE", "CPUS", "MEM", "DISK", "PORTS", "LENT", "PROBLEMS"];
+    const OPTIONAL_HEADINGS: &'static [&'static str] = &["LENT", "PROBLEMS"];
 
     fn cells(&self) -> Vec<String> {
         let usage = |used: f64, total: f64| format!("{} of {}", amount(used), amount(total));
@@ -201,6 +220,7 @@ impl Row for AgentRow {
                 ),
                 false => String::new(),
             },
+            Vec::from_iter(self.problems.iter().map(|problem| problem.summary.as_str())).join("; "),
         ]
     }
 }

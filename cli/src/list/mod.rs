@@ -134,7 +134,10 @@ pub(crate) async fn agents(global: &Global) -> Result<(), Failure> {
     let recovered = agents.recovered_agents.iter().map(|info| (info, AgentRow::recovered(info)));
     let mut rows: Vec<AgentRow> = registered
         .chain(recovered)
-        .map(|(info, row)| row.with_condition(conditions.of_agent(info), now))
+        .map(|(info, row)| {
+            row.with_condition(conditions.of_agent(info), now)
+                .with_problems(&conditions.problems(info))
+        })
         .chain(
             agents
                 .unreachable_agents

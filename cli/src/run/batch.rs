@@ -9,10 +9,12 @@ use mezzo_sdk::v1::{
     task_status::{Reason, Source},
 };
 use mezzo_toolkit::{
-    AcceptedResources, AgentProfile, Constraint, Demand, OfferPool, Phase, Placement, PortDemand,
-    Rejections, Statement, Transition,
+    AcceptedResources, AgentProfile, Constraint, Demand, Mismatch, OfferPool, Phase, Placement,
+    PortDemand, Rejections, Statement, Transition,
 };
 use mezzo_types::{ResourceName, Scalar};
+
+use crate::run::problems::ProblemFilter;
 
 #[derive(Debug)]
 struct Entry {
@@ -32,6 +34,7 @@ pub(crate) struct Batch {
     unfinished: usize,
     demand: Demand,
     placement: Placement,
+    problems: ProblemFilter,
     rejections: Rejections,
 }
 
@@ -39,6 +42,7 @@ impl Batch {
     /// Creates a batch of one or more tasks that all need the same resources.
     pub(crate) fn new(tasks: Vec<Task>, role: &str, constraints: Vec<Constraint>) -> Self {
         let demand = demand_of(&tasks[0], role);
+        let problems = ProblemFilter::new(&tasks[0]);
         let by_id =
             tasks.iter().enumerate().map(|(index, task)| (task.id().to_owned(), index)).collect();
         let waiting = (0..tasks.len()).collect();
@@ -54,7 +58,7 @@ impl Batch {
             })
             .collect();
         let (placement, rejections) = (Placement::new(constraints), Rejections::default());
-        Batch { entries, by_id, waiting, unfinished, demand, placement, rejections }
+        Batch { entries, by_id, waiting, unfinished, demand, placement, problems, rejections }
     }
 
     /// Returns whether one of the tasks has this id.
@@ -110,6 +114,25 @@ impl Batch {
         self.entries.iter().all(|entry| matches!(entry.phase, Phase::Running | Phase::Ended))
     }
 
+    pub(crate) fn problems(&self) -> &ProblemFilter {
+        &self.problems
+    }
+
+    /// Returns false, and records the reason, if a problem of the agent would affect the tasks.
+    pub(crate) fn admit(&mut self, agent: &AgentProfile) -> bool {
+        let Some(problem) = self.problems.check(&agent.id) else { return true };
+        self.rejections.record(agent, vec![problem]);
+        false
+    }
+
+    /// Returns whether problems of agents, and no lack of resources, explain the rejected offers.
+    pub(crate) fn waits_for_repair(&self) -> bool {
+        let all = self.rejections.iter().flat_map(|(_, rejection)| &rejection.mismatches);
+        let mut reasons =
+            all.filter(|reason| !matches!(reason, Mismatch::Constraint { .. })).peekable();
+        reasons.peek().is_some() && reasons.all(|reason| matches!(reason, Mismatch::Problem { .. }))
+    }
+
     /// Spreads waiting tasks over the offers, and marks those tasks as launched. Returns the indexes of the tasks
     /// that were added to each pool.
     pub(crate) fn place(&mut self, pools: &mut [OfferPool]) -> Vec<Vec<usize>> {
@@ -141,6 +164,7 @@ impl Batch {
         }
         let mut statement = Statement::new(&self.demand)?;
         statement.constrain(&self.placement, u32::try_from(self.len()).unwrap_or(u32::MAX));
+        self.problems.restrict(&mut statement);
         statement.into_message(preempt)
     }
 

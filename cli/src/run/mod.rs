@@ -4,6 +4,7 @@
 //! - `health`: the health check flags
 //! - `network`: the network flags
 //! - `placement`: the flags that choose agents
+//! - `problems`: avoids agents with a broken network or a full disk
 //! - `batch`: the state of each task (no I/O)
 //! - `demand`: tells the master which task waits
 //! - `gang`: launches all instances together
@@ -25,6 +26,7 @@ mod input;
 mod network;
 mod output;
 mod placement;
+mod problems;
 mod runner;
 mod summary;
 
@@ -92,7 +94,7 @@ pub(crate) async fn run(global: &Global, arguments: RunArguments) -> Result<u8, 
         framework
     };
     let scheduler = Scheduler::new(&global.master, framework.clone()).identity(global.identity()?);
-    let (calls, events) = scheduler.start().await?;
+    let (calls, events) = scheduler.watch_agent_conditions().start().await?;
     Runner::new(global, &arguments, framework, calls, events, interrupts, batch).run().await
 }
 

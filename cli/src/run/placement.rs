@@ -1,6 +1,7 @@
 //! The flags of `mezzo run` that choose agents.
 
 use mezzo_toolkit::Constraint;
+use mezzo_types::AgentId;
 
 use crate::arguments::Global;
 use crate::failure::{Failure, warn};
@@ -36,6 +37,17 @@ impl PlacementArguments {
             constraints.push(constraint.map_err(|error| Failure::new(error.to_string()))?);
         }
         Ok(constraints)
+    }
+
+    /// Returns the agent of `--agent`, or else all active agents.
+    pub(crate) async fn candidates(&self, global: &Global) -> Result<Vec<AgentId>, Failure> {
+        let master = global.connect().await?;
+        if let Some(agent) = &self.agent {
+            return Ok(vec![AgentId::from(&find::agent_id(&master, agent).await?)]);
+        }
+        let list = master.agents().await?;
+        let active = list.agents.iter().filter(|agent| agent.active && !agent.deactivated());
+        Ok(active.filter_map(|agent| agent.agent_info.id.as_ref()).map(AgentId::from).collect())
     }
 
     /// Warns if the tasks may start on an agent that does not have the data of their named volumes.

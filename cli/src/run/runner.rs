@@ -158,7 +158,9 @@ impl<'r> Runner<'r> {
                     self.stop_tasks(TIMED_OUT).await;
                 }
                 () = sleep_until(self.next_warning_at), if self.batch.is_waiting() => {
-                    self.warn_about_waiting_tasks().await;
+                    if !self.fall_back_to_broken_network().await {
+                        self.warn_about_waiting_tasks().await;
+                    }
                     self.next_warning_at = Instant::now() + WARNING_INTERVAL;
                 }
                 () = sleep_until(self.kill_retry_at.unwrap_or(fallback_deadline)), if self.kill_retry_at.is_some() => {
@@ -168,14 +170,39 @@ impl<'r> Runner<'r> {
         }
     }
 
+    /// Accepts a broken network if no agent has a working one, and returns whether it did. A command may need only its
+    /// own machine, or examine the fault. A published port would be unreachable, so such a task keeps waiting.
+    async fn fall_back_to_broken_network(&mut self) -> bool {
+        if self.arguments.network.published_ports() == 0
+            && self.batch.problems().example().is_some()
+            && let Ok(agents) = self.arguments.placement.candidates(self.global).await
+            && let Some(problem) = self.batch.problems().tolerate_network(&agents)
+        {
+            warn(&format!("no other agent is available, so the task starts although {problem}"));
+            self.retry_placement().await;
+            return true;
+        }
+        false
+    }
+
+    /// Asks again for the declined offers, because other agents are acceptable now.
+    async fn retry_placement(&mut self) {
+        self.state_demand().await;
+        // A gang suppresses its offers, and tries again by itself.
+        if self.gangs.is_none() {
+            let _ = self.calls.revive(Vec::new()).await;
+        }
+    }
+
     /// Prints why tasks are still waiting for an offer. Publishes their number and resources in the framework's labels,
     /// so that `mezzo ps` can show them.
     async fn warn_about_waiting_tasks(&mut self) {
         let (count, demand) = (self.batch.waiting_count(), self.demand());
+        let problem = self.batch.problems().example();
         let waiting = WaitingTasks {
             count,
             demand,
-            is_constrained: self.arguments.placement.is_constrained(),
+            is_constrained: self.arguments.placement.is_constrained() || problem.is_some(),
         };
         let mut text = match self.gangs {
             Some(_) => format!(
@@ -183,12 +210,16 @@ impl<'r> Runner<'r> {
             ),
             None => self.batch.explain_wait(),
         };
+        if let Some(problem) = problem.as_ref().filter(|_| self.gangs.is_some()) {
+            text.push_str(&format!("\n  on at least one agent, {problem}"));
+        }
         // Ignore the error: the user may be allowed to launch tasks but not to list agents.
         if self.arguments.revocable {
             text.push_str(
                 "\n  only agents with --lend have revocable resources; see LENT in `mezzo agents`",
             );
         } else if self.gangs.is_none()
+            && !self.batch.waits_for_repair()
             && let Ok(master) = self.global.connect().await
             && let Ok(agents) = master.agents().await
         {
@@ -237,12 +268,19 @@ impl<'r> Runner<'r> {
                 let _ = self.calls.decline_inverse_offers(ids, Some(REFUSE_DURATION)).await;
                 Ok(())
             }
+            Event::AgentConditions(conditions) => {
+                if self.batch.problems().apply(&conditions) && self.batch.is_waiting() {
+                    self.retry_placement().await;
+                }
+                Ok(())
+            }
             Event::Subscribed { .. } => {
                 self.catch_up().await;
                 Ok(())
             }
             Event::Disconnected { reason } => {
                 self.batch.forget_offers();
+                self.batch.problems().clear();
                 warn(&format!("connection to the master lost ({reason}); reconnecting"));
                 Ok(())
             }
@@ -277,10 +315,11 @@ impl<'r> Runner<'r> {
     async fn handle_offers(&mut self, offers: &[Offer]) -> Result<(), Failure> {
         let was_waiting = self.batch.is_waiting();
         let mut pools = Vec::from_iter(offers.iter().map(OfferPool::new));
+        let excluded = pools.extract_if(.., |pool| !self.batch.admit(pool.agent()));
+        let mut unused = Vec::from_iter(excluded.map(|pool| pool.id().to_proto()));
         let launched = self.batch.place(&mut pools);
         // Update the demand first, because the master makes room again as soon as its offer is used.
         self.state_demand().await;
-        let mut unused = Vec::new();
         for (pool, tasks) in pools.into_iter().zip(launched) {
             if tasks.is_empty() {
                 unused.push(pool.id().to_proto());
@@ -329,7 +368,7 @@ impl<'r> Runner<'r> {
         }
         match transition {
             Transition::None => {}
-            Transition::Running => self.show_output(index),
+            Transition::Running => self.show_output(index, true),
             Transition::NeverRan if self.stop_code.is_some() => self.batch.abandon_waiting(),
             Transition::NeverRan if self.gangs.is_some() => {
                 note(&format!("{} was not launched: {}", status.task_id.value, status.message()));
@@ -352,13 +391,13 @@ impl<'r> Runner<'r> {
             Transition::Ended => {
                 // A task can end without a TASK_RUNNING update, which normally starts the output streaming. It may
                 // still have written output, so start the streaming here too.
-                self.show_output(index);
+                self.show_output(index, exit_code(status) == 0);
             }
         }
     }
 
     /// Starts to stream the output and the input, unless the run is detached or has several instances.
-    fn show_output(&mut self, index: usize) {
+    fn show_output(&mut self, index: usize, has_run: bool) {
         if self.batch.len() > 1 || self.arguments.detach || self.output.is_some() {
             return;
         }
@@ -374,7 +413,7 @@ impl<'r> Runner<'r> {
                 );
             }
             let global = self.global.clone();
-            self.output = Some(Output::start(global, agent_id, framework_id, task_id));
+            self.output = Some(Output::start(global, agent_id, framework_id, task_id, has_run));
         }
     }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use mezzo_sdk::v1::master::response::GetAgents;
 
+use super::problems;
 use super::tally::Tally;
 use crate::conditions::{Cause, Condition, Conditions};
 use crate::findings::{Check, Finding};
@@ -17,6 +18,7 @@ const SHUTDOWN_REMEDY: &str = "wait for the reboot, or switch the machines on ag
 
 pub(super) fn findings(list: &GetAgents, conditions: &Conditions<'_>) -> Vec<Finding> {
     let mut findings = vec![states(list, conditions)];
+    findings.extend(problems::findings(list, conditions));
     findings.extend(held_spares(conditions));
     findings.extend(blocked_ports(list));
     findings
@@ -61,7 +63,7 @@ fn remedies(tally: &Tally, conditions: &Conditions<'_>) -> Vec<&'static str> {
         Cause::Shutdown => SHUTDOWN_REMEDY,
     }));
     if causes.contains(&Cause::Machine) || tally.has("unreachable") {
-        remedies.push("if a machine and its data are lost, run `mezzo mark-agent-gone AGENT`");
+        remedies.push("if a machine and its data are lost, run `mezzo mark-agent-gone AGENT`, which gives up its tasks, and the volumes of services on it");
     }
     remedies
 }

@@ -2,12 +2,14 @@
 //!
 //! - `agents`: the states of agents, held spares and blocked ports.
 //! - `cluster`: masters, resources, frameworks and tasks.
+//! - `problems`: broken networks and nearly full disks of agents.
 //! - `schedulers`: apps and services.
 //! - `tally`: counts by state, whose length does not depend on the size of the cluster.
 //! - `volumes`, `volume_owner`: persistent volumes that are almost full, and their apps and services.
 
 mod agents;
 mod cluster;
+mod problems;
 mod schedulers;
 mod tally;
 mod volume_owner;

@@ -1,18 +1,22 @@
-//! The agents that the master reports as suspect or as shutting down.
+//! The agents that the master reports as suspect, as shutting down, or as having problems.
 
 use std::collections::BTreeMap;
 
 use mezzo_proto::v1;
 use mezzo_proto::v1::scheduler::event;
-use mezzo_types::AgentId;
+use mezzo_types::{AgentId, AgentProblems, NetworkMode};
+
+use crate::Mismatch;
 
 /// The condition of an agent. The default is the normal condition.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Condition {
     /// `Some` if the agent has stopped answering. Its tasks may still be running.
     pub suspicion: Option<Suspicion>,
     /// True if the machine is about to power off or reboot, and waits for its tasks to stop.
     pub shutting_down: bool,
+    /// Faults of the machine. The master keeps offering the agent, so use [`AgentConditions::check`] before a launch.
+    pub problems: AgentProblems,
 }
 
 /// The master's suspicion that an agent has failed.
@@ -24,7 +28,7 @@ pub struct Suspicion {
     pub spares_allowed: bool,
 }
 
-/// The agents that are not in the normal condition, for a framework with the capability `AGENT_CONDITIONS`.
+/// The agents that are not in the normal condition, for a framework that receives `AGENT_CONDITIONS` events.
 #[derive(Debug, Default)]
 pub struct AgentConditions {
     abnormal: BTreeMap<AgentId, Condition>,
@@ -33,11 +37,30 @@ pub struct AgentConditions {
 impl AgentConditions {
     /// Returns the condition of an agent.
     pub fn get(&self, agent: &AgentId) -> Condition {
-        self.abnormal.get(agent).copied().unwrap_or_default()
+        self.abnormal.get(agent).cloned().unwrap_or_default()
     }
 
-    /// Applies an event, and returns the agents whose condition has changed.
-    pub fn apply(&mut self, event: &event::AgentConditions) -> Vec<AgentId> {
+    /// Returns the problem that keeps a new instance with this network away from `agent`.
+    pub fn check(&self, agent: &AgentId, network: &NetworkMode) -> Option<Mismatch> {
+        let mut problems = self.abnormal.get(agent)?.problems.iter();
+        let (kind, message) = problems.find(|(kind, _)| kind.excludes(network))?;
+        Some(Mismatch::Problem { kind: kind.clone(), message: message.to_owned() })
+    }
+
+    /// Returns the agents that fail [`check`](Self::check), for a [`Statement`](crate::Statement).
+    pub fn excluded_agents(&self, network: &NetworkMode) -> impl Iterator<Item = &AgentId> {
+        self.abnormal.iter().filter_map(move |(agent, condition)| {
+            condition.problems.iter().any(|(kind, _)| kind.excludes(network)).then_some(agent)
+        })
+    }
+
+    /// Returns whether problems differ from `former`, a result of [`apply`](Self::apply). Declined offers may then fit.
+    pub fn have_problems_changed(&self, former: &BTreeMap<AgentId, Condition>) -> bool {
+        former.iter().any(|(agent, former)| former.problems != self.get(agent).problems)
+    }
+
+    /// Applies an event. Returns the agents whose condition has changed, each with its former condition.
+    pub fn apply(&mut self, event: &event::AgentConditions) -> BTreeMap<AgentId, Condition> {
         let mut former = BTreeMap::new();
         if event.reset() {
             former = std::mem::take(&mut self.abnormal);
@@ -52,7 +75,7 @@ impl AgentConditions {
             }
         }
         former.retain(|agent, old| self.get(agent) != *old);
-        former.into_keys().collect()
+        former
     }
 }
 
@@ -65,6 +88,7 @@ impl From<&v1::AgentCondition> for Condition {
                 .map_or(0, |time| time.nanoseconds),
             spares_allowed: suspicion.spares_allowed(),
         });
-        Condition { suspicion, shutting_down: reported.shutting_down() }
+        let problems = AgentProblems::from_proto(&reported.problems);
+        Condition { suspicion, shutting_down: reported.shutting_down(), problems }
     }
 }

@@ -10,7 +10,7 @@
 //! | Tell the master which instances wait | [`Statement`], [`StatedDemands`] |
 //! | Explain why an instance waits | [`Mismatch`], [`Rejections`] |
 //! | Follow an instance, also through a failover | [`Phase`] |
-//! | Learn early that an agent is failing or shutting down | [`AgentConditions`] |
+//! | Learn early that an agent is failing, is shutting down or has a problem | [`AgentConditions`] |
 //! | Delay launches after failures | [`Backoff`] |
 //! | Repeat kills and reconciliation until they are answered | [`Retries`], [`calls`] |
 //! | Follow a schedule | [`next_cron_time`] |

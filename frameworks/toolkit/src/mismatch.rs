@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use mezzo_types::{ResourceName, Scalar};
+use mezzo_types::{ProblemKind, ResourceName, Scalar};
 
 /// One reason why an instance does not fit an offer. Displays as a phrase, such as `not enough cpus (needs 4, offered
 /// 1.5)`.
@@ -30,6 +30,8 @@ pub enum Mismatch {
     Reservation,
     /// The agent is, or will soon be, under maintenance.
     Maintenance,
+    /// The agent reports a fault of its machine. `message` gives the cause and the remedy.
+    Problem { kind: ProblemKind, message: String },
     /// A rule of the scheduler itself forbids the launch. The text is the phrase.
     Policy(&'static str),
 }
@@ -39,7 +41,9 @@ impl Mismatch {
     pub fn marathon_reason(&self) -> &'static str {
         match self {
             Self::Role { .. } => "UnfulfilledRole",
-            Self::Constraint { .. } | Self::Policy(_) => "UnfulfilledConstraint",
+            Self::Constraint { .. } | Self::Problem { .. } | Self::Policy(_) => {
+                "UnfulfilledConstraint"
+            }
             Self::Scalar { name, .. } if *name == ResourceName::CPUS => "InsufficientCpus",
             Self::Scalar { name, .. } if *name == ResourceName::MEM => "InsufficientMemory",
             Self::Scalar { name, .. } if *name == ResourceName::GPUS => "InsufficientGpus",
@@ -63,6 +67,7 @@ impl Mismatch {
             }
             Self::Reservation => "the instance's volumes are not offered".to_owned(),
             Self::Maintenance => "maintenance is scheduled".to_owned(),
+            Self::Problem { kind, .. } => kind.to_string(),
             Self::Policy(phrase) => (*phrase).to_owned(),
         }
     }
@@ -88,6 +93,9 @@ impl fmt::Display for Mismatch {
         f.write_str(&self.cause())?;
         if let Some((needed, offered, unit)) = self.amounts() {
             return write!(f, " (needs {needed}{unit}, offered {offered}{unit})");
+        }
+        if let Self::Problem { message, .. } = self {
+            return write!(f, " ({message})");
         }
         let Self::Constraint { value, instances, .. } = self else { return Ok(()) };
         match (value, instances) {

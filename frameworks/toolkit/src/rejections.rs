@@ -69,6 +69,9 @@ impl Rejections {
             AGENTS_MAX => format!("{} of the first {AGENTS_MAX} agents", cases.len()),
             total => format!("{} of {total} agents", cases.len()),
         };
+        if let Some(Mismatch::Problem { message, .. }) = cases.first() {
+            return format!("{cause} on {agents} ({message})");
+        }
         let shortages = cases.iter().filter_map(|case| case.amounts());
         match shortages.max_by(|(_, left, _), (_, right, _)| left.total_cmp(right)) {
             Some((needed, offered, unit)) => {

@@ -10,7 +10,8 @@
 //! | `description` | agents that return with a digest of their tasks |
 //! | `missed_messages` | messages that an agent missed while it was disconnected |
 //! | `contact` | the facts that the failure detector needs |
-//! | `conditions` | agents that are suspect or shutting down |
+//! | `conditions` | agents that are suspect, are shutting down or have problems |
+//! | `problems` | limits on the problems that agents report |
 //! | `unreachable` | agents that are marked unreachable |
 //! | `departure` | agents that are removed |
 //! | `drain` | agents that operators take out of service |
@@ -25,6 +26,7 @@ mod description;
 mod drain;
 mod missed_messages;
 mod pool;
+mod problems;
 mod pruning;
 mod reconciliation;
 mod registration;
@@ -83,6 +85,9 @@ impl Master {
             (Some(FromAgent::MachineShutdown(_)), Some(agent)) => {
                 self.change_condition(now, &agent, |condition| condition.shutting_down = true);
             }
+            (Some(FromAgent::ProblemReport(report)), Some(agent)) => {
+                self.update_problems(now, link, &agent, &report.problems);
+            }
             (Some(FromAgent::RevocableTotal(pool)), Some(agent)) => {
                 self.update_pool(now, &agent, pool)
             }
@@ -112,6 +117,7 @@ impl Master {
                     | FromAgent::Pong(_)
                     | FromAgent::Heartbeat(_)
                     | FromAgent::MachineShutdown(_)
+                    | FromAgent::ProblemReport(_)
                     | FromAgent::RevocableTotal(_)
                     | FromAgent::Unregister(_)
                     | FromAgent::OperationUpdate(_)

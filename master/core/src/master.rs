@@ -227,6 +227,7 @@ impl Master {
             agents_disconnected: count(agents.disconnected),
             agents_suspect: count(self.conditions.suspect_count()),
             agents_unreachable: count(agents.unreachable),
+            agents_with_problems: count(self.conditions.problem_count()),
             frameworks_optimistic: count(self.availability.subscriber_count()),
             outstanding_offers: count(self.offers.len()),
             containers_preempted: self.preemptions.victim_count(),

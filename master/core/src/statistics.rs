@@ -169,6 +169,7 @@ pub struct Statistics {
     pub agents_disconnected: i64,
     pub agents_suspect: i64,
     pub agents_unreachable: i64,
+    pub agents_with_problems: i64,
     pub outstanding_offers: i64,
 }
 
@@ -252,6 +253,7 @@ impl Statistics {
             FromAgent::Pong(_)
             | FromAgent::Heartbeat(_)
             | FromAgent::MachineShutdown(_)
+            | FromAgent::ProblemReport(_)
             | FromAgent::RevocableTotal(_)
             | FromAgent::TaskList(_)
             | FromAgent::FrameworkEnded(_) => return,

@@ -9,7 +9,7 @@ use mezzo_master_core::AgentState;
 use mezzo_master_web::{self as web, FrameworkState, Iter};
 use mezzo_proto::v1;
 use mezzo_proto::v1::agent_condition::Suspicion;
-use mezzo_types::Resources;
+use mezzo_types::{AgentProblems, Resources};
 
 use super::View;
 use super::agent::{AgentEntry, Counts};
@@ -106,6 +106,11 @@ impl web::Agent for AgentEntry {
 
     fn is_registered(&self) -> bool {
         matches!(self.facts.state, AgentState::Active | AgentState::Disconnected)
+    }
+
+    fn problems(&self) -> AgentProblems {
+        let condition = self.facts.condition.as_ref();
+        AgentProblems::from_proto(condition.map_or(&[], |condition| &condition.problems))
     }
 
     fn has_spares_held(&self) -> bool {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use mezzo_proto::v1;
-use mezzo_types::{FrameworkId, Quantities, Resources};
+use mezzo_types::{AgentProblems, FrameworkId, Quantities, Resources};
 use serde::{Serialize, Serializer};
 
 use crate::events::Events;
@@ -40,6 +40,8 @@ pub trait Agent {
     fn is_registered(&self) -> bool;
     /// Returns whether the agent is suspect, and frameworks may not start spares for its tasks.
     fn has_spares_held(&self) -> bool;
+    /// Returns the faults that the agent reports about its machine.
+    fn problems(&self) -> AgentProblems;
     /// Returns the time of a suspect agent's last answer, or else the start of the drain, or else the time of the last
     /// change of the connection.
     fn since(&self) -> f64;

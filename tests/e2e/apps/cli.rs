@@ -3,6 +3,8 @@
 mod files;
 mod jobs;
 mod lifecycle;
+mod ports;
+mod problems;
 mod restore;
 mod volumes;
 

@@ -41,6 +41,11 @@ export function AgentPage() {
       ]}
     >
       <StateNotice agent={agent} />
+      {agent.problems?.map((problem) => (
+        <Notice key={problem} tone="warning">
+          The agent reports that {problem}
+        </Notice>
+      ))}
       {!tab && <AgentSummary agent={agent} />}
       {tab === "tasks" && <TaskList scope={{ agentId }} />}
       {tab === "storage" && (

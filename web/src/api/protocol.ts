@@ -244,6 +244,8 @@ export interface AgentDetail extends AgentRow {
   revocable: Amounts;
   lent: Amounts;
   registeredAt: number;
+  /** Faults of the machine, each with its cause and remedy. Older masters omit the field. */
+  problems?: string[];
   roles: { role: string; reserved: Amounts; allocated: Amounts }[];
   frameworks: { frameworkId: string; name: string; tasks: number; allocated: Amounts }[];
 }

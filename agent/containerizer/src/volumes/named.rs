@@ -15,7 +15,7 @@ use crate::sandbox::FileOwner;
 /// Directory beside a role's volumes in which their first content is prepared. No volume's name begins with a dot.
 const STAGING: &str = ".staging";
 /// Directory of the named volumes, in the work directory.
-const NAMED: &str = "volumes/named";
+pub(crate) const NAMED: &str = "volumes/named";
 
 /// Returns the path of a named volume, which need not exist.
 pub(crate) fn named_path(work_dir: &Path, role: &str, name: &str) -> PathBuf {

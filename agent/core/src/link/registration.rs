@@ -69,6 +69,7 @@ impl Core {
             answers_heartbeats: true,
             resizes_tasks: true,
             shutting_down: self.shutdown.is_some(),
+            problems: self.problems.report(),
             ..self.identity.registration()
         };
         self.output.send(id, agent_to_master::Message::Register(Box::new(register)));
@@ -103,8 +104,9 @@ impl Core {
         self.link.confirm_registration(now, message, &mut self.output);
         self.statistics.registrations += 1;
         if stays_registered {
-            // The shutdown may have begun after `Register` was sent.
+            // A shutdown may have begun, or a problem changed, after `Register` was sent.
             self.announce_shutdown();
+            self.report_changed_problems();
             for exited in self.link.take_held_exits() {
                 self.output.send(id, agent_to_master::Message::ExecutorExited(exited));
             }

@@ -13,7 +13,9 @@ mod lending;
 mod lifecycle;
 mod links;
 mod operations;
+mod problems;
 mod property;
+mod reconfiguration;
 mod recovery;
 mod shutdowns;
 
@@ -486,6 +488,9 @@ fn sent_line(message: &AgentToMaster) -> String {
         Some(agent_to_master::Message::Pong(_)) => "pong".to_owned(),
         Some(agent_to_master::Message::Heartbeat(_)) => "heartbeat".to_owned(),
         Some(agent_to_master::Message::MachineShutdown(_)) => "shutdown".to_owned(),
+        Some(agent_to_master::Message::ProblemReport(report)) => {
+            format!("problems {}", report.problems.len())
+        }
         Some(agent_to_master::Message::RevocableTotal(pool)) => {
             format!("lend {} cpus {} MB", pool.cpus_thousandths as f64 / 1e3, pool.mem_mb)
         }

@@ -332,7 +332,7 @@ fn new_configuration_must_cover_reservations() {
     let result = Core::recover(world.now, smaller, checkpoint, &BTreeMap::new(), [9, 9]);
     let error =
         result.expect_err("a disk of 250 MB cannot hold a reservation of 300 MB").to_string();
-    assert!(error.contains("but the configured resources have only"), "{error}");
+    assert!(error.contains("its former resources (disk:2000)"), "{error}");
 }
 
 #[test]
@@ -359,4 +359,17 @@ fn operation_with_wrong_term_closes_link() {
     })));
     assert!(world.transcript().starts_with("close link 1: an operation of term 6"));
     assert_eq!(world.total(), "cpus:4; disk:1000");
+}
+
+#[test]
+fn nearly_full_disk_admits_only_tasks_with_a_persistent_volume() {
+    let mut world = world();
+    world.set_up_volume();
+    let mut problems = mezzo_types::AgentProblems::default();
+    problems.set(mezzo_types::ProblemKind::Disk, Some("no room"));
+    world.handle(Input::Problems(problems));
+    world.run(&task("movable"), framework(&[]));
+    assert_eq!(world.latest("movable").message(), "no room");
+    world.run(&v1::TaskInfo { resources: vec![volume("v")], ..task("pinned") }, framework(&[]));
+    assert!(world.transcript().contains("launch pinned"));
 }

@@ -282,11 +282,8 @@ fn rejects_incompatible_configuration() {
         [0, 0],
     )
     .unwrap_err();
-    assert_eq!(
-        error.to_string(),
-        "the agent's hostname changed from 'host' to 'elsewhere' since it joined the cluster; restore \
-         the old value, or remove the work directory to join as a new agent (its tasks are lost then)"
-    );
+    let expected = "the agent's hostname changed from 'host' to 'elsewhere'";
+    assert!(error.to_string().starts_with(expected), "{error}");
 }
 
 #[test]

@@ -351,7 +351,11 @@ impl agent::operator_server::Operator for FakeAgent {
             .chunks(5)
             .enumerate()
             .map(|(n, data)| {
-                Ok(agent::FileChunk { offset: (offset + 5 * n) as u64, data: data.to_vec().into() })
+                Ok(agent::FileChunk {
+                    offset: (offset + 5 * n) as u64,
+                    data: data.to_vec().into(),
+                    dropped_bytes: 0,
+                })
             })
             .collect();
         if request.path == "stdout" && !self.has_aborted_read.swap(true, Ordering::Relaxed) {

@@ -10,7 +10,6 @@ use crate::{Instance, InstanceId};
 pub(crate) struct Agents {
     instances: BTreeMap<AgentId, BTreeSet<InstanceId>>,
     drains: BTreeMap<AgentId, Drain>,
-    shutting_down: BTreeSet<AgentId>,
 }
 
 /// A graceful drain. The master kills no task while the inverse offer is unanswered.
@@ -37,18 +36,8 @@ impl Agents {
         self.instances.get(agent).into_iter().flatten().cloned().collect()
     }
 
-    /// Returns true if this starts or ends the agent's shutdown.
-    pub fn set_shutting_down(&mut self, agent: &AgentId, is_shutting_down: bool) -> bool {
-        if is_shutting_down {
-            self.shutting_down.insert(agent.clone())
-        } else {
-            self.shutting_down.remove(agent)
-        }
-    }
-
-    /// Returns whether an agent is draining or shutting down.
-    pub fn is_leaving(&self, agent: &AgentId) -> bool {
-        self.drains.contains_key(agent) || self.shutting_down.contains(agent)
+    pub fn is_draining(&self, agent: &AgentId) -> bool {
+        self.drains.contains_key(agent)
     }
 
     pub fn start_drain(

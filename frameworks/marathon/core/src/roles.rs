@@ -57,10 +57,14 @@ impl Roles {
         self.changed.insert(role.to_owned());
     }
 
+    pub fn revive_all(&mut self) {
+        self.changed.extend(self.waiting.keys().cloned());
+    }
+
     /// Forgets the roles that the master was told.
     pub fn resubscribe(&mut self) {
         self.subscribed.clear();
-        self.changed.extend(self.waiting.keys().cloned());
+        self.revive_all();
     }
 
     pub fn flush(&mut self, now: Now, default_role: &str, effects: &mut impl Extend<Effect>) {

@@ -35,6 +35,8 @@ pub(crate) struct Context {
     /// The unanswered inverse offers.
     pub drains: BTreeMap<AgentId, Drain>,
     pub conditions: AgentConditions,
+    /// Number of events that have changed the problems of agents.
+    pub problem_changes: u64,
     /// The demands of the services, by name.
     pub demands: StatedDemands<String>,
     pub effects: VecDeque<Effect>,

@@ -55,6 +55,7 @@ impl Scheduler {
             was_restored: records.contains_key(RESTORED_KEY),
             drains: [].into(),
             conditions: AgentConditions::default(),
+            problem_changes: 0,
             demands: StatedDemands::default(),
             effects: [].into(),
             wake_at_ns: u64::MAX.into(),
@@ -221,8 +222,13 @@ impl Scheduler {
             Input::Update(status) => self.task_updated(status),
             Input::OperationUpdate(status) => self.operation_updated(status),
             Input::AgentConditions(event) => {
-                let changed = BTreeSet::from_iter(self.cx.conditions.apply(&event));
-                self.settle_where(|service| service.agents().any(|agent| changed.contains(agent)));
+                let former = self.cx.conditions.apply(&event);
+                let have_problems_changed = self.cx.conditions.have_problems_changed(&former);
+                self.cx.problem_changes += u64::from(have_problems_changed);
+                self.settle_where(|service| {
+                    (have_problems_changed && service.needs_offers())
+                        || service.agents().any(|agent| former.contains_key(agent))
+                });
             }
         }
         self.accept_drains();

@@ -1,4 +1,4 @@
-//! Agents that are suspect or shutting down, and the frameworks that want to know.
+//! Agents that are suspect, are shutting down or have problems, and the frameworks that want to know.
 //!
 //! A condition changes neither the state of an agent nor the states of its tasks. The registry does not store it.
 
@@ -8,7 +8,7 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::agent_condition::suspicion::Cause;
 use mezzo_proto::v1::framework_info::capability::Type as Capability;
 use mezzo_proto::v1::scheduler::{Event, event};
-use mezzo_types::{AgentId, FrameworkId, Now, Position};
+use mezzo_types::{AgentId, AgentProblems, FrameworkId, Now, Position};
 
 use super::Agents;
 use crate::input::StreamId;
@@ -18,7 +18,7 @@ use crate::output::Output;
 use crate::tasks::time_info;
 
 /// Maximum number of agents in one event, which keeps the event far below the size that gRPC clients accept.
-const EVENT_AGENTS_MAX: usize = 4096;
+const EVENT_AGENTS_MAX: usize = 256;
 
 /// The failure detector's opinion of a silent agent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,21 +32,29 @@ pub struct Suspicion {
 }
 
 /// The condition of one agent. The default is the normal condition.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Condition {
     pub(crate) suspicion: Option<Suspicion>,
     pub(crate) shutting_down: bool,
+    pub(crate) problems: AgentProblems,
 }
 
 impl Condition {
-    fn to_proto(self, agent: &AgentId) -> v1::AgentCondition {
+    /// Returns whether frameworks with the capability get no offers of the agent. An agent with a problem stays on offer,
+    /// for the tasks that the problem does not affect, and for the destruction of volumes.
+    fn withholds_offers(&self) -> bool {
+        self.suspicion.is_some() || self.shutting_down
+    }
+
+    fn to_proto(&self, agent: &AgentId) -> v1::AgentCondition {
         let suspicion = self.suspicion.map(|suspicion| v1::agent_condition::Suspicion {
             cause: Some(suspicion.cause as i32),
             silent_since: Some(time_info(suspicion.silent_since_unix_ns)),
             spares_allowed: Some(suspicion.spares_allowed),
         });
         let shutting_down = self.shutting_down.then_some(true);
-        v1::AgentCondition { agent_id: agent.into(), suspicion, shutting_down }
+        let problems = self.problems.to_proto();
+        v1::AgentCondition { agent_id: agent.into(), suspicion, shutting_down, problems }
     }
 }
 
@@ -55,13 +63,17 @@ impl Condition {
 pub(crate) struct Conditions {
     abnormal: BTreeMap<AgentId, Condition>,
     suspect_count: usize,
+    /// Number of agents that have problems.
+    problem_count: usize,
     /// The streams of the frameworks with the capability AGENT_CONDITIONS.
     subscribers: BTreeSet<StreamId>,
+    /// The streams that have asked only for the events.
+    watchers: BTreeSet<StreamId>,
 }
 
 impl Conditions {
     pub(crate) fn get(&self, agent: &AgentId) -> Condition {
-        self.abnormal.get(agent).copied().unwrap_or_default()
+        self.abnormal.get(agent).cloned().unwrap_or_default()
     }
 
     pub(crate) fn to_view(&self, agent: &AgentId) -> Option<v1::AgentCondition> {
@@ -72,8 +84,19 @@ impl Conditions {
         self.suspect_count
     }
 
+    pub(crate) fn problem_count(&self) -> usize {
+        self.problem_count
+    }
+
+    /// Starts the events of a stream, whatever the capabilities of its framework.
+    pub(crate) fn watch(&mut self, stream: StreamId, output: &mut Output) {
+        self.watchers.insert(stream);
+        self.send_all(stream, output);
+    }
+
     pub(crate) fn unsubscribe(&mut self, stream: StreamId) {
         self.subscribers.remove(&stream);
+        self.watchers.remove(&stream);
     }
 
     /// Ends the condition of an agent that became unreachable or was removed. Call this after the status updates of its
@@ -85,14 +108,16 @@ impl Conditions {
     fn set(&mut self, agent: &AgentId, condition: Condition, output: &mut Output) {
         let old = self.abnormal.remove(agent).unwrap_or_default();
         if condition != Condition::default() {
-            self.abnormal.insert(agent.clone(), condition);
+            self.abnormal.insert(agent.clone(), condition.clone());
         }
         if condition == old {
             return;
         }
         self.suspect_count += usize::from(condition.suspicion.is_some());
         self.suspect_count -= usize::from(old.suspicion.is_some());
-        for stream in &self.subscribers {
+        self.problem_count += usize::from(!condition.problems.is_empty());
+        self.problem_count -= usize::from(!old.problems.is_empty());
+        for stream in self.subscribers.union(&self.watchers) {
             send(output, *stream, false, vec![condition.to_proto(agent)]);
         }
     }
@@ -141,19 +166,19 @@ impl Master {
         }
     }
 
-    /// Sets an agent's condition, and keeps an abnormal agent away from the frameworks with the capability.
+    /// Sets an agent's condition, and keeps a suspect or leaving agent away from the frameworks with the capability.
     pub(super) fn set_condition(&mut self, now: Now, id: &AgentId, condition: Condition) {
         if self.agents.get(id).is_none_or(|agent| agent.is_unreachable()) {
             return;
         }
-        let is_abnormal = condition != Condition::default();
+        let is_withheld = condition.withholds_offers();
         if condition.suspicion.is_some() && self.conditions.get(id).suspicion.is_none() {
             self.statistics.suspicions += 1;
         }
         self.conditions.set(id, condition, &mut self.output);
-        self.allocator.set_condition(now, id, is_abnormal);
+        self.allocator.set_condition(now, id, is_withheld);
         self.availability.condition_changed(id, &self.frameworks);
-        if is_abnormal {
+        if is_withheld {
             self.rescind_offers_to_subscribers(now, id);
         }
     }
@@ -163,11 +188,14 @@ impl Master {
         let Some(framework) = self.frameworks.get(id) else { return };
         let Some(stream) = framework.stream() else { return };
         if !framework.has_capability(Capability::AgentConditions) {
-            return self.conditions.unsubscribe(stream);
+            self.conditions.subscribers.remove(&stream);
+            return;
         }
         if self.conditions.subscribers.insert(stream) {
             self.conditions.send_all(stream, &mut self.output);
-            for agent in Vec::from_iter(self.conditions.abnormal.keys().cloned()) {
+            let abnormal = self.conditions.abnormal.iter();
+            let withheld = abnormal.filter(|(_, condition)| condition.withholds_offers());
+            for agent in Vec::from_iter(withheld.map(|(agent, _)| agent.clone())) {
                 self.rescind_offers_to_subscribers(now, &agent);
             }
         }

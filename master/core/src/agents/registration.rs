@@ -206,7 +206,11 @@ impl Master {
         self.resend_missed_messages(link, &id, &register, reconciliation.duplicates);
         self.repeat_drain(link, &id);
         self.add_to_allocator(now, &id);
-        let condition = Condition { suspicion: None, shutting_down: register.shutting_down };
+        let condition = Condition {
+            suspicion: None,
+            shutting_down: register.shutting_down,
+            problems: self.read_problems(&register.problems),
+        };
         self.set_condition(now, &id, condition);
         self.view_agent(&id);
         self.queue_task_list_request(&id);
@@ -314,7 +318,7 @@ impl Master {
 
     /// Adds the agent to the allocator, with the resources that its tasks and executors hold.
     fn add_to_allocator(&mut self, now: Now, id: &AgentId) {
-        let Some(agent) = self.agents.get(id) else { return };
+        let Some(agent) = self.agents.get_mut(id) else { return };
         let mut used: BTreeMap<(FrameworkId, String), Resources> = BTreeMap::new();
         for (framework, task) in agent.tasks() {
             let task = self.frameworks.task(framework, task);
@@ -325,6 +329,8 @@ impl Master {
             let key = (framework.clone(), executor.role.clone());
             *used.entry(key).or_default() += &executor.resources;
         }
+        let held: Resources = used.values().chain(agent.ending_resources()).sum();
+        agent.excess = held.unallocated().without(&agent.total).non_shared().non_revocable();
         let deactivated = agent.deactivated;
         let options = agent.allocator_options(self.config.master_info.domain.as_ref());
         self.allocator.add_agent(now, id, agent.total.clone(), used, options);

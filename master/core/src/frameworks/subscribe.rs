@@ -69,6 +69,7 @@ impl Master {
             // Send no ERROR event, because frameworks treat that event as fatal. They retry after a closed stream.
             return self.output.close_stream(stream);
         }
+        let watches_conditions = subscribe.watch_agent_conditions();
         match &info.id {
             None => {
                 let (id, position) = self.next_framework_id(now);
@@ -87,6 +88,9 @@ impl Master {
                 }
                 self.connect(now, &id, stream, generation, Position(0));
             }
+        }
+        if watches_conditions {
+            self.conditions.watch(stream, &mut self.output);
         }
     }
 

@@ -406,7 +406,7 @@ impl Cluster {
         self.send_register(resources_text, register, id)
     }
 
-    fn send_register(
+    pub(crate) fn send_register(
         &mut self,
         resources_text: &str,
         mut register: Register,

@@ -1,13 +1,17 @@
-//! Agents that are suspect or shutting down.
+//! Agents that are suspect, are shutting down or have problems.
 
 use std::time::Duration;
 
 use mezzo_proto::internal::v1::agent_to_master::Message as ToMaster;
-use mezzo_proto::internal::v1::{AgentToMaster, LaunchPosition, MachineShutdown, Register};
+use mezzo_proto::internal::v1::master_to_agent::Message as ToAgent;
+use mezzo_proto::internal::v1::{
+    AgentToMaster, LaunchPosition, MachineShutdown, ProblemReport, Register,
+};
 use mezzo_proto::v1;
 use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::agent_condition::suspicion::Cause;
 use mezzo_proto::v1::framework_info::{Capability, capability};
+use mezzo_proto::v1::scheduler::call::Subscribe;
 use mezzo_proto::v1::scheduler::event::Type::{self, AgentConditions, Offers, Rescind, Update};
 
 use super::agents::{RESOURCES, reported_task};
@@ -79,6 +83,53 @@ fn shutdown_outlasts_the_link_and_ends_with_a_registration() {
     assert!(condition.shutting_down() && condition.suspicion.is_some());
     cluster.register(Some(&agent), RESOURCES, LaunchPosition::default(), Vec::new(), "boot-2");
     assert_eq!(initial_conditions(&mut cluster), []);
+}
+
+fn full_disk() -> Vec<v1::AgentProblem> {
+    let kind = Some(v1::agent_problem::Kind::Disk as i32);
+    vec![v1::AgentProblem { kind, network: None, message: Some("free some space".to_owned()) }]
+}
+
+#[test]
+fn agent_with_problem_is_announced_and_stays_on_offer() {
+    let mut cluster = Cluster::new();
+    let (aware, _) = cluster.framework(opted_in(framework_info(true)));
+    let register = Register { problems: full_disk(), ..Register::default() };
+    let (link, _) = cluster.send_register(RESOURCES, register, None);
+    assert_eq!(event_types(&mut cluster, aware), [AgentConditions, Offers]);
+    assert_eq!(initial_conditions(&mut cluster)[0].problems, full_disk());
+    assert_eq!(cluster.master.statistics().agents_with_problems, 1);
+
+    cluster.send_from_agent(link, ToMaster::ProblemReport(ProblemReport::default()));
+    assert_eq!(event_types(&mut cluster, aware), [AgentConditions]);
+    assert_eq!(cluster.master.statistics().agents_with_problems, 0);
+}
+
+#[test]
+fn watcher_gets_conditions_before_offers_and_keeps_the_offer_of_a_suspect() {
+    let mut cluster = Cluster::new();
+    let (link, _) = cluster.agent(RESOURCES);
+    let subscribe = Subscribe {
+        framework_info: framework_info(true),
+        watch_agent_conditions: Some(true),
+        ..Subscribe::default()
+    };
+    let stream = cluster.subscribe_with(None, subscribe);
+    assert_eq!(event_types(&mut cluster, stream), [Type::Subscribed, AgentConditions, Offers]);
+    set_suspect(&mut cluster, link, true);
+    assert_eq!(event_types(&mut cluster, stream), [AgentConditions]);
+}
+
+#[test]
+fn flood_of_problem_reports_ends_the_connection() {
+    let mut cluster = Cluster::new();
+    let (link, _) = cluster.agent(RESOURCES);
+    for _ in 0..=60 {
+        assert_eq!(cluster.take_messages(link), []);
+        let report = ProblemReport { problems: full_disk() };
+        cluster.send_from_agent(link, ToMaster::ProblemReport(report));
+    }
+    assert!(matches!(cluster.take_messages(link)[..], [ToAgent::Refused(_)]));
 }
 
 #[test]

@@ -32,6 +32,7 @@ mod random;
 mod replacement;
 mod resizes;
 mod reused_ids;
+mod shrunken_agents;
 mod sizes;
 mod statistics;
 mod stored_values;

@@ -141,8 +141,11 @@ fn pages_and_full_list_have_conditions_but_json_does_not() {
         let mut change = agent(id, state);
         if let ViewChange::Agent { condition, port_blocked, .. } = &mut change {
             let agent_id = v1::AgentId { value: id.to_owned() };
-            *condition =
-                Some(v1::AgentCondition { agent_id, suspicion: None, shutting_down: Some(true) });
+            *condition = Some(v1::AgentCondition {
+                agent_id,
+                shutting_down: Some(true),
+                ..Default::default()
+            });
             *port_blocked = true;
         }
         view.apply(change);

@@ -180,6 +180,27 @@ fn suspect_agent_is_a_problem_also_after_election() {
 }
 
 #[test]
+fn problem_of_machine_is_in_overview_and_its_remedy_on_agent_page() {
+    let view = View::default();
+    for id in ["a0", "a1"] {
+        let mut change = agent(id, AgentState::Active);
+        if let ViewChange::Agent { condition, .. } = &mut change {
+            condition.get_or_insert_default().problems.push(v1::AgentProblem {
+                kind: Some(v1::agent_problem::Kind::Disk as i32),
+                network: None,
+                message: Some("free some space".to_owned()),
+            });
+        }
+        view.apply(change);
+    }
+    let source = source(&view);
+    let overview = ask(&source, "overview", &json!({})).to_string();
+    assert!(overview.contains("and 1 other agent, the disk is nearly full"), "{overview}");
+    let page = ask(&source, "agent", &json!({"agentId": "a1"}));
+    assert_eq!(page["problems"], json!(["the disk is nearly full: free some space"]));
+}
+
+#[test]
 fn volume_has_name_role_and_size() {
     let view = View::default();
     view.apply(agent_with_volume("a", "shop"));

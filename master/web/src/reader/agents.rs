@@ -74,6 +74,8 @@ pub(super) fn detail(reader: &Reader<'_>, id: &str) -> Option<Value> {
     detail["registeredAt"] = agent.registered_at().into();
     detail["revocable"] = amounts(&reader.revocable(agent.total()));
     detail["lent"] = amounts(&reader.revocable(&agent.allocated()));
+    detail["problems"] =
+        agent.problems().iter().map(|(kind, message)| format!("{kind}: {message}")).collect();
     detail["roles"] = by_role(reader, &*agent);
     detail["frameworks"] = by_framework(reader, id);
     Some(detail)

@@ -18,6 +18,8 @@ const FAILURE_SECS: f64 = 300.0;
 const FULL_PERCENT: f64 = 95.0;
 /// Maximum number of suspect agents that each get their own line. More agents are only counted.
 const SUSPECTS_NAMED_MAX: usize = 3;
+/// Maximum number of lines for the problems that agents report, because an agent chooses the names of its networks.
+const PROBLEM_KINDS_MAX: usize = 5;
 
 type AgentCounts = BTreeMap<AgentState, usize>;
 
@@ -34,6 +36,7 @@ pub(super) fn read(reader: &Reader<'_>) -> Value {
     problems.extend(agent_problems(&agents));
     problems.extend(suspects(&all_agents));
     problems.extend(held_spares(&all_agents));
+    problems.extend(machine_problems(&all_agents));
     problems.extend(framework_problems(reader));
     problems.extend(shortages(totals));
     problems.extend(latest_failure(&events));
@@ -114,6 +117,26 @@ fn held_spares(agents: &[Arc<dyn Agent>]) -> Option<Notice> {
         severity: Severity::Warning,
         message: "Spares are held back, because too many agents fell silent together".to_owned(),
         target: Target::List { table: "agents", state: AgentState::Suspect.name() },
+    })
+}
+
+/// Returns a line for each kind of problem. The line leads to the first affected agent, whose page has the remedy.
+fn machine_problems(agents: &[Arc<dyn Agent>]) -> impl Iterator<Item = Notice> {
+    let mut by_kind = BTreeMap::new();
+    for agent in agents {
+        for (kind, _) in agent.problems().iter() {
+            let (_, count) = by_kind.entry(kind.clone()).or_insert((agent, 0));
+            *count += 1;
+        }
+    }
+    by_kind.into_iter().take(PROBLEM_KINDS_MAX).map(|(kind, (first, count))| {
+        let hostname = &first.info().hostname;
+        let message = match count - 1 {
+            0 => format!("On {hostname}, {kind}"),
+            others => format!("On {hostname} and {}, {kind}", counted(others, "other agent")),
+        };
+        let target = Target::Agent { agent_id: first.id().to_owned() };
+        Notice { severity: Severity::Warning, message, target }
     })
 }
 

@@ -1,4 +1,4 @@
-//! The scheduler's reactions to agents that drain, shut down, fall silent, leave or return.
+//! The scheduler's reactions to agents that drain, shut down, fall silent, have problems, leave or return.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -35,23 +35,33 @@ impl Scheduler {
     }
 
     pub(super) fn apply_conditions(&mut self, event: &event::AgentConditions) {
-        for agent in self.cx.conditions.apply(event) {
-            let condition = self.cx.conditions.get(&agent);
-            if condition == Condition::default() {
-                self.cx.returns.suspicion_ended(self.cx.now, &agent);
+        let former = self.cx.conditions.apply(event);
+        if self.cx.conditions.have_problems_changed(&former) {
+            self.cx.roles.revive_all();
+            self.review_demands();
+        }
+        for (agent, former) in &former {
+            self.condition_changed(agent, former);
+        }
+    }
+
+    fn condition_changed(&mut self, agent: &AgentId, former: &Condition) {
+        let Condition { suspicion, shutting_down, .. } = self.cx.conditions.get(agent);
+        if (suspicion, shutting_down) != (former.suspicion, former.shutting_down) {
+            if suspicion.is_none() && !shutting_down {
+                self.cx.returns.suspicion_ended(self.cx.now, agent);
             }
             // An explanation must not blame the last offer of an agent that makes no offers.
-            self.queue.forget_agent(&agent);
-            self.for_instances_on(&agent, |workload, id, cx| {
-                workload.set_suspicion(id, condition.suspicion, cx)
-            });
-            if self.cx.agents.set_shutting_down(&agent, condition.shutting_down) {
-                for (step, delay) in SHUTDOWN_STEPS {
-                    let delay = condition.shutting_down.then_some(delay);
-                    self.cx.set_timer(Timer::Shutdown(agent.clone(), step), delay);
-                }
-                self.end_evacuation(&agent);
+            self.queue.forget_agent(agent);
+        }
+        // This visit also resumes the updates that have waited for the end of a problem.
+        self.for_instances_on(agent, |workload, id, cx| workload.set_suspicion(id, suspicion, cx));
+        if shutting_down != former.shutting_down {
+            for (step, delay) in SHUTDOWN_STEPS {
+                let delay = shutting_down.then_some(delay);
+                self.cx.set_timer(Timer::Shutdown(agent.clone(), step), delay);
             }
+            self.end_evacuation(agent);
         }
     }
 
@@ -94,7 +104,7 @@ impl Scheduler {
 
     /// Lets an agent's instances stay, unless the agent is still draining or shutting down.
     fn end_evacuation(&mut self, agent: &AgentId) {
-        if !self.cx.agents.is_leaving(agent) {
+        if !self.cx.agents.is_draining(agent) && !self.cx.conditions.get(agent).shutting_down {
             self.for_instances_on(agent, Workload::cancel_evacuation);
         }
     }

@@ -199,7 +199,7 @@ impl Scheduler {
                     .to_owned(),
             );
         }
-        workload?.obstacle(now, rejections)
+        workload?.obstacle(now, rejections).or_else(|| workload?.postponed_update_phrase(&self.cx))
     }
 
     fn status_of(&self, deployment: &Deployment, apps: Vec<PathId>) -> api::Deployment {

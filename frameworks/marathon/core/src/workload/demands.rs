@@ -8,6 +8,7 @@ use mezzo_toolkit::{Mismatch, Placement, Rejections, Statement};
 use mezzo_types::FrameworkId;
 
 use super::Workload;
+use super::problems::restart_obstacle;
 use super::target::{Kind, Mark};
 use crate::Instance;
 use crate::context::Context;
@@ -94,6 +95,7 @@ impl Workload {
         if self.kind() == Kind::PerAgent {
             statement.exclude_agents(self.instances.occupancy().agents());
         }
+        statement.exclude_agents(cx.conditions.excluded_agents(&app.task_network()));
         statement.avoid_maintenance(cx.config.maintenance_lead);
         if !app.may_leave_region() {
             statement.stay_in_region();
@@ -125,6 +127,9 @@ impl Workload {
         framework: &FrameworkId,
         cx: &Context,
     ) -> Option<Statement> {
+        if restart_obstacle(&self.instances, instance, cx).is_some() {
+            return None;
+        }
         if !instance.is_resident() {
             let mut statement = Statement::new(&app.demand())?;
             statement.require_agent(&instance.agent.id);

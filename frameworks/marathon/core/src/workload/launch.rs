@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use mezzo_marathon_model::{App, Launch};
 use mezzo_toolkit::{Allocation, Demand, Mismatch, Placement};
-use mezzo_types::{AgentId, Now};
+use mezzo_types::{AgentId, NetworkMode, Now};
 
 use super::Workload;
+use super::problems::restart_obstacle;
 use super::slots::SlotKey;
 use super::target::{Kind, Mark};
 use crate::context::Context;
@@ -21,6 +22,7 @@ use crate::{Goal, Instance, InstanceId, OfferStatistics, Task, tenant};
 struct Attempt<'a> {
     app: &'a Arc<App>,
     demand: Demand,
+    network: NetworkMode,
     patterns: Placement,
     enforce_role: bool,
     /// For an app with one instance per agent, the instances that wait for their agents.
@@ -33,6 +35,7 @@ impl Attempt<'_> {
         Attempt {
             app,
             demand: app.demand(),
+            network: app.task_network(),
             patterns,
             enforce_role,
             idle_by_agent: BTreeMap::new(),
@@ -165,6 +168,9 @@ impl Workload {
         offer: &mut Offer,
         cx: &mut Context,
     ) -> Result<(), Vec<Mismatch>> {
+        if let Some(problem) = restart_obstacle(&self.instances, instance, cx) {
+            return Err(vec![problem]);
+        }
         let (id, demand) = (&instance.id, &attempt.demand);
         let taken = match instance.is_resident() {
             true => offer.take_grown(demand, id, cx),
@@ -215,6 +221,7 @@ impl Workload {
         }
         mismatches.extend(attempt.patterns.check(offer.agent(), capacity.desired));
         mismatches.extend(offer.check_maintenance(cx));
+        mismatches.extend(cx.conditions.check(&offer.agent().id, &attempt.network));
         mismatches.extend(self.bans(cx));
         let is_remote = offer.agent().region.is_some() && offer.agent().region != cx.region;
         if is_remote && !app.may_leave_region() {

@@ -9,6 +9,7 @@ mod failures;
 mod growth;
 mod instances;
 mod launch;
+mod problems;
 mod quota;
 mod report;
 mod resize;

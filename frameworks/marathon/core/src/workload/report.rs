@@ -11,6 +11,7 @@ use mezzo_types::Now;
 use super::launch::is_waiting;
 use super::target::{Kind, Mark};
 use super::{Failure, Pause, Workload};
+use crate::context::Context;
 use crate::instance::Phase;
 use crate::{Instance, InstanceId, Violation};
 
@@ -105,11 +106,12 @@ impl Workload {
     }
 
     /// Returns the likely cause of a failed deployment.
-    pub fn cause(&self, rejections: Option<&Rejections>) -> Option<String> {
+    pub fn cause(&self, rejections: Option<&Rejections>, cx: &Context) -> Option<String> {
         (self.failure_phrase())
             .or_else(|| self.quota_phrase())
             .or_else(|| self.room_phrase(rejections))
             .or_else(|| rejections?.summary())
+            .or_else(|| self.postponed_update_phrase(cx))
             .or_else(|| self.checks_phrase())
     }
 
@@ -245,8 +247,8 @@ fn home_suffix(instance: &Instance, rejections: &Rejections) -> String {
     let Instance { index, agent, .. } = instance;
     let mut suffix = format!("; the volumes of instance {index} are on {}", agent.hostname);
     if rejections.iter().all(|(offered, _)| *offered != agent.id) {
-        suffix +=
-            ", which makes no offers; check with `mezzo agents` whether it is drained or down";
+        suffix += ", which makes no offers; check with `mezzo agents` whether it is drained or down; if it \
+                   is gone, kill the instance through /v2 with `wipe=true`, which gives up its volumes";
     }
     suffix
 }

@@ -9,6 +9,7 @@ use mezzo_marathon_model::{App, KillSelection};
 use mezzo_toolkit::{Constraint, Operator, Placement};
 
 use super::instances::Instances;
+use super::problems::restart_obstacle;
 use super::slots::{Counts, SlotKey, Slots};
 use super::target::{Kind, Mark};
 use crate::context::Context;
@@ -109,7 +110,7 @@ pub(super) fn converge(instances: &mut Instances, capacity: Capacity, cx: &mut C
             instances.stop(&id, Goal::Stopped, cx);
         }
     }
-    while let Some(id) = next_to_stop(instances, capacity).map(|instance| instance.id.clone()) {
+    while let Some(id) = next_to_stop(instances, capacity, cx).map(|instance| instance.id.clone()) {
         instances.stop(&id, Goal::Running, cx);
     }
 }
@@ -136,10 +137,14 @@ pub(super) fn retire(instances: &mut Instances, key: SlotKey, cx: &mut Context) 
     }
 }
 
-fn next_to_stop(slots: &Slots, capacity: Capacity) -> Option<&Instance> {
+fn next_to_stop<'a>(slots: &'a Slots, capacity: Capacity, cx: &Context) -> Option<&'a Instance> {
     let first = |mark| {
-        let slot = slots.slot(slots.marked(mark).next()?);
-        slot.iter().find(|instance| slots.target().reason_to_stop(instance, slot) == Some(mark))
+        let mut marked = slots.marked(mark).filter_map(|key| {
+            let slot = slots.slot(key);
+            slot.iter().find(|instance| slots.target().reason_to_stop(instance, slot) == Some(mark))
+        });
+        let is_dispensable = matches!(mark, Mark::Useless | Mark::Superseded);
+        marked.find(|instance| is_dispensable || restart_obstacle(slots, instance, cx).is_none())
     };
     let Counts { healthy, recovering, .. } = slots.counts();
     let healthy = healthy - slots.count(Mark::Doubled);

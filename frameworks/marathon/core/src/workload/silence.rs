@@ -37,7 +37,7 @@ impl Workload {
         let host = &instance.agent.hostname;
         Some(format!(
             "an instance on {host} cannot stop until that machine answers; if it is lost, run \
-             `mezzo mark-agent-gone {host}`"
+             `mezzo mark-agent-gone {host}`, which gives up its tasks, and the volumes of services on it"
         ))
     }
 }

@@ -11,7 +11,7 @@ use mezzo_proto::v1::master::response::{GetState, get_agents};
 use mezzo_proto::v1::scheduler::event::AgentConditions;
 use mezzo_proto::v1::scheduler::{Call, Demand};
 use mezzo_proto::v1::{self, TaskState};
-use mezzo_types::{ResourceName, ResourceOperation, Resources};
+use mezzo_types::{AgentProblems, ProblemKind, ResourceName, ResourceOperation, Resources};
 
 use crate::task::{Task, status};
 use crate::world::START;
@@ -30,6 +30,7 @@ pub struct Agent {
     pub is_shutting_down: bool,
     /// A suspect agent receives no kills, and the master says nothing about its tasks, as after an election.
     pub suspicion: Option<Suspicion>,
+    problems: AgentProblems,
     offer: Option<v1::OfferId>,
     /// End of the decline filter. Freed resources end it early.
     refused_until_ms: u64,
@@ -167,6 +168,11 @@ impl Cluster {
         self.announce_condition(agent);
     }
 
+    pub fn set_problem(&mut self, agent: usize, kind: ProblemKind, message: Option<&str>) {
+        self.agents[agent].problems.set(kind, message);
+        self.announce_condition(agent);
+    }
+
     fn announce_condition(&mut self, agent: usize) {
         let agent = &mut self.agents[agent];
         agent.offer = None;
@@ -174,6 +180,7 @@ impl Cluster {
             agent_id: agent.id.clone(),
             suspicion: agent.suspicion,
             shutting_down: Some(agent.is_shutting_down),
+            problems: agent.problems.to_proto(),
         }];
         self.events.push_back(Input::AgentConditions(AgentConditions { reset: None, conditions }));
     }

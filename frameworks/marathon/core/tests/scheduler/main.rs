@@ -11,6 +11,7 @@ mod instances;
 mod jobs;
 mod names;
 mod outages;
+mod problems;
 mod quotas;
 mod records;
 mod requests;

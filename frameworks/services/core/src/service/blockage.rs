@@ -17,11 +17,11 @@ pub(super) enum Blockage {
     #[error("launches are off, because the leading master's disk is full: {0}")]
     DiskFull(String),
     #[error(
-        "no task can start, because the roles of all services exceed {ROLE_LIST_BYTES_MAX} bytes; delete services with `mezzo service delete --data`"
+        "no task can start, because the roles of all services exceed {ROLE_LIST_BYTES_MAX} bytes; `mezzo service delete --data` deletes a service with all its data"
     )]
     UnlistedRole,
     #[error(
-        "no new volume is reserved, because {0}; remove nodes or their settings, or delete the service"
+        "no new volume is reserved, because {0}; remove settings of nodes, remove nodes with their volumes, or delete the service"
     )]
     LargeRecord(SizeError),
 }

@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use mezzo_toolkit::{Demand, PortDemand, Statement};
+use mezzo_types::NetworkMode;
 
 use super::Service;
 use super::offers::Need;
@@ -20,6 +21,7 @@ pub(super) struct DemandInputs {
     /// Changes with each new volume, which changes the placement of the other nodes.
     serial: u64,
     draining_nodes: usize,
+    pub problem_changes: u64,
 }
 
 impl Service {
@@ -28,6 +30,7 @@ impl Service {
             newest_release: self.releases.newest,
             serial: self.serial,
             draining_nodes: self.nodes.values().filter(|node| cx.is_draining(node)).count(),
+            problem_changes: cx.problem_changes,
         }
     }
 
@@ -81,6 +84,7 @@ impl Service {
         };
         let count = self.definition.count(self.definition.type_of(node));
         statement.constrain(&self.placement(node)?, count as u32);
+        statement.exclude_agents(cx.conditions.excluded_agents(&NetworkMode::Host));
         statement.avoid_maintenance(MAINTENANCE_LEAD);
         Ok(Some(statement))
     }

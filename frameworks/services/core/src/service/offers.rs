@@ -107,7 +107,8 @@ impl Service {
     pub(super) fn request_offers(&mut self, cx: &mut Context) {
         let mut needs = self.needs(cx);
         self.drop_blocked_needs(&mut needs, cx);
-        if !needs.is_subset(&self.session.needs) {
+        let have_problems_changed = self.session.demanded.problem_changes != cx.problem_changes;
+        if !needs.is_subset(&self.session.needs) || (have_problems_changed && !needs.is_empty()) {
             cx.call(calls::revive(vec![self.role()]));
         } else if needs.is_empty() && self.needs_offers() {
             cx.call(calls::suppress(vec![self.role()]));

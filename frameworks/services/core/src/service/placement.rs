@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use mezzo_toolkit::{Demand, Mismatch, OfferPool, Placement};
-use mezzo_types::Scalar;
+use mezzo_types::{NetworkMode, Scalar};
 
 use super::Service;
 use super::offers::Offer;
@@ -42,6 +42,7 @@ impl Service {
             let count = self.definition.count(self.definition.type_of(&node));
             let mut mismatches = placement.check(&agent, count as u32);
             mismatches.extend(pool.check_maintenance(cx.now, MAINTENANCE_LEAD));
+            mismatches.extend(cx.conditions.check(&agent.id, &NetworkMode::Host));
             if ports.len() < sizes.ports.len() {
                 let needed = sizes.ports.len() as u64;
                 mismatches.push(Mismatch::Ports { needed, offered: ports.len() as u64 });

@@ -116,7 +116,7 @@ impl Service {
             && unplaced.map(|node| node.rejections.iter().count()).max() == Some(1);
         applies.then(|| {
             format!(
-                "to try the package on one machine, run `mezzo service delete {} --data`, and create the service with --profile dev",
+                "to try the package on one machine, run `mezzo service delete {} --data`, which deletes its data, and create the service with --profile dev",
                 self.name()
             )
         })
@@ -159,7 +159,7 @@ impl Service {
         let reason = match (node.state(), details.iter().find(|text| !text.is_empty())) {
             (NodeState::Lost, _) => "its agent is gone, so the node needs a replacement",
             (NodeState::Unreachable, _) => {
-                "its agent is unreachable; if the agent is lost, use `mezzo mark-agent-gone`"
+                "its agent is unreachable; if the agent is lost, use `mezzo mark-agent-gone`, which gives up its tasks and volumes"
             }
             (NodeState::Maintenance, _) => "waiting for its agent to return",
             (NodeState::Stopped, _) => return None,

@@ -8,7 +8,7 @@ use mezzo_proto::v1::offer::operation::LaunchGroup;
 use mezzo_proto::v1::scheduler::{Call, event};
 use mezzo_proto::v1::{self, task_status};
 use mezzo_services_core::{Executor, Input};
-use mezzo_types::{ResourceOperation, Resources, is_terminal};
+use mezzo_types::{AgentProblems, ProblemKind, ResourceOperation, Resources, is_terminal};
 
 const ROLE: &str = "services/db";
 pub const AGENTS: usize = 7;
@@ -31,6 +31,7 @@ pub struct Agent {
     pub free: Resources,
     offer: Option<v1::OfferId>,
     is_refused: bool,
+    problems: AgentProblems,
 }
 
 #[derive(Clone)]
@@ -131,11 +132,17 @@ impl Cluster {
         self.send_conditions();
     }
 
+    pub fn set_disk_full(&mut self, agent: usize, is_full: bool) {
+        self.agents[agent].problems.set(ProblemKind::Disk, is_full.then_some("free some space"));
+        self.send_conditions();
+    }
+
     fn send_conditions(&mut self) {
         let conditions = self.agents.iter().enumerate().map(|(index, agent)| v1::AgentCondition {
             agent_id: agent_id(index),
             suspicion: (agent.condition == Condition::Suspect).then(Default::default),
             shutting_down: Some(agent.condition == Condition::ShuttingDown),
+            problems: agent.problems.to_proto(),
         });
         let event = event::AgentConditions { reset: Some(true), conditions: conditions.collect() };
         self.events.push_back(Input::AgentConditions(event));

@@ -1,11 +1,11 @@
-//! Agents that fall silent or shut down, and the name of the leader.
+//! Agents that fall silent, shut down or have a full disk, and the name of the leader.
 
 use std::net::IpAddr;
 
 use mezzo_services_core::api::{NodeAction, NodeState, ServiceState};
 
 use crate::cluster::{AGENTS, Condition};
-use crate::world::World;
+use crate::world::{MANIFEST, World};
 
 fn check(world: &mut World, node: &str, exit_code: i32) {
     let id = world.cluster.find("server", node).unwrap();
@@ -129,4 +129,14 @@ fn shutdown_stops_nodes_without_gates_or_failures_and_leader_hands_over() {
         assert_eq!(String::from_iter(events).trim_end(), expected);
         assert_eq!(world.agent_of(node), agent);
     }
+}
+
+#[test]
+fn full_disk_gets_no_new_node() {
+    let mut world = World::new(1, MANIFEST);
+    (0..AGENTS).for_each(|agent| world.cluster.set_disk_full(agent, true));
+    world.wait_because("the disk is nearly full");
+    assert!(world.cluster.agents.iter().all(|agent| agent.free.persistent_volumes().is_empty()));
+    (0..AGENTS).for_each(|agent| world.cluster.set_disk_full(agent, false));
+    world.finish();
 }

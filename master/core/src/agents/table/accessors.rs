@@ -50,6 +50,11 @@ impl Agent {
         &self.confirmed_total
     }
 
+    /// Returns the resources that tasks and executors held beyond the total when the agent registered.
+    pub(crate) fn excess(&self) -> &Resources {
+        &self.excess
+    }
+
     /// Returns whether an operation, such as RESERVE, failed on the agent. Tasks may then hold resources that do not
     /// exist, because the master lets tasks use an operation's result before the agent confirms it.
     pub(crate) fn has_failed_operation(&self) -> bool {

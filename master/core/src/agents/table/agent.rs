@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
+use mezzo_limits::TokenBucket;
 use mezzo_master_allocator::AgentOptions;
 use mezzo_proto::v1;
 use mezzo_types::{
@@ -31,6 +32,8 @@ pub(crate) struct Agent {
     pub(in crate::agents) total: Resources,
     /// Total resources, counting only the operations that the agent has confirmed.
     pub(in crate::agents) confirmed_total: Resources,
+    /// Resources that tasks and executors held beyond the total when the agent registered, because its machine shrank.
+    pub(in crate::agents) excess: Resources,
     /// Revocable resources that the agent lends, including the borrowed part.
     pub(in crate::agents) pool: Resources,
     pub(in crate::agents) supports_preemption: bool,
@@ -69,6 +72,8 @@ pub(crate) struct Agent {
     /// True if the agent reports when the tasks of a removed framework have ended. Agents of earlier releases do not.
     pub(in crate::agents) reports_ended_frameworks: bool,
     pub(in crate::agents) resizes_tasks: bool,
+    /// Limits how often the agent reports its problems.
+    pub(in crate::agents) problem_reports: TokenBucket,
     /// True if the agent joined under an earlier leader and has not listed its completed tasks yet.
     pub(in crate::agents) owes_completed_tasks: bool,
     pub(in crate::agents) offers: OfferIds,
@@ -109,6 +114,7 @@ impl Agent {
             boot_id: String::new(),
             confirmed_total: total.clone(),
             total,
+            excess: Resources::default(),
             pool: Resources::default(),
             supports_preemption: false,
             has_failed_operation: false,
@@ -130,6 +136,7 @@ impl Agent {
             ending_resources: BTreeMap::new(),
             reports_ended_frameworks: false,
             resizes_tasks: false,
+            problem_reports: TokenBucket::default(),
             owes_completed_tasks: false,
             offers: OfferIds::default(),
             ip: String::new(),
@@ -234,6 +241,7 @@ impl Agent {
         self.version = String::new();
         self.total = Resources::default();
         self.confirmed_total = Resources::default();
+        self.excess = Resources::default();
         self.pool = Resources::default();
         self.bytes = size::of_agent(&self.info, &[]);
     }
