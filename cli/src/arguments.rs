@@ -190,6 +190,9 @@ pub(crate) enum Command {
     #[cfg(feature = "daemons")]
     Log(LogCommand),
     /// Mark an agent and its tasks as permanently gone, and ban its id from registering again.
+    ///
+    /// This cannot be undone. If the agent still runs or returns, it kills its tasks. Stateful services give up their
+    /// volumes on the agent, and replace those nodes. The command deletes no files.
     MarkAgentGone {
         /// The agent's host, or its id as `mezzo agents` shows it.
         agent: String,
@@ -281,6 +284,7 @@ impl Command {
             | Self::ServiceScheduler(_)
             | Self::Dev(_)
             | Self::Cluster(ClusterCommand::Init(_) | ClusterCommand::Join(_))
+            | Self::Cluster(ClusterCommand::Reset(_) | ClusterCommand::ResetStep(_))
             | Self::Doctor(_)
             | Self::Certs(_)
             | Self::HashSecret => false,

@@ -63,8 +63,8 @@ pub enum MasterError {
     },
     #[error(
         "refusing to start a second, empty cluster: this master belongs to an existing cluster, but {0} \
-         has no registry; correct --work-dir, run `mezzo log restore`, or remove this machine with `mezzo \
-         cluster rm` on another master and join it again; to give up the cluster, move /etc/mezzo away"
+         has no registry; correct --work-dir, run `mezzo log restore`, or run `mezzo cluster reset`, \
+         which first lists what is lost, and join again"
     )]
     RegistryLost(PathBuf),
     #[error("could not open the registry in {path}")]

@@ -22,7 +22,7 @@ pub(crate) enum MaintenanceCommand {
     Schedule(ScheduleArguments),
     /// Show the machines that are draining or down, and which frameworks agreed to leave them.
     Status,
-    /// Take scheduled machines down. Their agents are removed and cannot register until `stop`.
+    /// Take scheduled machines down. Their agents kill their tasks, are removed, and cannot register until `stop`.
     Start {
         #[arg(value_name = "MACHINE", required = true, value_parser = parse_machine)]
         machines: Vec<v1::MachineId>,

@@ -62,8 +62,19 @@ pub(super) async fn apply(
     mode: ApplyMode,
     flags: &DeployFlags,
 ) -> Result<(), Failure> {
-    let body = json!(Apply { definition, mode, force: flags.force, dry_run: flags.dry_run });
+    let (force, dry_run, needs_host_ip) = (flags.force, flags.dry_run, has_host_ip(&definition));
+    let body = json!(Apply { definition, mode, force, dry_run, needs_host_ip });
     request(client, &format!("{PREFIX}/apply"), body, flags).await
+}
+
+fn has_host_ip(definition: &Value) -> bool {
+    match definition {
+        Value::Array(items) => items.iter().any(has_host_ip),
+        Value::Object(fields) => fields
+            .iter()
+            .any(|(key, value)| matches!(key.as_str(), "hostIp" | "hostIP") || has_host_ip(value)),
+        _ => false,
+    }
 }
 
 /// Sends a request that is answered with a plan, and prints the plan.

@@ -1,7 +1,9 @@
 //! `mezzo app show` and `mezzo app explain`.
 
-use mezzo_marathon_model::PathId;
+use std::net::IpAddr;
+
 use mezzo_marathon_model::api::{AgentReason, AppStatus, Explanation, Instance, PREFIX};
+use mezzo_marathon_model::{App, PathId};
 use serde::Serialize;
 use serde_json::json;
 
@@ -80,6 +82,7 @@ fn facts(status: &AppStatus) -> Vec<(&'static str, Option<String>)> {
             Some(format!("{} CPUs, {} MB of memory, role {}", total.cpus, total.mem, app.role)),
         ),
         ("Constraints:", Some(constraints.join(" "))),
+        ("Published:", Some(published_ports(app).join(" "))),
         ("Routes:", Some(list::urls(status).join(" "))),
         ("Schedule:", job.as_ref().and_then(|job| job.schedule.clone())),
         ("Next run:", job.and_then(|job| job.next_run_at).map(relative)),
@@ -87,6 +90,25 @@ fn facts(status: &AppStatus) -> Vec<(&'static str, Option<String>)> {
         ("Version:", Some(format!("{} ({})", app.version, relative(app.version)))),
         ("Last failure:", last_failure),
     ]
+}
+
+/// Returns the port mappings in the notation of `--publish`.
+fn published_ports(app: &App) -> Vec<String> {
+    let mut published = Vec::new();
+    for port in app.ports().filter(|_| !app.uses_host_network()) {
+        let Some(host_port) = port.host_port else { continue };
+        let number = if host_port == 0 { String::new() } else { host_port.to_string() };
+        let host = match port.host_ip {
+            Some(IpAddr::V4(address)) => format!("{address}:{number}:"),
+            Some(IpAddr::V6(address)) => format!("[{address}]:{number}:"),
+            None if host_port == 0 => String::new(),
+            None => format!("{number}:"),
+        };
+        for protocol in port.protocol.names() {
+            published.push(format!("{host}{}/{protocol}", port.container_port));
+        }
+    }
+    published
 }
 
 fn with_table(text: String, rows: &[impl Row]) -> String {

@@ -52,7 +52,7 @@ pub(super) enum ServiceCommand {
     Adopt {
         #[command(flatten)]
         target: Target,
-        /// Start the nodes whose data is not found on empty volumes.
+        /// Give empty volumes to the nodes whose data is not found. The service loses that data.
         #[arg(long)]
         force: bool,
     },

@@ -22,8 +22,8 @@ pub enum DirectoryError {
     Io(#[from] io::Error),
     #[error(
         "{path} belongs to user {owner}, who could change the daemon's state; it must belong to \
-         root or the daemon's user: remove it, or run `chown -hR {user} {path}` if you trust its \
-         contents"
+         root or the daemon's user: run `chown -hR {user} {path}` if you trust its \
+         contents, or remove it, which deletes any records and volumes in it"
     )]
     Owner { path: PathBuf, owner: u32, user: u32 },
     #[error(

@@ -32,7 +32,7 @@ pub(crate) enum JoinError {
     Refused { master: String, message: String },
     #[error(
         "this master (node id {node_id}) was removed from the cluster; delete its work directory \
-         and join again"
+         and join again, which loses only this master's outdated copy of the registry"
     )]
     NotMember { node_id: u64 },
     #[error(

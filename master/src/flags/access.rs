@@ -8,7 +8,7 @@ use mezzo_access::{
     acls_flag,
 };
 use mezzo_discovery::NEXT_LEADER_PATH;
-use mezzo_enrollment::api::{JOIN_PATH, RENEW_PATH};
+use mezzo_enrollment::api::{JOIN_PATH, LEAVE_PATH, RENEW_PATH};
 use mezzo_master_relay::API_PATH;
 use mezzo_proto::v1;
 
@@ -254,7 +254,7 @@ impl RequiredAuthentication {
             return Realm::Open;
         }
         // These requests contain a token or a signature.
-        if matches!(path, JOIN_PATH | RENEW_PATH) {
+        if matches!(path, JOIN_PATH | RENEW_PATH | LEAVE_PATH) {
             return Realm::CheckedByHandler;
         }
         let service = path

@@ -130,8 +130,13 @@ impl Leadership {
         );
         let web = Source::new(flags.cluster.clone(), view.clone(), describe_masters);
         let drivers = api::v0::drivers(shared, handle.clone(), view.clone(), store.clone());
-        let authority =
-            api::enrollment::authority(shared, handle.clone(), masters.clone(), membership.clone());
+        let authority = api::enrollment::authority(
+            shared,
+            handle.clone(),
+            view.clone(),
+            masters.clone(),
+            membership.clone(),
+        );
         let context = Context {
             handle: handle.clone(),
             limits: shared.limits,

@@ -47,7 +47,8 @@ pub(crate) enum LogNotification {
 pub(crate) enum ReplicaError {
     #[error(
         "this master was removed from the cluster; to add it again, delete its work directory \
-         and run `mezzo master join`; if `mezzo cluster` set up this machine, follow \
+         and run `mezzo master join`, which loses only its outdated copy of the registry; \
+         if `mezzo cluster` set up this machine, follow \
          docs/operations/cluster.md instead"
     )]
     Removed,

@@ -111,7 +111,7 @@ impl AgentPlugins {
         Ok(())
     }
 
-    /// Stores the descriptions for the next start. Call it once `--reconfiguration-policy` has accepted them. A failure
+    /// Stores the descriptions for the next start. Call it once the agent has recovered with them. A failure
     /// is only logged, because an agent must be able to start on a full disk.
     pub fn save_descriptions(&self) {
         for (plugin, description) in self.descriptions() {

@@ -20,7 +20,9 @@ pub enum Error {
     UnknownDeployment(DeploymentId),
     #[error("Task '{0}' does not exist")]
     UnknownInstance(InstanceId),
-    #[error("App is locked by one or more deployments; wait until they end, or use force")]
+    #[error(
+        "App is locked by one or more deployments; wait until they end, or use force, which cancels them"
+    )]
     Locked(Vec<DeploymentId>),
     #[error(
         "App '{0}' has no earlier configuration that is known to work; name one of its versions with --to"
@@ -34,13 +36,15 @@ pub enum Error {
     Domain(#[from] DomainError),
     #[error("App '{0}' has no kept volumes")]
     NoKeptVolumes(PathId),
-    #[error("'{0}' is held; adopt its tasks first, or remove it")]
+    #[error("'{0}' is held; adopt its tasks first, or remove it with its tasks and volumes")]
     Held(PathId),
     #[error("'{0}' is not held")]
     NotHeld(PathId),
-    #[error("'{0}' has no definition; apply its definition first, or remove it")]
+    #[error(
+        "'{0}' has no definition; apply its definition first, or remove it, which kills its tasks"
+    )]
     Undefined(PathId),
-    #[error("'{0}' has a definition; adopt its tasks, or remove it")]
+    #[error("'{0}' has a definition; adopt its tasks, or remove it with its tasks and volumes")]
     Defined(PathId),
     #[error("'{0}' has tasks that cannot be adopted: {1}")]
     NotAdoptable(PathId, Misfit),
@@ -54,9 +58,13 @@ pub enum Error {
     TooManyDeployments(usize),
     #[error(transparent)]
     Invalid(#[from] Invalid),
-    #[error("App '{0}' cannot be launched: {1}; shorten its definition, or remove the app")]
+    #[error(
+        "App '{0}' cannot be launched: {1}; shorten its definition, or remove the app with its tasks and volumes"
+    )]
     TooLarge(PathId, SizeError),
-    #[error("Group '{group}' cannot store more bytes: {excess}; remove apps")]
+    #[error(
+        "Group '{group}' cannot store more bytes: {excess}; remove apps, which deletes their volumes"
+    )]
     StoreFull { group: PathId, excess: Excess },
     #[error(
         "Group '{group}' cannot have more service ports: {excess}; remove ports, or raise the scheduler's --local-port-max"
@@ -78,11 +86,11 @@ pub enum Misfit {
     #[error("they belong to an unknown run of a job; wait until they end")]
     Job,
     #[error(
-        "they have other containers than the definition; apply their definition, or remove the app"
+        "they have other containers than the definition; apply their definition, or remove the app with its tasks and volumes"
     )]
     Containers,
     #[error(
-        "they have other volumes than the definition; remove the app, which keeps these volumes, and create it again"
+        "they have other volumes than the definition; remove the app, which kills its tasks but keeps these volumes, and create it again"
     )]
     Volumes,
     /// The tasks, with their hosts.
@@ -98,7 +106,9 @@ pub enum Misfit {
 pub enum RestoreError {
     #[error("could not read the record '{key}'; a newer version of Mezzo may have written it")]
     Unreadable { key: String, source: serde_json::Error },
-    #[error("version {1} of '{0}' is in use but not stored; restore the masters from a backup")]
+    #[error(
+        "version {1} of '{0}' is in use but not stored; restore the masters from a backup, which loses all later changes"
+    )]
     MissingVersion(PathId, Timestamp),
 }
 

@@ -27,7 +27,9 @@ pub(crate) enum ApiError {
     Selector(#[from] SelectorError),
     #[error(transparent)]
     Version(#[from] TimestampError),
-    #[error("scale and wipe exclude each other; wipe the instances first, and then scale the app")]
+    #[error(
+        "scale and wipe exclude each other; wipe the instances first, which deletes their volumes, and then scale the app"
+    )]
     ScaleAndWipe,
     #[error("the masters store all apps; use `mezzo log backup` and `mezzo log restore` instead")]
     Backup,

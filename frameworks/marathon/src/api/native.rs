@@ -12,7 +12,7 @@ use super::{ApiError, Call, Permissions, Reply, apps, changes, response};
 use crate::leader::State;
 
 pub(super) fn apply(state: &mut State, call: &mut Call) -> Reply {
-    let Apply { definition, mode, force, dry_run } = serde_json::from_value(call.take_body()?)?;
+    let Apply { definition, mode, force, dry_run, .. } = serde_json::from_value(call.take_body()?)?;
     // Report a missing or existing app first, because it can cause misleading errors in the parser.
     if mode != ApplyMode::Replace
         && definition.get("apps").or(definition.get("pods")).or(definition.get("groups")).is_none()

@@ -85,7 +85,7 @@ pub enum Error {
     #[error("{0}; use fewer nodes, fewer settings for single nodes, or a shorter role")]
     LargeRecord(SizeError),
     #[error(
-        "the role '{role}' cannot have more {what}: {excess}; delete a service with `mezzo service delete --data`"
+        "the role '{role}' cannot have more {what}: {excess}; `mezzo service delete --data` deletes a service with all its data"
     )]
     Share { role: String, what: &'static str, excess: Excess },
 }
@@ -116,7 +116,7 @@ pub enum AdoptionError {
     )]
     Pod(String),
     #[error(
-        "{0} would start on an empty volume, but may have data that is newer than the backup; wait until all agents have registered, or pass --force"
+        "{0} would start on an empty volume, but may have data that is newer than the backup; wait until all agents have registered, or pass --force to give up that data"
     )]
     EmptyVolume(String),
     #[error(

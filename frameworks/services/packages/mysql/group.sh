@@ -110,7 +110,7 @@ recover_group() {
     case $(state_of "${server#*,}") in
       OFFLINE) ;;
       PRIMARY | SECONDARY) return ;;
-      SILENT) again "${server%,*} does not answer; if its data is lost for ever, use \`node replace --force\`" ;;
+      SILENT) again "${server%,*} does not answer; if its data is lost for ever, use \`node replace --force\`, which loses the commits that only this server has" ;;
       *) again "${server%,*} has not yet left the old group" ;;
     esac
   done
@@ -128,5 +128,5 @@ most_advanced_server() {
   for server in $SERVERS; do
     is_subset "$all" "${transactions[$server]}" && echo "$server" && return
   done
-  again "no server has all transactions; compare their gtid_executed, and use \`node replace --force\`"
+  again "no server has all transactions; compare their gtid_executed, and use \`node replace --force\`, which loses the commits that only the replaced server has"
 }

@@ -17,14 +17,15 @@ impl Master {
                 if cluster != own_cluster {
                     return Some(format!(
                         "agent '{id}' belongs to the cluster '{cluster}', but this master leads the cluster \
-                         '{own_cluster}': set --master to a master of the agent's cluster, or use an empty --work-dir to \
-                         let it join this cluster as a new agent"
+                         '{own_cluster}': set --master to a master of the agent's cluster, or use another --work-dir to \
+                         let it join this cluster as a new agent, which kills its tasks and leaves its volumes unused"
                     ));
                 }
                 (!self.agents.contains(id) && self.ids.is_forged_agent(now, id)).then(|| {
                     format!(
                         "agent '{id}' has an id that this cluster never issued: start the agent \
-                         with an empty --work-dir to let it join as a new agent"
+                         with another --work-dir to let it join as a new agent, which kills its tasks and \
+                         leaves its volumes unused"
                     )
                 })
             }

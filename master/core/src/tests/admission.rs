@@ -156,7 +156,8 @@ fn rejects_agent_of_another_cluster() {
         let refused = register_refused(&mut Cluster::new(), Some(id), term);
         let expected = format!(
             "agent '{id}' belongs to the cluster '{cluster_id}', but this master leads the cluster 'c': set --master to a \
-             master of the agent's cluster, or use an empty --work-dir to let it join this cluster as a new agent"
+             master of the agent's cluster, or use another --work-dir to let it join this cluster as a new agent, \
+             which kills its tasks and leaves its volumes unused"
         );
         assert_eq!(refused, Refused { message: expected, shutdown: false });
     }

@@ -209,14 +209,14 @@ impl Scheduler {
         if self.catalog.app(id).is_none() {
             let strays = counted(hold.strays.len() as u32, "running instance");
             format!(
-                "held, because the backup has no definition for its {strays}; apply the definition and run `mezzo app adopt`, or remove the app"
+                "held, because the backup has no definition for its {strays}; apply the definition and run `mezzo app adopt`, or remove the app, which kills its tasks"
             )
         } else if unconfirmed > 0 {
             let instances = counted(unconfirmed, "instance");
             format!("held after a restore of the masters, until the agents of {instances} return")
         } else {
             "held after a restore of the masters, because it may have changed since the backup; apply the current \
-             definition and run `mezzo app adopt`, or remove it"
+             definition and run `mezzo app adopt`, or remove it with its tasks and volumes"
                 .to_owned()
         }
     }

@@ -53,7 +53,7 @@ impl Scheduler {
         if !deployment.pending().contains(id) {
             return;
         }
-        let reason = match workload.cause(self.queue.rejections(id)) {
+        let reason = match workload.cause(self.queue.rejections(id), &self.cx) {
             Some(cause) => format!("{id}: {limit}; {cause}"),
             None => format!("{id}: {limit}"),
         };

@@ -30,7 +30,7 @@ pub(super) enum Obstacle {
     #[error("the master has not yet reported the state of {0}")]
     Unconfirmed(String),
     #[error(
-        "{0} may still be running on its unreachable agent; if the agent is lost, use `mezzo mark-agent-gone`"
+        "{0} may still be running on its unreachable agent; if the agent is lost, use `mezzo mark-agent-gone`, which gives up its tasks and volumes"
     )]
     Unreachable(String),
     #[error("the agent of {0} does not answer")]

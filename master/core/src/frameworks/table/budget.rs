@@ -180,7 +180,7 @@ impl FrameworkBudgets {
         Err(format!(
             "the frameworks of {} would have too many roles, offer filters, offer constraints and demands: \
              the allocator would need {total} checks per agent, but the limit is {WORK_MAX}; \
-             remove frameworks, or use fewer roles, filters, constraints or demands",
+             use fewer roles, filters, constraints or demands, or remove frameworks, which kills their tasks",
             describe_owner(principal.as_deref())
         ))
     }
@@ -198,8 +198,8 @@ impl FrameworkBudgets {
         let total = self.bytes.usage(principal) + extra;
         Err(format!(
             "the frameworks of {}, with their tasks and executors, would take {total} bytes of \
-             the master's memory, but the limit is {} bytes: remove frameworks or tasks, or \
-             shorten their labels",
+             the master's memory, but the limit is {} bytes: shorten their labels, kill tasks, or \
+             remove frameworks, which kills all their tasks",
             describe_owner(principal.as_deref()),
             self.bytes.max_per_holder
         ))
