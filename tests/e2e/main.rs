@@ -5,7 +5,6 @@ mod apps;
 mod attacks;
 mod clients;
 mod comparisons;
-#[path = "../conformance/mod.rs"]
 mod conformance;
 mod diagnostics;
 mod disks;

@@ -33,7 +33,7 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let libmesos = install_with(LIBMESOS_INSTALLER, "libmesos")?;
     let original = || {
         let mut python = python_with_libmesos(&libmesos);
-        python.args(["-c", include_str!("batch.py")]);
+        python.args(["-c", include_str!("drivers/batch.py")]);
         python
     };
     let source = concat!(env!("CARGO_MANIFEST_DIR"), "/src/drivers/Batch.java");

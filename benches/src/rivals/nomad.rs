@@ -74,7 +74,7 @@ impl System for Nomad {
 /// Starts `nomad agent` of the installation in `prefix`, with the settings of `agent.hcl`.
 pub fn start_agent(prefix: &Path, directory: TempDir, flags: &[&str]) -> Result<Daemon> {
     let config = directory.path().join("agent.hcl");
-    std::fs::write(&config, include_str!("agent.hcl")).context("cannot write agent.hcl")?;
+    std::fs::write(&config, include_str!("nomad/agent.hcl")).context("cannot write agent.hcl")?;
     // Run Nomad as an ordinary user in a user namespace. As root, Nomad requires cgroups, and would use the same
     // cgroup names as any other Nomad on the machine.
     let mut command = Command::new("unshare");

@@ -77,7 +77,7 @@ impl TryFrom<Files> for Package {
         let mut types = Vec::from_iter(spec.nodes.keys().cloned());
         types.sort_by_key(|kind| order.nodes.keys().position(|key| key == kind));
 
-        let common: BTreeMap<String, Parameter> = parse_yaml(include_str!("common.yaml"))?;
+        let common: BTreeMap<String, Parameter> = parse_yaml(include_str!("package/common.yaml"))?;
         let redefined = common.keys().find(|name| spec.parameters.contains_key(*name)).cloned();
         spec.parameters.extend(common);
         spec.profiles

@@ -16,15 +16,15 @@ use nix::sys::memfd::{MFdFlags, memfd_create};
 use profile::Profile;
 
 /// Default profile of tasks.
-const TASK_PROFILE: &str = include_str!("tasks.json");
+const TASK_PROFILE: &str = include_str!("seccomp/tasks.json");
 /// Minimal profile that a root task gets if it asks to run without seccomp. It only blocks the creation of user
 /// namespaces.
-const ROOT_PROFILE: &str = include_str!("root.json");
+const ROOT_PROFILE: &str = include_str!("seccomp/root.json");
 /// Rules for tasks that run as an unprivileged user of the host. The kernel lets a user join every user namespace that
 /// this user has created, so a task could otherwise enter another task that runs `bwrap` or a web browser.
-const HOST_USER_PROFILE: &str = include_str!("host_user.json");
+const HOST_USER_PROFILE: &str = include_str!("seccomp/host_user.json");
 /// Profile of the agent, inherited by all its children.
-const AGENT_PROFILE: &str = include_str!("agent.json");
+const AGENT_PROFILE: &str = include_str!("seccomp/agent.json");
 
 /// A compiled classic BPF program, in the kernel's memory layout. Cheap to clone.
 #[derive(Clone, PartialEq, Eq)]

@@ -49,7 +49,7 @@ impl Mesos {
         let directory = Daemon::directory()?;
         write_substitutes(directory.path()).context("cannot write Mesos' helper programs")?;
         let mut command = python_with_libmesos(prefix);
-        command.args(["-c", include_str!("cluster.py")]).envs(FLAGS);
+        command.args(["-c", include_str!("mesos/cluster.py")]).envs(FLAGS);
         command.env("MESOS_LAUNCHER_DIR", directory.path());
         command.env("MESOS_WORK_DIR", directory.path().join("work"));
         let daemon = Daemon::start(&command, directory)?;

@@ -6,9 +6,9 @@ use prost::Message;
 use prost_types::field_descriptor_proto::{Label, Type};
 use prost_types::{DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorSet};
 
-const FIELDS: &str = include_str!("schema/fields.tsv");
-const VALUES: &str = include_str!("schema/values.tsv");
-const ADDITIONS: &str = include_str!("schema/additions.tsv");
+const FIELDS: &str = include_str!("../../conformance/schema/fields.tsv");
+const VALUES: &str = include_str!("../../conformance/schema/values.tsv");
+const ADDITIONS: &str = include_str!("../../conformance/schema/additions.tsv");
 
 /// The first number for Mezzo's additions. Mesos' numbers are lower.
 const FIRST_EXTENSION_NUMBER: i32 = 10_001;

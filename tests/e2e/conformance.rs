@@ -8,7 +8,7 @@
 //! | `pymesos` | A client from PyPI and its traffic with the daemons (`transcript`, `wiretap`) |
 //!
 //! The tables and vectors are independent of Mezzo. They were made from Mesos' own `.proto` files with Google's
-//! protobuf for Python; see `README.md` next to this file.
+//! protobuf for Python; see `tests/conformance/README.md`.
 
 mod pymesos;
 mod records;
