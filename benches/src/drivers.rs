@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use mezzo_tests::{
+use mezzo_tests_harness::{
     Cluster, JavaProgram, LIBMESOS_INSTALLER, MESOS_JARS_INSTALLER, Options, output,
     python_with_libmesos,
 };

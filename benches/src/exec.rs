@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use mezzo_sdk::{Image, Pod};
-use mezzo_tests::{Cluster, Options, Podman, Registry, binary};
+use mezzo_tests_harness::{Cluster, Options, Podman, Registry, binary};
 
 use crate::conditions::Conditions;
 use crate::images::run_command;

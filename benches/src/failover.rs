@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use mezzo_sdk::v1::WeightInfo;
-use mezzo_tests::Masters;
+use mezzo_tests_harness::Masters;
 use nix::sys::signal::Signal;
 
 use self::probe::{Probe, ROLE};

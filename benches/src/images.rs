@@ -10,7 +10,7 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use mezzo_sdk::{Agent, Image, is_terminal};
-use mezzo_tests::{Cluster, Options, Registry};
+use mezzo_tests_harness::{Cluster, Options, Registry};
 
 pub use self::layers::run as run_command;
 use self::podman::Podman;

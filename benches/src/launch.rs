@@ -21,7 +21,7 @@ mod start;
 use std::future::Future;
 
 use anyhow::{Context, Result};
-use mezzo_tests::{Cluster, Options};
+use mezzo_tests_harness::{Cluster, Options};
 use tokio::runtime::Runtime;
 
 use crate::result::Measurement;

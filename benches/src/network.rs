@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use mezzo_sdk::{Image, Port, Task};
-use mezzo_tests::{Cluster, Options, Podman, Registry};
+use mezzo_tests_harness::{Cluster, Options, Podman, Registry};
 
 use crate::conditions::Conditions;
 use crate::images::run_command;

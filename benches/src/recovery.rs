@@ -13,7 +13,7 @@ mod outage;
 pub mod series;
 
 use anyhow::Result;
-use mezzo_tests::Site;
+use mezzo_tests_harness::Site;
 
 use crate::rivals::probe::Probe;
 

@@ -45,7 +45,7 @@ const INSTALL_SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/rivals/in
 pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let workload = if sizes.quick { Workload::QUICK } else { Workload::FULL };
     let install_dir = install()?;
-    let libmesos = install_with(mezzo_tests::LIBMESOS_INSTALLER, "libmesos")?;
+    let libmesos = install_with(mezzo_tests_harness::LIBMESOS_INSTALLER, "libmesos")?;
     let conditions = Conditions::now()?;
     let samples = network::isolated(|| measure(&install_dir, &libmesos, &workload))?;
     figures::compare(&samples, &workload, &conditions).into_iter().for_each(report);

@@ -8,7 +8,7 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use mezzo_tests::binary;
+use mezzo_tests_harness::binary;
 
 /// Enables transparent huge pages in jemalloc, as the package's systemd unit does.
 pub const LARGE_PAGES: (&str, &str) = ("MALLOC_CONF", "thp:always");

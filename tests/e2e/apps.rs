@@ -19,7 +19,7 @@ mod traffic;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use mezzo_tests::{Cluster, Marathon, Options, Reply, http_request, scaled_timeout};
+use mezzo_tests_harness::{Cluster, Marathon, Options, Reply, http_request, scaled_timeout};
 use serde_json::{Value, json};
 
 use crate::images::succeeded;

@@ -8,7 +8,7 @@ pub(crate) mod engine;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 
-use mezzo_tests::http_get;
+use mezzo_tests_harness::http_get;
 
 use self::engine::compare;
 

@@ -9,7 +9,7 @@ mod status;
 use std::process::{Command, Output};
 
 use anyhow::{Context, Result};
-use mezzo_tests::{Cluster, binary, output};
+use mezzo_tests_harness::{Cluster, binary, output};
 use serde_json::Value;
 
 /// The JSON output of `mezzo status` or `mezzo doctor`.

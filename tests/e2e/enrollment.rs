@@ -10,7 +10,7 @@ use std::time::UNIX_EPOCH;
 
 use anyhow::{Context, Result};
 use mezzo_enrollment::{Directory, Holder};
-use mezzo_tests::{Machine, eventually, output};
+use mezzo_tests_harness::{Machine, eventually, output};
 
 const ADMIN: &[&str] = &["--permissions", "admin"];
 

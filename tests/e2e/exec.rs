@@ -8,7 +8,7 @@ mod transfers;
 use std::io::Write;
 use std::process::{Child, Command, Output, Stdio};
 
-use mezzo_tests::{Cluster, Options, binary, output_of};
+use mezzo_tests_harness::{Cluster, Options, binary, output_of};
 
 use crate::images::succeeded;
 

@@ -7,7 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use mezzo_tests::{Machine, Site, SiteOptions, retry};
+use mezzo_tests_harness::{Machine, Site, SiteOptions, retry};
 use nix::sys::signal::{Signal, kill};
 
 /// Longer than the detection of a lost machine, and shorter than the 15 s after which a silent daemon is suspect.

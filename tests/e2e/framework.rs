@@ -9,7 +9,7 @@ use mezzo_sdk::{
     CallError, Calls, Event, Events, Framework, OfferCapacity, Pod, Scheduler, Task, is_terminal,
     operation,
 };
-use mezzo_tests::{Cluster, scaled_timeout};
+use mezzo_tests_harness::{Cluster, scaled_timeout};
 
 const TIMEOUT_S: u64 = 120;
 /// Polling interval for conditions that no event signals.

@@ -16,7 +16,7 @@ mod volumes;
 use std::path::PathBuf;
 use std::process::Output;
 
-use mezzo_tests::{Cluster, Options, Registry};
+use mezzo_tests_harness::{Cluster, Options, Registry};
 
 struct Fixture {
     cluster: Cluster,

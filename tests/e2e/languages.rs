@@ -10,7 +10,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 
 use anyhow::{Result, ensure};
-use mezzo_tests::{Cluster, Masters, Options, end_of, scaled_timeout};
+use mezzo_tests_harness::{Cluster, Masters, Options, end_of, scaled_timeout};
 use nix::sys::signal::Signal;
 
 /// A framework's process, and an iterator over the lines that it prints. The process is killed on drop.
@@ -55,7 +55,7 @@ impl Drop for Program {
 }
 
 fn fixture(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("e2e/languages").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("languages").join(name)
 }
 
 fn start_masters() -> Result<Masters> {

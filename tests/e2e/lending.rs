@@ -4,7 +4,7 @@ mod cgroups;
 mod preemption;
 mod unused_offers;
 
-use mezzo_tests::{Cluster, Options};
+use mezzo_tests_harness::{Cluster, Options};
 use serde_json::Value;
 
 use crate::images::succeeded;

@@ -8,7 +8,7 @@ mod sessions;
 use mezzo_proto::json;
 use mezzo_sdk::Task;
 use mezzo_sdk::v1::TaskState;
-use mezzo_tests::{Cluster, Options};
+use mezzo_tests_harness::{Cluster, Options};
 use mezzo_types::ContainerId;
 use serde_json::{Value, json};
 

@@ -12,7 +12,7 @@ mod trust;
 
 use std::process::{Command, Output};
 
-use mezzo_tests::{Cluster, Options, http_get, output};
+use mezzo_tests_harness::{Cluster, Options, http_get, output};
 use serde_json::Value;
 
 use crate::apps::wait;

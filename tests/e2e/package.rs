@@ -17,7 +17,8 @@ fn dist(revision: u32, output: &Path) -> PathBuf {
     command.args(["run", "--quiet", "--locked", "--package", "xtask", "--", "dist"]);
     command.arg("--profile=dev").arg(format!("--revision={revision}")).arg("--output").arg(output);
     let root = Path::new(env!("CARGO_MANIFEST_DIR"))
-        .parent()
+        .ancestors()
+        .nth(2)
         .expect("the crate should be inside the repository");
     let result = command.current_dir(root).output().expect("cargo should run");
     assert!(result.status.success(), "{}{}", text(&result.stdout), text(&result.stderr));

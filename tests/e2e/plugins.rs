@@ -13,7 +13,7 @@ use std::process::{Child, Command};
 
 use mezzo_sdk::Task;
 use mezzo_sdk::v1::{TaskState, TaskStatus};
-use mezzo_tests::{Cluster, Options};
+use mezzo_tests_harness::{Cluster, Options};
 use serde_json::{Value, json};
 
 use crate::apps::wait;
@@ -21,8 +21,8 @@ use crate::clients::python_sdk::PYTHON;
 use crate::framework::Probe;
 use crate::images::succeeded;
 
-const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../sdk/python/examples/plugins");
-const SCRIPTED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/plugins/scripted.py");
+const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../sdk/python/examples/plugins");
+const SCRIPTED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/plugins/scripted.py");
 
 /// The process of a plugin. Dropping it kills the process.
 struct Plugin {

@@ -7,7 +7,7 @@ use mezzo_sdk::v1::TaskState::{self, TaskFailed, TaskFinished, TaskKilled};
 use mezzo_sdk::v1::TaskStatus;
 use mezzo_sdk::v1::task_status::Reason;
 use mezzo_sdk::{Check, Event, HealthCheck, Image, Pod, Port, Task, Volume, operation};
-use mezzo_tests::{Cluster, Options, Registry, Tab, http_get};
+use mezzo_tests_harness::{Cluster, Options, Registry, Tab, http_get};
 use serde_json::{Value, json};
 
 use crate::apps::wait;

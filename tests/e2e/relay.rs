@@ -8,7 +8,7 @@ mod tab;
 
 use std::process::Output;
 
-use mezzo_tests::{Cluster, Masters, Options};
+use mezzo_tests_harness::{Cluster, Masters, Options};
 use serde_json::{Value, json};
 
 use self::tab::Tab;

@@ -15,9 +15,9 @@ mod zookeeper;
 
 use serde_json::Value;
 
-pub const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../frameworks/services/example");
-const GROWING: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/services/growing");
-const PROBE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/services/probe");
+pub const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../frameworks/services/example");
+const GROWING: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/services/growing");
+const PROBE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/services/probe");
 
 /// Returns the nodes of a type from the status of a service.
 fn nodes(status: &Value, kind: &str) -> Vec<Value> {

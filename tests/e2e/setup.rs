@@ -3,12 +3,12 @@
 use std::fs;
 
 use anyhow::{Context, Result, anyhow};
-use mezzo_tests::{JoinedCluster, Machine, eventually, http_request, retry};
+use mezzo_tests_harness::{JoinedCluster, Machine, eventually, http_request, retry};
 use nix::sys::signal::{Signal, kill};
 use serde_json::Value;
 
 pub(crate) const EXAMPLE_PACKAGE: &str =
-    concat!(env!("CARGO_MANIFEST_DIR"), "/../frameworks/services/example");
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../../frameworks/services/example");
 
 fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()

@@ -6,7 +6,7 @@ mod scheduler;
 mod schedulers;
 mod security;
 
-use mezzo_tests::{Cluster, Daemon};
+use mezzo_tests_harness::{Cluster, Daemon};
 
 fn until_logged(cluster: &mut Cluster, daemon: Daemon, text: &str) -> anyhow::Result<()> {
     cluster.wait(text, |cluster| (cluster.count_log_lines(daemon, text) > 0).then_some(()))

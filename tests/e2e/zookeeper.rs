@@ -1,4 +1,4 @@
-//! Masters and clients on real ZooKeeper ensembles of one or three servers. See `mezzo_tests::zookeeper`.
+//! Masters and clients on real ZooKeeper ensembles of one or three servers. See `mezzo_tests_harness::zookeeper`.
 //!
 //! | Module | Covers |
 //! |---|---|
@@ -25,7 +25,7 @@ use mezzo_discovery::{
     Address, Announcer, AnnouncerSettings, AnnouncerStatus, Detector, ZooKeeperUrl,
 };
 use mezzo_proto::v1;
-use mezzo_tests::scaled_timeout;
+use mezzo_tests_harness::scaled_timeout;
 use tokio::sync::watch;
 
 /// Returns the info of a fake master. No process needs to listen at its address.

@@ -97,6 +97,7 @@ const AGENT_LAYERS: &[(&str, &[&str])] = &[
             "containerizer",
             "core",
             "dns",
+            "fetcher",
             "helper",
             "images",
             "network",
@@ -107,9 +108,10 @@ const AGENT_LAYERS: &[(&str, &[&str])] = &[
     ("mezzo-agent-core", &["container"]),
     (
         "mezzo-agent-containerizer",
-        &["accounting", "container", "disk", "images", "launcher", "network", "sys"],
+        &["accounting", "container", "disk", "fetcher", "images", "launcher", "network", "sys"],
     ),
     ("mezzo-agent-disk", &["sys"]),
+    ("mezzo-agent-fetcher", &["container", "images", "sys"]),
     ("mezzo-agent-images", &[]),
     ("mezzo-agent-launcher", &["container", "sys"]),
     ("mezzo-agent-accounting", &["ebpf-common", "sys"]),
@@ -120,7 +122,7 @@ const STANDALONE: &[&str] = &["mezzo-agent-simulated"];
 
 /// Crates that may depend on both master and agent.
 const MAY_USE_MASTER_AND_AGENT: &[&str] =
-    &["mezzo", "mezzo-tests", "mezzo-tests-fuzz", "mezzo-tests-sim", "mezzo-benches"];
+    &["mezzo", "mezzo-tests-fuzz", "mezzo-tests-sim", "mezzo-benches"];
 
 /// Crates with lint tables of their own.
 const OWN_LINTS: &[(&str, &str)] = &[

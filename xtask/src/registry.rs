@@ -32,7 +32,7 @@ pub fn command(directory: &Path, address: &str) -> Result<Command> {
 /// When the image cannot be built or pushed.
 pub fn push_busybox(directory: &Path, image: &str) -> Result<()> {
     let layout = format!("{}/layout:busybox", directory.display());
-    let mut build = Command::new(cargo::root().join("tests/src/busybox_image.sh"));
+    let mut build = Command::new(cargo::root().join("tests/harness/src/busybox_image.sh"));
     build.args([&layout, "echo hello >greeting", "--config.cmd=sh"]);
     cargo::read(build)?;
     let mut copy = Command::new("skopeo");

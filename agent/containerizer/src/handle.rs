@@ -14,6 +14,7 @@ use mezzo_agent_accounting::{Devices, Feature, PortPolicy, Status};
 use mezzo_agent_container::{
     Check, ContainerEvent, ContainerSpec, LaunchStage, ObservedState, Resize,
 };
+use mezzo_agent_fetcher::Fetches;
 use mezzo_agent_images::Images;
 use mezzo_proto::storage::v1::ContainerRecord;
 use mezzo_proto::v1::NetworkInfo;
@@ -25,7 +26,6 @@ use tokio::task::{self, JoinSet};
 use crate::accounts::Accounts;
 use crate::cgroups::Usage;
 use crate::disks::{self, Disks};
-use crate::fetcher::Fetches;
 use crate::gpus::NotEnoughGpus;
 use crate::isolators::ContainerDemand;
 use crate::lifecycle::{ContainerTask, State};

@@ -16,7 +16,7 @@
 //! | `recover` | Finds containers after a restart |
 //! | [`isolators`] | Limits, selected by `--isolation` |
 //! | [`cgroups`], [`accounts`], [`seccomp`], [`gpus`] | The mechanisms behind the isolators: cgroups, eBPF, filters, devices |
-//! | [`sandbox`], [`fetcher`], [`volumes`], [`secrets`] | The files of a container |
+//! | [`sandbox`], [`volumes`], [`secrets`] | The files of a container |
 //! | [`disks`] | Limits on the space that those files take |
 //! | [`leftovers`] | Deletes those files after the agent has left its cluster |
 //! | `provisioner` | Protects the images in use from garbage collection, and creates writable layers |
@@ -38,7 +38,6 @@ pub mod disks;
 mod etc_mounts;
 mod event_routes;
 mod exec;
-pub mod fetcher;
 mod framework_permits;
 pub mod gpus;
 mod handle;

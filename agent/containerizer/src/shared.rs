@@ -7,6 +7,7 @@ use std::{fs, io};
 
 use mezzo_agent_accounting::Grant;
 use mezzo_agent_container::ContainerEvent;
+use mezzo_agent_fetcher::Fetcher;
 use mezzo_agent_images::Images;
 use mezzo_agent_launcher::{CommandContext, read_context_file};
 use mezzo_telemetry::Counter;
@@ -21,7 +22,6 @@ use crate::device_guard::DeviceAccess;
 use crate::disks::Disks;
 use crate::event_routes::EventRoutes;
 use crate::exec::EXECS_PER_ROLE;
-use crate::fetcher::{self, Fetcher};
 use crate::framework_permits::FrameworkPermits;
 use crate::gpus::Gpus;
 use crate::host::proc_mounts::ProcMounts;
@@ -165,7 +165,7 @@ impl Shared {
             recovered_accounts: Mutex::default(),
             device_access: DeviceAccess::new(accounts.clone(), Arc::clone(&cgroups)),
             accounts,
-            fetcher: Fetcher::new(fetcher::Limits::default(), unfetchable)
+            fetcher: Fetcher::new(mezzo_agent_fetcher::Limits::default(), unfetchable)
                 .with_cache(images.clone()),
             provisioner: Arc::new(Provisioner::new(&config.work_dir, images)),
             proc_mounts: ProcMounts::open().map_err(StartError::MountTable)?,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use mezzo_tests::{Cluster, Options};
+use mezzo_tests_harness::{Cluster, Options};
 
 use crate::counters;
 use crate::simulators::{self, LARGE_PAGES, SimulatorOptions, Simulators};

@@ -4,7 +4,7 @@
 
 use anyhow::{Context, Result};
 use mezzo_sdk::Identity;
-use mezzo_tests::{Cluster, Options};
+use mezzo_tests_harness::{Cluster, Options};
 
 use super::load::{Load, TaskDuration};
 use super::pollers::run_batch;

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use mezzo_sdk::{Identity, IdentityFlags, Master, Transport};
-use mezzo_tests::binary;
+use mezzo_tests_harness::binary;
 use tempfile::TempDir;
 
 use super::fixture::Fixture;

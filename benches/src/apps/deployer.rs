@@ -1,7 +1,7 @@
 //! Runs the app scheduler, and deploys apps through `/v2`.
 
 use anyhow::{Context, Result, ensure};
-use mezzo_tests::{Cluster, Marathon};
+use mezzo_tests_harness::{Cluster, Marathon};
 use serde_json::Value;
 
 pub struct Deployer {

@@ -1,7 +1,7 @@
 //! Measures how the cost of a change and the scheduler's memory depend on the number of apps.
 
 use anyhow::Result;
-use mezzo_tests::{Cluster, Options};
+use mezzo_tests_harness::{Cluster, Options};
 use serde_json::{Value, json};
 
 use super::deployer::Deployer;

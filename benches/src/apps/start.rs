@@ -1,7 +1,7 @@
 //! Measures the start of many instances on a real agent.
 
 use anyhow::Result;
-use mezzo_tests::Cluster;
+use mezzo_tests_harness::Cluster;
 use serde_json::json;
 
 use super::deployer::Deployer;

@@ -5,7 +5,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use mezzo_tests::{Cluster, Marathon, Network, Options, Site, retry};
+use mezzo_tests_harness::{Cluster, Marathon, Network, Options, Site, retry};
 use serde_json::{Value, json};
 
 use crate::api::scale_size;

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use mezzo_tests::Registry;
+use mezzo_tests_harness::Registry;
 
 /// Larger files are left out, so that the layers have about the same size.
 const FILE_BYTES_MAX: u64 = 4 << 20;

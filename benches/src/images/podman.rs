@@ -7,11 +7,11 @@ use anyhow::Result;
 
 use super::layers::run;
 
-pub(super) struct Podman(mezzo_tests::Podman);
+pub(super) struct Podman(mezzo_tests_harness::Podman);
 
 impl Podman {
     pub(super) fn new() -> Result<Podman> {
-        mezzo_tests::Podman::new().map(Podman)
+        mezzo_tests_harness::Podman::new().map(Podman)
     }
 
     pub(super) fn pull(&self, image: &str) -> Result<Duration> {

@@ -6,7 +6,7 @@
 use std::path::Path;
 
 use anyhow::{Context, Result};
-use mezzo_tests::{Cluster, binary};
+use mezzo_tests_harness::{Cluster, binary};
 
 use super::{Driver, Sizes, cost};
 use crate::result::{Baseline, Measurement, median};

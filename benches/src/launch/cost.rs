@@ -1,7 +1,7 @@
 //! Measures the CPU time, system calls, context switches and network bytes per task.
 
 use anyhow::Result;
-use mezzo_tests::Cluster;
+use mezzo_tests_harness::Cluster;
 
 use super::Driver;
 use crate::conditions::Conditions;

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result};
 use mezzo_sdk::is_terminal;
-use mezzo_tests::{Cluster, http_get};
+use mezzo_tests_harness::{Cluster, http_get};
 
 use super::{Driver, Sizes};
 use crate::baseline::BaselineProcess;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use mezzo_sdk::is_terminal;
 use mezzo_sdk::v1::TaskStatus;
-use mezzo_tests::{Cluster, http_get};
+use mezzo_tests_harness::{Cluster, http_get};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use mezzo_sdk::v1::TaskState;
-use mezzo_tests::Cluster;
+use mezzo_tests_harness::Cluster;
 use tokio::time::{MissedTickBehavior, interval};
 
 use super::driver::is_finished;

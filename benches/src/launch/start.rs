@@ -1,7 +1,7 @@
 //! Measures the time from a daemon's start until it serves requests.
 
 use anyhow::Result;
-use mezzo_tests::{Cluster, Options};
+use mezzo_tests_harness::{Cluster, Options};
 use nix::sys::signal::Signal;
 
 use super::Sizes;

@@ -5,7 +5,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use mezzo_tests::{Site, SiteOptions};
+use mezzo_tests_harness::{Site, SiteOptions};
 
 use super::nomad;
 use super::outage::{HEARTBEAT_INTERVAL, Outage, Workload, resolve_app};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use mezzo_tests::{Site, SiteOptions, retry};
+use mezzo_tests_harness::{Site, SiteOptions, retry};
 use nix::sys::signal::{Signal, kill};
 
 use super::REPLICAS;

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use mezzo_tests::{Network, http_request};
+use mezzo_tests_harness::{Network, http_request};
 use serde_json::{Value, json};
 
 use super::series::Phase;

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use mezzo_tests::{Machine, Site, Visitors, eventually, output, retry};
+use mezzo_tests_harness::{Machine, Site, Visitors, eventually, output, retry};
 
 use super::series::Phase;
 use super::{REPLICAS, instance_script};

@@ -12,7 +12,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use mezzo_tests::python_with_libmesos;
+use mezzo_tests_harness::python_with_libmesos;
 use serde_json::Value;
 
 use super::daemon::Daemon;

@@ -1,7 +1,7 @@
 //! Mezzo: a master and an agent with the default isolators.
 
 use anyhow::Result;
-use mezzo_tests::{Cluster, Options};
+use mezzo_tests_harness::{Cluster, Options};
 
 use super::framework::{AGENT_RESOURCES, Framework};
 use super::system::System;

@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use mezzo_tests::http_get;
+use mezzo_tests_harness::http_get;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

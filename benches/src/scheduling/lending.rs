@@ -14,7 +14,7 @@ pub mod quotas;
 pub mod service;
 
 use anyhow::{Result, ensure};
-use mezzo_tests::{Cluster, Options};
+use mezzo_tests_harness::{Cluster, Options};
 
 use crate::conditions::Conditions;
 use crate::launch::Sizes;

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result};
 use mezzo_sdk::v1::{TaskId, TaskState};
 use mezzo_sdk::{Master, TaskSize, is_terminal};
-use mezzo_tests::Cluster;
+use mezzo_tests_harness::Cluster;
 
 use super::{Report, ratio};
 use crate::counters::cpu_nanoseconds;

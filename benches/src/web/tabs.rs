@@ -5,7 +5,7 @@ use std::net::{Shutdown, TcpStream};
 use std::thread::JoinHandle;
 
 use anyhow::{Result, anyhow, ensure};
-use mezzo_tests::Tab;
+use mezzo_tests_harness::Tab;
 use serde_json::{Value, json};
 
 pub struct Tabs(Vec<(TcpStream, JoinHandle<io::Result<u64>>)>);

@@ -2,7 +2,7 @@
 # Installs pymesos 0.3.15 into a virtual environment, once. Its dependency http-parser ships C code generated for Python
 # before 3.11, so that code is regenerated from the unchanged sources.
 set -euo pipefail
-source "$(dirname "$0")/../../src/python_environment.sh"
+source "$(dirname "$0")/../../harness/src/python_environment.sh"
 directory=$1
 make_environment "$directory" pymesos==0.3.15
 [ "$is_new" ] || exit 0

@@ -6,7 +6,7 @@ use mezzo_sdk::v1::scheduler::attribute_constraint::{self, predicate, selector};
 use mezzo_sdk::v1::scheduler::offer_constraints::{RoleConstraints, role_constraints::Group};
 use mezzo_sdk::v1::scheduler::{AttributeConstraint, OfferConstraints};
 use mezzo_sdk::{Event, Events, Framework, Scheduler, v1};
-use mezzo_tests::{Cluster, Daemon, Options};
+use mezzo_tests_harness::{Cluster, Daemon, Options};
 use serde_json::Value;
 
 /// Returns offer constraints that select the agents whose rack matches `regex`.

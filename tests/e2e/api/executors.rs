@@ -12,15 +12,16 @@ use mezzo_sdk::v1::offer::{self, operation};
 use mezzo_sdk::v1::task_status::Reason;
 use mezzo_sdk::v1::{self, TaskState};
 use mezzo_sdk::{Calls, Event, Events, Framework, OfferCapacity, Scheduler, is_terminal};
-use mezzo_tests::{Cluster, Options, python, scaled_timeout};
+use mezzo_tests_harness::{Cluster, Options, python, scaled_timeout};
 use prost::Message;
 
 use crate::api::http::{HttpResponse, JSON, PROTOBUF, request_to};
 use crate::framework::scalar;
 
 const TIMEOUT_S: u64 = 120;
-const EXECUTOR_SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/api/pymesos_executor.py");
-const INSTALL_SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/conformance/pymesos/install.sh");
+const EXECUTOR_SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/api/pymesos_executor.py");
+const INSTALL_SCRIPT: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../conformance/pymesos/install.sh");
 const PATH: &str = "/api/v1/executor";
 
 /// Builds the operation for the next offer, given its agent id.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mezzo_sdk::state::{BATCH_BYTES_MAX, Batch, Election, Lease, Namespace, Role, StateError};
 use mezzo_sdk::{Credential, Framework, Master, Scheduler, Transport};
-use mezzo_tests::{Masters, scaled_timeout};
+use mezzo_tests_harness::{Masters, scaled_timeout};
 use nix::sys::signal::Signal;
 
 use crate::api::http::{JSON, request_to};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use mezzo_proto::v1;
 use mezzo_proto::v1::scheduler::{Call, Event, call};
-use mezzo_tests::{Cluster, Options};
+use mezzo_tests_harness::{Cluster, Options};
 use prost::Message;
 
 pub(crate) struct HttpResponse {

@@ -1,6 +1,6 @@
 //! Details that clients of Mesos depend on. Each was found by comparing with a real Mesos.
 
-use mezzo_tests::{Cluster, Daemon, Options};
+use mezzo_tests_harness::{Cluster, Daemon, Options};
 use serde_json::{Value, json};
 
 use crate::api::http::{HttpResponse, JSON, PROTOBUF, SCHEDULER, request, request_to};

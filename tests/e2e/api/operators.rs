@@ -2,7 +2,7 @@
 
 use mezzo_sdk::v1::TaskState;
 use mezzo_sdk::v1::task_status::Reason;
-use mezzo_tests::{Cluster, Options};
+use mezzo_tests_harness::{Cluster, Options};
 use serde_json::{Value, json};
 
 use crate::api::http::{JSON, request};

@@ -2,7 +2,7 @@
 
 use mezzo_proto::v1::master::call::Type;
 use mezzo_sdk::{Master, OperatorError};
-use mezzo_tests::{Cluster, Options};
+use mezzo_tests_harness::{Cluster, Options};
 
 #[test]
 fn client_reads_tasks_in_pages() {

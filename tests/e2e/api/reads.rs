@@ -6,7 +6,7 @@ use mezzo_proto::recordio::Decoder;
 use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::master::operator_client::OperatorClient;
 use mezzo_proto::v1::master::{Call, Event, Response, SubscribeRequest, call, event};
-use mezzo_tests::{Cluster, Options};
+use mezzo_tests_harness::{Cluster, Options};
 use prost::Message;
 use serde_json::{Value, json};
 

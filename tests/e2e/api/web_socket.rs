@@ -4,7 +4,7 @@ use std::io::Write;
 use std::process::{Command, Stdio};
 
 use anyhow::Result;
-use mezzo_tests::{Cluster, Masters, Options, Tab, binary, http_request};
+use mezzo_tests_harness::{Cluster, Masters, Options, Tab, binary, http_request};
 use serde_json::{Value, json};
 
 use crate::framework::{Probe, task};

@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader};
 use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Stdio};
 
-use mezzo_tests::{Cluster, Marathon, Options, output};
+use mezzo_tests_harness::{Cluster, Marathon, Options, output};
 use serde_json::Value::{self, Null};
 use serde_json::json;
 

@@ -11,7 +11,7 @@ mod volumes;
 use std::io::{BufRead, BufReader};
 use std::process::Output;
 
-use mezzo_tests::{Cluster, Marathon, Options, Registry};
+use mezzo_tests_harness::{Cluster, Marathon, Options, Registry};
 use serde_json::{Value, json};
 
 use super::{Fixture, WEB_SERVER, items, routed, text, wait};

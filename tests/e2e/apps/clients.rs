@@ -3,14 +3,14 @@
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
-use mezzo_tests::{http_request, installed, output, python, reserve_port};
+use mezzo_tests_harness::{http_request, installed, output, python, reserve_port};
 use serde_json::{Value, json};
 
 use super::{Fixture, routed, wait, web_server, with};
 use crate::images::succeeded;
 
 fn file(name: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("e2e/apps").join(name)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("apps").join(name)
 }
 
 /// A server from `install_tools.sh`. Dropping it kills the process.

@@ -1,6 +1,6 @@
 //! The packaged Grafana dashboard.
 
-use mezzo_tests::http_request;
+use mezzo_tests_harness::http_request;
 use serde_json::{Value, json};
 
 use super::clients::Tool;

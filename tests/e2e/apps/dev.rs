@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use mezzo_tests::{Registry, binary, end_of, first_line, http_get, output};
+use mezzo_tests_harness::{Registry, binary, end_of, first_line, http_get, output};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 

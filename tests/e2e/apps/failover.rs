@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use mezzo_tests::{Cluster, Marathon, Masters, Options, http_request};
+use mezzo_tests_harness::{Cluster, Marathon, Masters, Options, http_request};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 

@@ -3,7 +3,7 @@
 use std::process::Child;
 
 use anyhow::{Context, Result};
-use mezzo_tests::{Cluster, Disk, Marathon, Masters, Options};
+use mezzo_tests_harness::{Cluster, Disk, Marathon, Masters, Options};
 use serde_json::{Value, json};
 
 use super::traffic::{HOST, Load, mortal_app};

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use mezzo_tests::{Options, http_request};
+use mezzo_tests_harness::{Options, http_request};
 use serde_json::{Value, json};
 
 use super::traffic::{HOST, routed_app};

@@ -1,6 +1,6 @@
 //! Pods and terminals in the app scheduler.
 
-use mezzo_tests::{Marathon, Options};
+use mezzo_tests_harness::{Marathon, Options};
 use serde_json::{Value, json};
 
 use super::{Fixture, routed, sleeper, text, wait, with};

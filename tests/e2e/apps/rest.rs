@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use mezzo_tests::{http_request, output};
+use mezzo_tests_harness::{http_request, output};
 use serde_json::Value::{self, Null};
 use serde_json::json;
 

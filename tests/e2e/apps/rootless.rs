@@ -6,7 +6,7 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Command, Output};
 
-use mezzo_tests::{binary, http_get, output};
+use mezzo_tests_harness::{binary, http_get, output};
 use tempfile::TempDir;
 
 use super::dev::{Dev, ROUTER, mezzo};

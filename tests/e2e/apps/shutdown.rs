@@ -1,6 +1,6 @@
 //! `mezzo agent prepare-shutdown`, without systemd.
 
-use mezzo_tests::Options;
+use mezzo_tests_harness::Options;
 use serde_json::json;
 
 use super::traffic::{Load, routed_app};

@@ -6,7 +6,7 @@ use std::sync::mpsc::{self, Sender, TryRecvError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use mezzo_tests::{Marathon, Options, http_request};
+use mezzo_tests_harness::{Marathon, Options, http_request};
 use serde_json::{Value, json};
 
 use super::instances::cgi_server;

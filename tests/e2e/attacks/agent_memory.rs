@@ -6,7 +6,7 @@ use std::time::Duration;
 use mezzo_sdk::v1::offer::{self, operation};
 use mezzo_sdk::v1::{self, TaskState};
 use mezzo_sdk::{Event, Framework, Scheduler};
-use mezzo_tests::{Cluster, Options, scaled_timeout};
+use mezzo_tests_harness::{Cluster, Options, scaled_timeout};
 
 use crate::framework::scalar;
 

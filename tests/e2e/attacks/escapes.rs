@@ -1,7 +1,7 @@
 //! Container escape attempts, as root and as an unprivileged user. All attempts must fail.
 
 use mezzo_sdk::v1::TaskState;
-use mezzo_tests::{Cluster, Options};
+use mezzo_tests_harness::{Cluster, Options};
 
 use crate::framework::{Probe, task};
 

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use mezzo_sdk::Task;
 use mezzo_sdk::v1::TaskState;
-use mezzo_tests::{Cluster, Daemon};
+use mezzo_tests_harness::{Cluster, Daemon};
 
 use crate::framework::Probe;
 

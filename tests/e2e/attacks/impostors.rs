@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use mezzo_sdk::v1::TaskState;
 use mezzo_sdk::{ConnectError, Credential, HealthCheck, Master, Transport};
-use mezzo_tests::{Cluster, Daemon, Masters, Options, binary};
+use mezzo_tests_harness::{Cluster, Daemon, Masters, Options, binary};
 use nix::sys::signal::Signal;
 
 use crate::framework::{Probe, task};

@@ -1,6 +1,6 @@
 //! Requests that are too large for the replicated log, and clients that leave large frameworks behind.
 
-use mezzo_tests::{Cluster, Options};
+use mezzo_tests_harness::{Cluster, Options};
 
 use crate::api::http::{JSON, SCHEDULER, request};
 

@@ -6,7 +6,7 @@ use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc;
 
-use mezzo_tests::{Cluster, Options, scaled_timeout};
+use mezzo_tests_harness::{Cluster, Options, scaled_timeout};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use serde_json::{Value, json};

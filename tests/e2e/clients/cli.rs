@@ -3,7 +3,7 @@
 use std::io::Read;
 use std::process::Command;
 
-use mezzo_tests::{Cluster, Options, binary, output, output_of};
+use mezzo_tests_harness::{Cluster, Options, binary, output, output_of};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 

@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::{Command, Output};
 
-use mezzo_tests::{Cluster, Options, binary, output};
+use mezzo_tests_harness::{Cluster, Options, binary, output};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 

@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Instant;
 
-use mezzo_tests::{end_of, first_line, output, scaled_timeout};
+use mezzo_tests_harness::{end_of, first_line, output, scaled_timeout};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -23,7 +23,7 @@ fn dev_runs_task_and_cleans_up_on_interrupt() {
         .tempdir()
         .expect("a temporary directory should be created");
     let data_dir = directory.path().to_string_lossy().into_owned();
-    let mezzo = mezzo_tests::binary("mezzo").expect("the binary should be built");
+    let mezzo = mezzo_tests_harness::binary("mezzo").expect("the binary should be built");
     let mut dev = Command::new(&mezzo)
         .args(["dev", "--data-dir", &data_dir, "--port", "0", "--agent-port", "0"])
         .stdin(Stdio::null())
@@ -72,7 +72,7 @@ fn dev_recovers_tasks_after_forced_exit() {
         .prefix("mezzo-dev-")
         .tempdir()
         .expect("a temporary directory should be created");
-    let mezzo = mezzo_tests::binary("mezzo").expect("the binary should be built");
+    let mezzo = mezzo_tests_harness::binary("mezzo").expect("the binary should be built");
     let start = || {
         let mut dev = Command::new(&mezzo);
         dev.args(["dev", "--port=0", "--agent-port=0", "--data-dir"]).arg(directory.path());
@@ -133,7 +133,7 @@ fn dev_with_tls_requires_client_certificate() {
         .prefix("mezzo-dev-")
         .tempdir()
         .expect("a temporary directory should be created");
-    let mezzo = mezzo_tests::binary("mezzo").expect("the binary should be built");
+    let mezzo = mezzo_tests_harness::binary("mezzo").expect("the binary should be built");
     let mut dev = Command::new(&mezzo)
         .args(["dev", "--tls", "--port", "0", "--agent-port", "0", "--data-dir"])
         .arg(directory.path())

@@ -1,6 +1,6 @@
 //! Everyday CLI use: inspecting tasks that are waiting, failed or finished, and cleaning up.
 
-use mezzo_tests::{Cluster, Options, output_of};
+use mezzo_tests_harness::{Cluster, Options, output_of};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;

@@ -5,17 +5,18 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::LazyLock;
 
-use mezzo_tests::{Cluster, Masters, Options, end_of, output};
+use mezzo_tests_harness::{Cluster, Masters, Options, end_of, output};
 
 use crate::clients::sdk_examples::keeps_one_task_running;
 use crate::security::access::{Certificates, Keys};
 
-const PACKAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../sdk/python");
-const INSTALL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/clients/python_sdk_install.sh");
+const PACKAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../sdk/python");
+const INSTALL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/clients/python_sdk_install.sh");
 
 /// The interpreter of a virtual environment with the package.
 pub(crate) static PYTHON: LazyLock<PathBuf> = LazyLock::new(|| {
-    mezzo_tests::python("python-sdk", INSTALL.as_ref()).expect("the package should be installed")
+    mezzo_tests_harness::python("python-sdk", INSTALL.as_ref())
+        .expect("the package should be installed")
 });
 
 /// Runs Python, checks that it succeeds, and returns its output.
@@ -197,6 +198,6 @@ fn scheduler_keeps_framework_state_through_a_follower() {
     let _ = &*PYTHON;
     let mut masters = Masters::bootstrap(2).expect("the masters should start");
     let follower = 1 - masters.leader().expect("a master should be leader");
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/clients/python_state.py");
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/clients/python_state.py");
     python(&[script, masters.address(follower)]);
 }

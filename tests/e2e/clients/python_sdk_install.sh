@@ -2,7 +2,7 @@
 # Installs the package in sdk/python into a virtual environment. Dependencies are downloaded once; the package is
 # rebuilt from the source tree once per test run, so that it does not change under a concurrent test.
 set -euo pipefail
-source "$(dirname "$0")/../../src/python_environment.sh"
+source "$(dirname "$0")/../../harness/src/python_environment.sh"
 directory=$1
 package=$(dirname "$0")/../../../sdk/python
 pip="$directory/bin/pip --quiet --disable-pip-version-check"

@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use mezzo_proto::json;
 use mezzo_sdk::v1::TaskState;
 use mezzo_sdk::{Master, Transport};
-use mezzo_tests::{Cluster, Options, binary, end_of, output};
+use mezzo_tests_harness::{Cluster, Options, binary, end_of, output};
 
 use crate::framework::{Probe, task};
 

@@ -5,7 +5,7 @@ mod laptop;
 use std::fs::{self, File};
 use std::time::UNIX_EPOCH;
 
-use mezzo_tests::{
+use mezzo_tests_harness::{
     JoinedCluster, Machine, Registry, eventually, first_line, http_get, http_request,
 };
 
@@ -124,7 +124,7 @@ fn deploy_apps(laptop: &mut Laptop) {
 }
 
 fn operate_service(laptop: &mut Laptop) {
-    let example = concat!(env!("CARGO_MANIFEST_DIR"), "/../frameworks/services/example");
+    let example = concat!(env!("CARGO_MANIFEST_DIR"), "/../../frameworks/services/example");
     std::os::unix::fs::symlink(example, laptop.path("package")).unwrap();
     laptop.run(r"service check C:\package");
     laptop.run("context set admin --role data");

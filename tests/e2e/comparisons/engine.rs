@@ -5,13 +5,13 @@ use std::fmt::Debug;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use mezzo_tests::{
+use mezzo_tests_harness::{
     Cluster, Options, Podman, bash_with_downloads, output, output_of, reserve_port, scaled_timeout,
 };
 
 use crate::images::succeeded;
 
-const BUILD_SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/comparisons/build_image.sh");
+const BUILD_SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/comparisons/build_image.sh");
 const IMAGES: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/comparison-images");
 
 /// Builds the image of the recipe `name` unless it is cached, and returns its reference for Mezzo.

@@ -6,13 +6,13 @@
 use std::path::PathBuf;
 use std::process::Command;
 
-use mezzo_tests::{Cluster, Options, python};
+use mezzo_tests_harness::{Cluster, Options, python};
 
 use super::transcript;
 use super::wiretap::Wiretap;
 
 fn script(name: &str) -> PathBuf {
-    [env!("CARGO_MANIFEST_DIR"), "conformance", "pymesos", name].iter().collect()
+    [env!("CARGO_MANIFEST_DIR"), "../conformance", "pymesos", name].iter().collect()
 }
 
 fn run(name: &str, arguments: &[&str]) {

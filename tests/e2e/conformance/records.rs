@@ -55,7 +55,7 @@ fn file_of(message: &MessageDescriptor) -> PathBuf {
     let file = message.parent_file().name().to_owned();
     let name = PathBuf::from(file).with_extension("txt");
     let name = name.file_name().expect("the path should have a file name");
-    [env!("CARGO_MANIFEST_DIR").as_ref(), "conformance/records".as_ref(), name].iter().collect()
+    [env!("CARGO_MANIFEST_DIR").as_ref(), "../conformance/records".as_ref(), name].iter().collect()
 }
 
 fn cases(pool: &DescriptorPool) -> Vec<Case> {

@@ -16,7 +16,7 @@ use super::wiretap::RecordedMessage;
 /// Compares the recorded traffic with the transcript file `name`.
 pub fn check(name: &str, traffic: &[RecordedMessage]) {
     let path: PathBuf =
-        [env!("CARGO_MANIFEST_DIR"), "conformance", "transcripts", &format!("{name}.txt")]
+        [env!("CARGO_MANIFEST_DIR"), "../conformance", "transcripts", &format!("{name}.txt")]
             .iter()
             .collect();
     let found = transcript(traffic);

@@ -19,7 +19,7 @@ struct Case {
 /// Returns the cases in a file. A missing file has no cases.
 fn cases(file: &str) -> Vec<Case> {
     let path: PathBuf =
-        [env!("CARGO_MANIFEST_DIR"), "conformance", "vectors", file].iter().collect();
+        [env!("CARGO_MANIFEST_DIR"), "../conformance", "vectors", file].iter().collect();
     let Ok(text) = std::fs::read_to_string(&path) else { return Vec::new() };
     let blocks = text.split("\n\n").map(str::trim).filter(|block| !block.is_empty());
     blocks

@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::Result;
-use mezzo_tests::{Cluster, JoinedCluster, Masters, Options, WrongClock, eventually};
+use mezzo_tests_harness::{Cluster, JoinedCluster, Masters, Options, WrongClock, eventually};
 use nix::sys::signal::Signal::SIGKILL;
 
 use super::{Report, check_agent, doctor};

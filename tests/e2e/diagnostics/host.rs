@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use anyhow::Result;
-use mezzo_tests::{Cluster, Disk, Options, output};
+use mezzo_tests_harness::{Cluster, Disk, Options, output};
 
 use super::{Report, check_agent, doctor};
 use crate::images::succeeded;

@@ -1,7 +1,7 @@
 //! A developer's view of a machine without power.
 
 use anyhow::{Result, ensure};
-use mezzo_tests::{JoinedCluster, retry};
+use mezzo_tests_harness::{JoinedCluster, retry};
 
 #[test]
 fn commands_show_tasks_on_silent_machine_as_unknown() -> Result<()> {

@@ -1,7 +1,7 @@
 //! The checks of daemons at their start.
 
 use anyhow::Result;
-use mezzo_tests::{Cluster, Daemon, Marathon, Masters, Options};
+use mezzo_tests_harness::{Cluster, Daemon, Marathon, Masters, Options};
 use nix::sys::signal::Signal::SIGKILL;
 use serde_json::Value;
 

@@ -1,7 +1,7 @@
 //! `mezzo status`.
 
 use anyhow::{Result, ensure};
-use mezzo_tests::{Cluster, Disk, JoinedCluster, Marathon, Masters, Options, retry};
+use mezzo_tests_harness::{Cluster, Disk, JoinedCluster, Marathon, Masters, Options, retry};
 use nix::sys::signal::Signal::SIGKILL;
 use serde_json::{Value, json};
 

@@ -7,7 +7,7 @@ use std::process::Command;
 use mezzo_sdk::v1::TaskState;
 use mezzo_sdk::v1::task_status::Reason;
 use mezzo_store::{Batch, Layout, Store};
-use mezzo_tests::{Cluster, Disk, Options};
+use mezzo_tests_harness::{Cluster, Disk, Options};
 
 use crate::disks::faults::{
     SMALL_DISK_MIB, assert_expected_exit, create_go_file, damage_log, script_until_go_file,

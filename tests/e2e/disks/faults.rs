@@ -5,7 +5,7 @@ use std::path::Path;
 
 use mezzo_sdk::v1::TaskState;
 use mezzo_store::written_logs;
-use mezzo_tests::{Cluster, Disk, Options};
+use mezzo_tests_harness::{Cluster, Disk, Options};
 use serde_json::{Value, json};
 
 use crate::api::http::{JSON, SCHEDULER, request};

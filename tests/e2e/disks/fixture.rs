@@ -10,7 +10,7 @@ use mezzo_sdk::v1::resource::disk_info::{Source, source};
 use mezzo_sdk::v1::task_status::Reason;
 use mezzo_sdk::v1::{AgentId, Resource, TaskState, TaskStatus};
 use mezzo_sdk::{Master, Task};
-use mezzo_tests::{Cluster, Disk, Options};
+use mezzo_tests_harness::{Cluster, Disk, Options};
 use serde_json::{Value, json};
 
 use crate::framework::{Probe, task};

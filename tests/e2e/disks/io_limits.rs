@@ -1,7 +1,7 @@
 //! I/O limits, with the machine's version of cgroups.
 
 use anyhow::{Context, Result};
-use mezzo_tests::{Cluster, Options};
+use mezzo_tests_harness::{Cluster, Options};
 
 #[test]
 fn each_limit_slows_down_direct_io() -> Result<()> {

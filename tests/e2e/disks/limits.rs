@@ -7,7 +7,7 @@ use std::net::TcpListener;
 use anyhow::Result;
 use mezzo_agent_sys::set_xattr;
 use mezzo_sdk::Image;
-use mezzo_tests::{Cluster, Daemon, Disk, Options, Registry};
+use mezzo_tests_harness::{Cluster, Daemon, Disk, Options, Registry};
 
 use super::fixture::{Fixture, WAIT, assert_limited, writer};
 

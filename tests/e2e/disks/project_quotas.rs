@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::Result;
 use mezzo_agent_sys::{next_project_quota, project_id, project_quota};
 use mezzo_sdk::{Image, Task};
-use mezzo_tests::{Daemon, Disk, Registry};
+use mezzo_tests_harness::{Daemon, Disk, Registry};
 
 use super::fixture::{Fixture, WAIT, data_volume, path_disk, writer};
 use crate::diagnostics::check_agent;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::Result;
 use mezzo_sdk::v1::TaskState;
 use mezzo_sdk::{Image, Volume};
-use mezzo_tests::{Daemon, Disk, Registry};
+use mezzo_tests_harness::{Daemon, Disk, Registry};
 
 use super::fixture::{Fixture, WAIT, assert_limited, writer};
 

@@ -5,7 +5,7 @@ use std::fs;
 use anyhow::Result;
 use mezzo_sdk::Master;
 use mezzo_sdk::resource::{reserved, scalar, volume};
-use mezzo_tests::{Cluster, Disk, Options};
+use mezzo_tests_harness::{Cluster, Disk, Options};
 use mezzo_types::Resources;
 
 use super::faults::{assert_expected_exit, create_go_file, script_until_go_file};

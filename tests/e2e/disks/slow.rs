@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mezzo_sdk::v1::TaskState;
-use mezzo_tests::{Cluster, Disk, Options, Speed, Throttle};
+use mezzo_tests_harness::{Cluster, Disk, Options, Speed, Throttle};
 
 use crate::disks::faults::{
     SMALL_DISK_MIB, assert_expected_exit, create_go_file, script_until_go_file,

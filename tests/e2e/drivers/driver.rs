@@ -5,7 +5,7 @@ use std::process::{Child, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 
 use anyhow::{Context, Result};
-use mezzo_tests::{LIBMESOS_INSTALLER, installed, python_with_libmesos, scaled_timeout};
+use mezzo_tests_harness::{LIBMESOS_INSTALLER, installed, python_with_libmesos, scaled_timeout};
 
 pub(super) struct Driver {
     process: Child,

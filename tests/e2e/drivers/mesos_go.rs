@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use anyhow::Result;
-use mezzo_tests::{Cluster, Options, end_of, installed, output};
+use mezzo_tests_harness::{Cluster, Options, end_of, installed, output};
 
 use super::driver::Driver;
 
-const INSTALLER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/drivers/mesos_go/install.sh");
+const INSTALLER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/drivers/mesos_go/install.sh");
 
 /// Returns the path of a program, and builds it on first use.
 pub(crate) fn program(name: &str) -> Result<PathBuf> {

@@ -1,8 +1,8 @@
 //! `MesosSchedulerDriver` of Mesos 1.11.0.
 
 use anyhow::Result;
-use mezzo_tests::zookeeper::Ensemble;
-use mezzo_tests::{Cluster, Masters, Options};
+use mezzo_tests_harness::zookeeper::Ensemble;
+use mezzo_tests_harness::{Cluster, Masters, Options};
 use nix::sys::signal::Signal;
 use serde_json::json;
 

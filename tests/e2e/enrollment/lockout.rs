@@ -10,7 +10,7 @@ use mezzo_proto::v1::AgentId;
 use mezzo_proto::v1::master::IssueAgentTokenRequest;
 use mezzo_proto::v1::master::operator_client::OperatorClient;
 use mezzo_sdk::{Identity, ServerKind};
-use mezzo_tests::{JoinedCluster, Machine, end_of, eventually, retry};
+use mezzo_tests_harness::{JoinedCluster, Machine, end_of, eventually, retry};
 use serde_json::Value;
 
 use super::{ADMIN, Curl, assert_contains, block_on, deploy, directory, metrics_urls, url};

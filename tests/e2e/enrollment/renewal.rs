@@ -5,7 +5,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::Result;
 use mezzo_enrollment::{Ca, Certified, Directory, Holder};
-use mezzo_tests::{JoinedCluster, Machine, WrongClock, eventually, retry};
+use mezzo_tests_harness::{JoinedCluster, Machine, WrongClock, eventually, retry};
 use rcgen::KeyPair;
 
 use super::{ADMIN, Curl, deploy, directory, metrics_urls, unix_time, wait_until_after};

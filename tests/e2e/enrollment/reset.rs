@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use mezzo_tests::{JoinedCluster, Machine, eventually, output, retry};
+use mezzo_tests_harness::{JoinedCluster, Machine, eventually, output, retry};
 
 use super::assert_contains;
 

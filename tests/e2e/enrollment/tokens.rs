@@ -9,7 +9,7 @@ use mezzo_proto::internal::v1::agent_to_master::Message;
 use mezzo_proto::internal::v1::{AgentToMaster, Register};
 use mezzo_proto::v1::AgentInfo;
 use mezzo_sdk::{Identity, ServerKind};
-use mezzo_tests::JoinedCluster;
+use mezzo_tests_harness::JoinedCluster;
 
 use super::{Curl, assert_contains, block_on, directory, unix_time, url, wait_until_after};
 

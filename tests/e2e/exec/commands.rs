@@ -2,7 +2,7 @@
 
 use std::io::Seek;
 
-use mezzo_tests::{Cluster, Options, Registry, first_line};
+use mezzo_tests_harness::{Cluster, Options, Registry, first_line};
 
 use super::Fixture;
 use crate::api::http::{JSON, request_to};

@@ -6,7 +6,7 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::process::{Child, Command, Output, Stdio};
 
 use anyhow::{Context, Result, bail};
-use mezzo_tests::{Cluster, Options, Registry, binary, output, output_of};
+use mezzo_tests_harness::{Cluster, Options, Registry, binary, output, output_of};
 
 use super::Fixture;
 use crate::apps::wait;

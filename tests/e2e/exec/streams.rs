@@ -4,7 +4,7 @@ use std::io::{Read, copy, sink};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use mezzo_tests::{binary, output, output_of, scaled_timeout};
+use mezzo_tests_harness::{binary, output, output_of, scaled_timeout};
 
 use super::{Fixture, random_bytes};
 use crate::images::succeeded;

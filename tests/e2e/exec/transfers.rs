@@ -7,7 +7,7 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result};
-use mezzo_tests::{Registry, first_line, output, output_of};
+use mezzo_tests_harness::{Registry, first_line, output, output_of};
 
 use super::{Fixture, random_bytes};
 use crate::apps::wait;

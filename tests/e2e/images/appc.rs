@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use mezzo_tests::{Cluster, Options};
+use mezzo_tests_harness::{Cluster, Options};
 use serde_json::json;
 use tempfile::TempDir;
 

@@ -5,7 +5,7 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 
 use mezzo_agent_container::HOST_ID_OF_ROOT;
-use mezzo_tests::Options;
+use mezzo_tests_harness::Options;
 
 use super::{Fixture, assert_failed};
 

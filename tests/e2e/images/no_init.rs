@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use mezzo_tests::Cluster;
+use mezzo_tests_harness::Cluster;
 
 use super::stopping::{SERVER, restart_agent_and_launcher};
 use super::{Fixture, assert_failed};

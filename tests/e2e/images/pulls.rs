@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use mezzo_sdk::v1::{self, TaskState};
 use mezzo_sdk::{Image, Secret};
-use mezzo_tests::Registry;
+use mezzo_tests_harness::Registry;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use mezzo_tests::{Cluster, output_of};
+use mezzo_tests_harness::{Cluster, output_of};
 
 use super::{Fixture, assert_failed};
 

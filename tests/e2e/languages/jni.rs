@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use anyhow::{Result, bail};
-use mezzo_tests::{Cluster, JavaProgram, MESOS_JARS_INSTALLER, Options, installed};
+use mezzo_tests_harness::{Cluster, JavaProgram, MESOS_JARS_INSTALLER, Options, installed};
 
 use super::{Program, fixture};
 

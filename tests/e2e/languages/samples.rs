@@ -4,13 +4,13 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use mezzo_tests::{bash_with_downloads, binary};
+use mezzo_tests_harness::{bash_with_downloads, binary};
 
 use super::{Program, kill_leader, start_agent, start_masters};
 
 /// Runs four tasks on an agent with room for two, and kills the leader while the first two run.
 fn survives_change_of_leader(sample: &str) -> Result<()> {
-    let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("../sdk/samples");
+    let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../sdk/samples");
     let readme = std::fs::read_to_string(samples.join("README.md"))?;
     let row = readme.lines().find(|line| line.starts_with(&format!("| `{sample}`")));
     let cells = Vec::from_iter(row.context("the README has no row for the sample")?.split('`'));

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use mezzo_tests::{binary, installed};
+use mezzo_tests_harness::{binary, installed};
 
 use super::{Program, fixture, kill_leader, start_agent, start_masters};
 

@@ -1,7 +1,7 @@
 #!/bin/bash
 # Installs Spark, which includes its Mesos scheduler and Mesos' jar, into a virtual environment.
 set -euo pipefail
-source "$(dirname "$0")/../../src/python_environment.sh"
+source "$(dirname "$0")/../../harness/src/python_environment.sh"
 package=pyspark==3.5.10
 make_environment "$1" "$package"
 if [ "$is_new" ]; then

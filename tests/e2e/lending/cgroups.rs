@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use mezzo_tests::Cluster;
+use mezzo_tests_harness::Cluster;
 
 use super::{mezzo, options, start_sleepers, wait_for_running, wait_for_text};
 use crate::images::succeeded;

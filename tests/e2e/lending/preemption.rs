@@ -1,6 +1,6 @@
 //! Preemption by `mezzo run` and by apps.
 
-use mezzo_tests::{Cluster, Marathon};
+use mezzo_tests_harness::{Cluster, Marathon};
 use serde_json::json;
 
 use super::{mezzo, options, start_sleepers, wait_for_running, wait_for_text};

@@ -1,6 +1,6 @@
 //! Offers that a stopped `mezzo run` holds.
 
-use mezzo_tests::{Cluster, output_of};
+use mezzo_tests_harness::{Cluster, output_of};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 

@@ -2,7 +2,7 @@
 
 use mezzo_sdk::Image;
 use mezzo_sdk::v1::task_status::Reason;
-use mezzo_tests::{Daemon, Registry};
+use mezzo_tests_harness::{Daemon, Registry};
 use serde_json::json;
 
 use super::{Fixture, in_container, parent, shell};

@@ -1,6 +1,6 @@
 //! An executor manages its nested containers with its token.
 
-use mezzo_tests::{Cluster, Options};
+use mezzo_tests_harness::{Cluster, Options};
 use serde_json::{Value, json};
 
 use crate::api::http::{JSON, request_to};

@@ -5,7 +5,7 @@ use mezzo_proto::v1::agent::process_io::Data;
 use mezzo_proto::{json, recordio};
 use mezzo_sdk::Image;
 use mezzo_sdk::v1::TaskState;
-use mezzo_tests::Registry;
+use mezzo_tests_harness::Registry;
 use serde_json::{Value, json};
 
 use super::{Fixture, in_container, parent, shell};

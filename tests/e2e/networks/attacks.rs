@@ -5,7 +5,7 @@ use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use mezzo_tests::{http_get, scaled_timeout};
+use mezzo_tests_harness::{http_get, scaled_timeout};
 
 use super::{Fixture, GATEWAY, SUBNET, wait};
 

@@ -2,7 +2,7 @@
 
 use std::net::{TcpListener, UdpSocket};
 
-use mezzo_tests::{FAR, NEAR, Wire, scaled_timeout};
+use mezzo_tests_harness::{FAR, NEAR, Wire, scaled_timeout};
 
 use super::{Fixture, GATEWAY, SUBNET, on_host, page, wait};
 

@@ -4,7 +4,7 @@ use std::fs;
 use std::net::UdpSocket;
 
 use anyhow::Result;
-use mezzo_tests::Registry;
+use mezzo_tests_harness::Registry;
 use nix::sys::signal::Signal;
 use serde_json::json;
 

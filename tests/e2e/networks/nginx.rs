@@ -2,7 +2,7 @@
 
 use std::process::{Child, Command, Stdio};
 
-use mezzo_tests::{Cluster, Options, binary, end_of, first_line};
+use mezzo_tests_harness::{Cluster, Options, binary, end_of, first_line};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::json;

@@ -1,6 +1,6 @@
 //! The access of bridged tasks and executors to the daemons.
 
-use mezzo_tests::{Options, binary};
+use mezzo_tests_harness::{Options, binary};
 use serde_json::json;
 
 use super::{Fixture, GATEWAY, SUBNET, wait};

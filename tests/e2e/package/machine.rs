@@ -33,7 +33,7 @@ impl Machine {
         let stderr_file = tempfile::tempfile().context("cannot create a temporary file")?;
         let name = directory.path().file_name().context("the directory has no name")?;
         let cgroup = format!("mezzo-package{}", name.display());
-        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("e2e/package/machine.sh");
+        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("package/machine.sh");
         let mut command = Command::new("sh");
         command.arg(script).arg(&cgroup).arg(directory.path());
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(stderr_file.try_clone()?);

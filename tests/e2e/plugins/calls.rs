@@ -2,7 +2,7 @@
 
 use mezzo_sdk::v1::task_status::Reason;
 use mezzo_sdk::{Image, Pod, Secret};
-use mezzo_tests::Registry;
+use mezzo_tests_harness::Registry;
 use nix::sys::stat::{Mode, SFlag, makedev, mknod};
 
 use super::*;

@@ -1,6 +1,6 @@
 //! Plugins that hang, die or send invalid responses.
 
-use mezzo_tests::Daemon;
+use mezzo_tests_harness::Daemon;
 use nix::sys::signal::Signal;
 
 use super::*;

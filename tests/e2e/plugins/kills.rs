@@ -1,6 +1,6 @@
 //! `kill -9` of the agent or the plugin during each call: the invariant `tasks-survive-restarts`.
 
-use mezzo_tests::output_of;
+use mezzo_tests_harness::output_of;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 

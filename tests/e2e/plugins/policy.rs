@@ -3,14 +3,14 @@
 use std::collections::VecDeque;
 
 use mezzo_sdk::{Calls, Event, Events, Framework, OfferCapacity, Scheduler};
-use mezzo_tests::scaled_timeout;
+use mezzo_tests_harness::scaled_timeout;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use super::*;
 use crate::framework::task;
 
-const LASTING: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/plugins/lasting_policy.py");
+const LASTING: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/plugins/lasting_policy.py");
 
 /// Number of tasks that fit on the agent.
 const SLOTS: usize = 8;

@@ -2,7 +2,7 @@
 
 use mezzo_sdk::Master;
 use mezzo_sdk::v1::TaskState;
-use mezzo_tests::{Cluster, Masters, Options};
+use mezzo_tests_harness::{Cluster, Masters, Options};
 use nix::sys::signal::Signal;
 
 use crate::clients::everyday::{mezzo, wait_for_output};

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Output};
 
-use mezzo_tests::{Cluster, Masters, Options};
+use mezzo_tests_harness::{Cluster, Masters, Options};
 use nix::sys::signal::Signal::SIGKILL;
 use serde_json::Value;
 

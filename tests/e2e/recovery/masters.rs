@@ -1,6 +1,6 @@
 //! Clusters with several masters: elections, failover, membership changes and invalid configurations.
 
-use mezzo_tests::Masters;
+use mezzo_tests_harness::Masters;
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use mezzo_sdk::v1::TaskState;
 use mezzo_sdk::v1::task_status::Reason;
-use mezzo_tests::{Cluster, Daemon, Options};
+use mezzo_tests_harness::{Cluster, Daemon, Options};
 use nix::sys::signal::Signal;
 
 use crate::framework::{Probe, task, until_both_run};

@@ -6,7 +6,7 @@
 use std::path::PathBuf;
 
 use mezzo_sdk::v1::TaskState;
-use mezzo_tests::{Cluster, Masters, Options};
+use mezzo_tests_harness::{Cluster, Masters, Options};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 

@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
-use mezzo_tests::{Site, SiteOptions, eventually, retry};
+use mezzo_tests_harness::{Site, SiteOptions, eventually, retry};
 
 #[test]
 fn power_loss_starts_spare_and_fails_no_request() -> Result<()> {

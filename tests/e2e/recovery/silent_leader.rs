@@ -5,7 +5,7 @@
 use std::net::Ipv4Addr;
 
 use anyhow::{Result, ensure};
-use mezzo_tests::{Site, SiteOptions, eventually, retry};
+use mezzo_tests_harness::{Site, SiteOptions, eventually, retry};
 
 const SWITCH: &str = "has become the leader";
 

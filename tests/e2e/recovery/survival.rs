@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use mezzo_sdk::v1::TaskState;
-use mezzo_tests::{Cluster, Options};
+use mezzo_tests_harness::{Cluster, Options};
 
 use crate::framework::{Probe, task};
 

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use mezzo_sdk::v1::TaskState;
-use mezzo_tests::{Cluster, Options, binary};
+use mezzo_tests_harness::{Cluster, Options, binary};
 use nix::sys::signal::Signal;
 
 use crate::framework::{Probe, task};

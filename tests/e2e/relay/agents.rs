@@ -3,7 +3,7 @@
 use std::io::Read;
 use std::process::Stdio;
 
-use mezzo_tests::{Cluster, NEAR, Options, Wire, output_of};
+use mezzo_tests_harness::{Cluster, NEAR, Options, Wire, output_of};
 use serde_json::json;
 
 use super::tab::SESSION;

@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 
 use mezzo_proto::v1::state::{self, Change};
-use mezzo_tests::{Cluster, FAR, Marathon, Masters, Options, Wire, http_request};
+use mezzo_tests_harness::{Cluster, FAR, Marathon, Masters, Options, Wire, http_request};
 use serde_json::json;
 
 use super::{ACLS, BOB, OPS, Secured};

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use mezzo_tests::{Masters, http_request, output, scaled_timeout};
+use mezzo_tests_harness::{Masters, http_request, output, scaled_timeout};
 use nix::sys::signal::Signal;
 use serde_json::json;
 

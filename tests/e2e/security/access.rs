@@ -4,7 +4,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
-use mezzo_tests::{Cluster, Masters, Options, output, python};
+use mezzo_tests_harness::{Cluster, Masters, Options, output, python};
 use nix::sys::signal::Signal;
 use tempfile::TempDir;
 
@@ -50,7 +50,7 @@ impl Keys {
     fn hash(&self, secret: &str) -> String {
         let path = self.write("secret", &format!("{secret}\n"));
         let mut mezzo =
-            Command::new(mezzo_tests::binary("mezzo").expect("the binary should be built"));
+            Command::new(mezzo_tests_harness::binary("mezzo").expect("the binary should be built"));
         let secret = std::fs::File::open(path).expect("the file should open");
         let output =
             mezzo.arg("hash-secret").stdin(secret).output().expect("the command should run");
@@ -174,8 +174,9 @@ fn rejects_stream_id_of_another_principal() {
 fn pymesos_authenticates() {
     let keys = Keys::new();
     let cluster = keys.cluster();
-    let script =
-        |name: &str| Path::new(env!("CARGO_MANIFEST_DIR")).join("conformance/pymesos").join(name);
+    let script = |name: &str| {
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../conformance/pymesos").join(name)
+    };
     let python =
         python("pymesos-0.3.15", &script("install.sh")).expect("pymesos should be installed");
     let mut scheduler = Command::new(python);
@@ -291,8 +292,10 @@ fn documented_acls_allow_and_deny_as_described() {
     cluster.set_agent_flags(&[&keys.flag("credential", "guest")]);
     cluster.start_agent_alone().expect("the agent should start");
     let refused = |cluster: &Cluster| {
-        (cluster.count_log_lines(mezzo_tests::Daemon::Agent, "'guest' may not register_agents") > 0)
-            .then_some(())
+        (cluster
+            .count_log_lines(mezzo_tests_harness::Daemon::Agent, "'guest' may not register_agents")
+            > 0)
+        .then_some(())
     };
     cluster.wait("the refusal to appear in the log", refused).expect("the wait should succeed");
 }
@@ -305,9 +308,11 @@ fn rejects_agent_with_unknown_credential() {
     cluster.set_agent_flags(&[&keys.flag("credential", "wrong")]);
     cluster.start_agent_alone().expect("the agent should start");
     let refused = |cluster: &Cluster| {
-        (cluster.count_log_lines(mezzo_tests::Daemon::Agent, "the principal or secret is wrong")
-            > 0)
-        .then_some(())
+        (cluster.count_log_lines(
+            mezzo_tests_harness::Daemon::Agent,
+            "the principal or secret is wrong",
+        ) > 0)
+            .then_some(())
     };
     cluster.wait("the refusal to appear in the log", refused).expect("the wait should succeed");
 }
@@ -392,8 +397,9 @@ impl Certificates {
             &["agent", "--host=127.0.0.1"],
             &["ops"],
         ] {
-            let mut mezzo =
-                Command::new(mezzo_tests::binary("mezzo").expect("the binary should be built"));
+            let mut mezzo = Command::new(
+                mezzo_tests_harness::binary("mezzo").expect("the binary should be built"),
+            );
             let output = mezzo
                 .args(["certs", "--dir", &dir])
                 .args(arguments)

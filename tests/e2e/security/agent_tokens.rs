@@ -15,7 +15,7 @@ use mezzo_proto::v1::agent::{
 };
 use mezzo_proto::v1::{self, TaskState};
 use mezzo_sdk::resource::scalar;
-use mezzo_tests::{Cluster, Options};
+use mezzo_tests_harness::{Cluster, Options};
 use prost::Message;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
@@ -242,7 +242,7 @@ fn agent_accepts_tokens_issued_by_master() {
     assert!(combined_output(&refused).contains("Not authorized"), "{}", combined_output(&refused));
 
     let mut logs = std::process::Command::new(
-        mezzo_tests::binary("mezzo").expect("the binary should be built"),
+        mezzo_tests_harness::binary("mezzo").expect("the binary should be built"),
     )
     .env("MEZZO_MASTER", cluster.address())
     .args(["logs", &ops, "--follow", "talks"])

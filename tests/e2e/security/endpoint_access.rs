@@ -9,7 +9,7 @@ use std::process::Child;
 use mezzo_authorization::Action;
 use mezzo_proto::v1;
 use mezzo_proto::v1::master::call::Type;
-use mezzo_tests::{Cluster, Masters, Options};
+use mezzo_tests_harness::{Cluster, Masters, Options};
 use prost::Message;
 use tempfile::TempDir;
 

@@ -11,7 +11,7 @@ use mezzo_proto::plugin::v1::{ResolveRequest, ResolveResponse};
 use mezzo_sdk::v1::task_status::Reason;
 use mezzo_sdk::v1::{TaskId, TaskState};
 use mezzo_sdk::{Image, Secret, Task};
-use mezzo_tests::{Cluster, Options, binary};
+use mezzo_tests_harness::{Cluster, Options, binary};
 use tokio::net::UnixListener;
 use tokio_stream::wrappers::UnixListenerStream;
 use tonic::transport::Server;

@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 
 use anyhow::{Context, Result};
-use mezzo_tests::{Daemon, JoinedCluster, Machine, eventually};
+use mezzo_tests_harness::{Daemon, JoinedCluster, Machine, eventually};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};

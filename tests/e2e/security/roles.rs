@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use mezzo_tests::{JoinedCluster, Machine, Registry, eventually, output};
+use mezzo_tests_harness::{JoinedCluster, Machine, Registry, eventually, output};
 use serde_json::{Value, json};
 
 const DENIED: &str = "Not authorized";

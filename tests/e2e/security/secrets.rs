@@ -7,7 +7,7 @@ use std::process::Command;
 
 use mezzo_sdk::Secret;
 use mezzo_sdk::v1::TaskState;
-use mezzo_tests::{Cluster, Options};
+use mezzo_tests_harness::{Cluster, Options};
 use nix::sys::signal::Signal;
 
 use crate::api::http::{JSON, request_to};

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use anyhow::Result;
-use mezzo_tests::{Reply, ServiceCluster, ServiceOptions, output};
+use mezzo_tests_harness::{Reply, ServiceCluster, ServiceOptions, output};
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 

@@ -4,14 +4,13 @@ mod suite {
     use std::path::Path;
 
     use anyhow::Result;
-    use mezzo_tests::{ServiceCluster, ServiceOptions, python};
+    use mezzo_tests_harness::{ServiceCluster, ServiceOptions, python};
 
     use crate::services::ledger::Ledger;
     use crate::services::{faults, nodes, waits_because};
 
     fn start() -> Result<(ServiceCluster, Ledger)> {
-        let install =
-            Path::new(env!("CARGO_MANIFEST_DIR")).join("e2e/services/cassandra_install.sh");
+        let install = Path::new(env!("CARGO_MANIFEST_DIR")).join("services/cassandra_install.sh");
         let python = python("cassandra-driver", &install)?;
         let cluster = ServiceCluster::start(ServiceOptions {
             agents: 5,

@@ -3,15 +3,14 @@
 use std::path::Path;
 
 use anyhow::Result;
-use mezzo_tests::{ServiceCluster, ServiceOptions, python};
+use mezzo_tests_harness::{ServiceCluster, ServiceOptions, python};
 
 use super::ledger::Ledger;
 use super::{faults, nodes, waits_because};
 
 /// The agents share loopback. On other addresses, Elasticsearch demands more open files than some test machines allow.
 fn start(flags: &str) -> Result<(ServiceCluster, Ledger)> {
-    let install =
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("e2e/services/elasticsearch_install.sh");
+    let install = Path::new(env!("CARGO_MANIFEST_DIR")).join("services/elasticsearch_install.sh");
     let python = python("elasticsearch-client", &install)?;
     let cluster = ServiceCluster::start(ServiceOptions {
         agents: 5,

@@ -1,7 +1,7 @@
 //! The faults that every system must survive. `kind` is a node type. Writes must resume after each fault.
 
 use anyhow::{Context, Result, ensure};
-use mezzo_tests::ServiceCluster;
+use mezzo_tests_harness::ServiceCluster;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 

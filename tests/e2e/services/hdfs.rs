@@ -4,13 +4,13 @@ mod suite {
     use std::path::Path;
 
     use anyhow::Result;
-    use mezzo_tests::{ServiceCluster, ServiceOptions, python};
+    use mezzo_tests_harness::{ServiceCluster, ServiceOptions, python};
 
     use crate::services::ledger::Ledger;
     use crate::services::{faults, nodes, waits_because};
 
     fn start(zookeeper_servers: usize) -> Result<(ServiceCluster, Ledger)> {
-        let install = Path::new(env!("CARGO_MANIFEST_DIR")).join("e2e/services/hdfs_install.sh");
+        let install = Path::new(env!("CARGO_MANIFEST_DIR")).join("services/hdfs_install.sh");
         let python = python("hdfs-native-0.14.7", &install)?;
         let cluster = ServiceCluster::start(ServiceOptions {
             agents: 5,

@@ -7,14 +7,14 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use mezzo_tests::{Mirror, ServiceCluster, ServiceOptions, output, python};
+use mezzo_tests_harness::{Mirror, ServiceCluster, ServiceOptions, output, python};
 
 use super::ledger::Ledger;
 use super::{faults, leader, nodes, waits_because};
 use crate::apps::dev::{Dev, mezzo};
 use crate::images::succeeded;
 
-const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/services");
+const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/services");
 const CLIENT: &str = "kafka_client.py";
 
 fn interpreter() -> Result<PathBuf> {

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result};
-use mezzo_tests::ServiceCluster;
+use mezzo_tests_harness::ServiceCluster;
 use serde_json::json;
 
 pub struct Ledger {
@@ -22,9 +22,7 @@ impl Ledger {
         script: &str,
     ) -> Result<Ledger> {
         let mut command = Command::new(python);
-        command
-            .arg("-B")
-            .arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("e2e/services").join(script));
+        command.arg("-B").arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("services").join(script));
         let client =
             cluster.as_client(|| command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn())?;
         let mut ledger = Ledger { service: service.to_owned(), client };

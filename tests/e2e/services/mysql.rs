@@ -5,7 +5,7 @@ mod suite {
     use std::process::Command;
 
     use anyhow::{Context, Result, ensure};
-    use mezzo_tests::{ServiceCluster, ServiceOptions, installed, output};
+    use mezzo_tests_harness::{ServiceCluster, ServiceOptions, installed, output};
 
     use crate::services::ledger::Ledger;
     use crate::services::{faults, nodes, waits_because};
@@ -13,7 +13,7 @@ mod suite {
     const RECORDS: &str = "SELECT number FROM app.records ORDER BY number";
 
     fn software(path: &str) -> Result<PathBuf> {
-        let install = Path::new(env!("CARGO_MANIFEST_DIR")).join("e2e/services/mysql_install.sh");
+        let install = Path::new(env!("CARGO_MANIFEST_DIR")).join("services/mysql_install.sh");
         Ok(installed("mysql", &install)?.join(path))
     }
 

@@ -1,7 +1,7 @@
 #!/bin/bash
 # Installs PyMySQL into a virtual environment, and conda-forge's MySQL into its subdirectory `server`, once.
 set -euo pipefail
-source "$(dirname "$0")/../../src/python_environment.sh"
+source "$(dirname "$0")/../../harness/src/python_environment.sh"
 directory=$1 client=PyMySQL==1.2.4 packages=(mysql-server=8.4.2 mysql-client=8.4.2)
 make_environment "$directory" "$client ${packages[*]}"
 [ "$is_new" ] || exit 0

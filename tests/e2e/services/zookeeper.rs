@@ -3,13 +3,13 @@
 use std::path::Path;
 
 use anyhow::Result;
-use mezzo_tests::{ServiceCluster, ServiceOptions, python};
+use mezzo_tests_harness::{ServiceCluster, ServiceOptions, python};
 
 use super::faults;
 use super::ledger::Ledger;
 
 fn start(agents: usize) -> Result<(ServiceCluster, Ledger)> {
-    let install = Path::new(env!("CARGO_MANIFEST_DIR")).join("e2e/zookeeper/install.sh");
+    let install = Path::new(env!("CARGO_MANIFEST_DIR")).join("zookeeper/install.sh");
     let python = python("kazoo-2.11.0", &install)?;
     let packages = vec!["zookeeper"];
     let cluster = ServiceCluster::start(ServiceOptions {

@@ -6,7 +6,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use mezzo_tests::{Machine, eventually, http_request};
+use mezzo_tests_harness::{Machine, eventually, http_request};
 
 /// The route of the web app.
 pub(super) const HOST: &str = "shop.example.org";

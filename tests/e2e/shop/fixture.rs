@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, ensure};
-use mezzo_tests::{Machine, retry};
+use mezzo_tests_harness::{Machine, retry};
 use serde_json::Value;
 
 use super::customers::{Customers, HOST};

@@ -5,7 +5,7 @@ use std::net::{Shutdown, TcpListener, TcpStream};
 use std::thread;
 
 use anyhow::Result;
-use mezzo_tests::{Machine, Registry};
+use mezzo_tests_harness::{Machine, Registry};
 
 use crate::comparisons::engine::build_image;
 

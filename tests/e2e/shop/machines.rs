@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use mezzo_tests::{JoinedCluster, Machine, eventually, retry};
+use mezzo_tests_harness::{JoinedCluster, Machine, eventually, retry};
 
 pub(super) struct Machines {
     /// The laptop of a developer with the role `shop`.

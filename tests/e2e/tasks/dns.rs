@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use mezzo_sdk::state::Name;
 use mezzo_sdk::v1::{FrameworkInfo, TaskState};
 use mezzo_sdk::{Framework, Master, Port, Scheduler, Task};
-use mezzo_tests::{Cluster, Options, output};
+use mezzo_tests_harness::{Cluster, Options, output};
 use nix::sys::signal::Signal;
 
 use crate::framework::{Probe, task};

@@ -1,6 +1,6 @@
 //! `mezzo run --gang`.
 
-use mezzo_tests::{Cluster, Options, output_of};
+use mezzo_tests_harness::{Cluster, Options, output_of};
 
 use super::resize::mezzo;
 use crate::framework::{Probe, task};

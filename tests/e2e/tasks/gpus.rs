@@ -5,7 +5,7 @@ use std::path::Path;
 
 use mezzo_sdk::v1::{self, TaskState};
 use mezzo_sdk::{Event, Task};
-use mezzo_tests::{Cluster, Options};
+use mezzo_tests_harness::{Cluster, Options};
 use nix::sys::stat::{Mode, SFlag, makedev, mknod};
 
 use crate::framework::{Probe, scalar, task};

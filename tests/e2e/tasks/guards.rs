@@ -4,7 +4,7 @@ use std::os::unix::fs::{FileTypeExt, lchown, symlink};
 use std::path::Path;
 
 use mezzo_sdk::v1::TaskState;
-use mezzo_tests::{Cluster, Daemon, Options};
+use mezzo_tests_harness::{Cluster, Daemon, Options};
 use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sys::signal::Signal;

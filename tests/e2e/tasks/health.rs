@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use mezzo_sdk::v1::{TaskState, TaskStatus, task_status::Reason};
 use mezzo_sdk::{Check, CheckPort, HealthCheck};
-use mezzo_tests::{Cluster, Options};
+use mezzo_tests_harness::{Cluster, Options};
 
 use crate::framework::{Probe, task};
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use mezzo_sdk::is_terminal;
 use mezzo_sdk::v1::TaskState;
 use mezzo_sdk::v1::task_status::{Reason, Source};
-use mezzo_tests::{Cluster, Options};
+use mezzo_tests_harness::{Cluster, Options};
 
 use crate::framework::{Probe, task};
 
@@ -97,7 +97,7 @@ async fn exit_codes_and_signals_are_exact() {
     assert_eq!(status.reason(), Reason::ContainerLaunchFailed);
     assert!(status.message().contains("no-such-user"), "{}", status.message());
     assert_eq!(
-        cluster.count_log_lines(mezzo_tests::Daemon::Agent, "could not launch a container"),
+        cluster.count_log_lines(mezzo_tests_harness::Daemon::Agent, "could not launch a container"),
         2
     );
 }

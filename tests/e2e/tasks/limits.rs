@@ -1,6 +1,6 @@
 //! The default resource limits of tasks.
 
-use mezzo_tests::{Cluster, Options};
+use mezzo_tests_harness::{Cluster, Options};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
 use crate::images::succeeded;

@@ -1,6 +1,6 @@
 //! The instances of `mezzo run` on two agents: spreading, constraints, and commands for all instances.
 
-use mezzo_tests::{Cluster, Options};
+use mezzo_tests_harness::{Cluster, Options};
 use serde_json::Value;
 
 /// Starts a master with the agents `127.0.0.1` in rack `r1` and `localhost` in rack `r2`.

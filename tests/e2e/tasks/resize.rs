@@ -4,7 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use mezzo_sdk::{Master, Pod, TaskSize, v1};
-use mezzo_tests::{Cluster, Daemon, Options, Tab};
+use mezzo_tests_harness::{Cluster, Daemon, Options, Tab};
 use serde_json::{Value, json};
 
 use crate::framework::{Probe, task};

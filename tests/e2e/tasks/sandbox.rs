@@ -8,7 +8,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use mezzo_sdk::v1::TaskState;
-use mezzo_tests::{Cluster, Options, output_of};
+use mezzo_tests_harness::{Cluster, Options, output_of};
 use nix::sys::signal::Signal;
 
 use crate::clients::everyday::mezzo;

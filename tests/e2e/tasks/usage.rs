@@ -1,7 +1,7 @@
 //! Resource usage of tasks, as reported by the CLI, the HTTP endpoints and the metrics.
 
 use mezzo_sdk::v1::TaskState;
-use mezzo_tests::{Cluster, Options};
+use mezzo_tests_harness::{Cluster, Options};
 use serde_json::Value;
 
 use crate::framework::{Probe, task};

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use mezzo_proto::v1::scheduler::call::Type;
 use mezzo_proto::v1::{self, TaskState};
-use mezzo_tests::{Cluster, Daemon, Options};
+use mezzo_tests_harness::{Cluster, Daemon, Options};
 use prost::Message;
 
 use super::peer::{Peer, field, id};

@@ -5,7 +5,7 @@ use std::net::{Shutdown, TcpListener, TcpStream};
 use std::sync::mpsc::{Receiver, Sender, channel};
 
 use anyhow::{Context, Result};
-use mezzo_tests::scaled_timeout;
+use mezzo_tests_harness::scaled_timeout;
 use prost::Message;
 use prost::encoding::{self, DecodeContext};
 

@@ -4,7 +4,7 @@ use anyhow::Result;
 use mezzo_proto::v1::offer::{Operation, operation};
 use mezzo_proto::v1::scheduler::call::{self, Type};
 use mezzo_proto::v1::{self, TaskState, scheduler::Call};
-use mezzo_tests::Cluster;
+use mezzo_tests_harness::Cluster;
 use prost::Message;
 
 use super::peer::{Peer, field, id};

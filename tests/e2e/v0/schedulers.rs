@@ -3,7 +3,7 @@
 use anyhow::Result;
 use mezzo_proto::v1::scheduler::call::Type;
 use mezzo_proto::v1::{OfferId, Resource, TaskState, value};
-use mezzo_tests::{Cluster, Daemon, Options};
+use mezzo_tests_harness::{Cluster, Daemon, Options};
 use serde_json::json;
 
 use super::peer::id;

@@ -4,7 +4,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use mezzo_tests::{Cluster, Daemon, Options, output};
+use mezzo_tests_harness::{Cluster, Daemon, Options, output};
 
 use super::peer::{Peer, field};
 use super::scheduler::Scheduler;

@@ -1,7 +1,7 @@
 //! The clusters and faults for the browser tests. The files in `web/e2e` contain the steps and expectations.
 
 use anyhow::Result;
-use mezzo_tests::{Cluster, Marathon, Masters, Options, ServiceCluster, ServiceOptions};
+use mezzo_tests_harness::{Cluster, Marathon, Masters, Options, ServiceCluster, ServiceOptions};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 

@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Lines};
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
 
-use mezzo_tests::{binary, end_of, scaled_timeout};
+use mezzo_tests_harness::{binary, end_of, scaled_timeout};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -28,7 +28,7 @@ impl Playwright {
         variables: &[(&str, String)],
     ) -> Playwright {
         let mut child = Command::new("node")
-            .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../web"))
+            .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../web"))
             .args(["node_modules/@playwright/test/cli.js", "test"])
             .args([format!("e2e/{name}.spec.ts"), format!("--output=test-results/{name}")])
             .env("MEZZO_MASTER", address)

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mezzo_discovery::Detector;
-use mezzo_tests::zookeeper::Ensemble;
+use mezzo_tests_harness::zookeeper::Ensemble;
 
 use super::proxy::{Flow, PausableProxy};
 use super::{address, announce, is_first_of, is_order, until, wait_for_leader};

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use mezzo_discovery::{Contender, ElectionSettings, RaftView, ZooKeeperUrl};
-use mezzo_tests::scaled_timeout;
-use mezzo_tests::zookeeper::Ensemble;
+use mezzo_tests_harness::scaled_timeout;
+use mezzo_tests_harness::zookeeper::Ensemble;
 
 use super::{is_order, master, settings, until};
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mezzo_discovery::{Announcer, Detector};
-use mezzo_tests::zookeeper::Ensemble;
+use mezzo_tests_harness::zookeeper::Ensemble;
 use nix::sys::signal::Signal;
 
 use super::{address, announce, is_first_of, until, wait_for_leader};

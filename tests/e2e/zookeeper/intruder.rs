@@ -4,8 +4,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use mezzo_discovery::Detector;
-use mezzo_tests::python;
-use mezzo_tests::zookeeper::Ensemble;
+use mezzo_tests_harness::python;
+use mezzo_tests_harness::zookeeper::Ensemble;
 
 use super::election::{start_contender, wait_for_turn};
 use super::kazoo::file;

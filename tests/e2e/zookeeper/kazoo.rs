@@ -4,13 +4,13 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
-use mezzo_tests::python;
-use mezzo_tests::zookeeper::Ensemble;
+use mezzo_tests_harness::python;
+use mezzo_tests_harness::zookeeper::Ensemble;
 
 use super::{announce, is_first_of, is_order, until};
 
 pub(crate) fn file(name: &str) -> PathBuf {
-    [env!("CARGO_MANIFEST_DIR"), "e2e/zookeeper", name].iter().collect()
+    [env!("CARGO_MANIFEST_DIR"), "zookeeper", name].iter().collect()
 }
 
 /// Returns the leader's address and node content, as kazoo finds them.

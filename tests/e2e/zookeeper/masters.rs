@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use mezzo_discovery::{Address, Announcer, Detector, ZooKeeperUrl};
 use mezzo_proto::v1;
-use mezzo_tests::zookeeper::Ensemble;
-use mezzo_tests::{Cluster, Daemon, Masters, Options, python, scaled_timeout};
+use mezzo_tests_harness::zookeeper::Ensemble;
+use mezzo_tests_harness::{Cluster, Daemon, Masters, Options, python, scaled_timeout};
 use nix::sys::signal::Signal;
 
 use super::{announce, is_order, master, settings, until};
@@ -63,7 +63,7 @@ fn until_all_logged(masters: &mut Masters, text: &str) {
 }
 
 fn pymesos_file(name: &str) -> PathBuf {
-    [env!("CARGO_MANIFEST_DIR"), "conformance", "pymesos", name].iter().collect()
+    [env!("CARGO_MANIFEST_DIR"), "../conformance", "pymesos", name].iter().collect()
 }
 
 #[test]

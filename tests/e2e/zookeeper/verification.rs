@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use mezzo_discovery::{Address, Announcer, DetectError, Detector, DetectorSettings, ZooKeeperUrl};
 use mezzo_proto::v1;
-use mezzo_tests::zookeeper::Ensemble;
-use mezzo_tests::{Cluster, Daemon, Options};
+use mezzo_tests_harness::zookeeper::Ensemble;
+use mezzo_tests_harness::{Cluster, Daemon, Options};
 
 use super::intruder::intrude;
 use super::{address, announce, is_order, master, settings, until};

@@ -1,7 +1,7 @@
 //! Fuzz targets, one for each kind of external input.
 //!
 //! A target panics if a property is violated; rejecting the input is fine. `cargo fuzz` runs the targets for hours
-//! (`fuzz/`). The test `fuzz` runs them for a minute in every test run and also limits the memory used per input.
+//! (`libfuzzer/`). The test `fuzz` runs them for a minute in every test run and also limits the memory used per input.
 
 mod agent;
 mod apps;
@@ -78,7 +78,7 @@ pub const TARGETS: &[Target] = &[
 /// Runs the target `name` on one input.
 ///
 /// # Panics
-/// Panics if the target does not exist, which is a mistake in `fuzz/`.
+/// Panics if the target does not exist, which is a mistake in `libfuzzer/`.
 pub fn run(name: &str, data: &[u8]) {
     let target = TARGETS.iter().find(|target| target.name == name);
     (target.expect("the fuzz target should exist").body)(data);

@@ -1,7 +1,7 @@
 //! Runs each `cargo fuzz` target for a few seconds. CI uses a fixed seed, and the suite `seeds` a random seed.
 //!
 //! `MEZZO_FUZZ_SEED=… cargo test -p mezzo-tests-fuzz` repeats a run. A failing input is saved to a file for
-//! `cargo fuzz run TARGET FILE`.
+//! `cargo fuzz run --fuzz-dir libfuzzer TARGET FILE`.
 
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::panic::catch_unwind;

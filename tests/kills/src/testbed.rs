@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use mezzo_fault_points::POINTS;
-use mezzo_tests::{Cluster, Daemon, Options};
+use mezzo_tests_harness::{Cluster, Daemon, Options};
 use mezzo_tests_load::{Load, Random, Tally};
 use tempfile::TempDir;
 

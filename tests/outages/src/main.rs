@@ -7,7 +7,7 @@
 //! - `registers`: registry clients that record a history; `request`: their HTTP client.
 //! - `registries`: compares the masters' stores at the end.
 //!
-//! Hosts are network namespaces (`mezzo_tests::Network`). The load and its checks come from `mezzo-tests-load`.
+//! Hosts are network namespaces (`mezzo_tests_harness::Network`). The load and its checks come from `mezzo-tests-load`.
 
 mod masters;
 mod partition;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use mezzo_tests::{Disk, Network, Speed, Throttle, binary};
+use mezzo_tests_harness::{Disk, Network, Speed, Throttle, binary};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use mezzo_tests::{Cluster, Daemon, Network, Options, Speed, scaled_timeout};
+use mezzo_tests_harness::{Cluster, Daemon, Network, Options, Speed, scaled_timeout};
 use mezzo_tests_load::{Load, Tally};
 use nix::sys::signal::Signal;
 use tempfile::TempDir;

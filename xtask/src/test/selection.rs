@@ -58,20 +58,21 @@ const PRIVILEGED: &[Group] = &[
         filterset: "package(mezzo-agent-containerizer) & (
                 test(/^volumes::disks::.*another_user/)
                 | test(/::(connects_in_network|check_is_unavailable_without|detects_only_gpus|builds_inventory)/)
-                | test(/::(files_belong_to|task_with_image_fetches|refuses_files_o[nf]_|rejects_escapes_and)/)
-                | test(/::(creates_sandbox_with|removes_sandboxes_when_the_disk|skips_mount_and)/)
+                | test(/::(creates_sandbox_with|removes_sandboxes_when_the_disk|skips_mount_and|rejects_escapes_and)/)
                 | test(/::(refuses_other_names_of_root|refuses_the_user_of_the_master)/)
                 | test(/::(removes_immutable|frees_disk_without|deletes_volume_in_place)/))
             | package(mezzo-access) & test(/::(knows_its_addresses|connection_that_root|hidden_socket)/)
             | package(mezzo-access) & test(/::(sockets_of_other|rejects_directory_of_another|fails_at_once_if_a_server)/)
             | package(mezzo-agent) & test(/::(reports_that_a_task_holds|reaches_the_master_when|agent_restarts_while)/)
             | package(mezzo-agent-disk) & test(/::(does_not_enter_bind_mount|finds_open_and_mapped|denies_changes_of)/)
+            | package(mezzo-agent-fetcher) & test(/::(files_belong_to|task_with_image_fetches|refuses_files_o[nf]_)/)
+            | package(mezzo-agent-fetcher) & test(in_any_bpffs)
             | package(mezzo-agent-images) & test(reserves_space_for_data)
             | package(mezzo-agent-launcher) & test(bind_mounted_ptmx)
             | package(mezzo-agent-sys) & test(/^file_access::/)
             | package(mezzo-plugins) & test(rejects_plugin_of_another_user)
             | package(mezzo-store) & test(/^(writes_wait|lack_of_inodes|exceeded_quota|kill_9_on_full|a_read_only)/)
-            | package(mezzo-tests) & test(cuts_each_direction)",
+            | package(mezzo-tests-harness) & test(cuts_each_direction)",
     },
     Group {
         description: "the unit tests of log rotation and of stored disk limits",
@@ -138,7 +139,7 @@ const UNPRIVILEGED_PACKAGES: &[Group] = &[
     Group {
         description: "the tests of the page cache",
         requirement: Requirement::Package(FINCORE),
-        filterset: "test(/^fetcher::tests::eviction::/)",
+        filterset: "package(mezzo-agent-fetcher) & test(/^tests::eviction::/)",
     },
 ];
 

@@ -53,7 +53,7 @@ const SELECTIONS: &[TestSelection] = &[
     },
     // End-to-end tests, except those with many tasks, which take minutes under emulation.
     TestSelection {
-        binary_id: "mezzo-tests::e2e",
+        binary_id: "mezzo-tests-e2e::e2e",
         names: &[
             "tasks::gpus::",
             "tasks::resize::cgroups_",
@@ -79,14 +79,17 @@ const SELECTIONS: &[TestSelection] = &[
         ],
     },
     // These tests use fixed ports, so each needs a process and a network namespace of its own.
-    TestSelection { binary_id: "mezzo-tests::e2e", names: &["apps::instances::resident_app"] },
+    TestSelection { binary_id: "mezzo-tests-e2e::e2e", names: &["apps::instances::resident_app"] },
     TestSelection {
-        binary_id: "mezzo-tests::e2e",
+        binary_id: "mezzo-tests-e2e::e2e",
         names: &["networks::bridge::checks_and_accounting"],
     },
-    TestSelection { binary_id: "mezzo-tests::e2e", names: &["services::packages::example_keeps"] },
+    TestSelection {
+        binary_id: "mezzo-tests-e2e::e2e",
+        names: &["services::packages::example_keeps"],
+    },
     // Tests that run only here, because not every kernel has project quotas.
-    TestSelection { binary_id: "mezzo-tests::e2e", names: &["disks::project_quotas::"] },
+    TestSelection { binary_id: "mezzo-tests-e2e::e2e", names: &["disks::project_quotas::"] },
 ];
 
 /// Runs the demo and the built tests in a single boot. With `filters`, runs only the tests whose names contain a filter;
@@ -145,7 +148,8 @@ impl TestSelection {
         if selected.is_empty() {
             return Ok(None);
         }
-        let wrapper = quoted(&cargo::root().join("tests/src/private_network.sh").to_string_lossy());
+        let wrapper =
+            quoted(&cargo::root().join("tests/harness/src/private_network.sh").to_string_lossy());
         let command = format!("{wrapper} {} --exact {}", quoted(path), selected.join(" "));
         Ok(Some(step(binary_id, directory, &command)))
     }

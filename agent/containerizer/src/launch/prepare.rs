@@ -7,6 +7,7 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::Path;
 
 use mezzo_agent_container::{ContainerEvent, ContainerSpec, LaunchStage, SANDBOX_IN_IMAGE};
+use mezzo_agent_fetcher::Fetcher;
 use mezzo_agent_images::Image;
 use mezzo_agent_sys::FileAccess;
 use mezzo_types::{ContainerRequest, NetworkMode, SeccompRequest};
@@ -21,7 +22,6 @@ use super::pull::reporting_progress;
 use super::settings::{self, Policy};
 use super::{CommandLine, LaunchError, User, logs, network, rootfs, secret_files};
 use crate::disks::Disks;
-use crate::fetcher::Fetcher;
 use crate::gpus::{DriverFiles, Gpus};
 use crate::host::proc_mounts::ProcMounts;
 use crate::isolators::{ContainerDemand, IsolationPlan, Isolators, SystemCalls};

@@ -8,7 +8,7 @@ use mezzo_sdk::v1::framework_info::capability::Type as Capability;
 use mezzo_sdk::{
     Calls, Event, Events, Framework, OfferCapacity, Scheduler, Task, is_terminal, was_evicted,
 };
-use mezzo_tests::Cluster;
+use mezzo_tests_harness::Cluster;
 
 /// Longer than the wait for the first unused CPUs.
 const TIMEOUT: Duration = Duration::from_secs(120);

@@ -4,7 +4,7 @@ use std::fs;
 use std::time::Instant;
 
 use anyhow::{Result, bail};
-use mezzo_tests::Cluster;
+use mezzo_tests_harness::Cluster;
 use nix::sched::{CpuSet, sched_getaffinity};
 use nix::unistd::Pid;
 

@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use anyhow::Result;
-use mezzo_tests::{Cluster, Options};
+use mezzo_tests_harness::{Cluster, Options};
 
 use super::client::{Client, framework, task};
 use super::{Rounds, figure, set_quota};

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use mezzo_tests::Options;
+use mezzo_tests_harness::Options;
 use serde_json::json;
 
 use super::assert_contains;

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use mezzo_tests::{Options, http_get, output};
+use mezzo_tests_harness::{Options, http_get, output};
 
 use super::{Fixture, assert_contains, assert_failed, succeeded, wait};
 

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use mezzo_proto::grpc::CheckedCodec;
 use mezzo_sdk::v1::TaskState;
-use mezzo_tests::{Cluster, Daemon, Options};
+use mezzo_tests_harness::{Cluster, Daemon, Options};
 use nix::sys::resource::{Resource, getrlimit};
 use tonic::Code;
 use tonic::client::Grpc;

@@ -9,7 +9,7 @@ use mezzo_proto::v1::master::operator_client::OperatorClient;
 use mezzo_proto::v1::master::{AddMasterRequest, ExplainRequest, KillTaskRequest, explain_request};
 use mezzo_proto::v1::scheduler::connect_response::Message as Outgoing;
 use mezzo_proto::v1::scheduler::{Call, ConnectResponse, call, event};
-use mezzo_tests::{Cluster, Daemon, Options};
+use mezzo_tests_harness::{Cluster, Daemon, Options};
 use prost::Message;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;

@@ -2,7 +2,7 @@
 
 use std::net::TcpStream;
 
-use mezzo_tests::{Cluster, Options};
+use mezzo_tests_harness::{Cluster, Options};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
 use super::{Baseline, check_service};

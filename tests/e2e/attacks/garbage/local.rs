@@ -7,7 +7,7 @@ use std::time::Instant;
 use fastrand::Rng;
 use mezzo_agent_sys::send_packet;
 use mezzo_sdk::v1::TaskState;
-use mezzo_tests::{Cluster, Options};
+use mezzo_tests_harness::{Cluster, Options};
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, UnixAddr, connect, socket};
 
 use super::{TIMEOUT, check_service, random_bytes, usage};

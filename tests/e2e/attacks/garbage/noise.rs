@@ -1,7 +1,7 @@
 //! Malformed requests, request smuggling and random bytes.
 
 use fastrand::Rng;
-use mezzo_tests::{Cluster, Options};
+use mezzo_tests_harness::{Cluster, Options};
 
 use super::{Baseline, check_service, exchange, random_bytes};
 use crate::framework::Probe;

@@ -3,7 +3,7 @@
 use std::io::{ErrorKind, Read, Write};
 use std::time::{Duration, Instant};
 
-use mezzo_tests::{Cluster, Options};
+use mezzo_tests_harness::{Cluster, Options};
 
 use super::{Baseline, TIMEOUT, check_service, connect, read_to_end};
 use crate::framework::Probe;

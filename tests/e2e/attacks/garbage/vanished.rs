@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use mezzo_sdk::v1::TaskState;
 use mezzo_sdk::v1::task_status::Reason;
-use mezzo_tests::{Cluster, Daemon, FAR, Host, NEAR, Options, Wire};
+use mezzo_tests_harness::{Cluster, Daemon, FAR, Host, NEAR, Options, Wire};
 
 use super::{Baseline, TIMEOUT, check_service, connect};
 use crate::framework::{Probe, task};

@@ -5,13 +5,13 @@ use std::io::Write;
 use std::path::PathBuf;
 use std::process::{Child, Command, Output, Stdio};
 
-use mezzo_tests::{Machine, binary, end_of, output, output_of, scaled_timeout};
+use mezzo_tests_harness::{Machine, binary, end_of, output, output_of, scaled_timeout};
 
 use crate::images::succeeded;
 
 /// The program that the suite builds, relative to Cargo's target directory.
 const PROGRAM: &str = "client/x86_64-pc-windows-gnu/debug/mezzo.exe";
-const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/e2e/clients/windows");
+const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/clients/windows");
 
 pub struct Laptop {
     pub machine: Machine,

@@ -1,7 +1,7 @@
 //! The database outgrows its volume and its memory.
 
 use anyhow::{Context, Result, ensure};
-use mezzo_tests::retry;
+use mezzo_tests_harness::retry;
 
 use crate::shop::fixture::{DATA_DIR, Shop, VOLUME_MB};
 use crate::shop::run_step;

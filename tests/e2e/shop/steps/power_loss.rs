@@ -1,7 +1,7 @@
 //! Machines lose power. Orders can fail meanwhile, because a router never repeats a POST; a static page must not fail.
 
 use anyhow::{Context, Result, ensure};
-use mezzo_tests::{Machine, Visitors, retry};
+use mezzo_tests_harness::{Machine, Visitors, retry};
 
 use crate::shop::customers::HOST;
 use crate::shop::fixture::Shop;

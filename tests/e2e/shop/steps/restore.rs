@@ -1,7 +1,7 @@
 //! All masters are lost, and the latest backup is older than the tasks of the web app.
 
 use anyhow::{Result, ensure};
-use mezzo_tests::retry;
+use mezzo_tests_harness::retry;
 
 use crate::shop::run_step;
 

@@ -52,7 +52,6 @@ use tokio_util::sync::CancellationToken;
 
 pub use error::{FetchError, FetchFault};
 
-use crate::sandbox::FileOwner;
 use archive::Kind;
 use decoder::LargeArchives;
 use download::Destination;
@@ -167,10 +166,9 @@ impl Fetcher {
             tenant,
             large_archives: &self.large_archives,
         };
-        let owner = user.map(|user| FileOwner { uid: user.uid, gid: user.gid });
         let mut evictor = Evictor::new(cancel);
         let fetch = |uri: &Uri| {
-            let fetched = Tree::open(sandbox, owner).and_then(|tree| {
+            let fetched = Tree::open(sandbox, user).and_then(|tree| {
                 fetch_one(uri, &tree, user, self.cache.as_ref(), &mut evictor, &context)
             });
             fetched.map_err(|fault| FetchError { uri: source::redacted(&uri.value), fault })

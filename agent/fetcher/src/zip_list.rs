@@ -28,7 +28,7 @@ const SEEK_BYTES: u64 = 512;
 ///
 /// # Errors
 /// Fails if the input is not a ZIP archive or its list is too long.
-pub(super) fn open<R: Read + Seek>(
+pub(crate) fn open<R: Read + Seek>(
     input: R,
     bytes_max: u64,
 ) -> Result<ZipArchive<LimitedReader<R>>, ZipError> {
@@ -40,7 +40,7 @@ pub(super) fn open<R: Read + Seek>(
 }
 
 /// A reader that fails after a limited number of bytes.
-pub(super) struct LimitedReader<R> {
+pub(crate) struct LimitedReader<R> {
     input: R,
     bytes_max: u64,
     /// Number of bytes that may still be read. `None` means no limit, and is set once the archive's list of entries has

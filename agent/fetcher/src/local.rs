@@ -23,7 +23,7 @@ use nix::fcntl::{AT_FDCWD, OFlag, OpenHow, ResolveFlag, openat2};
 use nix::sys::statfs::{BPF_FS_MAGIC, PROC_SUPER_MAGIC, fstatfs};
 use nix::unistd::geteuid;
 
-use super::error::FetchFault;
+use crate::error::FetchFault;
 
 /// Credentials that have only the permissions that a file grants to all users.
 const ANY_USER: FileAccess<'_> = FileAccess { uid: UNMAPPED_ID, gid: UNMAPPED_ID, groups: &[] };
@@ -36,7 +36,7 @@ fn inode_id(metadata: &Metadata) -> InodeId {
 }
 
 /// Opens a regular file as `user` (`None`: as the agent's user), unless it is one of `hidden` or below one of them.
-pub(super) fn open(
+pub(crate) fn open(
     path: &str,
     user: Option<FileAccess<'_>>,
     hidden: &[PathBuf],

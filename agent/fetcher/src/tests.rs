@@ -324,7 +324,7 @@ fn asks_proxies_for_whole_urls() {
     }
     let (proxy, request) = listen_once();
     let proxy = proxy.replace("http://", "http://me:secret@");
-    let name = "fetcher::tests::asks_proxies_for_whole_urls";
+    let name = "tests::asks_proxies_for_whole_urls";
     let output = std::process::Command::new(std::env::current_exe().unwrap())
         .args([name, "--exact"])
         .envs([(FETCH, "http://files.invalid/x?y"), ("http_proxy", proxy.as_str())])
@@ -579,7 +579,8 @@ fn refuses_files_of_the_agent_by_every_path() {
 fn refuses_paths_in_any_bpffs() {
     let fixture = Fixture::new();
     let bpffs = fixture.directory.path().join("bpf");
-    mezzo_agent_accounting::mount_bpffs(&bpffs).unwrap();
+    fs::create_dir(&bpffs).unwrap();
+    mount(Some("bpf"), &bpffs, Some("bpf"), MsFlags::empty(), None::<&str>).unwrap();
     let uris = [uri(bpffs.to_str().unwrap())];
     let fetched = fixture.fetcher.fetch(
         &uris,

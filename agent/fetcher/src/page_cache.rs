@@ -14,21 +14,21 @@ use mezzo_agent_sys::{finish_writeback, start_writeback};
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use tokio_util::sync::CancellationToken;
 
-use super::error::FetchFault;
+use crate::error::FetchFault;
 
 /// Total size of the files of one fetch that may stay cached, so that a task with small files does not wait for the
 /// disk. The value is small compared with the lowest memory limit of a task, 32 MB.
-pub(super) const CACHED_BYTES_MAX: u64 = 4 << 20;
+pub(crate) const CACHED_BYTES_MAX: u64 = 4 << 20;
 
 /// Maximum number of files whose writeback runs at the same time. Each file holds a descriptor.
-pub(super) const PENDING_MAX: usize = 32;
+pub(crate) const PENDING_MAX: usize = 32;
 
 /// Number of bytes that are written back between two checks for cancellation. A hard disk needs about 100 ms for them.
 const STEP_BYTES: u64 = 16 << 20;
 
 /// Evicts the files of one fetch. The kernel evicts only clean pages, so each file waits in a queue for its writeback
 /// while the fetcher writes the next files.
-pub(super) struct Evictor<'a> {
+pub(crate) struct Evictor<'a> {
     cancel: &'a CancellationToken,
     cached_bytes: u64,
     pending: VecDeque<PendingFile>,
@@ -41,12 +41,12 @@ struct PendingFile {
 }
 
 impl<'a> Evictor<'a> {
-    pub(super) fn new(cancel: &'a CancellationToken) -> Evictor<'a> {
+    pub(crate) fn new(cancel: &'a CancellationToken) -> Evictor<'a> {
         Evictor { cancel, cached_bytes: 0, pending: VecDeque::new() }
     }
 
     /// Schedules the eviction of a file that the fetcher no longer reads or writes. `path` names the file in errors.
-    pub(super) fn add(&mut self, file: File, path: &Path) -> Result<(), FetchFault> {
+    pub(crate) fn add(&mut self, file: File, path: &Path) -> Result<(), FetchFault> {
         let metadata = file.metadata().map_err(|error| write_fault(path, error))?;
         let length = metadata.len();
         // Round up, because even a file of one byte occupies a whole page.
@@ -62,7 +62,7 @@ impl<'a> Evictor<'a> {
     }
 
     /// Completes all scheduled evictions.
-    pub(super) fn flush(&mut self) -> Result<(), FetchFault> {
+    pub(crate) fn flush(&mut self) -> Result<(), FetchFault> {
         self.evict_down_to(0)
     }
 

@@ -16,9 +16,9 @@ use liblzma::read::XzDecoder;
 use liblzma::stream::{CONCATENATED, Stream};
 use mezzo_types::Principal;
 
-use super::Context;
-use super::error::FetchFault;
-use super::input::Input;
+use crate::Context;
+use crate::error::FetchFault;
+use crate::input::Input;
 
 /// Interval at which a waiting launch checks for cancellation.
 const CANCEL_POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -48,13 +48,13 @@ impl Compression {
 
 /// Limits on the memory that unpacking an archive may use.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct DecoderLimits {
+pub(crate) struct DecoderLimits {
     xz_bytes: u64,
     /// Base-2 logarithm of the maximum size of the zstd window in bytes.
     zstd_window_log: u32,
     /// Maximum size of a zip archive's list of entries (its central directory). In memory the list takes three times as
     /// much.
-    pub(super) zip_list_bytes: u64,
+    pub(crate) zip_list_bytes: u64,
 }
 
 /// Default limits: enough for levels up to `xz -6` and `zstd -19`, and for about 20,000 zip entries.
@@ -70,7 +70,7 @@ const LARGE_LIMITS: DecoderLimits =
 /// Fails if the archive is damaged or needs too much memory, or if the launch is cancelled while it waits for
 /// permission to use more memory. If the file consists of several compressed streams, only the first is checked here. A
 /// later stream that needs too much memory causes a read error instead.
-pub(super) fn open(input: Input, context: &Context<'_>) -> Result<Box<dyn Read>, FetchFault> {
+pub(crate) fn open(input: Input, context: &Context<'_>) -> Result<Box<dyn Read>, FetchFault> {
     let mut input = BufReader::new(input);
     let compression = Compression::detect(input.fill_buf().map_err(bad_archive)?);
     Ok(match compression {
@@ -88,7 +88,7 @@ pub(super) fn open(input: Input, context: &Context<'_>) -> Result<Box<dyn Read>,
 ///
 /// # Errors
 /// The same as for [`open`].
-pub(super) fn open_with_limits<T>(
+pub(crate) fn open_with_limits<T>(
     input: &Input,
     context: &Context<'_>,
     open: fn(Input, DecoderLimits) -> io::Result<T>,
@@ -126,8 +126,8 @@ fn bad_archive(error: io::Error) -> FetchFault {
 
 /// An open archive. If the archive needed the higher memory limits ([`LARGE_LIMITS`]), this value also holds the
 /// [`Permit`] for those limits.
-pub(super) struct OpenArchive<T> {
-    pub(super) inner: T,
+pub(crate) struct OpenArchive<T> {
+    pub(crate) inner: T,
     _permit: Option<Permit>,
 }
 
@@ -140,7 +140,7 @@ impl<R: Read> Read for OpenArchive<R> {
 /// The principals that are currently unpacking a memory-hungry archive. Unauthenticated frameworks share the entry
 /// `None`. Clones share the set.
 #[derive(Clone, Debug, Default)]
-pub(super) struct LargeArchives(Arc<PermitHolders>);
+pub(crate) struct LargeArchives(Arc<PermitHolders>);
 
 #[derive(Debug, Default)]
 struct PermitHolders {
@@ -193,7 +193,7 @@ mod tests {
     use tokio_util::sync::CancellationToken;
 
     use super::*;
-    use crate::fetcher::Limits;
+    use crate::Limits;
 
     /// Returns a file with the zstd-compressed `content`. With `is_large`, decoding the file needs 128 MiB.
     fn zstd_file(content: &[u8], is_large: bool) -> File {

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use super::error::FetchFault;
+use crate::error::FetchFault;
 
 /// Checks the speed of a connection over consecutive periods.
 ///
 /// Only time spent waiting for the server counts, so a slow disk is not blamed on the server. Timing starts with the
 /// first bytes of the response, so the server may take time to prepare it.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct SpeedCheck {
+pub(crate) struct SpeedCheck {
     period: Duration,
     /// Minimum speed, in bytes per second.
     minimum: u64,
@@ -18,17 +18,17 @@ pub(super) struct SpeedCheck {
 }
 
 impl SpeedCheck {
-    pub(super) fn new(period: Duration, minimum: u64) -> SpeedCheck {
+    pub(crate) fn new(period: Duration, minimum: u64) -> SpeedCheck {
         SpeedCheck { period, minimum, waited: Duration::ZERO, received: 0 }
     }
 
     /// Starts a new measurement period.
-    pub(super) fn restart(&mut self) {
+    pub(crate) fn restart(&mut self) {
         (self.waited, self.received) = (Duration::ZERO, 0);
     }
 
     /// Records that `bytes` arrived after a wait of `waited`. Fails if the download is below the minimum speed.
-    pub(super) fn record(&mut self, waited: Duration, bytes: u64) -> Result<(), FetchFault> {
+    pub(crate) fn record(&mut self, waited: Duration, bytes: u64) -> Result<(), FetchFault> {
         if self.received > 0 {
             self.waited += waited;
         }

@@ -16,9 +16,9 @@ use reqwest::{Client, Response};
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::{Instant, sleep};
 
-use super::Context;
-use super::error::FetchFault;
-use super::pace::SpeedCheck;
+use crate::Context;
+use crate::error::FetchFault;
+use crate::pace::SpeedCheck;
 
 /// Maximum number of redirects.
 const REDIRECTS_MAX: u32 = 10;
@@ -30,7 +30,7 @@ const CANCEL_POLL_INTERVAL: Duration = Duration::from_millis(250);
 static LOOKUPS: LazyLock<LookupLimits> = LazyLock::new(LookupLimits::default);
 
 /// A response body with blocking reads. Read errors wrap [`FetchFault`]s.
-pub(super) struct WebResponse<'a> {
+pub(crate) struct WebResponse<'a> {
     context: &'a Context<'a>,
     /// Always `Some`, until `drop` takes the runtime to shut it down in the background.
     runtime: Option<Runtime>,
@@ -42,7 +42,7 @@ pub(super) struct WebResponse<'a> {
 
 impl<'a> WebResponse<'a> {
     /// Requests `url` and waits for the response head.
-    pub(super) fn get(url: &str, context: &'a Context<'a>) -> Result<WebResponse<'a>, FetchFault> {
+    pub(crate) fn get(url: &str, context: &'a Context<'a>) -> Result<WebResponse<'a>, FetchFault> {
         let runtime = Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|error| FetchFault::Request(error.to_string()))?;
         let request = async { client()?.get(url).send().await.map_err(request_fault) };

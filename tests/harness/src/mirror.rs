@@ -9,7 +9,7 @@ use tempfile::NamedTempFile;
 
 use crate::{bash_with_downloads, binary, first_line, output};
 
-const SERVICES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../frameworks/services");
+const SERVICES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../frameworks/services");
 
 /// Serves the working directory. Unlike `python3 -m http.server`, it does not look up the name of its address.
 const SERVER: &str = "import http.server, socketserver, sys

@@ -8,17 +8,17 @@ use std::path::Path;
 use mezzo_agent_sys::FileAccess;
 use sha2::{Digest, Sha256, Sha512};
 
-use super::error::FetchFault;
-use super::source::{Checksum, Location, Source};
-use super::sparse::SparseWriter;
-use super::web::WebResponse;
-use super::{Context, local};
+use crate::error::FetchFault;
+use crate::source::{Checksum, Location, Source};
+use crate::sparse::SparseWriter;
+use crate::web::WebResponse;
+use crate::{Context, local};
 
 /// Size of the copy buffer in bytes.
 const CHUNK: usize = 128 * 1024;
 
 /// Mode of downloaded files.
-pub(super) const WEB_MODE: u32 = 0o644;
+pub(crate) const WEB_MODE: u32 = 0o644;
 /// The copy of a local file gets the source's mode, masked with `LOCAL_MODES`. `READABLE` is then added, so that the
 /// task's user can always read the copy.
 const LOCAL_MODES: u32 = 0o755;
@@ -26,7 +26,7 @@ const READABLE: u32 = 0o400;
 
 /// The new file that a copy writes to.
 #[derive(Clone, Copy)]
-pub(super) enum Destination<'a> {
+pub(crate) enum Destination<'a> {
     /// A file in the sandbox, with its path relative to the sandbox.
     Sandbox { file: &'a File, path: &'a Path },
     /// A file in the fetcher cache.
@@ -52,7 +52,7 @@ impl<'a> Destination<'a> {
 
 /// Copies the content of `source` to a new file and verifies its checksum. Local files are read as `user`. Returns
 /// the permission bits that the copy should get.
-pub(super) fn download(
+pub(crate) fn download(
     source: &Source,
     to: Destination<'_>,
     user: Option<FileAccess<'_>>,
@@ -82,7 +82,7 @@ pub(super) fn download(
 }
 
 /// Copies a file whose checksum has been verified already.
-pub(super) fn copy_file(
+pub(crate) fn copy_file(
     from: &mut File,
     to: Destination<'_>,
     context: &Context<'_>,

@@ -5,7 +5,7 @@ use std::process::Command;
 use nix::sys::statfs::{OVERLAYFS_SUPER_MAGIC, TMPFS_MAGIC, statfs};
 
 use super::*;
-use crate::fetcher::page_cache::{CACHED_BYTES_MAX, PENDING_MAX};
+use crate::page_cache::{CACHED_BYTES_MAX, PENDING_MAX};
 
 /// Returns a fixture in `/var/tmp`, because `/tmp` is often a tmpfs. Eviction does not work on a tmpfs or an overlay.
 fn fixture_on_disk() -> Fixture {

@@ -5,17 +5,17 @@ use std::fs::File;
 use mezzo_agent_container::Tenant;
 use mezzo_agent_images::{CacheError, Images};
 use mezzo_agent_sys::FileAccess;
+use mezzo_telemetry::chain;
 use sha2::{Digest, Sha256};
 
-use super::Context;
-use super::download::{self, Destination, WEB_MODE};
-use super::error::FetchFault;
-use super::source::Source;
-use crate::chain;
+use crate::Context;
+use crate::download::{self, Destination, WEB_MODE};
+use crate::error::FetchFault;
+use crate::source::Source;
 
 /// Copies the content of `uri` from the fetcher cache to `to`. If the cache lacks the URI, first fills the cache with
 /// [`download::download`].
-pub(super) fn download(
+pub(crate) fn download(
     store: &Images,
     uri: &str,
     source: &Source,
@@ -36,7 +36,7 @@ pub(super) fn download(
             |error| match error {
                 CacheError::Fill(fault) => fault,
                 CacheError::Cancelled => FetchFault::Cancelled,
-                other => FetchFault::Cache(chain(&other)),
+                other => FetchFault::Cache(chain(&other).to_string()),
             },
         )?;
     download::copy_file(&mut cached.open().map_err(FetchFault::ReadSource)?, to, context)?;

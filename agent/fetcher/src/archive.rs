@@ -10,14 +10,14 @@ use flate2::read::MultiGzDecoder;
 use mezzo_agent_images::{TarEntryKind, TarReader, UnpackError};
 use tokio_util::sync::CancellationToken;
 
-use super::Context;
-use super::decoder::{self, DecoderLimits};
-use super::error::FetchFault;
-use super::input::Input;
-use super::page_cache::Evictor;
-use super::sparse::SparseWriter;
-use super::tree::{Tree, confined_path};
-use super::zip_list;
+use crate::Context;
+use crate::decoder::{self, DecoderLimits};
+use crate::error::FetchFault;
+use crate::input::Input;
+use crate::page_cache::Evictor;
+use crate::sparse::SparseWriter;
+use crate::tree::{Tree, confined_path};
+use crate::zip_list;
 
 /// Maximum length in bytes of the target of a symbolic link.
 const TARGET_MAX: u64 = 4096;
@@ -27,7 +27,7 @@ const BUFFER: usize = 128 * 1024;
 
 /// Archive format, derived from the file name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     /// A tar archive, compressed or not.
     Tar,
     /// A single gzip-compressed file that is not a tar archive.
@@ -50,7 +50,7 @@ impl Kind {
     ];
 
     /// Returns `None` if the name has no archive extension.
-    pub(super) fn from_path(path: &Path) -> Option<Kind> {
+    pub(crate) fn from_path(path: &Path) -> Option<Kind> {
         let name = path.file_name()?.to_string_lossy();
         Kind::EXTENSIONS
             .iter()
@@ -60,7 +60,7 @@ impl Kind {
 }
 
 /// Unpacks the archive `file`, whose path in the sandbox is `name`, into the sandbox's top directory.
-pub(super) fn unpack(
+pub(crate) fn unpack(
     kind: Kind,
     mut file: File,
     name: &Path,

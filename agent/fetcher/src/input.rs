@@ -9,18 +9,18 @@ use std::io::{self, Read, Seek, SeekFrom};
 use tokio_util::sync::CancellationToken;
 
 /// The file of an archive. Reads and seeks fail once the launch is cancelled.
-pub(super) struct Input {
+pub(crate) struct Input {
     file: File,
     cancel: CancellationToken,
 }
 
 impl Input {
-    pub(super) fn new(file: File, cancel: &CancellationToken) -> Input {
+    pub(crate) fn new(file: File, cancel: &CancellationToken) -> Input {
         Input { file, cancel: cancel.clone() }
     }
 
     /// Returns a second handle to the file, and moves the position of both handles to the start.
-    pub(super) fn reopen(&self) -> io::Result<Input> {
+    pub(crate) fn reopen(&self) -> io::Result<Input> {
         let mut file = self.file.try_clone()?;
         file.rewind()?;
         Ok(Input::new(file, &self.cancel))
@@ -56,12 +56,12 @@ mod tests {
     use mezzo_agent_container::Tenant;
 
     use super::*;
-    use crate::fetcher::archive::{self, Kind};
-    use crate::fetcher::decoder::{self, LargeArchives};
-    use crate::fetcher::error::FetchFault;
-    use crate::fetcher::page_cache::Evictor;
-    use crate::fetcher::tree::Tree;
-    use crate::fetcher::{Context, Limits};
+    use crate::archive::{self, Kind};
+    use crate::decoder::{self, LargeArchives};
+    use crate::error::FetchFault;
+    use crate::page_cache::Evictor;
+    use crate::tree::Tree;
+    use crate::{Context, Limits};
 
     fn file_with(content: &[u8]) -> File {
         let mut file = tempfile::tempfile().unwrap();

@@ -11,33 +11,34 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Component, Path, PathBuf};
 use std::time::SystemTime;
 
+use mezzo_agent_sys::FileAccess;
 use nix::errno::Errno;
 use nix::fcntl::{AtFlags, OFlag, OpenHow, ResolveFlag, open, openat2};
 use nix::sys::stat::{Mode, fchmod, mkdirat};
 use nix::unistd::{Gid, Uid, UnlinkatFlags, fchown, fchownat, linkat, symlinkat, unlinkat};
 
-use super::error::FetchFault;
-use crate::sandbox::FileOwner;
+use crate::error::FetchFault;
 
 /// Mask of the mode bits that are kept: the permissions, without setuid, setgid and sticky.
 const PERMISSIONS: u32 = 0o777;
 
 /// The sandbox directory in which the fetcher creates files, and the user who will own those files.
-pub(super) struct Tree {
+pub(crate) struct Tree {
     root: OwnedFd,
-    owner: Option<FileOwner>,
+    owner: Option<(Uid, Gid)>,
 }
 
 impl Tree {
-    pub(super) fn open(path: &Path, owner: Option<FileOwner>) -> Result<Tree, FetchFault> {
+    pub(crate) fn open(path: &Path, user: Option<FileAccess<'_>>) -> Result<Tree, FetchFault> {
         let flags = OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC;
         let root = open(path, flags, Mode::empty()).map_err(|errno| fault("open", path, errno))?;
+        let owner = user.map(|user| (Uid::from_raw(user.uid), Gid::from_raw(user.gid)));
         Ok(Tree { root, owner })
     }
 
     /// Creates an empty file for reading and writing, replacing any file or link of that name. Creates missing parent
     /// directories.
-    pub(super) fn create_file(&self, path: &Path) -> Result<File, FetchFault> {
+    pub(crate) fn create_file(&self, path: &Path) -> Result<File, FetchFault> {
         let (parent, name) = self.parent(path)?;
         remove(&parent, name, path)?;
         let flags = OFlag::O_RDWR | OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_NOFOLLOW;
@@ -47,15 +48,15 @@ impl Tree {
     }
 
     /// Sets the owner, permissions and modification time of a written file. `path` names the file in errors.
-    pub(super) fn finish_file(
+    pub(crate) fn finish_file(
         &self,
         file: &File,
         path: &Path,
         mode: u32,
         modified: Option<SystemTime>,
     ) -> Result<(), FetchFault> {
-        if let Some(owner) = self.owner {
-            fchown(file, Some(Uid::from_raw(owner.uid)), Some(Gid::from_raw(owner.gid)))
+        if let Some((uid, gid)) = self.owner {
+            fchown(file, Some(uid), Some(gid))
                 .map_err(|errno| fault("change the owner of", path, errno))?;
         }
         // Set the mode after the owner, because changing the owner can clear mode bits.
@@ -73,7 +74,7 @@ impl Tree {
 
     /// Creates a directory, or sets the permissions of an existing directory. The owner always gets full access, so
     /// that the rest of the archive can be unpacked.
-    pub(super) fn make_directory(&self, path: &Path, mode: u32) -> Result<(), FetchFault> {
+    pub(crate) fn make_directory(&self, path: &Path, mode: u32) -> Result<(), FetchFault> {
         if path.as_os_str().is_empty() {
             // An empty path means the sandbox directory itself. Skip it, because an archive must not change that
             // directory's permissions.
@@ -100,7 +101,7 @@ impl Tree {
     }
 
     /// Creates a symbolic link. It may point anywhere, because the task follows it with its own permissions.
-    pub(super) fn make_symlink(&self, path: &Path, target: &[u8]) -> Result<(), FetchFault> {
+    pub(crate) fn make_symlink(&self, path: &Path, target: &[u8]) -> Result<(), FetchFault> {
         let (parent, name) = self.parent(path)?;
         remove(&parent, name, path)?;
         symlinkat(OsStr::from_bytes(target), &parent, name)
@@ -109,7 +110,7 @@ impl Tree {
     }
 
     /// Creates a hard link to a file in the sandbox.
-    pub(super) fn make_hard_link(&self, path: &Path, existing: &Path) -> Result<(), FetchFault> {
+    pub(crate) fn make_hard_link(&self, path: &Path, existing: &Path) -> Result<(), FetchFault> {
         let (from_parent, from_name) = self.parent(existing)?;
         let (parent, name) = self.parent(path)?;
         if path != existing {
@@ -171,10 +172,9 @@ impl Tree {
 
     /// Changes the owner of an entry, without following links.
     fn set_owner(&self, parent: &OwnedFd, name: &OsStr, path: &Path) -> Result<(), FetchFault> {
-        let Some(owner) = self.owner else {
+        let Some((uid, gid)) = self.owner else {
             return Ok(());
         };
-        let (uid, gid) = (Uid::from_raw(owner.uid), Gid::from_raw(owner.gid));
         fchownat(parent, name, Some(uid), Some(gid), AtFlags::AT_SYMLINK_NOFOLLOW)
             .map_err(|errno| fault("change the owner of", path, errno))
     }
@@ -205,7 +205,7 @@ fn fault(step: &'static str, path: &Path, errno: Errno) -> FetchFault {
 
 /// Checks that a path is relative and has no `..`, and removes `.` components; `.` itself becomes empty. The error is a
 /// phrase, such as "is empty", that follows the path in a message.
-pub(super) fn confined_path(path: &[u8]) -> Result<PathBuf, &'static str> {
+pub(crate) fn confined_path(path: &[u8]) -> Result<PathBuf, &'static str> {
     if path.is_empty() {
         return Err("is empty");
     }

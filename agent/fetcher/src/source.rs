@@ -1,17 +1,17 @@
 //! Parses fetcher URIs.
 
-use super::error::FetchFault;
+use crate::error::FetchFault;
 
 /// A parsed URI.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Source {
-    pub(super) location: Location,
-    pub(super) checksum: Option<Checksum>,
+pub(crate) struct Source {
+    pub(crate) location: Location,
+    pub(crate) checksum: Option<Checksum>,
 }
 
 /// Location of the content.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Location {
+pub(crate) enum Location {
     /// Absolute path.
     Local(String),
     /// URL without its fragment.
@@ -20,7 +20,7 @@ pub(super) enum Location {
 
 /// Expected digest of the content, in lower-case hexadecimal.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Checksum {
+pub(crate) enum Checksum {
     Sha256(String),
     Sha512(String),
 }
@@ -30,11 +30,11 @@ pub(super) enum Checksum {
 const CHECKSUM_PREFIXES: [&str; 2] = ["sha", "md5"];
 
 impl Source {
-    pub(super) fn is_remote(&self) -> bool {
+    pub(crate) fn is_remote(&self) -> bool {
         matches!(self.location, Location::Web(_))
     }
 
-    pub(super) fn parse(uri: &str) -> Result<Source, FetchFault> {
+    pub(crate) fn parse(uri: &str) -> Result<Source, FetchFault> {
         let uri = uri.trim();
         if uri.is_empty() {
             return Err(FetchFault::EmptyUri);
@@ -61,7 +61,7 @@ impl Source {
     }
 
     /// The last component of the path.
-    pub(super) fn file_name(&self) -> Result<&str, FetchFault> {
+    pub(crate) fn file_name(&self) -> Result<&str, FetchFault> {
         let path = match &self.location {
             Location::Local(path) => path.as_str(),
             Location::Web(url) => {
@@ -114,7 +114,7 @@ const SHOWN_CHARS_MAX: usize = 300;
 
 /// Returns a shortened URI that is safe for messages and logs. Omits the user name, the password and the query string,
 /// because the query of a signed URL is a credential.
-pub(super) fn redacted(uri: &str) -> String {
+pub(crate) fn redacted(uri: &str) -> String {
     let text = match uri.split_once("://") {
         None => uri.to_owned(),
         Some((scheme, rest)) => {
