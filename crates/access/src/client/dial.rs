@@ -12,8 +12,8 @@ use std::time::Duration;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::timeout;
 
-use crate::identity::PlaintextPolicy;
-use crate::local_server;
+use crate::client::identity::PlaintextPolicy;
+use crate::local::local_server;
 
 /// Time to wait for a connection to one of a host's addresses before trying the next address. The last address has no
 /// such limit. Browsers use a similarly short delay (Happy Eyeballs, RFC 8305).

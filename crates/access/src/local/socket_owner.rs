@@ -16,8 +16,8 @@ use nix::unistd::geteuid;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep};
 
-use crate::local_address::is_local_address;
-use crate::socket_table;
+use crate::local::local_address::is_local_address;
+use crate::local::socket_table;
 
 /// Initial delay between checks while the server has not accepted the connection. Doubles after each check.
 const INITIAL_DELAY: Duration = Duration::from_millis(1);
@@ -159,7 +159,7 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
-    use crate::local_address::tests::with_secondary_addresses;
+    use crate::local::local_address::tests::with_secondary_addresses;
 
     /// Opens a connection, and returns the owner of the server's socket as the client sees it before and after the
     /// server calls `accept`.

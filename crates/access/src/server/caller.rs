@@ -8,7 +8,7 @@ use axum::middleware::map_request;
 use http::StatusCode;
 use mezzo_authorization::{AccessDenied, Acls, Action, Object};
 
-use crate::restricted_callers::WithoutContainerApi;
+use crate::server::restricted_callers::WithoutContainerApi;
 use crate::{CurrentAcls, Principal};
 
 /// The sender of a request. Stored in the extensions of every request.

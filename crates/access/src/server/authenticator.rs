@@ -17,8 +17,8 @@ use http_body_util::BodyExt;
 use mezzo_types::Principal;
 use tonic::Status;
 
-use crate::audit::truncated;
-use crate::credentials::AuthFailure;
+use crate::server::audit::truncated;
+use crate::server::credentials::AuthFailure;
 use crate::{
     CertificateIdentity, ConnectionPrincipal, Credential, Credentials, IssuedAt, Lockout,
     MasterCertificate, OwnAgentKey, SecretFileError, SocketAddresses, TokenKeys,

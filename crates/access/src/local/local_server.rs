@@ -13,7 +13,7 @@ use std::time::Duration;
 use nix::unistd::{Uid, User};
 use tokio::net::TcpStream;
 
-use crate::socket_owner::{SocketAddresses, SocketOwner, TrustedUsers};
+use crate::local::socket_owner::{SocketAddresses, SocketOwner, TrustedUsers};
 
 /// Environment variable that names the Unix user that runs the master. Clients and agents trust a local server that
 /// runs as this user.

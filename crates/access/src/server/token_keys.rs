@@ -12,8 +12,8 @@ use jsonwebtoken::{
 use mezzo_types::Principal;
 use serde_json::{Map, Value};
 
+use crate::local::secret_file::{self, SecretFileError};
 use crate::reload::{self, Current};
-use crate::secret_file::{self, SecretFileError};
 
 const EXAMPLE: &str = r#"{"keys": [{"kty": "RSA", "kid": "1", "n": "…", "e": "AQAB"}]}"#;
 

@@ -12,7 +12,7 @@ use tokio_rustls::{LazyConfigAcceptor, TlsAcceptor};
 use tokio_util::either::Either;
 use x509_parser::parse_x509_certificate;
 
-use crate::tls::Tls;
+use crate::tls::config::Tls;
 use crate::{Credential, Fingerprint, Identity, Lockout, WebCertificate};
 
 /// First byte of a TLS handshake (RFC 8446, 5.1).

@@ -11,8 +11,8 @@ use tonic::transport::Channel;
 use tonic::{Request, Status};
 
 use crate::Credential;
+use crate::local::secret_file::{self, SecretFileError};
 use crate::reload::{self, Current};
-use crate::secret_file::{self, SecretFileError};
 
 /// The gRPC metadata key with the id of the agent to which the leading master relays a call.
 pub const AGENT_HEADER: &str = "mezzo-agent";

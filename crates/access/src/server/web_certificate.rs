@@ -13,8 +13,8 @@ use tokio_rustls::rustls::pki_types::{DnsName, ServerName};
 use tokio_rustls::rustls::server::ParsedCertificate;
 
 use crate::TlsError;
-use crate::tls::{certificates, http_protocols, private_key, read, read_key};
-use crate::watched_files::{TlsFiles, Watched};
+use crate::tls::config::{certificates, http_protocols, private_key, read, read_key};
+use crate::tls::watched_files::{TlsFiles, Watched};
 
 /// A certificate and its key for one host name. The files are reloaded when they change. Cheap to clone.
 #[derive(Debug, Clone)]

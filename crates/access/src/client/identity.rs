@@ -13,10 +13,10 @@ use tokio_util::either::Either;
 use tonic::transport::{Channel, Endpoint};
 use tower::service_fn;
 
-use crate::dial::dial_with_policy;
-use crate::local_server;
-use crate::secret_file::SecretFileError;
-use crate::tls::{Tls, TlsError};
+use crate::client::dial::dial_with_policy;
+use crate::local::local_server;
+use crate::local::secret_file::SecretFileError;
+use crate::tls::config::{Tls, TlsError};
 use crate::{AuthChannel, AuthHeader, Credential, CurrentRoster};
 
 /// The name that `mezzo certs master` adds to a certificate's host names.

@@ -14,7 +14,7 @@ use mezzo_types::Principal;
 use serde::{Deserialize, Serialize};
 
 use crate::IssuedAt;
-use crate::token_keys::TOKEN_BYTES_MAX;
+use crate::server::token_keys::TOKEN_BYTES_MAX;
 
 /// Token lifetime. Callers use a token immediately, so the lifetime is this long only to allow for clock skew.
 const LIFETIME_SECS: u64 = 300;

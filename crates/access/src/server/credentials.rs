@@ -15,10 +15,10 @@ use serde::Deserialize;
 use subtle::ConstantTimeEq;
 use tokio::sync::oneshot;
 
-use crate::credential::Credential;
+use crate::client::credential::Credential;
+use crate::local::secret_file::{self, SecretFileError};
 use crate::reload::{self, Current};
-use crate::secret_file::{self, SecretFileError};
-use crate::verification_queue::{VerificationQueue, digest};
+use crate::server::verification_queue::{VerificationQueue, digest};
 
 const EXAMPLE: &str = r#"{"credentials": [{"principal": "ops", "secret": "…"}]}"#;
 
@@ -274,7 +274,7 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
     use super::*;
-    use crate::verification_queue::WAITING_MAX;
+    use crate::server::verification_queue::WAITING_MAX;
 
     fn read(text: &str) -> Result<Credentials, SecretFileError> {
         let file = tempfile::NamedTempFile::new().expect("a file");

@@ -8,7 +8,7 @@ use base64::prelude::BASE64_STANDARD;
 use http::HeaderValue;
 use serde::Deserialize;
 
-use crate::secret_file::{self, SecretFileError};
+use crate::local::secret_file::{self, SecretFileError};
 
 const EXAMPLE: &str = r#"{"principal": "ops", "secret": "…"}"#;
 

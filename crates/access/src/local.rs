@@ -1,0 +1,22 @@
+//! The local users that own a socket, a file or a directory.
+//!
+//! | Module | Contents |
+//! |---|---|
+//! | `local_address` | the IP addresses of this machine |
+//! | `local_server` | protection against programs that have taken a server's port |
+//! | `socket_owner` | the local user at the other end of a connection |
+//! | `socket_table` | the kernel's tables of TCP sockets |
+//! | `secret_file` | reading private files with credentials, tokens or keys |
+//! | `protected_directory` | checks that other users cannot control a daemon's directory |
+
+#[cfg(target_os = "linux")]
+pub(crate) mod local_address;
+#[cfg_attr(not(target_os = "linux"), path = "local/local_server_unchecked.rs")]
+pub(crate) mod local_server;
+#[cfg(feature = "server")]
+pub(crate) mod protected_directory;
+pub(crate) mod secret_file;
+#[cfg(target_os = "linux")]
+pub(crate) mod socket_owner;
+#[cfg(target_os = "linux")]
+mod socket_table;
