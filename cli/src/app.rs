@@ -32,8 +32,8 @@ use self::flags::{Draft, ServiceFlags, TaskFlags};
 pub(crate) use self::job::{JobArguments, job};
 pub(crate) use self::list::{AppRow, readiness};
 use crate::arguments::Global;
-use crate::failure::Failure;
-use crate::logs::LogOptions;
+use crate::output::failure::Failure;
+use crate::task::logs::LogOptions;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\

@@ -7,36 +7,32 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, Args, Parser, Subcommand};
 use mezzo_sdk::{Identity, IdentityFlags, Master};
 
-use crate::admin::{DrainArguments, MaintenanceCommand, QuotaCommand, WeightsCommand};
 use crate::app::{AppArguments, DomainArguments, JobArguments};
-use crate::can_i::CanIArguments;
-#[cfg(feature = "daemons")]
-use crate::certs::CertsArguments;
+use crate::client::context::{ContextCommand, ContextName, LeadersFile};
+use crate::cluster::admin::{DrainArguments, MaintenanceCommand, QuotaCommand, WeightsCommand};
+use crate::cluster::can_i::CanIArguments;
+use crate::cluster::images::ImagesArguments;
+use crate::cluster::plugins::PluginsCommand;
+use crate::cluster::ui::UiArguments;
+use crate::cluster::volumes::VolumesArguments;
 use crate::cluster::{ClusterCommand, LoginArguments, UsersCommand};
-use crate::completion::CompletionArguments;
-use crate::context::{ContextCommand, ContextName, LeadersFile};
 #[cfg(feature = "daemons")]
-use crate::daemon::{self, dev::DevFlags};
-#[cfg(feature = "daemons")]
-use crate::doctor::DoctorArguments;
-use crate::explain::ExplainCommand;
-use crate::failure::Failure;
-use crate::files::{CpArguments, FsArguments};
-use crate::images::ImagesArguments;
-use crate::kill::KillArguments;
-use crate::list::{FrameworksArguments, PsArguments};
-#[cfg(feature = "daemons")]
-use crate::log::LogCommand;
-use crate::logs::LogsArguments;
+use crate::daemon::{
+    self, certs::CertsArguments, dev::DevFlags, doctor::DoctorArguments, registry::LogCommand,
+};
 use crate::output::Format;
-use crate::plugins::PluginsCommand;
-use crate::resize::ResizeArguments;
-use crate::run::RunArguments;
+use crate::output::completion::CompletionArguments;
+use crate::output::failure::Failure;
 use crate::service::ServiceArguments;
-use crate::session::{AttachArguments, DebugArguments, ExecArguments, PortForwardArguments};
-use crate::ui::UiArguments;
-use crate::usage::{StatsArguments, TopArguments};
-use crate::volumes::VolumesArguments;
+use crate::task::explain::ExplainCommand;
+use crate::task::files::{CpArguments, FsArguments};
+use crate::task::kill::KillArguments;
+use crate::task::list::{FrameworksArguments, PsArguments};
+use crate::task::logs::LogsArguments;
+use crate::task::resize::ResizeArguments;
+use crate::task::run::RunArguments;
+use crate::task::session::{AttachArguments, DebugArguments, ExecArguments, PortForwardArguments};
+use crate::task::usage::{StatsArguments, TopArguments};
 
 pub(crate) const DEFAULT_MASTER: &str = "127.0.0.1:5050";
 
@@ -145,7 +141,7 @@ pub(crate) enum Command {
     /// Remove a master, or transfer the leadership.
     #[cfg(not(feature = "daemons"))]
     #[command(subcommand)]
-    Master(crate::masters::MembershipCommand),
+    Master(crate::cluster::masters::MembershipCommand),
     /// Start an agent on this machine.
     #[cfg(feature = "daemons")]
     Agent(Box<daemon::agent::Flags>),

@@ -1,16 +1,35 @@
-//! `mezzo cluster`, `mezzo users` and `mezzo login`: the machines and users of a cluster that issues its own
-//! certificates. The crate `mezzo-enrollment` handles the keys and the calls.
+//! The commands that set up and operate a cluster. The crate `mezzo-enrollment` handles the keys and calls of
+//! `mezzo cluster`, `mezzo users` and `mezzo login`.
 //!
-//! - `machine`: `init` and `join`, which configure and start this machine's daemons, and `reset`
-//! - `members`: listing and removing machines
-//! - `tokens`, `users`, `login`: the commands with these names
+//! | module | purpose |
+//! |---|---|
+//! | `machine` | `mezzo cluster init`, `join` and `reset`, which configure this machine's daemons |
+//! | `members` | listing and removing machines |
+//! | `tokens`, `users`, `login` | the commands with these names |
+//! | `status` | the health of the cluster |
+//! | `masters` | listing and removing masters, leadership transfer |
+//! | `admin` | drains, maintenance, quotas, weights |
+//! | `gone` | `mezzo mark-agent-gone` |
+//! | `images`, `volumes` | the images and volumes of agents |
+//! | `plugins` | the state of plugins, and their test |
+//! | `can_i` | queries of the access control lists |
+//! | `ui` | login links and the local proxy for the web interface |
 
+pub(crate) mod admin;
+pub(crate) mod can_i;
+pub(crate) mod gone;
+pub(crate) mod images;
 mod login;
 #[cfg(feature = "daemons")]
 mod machine;
+pub(crate) mod masters;
 mod members;
+pub(crate) mod plugins;
+pub(crate) mod status;
 mod tokens;
+pub(crate) mod ui;
 mod users;
+pub(crate) mod volumes;
 
 use std::time::UNIX_EPOCH;
 
@@ -21,7 +40,7 @@ pub(crate) use self::login::{LoginArguments, login};
 pub(crate) use self::machine::{DEFAULT_PATH, Daemon, environment};
 pub(crate) use self::users::{UsersCommand, users};
 use crate::arguments::Global;
-use crate::failure::Failure;
+use crate::output::failure::Failure;
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum ClusterCommand {

@@ -1,12 +1,26 @@
-//! The daemons: `mezzo master`, `mezzo agent`, the schedulers, and all at once as `mezzo dev`.
+//! The daemons, and the commands that work on their files. This module needs Linux and the feature `daemons`.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `master`, `agent`, `schedulers` | `mezzo master`, `mezzo agent`, `mezzo marathon`, `mezzo service-scheduler` |
+//! | `dev`, `dev_ports`, `rootless` | `mezzo dev`, all daemons in one process |
+//! | `signals`, `variables` | signal handling, and environment variables for flags |
+//! | `repair` | the report of a repaired store |
+//! | `registry` | `mezzo log`: inspection, backup and restore of the replicated log |
+//! | `certs`, `secret` | `mezzo certs`, `mezzo hash-secret` |
+//! | `doctor` | `mezzo doctor`, the checks of this machine |
 
 pub(crate) mod agent;
+pub(crate) mod certs;
 pub(crate) mod dev;
 mod dev_ports;
+pub(crate) mod doctor;
 pub(crate) mod master;
+pub(crate) mod registry;
 mod repair;
 mod rootless;
 pub(crate) mod schedulers;
+pub(crate) mod secret;
 mod signals;
 mod variables;
 
@@ -19,7 +33,7 @@ use nix::sys::stat::{Mode, umask};
 pub(crate) use self::signals::Signals;
 use crate::arguments::Command;
 use crate::cluster::ClusterCommand;
-use crate::failure::Failure;
+use crate::output::failure::Failure;
 
 /// The variable in which `mezzo cluster … --foreground` passes its pid to the daemons.
 pub(crate) const SUPERVISOR_VARIABLE: &str = "MEZZO_SUPERVISOR_PID";

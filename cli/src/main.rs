@@ -3,93 +3,30 @@
 //! | module | purpose |
 //! |---|---|
 //! | `arguments` | definition of the command line |
-//! | `daemon` | `mezzo master`, `mezzo agent`, `mezzo marathon`, `mezzo service-scheduler`, `mezzo dev` |
-//! | `context` | named contexts, and `mezzo context` |
-//! | `cluster` | `mezzo cluster`, `mezzo users`, `mezzo login` |
 //! | `app` | `mezzo app`, `mezzo job`, `mezzo domain` |
 //! | `service` | `mezzo service` |
-//! | `scheduler` | the HTTP client of `app` and `service` |
-//! | `run` | `mezzo run`, a small framework |
-//! | `list` | `mezzo ps`, `mezzo agents`, `mezzo frameworks` |
-//! | `conditions` | agents that are suspect or shutting down |
-//! | `status`, `doctor`, `findings` | checks of the cluster and of this machine, and their report |
-//! | `masters` | listing and removing masters, leadership transfer |
-//! | `log` | inspection, backup and restore of the replicated log |
-//! | `logs`, `files`, `kill`, `resize` | reading a task's output and files, killing or resizing a task |
-//! | `session` | `mezzo exec`, `mezzo debug`, `mezzo attach`, `mezzo port-forward` |
-//! | `images` | listing, pulling and removing images |
-//! | `volumes` | listing and removing volumes |
-//! | `find` | lookup of tasks, agents and frameworks |
-//! | `usage` | `mezzo stats`, `mezzo top` |
-//! | `ui` | login links and the local proxy for the web interface |
-//! | `gone` | `mezzo mark-agent-gone` |
-//! | `explain` | offer decisions and task histories |
-//! | `plugins` | the state of plugins, and their test |
-//! | `waiting` | tasks that wait for an offer, and why |
-//! | `admin` | drains, maintenance, quotas, weights |
-//! | `can_i` | queries of the access control lists |
-//! | `certs`, `secret` | certificates, and hashes of secrets |
-//! | `output` | tables and JSON on stdout |
-//! | `terminal` | escaping of untrusted text |
+//! | `task` | running, inspecting and changing tasks |
+//! | `cluster` | setting up and operating a cluster |
+//! | `daemon` | the daemons, and the commands that work on their files |
+//! | `client` | finding and calling the masters, agents and schedulers |
+//! | `output` | tables, JSON, error messages and exit codes |
 //! | `platform` | differences between Unix and Windows |
-//! | `failure` | error messages and exit codes |
-//! | `diagnosis` | probes that explain why the masters are unavailable |
 //!
 //! Without the feature `daemons`, the program is a client that also builds for macOS and Windows.
 //!
 //! Results go to stdout, diagnostics to stderr. Exit codes: 0 for success, 1 for failure, 2 for a usage error.
 //! `mezzo run` exits with the code of its task, and `mezzo exec` with the code of its command.
 
-mod admin;
-mod agent_calls;
 mod app;
 mod arguments;
-mod can_i;
-#[cfg(feature = "daemons")]
-mod certs;
+mod client;
 mod cluster;
-mod completion;
-mod conditions;
-mod context;
 #[cfg(feature = "daemons")]
 mod daemon;
-mod diagnosis;
-#[cfg(feature = "daemons")]
-mod doctor;
-mod explain;
-mod failure;
-mod files;
-mod find;
-mod findings;
-mod follow;
-mod gaps;
-mod gone;
-mod images;
-mod instances;
-mod interrupt;
-mod kill;
-mod list;
-#[cfg(feature = "daemons")]
-mod log;
-mod logs;
-mod masters;
 mod output;
 mod platform;
-mod plugins;
-mod quantity;
-mod resize;
-mod run;
-mod scheduler;
-#[cfg(feature = "daemons")]
-mod secret;
 mod service;
-mod session;
-mod status;
-mod terminal;
-mod ui;
-mod usage;
-mod volumes;
-mod waiting;
+mod task;
 
 use std::io::Write;
 use std::process::ExitCode;
@@ -97,7 +34,8 @@ use std::process::ExitCode;
 use clap::{ArgMatches, CommandFactory, FromArgMatches};
 
 use crate::arguments::{Arguments, Command};
-use crate::failure::Failure;
+use crate::client::{context, diagnosis};
+use crate::output::failure::Failure;
 
 /// Uses jemalloc instead of glibc's malloc, also for RocksDB. Daemons run for months and allocate from many threads, so
 /// glibc's heap would fragment and stay at its peak size.
@@ -186,47 +124,47 @@ async fn dispatch(arguments: Arguments, matches: &ArgMatches) -> Result<u8, Fail
         Command::Job(arguments) => app::job(&global, arguments).await,
         Command::Domain(arguments) => app::domain(&global, arguments).await,
         Command::Service(arguments) => service::service(&global, arguments).await,
-        Command::Run(arguments) => return run::run(&global, arguments).await,
+        Command::Run(arguments) => return task::run::run(&global, arguments).await,
         Command::Context(command) => context::context(&global, command, matches),
-        Command::Ps(arguments) => list::tasks(&global, &arguments).await,
-        Command::Ui(arguments) => ui::ui(&global, arguments).await,
-        Command::Status => return status::status(&global).await,
+        Command::Ps(arguments) => task::list::tasks(&global, &arguments).await,
+        Command::Ui(arguments) => cluster::ui::ui(&global, arguments).await,
+        Command::Status => return cluster::status::status(&global).await,
         #[cfg(feature = "daemons")]
-        Command::Doctor(arguments) => return doctor::doctor(&global, arguments).await,
-        Command::Agents => list::agents(&global).await,
-        Command::Masters => masters::list(&global).await,
+        Command::Doctor(arguments) => return daemon::doctor::doctor(&global, arguments).await,
+        Command::Agents => task::list::agents(&global).await,
+        Command::Masters => cluster::masters::list(&global).await,
         #[cfg(feature = "daemons")]
-        Command::Log(command) => log::run(&global, command).await,
-        Command::MarkAgentGone { agent } => gone::mark(&global, &agent).await,
-        Command::Drain(arguments) => admin::drain(&global, arguments).await,
-        Command::Deactivate { agent } => admin::deactivate(&global, &agent).await,
-        Command::Reactivate { agent } => admin::reactivate(&global, &agent).await,
-        Command::Maintenance(command) => admin::maintenance(&global, command).await,
-        Command::Explain(command) => explain::explain(&global, command).await,
-        Command::Plugins(command) => plugins::plugins(&global, command).await,
-        Command::Quota(command) => admin::quota(&global, command).await,
-        Command::Weights(command) => admin::weights(&global, command).await,
-        Command::Frameworks(arguments) => list::frameworks(&global, &arguments).await,
-        Command::Logs(arguments) => logs::logs(&global, &arguments).await,
-        Command::Exec(arguments) => return session::exec(&global, arguments).await,
-        Command::Debug(arguments) => return session::debug(&global, arguments).await,
-        Command::Attach(arguments) => return session::attach(&global, arguments).await,
-        Command::PortForward(arguments) => session::port_forward(&global, arguments).await,
-        Command::Fs(arguments) => files::fs(&global, &arguments).await,
-        Command::Cp(arguments) => files::cp(&global, &arguments).await,
-        Command::Volumes(arguments) => volumes::volumes(&global, arguments).await,
-        Command::Images(arguments) => images::images(&global, arguments).await,
-        Command::Stats(arguments) => usage::stats(&global, &arguments).await,
-        Command::Top(arguments) => usage::top(&global, &arguments).await,
-        Command::Kill(arguments) => kill::kill(&global, arguments).await,
-        Command::Resize(arguments) => resize::resize(&global, arguments).await,
-        Command::CanI(arguments) => return can_i::can_i(&global, arguments).await,
+        Command::Log(command) => daemon::registry::run(&global, command).await,
+        Command::MarkAgentGone { agent } => cluster::gone::mark(&global, &agent).await,
+        Command::Drain(arguments) => cluster::admin::drain(&global, arguments).await,
+        Command::Deactivate { agent } => cluster::admin::deactivate(&global, &agent).await,
+        Command::Reactivate { agent } => cluster::admin::reactivate(&global, &agent).await,
+        Command::Maintenance(command) => cluster::admin::maintenance(&global, command).await,
+        Command::Explain(command) => task::explain::explain(&global, command).await,
+        Command::Plugins(command) => cluster::plugins::plugins(&global, command).await,
+        Command::Quota(command) => cluster::admin::quota(&global, command).await,
+        Command::Weights(command) => cluster::admin::weights(&global, command).await,
+        Command::Frameworks(arguments) => task::list::frameworks(&global, &arguments).await,
+        Command::Logs(arguments) => task::logs::logs(&global, &arguments).await,
+        Command::Exec(arguments) => return task::session::exec(&global, arguments).await,
+        Command::Debug(arguments) => return task::session::debug(&global, arguments).await,
+        Command::Attach(arguments) => return task::session::attach(&global, arguments).await,
+        Command::PortForward(arguments) => task::session::port_forward(&global, arguments).await,
+        Command::Fs(arguments) => task::files::fs(&global, &arguments).await,
+        Command::Cp(arguments) => task::files::cp(&global, &arguments).await,
+        Command::Volumes(arguments) => cluster::volumes::volumes(&global, arguments).await,
+        Command::Images(arguments) => cluster::images::images(&global, arguments).await,
+        Command::Stats(arguments) => task::usage::stats(&global, &arguments).await,
+        Command::Top(arguments) => task::usage::top(&global, &arguments).await,
+        Command::Kill(arguments) => task::kill::kill(&global, arguments).await,
+        Command::Resize(arguments) => task::resize::resize(&global, arguments).await,
+        Command::CanI(arguments) => return cluster::can_i::can_i(&global, arguments).await,
         #[cfg(feature = "daemons")]
-        Command::Certs(arguments) => certs::certs(&arguments),
+        Command::Certs(arguments) => daemon::certs::certs(&arguments),
         #[cfg(feature = "daemons")]
-        Command::HashSecret => secret::hash(),
+        Command::HashSecret => daemon::secret::hash(),
         Command::Version => output::print_raw(&Arguments::command().render_version()),
-        Command::Completion(arguments) => completion::print(&arguments),
+        Command::Completion(arguments) => output::completion::print(&arguments),
     };
     result.map(|()| 0)
 }

@@ -1,4 +1,18 @@
-//! Lists on stdout: a plain table for people, an array of flat objects for programs.
+//! The output of all commands. A list on stdout is a plain table for people, or an array of flat objects for programs.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `failure` | error messages and exit codes |
+//! | `findings` | the report of `mezzo status` and `mezzo doctor` |
+//! | `quantity` | amounts of resources, and ages |
+//! | `terminal` | escaping of untrusted text |
+//! | `completion` | `mezzo completion` |
+
+pub(crate) mod completion;
+pub(crate) mod failure;
+pub(crate) mod findings;
+pub(crate) mod quantity;
+pub(crate) mod terminal;
 
 use std::io::Write;
 
@@ -6,8 +20,7 @@ use comfy_table::presets::NOTHING;
 use comfy_table::{ContentArrangement, Table};
 use serde::Serialize;
 
-use crate::failure::Failure;
-use crate::terminal;
+use self::failure::Failure;
 
 /// Maximum length of a table cell in characters, except in the last column. Every row is padded to the longest cell of
 /// each column, so one very long name would otherwise enlarge all rows. Ids have at most 255 bytes, so they fit.

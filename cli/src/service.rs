@@ -18,9 +18,9 @@ use self::change::Change;
 pub(crate) use self::flags::ServiceArguments;
 use self::flags::{Create, Name, NodeCommand, PlanCommand, ServiceCommand, Stop, Target};
 use crate::arguments::Global;
-use crate::failure::Failure;
+use crate::client::scheduler::Client;
 use crate::output::Format;
-use crate::scheduler::Client;
+use crate::output::failure::Failure;
 
 pub(crate) async fn service(global: &Global, arguments: ServiceArguments) -> Result<(), Failure> {
     let client = Client::new(global, SchedulerKind::SERVICES, arguments.scheduler);

@@ -6,8 +6,8 @@ use mezzo_marathon_model::PathId;
 use mezzo_marathon_model::api::{AppStatus, PREFIX};
 
 use crate::arguments::Global;
-use crate::failure::Failure;
-pub(super) use crate::scheduler::{Client, RequestError};
+pub(super) use crate::client::scheduler::{Client, RequestError};
+use crate::output::failure::Failure;
 
 #[derive(Clone, Debug, clap::Args)]
 pub(super) struct SchedulerFlag {

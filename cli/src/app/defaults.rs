@@ -9,7 +9,7 @@ use mezzo_marathon_model::{PathId, PathIdError};
 use serde_json::{Value, json};
 
 use crate::arguments::Global;
-use crate::failure::Failure;
+use crate::output::failure::Failure;
 
 /// The fields of a group that list its members.
 const MEMBERS: [&str; 3] = ["apps", "pods", "groups"];

@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 
 use super::client::Client;
 use super::{holds, progress, show, volumes};
-use crate::failure::{Failure, note};
-use crate::quantity::parse_duration;
+use crate::output::failure::{Failure, note};
+use crate::output::quantity::parse_duration;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct WaitFlags {

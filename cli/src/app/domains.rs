@@ -5,7 +5,7 @@ use mezzo_marathon_model::api::{Domain, ForeignRoute, PREFIX};
 
 use super::client::{Client, RequestError, SchedulerFlag};
 use crate::arguments::Global;
-use crate::failure::{Failure, note, warn};
+use crate::output::failure::{Failure, note, warn};
 use crate::output::{self, Row};
 
 #[derive(Debug, clap::Args)]

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use super::client::Client;
 use super::progress::watch;
 use crate::arguments::Global;
-use crate::failure::{Failure, note};
+use crate::output::failure::{Failure, note};
 
 /// Time to wait for warnings. The app scheduler checks the quotas one second after the start of a drain.
 const WAIT: Duration = Duration::from_secs(3);

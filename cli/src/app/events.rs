@@ -7,9 +7,8 @@ use serde_json::Value;
 
 use super::client::Client;
 use super::logs::short_task_id;
-use crate::failure::{Failure, note};
-use crate::output::{self, Format};
-use crate::terminal;
+use crate::output::failure::{Failure, note};
+use crate::output::{self, Format, terminal};
 
 /// Prints the main events as sentences, or all events of `/v2/events` as JSON, one per line.
 pub(super) async fn follow(client: &Client, scope: &PathId) -> Result<(), Failure> {

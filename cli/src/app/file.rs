@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::failure::Failure;
+use crate::output::failure::Failure;
 
 /// Returns the only definition in the files, or a list of all definitions.
 pub(super) fn read(paths: &[PathBuf]) -> Result<Value, Failure> {

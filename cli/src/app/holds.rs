@@ -8,7 +8,7 @@ use serde_json::json;
 use super::client::{Client, RequestError};
 use super::deploy::{self, DeployFlags};
 use super::show;
-use crate::failure::{Failure, note};
+use crate::output::failure::{Failure, note};
 
 pub(super) async fn adopt(
     client: &Client,

@@ -9,7 +9,7 @@ use super::{
     Client, CommonCommand, Definition, Name, SchedulerFlag, WaitFlags, common, list, progress, show,
 };
 use crate::arguments::Global;
-use crate::failure::{Failure, note};
+use crate::output::failure::{Failure, note};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\

@@ -7,10 +7,10 @@ use mezzo_marathon_model::{App, PathId, Timestamp};
 use serde::Serialize;
 
 use super::client::Client;
-use crate::conditions::Silence;
-use crate::failure::Failure;
+use crate::client::conditions::Silence;
+use crate::output::failure::Failure;
+use crate::output::quantity::age;
 use crate::output::{self, Row};
-use crate::quantity::age;
 
 /// Width of the column with the image or command.
 const PROGRAM_CHARS_MAX: usize = 40;

@@ -6,9 +6,9 @@ use mezzo_sdk::v1::Task;
 use serde_json::Value;
 
 use super::client::Client;
-use crate::failure::Failure;
-use crate::find::last_status_time;
-use crate::logs::{LogOptions, print_instances};
+use crate::client::find::last_status_time;
+use crate::output::failure::Failure;
+use crate::task::logs::{LogOptions, print_instances};
 
 /// The text between the app's name and the UUID in a task id.
 const SEPARATOR: &str = ".instance-";

@@ -12,8 +12,8 @@ use tokio::time::sleep;
 
 use super::client::{Client, RequestError};
 use super::list;
-use crate::conditions::Silence;
-use crate::failure::{Failure, note};
+use crate::client::conditions::Silence;
+use crate::output::failure::{Failure, note};
 
 /// Minimum time between two reads of the state. A busy scheduler reports changes all the time.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(200);

@@ -11,9 +11,8 @@ use super::client::Client;
 use super::holds;
 use super::list::{self, AppRow, JobRow, or_dash, readiness, relative, word};
 use super::logs::short_task_id;
-use crate::failure::Failure;
-use crate::output::{self, Format, Row};
-use crate::terminal;
+use crate::output::failure::Failure;
+use crate::output::{self, Format, Row, terminal};
 
 /// Prints `text`, or `value` with `--output json`.
 pub(super) fn print(client: &Client, value: &impl Serialize, text: &str) -> Result<(), Failure> {

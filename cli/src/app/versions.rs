@@ -8,7 +8,7 @@ use serde_json::json;
 use super::client::{Client, RequestError};
 use super::deploy::{self, DeployFlags};
 use super::list::{or_dash, relative};
-use crate::failure::Failure;
+use crate::output::failure::Failure;
 use crate::output::{self, Row};
 
 /// Width of the column with the changes.

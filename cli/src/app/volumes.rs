@@ -8,7 +8,7 @@ use super::client::{Client, RequestError};
 use super::defaults::RelativeId;
 use super::list::word;
 use super::{Name, show};
-use crate::failure::{Failure, note};
+use crate::output::failure::{Failure, note};
 use crate::output::{self, Row};
 
 #[derive(Debug, clap::Subcommand)]

@@ -6,8 +6,8 @@ use mezzo_sdk::IdentityFlags;
 
 use super::tokens::{TokenArgument, wrong_command};
 use super::users::describe;
-use crate::context::{Context, ContextName, ContextsFile};
-use crate::failure::{Failure, note, warn};
+use crate::client::context::{Context, ContextName, ContextsFile};
+use crate::output::failure::{Failure, note, warn};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct LoginArguments {

@@ -35,9 +35,9 @@ use self::foreground::Supervisor;
 use self::node::{Node, NodeFlags};
 use super::tokens::{Expiry, TokenArgument, wrong_command};
 use crate::daemon::Signals;
-use crate::failure::Failure;
+use crate::output::failure::Failure;
 use crate::output::print_text;
-use crate::quantity::parse_duration;
+use crate::output::quantity::parse_duration;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct InitArguments {

@@ -5,10 +5,10 @@ use serde::Serialize;
 
 use super::{client, now};
 use crate::arguments::Global;
-use crate::failure::{Failure, note, warn};
-use crate::masters;
+use crate::cluster::masters;
+use crate::output::failure::{Failure, note, warn};
+use crate::output::quantity::age;
 use crate::output::{self, Row};
-use crate::quantity::age;
 
 /// The JSON form of a machine.
 #[derive(Serialize)]

@@ -7,9 +7,9 @@ use serde::Serialize;
 
 use super::{client, now};
 use crate::arguments::Global;
-use crate::failure::{Failure, note};
+use crate::output::failure::{Failure, note};
+use crate::output::quantity::{age, parse_duration};
 use crate::output::{self, Format, Row, print_text};
-use crate::quantity::{age, parse_duration};
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum TokenCommand {

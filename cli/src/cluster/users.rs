@@ -9,9 +9,9 @@ use serde::Serialize;
 use super::tokens::{self, Expiry};
 use super::{client, now};
 use crate::arguments::Global;
-use crate::failure::{Failure, note, warn};
+use crate::output::failure::{Failure, note, warn};
+use crate::output::quantity::age;
 use crate::output::{self, Row};
-use crate::quantity::age;
 
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum UsersCommand {

@@ -10,9 +10,9 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::repair;
 use super::signals::Signals;
 use crate::arguments::{Global, hidden_global_flags};
-use crate::failure::{Failure, note};
+use crate::output::failure::{Failure, note};
 use crate::output::print_text;
-use crate::quantity::parse_duration;
+use crate::output::quantity::parse_duration;
 
 #[derive(Debug, clap::Args)]
 #[command(

@@ -16,13 +16,12 @@ use mezzo_telemetry::{Heartbeat, init_logging};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-use crate::certs;
 use crate::daemon::dev_ports::with_ports;
-use crate::daemon::rootless;
-use crate::failure::{Failure, note, warn};
-use crate::interrupt::Interrupts;
+use crate::daemon::{certs, rootless};
+use crate::output::failure::{Failure, note, warn};
 use crate::output::print_text;
 use crate::platform::default_user;
+use crate::platform::interrupt::Interrupts;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\

@@ -9,8 +9,8 @@ use super::repair;
 use super::signals::Signals;
 use super::variables::add_variable;
 use crate::arguments::{Global, hidden_global_flags};
-use crate::failure::Failure;
-use crate::masters::MembershipCommand;
+use crate::cluster::masters::MembershipCommand;
+use crate::output::failure::Failure;
 use crate::output::print_text;
 
 #[derive(Debug, clap::Args)]

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use crate::failure::Failure;
+use crate::output::failure::Failure;
 use crate::output::print_text;
 
 /// Prints the report of a store check or repair. Fails unless the store is intact or was `replaced` by a

@@ -9,7 +9,7 @@ use mezzo_telemetry::{ServiceManager, init_logging};
 use super::signals::Signals;
 use super::variables::add_variable_of;
 use crate::arguments::Global;
-use crate::failure::Failure;
+use crate::output::failure::Failure;
 use crate::output::print_text;
 
 const AFTER_HELP: &str = "\

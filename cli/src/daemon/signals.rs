@@ -4,7 +4,7 @@ use mezzo_access::reload_files;
 use mezzo_telemetry::chain;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use crate::failure::Failure;
+use crate::output::failure::Failure;
 
 pub(crate) struct Signals {
     interrupt: Signal,

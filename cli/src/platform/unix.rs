@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::fs::File;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use crate::failure::Failure;
+use crate::output::failure::Failure;
 
 /// Time to wait for the runtime's threads before exiting.
 pub(crate) const SHUTDOWN_TIMEOUT: Duration = Duration::ZERO;

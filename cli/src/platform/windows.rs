@@ -13,7 +13,7 @@ use tokio::fs::File;
 use tokio::io::{AsyncWrite, Stdin};
 
 use super::utf8_decoder::Utf8Decoder;
-use crate::failure::Failure;
+use crate::output::failure::Failure;
 
 /// Time to wait for the runtime's threads before exiting. Wine can lose the exit code if a thread ends during the exit.
 pub(crate) const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(250);

@@ -11,9 +11,9 @@ use tokio::time::sleep;
 
 use super::flags::Target;
 use super::{last_error, show};
-use crate::failure::{Failure, note, warn};
+use crate::client::scheduler::{Client, RequestError};
+use crate::output::failure::{Failure, note, warn};
 use crate::output::{Format, print_text};
-use crate::scheduler::{Client, RequestError};
 
 /// Pause before the next attempt to reach a scheduler.
 const RECONNECT_PAUSE: Duration = Duration::from_secs(2);

@@ -7,11 +7,11 @@ use mezzo_sdk::v1::Task;
 use mezzo_sdk::{Agent, FileRequest, Master};
 use mezzo_services_core::api::ServiceStatus;
 
-use crate::failure::Failure;
-use crate::find;
-use crate::findings::in_time;
+use crate::client::find;
+use crate::client::scheduler::Client;
+use crate::output::failure::Failure;
+use crate::output::findings::in_time;
 use crate::output::truncated;
-use crate::scheduler::Client;
 
 /// Maximum number of nodes whose output is read. Further nodes usually have the same error.
 const NODES_MAX: usize = 3;

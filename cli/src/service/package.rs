@@ -8,9 +8,9 @@ use mezzo_services_core::{Files, Package, Parameter, ParameterType};
 use serde::Serialize;
 
 use super::show::print_json;
-use crate::failure::{Failure, note};
+use crate::client::scheduler::Client;
+use crate::output::failure::{Failure, note};
 use crate::output::{self, Format, Row, print_text, table};
-use crate::scheduler::Client;
 
 impl Row for PackageSummary {
     const HEADINGS: &'static [&'static str] = &["PACKAGE", "VERSION", "DESCRIPTION"];

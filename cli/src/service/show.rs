@@ -5,9 +5,9 @@ use mezzo_services_core::api::{Endpoints, NodeState, NodeStatus, ServiceState, S
 use serde::Serialize;
 
 use super::last_error;
-use crate::failure::{Failure, note};
+use crate::client::scheduler::{Client, RequestError};
+use crate::output::failure::{Failure, note};
 use crate::output::{self, Format, Row, print_text, table};
-use crate::scheduler::{Client, RequestError};
 
 #[derive(Serialize)]
 struct ServiceRow {

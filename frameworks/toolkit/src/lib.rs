@@ -18,7 +18,7 @@
 //!
 //! A scheduler wraps each offer in an [`OfferPool`], lets a [`Placement`] distribute the waiting instances over the
 //! pools, and answers each offer with [`OfferPool::into_operations`]. `mezzo run` is a short example
-//! (`cli/src/run/batch.rs`).
+//! (`cli/src/task/run/batch.rs`).
 
 mod agent_conditions;
 mod agent_filter;

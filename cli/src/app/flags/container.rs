@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::Draft;
-use crate::run::parse_docker_option;
+use crate::task::run::parse_docker_option;
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Container")]

@@ -7,8 +7,8 @@ use mezzo_sdk::Port;
 use serde_json::json;
 
 use super::{Draft, ports};
-use crate::quantity::parse_duration;
-use crate::run::parse_published_port;
+use crate::output::quantity::parse_duration;
+use crate::task::run::parse_published_port;
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Job")]

@@ -4,7 +4,7 @@ use mezzo_sdk::Port;
 use serde_json::{Value, json};
 
 use super::Draft;
-use crate::failure::warn;
+use crate::output::failure::warn;
 
 /// Replaces the ports of the definition, and moves it from the host's network to the bridge.
 pub(super) fn publish(ports: &[Port], draft: &mut Draft) {

@@ -7,9 +7,9 @@ use mezzo_sdk::{CheckPort, Port};
 use serde_json::{Value, json};
 
 use super::{Draft, ports, whole_seconds};
-use crate::failure::warn;
-use crate::quantity::{parse_duration, parse_megabytes};
-use crate::run::{HealthArguments, parse_duration_or_zero, parse_published_port};
+use crate::output::failure::warn;
+use crate::output::quantity::{parse_duration, parse_megabytes};
+use crate::task::run::{HealthArguments, parse_duration_or_zero, parse_published_port};
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Service")]

@@ -8,9 +8,9 @@ use serde_json::{Value, json};
 use super::container::ContainerFlags;
 use super::{Draft, whole_seconds};
 use crate::arguments::Global;
-use crate::failure::Failure;
-use crate::quantity::{parse_amount, parse_duration, parse_megabytes};
-use crate::run::{DEFAULT_CPUS, parse_memory, parse_variable};
+use crate::output::failure::Failure;
+use crate::output::quantity::{parse_amount, parse_duration, parse_megabytes};
+use crate::task::run::{DEFAULT_CPUS, parse_memory, parse_variable};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct TaskFlags {

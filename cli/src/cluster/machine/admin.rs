@@ -8,12 +8,12 @@ use mezzo_sdk::Identity;
 
 use super::config_dir::ConfigDir;
 use super::node::Node;
+use crate::client::context::{Context, ContextName, ContextsFile};
 use crate::cluster::login;
 use crate::cluster::tokens::command_for;
-use crate::context::{Context, ContextName, ContextsFile};
-use crate::failure::Failure;
+use crate::output::failure::Failure;
 use crate::output::print_text;
-use crate::quantity::age;
+use crate::output::quantity::age;
 
 /// Name of root's context, and of the first user.
 const NAME: &str = "admin";

@@ -23,8 +23,8 @@ use super::daemon::{Daemon, Settings};
 use super::environment::Inherited;
 use super::lock::Lock;
 use super::node::Node;
-use crate::certs::replaceable_message;
-use crate::failure::{Failure, warn};
+use crate::daemon::certs::replaceable_message;
+use crate::output::failure::{Failure, warn};
 
 /// The directory that the packaged systemd units read.
 pub(crate) const DEFAULT_PATH: &str = "/etc/mezzo";

@@ -9,7 +9,7 @@ use shlex::Shlex;
 
 use super::config_dir::file_failure;
 use super::daemon::{Daemon, Settings};
-use crate::failure::Failure;
+use crate::output::failure::Failure;
 
 /// Variables with the operator's own credentials, which a daemon must not inherit.
 pub(super) const CLIENT_VARIABLES: [&str; 3] =

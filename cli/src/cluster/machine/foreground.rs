@@ -16,7 +16,7 @@ use super::config_dir::ConfigDir;
 use super::daemon::Daemon;
 use super::environment::CLIENT_VARIABLES;
 use crate::daemon::SUPERVISOR_VARIABLE;
-use crate::failure::{Failure, warn};
+use crate::output::failure::{Failure, warn};
 
 const RESTART_DELAY: Duration = Duration::from_secs(1);
 /// Exit code for invalid flags, which a restart cannot fix.

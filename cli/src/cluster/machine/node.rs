@@ -8,7 +8,7 @@ use mezzo_enrollment::{Holder, Machine, TokenKind};
 use serde::{Deserialize, Serialize};
 
 use super::daemon::Daemon;
-use crate::failure::Failure;
+use crate::output::failure::Failure;
 
 const DEFAULT_PORT: u16 = 5050;
 /// Addresses for documentation (RFC 5737, RFC 3849), which only a default route leads to.

@@ -16,7 +16,7 @@ use super::environment::{self, Inherited};
 use super::reset_step::{ResetFlags, Step};
 use super::{admin, systemd};
 use crate::daemon::SUPERVISOR_VARIABLE;
-use crate::failure::{Failure, note, warn};
+use crate::output::failure::{Failure, note, warn};
 use crate::output::print_text;
 
 /// The consequences of a reset without the masters.

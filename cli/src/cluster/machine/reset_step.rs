@@ -10,9 +10,9 @@ use mezzo_telemetry::init_logging;
 
 use super::config_dir::file_failure;
 use crate::arguments::{Arguments, Command};
-use crate::failure::{Failure, note, warn};
+use crate::output::failure::{Failure, note, warn};
 use crate::output::print_text;
-use crate::quantity::parse_duration;
+use crate::output::quantity::parse_duration;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct ResetFlags {

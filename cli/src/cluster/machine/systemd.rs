@@ -10,7 +10,7 @@ use nix::unistd::{User, geteuid};
 use super::config_dir::{ConfigDir, DEFAULT_PATH, file_failure};
 use super::daemon::{Daemon, Settings};
 use super::environment;
-use crate::failure::{Failure, note};
+use crate::output::failure::{Failure, note};
 
 /// Checks that this process can start the units, and that they read `config_dir`.
 pub(super) fn check_available(config_dir: &Path) -> Result<(), Failure> {

@@ -1,0 +1,294 @@
+//! Requests to a scheduler.
+
+use std::cell::RefCell;
+use std::error::Error;
+use std::future::pending;
+use std::io::ErrorKind;
+use std::time::Duration;
+
+use http_body_util::{BodyExt, Limited};
+use hyper::body::Incoming;
+use hyper::{Method, Request, Response, StatusCode, Uri, header};
+use hyper_util::rt::TokioIo;
+use mezzo_access::{SchedulerKind, dial};
+use mezzo_discovery::DIAL_DELAY;
+use mezzo_marathon_model::Detail;
+use mezzo_sdk::Identity;
+use serde::Deserialize;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde_json::Value;
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+
+use super::location::Location;
+use crate::arguments::Global;
+use crate::output::failure::Failure;
+
+/// Time to wait for the head of a response, for its body, and for the next event or heartbeat of a stream.
+const TIMEOUT: Duration = Duration::from_secs(75);
+/// Time to wait for a connection to the scheduler or its successor. It covers an election and the expiry of a lease.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Silence after which the client checks that the scheduler's machine is still running.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+/// Maximum size of a response or event. It fits the status of 100,000 apps.
+const BYTES_MAX: usize = 256 << 20;
+
+type Cause = Box<dyn Error + Send + Sync>;
+
+/// A client that opens a connection for each request.
+pub(crate) struct Client {
+    pub(crate) global: Global,
+    kind: &'static SchedulerKind,
+    /// The value of `--scheduler`.
+    url: Option<Uri>,
+    identity: Identity,
+    location: RefCell<Location>,
+}
+
+/// The failure of a request.
+#[derive(Debug)]
+pub(crate) enum RequestError {
+    Lost { kind: &'static SchedulerKind, address: String, cause: Cause },
+    Refused(StatusCode, Refusal),
+}
+
+/// The body of an error response.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Refusal {
+    message: String,
+    details: Vec<Detail>,
+    deployments: Vec<IgnoredAny>,
+}
+
+impl Client {
+    pub(crate) async fn new(
+        global: &Global,
+        kind: &'static SchedulerKind,
+        url: Option<Uri>,
+    ) -> Result<Client, Failure> {
+        let identity = global.identity()?;
+        let url = url.filter(|_| !global.ignores_scheduler_address);
+        let location = RefCell::new(Location::find(kind, url.as_ref(), global, &identity).await?);
+        Ok(Client { global: global.clone(), kind, url, identity, location })
+    }
+
+    /// Looks for a new leader. Keeps the address if the masters do not know one.
+    pub(crate) async fn relocate(&self) {
+        if let Ok(location) =
+            Location::find(self.kind, self.url.as_ref(), &self.global, &self.identity).await
+        {
+            self.location.replace(location);
+        }
+    }
+
+    pub(crate) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, RequestError> {
+        self.call(Method::GET, path, None).await
+    }
+
+    /// Sends a request. An empty response is read as `null`.
+    pub(crate) async fn call<T: DeserializeOwned>(
+        &self,
+        method: Method,
+        path: &str,
+        body: Option<Value>,
+    ) -> Result<T, RequestError> {
+        let (address, response) = self.send(method, path, "application/json", body).await?;
+        let text = self.in_time(&address, read_text(response)).await?;
+        serde_json::from_str(if text.is_empty() { "null" } else { &text })
+            .map_err(|error| self.lost(&address, error.into()))
+    }
+
+    /// Subscribes to server-sent events.
+    pub(crate) async fn events(&self, path: &str) -> Result<Events<'_>, RequestError> {
+        let (address, body) = self.send(Method::GET, path, "text/event-stream", None).await?;
+        Ok(Events { client: self, address, body, rest: Vec::new() })
+    }
+
+    /// Returns the address of the scheduler that has answered, and the body of its response.
+    async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        accept: &str,
+        body: Option<Value>,
+    ) -> Result<(String, Incoming), RequestError> {
+        let connected = self.connect().await;
+        let (Location { address, tls_name }, stream) =
+            connected.map_err(|cause| self.lost(&self.location.borrow().address, cause))?;
+        let mut request = Request::builder()
+            .method(method)
+            .uri(path)
+            .header(header::HOST, &address)
+            .header(header::ACCEPT, accept)
+            .header(header::CONTENT_TYPE, "application/json");
+        if let Some(authorization) = self.identity.auth_header().header() {
+            request = request.header(header::AUTHORIZATION, authorization);
+        }
+        let body = body.map(|body| body.to_string()).unwrap_or_default();
+        let exchange = async { self.exchange(stream, &tls_name, request.body(body)?).await };
+        let response = self.in_time(&address, exchange).await?;
+        let status = response.status();
+        if status.is_success() {
+            return Ok((address, response.into_body()));
+        }
+        let text = self.in_time(&address, read_text(response.into_body())).await?;
+        let plain =
+            |_| Refusal { message: format!("{status}: {}", text.trim()), ..Refusal::default() };
+        Err(RequestError::Refused(status, serde_json::from_str(&text).unwrap_or_else(plain)))
+    }
+
+    /// Connects to the scheduler. If its machine does not answer, connects to the next leader that the masters announce.
+    async fn connect(&self) -> Result<(Location, TcpStream), Cause> {
+        let mut failure = no_answer(CONNECT_TIMEOUT);
+        let connecting = async {
+            loop {
+                let location = self.location.borrow().clone();
+                let outcome = tokio::select! {
+                    outcome = dial(&location.address) => outcome,
+                    () = self.wait_for_move(&location.address) => continue,
+                };
+                match outcome {
+                    Err(error)
+                        if error.kind() == ErrorKind::HostUnreachable && self.url.is_none() =>
+                    {
+                        failure = error.into();
+                        self.wait_for_move(&location.address).await;
+                    }
+                    outcome => return Ok((location, outcome?)),
+                }
+            }
+        };
+        timeout(CONNECT_TIMEOUT, connecting).await.unwrap_or(Err(failure))
+    }
+
+    /// Asks the masters until they announce a scheduler at another address.
+    async fn wait_for_move(&self, address: &str) {
+        while self.location.borrow().address == address {
+            sleep(DIAL_DELAY).await;
+            // Boxed, so that the futures of all requests do not have the size of a call to the masters.
+            Box::pin(self.relocate()).await;
+        }
+    }
+
+    /// Waits until the scheduler at `address` has a successor. A machine without power closes no connection.
+    async fn replaced(&self, address: &str) {
+        if self.url.is_some() {
+            return pending().await;
+        }
+        loop {
+            sleep(CHECK_INTERVAL).await;
+            if self.connect().await.is_ok_and(|(location, _)| location.address != address) {
+                return;
+            }
+        }
+    }
+
+    async fn exchange(
+        &self,
+        stream: TcpStream,
+        tls_name: &str,
+        request: Request<String>,
+    ) -> Result<Response<Incoming>, Cause> {
+        let stream = self.identity.secure(self.kind.server, tls_name, stream).await?;
+        let (mut sender, connection) =
+            hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+        tokio::spawn(connection);
+        Ok(sender.send_request(request).await?)
+    }
+
+    /// Runs one step of an exchange with the scheduler at `address`.
+    async fn in_time<T>(
+        &self,
+        address: &str,
+        step: impl Future<Output = Result<T, Cause>>,
+    ) -> Result<T, RequestError> {
+        let outcome = tokio::select! {
+            outcome = timeout(TIMEOUT, step) => outcome.unwrap_or_else(|_| Err(no_answer(TIMEOUT))),
+            () = self.replaced(address) => Err("another copy has become the leader".into()),
+        };
+        outcome.map_err(|cause| self.lost(address, cause))
+    }
+
+    fn lost(&self, address: &str, cause: Cause) -> RequestError {
+        RequestError::Lost { kind: self.kind, address: address.to_owned(), cause }
+    }
+}
+
+fn no_answer(timeout: Duration) -> Cause {
+    format!("no answer within {} s", timeout.as_secs()).into()
+}
+
+async fn read_text(body: Incoming) -> Result<String, Cause> {
+    Ok(String::from_utf8(Limited::new(body, BYTES_MAX).collect().await?.to_bytes().into())?)
+}
+
+/// A stream of server-sent events.
+pub(crate) struct Events<'a> {
+    client: &'a Client,
+    address: String,
+    body: Incoming,
+    /// The beginning of an incomplete line.
+    rest: Vec<u8>,
+}
+
+impl Events<'_> {
+    /// Waits for more of the stream, and returns the data of the events in that part. A heartbeat has no data.
+    pub(crate) async fn next(&mut self) -> Result<Vec<String>, RequestError> {
+        let Events { client, address, body, rest } = self;
+        let receive = async {
+            let frame = body.frame().await.ok_or("the event stream ended")??;
+            rest.extend(frame.into_data().unwrap_or_default());
+            if rest.len() > BYTES_MAX {
+                return Err("an event is too large".into());
+            }
+            let complete = rest.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);
+            Ok(String::from_utf8(rest.drain(..complete).collect())?)
+        };
+        let text = client.in_time(address, receive).await?;
+        Ok(text
+            .lines()
+            .filter_map(|line| Some(line.strip_prefix("data:")?.trim().to_owned()))
+            .collect())
+    }
+}
+
+impl RequestError {
+    /// Returns whether the request may succeed after a failover.
+    pub(crate) fn is_temporary(&self) -> bool {
+        !matches!(self, RequestError::Refused(status, _) if status.is_client_error())
+    }
+}
+
+impl From<RequestError> for Failure {
+    fn from(error: RequestError) -> Failure {
+        match error {
+            RequestError::Lost { kind, address, cause } => {
+                Failure::from_error(format!("could not talk to the {kind} at {address}"), &*cause)
+                    .hint(format!(
+                        "check that `mezzo {}` runs; --scheduler selects another address",
+                        kind.command
+                    ))
+            }
+            RequestError::Refused(_, refusal) if !refusal.details.is_empty() => {
+                let details =
+                    Vec::from_iter(refusal.details.iter().map(Detail::to_string)).join("\n  ");
+                Failure::new(format!(
+                    "the definition is invalid, so nothing was changed\n  {details}"
+                ))
+            }
+            RequestError::Refused(_, refusal) if !refusal.deployments.is_empty() => {
+                Failure::new("an earlier deployment of this app has not ended")
+                    .hint("--force replaces that deployment; `mezzo app ls` shows its state")
+            }
+            RequestError::Refused(status, Refusal { message, .. }) => match status {
+                StatusCode::UNAUTHORIZED => {
+                    Failure::new(message).hint("pass --credential FILE or --token FILE")
+                }
+                StatusCode::NOT_FOUND => Failure::new(message)
+                    .hint("`mezzo app ls`, `mezzo job ls` and `mezzo service ls` list the names"),
+                _ => Failure::new(message),
+            },
+        }
+    }
+}

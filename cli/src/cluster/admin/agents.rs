@@ -1,0 +1,88 @@
+//! `mezzo drain`, `mezzo deactivate`, `mezzo reactivate`.
+
+use std::time::Duration;
+
+use mezzo_sdk::v1::master::{Call, call};
+
+use super::call_of;
+use super::pinned::Pinned;
+use crate::app::warn_about_quota_limits;
+use crate::arguments::Global;
+use crate::client::find;
+use crate::output::failure::{Failure, note};
+use crate::output::quantity::parse_duration;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct DrainArguments {
+    /// The agent's host, or its id as `mezzo agents` shows it.
+    agent: String,
+
+    /// Let frameworks start replacements on other agents before the remaining tasks are killed.
+    #[arg(long)]
+    graceful: bool,
+
+    /// Maximum time that --graceful waits for frameworks.
+    #[arg(long, value_name = "TIME", default_value = "10m", requires = "graceful", value_parser = parse_duration)]
+    deadline: Duration,
+
+    /// Maximum time between the stop signal and SIGKILL; overrides longer grace periods of tasks.
+    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    max_grace: Option<Duration>,
+
+    /// Mark the agent as permanently gone once all its tasks have ended.
+    #[arg(long)]
+    mark_gone: bool,
+
+    /// List the instances that cannot move to another agent, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+}
+
+pub(crate) async fn drain(global: &Global, arguments: DrainArguments) -> Result<(), Failure> {
+    let DrainArguments { agent, graceful, deadline, max_grace, mark_gone, dry_run } = arguments;
+    let master = global.connect().await?;
+    let agent_id = find::agent_id(&master, &agent).await?;
+    let id = agent_id.value.clone();
+    let pinned = Pinned::fetch(global, &master, &id).await;
+    if dry_run {
+        return pinned.print(global.output);
+    }
+    pinned.warn();
+    let drain = call::DrainAgent {
+        agent_id,
+        max_grace_period: max_grace.and_then(|grace| grace.try_into().ok()),
+        mark_gone: Some(mark_gone),
+        move_timeout: deadline.try_into().ok().filter(|_| graceful),
+    };
+    master.invoke(Call { drain_agent: Some(drain), ..call_of(call::Type::DrainAgent) }).await?;
+    note(&format!("agent {id} is draining; `mezzo agents` shows when it is drained"));
+    if graceful {
+        note(&format!(
+            "frameworks move their tasks first; until then, `mezzo reactivate {agent}` cancels the drain"
+        ));
+        warn_about_quota_limits(global, &master).await;
+    }
+    Ok(())
+}
+
+pub(crate) async fn deactivate(global: &Global, agent: &str) -> Result<(), Failure> {
+    let master = global.connect().await?;
+    let agent_id = find::agent_id(&master, agent).await?;
+    let id = agent_id.value.clone();
+    let request = call::DeactivateAgent { agent_id };
+    let call = Call { deactivate_agent: Some(request), ..call_of(call::Type::DeactivateAgent) };
+    master.invoke(call).await?;
+    note(&format!("agent {id} gets no new tasks; its current tasks keep running"));
+    Ok(())
+}
+
+pub(crate) async fn reactivate(global: &Global, agent: &str) -> Result<(), Failure> {
+    let master = global.connect().await?;
+    let agent_id = find::agent_id(&master, agent).await?;
+    let id = agent_id.value.clone();
+    let request = call::ReactivateAgent { agent_id };
+    let call = Call { reactivate_agent: Some(request), ..call_of(call::Type::ReactivateAgent) };
+    master.invoke(call).await?;
+    note(&format!("agent {id} is reactivated and can receive new tasks"));
+    Ok(())
+}

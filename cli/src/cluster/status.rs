@@ -1,0 +1,54 @@
+//! `mezzo status`: the health of the cluster on one screen, as far as the caller may see it.
+//!
+//! - `agents`: the states of agents, held spares and blocked ports.
+//! - `cluster`: masters, resources, frameworks and tasks.
+//! - `problems`: broken networks and nearly full disks of agents.
+//! - `schedulers`: apps and services.
+//! - `tally`: counts by state, whose length does not depend on the size of the cluster.
+//! - `volumes`, `volume_owner`: persistent volumes that are almost full, and their apps and services.
+
+mod agents;
+mod cluster;
+mod problems;
+mod schedulers;
+mod tally;
+mod volume_owner;
+mod volumes;
+
+use mezzo_sdk::OperatorError;
+
+use self::volume_owner::Owner;
+use crate::arguments::Global;
+use crate::client::conditions::Conditions;
+use crate::output::failure::Failure;
+use crate::output::findings;
+
+/// Prints the report, and returns the exit code.
+pub(crate) async fn status(global: &Global) -> Result<u8, Failure> {
+    let master = global.connect().await?;
+    let (masters, agents, frameworks, tasks) =
+        tokio::try_join!(master.masters(), master.agents(), master.frameworks(), master.tasks())?;
+    let conditions = Conditions::new(&agents);
+    let (metrics, apps, services, volumes) = tokio::join!(
+        master.metrics(),
+        schedulers::apps(global, &frameworks),
+        schedulers::services(global, &frameworks),
+        volumes::Usage::fetch(&master, &agents, &conditions),
+    );
+    let metrics = match metrics {
+        Err(OperatorError::Refused { code: 403, .. }) => Vec::new(),
+        metrics => metrics?,
+    };
+    let mut findings = vec![cluster::masters(&masters), cluster::storage(&metrics)];
+    findings.extend(agents::findings(&agents, &conditions));
+    findings.extend([
+        cluster::resources(&agents, &conditions),
+        cluster::frameworks(&frameworks),
+        cluster::tasks(&tasks, &frameworks, &conditions),
+        apps.finding,
+        services.finding,
+    ]);
+    findings.extend(volumes.findings(|volume| Owner::find(volume, &apps.items, &services.items)));
+    findings.extend(cluster::certificate(&metrics));
+    findings::print(global.output, &findings)
+}

@@ -1,0 +1,132 @@
+//! Summarizes the answers of the schedulers for apps and services.
+
+use hyper::StatusCode;
+use mezzo_access::SchedulerKind;
+use mezzo_marathon_model::api::{AppStatus, Held, PREFIX};
+use mezzo_sdk::v1::master::response::GetFrameworks;
+use mezzo_services_core::api::{ServiceState, ServiceStatus};
+use serde::de::DeserializeOwned;
+
+use super::tally::Tally;
+use crate::app::{AppRow, readiness};
+use crate::arguments::Global;
+use crate::client::scheduler::{Client, RequestError, candidates};
+use crate::output::findings::{Check, Finding, Level, in_time};
+
+/// Maximum number of apps or services whose problems are listed, which keeps the report on one screen.
+const PROBLEMS_MAX: usize = 5;
+
+/// The answer of a scheduler.
+pub(super) struct Summary<T> {
+    pub(super) finding: Finding,
+    /// The apps or services. Empty if the scheduler has not listed them.
+    pub(super) items: Vec<T>,
+}
+
+impl<T> From<Finding> for Summary<T> {
+    fn from(finding: Finding) -> Self {
+        Summary { finding, items: Vec::new() }
+    }
+}
+
+pub(super) async fn apps(global: &Global, frameworks: &GetFrameworks) -> Summary<AppStatus> {
+    let check = Check("apps");
+    let kind = SchedulerKind::APPS;
+    let summarize = |statuses: &[AppStatus]| summarize_apps(check, statuses, &[]);
+    let apps = ask(global, frameworks, check, kind, &format!("{PREFIX}/apps"), summarize).await;
+    if !matches!(apps.finding.level, Level::Ok | Level::Warning) {
+        return apps;
+    }
+    // This list also has jobs, and apps without a definition.
+    let summarize = |held: &[Held]| summarize_apps(check, &apps.items, held);
+    let held = ask(global, frameworks, check, kind, &format!("{PREFIX}/held"), summarize).await;
+    // An older scheduler has no such list.
+    if held.items.is_empty() { apps } else { Summary { finding: held.finding, ..apps } }
+}
+
+fn summarize_apps(check: Check, statuses: &[AppStatus], held: &[Held]) -> Finding {
+    let mut tally = Tally::new(&["degraded", "failed", "held", "paused", "waiting"]);
+    let is_counted =
+        |status: &&AppStatus| status.app.mezzo.job.is_none() && (!status.held || held.is_empty());
+    for status in statuses.iter().filter(is_counted) {
+        tally.add(AppRow::new(status).state, &status.app.id.to_string());
+    }
+    for held in held {
+        tally.add("held", held.id.as_str());
+    }
+    let remedy = "`mezzo app explain APP` gives the reason";
+    let unknown = statuses.iter().filter(|status| status.unknown > 0);
+    let problems = unknown.map(|status| format!("{}: {}", status.app.id, readiness(status)));
+    match join_problems(problems.collect()) {
+        Some(problems) => check.warning(format!("{tally}; {problems}"), remedy),
+        None => tally.finding(check, remedy),
+    }
+}
+
+pub(super) async fn services(
+    global: &Global,
+    frameworks: &GetFrameworks,
+) -> Summary<ServiceStatus> {
+    let check = Check("services");
+    let summarize = |statuses: &[ServiceStatus]| {
+        let mut tally = Tally::new(&[]);
+        statuses.iter().for_each(|status| tally.add(&status.state.to_string(), &status.name));
+        match service_problems(statuses) {
+            Some(problems) => check.warning(
+                format!("{tally}; {problems}"),
+                "`mezzo service explain NAME` gives the reason",
+            ),
+            None => check.ok(tally.to_string()),
+        }
+    };
+    ask(global, frameworks, check, SchedulerKind::SERVICES, "/v1/services", summarize).await
+}
+
+/// Returns text such as `db: backup has failed, 1 of 3 nodes is down`.
+fn service_problems(statuses: &[ServiceStatus]) -> Option<String> {
+    let mut parts = Vec::new();
+    for ServiceStatus { name, state, problems, .. } in statuses {
+        if !problems.is_empty() {
+            parts.push(format!("{name}: {}", problems.join(", ")));
+        } else if matches!(state, ServiceState::Degraded | ServiceState::Failed) {
+            parts.push(format!("{name}: {state}"));
+        }
+    }
+    join_problems(parts)
+}
+
+fn join_problems(mut parts: Vec<String>) -> Option<String> {
+    if parts.len() > PROBLEMS_MAX {
+        let omitted = parts.split_off(PROBLEMS_MAX).len();
+        parts.push(format!("{omitted} more"));
+    }
+    (!parts.is_empty()).then(|| parts.join("; "))
+}
+
+/// Gets `path` from a scheduler, if that scheduler is among the `frameworks`.
+async fn ask<T: DeserializeOwned>(
+    global: &Global,
+    frameworks: &GetFrameworks,
+    check: Check,
+    kind: &'static SchedulerKind,
+    path: &str,
+    summarize: impl FnOnce(&[T]) -> Finding,
+) -> Summary<T> {
+    if candidates(kind, frameworks).is_empty() {
+        return check.skipped(format!("no {kind} is registered")).into();
+    }
+    let request = async {
+        match Client::new(global, kind, None).await?.get(path).await {
+            Err(RequestError::Refused(StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN, _)) => {
+                Ok(check.skipped(format!("you may not use the {kind}")).into())
+            }
+            answer => {
+                let items: Vec<T> = answer?;
+                Ok(Summary { finding: summarize(&items), items })
+            }
+        }
+    };
+    in_time(&format!("the {kind}"), request).await.unwrap_or_else(|failure| {
+        check.failed(Level::Error, &failure, "run `mezzo doctor` on the scheduler's machine").into()
+    })
+}

@@ -1,0 +1,152 @@
+//! `mezzo volumes`: lists and removes persistent and named volumes.
+
+use mezzo_sdk::Agent;
+use mezzo_sdk::v1::agent::StoredVolume;
+use mezzo_sdk::v1::{AgentId, AgentInfo, Resource};
+use serde::Serialize;
+
+use crate::arguments::Global;
+use crate::client::agent_calls::Agents;
+use crate::client::find;
+use crate::output::failure::{Failure, note};
+use crate::output::{self, Row};
+use crate::task::usage::amount::{absent, bytes};
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct VolumesArguments {
+    /// Use only this agent, given by its host or its id [default: all connected agents]
+    #[arg(long, global = true)]
+    agent: Option<String>,
+
+    /// Use only the volumes of this role.
+    #[arg(long, global = true)]
+    role: Option<String>,
+
+    /// Use only the volumes of this kind.
+    #[arg(long, global = true, value_parser = ["persistent", "named"])]
+    kind: Option<String>,
+
+    #[command(subcommand)]
+    command: Option<VolumesCommand>,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum VolumesCommand {
+    /// List the volumes with their owner, size and usage (the default).
+    #[command(alias = "list")]
+    Ls,
+    /// Delete a volume that no task uses, with all its data.
+    #[command(alias = "remove")]
+    Rm {
+        /// Name or persistence id of the volume.
+        volume: String,
+    },
+}
+
+pub(crate) async fn volumes(global: &Global, arguments: VolumesArguments) -> Result<(), Failure> {
+    let VolumesArguments { agent, role, kind, command } = arguments;
+    let fetch_rows = async |agent: Agent, info: &AgentInfo| {
+        Ok(Vec::from_iter(
+            agent.volumes().await?.into_iter().map(|volume| VolumeRow::new(volume, info)),
+        ))
+    };
+    let mut outcomes =
+        Agents { global, agent_filter: agent.as_deref() }.for_each_agent(fetch_rows).await?;
+    let mut rows = Vec::from_iter(outcomes.results.drain(..).flatten());
+    rows.retain(|row| role.as_ref().is_none_or(|role| row.role == *role));
+    rows.retain(|row| kind.as_ref().is_none_or(|kind| row.kind == kind));
+    rows.sort_by(|a, b| (&a.name, &a.role, &a.agent).cmp(&(&b.name, &b.role, &b.agent)));
+    match command.unwrap_or(VolumesCommand::Ls) {
+        VolumesCommand::Ls => output::print(global.output, &rows).and(outcomes.check()),
+        VolumesCommand::Rm { volume } => {
+            // An agent that did not answer may have the volume that is meant.
+            outcomes
+                .check()
+                .map_err(|failure| failure.hint("name the volume's agent with --agent"))?;
+            remove(global, only_volume(&rows, &volume)?).await
+        }
+    }
+}
+
+/// Finds a volume by name. Refuses to guess, because a removal cannot be undone.
+fn only_volume<'a>(rows: &'a [VolumeRow], name: &str) -> Result<&'a VolumeRow, Failure> {
+    match Vec::from_iter(rows.iter().filter(|row| row.name == name)).as_slice() {
+        [] => Err(Failure::new(format!("found no volume {name:?}"))
+            .hint("`mezzo volumes` lists the volumes")),
+        [only] => Ok(only),
+        several => Err(Failure::new(format!("{} volumes have the name {name:?}", several.len()))
+            .hint("choose a volume with --agent, --role or --kind")),
+    }
+}
+
+async fn remove(global: &Global, volume: &VolumeRow) -> Result<(), Failure> {
+    let VolumeRow { name, role, agent: host, .. } = volume;
+    let (master, agent_id) = (global.connect().await?, AgentId { value: volume.agent_id.clone() });
+    if let Some(resource) = volume.resource.clone() {
+        master.destroy_volumes(agent_id, [resource]).await?;
+        note(&format!("{host}: removing {name}; its space stays reserved for role {role}"));
+    } else {
+        let agent = master.agent(&find::agent(&master, &agent_id).await?).await?;
+        agent.remove_named_volume(role, name).await?;
+        note(&format!("{host}: removed {name}"));
+    }
+    Ok(())
+}
+
+/// The JSON form of a volume.
+#[derive(Debug, Serialize)]
+struct VolumeRow {
+    name: String,
+    /// `persistent` or `named`.
+    kind: &'static str,
+    role: String,
+    /// The creator of a persistent volume.
+    principal: Option<String>,
+    agent_id: String,
+    agent: String,
+    /// Null for a named volume, which has no limit.
+    size_bytes: Option<u64>,
+    used_bytes: Option<u64>,
+    in_use: bool,
+    #[serde(skip)]
+    resource: Option<Resource>,
+}
+
+impl VolumeRow {
+    fn new(volume: StoredVolume, agent: &AgentInfo) -> Self {
+        let StoredVolume { role, name, resource, used_bytes, in_use } = volume;
+        let persistence =
+            resource.as_ref().and_then(|resource| resource.disk.as_ref()?.persistence.as_ref());
+        let size_mb = resource.as_ref().and_then(|resource| resource.scalar);
+        VolumeRow {
+            name,
+            kind: if resource.is_some() { "persistent" } else { "named" },
+            role,
+            principal: persistence.and_then(|persistence| persistence.principal.clone()),
+            agent_id: agent.id.clone().unwrap_or_default().value,
+            agent: agent.hostname.clone(),
+            size_bytes: size_mb.map(|size| (size.value * f64::from(1 << 20)) as u64),
+            used_bytes,
+            in_use,
+            resource,
+        }
+    }
+}
+
+impl Row for VolumeRow {
+    const HEADINGS: &'static [&'static str] =
+        &["VOLUME", "KIND", "ROLE", "CREATOR", "AGENT", "SIZE", "USED", "STATE"];
+
+    fn cells(&self) -> Vec<String> {
+        vec![
+            self.name.clone(),
+            self.kind.to_owned(),
+            self.role.clone(),
+            self.principal.clone().unwrap_or_else(absent),
+            self.agent.clone(),
+            self.size_bytes.map_or_else(absent, bytes),
+            self.used_bytes.map_or_else(absent, bytes),
+            if self.in_use { "in use" } else { "unused" }.to_owned(),
+        ]
+    }
+}

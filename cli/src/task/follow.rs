@@ -1,0 +1,141 @@
+//! Copying a file of a sandbox as it grows, across restarts of the agent.
+
+use std::time::Duration;
+
+use mezzo_sdk::v1::master::response::get_agents;
+use mezzo_sdk::{Agent, FileRequest, Master, OperatorError};
+use tokio::io::{AsyncWrite, AsyncWriteExt};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep};
+
+use crate::output::failure::warn;
+use crate::task::gaps::Cursor;
+
+/// Pause between attempts to reach an unavailable agent, for example during its restart.
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+/// Time to wait for an unavailable agent: `RETRY_TIMEOUT_AFTER_END` once the task has ended, `RETRY_TIMEOUT` while it runs.
+const RETRY_TIMEOUT_AFTER_END: Duration = Duration::from_secs(10);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(600);
+/// Maximum number of consecutive connection attempts that the agent may reject as unauthenticated. Each attempt uses a
+/// new access token from the master. Retrying helps, because an agent that has just registered may briefly reject
+/// tokens.
+const TOKEN_ATTEMPTS_MAX: u32 = 10;
+/// Time that an agent must be unavailable before a warning is printed. A normal agent restart is shorter, so it causes
+/// no warning.
+const WARN_AFTER: Duration = Duration::from_secs(10);
+
+/// The reason why copying a file from a task's sandbox stopped before the end.
+#[derive(Debug)]
+pub(crate) enum CopyError {
+    /// The output pipe was closed.
+    ReaderGone,
+    /// Writing to the destination of the copy failed.
+    Write(std::io::Error),
+    /// The agent refused the request or was unavailable for too long.
+    Read(String),
+    /// The file or its sandbox does not exist.
+    Missing(String),
+}
+
+impl From<std::io::Error> for CopyError {
+    fn from(error: std::io::Error) -> Self {
+        match error.kind() {
+            std::io::ErrorKind::BrokenPipe => CopyError::ReaderGone,
+            _ => CopyError::Write(error),
+        }
+    }
+}
+
+/// A file to copy and the agent to copy it from.
+#[derive(Debug, Clone)]
+pub(crate) struct Source {
+    /// Client for the master, which relays the calls to the agent.
+    pub(crate) master: Master,
+    pub(crate) agent: get_agents::Agent,
+    /// The offset must not be negative.
+    pub(crate) request: FileRequest,
+}
+
+/// Copies a file until the task has ended and all data is read. `task_ended` becomes true when the task ends.
+/// Warns of each gap.
+pub(crate) async fn copy(
+    source: Source,
+    mut sink: impl AsyncWrite + Unpin,
+    task_ended: watch::Receiver<bool>,
+) -> Result<(), CopyError> {
+    let mut cursor = Cursor::at(u64::try_from(source.request.offset).unwrap_or(0));
+    let mut retry = RetryState::default();
+    loop {
+        let failure = match source.master.agent(&source.agent).await {
+            Err(error) => error,
+            Ok(agent) => {
+                match read(&agent, &source.request, &mut cursor, &mut retry, &mut sink).await {
+                    Ok(()) => return Ok(()),
+                    Err(ReadError::Copy(error)) => return Err(error),
+                    Err(ReadError::Operator(error)) if error.is_not_found() => {
+                        return Err(CopyError::Missing(error.to_string()));
+                    }
+                    Err(ReadError::Operator(error)) => error,
+                }
+            }
+        };
+        retry.rejected_tokens =
+            if failure.is_unauthenticated() { retry.rejected_tokens + 1 } else { 0 };
+        // Retry only errors that may be temporary. "Not found" is such an error: the master returns it for a restarting
+        // agent until the agent has registered again.
+        let is_transient = failure.is_lost()
+            || failure.is_not_found()
+            || (1..TOKEN_ATTEMPTS_MAX).contains(&retry.rejected_tokens);
+        let timeout = if *task_ended.borrow() { RETRY_TIMEOUT_AFTER_END } else { RETRY_TIMEOUT };
+        let unavailable_for = retry.unavailable_since.get_or_insert_with(Instant::now).elapsed();
+        if !is_transient || unavailable_for >= timeout {
+            return Err(CopyError::Read(failure.to_string()));
+        }
+        if unavailable_for >= WARN_AFTER && !std::mem::replace(&mut retry.has_warned, true) {
+            let minutes = RETRY_TIMEOUT.as_secs() / 60;
+            warn(&format!("{failure}; retrying for {minutes} minutes"));
+        }
+        sleep(RETRY_PAUSE).await;
+    }
+}
+
+/// Retry state while the agent is unavailable.
+#[derive(Default)]
+struct RetryState {
+    unavailable_since: Option<Instant>,
+    has_warned: bool,
+    /// Number of consecutive connection attempts in which the agent rejected the access token.
+    rejected_tokens: u32,
+}
+
+enum ReadError {
+    Operator(OperatorError),
+    Copy(CopyError),
+}
+
+/// Copies the file from the agent to `sink`. Advances `cursor`, so that a retry resumes where this call stopped.
+async fn read(
+    agent: &Agent,
+    request: &FileRequest,
+    cursor: &mut Cursor,
+    retry: &mut RetryState,
+    sink: &mut (impl AsyncWrite + Unpin),
+) -> Result<(), ReadError> {
+    let offset = i64::try_from(cursor.offset()).unwrap_or(i64::MAX);
+    let rest = FileRequest { offset, ..request.clone() };
+    let mut reader = agent.read_file(rest).await.map_err(ReadError::Operator)?;
+    *retry = RetryState::default();
+    while let Some(chunk) = reader.next().await.map_err(ReadError::Operator)? {
+        for gap in cursor.advance(&chunk) {
+            warn(&format!("{} of task {}: {gap}", request.path, request.task_id.value));
+        }
+        write(sink, &chunk.data).await.map_err(ReadError::Copy)?;
+    }
+    Ok(())
+}
+
+async fn write(sink: &mut (impl AsyncWrite + Unpin), data: &[u8]) -> Result<(), CopyError> {
+    sink.write_all(data).await?;
+    Ok(sink.flush().await?)
+}

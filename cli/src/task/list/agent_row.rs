@@ -1,0 +1,287 @@
+//! A line of `mezzo agents`.
+
+use mezzo_sdk::v1::master::response::get_agents::{Agent, Away};
+use mezzo_sdk::v1::{AgentInfo, DrainState, TimeInfo};
+use mezzo_types::AgentProblems;
+use serde::Serialize;
+
+use crate::client::conditions::{Condition, Suspect};
+use crate::output::{Row, quantity};
+use crate::task::list::amount;
+
+/// The JSON form of an agent. Times are seconds since 1970.
+#[derive(Debug, Serialize)]
+pub(crate) struct AgentRow {
+    agent_id: String,
+    hostname: String,
+    port: i32,
+    /// True if the leader could not connect to `port` when the agent registered.
+    port_blocked: bool,
+    /// One of:
+    ///
+    /// - `active`: connected and accepting tasks
+    /// - `deactivated`: connected, but an operator stopped its offers
+    /// - `draining`, `drained`: its tasks are being moved or killed, or were killed, at an operator's request
+    /// - `shutting_down`: its machine has announced a shutdown or reboot
+    /// - `suspect`: has stopped answering, so the states of its tasks are unknown
+    /// - `disconnected`: not connected, but expected to return
+    /// - `recovering`: in the registry, but not re-registered since the last failover
+    /// - `unreachable`: unresponsive or disconnected for too long; may still return
+    /// - `gone`: marked gone by an operator; not allowed to register again
+    state: &'static str,
+    /// For a suspect agent: `machine`, `daemon` or `shutdown`.
+    cause: Option<&'static str>,
+    problems: Vec<Problem>,
+    /// Time at which the state was entered, if the master reports it. For a suspect agent, the time of its last answer.
+    since: Option<f64>,
+    version: Option<String>,
+    registered: Option<f64>,
+    cpus: f64,
+    cpus_allocated: f64,
+    cpus_offered: f64,
+    mem_mb: f64,
+    mem_mb_allocated: f64,
+    mem_mb_offered: f64,
+    disk_mb: f64,
+    disk_mb_allocated: f64,
+    disk_mb_offered: f64,
+    ports: String,
+    ports_allocated: String,
+    /// The resources that the agent can lend. The amounts above exclude them.
+    cpus_revocable: f64,
+    cpus_revocable_allocated: f64,
+    mem_mb_revocable: f64,
+    mem_mb_revocable_allocated: f64,
+
+    #[serde(skip)]
+    age_seconds: Option<f64>,
+}
+
+/// A fault that an agent reports about its machine.
+#[derive(Debug, Serialize)]
+struct Problem {
+    summary: String,
+    /// The cause and the remedy.
+    message: String,
+}
+
+impl AgentRow {
+    pub(crate) fn registered(agent: &Agent, now: f64) -> Self {
+        let state = agent_state(agent);
+        let registered = agent
+            .reregistered_time
+            .as_ref()
+            .or(agent.registered_time.as_ref())
+            .map(|time| seconds(*time));
+        let since = agent.disconnected_time.map(seconds).or(registered);
+        let (total, pool) = &quantity::split_revocable(&agent.total_resources);
+        let (allocated, lent) = &quantity::split_revocable(&agent.allocated_resources);
+        let (offered, _) = &quantity::split_revocable(&agent.offered_resources);
+        AgentRow {
+            port_blocked: agent.port_blocked(),
+            state,
+            since,
+            version: Some(agent.version.clone()).filter(|version| !version.is_empty()),
+            registered,
+            cpus: quantity::scalar(total, "cpus"),
+            cpus_allocated: quantity::scalar(allocated, "cpus"),
+            cpus_offered: quantity::scalar(offered, "cpus"),
+            mem_mb: quantity::scalar(total, "mem"),
+            mem_mb_allocated: quantity::scalar(allocated, "mem"),
+            mem_mb_offered: quantity::scalar(offered, "mem"),
+            disk_mb: quantity::scalar(total, "disk"),
+            disk_mb_allocated: quantity::scalar(allocated, "disk"),
+            disk_mb_offered: quantity::scalar(offered, "disk"),
+            ports: quantity::ports(total),
+            ports_allocated: quantity::ports(allocated),
+            cpus_revocable: quantity::scalar(pool, "cpus"),
+            cpus_revocable_allocated: quantity::scalar(lent, "cpus"),
+            mem_mb_revocable: quantity::scalar(pool, "mem"),
+            mem_mb_revocable_allocated: quantity::scalar(lent, "mem"),
+            age_seconds: since.map(|since| now - since),
+            ..AgentRow::recovered(&agent.agent_info)
+        }
+    }
+
+    pub(crate) fn recovered(info: &AgentInfo) -> Self {
+        AgentRow {
+            agent_id: info.id.as_ref().map(|id| id.value.clone()).unwrap_or_default(),
+            hostname: info.hostname.clone(),
+            port: info.port(),
+            port_blocked: false,
+            state: "recovering",
+            cause: None,
+            problems: Vec::new(),
+            since: None,
+            version: None,
+            registered: None,
+            cpus: quantity::scalar(&info.resources, "cpus"),
+            cpus_allocated: 0.0,
+            cpus_offered: 0.0,
+            mem_mb: quantity::scalar(&info.resources, "mem"),
+            mem_mb_allocated: 0.0,
+            mem_mb_offered: 0.0,
+            disk_mb: quantity::scalar(&info.resources, "disk"),
+            disk_mb_allocated: 0.0,
+            disk_mb_offered: 0.0,
+            ports: quantity::ports(&info.resources),
+            ports_allocated: String::new(),
+            cpus_revocable: 0.0,
+            cpus_revocable_allocated: 0.0,
+            mem_mb_revocable: 0.0,
+            mem_mb_revocable_allocated: 0.0,
+            age_seconds: None,
+        }
+    }
+
+    /// Builds the row of an unreachable or gone agent.
+    pub(crate) fn unreachable_or_gone(agent: &Away, state: &'static str, now: f64) -> Self {
+        let since = agent.since.map(seconds);
+        let age_seconds = since.map(|since| now - since);
+        AgentRow { state, since, age_seconds, ..AgentRow::recovered(&agent.agent_info) }
+    }
+
+    /// Replaces the state with the agent's condition, which is more urgent than a drain or a lost connection.
+    pub(crate) fn with_condition(self, condition: Option<Condition<'_>>, now: f64) -> Self {
+        match condition {
+            Some(Condition::Suspect(Suspect { silence, cause, .. })) => AgentRow {
+                state: "suspect",
+                cause: Some(cause.name()),
+                since: Some(silence.since),
+                age_seconds: Some(now - silence.since),
+                ..self
+            },
+            Some(Condition::ShuttingDown) => {
+                AgentRow { state: "shutting_down", since: None, age_seconds: None, ..self }
+            }
+            None => self,
+        }
+    }
+
+    pub(crate) fn with_problems(self, problems: &AgentProblems) -> Self {
+        let problems = problems.iter().map(|(kind, message)| Problem {
+            summary: kind.to_string(),
+            message: message.to_owned(),
+        });
+        AgentRow { problems: problems.collect(), ..self }
+    }
+
+    pub(crate) fn sort_key(&self) -> (&str, i32) {
+        (&self.hostname, self.port)
+    }
+}
+
+/// Returns the state of a registered agent, without regard to its [`Condition`].
+pub(crate) fn agent_state(agent: &Agent) -> &'static str {
+    let drain = agent.drain_info.as_ref().map(|info| info.state());
+    if drain == Some(DrainState::Draining) {
+        "draining"
+    } else if drain == Some(DrainState::Drained) {
+        "drained"
+    } else if agent.deactivated == Some(true) {
+        "deactivated"
+    } else if agent.active {
+        "active"
+    } else {
+        "disconnected"
+    }
+}
+
+/// Converts a time to seconds since 1970.
+pub(crate) fn seconds(time: TimeInfo) -> f64 {
+    time.nanoseconds as f64 / 1e9
+}
+
+impl Row for AgentRow {
+    const HEADINGS: &'static [&'static str] =
+        &["AGENT", "HOST", "STATE", "SINCE", "CPUS", "MEM", "DISK", "PORTS", "LENT", "PROBLEMS"];
+    const OPTIONAL_HEADINGS: &'static [&'static str] = &["LENT", "PROBLEMS"];
+
+    fn cells(&self) -> Vec<String> {
+        let usage = |used: f64, total: f64| format!("{} of {}", amount(used), amount(total));
+        vec![
+            self.agent_id.clone(),
+            format!("{}:{}", self.hostname, self.port),
+            match self.cause {
+                Some(cause) => format!("{} ({cause})", self.state),
+                None => self.state.replace('_', " "),
+            },
+            self.age_seconds.map_or_else(|| "-".to_owned(), quantity::age),
+            usage(self.cpus_allocated, self.cpus),
+            format!("{} MB", usage(self.mem_mb_allocated, self.mem_mb)),
+            format!("{} MB", usage(self.disk_mb_allocated, self.disk_mb)),
+            self.ports.clone(),
+            match self.cpus_revocable + self.mem_mb_revocable > 0.0 {
+                true => format!(
+                    "{} CPUs, {} MB",
+                    usage(self.cpus_revocable_allocated, self.cpus_revocable),
+                    usage(self.mem_mb_revocable_allocated, self.mem_mb_revocable)
+                ),
+                false => String::new(),
+            },
+            Vec::from_iter(self.problems.iter().map(|problem| problem.summary.as_str())).join("; "),
+        ]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mezzo_sdk::v1;
+
+    use super::*;
+
+    fn cpus(value: f64) -> v1::Resource {
+        v1::Resource {
+            name: "cpus".to_owned(),
+            scalar: Some(v1::value::Scalar { value }),
+            ..Default::default()
+        }
+    }
+
+    fn agent() -> Agent {
+        Agent {
+            agent_info: AgentInfo {
+                hostname: "node1".to_owned(),
+                id: Some(v1::AgentId { value: "a-1".to_owned() }),
+                ..Default::default()
+            },
+            active: true,
+            version: "1.11.0".to_owned(),
+            registered_time: Some(v1::TimeInfo { nanoseconds: 5_000_000_000 }),
+            total_resources: vec![cpus(4.0)],
+            allocated_resources: vec![cpus(0.5)],
+            ..Default::default()
+        }
+    }
+
+    #[test]
+    fn shows_active_agent() {
+        let row = AgentRow::registered(&agent(), 17.0);
+        let cells = row.cells();
+        assert_eq!(cells.len(), AgentRow::HEADINGS.len());
+        assert_eq!(&cells[..5], ["a-1", "node1:5051", "active", "12s", "0.5 of 4"]);
+        let json = serde_json::to_value(&row).expect("json");
+        assert_eq!((&json["cpus"], &json["cpus_allocated"]), (&4.0.into(), &0.5.into()));
+        assert_eq!(json["registered"], 5.0);
+    }
+
+    #[test]
+    fn derives_agent_state() {
+        let deactivated = Agent { deactivated: Some(true), ..agent() };
+        assert_eq!(AgentRow::registered(&deactivated, 0.0).state, "deactivated");
+        for (state, name) in [(DrainState::Draining, "draining"), (DrainState::Drained, "drained")]
+        {
+            let info = v1::DrainInfo { state: state as i32, config: v1::DrainConfig::default() };
+            let drained = Agent { drain_info: Some(info), ..deactivated.clone() };
+            assert_eq!(AgentRow::registered(&drained, 0.0).state, name);
+        }
+        let disconnected_time = Some(v1::TimeInfo { nanoseconds: 9_000_000_000 });
+        let disconnected = Agent { active: false, disconnected_time, ..agent() };
+        let row = AgentRow::registered(&disconnected, 10.0);
+        assert_eq!((row.state, row.since, row.age_seconds), ("disconnected", Some(9.0), Some(1.0)));
+        let unreachable = Away { agent_info: agent().agent_info, since: disconnected_time };
+        let row = AgentRow::unreachable_or_gone(&unreachable, "unreachable", 10.0);
+        assert_eq!((row.state, row.since, row.age_seconds), ("unreachable", Some(9.0), Some(1.0)));
+        assert_eq!(AgentRow::recovered(&agent().agent_info).state, "recovering");
+    }
+}

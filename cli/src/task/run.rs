@@ -1,0 +1,118 @@
+//! `mezzo run`: a framework that runs one or more instances of a command and waits for them.
+//!
+//! - `arguments`: the flags, and the tasks built from them
+//! - `health`: the health check flags
+//! - `network`: the network flags
+//! - `placement`: the flags that choose agents
+//! - `problems`: avoids agents with a broken network or a full disk
+//! - `batch`: the state of each task (no I/O)
+//! - `demand`: tells the master which task waits
+//! - `gang`: launches all instances together
+//! - `ending`: exit codes and failure messages (no I/O)
+//! - `summary`: the result of several instances (no I/O)
+//! - `input`: the task's standard input and terminal
+//! - `output`: streaming of the task's output
+//! - `runner`: the event loop that talks to the master
+
+mod arguments;
+mod batch;
+mod container;
+mod demand;
+mod disk;
+mod ending;
+mod gang;
+mod health;
+mod input;
+mod network;
+mod output;
+mod placement;
+mod problems;
+mod runner;
+mod summary;
+
+use std::time::Duration;
+
+use mezzo_sdk::v1::framework_info::capability::Type as Capability;
+use mezzo_sdk::{Framework, Scheduler, is_terminal};
+
+use crate::arguments::Global;
+use crate::output::failure::Failure;
+use crate::platform;
+use crate::platform::interrupt::Interrupts;
+use crate::task::instances;
+use crate::task::run::batch::Batch;
+use crate::task::run::runner::Runner;
+
+pub(crate) use crate::task::run::arguments::{
+    DEFAULT_CPUS, RunArguments, parse_memory, parse_variable,
+};
+pub(crate) use crate::task::run::container::parse_option as parse_docker_option;
+pub(crate) use crate::task::run::ending::failure_message;
+pub(crate) use crate::task::run::health::{HealthArguments, parse_duration_or_zero};
+pub(crate) use crate::task::run::network::parse_port as parse_published_port;
+
+/// Failover timeout: tasks keep running this long after `mezzo run` crashes or loses its connection.
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Failover timeout with `--detach`. No scheduler reconnects, so this is the maximum lifetime of the tasks.
+const DETACHED_FAILOVER_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3600);
+
+/// Runs the tasks and returns the exit code of `mezzo run`.
+pub(crate) async fn run(global: &Global, arguments: RunArguments) -> Result<u8, Failure> {
+    // Install the handlers first, so that Ctrl-C during startup cannot leave a framework behind.
+    let interrupts = Interrupts::listen()?;
+    let (user, role) = (arguments.user(global)?, arguments.role(global));
+    arguments.network.check_host_ports(global).await?;
+    let name = arguments.name();
+    let framework = Framework::new(format!("mezzo run {name}"), user)
+        .roles([role])
+        .label(instances::COUNT_LABEL, arguments.instances.to_string())
+        .hostname(platform::hostname().unwrap_or_else(|| "localhost".to_owned()));
+    // The master offers agents that have GPUs only to frameworks with the GPU_RESOURCES capability. Declare it only if
+    // the tasks need GPUs.
+    let framework = match arguments.gpus {
+        0 => framework,
+        _ => framework.capability(Capability::GpuResources),
+    };
+    let framework = gang::declare(framework, &arguments)?;
+    let framework = if arguments.detach {
+        framework
+            .failover_timeout(DETACHED_FAILOVER_TIMEOUT)
+            // Opt out of TASK_KILLING updates. After `mezzo run` detaches, no scheduler acknowledges updates, and an
+            // unacknowledged TASK_KILLING would delay TASK_KILLED.
+            .without_capability(Capability::TaskKillingState)
+    } else {
+        framework.failover_timeout(FAILOVER_TIMEOUT)
+    };
+    let constraints = arguments.placement.constraints(global).await?;
+    arguments.placement.warn_about_volumes(global, &arguments.container.volume_names()).await?;
+    let batch = Batch::new(arguments.tasks(), role, constraints)
+        .with_custom_resources(&arguments.resources);
+    if arguments.name.is_some() {
+        check_names(global, &batch).await?;
+    }
+    let framework = if arguments.revocable {
+        framework.capability(Capability::RevocableResources)
+    } else {
+        framework
+    };
+    let scheduler = Scheduler::new(&global.master, framework.clone()).identity(global.identity()?);
+    let (calls, events) = scheduler.watch_agent_conditions().start().await?;
+    Runner::new(global, &arguments, framework, calls, events, interrupts, batch).run().await
+}
+
+/// Rejects ids that an active task already uses, because `mezzo kill` and `mezzo logs` could not tell the tasks
+/// apart.
+async fn check_names(global: &Global, batch: &Batch) -> Result<(), Failure> {
+    // Skip the check if listing fails: the user may be allowed to launch tasks but not to list them.
+    let Ok(tasks) = global.connect().await?.tasks().await else { return Ok(()) };
+    let conflicting_task = tasks
+        .tasks
+        .iter()
+        .find(|task| !is_terminal(task.state()) && batch.contains(&task.task_id.value));
+    match conflicting_task.map(|task| &task.task_id.value) {
+        None => Ok(()),
+        Some(id) => Err(Failure::new(format!("a task with the id {id:?} is already running"))
+            .hint(format!("choose another --name, or stop that task with `mezzo kill {id}`"))),
+    }
+}

@@ -1,0 +1,163 @@
+//! The network, the published ports and the bandwidth limits of `mezzo run`.
+
+use std::net::IpAddr;
+use std::num::NonZeroU16;
+
+use mezzo_sdk::{Port, Task, v1};
+use mezzo_types::PortMapping;
+
+use crate::arguments::Global;
+use crate::output::failure::Failure;
+use crate::output::quantity::{self, parse_amount};
+
+#[derive(Debug, clap::Args)]
+#[command(next_help_heading = "Network")]
+pub(crate) struct NetworkArguments {
+    /// Network to join: host, none, bridge, or the name of a CNI network [default: host; with --publish, bridge]
+    #[arg(long, alias = "net", value_name = "NAME")]
+    network: Option<String>,
+
+    /// Make a port of the task reachable on the agent's machine; may be repeated. Without HOSTPORT, the task gets any
+    /// free port, which `mezzo ps` shows. With IP, the port is open on only that address, as in 127.0.0.1:8000:80 or
+    /// 127.0.0.1::80.
+    #[arg(short, long, value_name = "[[IP:]HOSTPORT:]PORT[/udp]", value_parser = parse_port)]
+    publish: Vec<Port>,
+
+    /// Bandwidth limit for the traffic to each instance, such as 100Mbit. Needs the bridge or a CNI network.
+    #[arg(long, value_name = "RATE", value_parser = parse_rate)]
+    ingress_limit: Option<u64>,
+
+    /// Bandwidth limit for the traffic from each instance, such as 100Mbit. Needs the bridge or a CNI network.
+    #[arg(long, value_name = "RATE", value_parser = parse_rate)]
+    egress_limit: Option<u64>,
+}
+
+impl NetworkArguments {
+    /// Adds the network settings to a task.
+    pub(crate) fn apply(&self, task: Task) -> Task {
+        let mut task = self.publish.iter().copied().fold(task, Task::publish);
+        if let Some(name) = &self.network {
+            task = task.network(name);
+        }
+        if let Some(limit) = self.ingress_limit {
+            task = task.ingress_limit(limit);
+        }
+        if let Some(limit) = self.egress_limit {
+            task = task.egress_limit(limit);
+        }
+        task
+    }
+
+    pub(crate) fn published_ports(&self) -> usize {
+        self.publish.len()
+    }
+
+    /// Fails if no agent has a requested host port among its resources, because the task would wait forever.
+    pub(crate) async fn check_host_ports(&self, global: &Global) -> Result<(), Failure> {
+        let wanted = Vec::from_iter(self.publish.iter().filter_map(Port::host_port));
+        if wanted.is_empty() {
+            return Ok(());
+        }
+        // Skip the check if listing fails: the user may be allowed to launch tasks but not to list agents.
+        let Ok(list) = global.connect().await?.agents().await else { return Ok(()) };
+        let connected = list.agents.iter().map(|agent| &agent.agent_info);
+        let agents = Vec::from_iter(connected.chain(&list.recovered_agents));
+        let missing =
+            wanted.into_iter().find(|&port| !agents.iter().any(|agent| has_port(agent, port)));
+        let Some((port, example)) = missing.zip(agents.first()) else { return Ok(()) };
+        let (hostname, ports) = (&example.hostname, quantity::ports(&example.resources));
+        let message =
+            format!("no agent offers host port {port}; {hostname} offers the ports [{ports}]");
+        Err(Failure::new(message).hint(format!(
+            "choose an offered port, use `-p PORT` or `-p IP::PORT` to get any free port, or add \
+             port {port} to an agent's --resources"
+        )))
+    }
+}
+
+fn has_port(agent: &v1::AgentInfo, port: u16) -> bool {
+    let ports = agent.resources.iter().filter(|resource| resource.name == "ports");
+    let mut ranges = ports.flat_map(|resource| &resource.ranges).flat_map(|ranges| &ranges.range);
+    ranges.any(|range| (range.begin..=range.end).contains(&u64::from(port)))
+}
+
+pub(crate) fn parse_port(text: &str) -> Result<Port, String> {
+    let number = |text: &str| {
+        text.parse().map(NonZeroU16::get).map_err(|_| {
+            format!("'{text}' is not a port; use numbers from 1 to 65535, for example 8000:80")
+        })
+    };
+    let (numbers, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
+    let port = match protocol {
+        "tcp" => Port::tcp,
+        "udp" => Port::udp,
+        _ => return Err(format!("unknown protocol '{protocol}'; use tcp or udp")),
+    };
+    let Some((host, container)) = numbers.rsplit_once(':') else {
+        return Ok(port(number(numbers)?));
+    };
+    let port = port(number(container)?);
+    match host.rsplit_once(':') {
+        Some((address, "")) => Ok(port.on_address(parse_host_ip(address)?)),
+        Some((address, host)) => {
+            Ok(port.on_address(parse_host_ip(address)?).on_host(number(host)?))
+        }
+        None if host.contains('.') => Err(format!(
+            "use {host}:HOSTPORT:{container}, or {host}::{container} for any host port"
+        )),
+        None => Ok(port.on_host(number(host)?)),
+    }
+}
+
+/// Parses an IPv4 address, or an IPv6 address in brackets.
+fn parse_host_ip(text: &str) -> Result<IpAddr, String> {
+    let address = match text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
+        Some(inside) => inside.parse().map(IpAddr::V6),
+        None => text.parse().map(IpAddr::V4),
+    };
+    let address = address.map_err(|_| {
+        format!(
+            "'{text}' is not an IP address; use for example 127.0.0.1:8000:80 or [fd00::1]:8000:80"
+        )
+    })?;
+    PortMapping::check_host_ip(address).map_err(|error| error.to_string())?;
+    Ok(address)
+}
+
+/// Parses a rate such as `1.5Mbit` into bits per second. The unit is required, because `M` alone could mean bytes.
+fn parse_rate(text: &str) -> Result<u64, String> {
+    let text = text.strip_suffix("/s").unwrap_or(text);
+    let number = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
+    let factor = match text[number.len()..].to_ascii_lowercase().as_str() {
+        "kbit" => 1e3,
+        "mbit" => 1e6,
+        "gbit" => 1e9,
+        _ => return Err("use the unit kbit, Mbit or Gbit, as in 100Mbit".to_owned()),
+    };
+    Ok((parse_amount(number.trim())? * factor).round() as u64)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parses_ports_as_docker_does() {
+        assert_eq!(parse_port("80"), Ok(Port::tcp(80)));
+        assert_eq!(parse_port("5353:53/udp"), Ok(Port::udp(53).on_host(5353)));
+        let on = |address: &str| Port::tcp(80).on_address(address.parse().unwrap());
+        assert_eq!(parse_port("127.0.0.1::80"), Ok(on("127.0.0.1")));
+        assert_eq!(parse_port("[fd00::1]:8000:80/tcp"), Ok(on("fd00::1").on_host(8000)));
+        for text in ["", "0", "70000:80", "80/sctp", "127.0.0.1:80", "fd00::1:80:80", "::80"] {
+            parse_port(text).expect_err(text);
+        }
+    }
+
+    #[test]
+    fn rate_needs_a_unit_of_bits() {
+        assert_eq!(parse_rate("1.5Mbit/s"), Ok(1_500_000));
+        for text in ["10", "10M", "10MB", "0kbit"] {
+            parse_rate(text).expect_err(text);
+        }
+    }
+}

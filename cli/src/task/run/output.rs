@@ -1,0 +1,117 @@
+//! Streams the task's output in a run with a single instance.
+
+use std::time::Duration;
+
+use mezzo_sdk::{FileRequest, v1};
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use crate::arguments::Global;
+use crate::client::find;
+use crate::output::failure::{Failure, warn};
+use crate::platform;
+use crate::task::follow::{self, CopyError, Source};
+
+/// Time to wait for the remaining output after the task has ended.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Streams the task's `stdout` and `stderr` from its agent in the background.
+#[derive(Debug)]
+pub(crate) struct Output {
+    /// One Tokio task per file; each returns whether its copy is complete.
+    copies: JoinSet<bool>,
+    ended_sender: watch::Sender<bool>,
+    reader_gone: mpsc::Receiver<()>,
+}
+
+impl Output {
+    /// Starts copying the task's stdout and stderr from its agent in the background. The files must exist only if the
+    /// task `has_run`.
+    pub(crate) fn start(
+        global: Global,
+        agent_id: v1::AgentId,
+        framework_id: v1::FrameworkId,
+        task_id: v1::TaskId,
+        has_run: bool,
+    ) -> Self {
+        let (ended_sender, ended) = watch::channel(false);
+        let (gone_sender, reader_gone) = mpsc::channel(2);
+        let mut copies = JoinSet::new();
+        for path in ["stdout", "stderr"] {
+            let request = FileRequest {
+                framework_id: framework_id.clone(),
+                task_id: task_id.clone(),
+                path: path.to_owned(),
+                offset: 0,
+                follow: true,
+                with_rotated: true,
+            };
+            let (global, agent_id) = (global.clone(), agent_id.clone());
+            let (ended, gone_sender) = (ended.clone(), gone_sender.clone());
+            copies.spawn(async move {
+                let copied = copy(&global, &agent_id, request, ended).await;
+                // Output that the agent no longer has is only a warning, so that a script does not repeat the task.
+                let is_complete = matches!(copied, Ok(()) | Err(CopyError::Missing(_)));
+                match copied {
+                    Ok(()) => {}
+                    Err(CopyError::Missing(_)) if !has_run => {}
+                    // Ignore a full channel. It means that the copy of the other stream (stdout or stderr) has already
+                    // reported a closed pipe, and one notification is enough.
+                    Err(CopyError::ReaderGone) => drop(gone_sender.try_send(())),
+                    Err(CopyError::Write(error)) => {
+                        warn(&format!("could not print {path}: {error}"))
+                    }
+                    Err(CopyError::Read(problem) | CopyError::Missing(problem)) => {
+                        warn(&format!("the task's {path} is missing or incomplete: {problem}"));
+                    }
+                }
+                is_complete
+            });
+        }
+        Output { copies, ended_sender, reader_gone }
+    }
+
+    /// Waits until the reader of stdout or stderr closes its pipe, which may never happen. Cancel-safe.
+    pub(crate) async fn reader_gone(&mut self) {
+        if self.reader_gone.recv().await.is_none() {
+            std::future::pending::<()>().await;
+        }
+    }
+
+    /// Waits for the last of the output of a task that has ended. Returns whether all of it was printed.
+    pub(crate) async fn finish(mut self) -> bool {
+        self.ended_sender.send_replace(true);
+        let mut is_complete = true;
+        let drained = timeout(DRAIN_TIMEOUT, async {
+            while let Some(joined) = self.copies.join_next().await {
+                is_complete &= joined.unwrap_or(false);
+            }
+        });
+        if drained.await.is_err() {
+            warn(&format!(
+                "the rest of the task's output did not arrive within {} s; `mezzo logs` may show it",
+                DRAIN_TIMEOUT.as_secs()
+            ));
+            return false;
+        }
+        is_complete
+    }
+}
+
+async fn copy(
+    global: &Global,
+    agent_id: &v1::AgentId,
+    request: FileRequest,
+    ended: watch::Receiver<bool>,
+) -> Result<(), CopyError> {
+    let lookup = async {
+        let master = global.connect().await?;
+        let agent = find::agent(&master, agent_id).await?;
+        Ok::<_, Failure>((master, agent))
+    };
+    let (master, agent) = lookup.await.map_err(|failure| CopyError::Read(failure.to_string()))?;
+    let sink = if request.path == "stderr" { platform::stderr() } else { platform::stdout() };
+    let sink = sink.map_err(CopyError::Write)?;
+    follow::copy(Source { master, agent, request }, sink, ended).await
+}

@@ -1,0 +1,117 @@
+//! Keeps the tasks of a run away from the agents whose problems would affect them.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use mezzo_sdk::Task;
+use mezzo_sdk::v1::{self, scheduler::event};
+use mezzo_toolkit::{AgentConditions, Mismatch, Statement};
+use mezzo_types::{AgentId, ContainerRequest, NetworkMode, ProblemKind};
+
+/// The agents to avoid. Clones share their state, because a callback places a gang.
+#[derive(Clone, Debug)]
+pub(crate) struct ProblemFilter(Arc<Mutex<State>>);
+
+#[derive(Debug)]
+struct State {
+    /// The network that must work.
+    network: NetworkMode,
+    conditions: AgentConditions,
+}
+
+impl ProblemFilter {
+    pub(super) fn new(task: &Task) -> Self {
+        let state = State { network: network_of(task), conditions: AgentConditions::default() };
+        ProblemFilter(Arc::new(Mutex::new(state)))
+    }
+
+    /// Applies an event. Returns whether the problems of an agent have changed.
+    pub(super) fn apply(&self, event: &event::AgentConditions) -> bool {
+        let conditions = &mut self.lock().conditions;
+        let former = conditions.apply(event);
+        conditions.have_problems_changed(&former)
+    }
+
+    /// Forgets all problems, which a master of an earlier release would never end.
+    pub(super) fn clear(&self) {
+        self.lock().conditions = AgentConditions::default();
+    }
+
+    /// Returns the problem that excludes `agent`.
+    pub(super) fn check(&self, agent: &AgentId) -> Option<Mismatch> {
+        let State { network, conditions } = &*self.lock();
+        conditions.check(agent, network)
+    }
+
+    /// Returns the problem of any excluded agent.
+    pub(super) fn example(&self) -> Option<Mismatch> {
+        let State { network, conditions } = &*self.lock();
+        let agent = conditions.excluded_agents(network).next()?;
+        conditions.check(agent, network)
+    }
+
+    /// Keeps the master from making room on the excluded agents.
+    pub(super) fn restrict(&self, statement: &mut Statement) {
+        let State { network, conditions } = &*self.lock();
+        statement.exclude_agents(conditions.excluded_agents(network));
+    }
+
+    /// Stops avoiding a broken network if all `candidates` are excluded. Returns the problem that is now tolerated.
+    pub(super) fn tolerate_network(&self, candidates: &[AgentId]) -> Option<Mismatch> {
+        let problems: Option<Vec<_>> = candidates.iter().map(|agent| self.check(agent)).collect();
+        let problem = problems?.into_iter().find(|problem| {
+            matches!(problem, Mismatch::Problem { kind: ProblemKind::Network(_), .. })
+        })?;
+        self.lock().network = NetworkMode::None;
+        Some(problem)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn network_of(task: &Task) -> NetworkMode {
+    let mut container = task.on(v1::AgentId::default(), Vec::new()).container;
+    // The mappings are not valid until the task has its host ports.
+    if let Some(container) = &mut container {
+        container.network_infos.iter_mut().for_each(|network| network.port_mappings.clear());
+        container.docker.iter_mut().for_each(|docker| docker.port_mappings.clear());
+    }
+    // The master reports an invalid container at the launch.
+    ContainerRequest::parse(container.as_ref()).map(|request| request.network).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use mezzo_sdk::Port;
+
+    use super::*;
+    use crate::client::conditions::tests::broken_bridge;
+
+    #[test]
+    fn broken_bridge_excludes_only_bridged_tasks() {
+        let task = || Task::command("t", "t").shell("x");
+        let event = event::AgentConditions { reset: None, conditions: vec![broken_bridge("a")] };
+        for (task, is_excluded) in [
+            (task(), false),
+            (task().network("none"), false),
+            (task().network("overlay").publish(Port::tcp(80)), false),
+            (task().network("bridge"), true),
+            (task().publish(Port::tcp(80)), true),
+        ] {
+            let filter = ProblemFilter::new(&task);
+            assert!(filter.apply(&event));
+            assert_eq!(filter.check(&"a".into()).is_some(), is_excluded, "{task:?}");
+            assert_eq!(filter.check(&"b".into()), None);
+        }
+    }
+
+    #[test]
+    fn broken_network_is_tolerated_only_if_no_agent_is_left() {
+        let filter = ProblemFilter::new(&Task::command("t", "t").network("bridge"));
+        filter.apply(&event::AgentConditions { reset: None, conditions: vec![broken_bridge("a")] });
+        assert_eq!(filter.tolerate_network(&["a".into(), "b".into()]), None);
+        assert!(filter.tolerate_network(&["a".into()]).is_some());
+        assert_eq!(filter.check(&"a".into()), None);
+    }
+}
