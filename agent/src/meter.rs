@@ -3,7 +3,7 @@
 mod kernel;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use mezzo_agent_accounting::{self as accounting, Feature, Status};
 use mezzo_agent_containerizer::Containerizer;
@@ -14,6 +14,7 @@ use mezzo_agent_containerizer::host::clock::Clock;
 use mezzo_proto::v1;
 use mezzo_proto::v1::agent::{Denial, FeatureOff, KernelStatistics};
 use mezzo_types::{ContainerId, FrameworkId, TaskId};
+use parking_lot::Mutex;
 
 use crate::view::View;
 
@@ -124,7 +125,7 @@ impl Meter {
     /// Blocks to read a few cgroup files per task and the eBPF maps.
     pub(crate) fn measure_all(&self) -> (Readings, Totals) {
         let Some(containers) = &self.containers else { return Default::default() };
-        let _guard = self.lock_measuring();
+        let _guard = self.measuring.lock();
         let features = Features::new(containers.features());
         let (mut kernel, totals) = containers.accounts().usage_snapshot();
         let tasks = self.view.meter_targets(None).into_iter();
@@ -144,7 +145,7 @@ impl Meter {
     /// Measures containers that need not belong to tasks. Blocks.
     pub(crate) fn measure_targets(&self, tasks: impl Iterator<Item = MeterTarget>) -> Readings {
         let Some(containers) = &self.containers else { return Readings::default() };
-        let _guard = self.lock_measuring();
+        let _guard = self.measuring.lock();
         let features = Features::new(containers.features());
         let tasks = self.measure_each(containers, tasks, &features);
         Readings { tasks, features }
@@ -154,7 +155,7 @@ impl Meter {
     /// task, oldest first.
     pub(crate) fn measure_task(&self, key: &(FrameworkId, TaskId)) -> (Readings, Vec<Denial>) {
         let Some(containers) = &self.containers else { return Default::default() };
-        let _guard = self.lock_measuring();
+        let _guard = self.measuring.lock();
         let features = Features::new(containers.features());
         let accounts = containers.accounts();
         let tasks = self.measure_each(
@@ -181,10 +182,6 @@ impl Meter {
             self.measure_container(containers, target, kernel, features)
         };
         tasks.filter_map(read).collect()
-    }
-
-    fn lock_measuring(&self) -> MutexGuard<'_, ()> {
-        self.measuring.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn measure_container(

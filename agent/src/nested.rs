@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_agent_container::{ContainerSpec, ObservedState, subcontainer_id};
@@ -23,6 +23,7 @@ use mezzo_agent_containerizer::{Containerizer, StartError};
 use mezzo_limits::Budget;
 use mezzo_proto::storage::v1::ContainerRecord;
 use mezzo_types::{ContainerId, IdSource, Principal};
+use parking_lot::Mutex;
 
 pub(crate) use self::entry::{Entry, Termination, exited, killed};
 use self::record::Records;
@@ -82,7 +83,7 @@ impl NestedContainers {
         let mut supervisors = Vec::new();
         for record in self.records.load(self.containerizer.boot_id()) {
             records.extend(record.termination.is_none().then(|| record.container.clone()));
-            let entry = self.lock().insert(record);
+            let entry = self.table.lock().insert(record);
             supervisors.push((Supervisor::new(self, &entry), entry));
         }
         let mut observed = self.containerizer.recover(records).await?;
@@ -99,7 +100,7 @@ impl NestedContainers {
 
     /// Returns an unused id for the containerizer.
     pub(crate) fn new_id(&self, parent: Option<&ContainerId>) -> ContainerId {
-        let ids = &mut self.lock().ids;
+        let ids = &mut self.table.lock().ids;
         match parent {
             Some(parent) => subcontainer_id(parent, ids.next_u64()),
             None => ids.next_uuid().to_string().into(),
@@ -107,16 +108,16 @@ impl NestedContainers {
     }
 
     pub(crate) fn get(&self, name: &str) -> Option<Arc<Entry>> {
-        self.lock().by_name.get(name).cloned()
+        self.table.lock().by_name.get(name).cloned()
     }
 
     pub(crate) fn list(&self) -> Vec<Arc<Entry>> {
-        self.lock().by_name.values().cloned().collect()
+        self.table.lock().by_name.values().cloned().collect()
     }
 
     /// Reserves the name of a container or of a session's command.
     pub(crate) fn add(&self, record: Record) -> Result<Arc<Entry>, AddError> {
-        let mut table = self.lock();
+        let mut table = self.table.lock();
         if table.by_name.contains_key(&record.name) {
             return Err(AddError::Exists(record.name));
         }
@@ -190,17 +191,13 @@ impl NestedContainers {
     }
 
     fn forget(&self, entry: &Entry) {
-        let mut table = self.lock();
+        let mut table = self.table.lock();
         // After the first call, the name may belong to another container.
         if !entry.forgotten.is_cancelled() {
             entry.forgotten.cancel();
             table.by_name.remove(&entry.record.name);
             table.budget.release(&entry.record.creator(), 1);
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Table> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -6,7 +6,7 @@ mod overview;
 mod visibility;
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::Arc;
 
 use mezzo_access::Caller;
 use mezzo_agent_containerizer::isolators::memory_bytes;
@@ -20,6 +20,7 @@ use mezzo_types::{
     ContainerId, EARLIER_STATUSES_BYTES_MAX, ExecutorId, FrameworkId, Resources, STATUSES_MAX,
     TaskId, Uuid16, is_in_pod, is_pod, status_bytes, user_of,
 };
+use parking_lot::RwLock;
 use tokio::sync::watch;
 
 use history::History;
@@ -161,7 +162,7 @@ impl ExecutorCounts {
 
 impl View {
     pub(crate) fn apply(&self, change: ViewChange) {
-        let mut state = self.state.write().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.write();
         match change {
             ViewChange::Agent(info) => state.agent = Some(info),
             ViewChange::Registered(term) => state.registered_term = term,
@@ -219,36 +220,32 @@ impl View {
         }
     }
 
-    fn read(&self) -> RwLockReadGuard<'_, State> {
-        self.state.read().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the operations whose terminal status has not been acknowledged.
     pub(crate) fn operations(&self) -> Vec<v1::Operation> {
-        self.read().operations.values().map(|operation| (**operation).clone()).collect()
+        self.state.read().operations.values().map(|operation| (**operation).clone()).collect()
     }
 
     /// Returns the active drain and its start time, in nanoseconds since the epoch.
     pub(crate) fn drain(&self) -> Option<(v1::DrainConfig, i64)> {
-        self.read().drain
+        self.state.read().drain
     }
 
     pub(crate) fn executor_container(
         &self,
         key: &(FrameworkId, ExecutorId),
     ) -> Option<ContainerId> {
-        Some(self.read().executors.get(key)?.container.clone())
+        Some(self.state.read().executors.get(key)?.container.clone())
     }
 
     /// Returns the executors that use the v0 protocol.
     pub(crate) fn v0_executors(&self) -> Vec<ExecutorView> {
-        let state = self.read();
+        let state = self.state.read();
         let executors = state.executors.values().filter(|executor| executor.upid.is_some());
         executors.map(|executor| (**executor).clone()).collect()
     }
 
     pub(crate) fn agent(&self) -> Option<v1::AgentInfo> {
-        self.read().agent.as_deref().cloned()
+        self.state.read().agent.as_deref().cloned()
     }
 
     /// Finds the latest run of a task. Without `framework`, the task id must be unique. Considers a task only if the
@@ -263,7 +260,7 @@ impl View {
         task: &TaskId,
     ) -> Result<Option<TaskLocation>, AmbiguousTaskId> {
         let viewer = self.seen_by(caller);
-        let state = self.read();
+        let state = self.state.read();
         let matches = |entry: &&Entry| {
             entry.task.task_id == *task
                 && framework.is_none_or(|wanted| entry.task.framework_id == *wanted)
@@ -296,7 +293,7 @@ impl View {
 
     /// Returns all known containers, including ended containers.
     pub(crate) fn known_containers(&self) -> Vec<KnownContainer> {
-        let state = self.read();
+        let state = self.state.read();
         let task_container = |entry: &Entry| {
             let TaskView { framework_id, container, executor_id, info, .. } = &*entry.task;
             Some(KnownContainer {
@@ -320,11 +317,11 @@ impl View {
     }
 
     pub(crate) fn tasks(&self) -> GetTasks {
-        self.read().tasks()
+        self.state.read().tasks()
     }
 
     pub(crate) fn executors(&self) -> GetExecutors {
-        let state = self.read();
+        let state = self.state.read();
         let to_proto =
             |executor: Executor| get_executors::Executor { executor_info: executor.info };
         GetExecutors {
@@ -334,13 +331,13 @@ impl View {
     }
 
     pub(crate) fn frameworks(&self) -> GetFrameworks {
-        self.read().frameworks()
+        self.state.read().frameworks()
     }
 
     /// Returns the running command tasks and executors whose resource usage can be measured. If `only` names a task,
     /// returns only the entry for that task's container.
     pub(crate) fn meter_targets(&self, only: Option<&(FrameworkId, TaskId)>) -> Vec<MeterTarget> {
-        let state = self.read();
+        let state = self.state.read();
         let Some(key) = only else {
             // A pod has no process to measure.
             let executors = state.executors.values().filter(|executor| !is_pod(&executor.info));
@@ -363,7 +360,7 @@ impl View {
     }
 
     pub(crate) fn counts(&self) -> Counts {
-        let state = self.read();
+        let state = self.state.read();
         let mut counts = Counts {
             registered: state.registered_term.is_some(),
             frameworks: state.frameworks.len(),
@@ -672,7 +669,7 @@ mod tests {
     fn limits_memory_of_earlier_statuses() {
         let view = View::default();
         put_task(&view, "f", TaskStage::Running, v1::TaskState::TaskRunning);
-        let mut task = view.read().tasks.values().next().unwrap().task.clone();
+        let mut task = view.state.read().tasks.values().next().unwrap().task.clone();
         for uuid in 0..16 {
             let status = task.status.as_mut().unwrap();
             status.uuid = Some(vec![uuid; 16].into());
@@ -726,7 +723,7 @@ mod tests {
             put_task(&view, "f", TaskStage::Ended, v1::TaskState::TaskFinished);
             view.apply(ViewChange::TaskGone("f".into(), "t".into()));
         }
-        let template = view.read().completed.iter().next().unwrap().task.clone();
+        let template = view.state.read().completed.iter().next().unwrap().task.clone();
         for id in 0..16_000 {
             let mut task = template.clone();
             (task.task_id, task.container) = (id.to_string().into(), None);

@@ -44,10 +44,11 @@ mod web;
 #[cfg(test)]
 mod tests;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use mezzo_master_core::ViewChange;
 use mezzo_types::ROLE_BYTES_MAX;
+use parking_lot::Mutex;
 
 pub(crate) use endpoints::{MasterFacts, TasksQuery};
 pub(crate) use event::heartbeat;
@@ -101,7 +102,7 @@ impl View {
     pub(crate) fn apply(&self, change: ViewChange) {
         self.settings.apply(&change);
         let has_events = {
-            let mut state = self.lock();
+            let mut state = self.state.lock();
             state.apply(change);
             !state.events.is_empty()
         };
@@ -112,24 +113,24 @@ impl View {
 
     /// Takes a snapshot of the view that omits the per-role data, which few calls need.
     pub(crate) fn snapshot(&self) -> Snapshot {
-        Snapshot::of(&self.lock(), false, &self.last_requests)
+        Snapshot::of(&self.state.lock(), false, &self.last_requests)
     }
 
     /// Takes a snapshot that includes the roles.
     pub(crate) fn snapshot_with_roles(&self) -> Snapshot {
-        Snapshot::of(&self.lock(), true, &self.last_requests)
+        Snapshot::of(&self.state.lock(), true, &self.last_requests)
     }
 
     /// Returns the cluster's total, used and offered resources.
     pub(crate) fn totals(&self) -> Totals {
-        self.lock().roles.sums.totals.clone()
+        self.state.lock().roles.sums.totals.clone()
     }
 
     /// Returns metric values for current and completed frameworks; empty if there are more than `limit` current
     /// frameworks.
     pub(crate) fn framework_figures(&self, limit: usize) -> Vec<FrameworkFigures> {
         let (frameworks, completed) = {
-            let state = self.lock();
+            let state = self.state.lock();
             (state.frameworks.clone(), state.completed.clone())
         };
         if frameworks.len() > limit {
@@ -143,7 +144,7 @@ impl View {
     /// `limit * ROLE_BYTES_MAX` bytes.
     pub(crate) fn role_figures(&self, limit: usize) -> Vec<RoleFigures> {
         let (roles, quotas) = {
-            let state = self.lock();
+            let state = self.state.lock();
             (state.roles.clone(), Arc::clone(&state.quotas))
         };
         if roles.len() > limit || roles.name_bytes() > limit.saturating_mul(ROLE_BYTES_MAX) {
@@ -172,7 +173,7 @@ impl View {
     /// Returns a framework, and its current task with this id, or else the task with this id that started last.
     fn latest_run(&self, framework: &str, id: &str) -> Option<(Arc<FrameworkEntry>, TaskEntry)> {
         let (framework, current) = {
-            let state = self.lock();
+            let state = self.state.lock();
             (Arc::clone(state.framework(framework)?), state.task(framework, id).cloned())
         };
         let task = current.or_else(|| {
@@ -180,11 +181,5 @@ impl View {
             runs.max_by(|left, right| left.start_time().total_cmp(&right.start_time())).cloned()
         })?;
         Some((framework, task))
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        // Ignore lock poisoning. The code that changes the view does not panic, and even a half-applied change would
-        // leave the view readable.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -189,19 +189,19 @@ mod tests {
         }
     }
 
-    impl LeaderMemory for std::sync::Mutex<Vec<String>> {
+    impl LeaderMemory for parking_lot::Mutex<Vec<String>> {
         fn recall(&self) -> Vec<String> {
-            self.lock().unwrap().clone()
+            self.lock().clone()
         }
 
         fn remember(&self, leader: &str) {
-            self.lock().unwrap().insert(0, leader.to_owned());
+            self.lock().insert(0, leader.to_owned());
         }
     }
 
     #[tokio::test]
     async fn memory_reorders_the_masters_but_adds_no_master() {
-        let memory = Arc::new(std::sync::Mutex::new(vec!["stranger:1".to_owned()]));
+        let memory = Arc::new(parking_lot::Mutex::new(vec!["stranger:1".to_owned()]));
         let detector = Detector::parse(ServerKind::Master, "a:1,b:1,c:1").unwrap();
         let detector = detector.with_memory(memory.clone());
         for leader in ["a:1", "c:1", "c:1", "unlisted:1"] {

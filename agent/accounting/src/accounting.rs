@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use mezzo_agent_ebpf_common::{
     Counters, Delays, DeviceKey, EVERY_TASK, PortSet, Settings, UNKNOWN_PROCESS,
 };
 use mezzo_agent_sys::bpf_link_info;
+use parking_lot::Mutex;
 use zerocopy::{FromBytes, IntoBytes};
 
 use crate::error::{AdmitError, OpenError, ReadError};
@@ -217,7 +217,7 @@ impl Accounting {
             Devices::Unguarded => &[],
             Devices::Only(devices) => devices,
         };
-        let mut keys_by_task = self.devices();
+        let mut keys_by_task = self.devices.lock();
         let keys = Vec::from_iter(granted.iter().map(|device| device.key(task.0)));
         let stale = Vec::from_iter(
             keys_by_task
@@ -254,7 +254,7 @@ impl Accounting {
     /// # Errors
     /// Fails if the map cannot be read or updated.
     pub fn reserve_daemon_ports(&self, ports: &[u16]) -> Result<(), AdmitError> {
-        let _guard = self.daemon_ports.lock().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.daemon_ports.lock();
         let mut reserved = self.maps.daemon_ports()?;
         if ports.iter().all(|port| reserved.contains(*port)) {
             return Ok(());
@@ -270,7 +270,7 @@ impl Accounting {
     pub fn remove(&self, task: TaskId) -> Result<Option<Usage>, ReadError> {
         let usage = self.usage(task)?;
         let key = task.0.as_bytes();
-        let keys = self.devices().remove(&task.0).unwrap_or_default();
+        let keys = self.devices.lock().remove(&task.0).unwrap_or_default();
         for key in keys {
             self.maps.devices.remove(key.as_bytes())?;
         }
@@ -331,7 +331,7 @@ impl Accounting {
             });
             result.map_err(|source| map.read_error(source))?;
         }
-        tasks.extend(self.devices().keys().copied().map(TaskId));
+        tasks.extend(self.devices.lock().keys().copied().map(TaskId));
         Ok(tasks.into_iter().collect())
     }
 
@@ -371,11 +371,6 @@ impl Accounting {
     /// Fails if a pin cannot be removed.
     pub fn discard(&self) -> Result<(), OpenError> {
         self.pins.remove()
-    }
-
-    fn devices(&self) -> MutexGuard<'_, HashMap<u64, Vec<DeviceKey>>> {
-        // Poisoning can be ignored: no code panics while it holds this lock.
-        self.devices.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

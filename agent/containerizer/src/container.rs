@@ -4,11 +4,12 @@ use std::collections::HashMap;
 use std::io;
 use std::os::fd::AsFd;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use mezzo_agent_container::{Namespaces, Tenant, limit_owner};
 use mezzo_agent_sys::in_mount_namespace;
 use mezzo_types::ContainerId;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::Process;
@@ -82,16 +83,16 @@ impl Containers {
     /// Adds a container, or replaces the container with the same id.
     pub(crate) fn insert(&self, container: Container) -> Arc<Container> {
         let container = Arc::new(container);
-        self.lock().insert(container.id.clone(), Arc::clone(&container));
+        self.by_id.lock().insert(container.id.clone(), Arc::clone(&container));
         container
     }
 
     pub(crate) fn get(&self, id: &ContainerId) -> Option<Arc<Container>> {
-        self.lock().get(id).cloned()
+        self.by_id.lock().get(id).cloned()
     }
 
     pub(crate) fn set_process(&self, id: &ContainerId, process: Option<Process>) {
-        if let Some(container) = self.lock().get_mut(id) {
+        if let Some(container) = self.by_id.lock().get_mut(id) {
             Arc::make_mut(container).process = process;
         }
         if process.is_some() {
@@ -105,14 +106,10 @@ impl Containers {
     }
 
     pub(crate) fn ids(&self) -> Vec<ContainerId> {
-        self.lock().keys().cloned().collect()
+        self.by_id.lock().keys().cloned().collect()
     }
 
     pub(crate) fn remove(&self, id: &ContainerId) {
-        self.lock().remove(id);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<ContainerId, Arc<Container>>> {
-        self.by_id.lock().unwrap_or_else(PoisonError::into_inner)
+        self.by_id.lock().remove(id);
     }
 }

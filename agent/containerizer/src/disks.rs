@@ -28,8 +28,6 @@ mod tree;
 mod volume;
 mod volume_table;
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 pub(crate) use eviction::keep_reserve;
 pub use handle::{DiskUsage, Disks};
 pub use mezzo_agent_disk::Reserve;
@@ -38,7 +36,3 @@ pub use options::DiskOptions;
 pub use tree::FileSystems;
 pub use volume::VolumeUsage;
 pub use volume_table::NamedVolumeError;
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}

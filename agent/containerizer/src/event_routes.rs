@@ -1,10 +1,10 @@
 //! Sends each container's events to the agent's core, or to the subscriber of that container.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use mezzo_agent_container::ContainerEvent;
 use mezzo_types::ContainerId;
+use parking_lot::Mutex;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 
 /// Number of unread events at which a subscriber stalls its container. A whole life cycle has fewer events.
@@ -22,20 +22,16 @@ impl EventRoutes {
     }
 
     pub(crate) fn sender(&self, id: &ContainerId) -> Sender<ContainerEvent> {
-        self.lock().get(id).unwrap_or(&self.core).clone()
+        self.subscribers.lock().get(id).unwrap_or(&self.core).clone()
     }
 
     pub(crate) fn subscribe(&self, id: ContainerId) -> Receiver<ContainerEvent> {
         let (sender, receiver) = channel(EVENTS_MAX);
-        self.lock().insert(id, sender);
+        self.subscribers.lock().insert(id, sender);
         receiver
     }
 
     pub(crate) fn unsubscribe(&self, id: &ContainerId) {
-        self.lock().remove(id);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<ContainerId, Sender<ContainerEvent>>> {
-        self.subscribers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.subscribers.lock().remove(id);
     }
 }

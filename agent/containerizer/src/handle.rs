@@ -7,7 +7,7 @@ use std::fs;
 use std::io;
 use std::os::fd::OwnedFd;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_agent_accounting::{Devices, Feature, PortPolicy, Status};
@@ -20,6 +20,7 @@ use mezzo_proto::storage::v1::ContainerRecord;
 use mezzo_proto::v1::NetworkInfo;
 use mezzo_telemetry::Counter;
 use mezzo_types::{AgentId, AgentProblems, ContainerId, ExecutorId, FrameworkId, Resources};
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{self, JoinSet};
 
@@ -324,8 +325,7 @@ impl Containerizer {
     /// Starts eBPF accounting and enforcement with this agent's settings. Call it after [`recover`](Self::recover) once
     /// the agent's startup can no longer fail, so that a failed startup leaves the eBPF state unchanged.
     pub fn start_accounting(&self) {
-        let mut recovered =
-            self.shared.recovered_accounts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recovered = self.shared.recovered_accounts.lock();
         self.shared.accounts.start_init(std::mem::take(&mut recovered));
         // Find out now whether eBPF or cgroup v1 restricts device access. Any warning then appears at startup instead
         // of at the first launch.
@@ -435,7 +435,7 @@ impl Containerizer {
         self.throttle_revocable(false);
         self.shared.sandboxes.stop();
         self.shared.accounts.stop();
-        let supervisors = self.supervisors.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let supervisors = self.supervisors.lock().take();
         if let Some(mut supervisors) = supervisors {
             supervisors.shutdown().await;
         }
@@ -477,7 +477,7 @@ impl Containerizer {
     }
 
     fn spawn(&self, future: impl Future<Output = ()> + Send + 'static) {
-        let mut supervisors = self.supervisors.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut supervisors = self.supervisors.lock();
         let Some(supervisors) = &mut *supervisors else { return };
         // Drop finished supervisors, so that the set stays bounded.
         while supervisors.try_join_next().is_some() {}

@@ -1,13 +1,14 @@
 //! The connection to the launcher, which is reopened when it breaks.
 
 use std::os::fd::{AsFd, OwnedFd};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use mezzo_agent_launcher::{
     ClientError, Event, Launcher, LauncherClient, SocketStore, SpawnError, Upgrade,
 };
+use parking_lot::Mutex;
 
 use crate::cgroups::ContainerCgroup;
 use crate::mailbox::Mailboxes;
@@ -63,7 +64,7 @@ impl LauncherLink {
     /// Returns the client. If there is no connection, connects first, and starts or upgrades the launcher if necessary.
     /// Connecting blocks for milliseconds.
     pub(crate) fn client(&self) -> Result<Arc<LauncherClient>, SpawnError> {
-        let mut current = lock(&self.current);
+        let mut current = self.current.lock();
         if let Some(connection) = &*current
             && connection.alive.load(Ordering::Acquire)
         {
@@ -157,14 +158,14 @@ impl LauncherLink {
 
     /// Returns the current client without connecting.
     pub(crate) fn existing_client(&self) -> Option<Arc<LauncherClient>> {
-        let current = lock(&self.current);
+        let current = self.current.lock();
         let connection = current.as_ref()?;
         connection.alive.load(Ordering::Acquire).then(|| Arc::clone(&connection.client))
     }
 
     /// Asks the connected launcher to shut down. The launcher refuses while containers are running.
     pub(crate) fn shut_down(&self) -> Result<(), ClientError> {
-        let current = lock(&self.current);
+        let current = self.current.lock();
         let Some(connection) = &*current else { return Ok(()) };
         // Mark the connection as dead first, so that the expected disconnect is not logged as a warning.
         if !connection.alive.swap(false, Ordering::AcqRel) {
@@ -182,15 +183,10 @@ impl LauncherLink {
 
     /// Closes the connection. The launcher keeps running.
     pub(crate) fn close(&self) {
-        let connection = lock(&self.current).take();
+        let connection = self.current.lock().take();
         if let Some(connection) = &connection {
             connection.alive.store(false, Ordering::Release);
         }
         drop(connection);
     }
-}
-
-/// Ignores poisoning: a panic cannot leave the guarded data inconsistent.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

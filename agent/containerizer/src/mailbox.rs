@@ -1,11 +1,12 @@
 //! Mailboxes: the message queues of the async tasks that supervise containers.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use mezzo_agent_container::{Check, CommandExit, Resize};
 use mezzo_agent_launcher::{ClientError, Event, Failure};
 use mezzo_types::{ContainerId, ExecutorId, FrameworkId, Resources};
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
@@ -69,7 +70,7 @@ impl Mailboxes {
         id: ContainerId,
         destroy_requested: CancellationToken,
     ) -> Option<mpsc::Receiver<Message>> {
-        let mut table = self.lock();
+        let mut table = self.0.lock();
         if table.by_container.contains_key(&id) {
             return None;
         }
@@ -86,23 +87,23 @@ impl Mailboxes {
 
     /// Ends recovery. Events for unknown containers are dropped from now on.
     pub(crate) fn end_recovery(&self) {
-        let mut table = self.lock();
+        let mut table = self.0.lock();
         table.recovery_ended = true;
         table.early_events = HashMap::new();
     }
 
     /// Returns the token that a destroy request cancels, or `None` if the container is unknown.
     pub(crate) fn destroy_requested(&self, id: &ContainerId) -> Option<CancellationToken> {
-        self.lock().by_container.get(id).map(|(_, token)| token.clone())
+        self.0.lock().by_container.get(id).map(|(_, token)| token.clone())
     }
 
     pub(crate) fn remove(&self, id: &ContainerId) {
-        self.lock().by_container.remove(id);
+        self.0.lock().by_container.remove(id);
     }
 
     /// Returns `false` if the container is unknown or does not accept the message.
     pub(crate) fn send(&self, id: &str, message: Message) -> bool {
-        let table = self.lock();
+        let table = self.0.lock();
         let Some((mailbox, destroy_requested)) = table.by_container.get(id) else { return false };
         if matches!(message, Message::Destroy) {
             destroy_requested.cancel();
@@ -113,7 +114,7 @@ impl Mailboxes {
     /// Sends a launcher event to a container's mailbox. During recovery, keeps the event for later if the container has
     /// no mailbox yet.
     fn send_to(&self, id: String, message: Message) {
-        let mut table = self.lock();
+        let mut table = self.0.lock();
         match table.by_container.get(id.as_str()) {
             // Ignore the result: `push` fails for a closed mailbox, but then the container has ended and needs no more
             // events.
@@ -126,15 +127,11 @@ impl Mailboxes {
     }
 
     fn report_launcher_lost(&self) {
-        let mut table = self.lock();
+        let mut table = self.0.lock();
         table.launcher_lost = true;
         for (mailbox, _) in table.by_container.values() {
             push(mailbox, Message::LauncherLost);
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Table> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Forwards an event of the launcher to the mailbox of the affected container. Runs on the thread that reads from

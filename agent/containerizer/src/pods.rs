@@ -5,10 +5,10 @@
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::{fs, io};
 
 use mezzo_types::ContainerId;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 /// A pod that is ready for tasks.
@@ -33,7 +33,7 @@ impl Pods {
 
     /// Adds a pod whose launch begins, so that its tasks can wait for it.
     pub(crate) fn add(&self, id: ContainerId) {
-        self.lock().entry(id).or_default();
+        self.table.lock().entry(id).or_default();
     }
 
     /// Stores that a pod is ready, and wakes its tasks. Blocks briefly.
@@ -54,13 +54,13 @@ impl Pods {
 
     /// Waits until a pod is ready. Returns `None` if the pod is unknown, fails or is destroyed.
     pub(crate) async fn wait(&self, id: &ContainerId) -> Option<Pod> {
-        let mut pod = self.lock().get(id)?.subscribe();
+        let mut pod = self.table.lock().get(id)?.subscribe();
         pod.wait_for(Option::is_some).await.ok()?.clone()
     }
 
     /// Refuses further tasks. The pod's file stays until the container is forgotten.
     pub(crate) fn remove(&self, id: &ContainerId) {
-        self.lock().remove(id);
+        self.table.lock().remove(id);
     }
 
     pub(crate) fn path(&self, id: &ContainerId) -> PathBuf {
@@ -68,10 +68,6 @@ impl Pods {
     }
 
     fn insert(&self, id: &ContainerId, pod: Pod) {
-        self.lock().entry(id.clone()).or_default().send_replace(Some(pod));
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Table> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+        self.table.lock().entry(id.clone()).or_default().send_replace(Some(pod));
     }
 }

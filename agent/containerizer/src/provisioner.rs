@@ -12,11 +12,11 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use mezzo_agent_container::{OVERLAY_UPPER, OVERLAY_WORK, Overlay, SANDBOX_IN_IMAGE, path_bytes};
 use mezzo_agent_images::{Image, Images, StoreError};
 use mezzo_types::ContainerId;
+use parking_lot::Mutex;
 
 use crate::chain;
 use crate::sandbox::{FileOwner, remove_tree};
@@ -81,13 +81,13 @@ impl Provisioner {
 
     /// Protects `images` from garbage collection, until [`release`](Self::release).
     pub(crate) fn hold(&self, id: &ContainerId, images: &[Image]) -> Result<(), ProvisionError> {
-        self.containers().insert(id.clone());
+        self.containers.lock().insert(id.clone());
         Ok(self.images.hold(id.as_str(), images)?)
     }
 
     /// Creates the container's directory unless it exists. [`release`](Self::release) removes it.
     pub(crate) fn create_directory(&self, id: &ContainerId) -> Result<PathBuf, ProvisionError> {
-        self.containers().insert(id.clone());
+        self.containers.lock().insert(id.clone());
         let directory = self.directory_of(id);
         DirBuilder::new()
             .recursive(true)
@@ -157,13 +157,13 @@ impl Provisioner {
 
     /// Returns whether the container may have images or a directory that [`release`](Self::release) must clean up.
     pub(crate) fn needs_release(&self, id: &ContainerId) -> bool {
-        self.containers().contains(id)
+        self.containers.lock().contains(id)
     }
 
     /// Releases the images of a container that has no processes left, and removes its writable layers. Blocks until all
     /// their files are removed.
     pub(crate) fn release(&self, id: &ContainerId) {
-        self.containers().remove(id);
+        self.containers.lock().remove(id);
         self.images.release(id.as_str());
         if self.directory_of(id).exists()
             && let Err(error) = remove_tree(&self.directory, id.as_str(), &AtomicBool::new(false))
@@ -189,12 +189,8 @@ impl Provisioner {
         let entries = fs::read_dir(&self.directory).into_iter().flatten().flatten();
         let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
         let (kept, stale): (Vec<String>, Vec<String>) = names.partition(|name| live.contains(name));
-        self.containers().extend(holders.chain(kept).map(ContainerId::from));
+        self.containers.lock().extend(holders.chain(kept).map(ContainerId::from));
         stale.into_iter().map(ContainerId::from).collect()
-    }
-
-    fn containers(&self) -> MutexGuard<'_, BTreeSet<ContainerId>> {
-        self.containers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

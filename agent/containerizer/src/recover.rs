@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use mezzo_agent_accounting::Grant;
 use mezzo_agent_container::{CommandExit, ObservedState, Tenant};
@@ -84,7 +84,7 @@ pub(crate) async fn recover(
     }) {
         shared.accounts.start_init(accounts.clone());
     }
-    *shared.recovered_accounts.lock().unwrap_or_else(PoisonError::into_inner) = accounts;
+    *shared.recovered_accounts.lock() = accounts;
     for entry in &mut recovered {
         add_missed_events(&shared, entry);
         let tenant = shared.containers.get(&entry.id).map(|container| container.tenant.clone());

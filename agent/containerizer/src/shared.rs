@@ -2,7 +2,7 @@
 
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::{fs, io};
 
 use mezzo_agent_accounting::Grant;
@@ -12,6 +12,7 @@ use mezzo_agent_images::Images;
 use mezzo_agent_launcher::{CommandContext, read_context_file};
 use mezzo_telemetry::Counter;
 use mezzo_types::ContainerId;
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc};
 
 use crate::accounts::{AccountOwner, Accounts};

@@ -37,11 +37,11 @@ use std::ops::RangeFrom;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use mezzo_types::{DiskKind, Resource, Resources};
 use nix::errno::Errno;
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
+use parking_lot::Mutex;
 
 pub(crate) use self::disks::additional_roots;
 pub use self::disks::{DiskError, check_disks, check_volumes};
@@ -193,8 +193,8 @@ impl Volumes {
     /// [`Self::finish_removals`] after a series of calls. A task can make this call block for hours.
     pub fn remove(&self, volumes: &Resources) {
         for volume in volumes.iter() {
-            let result =
-                locate(&self.work_dir, volume).and_then(|location| self.removals().add(location));
+            let result = locate(&self.work_dir, volume)
+                .and_then(|location| self.removals.lock().add(location));
             // The volume still counts as destroyed. A new volume with the same id cannot be created until an operator
             // removes the data.
             if let Err(error) = result {
@@ -206,7 +206,7 @@ impl Volumes {
     /// Syncs the moves of [`Self::remove`], so that they survive a power loss, and schedules the deletion of the data.
     /// Syncs each directory only once.
     pub fn finish_removals(&self) {
-        let removals = std::mem::take(&mut *self.removals());
+        let removals = std::mem::take(&mut *self.removals.lock());
         self.finish(removals);
     }
 
@@ -231,10 +231,6 @@ impl Volumes {
         for removed_dir in to_empty {
             self.remover.remove(removed_dir);
         }
-    }
-
-    fn removals(&self) -> MutexGuard<'_, Removals> {
-        self.removals.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -440,9 +436,9 @@ mod tests {
             volumes.remove(&resources);
             assert!(!role.join(id).exists());
         }
-        assert_eq!(volumes.removals().to_sync, BTreeSet::from([role, removed.clone()]));
+        assert_eq!(volumes.removals.lock().to_sync, BTreeSet::from([role, removed.clone()]));
         volumes.finish_removals();
-        assert!(volumes.removals().to_sync.is_empty());
+        assert!(volumes.removals.lock().to_sync.is_empty());
         wait_until_empty(&removed);
     }
 
@@ -570,7 +566,7 @@ mod tests {
         let volumes = Volumes::start(work.path(), &disk.volume("a"));
         volumes.remove(&disk.volume("a"));
         assert!(!disk.path("roles/a/v").exists());
-        assert_eq!(volumes.removals().to_sync, BTreeSet::from([disk.path("roles/a")]));
+        assert_eq!(volumes.removals.lock().to_sync, BTreeSet::from([disk.path("roles/a")]));
         volumes.create(&disk.volume("a")).unwrap();
         assert_eq!(disk.path("roles/a/v").read_dir().unwrap().count(), 0);
     }

@@ -11,11 +11,12 @@ use std::io;
 use std::ops::Range;
 use std::os::fd::AsFd;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use mezzo_agent_sys::{
     limit_project, next_project_quota, project_id, project_quota, set_project_id,
 };
+use parking_lot::Mutex;
 use rustix::fs::fstat;
 
 use crate::{FileSystem, Usage};
@@ -96,12 +97,12 @@ impl Project {
     /// Returns the open project that `file` belongs to.
     pub(crate) fn of(file: impl AsFd) -> Option<Arc<Project>> {
         let key = (fstat(&file).ok()?.st_dev, project_id(&file).ok()?);
-        lock(&OPEN).get(&key)?.upgrade()
+        OPEN.lock().get(&key)?.upgrade()
     }
 
     /// Returns `None` if the project is already open.
     fn open(file_system: &Arc<FileSystem>, id: u32) -> Option<Arc<Project>> {
-        let mut open = lock(&OPEN);
+        let mut open = OPEN.lock();
         let Entry::Vacant(entry) = open.entry((file_system.device, id)) else { return None };
         let project =
             Arc::new(Project { file_system: Arc::clone(file_system), id, limit: Mutex::default() });
@@ -131,7 +132,7 @@ impl Project {
     /// # Errors
     /// Fails if quotas have been turned off.
     pub fn usage(&self) -> io::Result<Usage> {
-        let limit = lock(&self.limit);
+        let limit = self.limit.lock();
         let quota = project_quota(self.file_system.open()?, self.id)?;
         Ok(Usage { bytes: quota.bytes, inodes: quota.inodes }.beyond(limit.extra))
     }
@@ -147,7 +148,7 @@ impl Project {
     }
 
     fn change_limit(&self, change: impl FnOnce(&mut Limit)) -> io::Result<()> {
-        let mut limit = lock(&self.limit);
+        let mut limit = self.limit.lock();
         change(&mut limit);
         let total = limit.amount.map(|amount| amount + limit.extra).unwrap_or_default();
         limit_project(self.file_system.open()?, self.id, total.bytes.div_ceil(1024), total.inodes)
@@ -156,7 +157,7 @@ impl Project {
 
 impl Drop for Project {
     fn drop(&mut self) {
-        lock(&OPEN).remove(&(self.file_system.device, self.id));
+        OPEN.lock().remove(&(self.file_system.device, self.id));
     }
 }
 
@@ -169,8 +170,4 @@ fn candidate_ids() -> impl Iterator<Item = u32> {
     windows
         .enumerate()
         .map(move |(attempt, window)| IDS.start + random.hash_one(attempt) as u32 % window)
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -2,11 +2,12 @@
 
 use std::net::IpAddr;
 use std::num::NonZeroU64;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
 use mezzo_limits::{Budget, Rate, TokenBucket};
 use moka::sync::Cache;
+use parking_lot::{Mutex, MutexGuard};
 
 /// Maximum number of open queries and connections in each [`Pool`], in total and of one client. Each holds a few sockets.
 const OPEN_MAX: usize = 1024;
@@ -73,7 +74,7 @@ impl Clients {
     }
 
     fn budget(&self, pool: Pool) -> MutexGuard<'_, Budget<Client>> {
-        self.open[pool as usize].lock().unwrap_or_else(PoisonError::into_inner)
+        self.open[pool as usize].lock()
     }
 }
 
@@ -90,7 +91,7 @@ impl Slot {
     pub(crate) fn may_look_up(&self) -> bool {
         let now_ns = self.clients.started.elapsed().as_nanos().try_into().unwrap_or(u64::MAX);
         let bucket = self.clients.lookups.get_with(self.client, Arc::default);
-        bucket.lock().unwrap_or_else(PoisonError::into_inner).try_take(now_ns, LOOKUP_RATE, 1)
+        bucket.lock().try_take(now_ns, LOOKUP_RATE, 1)
     }
 }
 

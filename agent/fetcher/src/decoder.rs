@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 use std::io::{self, BufRead, BufReader, Read};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bzip2::read::MultiBzDecoder;
@@ -15,6 +15,7 @@ use flate2::read::MultiGzDecoder;
 use liblzma::read::XzDecoder;
 use liblzma::stream::{CONCATENATED, Stream};
 use mezzo_types::Principal;
+use parking_lot::{Condvar, Mutex};
 
 use crate::Context;
 use crate::error::FetchFault;
@@ -148,22 +149,15 @@ struct PermitHolders {
     released: Condvar,
 }
 
-impl PermitHolders {
-    fn principals(&self) -> MutexGuard<'_, BTreeSet<Option<Principal>>> {
-        self.principals.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 impl LargeArchives {
     /// Waits until the framework's principal has no other archive open with the higher memory limits, then returns the
     /// permit to use those limits.
     fn acquire(&self, context: &Context<'_>) -> Result<Permit, FetchFault> {
         let principal = Principal::non_empty(&context.tenant.principal);
-        let mut principals = self.0.principals();
+        let mut principals = self.0.principals.lock();
         while !principals.insert(principal.clone()) {
             context.check_cancelled()?;
-            let wait_result = self.0.released.wait_timeout(principals, CANCEL_POLL_INTERVAL);
-            principals = wait_result.unwrap_or_else(PoisonError::into_inner).0;
+            self.0.released.wait_for(&mut principals, CANCEL_POLL_INTERVAL);
         }
         Ok(Permit { archives: self.clone(), principal })
     }
@@ -178,7 +172,7 @@ struct Permit {
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        self.archives.0.principals().remove(&self.principal);
+        self.archives.0.principals.lock().remove(&self.principal);
         self.archives.0.released.notify_all();
     }
 }

@@ -341,13 +341,13 @@ fn reports_stalled_interrupted_and_refused_downloads() {
     let limits = Limits { stall_timeout: Duration::from_millis(300), ..Limits::default() };
     let fixture = Fixture::with_limits(limits);
     let (release_tx, release_rx) = mpsc::channel::<()>();
-    let release_rx = std::sync::Mutex::new(release_rx);
+    let release_rx = parking_lot::Mutex::new(release_rx);
     let server = serve(move |path, stream| {
         let head = b"HTTP/1.1 200 OK\r\nContent-Length: 10\r\nConnection: close\r\n\r\n12345";
         stream.write_all(head).unwrap();
         if path == "/silent" {
             // Keep the connection open and silent until the test drops the sender of this channel.
-            let _ = release_rx.lock().unwrap().recv();
+            let _ = release_rx.lock().recv();
         }
     });
     assert_eq!(
@@ -373,10 +373,10 @@ fn a_cancelled_fetch_ends_though_the_server_is_silent() {
     let (request_tx, request_rx) = mpsc::channel::<()>();
     let (release_tx, release_rx) = mpsc::channel::<()>();
     let (request_tx, release_rx) =
-        (std::sync::Mutex::new(request_tx), std::sync::Mutex::new(release_rx));
+        (parking_lot::Mutex::new(request_tx), parking_lot::Mutex::new(release_rx));
     let server = serve(move |_, _| {
-        request_tx.lock().unwrap().send(()).unwrap();
-        let _ = release_rx.lock().unwrap().recv();
+        request_tx.lock().send(()).unwrap();
+        let _ = release_rx.lock().recv();
     });
     let fixture = Fixture::new();
     let cancel = CancellationToken::new();

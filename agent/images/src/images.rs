@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::fs::File;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
 use mezzo_types::top_level_role;
+use parking_lot::Mutex;
 
 use crate::budget::Budgets;
 use crate::config::ImagesConfig;
@@ -17,7 +18,7 @@ use crate::store::{
     Access, CacheError, CachedFile, ImageStore, ImageSummary, LAYERS_DIR, PruneSummary, Recent,
     RemoveError, StoreError,
 };
-use crate::sync::{blocking, lock};
+use crate::sync::blocking;
 
 /// The images and cached files of an agent. Clones share the store and the running pulls.
 ///
@@ -189,7 +190,7 @@ impl Images {
 
     /// Returns the store, and opens or creates it if needed. After a failure, the next call tries again.
     fn store(&self) -> Result<&Arc<ImageStore>, StoreError> {
-        let _opening = lock(&self.0.opening);
+        let _opening = self.0.opening.lock();
         if let Some(store) = self.0.store.get() {
             return Ok(store);
         }

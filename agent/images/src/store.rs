@@ -24,10 +24,10 @@ mod retention;
 mod space_guard;
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Condvar, Mutex, MutexGuard};
 use std::time::Instant;
 
 use mezzo_store::Store;
+use parking_lot::{Condvar, Mutex};
 
 pub(crate) use blobs::{Blob, BlobFile, Origin};
 pub(crate) use catalog::Access;
@@ -41,7 +41,6 @@ pub use retention::Recent;
 pub(crate) use space_guard::SpaceGuard;
 
 use crate::reference::Reference;
-use crate::sync::lock;
 use index::Index;
 use paths::Paths;
 use retention::Retention;
@@ -63,12 +62,6 @@ pub(crate) struct ImageStore {
     retention: Retention,
     opened_at: Instant,
     excluded: Vec<Reference>,
-}
-
-impl ImageStore {
-    fn index(&self) -> MutexGuard<'_, Index> {
-        lock(&self.index)
-    }
 }
 
 /// Generates numbers that serve as file and directory names. A number is not reused while the store is open, because a

@@ -4,19 +4,15 @@ use std::collections::HashMap;
 use std::future::pending;
 use std::hash::Hash;
 use std::panic::resume_unwind;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use mezzo_permits::NestedPermit;
+use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 
 tokio::task_local! {
     /// The permit of the enclosing call of `with_permit`.
     static PERMIT: Arc<NestedPermit>;
-}
-
-/// Locks `mutex`, even if a thread panicked while holding it.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Runs `future`, and keeps `permit` until the future and all of its [`blocking`] work have ended. Cancelling the
@@ -66,7 +62,7 @@ impl<K: Eq + Hash, V> WeakMap<K, V> {
         is_current: impl FnOnce(&V) -> bool,
         create: impl FnOnce() -> V,
     ) -> Arc<V> {
-        let mut values = lock(&self.0);
+        let mut values = self.0.lock();
         if let Some(value) = values.get(&key).and_then(Weak::upgrade)
             && is_current(&value)
         {

@@ -5,11 +5,12 @@ use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
+use std::sync::{Arc, mpsc};
 use std::thread::{self, JoinHandle};
 
 use mezzo_agent_container::ProcessSpec;
 use nix::sys::socket::{Shutdown, shutdown};
+use parking_lot::Mutex;
 
 use crate::channel::{PACKET_BUFFER, receive_message, send_message};
 use crate::container::{Container, Event, container_of, event_of};
@@ -215,7 +216,7 @@ impl LauncherClient {
 
     /// Returns `false` once the connection is gone. That happens before [`Event::Disconnected`] is delivered.
     pub fn is_connected(&self) -> bool {
-        lock(&self.calls).is_some()
+        self.calls.lock().is_some()
     }
 
     fn call_and_wait(&self, call: Call) -> Outcome<()> {
@@ -224,7 +225,7 @@ impl LauncherClient {
 
     fn request(&self, call: Call, descriptors: &[BorrowedFd<'_>], pending: PendingCall) {
         let sequence = self.sequence.fetch_add(1, Ordering::Relaxed);
-        match lock(&self.calls).as_mut() {
+        match self.calls.lock().as_mut() {
             Some(calls) => {
                 calls.insert(sequence, pending);
             }
@@ -236,13 +237,13 @@ impl LauncherClient {
         }
         let request = Request { sequence, call: Some(call) };
         let sent = {
-            let _send_lock = lock(&self.send_lock);
+            let _send_lock = self.send_lock.lock();
             send_message(self.socket.as_fd(), &request, descriptors)
         };
         if let Err(error) = sent {
             // If the connection was lost meanwhile, the reader thread may already have removed this call and reported
             // the error. Report the error only if the call is still registered.
-            let pending = lock(&self.calls).as_mut().and_then(|calls| calls.remove(&sequence));
+            let pending = self.calls.lock().as_mut().and_then(|calls| calls.remove(&sequence));
             if let Some(pending) = pending {
                 pending.fail(match error.kind() {
                     io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset => {
@@ -276,11 +277,6 @@ impl std::fmt::Debug for LauncherClient {
 
 fn container_call(container: &str, signal: i32) -> ContainerCall {
     ContainerCall { container: container.to_owned(), signal }
-}
-
-/// Ignores poisoning: a panic cannot leave the guarded data inconsistent.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 pub(crate) fn wait<T: Send + 'static>(send_request: impl FnOnce(Callback<T>)) -> Outcome<T> {
@@ -328,7 +324,7 @@ fn read_messages(socket: &OwnedFd, calls: &Calls, mut on_event: impl FnMut(Event
                 list.extend(part.containers.into_iter().filter_map(container_of));
                 if part.last {
                     callback(Ok(list));
-                } else if let Some(calls) = lock(calls).as_mut() {
+                } else if let Some(calls) = calls.lock().as_mut() {
                     calls.insert(part.sequence, PendingCall::Listing(list, callback));
                 }
             }
@@ -340,7 +336,7 @@ fn read_messages(socket: &OwnedFd, calls: &Calls, mut on_event: impl FnMut(Event
         }
     }
     // Fail all waiting calls. Later calls fail immediately.
-    let unanswered = lock(calls).take().unwrap_or_default();
+    let unanswered = calls.lock().take().unwrap_or_default();
     for pending in unanswered.into_values() {
         pending.fail(ClientError::Disconnected);
     }
@@ -348,5 +344,5 @@ fn read_messages(socket: &OwnedFd, calls: &Calls, mut on_event: impl FnMut(Event
 }
 
 fn take_call(calls: &Calls, sequence: u64) -> Option<PendingCall> {
-    lock(calls).as_mut().and_then(|calls| calls.remove(&sequence))
+    calls.lock().as_mut().and_then(|calls| calls.remove(&sequence))
 }

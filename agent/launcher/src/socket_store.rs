@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::path::Path;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
 
 use crate::channel::{PACKET_BUFFER, receive_message};
-use crate::client::{lock, wait};
+use crate::client::wait;
 use crate::wire::SocketName;
 use crate::{ClientError, LauncherClient, SocketPair, check_socket};
 
@@ -41,7 +43,7 @@ impl SocketStore {
 
     /// Sends all sockets to a launcher, which then also gets all changes.
     pub fn attach(&self, client: &Arc<LauncherClient>) -> Result<(), ClientError> {
-        let mut state = lock(&self.0);
+        let mut state = self.0.lock();
         state.launcher = Arc::downgrade(client);
         for (name, sockets) in state.inherited.iter().chain(&state.used) {
             wait(|done| client.hold_sockets(name, &sockets.each_ref().map(AsFd::as_fd), done))?;
@@ -51,12 +53,12 @@ impl SocketStore {
 
     /// Returns the sockets that the previous run has inserted under this name. The caller inserts them again.
     pub fn take_inherited(&self, name: &str) -> Option<SocketPair> {
-        lock(&self.0).inherited.remove(name)
+        self.0.lock().inherited.remove(name)
     }
 
     /// Closes the inherited sockets that were not taken.
     pub fn close_inherited(&self) {
-        let mut state = lock(&self.0);
+        let mut state = self.0.lock();
         for name in std::mem::take(&mut state.inherited).keys() {
             state.send(name, &[]);
         }
@@ -64,7 +66,7 @@ impl SocketStore {
 
     /// Keeps copies of the sockets until the name is removed. Does not wait for the launcher.
     pub fn insert(&self, name: &str, udp: BorrowedFd<'_>, tcp: BorrowedFd<'_>) -> io::Result<()> {
-        let mut state = lock(&self.0);
+        let mut state = self.0.lock();
         state.used.insert(name.to_owned(), [udp.try_clone_to_owned()?, tcp.try_clone_to_owned()?]);
         state.send(name, &[udp, tcp]);
         Ok(())
@@ -72,7 +74,7 @@ impl SocketStore {
 
     /// Closes the copies of a name's sockets, if there are any. Does not wait for the launcher.
     pub fn remove(&self, name: &str) {
-        let mut state = lock(&self.0);
+        let mut state = self.0.lock();
         if state.used.remove(name).is_some() {
             state.send(name, &[]);
         }

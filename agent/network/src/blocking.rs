@@ -1,7 +1,5 @@
 //! Waiting for work on other threads.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
 use tokio::task::JoinHandle;
 use tracing::Span;
 
@@ -19,9 +17,4 @@ pub(crate) async fn join<T>(task: JoinHandle<T>) -> T {
         // The runtime is shutting down, and drops the caller next.
         Err(_) => std::future::pending().await,
     }
-}
-
-/// Locks `mutex` even after a panic, so that the networks of other containers can still be removed.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -30,10 +30,11 @@ mod upkeep;
 mod veth;
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -46,7 +47,7 @@ pub(crate) use self::pool::Lease;
 use self::pool::Pool;
 pub(crate) use self::shaping::burst_bytes;
 pub use self::trial::Trial;
-use crate::blocking::{lock, unblock};
+use crate::blocking::unblock;
 use crate::error::{failed_to, log_failure};
 use crate::links::Links;
 use crate::namespace::Namespace;
@@ -112,7 +113,7 @@ impl Bridge {
         log_failure(
             self.transit.upgrade().map_err(failed_to("convert the filter for IP forwarding")),
         );
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         running.for_each(|lease| state.pool.insert(lease));
         self.problem.send_replace(fs::read_to_string(&self.problem_file).ok());
         if state.pool.is_empty() {
@@ -124,7 +125,7 @@ impl Bridge {
         }
         drop(state);
         match monitor::start(self) {
-            Ok(monitor) => lock(&self.state).monitor = Some(monitor),
+            Ok(monitor) => self.state.lock().monitor = Some(monitor),
             // Such an agent cannot have a bridge network either.
             Err(error) => tracing::debug!(%error, "could not subscribe to changes of nftables"),
         }
@@ -141,13 +142,13 @@ impl Bridge {
         bandwidth: Bandwidth,
     ) -> Result<Lease, NetworkError> {
         let (lease, gateway, mtu) = {
-            let state = &mut *lock(&self.state);
+            let state = &mut *self.state.lock();
             let &Host { subnets, gateway, mtu, .. } = self.set_up(state)?;
             (state.pool.allocate(subnets, ports)?, gateway, mtu)
         };
         let connect = || {
             veth::create(gateway, &lease, namespace, mtu, bandwidth)?;
-            if let State { pool, host: Some(host), .. } = &mut *lock(&self.state) {
+            if let State { pool, host: Some(host), .. } = &mut *self.state.lock() {
                 host.rules.add(&lease, pool)?;
             }
             self.conntrack.forget_udp_flows(&lease)
@@ -159,7 +160,7 @@ impl Bridge {
     /// Removes the mappings and frees the address at once. The links follow after [`LINK_GRACE`] at the latest.
     pub(crate) fn detach(self: &Arc<Self>, lease: &Lease) {
         let gateway = {
-            let State { pool, host, .. } = &mut *lock(&self.state);
+            let State { pool, host, .. } = &mut *self.state.lock();
             pool.remove(lease.number);
             let Some(host) = host else { return };
             log_failure(host.rules.remove(lease, pool));
@@ -176,7 +177,7 @@ impl Bridge {
     }
 
     pub(crate) fn remove_if_unused(&self) -> Result<(), NetworkError> {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         state.monitor = None;
         if state.pool.is_empty() && state.host.take().is_some() {
             self.services.close_dns(DnsClients::Bridge);
@@ -189,7 +190,7 @@ impl Bridge {
         let mut links = Links::open()?;
         let indexes = veth::existing(&mut links, gateway, number)?;
         // The names may belong to the next container by now. Links that are created after this check get new indexes.
-        let state = lock(&self.state);
+        let state = self.state.lock();
         let is_unused = state.host.is_some() && !state.pool.contains(number);
         drop(state);
         if is_unused {

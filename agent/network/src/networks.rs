@@ -4,16 +4,17 @@ use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, OnceLock, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use mezzo_store::Store;
+use parking_lot::Mutex;
 use socket2::Socket;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{Instrument, Span};
 
-use crate::blocking::{join, lock, unblock};
+use crate::blocking::{join, unblock};
 use crate::bridge::Bridge;
 use crate::cni::{self, Cni};
 use crate::error::{failed_to, log_failure};
@@ -94,7 +95,7 @@ impl Networks {
         let container = Arc::new(Container::default());
         let mut resources = container.resources.clone().lock_owned().await;
         let (shared, span, id) = (self.0.clone(), span(id), id.to_owned());
-        match lock(&shared.containers).entry(id.clone()) {
+        match shared.containers.lock().entry(id.clone()) {
             Entry::Occupied(_) => return Err(NetworkError::AlreadyAttached(id)),
             Entry::Vacant(entry) => entry.insert(container.clone()),
         };
@@ -107,13 +108,13 @@ impl Networks {
 
     /// Returns the result of [`attach`](Self::attach), also after a restart.
     pub fn attachment(&self, id: &str) -> Option<Attachment> {
-        lock(&self.0.containers).get(id)?.attachment.get().cloned()
+        self.0.containers.lock().get(id)?.attachment.get().cloned()
     }
 
     /// Frees the addresses and host ports of container `id`, if it has any. Failures are logged, and failed CNI
     /// plugins are retried in the background. The work continues if this future is dropped.
     pub async fn detach(&self, id: &str) {
-        let Some(container) = lock(&self.0.containers).remove(id) else { return };
+        let Some(container) = self.0.containers.lock().remove(id) else { return };
         let (shared, span, id) = (self.0.clone(), span(id), id.to_owned());
         let work = async move {
             let resources = std::mem::take(&mut *container.resources.lock().await);
@@ -244,7 +245,7 @@ impl Shared {
         let resources =
             Arc::new(tokio::sync::Mutex::new(Resources { record, host_ports, servers }));
         let container = Container { attachment: attachment.into(), resources: resources.clone() };
-        lock(&self.containers).insert(id.clone(), Arc::new(container));
+        self.containers.lock().insert(id.clone(), Arc::new(container));
         let cni = self.cni.clone();
         let check =
             async move { log_failure(cni.check(&id, &resources.lock().await.record.cni).await) };

@@ -3,11 +3,12 @@
 
 use std::collections::VecDeque;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use futures::Stream;
 use mezzo_proto::internal::v1::AgentToMaster;
+use parking_lot::Mutex;
 
 /// Maximum number of queued messages, as in a real agent. The limit is high because after a reconnect the agent may
 /// send a status update for each of its tasks at once.
@@ -51,7 +52,7 @@ pub(crate) fn outgoing() -> (Sender, Messages, CloseSignal) {
 
 impl Sender {
     pub(crate) fn send(&self, message: AgentToMaster) -> Result<(), QueueFull> {
-        let mut shared = lock(&self.shared);
+        let mut shared = self.shared.lock();
         if shared.waiting.len() >= WAITING_MAX {
             return Err(QueueFull);
         }
@@ -65,7 +66,7 @@ impl Sender {
 
 impl Drop for Sender {
     fn drop(&mut self) {
-        let mut shared = lock(&self.shared);
+        let mut shared = self.shared.lock();
         shared.closed = true;
         let wakers = [shared.message_waker.take(), shared.close_waker.take()];
         drop(shared);
@@ -77,7 +78,7 @@ impl Stream for Messages {
     type Item = AgentToMaster;
 
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<AgentToMaster>> {
-        let mut shared = lock(&self.shared);
+        let mut shared = self.shared.lock();
         match shared.waiting.pop_front() {
             Some(message) => {
                 if shared.waiting.is_empty() {
@@ -96,7 +97,7 @@ impl Stream for Messages {
 
 impl CloseSignal {
     pub(crate) fn poll(&self, context: &Context<'_>) -> Poll<()> {
-        let mut shared = lock(&self.shared);
+        let mut shared = self.shared.lock();
         if shared.closed {
             return Poll::Ready(());
         }
@@ -110,11 +111,6 @@ fn register_waker(waker: &mut Option<Waker>, context: &Context<'_>) {
         Some(stored) if stored.will_wake(context.waker()) => {}
         other => *other = Some(context.waker().clone()),
     }
-}
-
-/// Ignores poisoning: a panic cannot leave the queue half-written.
-fn lock(shared: &Mutex<Shared>) -> MutexGuard<'_, Shared> {
-    shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@
 use std::io;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use mezzo_access::{AuditGuard, Caller};
 use mezzo_agent_containerizer::sandbox::beneath::{SandboxPathError, is_beneath};
@@ -20,6 +20,7 @@ use mezzo_proto::v1::agent::ReadFileRequest;
 use mezzo_types::{AgentId, ContainerId, ExecutorId, FrameworkId, TaskId};
 use nix::fcntl::{OFlag, open};
 use nix::sys::stat::Mode;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::JoinError;
 

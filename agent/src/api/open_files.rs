@@ -4,10 +4,11 @@
 //! its file descriptors for containers, so all callers together get an eighth of them. Once those are in use, a
 //! principal may open more files only if it holds less than an equal share of them.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use mezzo_access::{Caller, Principal};
 use mezzo_limits::Budget;
+use parking_lot::Mutex;
 
 /// Divisors for the agent's file descriptor limit. All API callers together may use an eighth of the descriptors, and a
 /// single principal may use a sixteenth.
@@ -45,22 +46,18 @@ impl OpenFiles {
 
     pub(super) fn open(&self, caller: &Caller) -> Result<OpenFile, TooManyFiles> {
         let principal = caller.name().map(Principal::new);
-        let mut budget = self.budget();
+        let mut budget = self.0.lock();
         if !budget.try_take(&principal, 1) {
             return Err(TooManyFiles(budget.usage(&principal)));
         }
         drop(budget);
         Ok(OpenFile { files: self.clone(), principal })
     }
-
-    fn budget(&self) -> MutexGuard<'_, Budget<Option<Principal>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Drop for OpenFile {
     fn drop(&mut self) {
-        self.files.budget().release(&self.principal, 1);
+        self.files.0.lock().release(&self.principal, 1);
     }
 }
 

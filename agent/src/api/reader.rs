@@ -1,7 +1,7 @@
 //! Streams one file of a sandbox. No byte goes missing silently: either a chunk shows the gap, or the stream fails.
 
 use std::io::{self, Write};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use mezzo_agent_containerizer::sandbox::DroppedOutput;
@@ -9,6 +9,7 @@ use mezzo_agent_containerizer::sandbox::changes::FileSubscription;
 use mezzo_agent_core::TaskStage;
 use mezzo_agent_helper::Fingerprint;
 use mezzo_proto::v1::agent::FileChunk;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::files::{CHUNK_BYTES, FileError};
@@ -72,7 +73,7 @@ impl Content {
         let remaining = usize::try_from(end.saturating_sub(position)).unwrap_or(usize::MAX);
         let (position, data) = self.source.read(position, remaining.min(CHUNK_BYTES))?;
         if let Some(fingerprint) = &self.fingerprint {
-            fingerprint.lock().unwrap_or_else(PoisonError::into_inner).write_all(&data)?;
+            fingerprint.lock().write_all(&data)?;
         }
         Ok((position, data))
     }
@@ -83,7 +84,7 @@ impl Content {
             return Ok(false);
         }
         let Some(fingerprint) = &self.fingerprint else { return Ok(true) };
-        fingerprint.lock().unwrap_or_else(PoisonError::into_inner).matches(self.source.file())
+        fingerprint.lock().matches(self.source.file())
     }
 }
 

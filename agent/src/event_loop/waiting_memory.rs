@@ -1,9 +1,10 @@
 //! Limits the memory of messages that are queued for a slow connection.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use mezzo_agent_core::FrameworkBudget;
 use mezzo_types::FrameworkId;
+use parking_lot::Mutex;
 
 /// Tracks queued bytes per framework and principal. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -40,7 +41,7 @@ impl WaitingMemory {
         bytes: usize,
         message: T,
     ) -> Option<QueuedMessage<T>> {
-        let mut budget = self.budget();
+        let mut budget = self.0.lock();
         if !budget.fits(framework, principal, bytes) {
             return None;
         }
@@ -48,10 +49,6 @@ impl WaitingMemory {
         drop(budget);
         let memory = MemoryCharge { memory: self.clone(), framework: framework.clone(), bytes };
         Some(QueuedMessage { message, _memory: Some(memory) })
-    }
-
-    fn budget(&self) -> MutexGuard<'_, FrameworkBudget> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -68,6 +65,6 @@ impl<T> QueuedMessage<T> {
 
 impl Drop for MemoryCharge {
     fn drop(&mut self) {
-        self.memory.budget().release(&self.framework, self.bytes);
+        self.memory.0.lock().release(&self.framework, self.bytes);
     }
 }

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
@@ -14,6 +14,7 @@ use mezzo_access::{SocketAddresses, SocketOwner, TrustedUsers, is_local_address}
 use mezzo_agent_containerizer::accounts::Accounts;
 use mezzo_discovery::{Address, Detector};
 use nix::unistd::{Uid, User};
+use parking_lot::Mutex;
 use tokio::net::{TcpStream, lookup_host};
 use tonic::transport::{Channel, Endpoint};
 use tower::service_fn;
@@ -84,7 +85,7 @@ impl LocalMasters {
     /// Denies a master's port to tasks if the master is on this machine.
     pub(crate) async fn protect(&self, address: &Address) {
         let Some(accounts) = &self.accounts else { return };
-        if self.local_addresses().contains(address.as_str()) {
+        if self.local_addresses.lock().contains(address.as_str()) {
             return;
         }
         // Ignore a failed lookup: the attempt to connect to this host fails too.
@@ -94,7 +95,7 @@ impl LocalMasters {
         // Cache the address only if it resolves to this machine. A remote master's host name is resolved again each
         // time, because the name may later point to this machine.
         if local.peek().is_some() {
-            self.local_addresses().insert(address.as_str().to_owned());
+            self.local_addresses.lock().insert(address.as_str().to_owned());
         }
         local.for_each(|address| accounts.reserve_daemon_port(address.port()));
     }
@@ -132,10 +133,6 @@ impl LocalMasters {
             SocketOwner::User(user) => Err(DialError::Untrusted { peer, user: user_name(user) }),
             SocketOwner::Unowned => Err(DialError::NoOwner { peer }),
         }
-    }
-
-    fn local_addresses(&self) -> std::sync::MutexGuard<'_, BTreeSet<String>> {
-        self.local_addresses.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -17,7 +17,7 @@ impl View {
         &self,
         container: &ContainerId,
     ) -> Option<(Owner, Option<watch::Receiver<TaskStage>>)> {
-        let state = self.read();
+        let state = self.state.read();
         if let Some(entry) = state.task_in(container) {
             let info = &entry.task.info;
             let role = info
@@ -49,7 +49,7 @@ impl View {
 
     /// Returns the latest status of the task that has `container` for itself.
     pub(crate) fn status_in(&self, container: &ContainerId) -> Option<Box<v1::TaskStatus>> {
-        self.read().task_in(container)?.task.status.clone()
+        self.state.read().task_in(container)?.task.status.clone()
     }
 
     /// Returns the newest container of a task of a pod. `run` restricts the search to one run of the pod.
@@ -60,7 +60,7 @@ impl View {
         run: Option<&ContainerId>,
         task_id: &str,
     ) -> Option<ContainerId> {
-        let state = self.read();
+        let state = self.state.read();
         let tasks = state.newest_tasks().map(|entry| &entry.task).filter(|task| {
             task.task_id == task_id
                 && task.framework_id == *framework

@@ -56,7 +56,7 @@ impl Executor {
 impl View {
     /// Takes a snapshot under a single lock.
     pub(crate) fn overview(&self) -> Overview {
-        let state = self.read();
+        let state = self.state.read();
         let is_waiting =
             |entry: &&Entry| entry.task.waiting && entry.task.stage != TaskStage::Ended;
         let waiting = |entry: &Entry| WaitingTask {

@@ -51,7 +51,7 @@ impl View {
         ];
         let sees_all = view_actions.into_iter().all(|action| caller.may_all(action));
         let users = (!sees_all).then(|| {
-            let state = self.read();
+            let state = self.state.read();
             let infos = state.frameworks.values().chain(&state.completed_frameworks);
             let id = |info: &v1::FrameworkInfo| info.id.clone().unwrap_or_default().value;
             infos.map(|info| (id(info), info.user.clone())).collect()
@@ -70,7 +70,7 @@ impl View {
         container: Option<&ContainerId>,
     ) -> Result<(), AccessDenied> {
         let owner =
-            self.read().owner_of_sandbox(framework, executor, container).unwrap_or_default();
+            self.state.read().owner_of_sandbox(framework, executor, container).unwrap_or_default();
         caller.check_on(Action::AccessSandboxes, owner.object()).inspect_err(|denied| {
             let description = format!("READ sandbox of '{executor}' of framework {framework}");
             AuditGuard::new(caller, description).log_outcome(&Err::<(), _>(denied));
@@ -192,8 +192,12 @@ impl Viewer<'_> {
         executor: &ExecutorId,
         container: Option<&ContainerId>,
     ) -> bool {
-        let owner =
-            self.view.read().owner_of_sandbox(framework, executor, container).unwrap_or_default();
+        let owner = self
+            .view
+            .state
+            .read()
+            .owner_of_sandbox(framework, executor, container)
+            .unwrap_or_default();
         self.sees_tasks_of(framework, owner.user.as_deref(), &owner.role)
     }
 

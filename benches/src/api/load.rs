@@ -2,7 +2,7 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
@@ -14,6 +14,7 @@ use mezzo_sdk::{
     is_terminal,
 };
 use mezzo_types::IdSource;
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 
@@ -197,12 +198,12 @@ impl Load {
 
     /// Starts recording latencies.
     pub fn start_recording(&self) {
-        *lock(&self.shared.recorded) = Some(TaskLatencies::default());
+        *self.shared.recorded.lock() = Some(TaskLatencies::default());
     }
 
     /// Stops recording and returns the latencies.
     pub fn take_latencies(&self) -> TaskLatencies {
-        lock(&self.shared.recorded).take().unwrap_or_default()
+        self.shared.recorded.lock().take().unwrap_or_default()
     }
 
     /// Tears the frameworks down.
@@ -324,7 +325,7 @@ impl Worker {
 
 impl Shared {
     fn note(&self, note: impl FnOnce(&mut TaskLatencies)) {
-        if let Some(recorded) = &mut *lock(&self.recorded) {
+        if let Some(recorded) = &mut *self.recorded.lock() {
             note(recorded);
         }
     }
@@ -332,9 +333,4 @@ impl Shared {
 
 fn micros(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
-}
-
-/// Locks and ignores poisoning: no critical section leaves the data half updated.
-fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,12 +1,13 @@
 //! Measures the lag of subscribers to the operator event stream.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, bail, ensure};
 use mezzo_sdk::v1::TaskState;
 use mezzo_sdk::v1::master::{Event, event};
+use parking_lot::Mutex;
 use prost::Message;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -97,7 +98,7 @@ async fn measure_on(fixture: &mut Fixture, size: &Size) -> Result<Vec<Measuremen
         joined.context("an event subscriber ended early")??;
         bail!("the stream of an event subscriber ended early");
     }
-    let lags = std::mem::take(&mut *lock(&statistics.lags));
+    let lags = std::mem::take(&mut *statistics.lags.lock());
     ensure!(!lags.is_empty(), "no event subscriber received a task update");
     let lags = Times::from_iter(lags.into_iter().map(Duration::from_micros));
     let decoder_count = size.watchers.div_ceil(DECODER_RATIO);
@@ -188,7 +189,7 @@ fn record_lag(statistics: &WatcherStatistics, event: &Event, now: Duration) {
     }
     let Some(created_at) = updated.status.timestamp else { return };
     let lag = (now.as_secs_f64() - created_at).max(0.0);
-    lock(&statistics.lags).push((lag * 1e6) as u64);
+    statistics.lags.lock().push((lag * 1e6) as u64);
 }
 
 /// An incremental decoder for RecordIO in a chunked body.
@@ -216,11 +217,6 @@ impl Records {
         self.content.drain(..offset);
         Ok(records)
     }
-}
-
-/// Locks and ignores poisoning: no critical section leaves the data half updated.
-fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

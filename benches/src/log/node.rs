@@ -10,13 +10,14 @@
 use std::io::{BufRead, Write};
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use mezzo_replicated_log::grpc::{Peers, service};
 use mezzo_replicated_log::{Config, Events, FAMILIES, Log, LogEvent, StateFamilies};
 use mezzo_store::{Batch, Layout, Store};
+use parking_lot::Mutex;
 use tonic::transport::server::TcpIncoming;
 use tonic::transport::{Endpoint, Server};
 
@@ -120,7 +121,7 @@ fn start_run(line: &str, log: &Log, current_run: &CurrentRun) -> Result<()> {
                 started_at,
                 latencies: Vec::new(),
             };
-            *current_run.lock().unwrap_or_else(PoisonError::into_inner) = Some(run);
+            *current_run.lock() = Some(run);
             propose(log, payload);
             return Ok(());
         }
@@ -132,7 +133,7 @@ fn start_run(line: &str, log: &Log, current_run: &CurrentRun) -> Result<()> {
         _ => bail!("unknown command; expected `one`, `many` or `place`, followed by numbers"),
     };
     // Hold the lock while proposing, so that no commit is handled until all `window` entries have been proposed.
-    let mut current_run = current_run.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut current_run = current_run.lock();
     let started_at = Instant::now();
     for _ in 0..window {
         propose(log, entries()?);
@@ -182,7 +183,7 @@ async fn consume(
 /// Handles the commit of one log entry. Proposes the next entry while the measurement lasts, and prints the result
 /// after the last commit.
 fn on_commit(log: &Log, current_run: &CurrentRun) -> Result<()> {
-    let mut current_run = current_run.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut current_run = current_run.lock();
     match &mut *current_run {
         Some(Run::Sequential { remaining, payload, started_at, latencies }) => {
             latencies.push(started_at.elapsed());

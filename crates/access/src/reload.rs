@@ -5,8 +5,9 @@
 
 use std::error::Error;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 /// The reason why a file could not be reloaded. The message names the file.
@@ -57,7 +58,7 @@ where
 }
 
 pub(crate) fn register(file: impl Reload + 'static) {
-    let mut files = FILES.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut files = FILES.lock();
     files.retain(|file| file.is_in_use());
     files.push(Arc::new(file));
 }
@@ -65,6 +66,6 @@ pub(crate) fn register(file: impl Reload + 'static) {
 /// Reads the ACLs, credentials, token keys and certificates of this process again. Returns an error for each file whose
 /// previous content stays in effect. Blocks on the disk.
 pub fn reload_files() -> Vec<ReloadError> {
-    let files = FILES.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let files = FILES.lock().clone();
     files.iter().filter(|file| file.is_in_use()).filter_map(|file| file.reload().err()).collect()
 }

@@ -3,8 +3,9 @@
 mod nested;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 pub use nested::{NestedPermit, NestedPermits};
@@ -31,7 +32,7 @@ impl<K: Ord> Permits<K> {
     }
 
     fn semaphore(&self, holder: K) -> Arc<Semaphore> {
-        let mut by_holder = self.by_holder.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut by_holder = self.by_holder.lock();
         if !by_holder.contains_key(&holder) {
             // Limit the table's size: drop the semaphores that are neither held nor awaited.
             by_holder.retain(|_, semaphore| Arc::strong_count(semaphore) > 1);
@@ -49,6 +50,6 @@ mod tests {
         let _held = permits.acquire("busy", 1).await;
         drop(permits.acquire("idle", 2).await);
         drop(permits.acquire("new", 1).await);
-        assert!(permits.by_holder.lock().unwrap().keys().eq(&["busy", "new"]));
+        assert!(permits.by_holder.lock().keys().eq(&["busy", "new"]));
     }
 }

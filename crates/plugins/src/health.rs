@@ -2,12 +2,12 @@
 
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use mezzo_proto::v1::PluginStatus;
 use mezzo_proto::v1::plugin_status::State;
 use mezzo_telemetry::{Families, Labels};
+use parking_lot::Mutex;
 
 /// Upper bounds of the histogram of call durations, in seconds.
 const BUCKETS: [f64; 9] = [0.0002, 0.001, 0.005, 0.02, 0.1, 0.5, 2.0, 10.0, f64::INFINITY];
@@ -46,21 +46,21 @@ impl Health {
     }
 
     pub(crate) fn set_up(&self) {
-        if std::mem::replace(&mut self.lock().state, State::Up) != State::Up {
+        if std::mem::replace(&mut self.counters.lock().state, State::Up) != State::Up {
             tracing::info!(plugin = self.name, "connected to a plugin");
         }
     }
 
     /// Records why the plugin is unavailable. Returns `true` at the start of an outage.
     pub(crate) fn set_down(&self, reason: &dyn Display) -> bool {
-        let mut counters = self.lock();
+        let mut counters = self.counters.lock();
         counters.last_error = Some((Instant::now(), shortened(&reason.to_string())));
         std::mem::replace(&mut counters.state, State::Down) != State::Down
     }
 
     /// Counts a call, or a message of a stream.
     pub(crate) fn count<T, E: Display>(&self, result: &Result<T, E>) {
-        let mut counters = self.lock();
+        let mut counters = self.counters.lock();
         counters.calls += 1;
         if let Err(error) = result {
             counters.failures += 1;
@@ -69,12 +69,12 @@ impl Health {
     }
 
     pub(crate) fn count_ignored_failure(&self) {
-        self.lock().ignored_failures += 1;
+        self.counters.lock().ignored_failures += 1;
     }
 
     /// Records the duration of a call.
     pub(crate) fn observe(&self, duration: Duration) {
-        let (mut counters, seconds) = (self.lock(), duration.as_secs_f64());
+        let (mut counters, seconds) = (self.counters.lock(), duration.as_secs_f64());
         counters.durations[BUCKETS.partition_point(|bound| *bound < seconds)] += 1;
         counters.total_seconds += seconds;
         let average = counters.average_seconds.get_or_insert(seconds);
@@ -82,7 +82,7 @@ impl Health {
     }
 
     pub(crate) fn status(&self) -> PluginStatus {
-        let counters = self.lock();
+        let counters = self.counters.lock();
         let (error_time, last_error) = counters.last_error.clone().unzip();
         PluginStatus {
             name: self.name.clone(),
@@ -97,7 +97,8 @@ impl Health {
     }
 
     pub(crate) fn export(&self, families: &mut Families) {
-        let (counters, labels) = (self.lock(), Labels::new([("plugin", self.name.as_str())]));
+        let (counters, labels) =
+            (self.counters.lock(), Labels::new([("plugin", self.name.as_str())]));
         if counters.state != State::Idle {
             families.gauge("plugin_up", &labels, f64::from(counters.state == State::Up));
         }
@@ -106,9 +107,5 @@ impl Health {
         families.counter("plugin_ignored_failures", &labels, counters.ignored_failures as f64);
         let buckets = BUCKETS.into_iter().zip(counters.durations).collect();
         families.histogram("plugin_call_seconds", &labels, counters.total_seconds, buckets);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Counters> {
-        self.counters.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

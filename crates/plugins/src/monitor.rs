@@ -1,13 +1,14 @@
 //! The list of a daemon's plugins, for its metrics and for `mezzo plugins list`.
 
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use mezzo_access::Caller;
 use mezzo_authorization::Action;
 use mezzo_proto::v1::plugins_server::Plugins;
 use mezzo_proto::v1::{ListPluginsRequest, ListPluginsResponse};
 use mezzo_telemetry::Metrics;
+use parking_lot::Mutex;
 use tonic::{Request, Response, Status};
 
 use crate::health::Health;
@@ -19,7 +20,7 @@ pub struct Monitor(Arc<Mutex<Vec<Arc<Health>>>>);
 impl Monitor {
     pub(crate) fn add(&self, name: &str, socket: &Path) -> Arc<Health> {
         let health = Arc::new(Health::new(name, socket));
-        self.lock().push(Arc::clone(&health));
+        self.0.lock().push(Arc::clone(&health));
         health
     }
 
@@ -27,12 +28,8 @@ impl Monitor {
     pub fn register(&self, metrics: &Metrics) {
         let monitor = self.clone();
         metrics.family_source(move |families| {
-            monitor.lock().iter().for_each(|health| health.export(families));
+            monitor.0.lock().iter().for_each(|health| health.export(families));
         });
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Vec<Arc<Health>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -45,7 +42,7 @@ impl Plugins for Monitor {
         Caller::of(request.extensions())
             .check(Action::ViewFlags, None)
             .map_err(|denied| Status::permission_denied(denied.to_string()))?;
-        let plugins = self.lock().iter().map(|health| health.status()).collect();
+        let plugins = self.0.lock().iter().map(|health| health.status()).collect();
         Ok(Response::new(ListPluginsResponse { plugins }))
     }
 }

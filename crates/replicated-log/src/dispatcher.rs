@@ -1,7 +1,6 @@
 //! Executes the effects of the raft node: delivers events to the application, and sends messages and snapshots to other
 //! nodes.
 
-use std::sync::PoisonError;
 use std::thread::JoinHandle;
 
 use crate::effect::{Effect, Recipient};
@@ -72,7 +71,7 @@ impl Dispatcher {
         let to = recipient.to;
         let inbox = self.inbox.clone();
         let sink = self.transport.open_state(to);
-        let store = inbox.store.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let store = inbox.store.lock().clone();
         let send = move || {
             let sent = match (sink, store, &inbox.config.state) {
                 (Some(mut sink), Some(store), Some(state)) => {

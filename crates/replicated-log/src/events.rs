@@ -4,8 +4,10 @@
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use crate::event::LogEvent;
 
@@ -58,10 +60,6 @@ impl State {
 }
 
 impl Channel {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Wakes the application after events were added or the channel was closed.
     fn notify(&self, mut state: MutexGuard<'_, State>) {
         let waker = state.waker.take();
@@ -100,19 +98,17 @@ impl EventSender {
     /// Sends events, blocking while the channel is full. Discards them if the receiver was dropped; see
     /// [`EventSender::is_closed`].
     pub fn send(&self, events: impl IntoIterator<Item = LogEvent>) {
-        let mut state = self.channel.state();
+        let mut state = self.channel.state.lock();
         for event in events {
             let bytes = bytes_of(&event);
             while state.is_full_for(bytes) && !state.is_receiver_dropped {
                 state.is_full = true;
                 // Wake the application so that it frees space.
                 self.channel.notify(state);
-                let guard = self.channel.state();
-                state = self
-                    .channel
+                state = self.channel.state.lock();
+                self.channel
                     .freed
-                    .wait_while(guard, |state| state.is_full && !state.is_receiver_dropped)
-                    .unwrap_or_else(PoisonError::into_inner);
+                    .wait_while(&mut state, |state| state.is_full && !state.is_receiver_dropped);
             }
             if state.is_receiver_dropped {
                 return;
@@ -124,13 +120,13 @@ impl EventSender {
     }
 
     pub fn is_closed(&self) -> bool {
-        self.channel.state().is_receiver_dropped
+        self.channel.state.lock().is_receiver_dropped
     }
 }
 
 impl Drop for EventSender {
     fn drop(&mut self) {
-        let mut state = self.channel.state();
+        let mut state = self.channel.state.lock();
         state.is_sender_dropped = true;
         self.channel.notify(state);
     }
@@ -163,8 +159,8 @@ impl Events {
     /// Like [`Events::recv`], but blocks. Do not call this from async code.
     pub fn blocking_recv(&mut self) -> Option<LogEvent> {
         let is_idle = |state: &mut State| state.events.is_empty() && !state.is_sender_dropped;
-        let state = self.channel.filled.wait_while(self.channel.state(), is_idle);
-        let mut state = state.unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.channel.state.lock();
+        self.channel.filled.wait_while(&mut state, is_idle);
         let event = state.pop();
         self.channel.notify_freed(state);
         event
@@ -176,7 +172,7 @@ impl Events {
         context: &Context<'_>,
         take: impl FnOnce(&mut State) -> Option<T>,
     ) -> Poll<Option<T>> {
-        let mut state = self.channel.state();
+        let mut state = self.channel.state.lock();
         let taken = take(&mut state);
         if taken.is_none() && !state.is_sender_dropped {
             state.waker = Some(context.waker().clone());
@@ -189,7 +185,7 @@ impl Events {
 
 impl Drop for Events {
     fn drop(&mut self) {
-        let mut state = self.channel.state();
+        let mut state = self.channel.state.lock();
         state.is_receiver_dropped = true;
         let events = std::mem::take(&mut state.events);
         drop(state);
@@ -226,7 +222,7 @@ mod tests {
                 assert!(matches!(events.blocking_recv(), Some(LogEvent::Committed { .. })));
             }
         });
-        let state = events.channel.state();
+        let state = events.channel.state.lock();
         assert_eq!((state.bytes, state.events.len()), (0, 0));
     }
 

@@ -1,10 +1,11 @@
 //! The handle of a running log.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use mezzo_store::Store;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::config::Config;
@@ -184,7 +185,7 @@ impl Log {
 
     /// Returns the status that the log's thread published last.
     pub fn status(&self) -> Status {
-        self.handle.inbox.status.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.handle.inbox.status.lock().clone()
     }
 }
 

@@ -1,9 +1,9 @@
 //! The input queue of the log's thread: proposals, messages from other nodes, and commands.
 
 use std::collections::VecDeque;
-use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use crate::effect::Recipient;
@@ -131,10 +131,6 @@ impl State {
 }
 
 impl Queue {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub fn propose(&self, proposal: Proposal) -> Result<(), ProposeError> {
         let bytes = proposal.payload.len();
         if bytes == 0 {
@@ -143,7 +139,7 @@ impl Queue {
         if bytes > MAX_PAYLOAD_BYTES {
             return Err(ProposeError::TooLarge { bytes, limit: MAX_PAYLOAD_BYTES });
         }
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.closed {
             return Err(ProposeError::Stopped);
         }
@@ -168,7 +164,7 @@ impl Queue {
     /// Queues a message from another node, or drops it if the queue is full. Returns whether the log is still
     /// running.
     pub fn push_message(&self, incoming: PeerMessage) -> bool {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.closed {
             return false;
         }
@@ -185,7 +181,7 @@ impl Queue {
     /// Queues a request that was made through a [`Log`](crate::Log) method, such as a read or a membership change.
     /// Fails if [`MAX_COMMANDS`] commands are already queued.
     pub fn request(&self, command: Command) -> Result<(), ProposeError> {
-        if self.state().commands.len() >= MAX_COMMANDS {
+        if self.state.lock().commands.len() >= MAX_COMMANDS {
             return Err(ProposeError::Full);
         }
         self.push_command(command)
@@ -194,7 +190,7 @@ impl Queue {
     /// Queues a command without checking the queue's limit. The transport uses this to report a lost connection or lost
     /// messages. Those reports need no limit, because each peer causes only a few.
     pub fn push_command(&self, command: Command) -> Result<(), ProposeError> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.closed {
             return Err(ProposeError::Stopped);
         }
@@ -208,7 +204,7 @@ impl Queue {
     /// snapshot was sent. Does nothing if the log has stopped. These outcomes need no queue limit, because each
     /// node has at most one transfer at a time.
     pub fn state_sent(&self, recipient: Recipient, is_complete: bool) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if !state.closed {
             let was_idle = state.is_idle();
             state.sent_snapshots.push(StateSent { recipient, is_complete });
@@ -219,7 +215,7 @@ impl Queue {
     /// Tells the log's thread that a background sync has finished: all writes up to the raft `Ready` with this `number`
     /// are durable.
     pub fn mark_synced(&self, number: u64) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let was_idle = state.is_idle();
         state.synced_ready_number = state.synced_ready_number.max(Some(number));
         self.wake(state, was_idle);
@@ -228,22 +224,20 @@ impl Queue {
     /// Records the index of the last entry that the application has applied. Does not wake the log's thread: the index
     /// only allows old entries to be compacted, which can wait until the thread has other work.
     pub fn applied(&self, index: u64) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.applied = state.applied.max(Some(index));
     }
 
     /// Waits for inputs, and then takes all queued inputs, but only about [`ROUND_BYTES`] of proposals. Returns an
     /// empty [`Work`] if no input arrives within `max_wait`. Returns `None` once the queue is closed.
     pub fn take(&self, max_wait: Option<Duration>) -> Option<Work> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let is_idle = |state: &mut State| state.is_idle() && !state.closed;
-        state = match max_wait {
-            None => self.wake.wait_while(state, is_idle).unwrap_or_else(PoisonError::into_inner),
-            Some(max_wait) => {
-                let waited = self.wake.wait_timeout_while(state, max_wait, is_idle);
-                waited.unwrap_or_else(PoisonError::into_inner).0
-            }
-        };
+        if let Some(max_wait) = max_wait {
+            self.wake.wait_while_for(&mut state, is_idle, max_wait);
+        } else {
+            self.wake.wait_while(&mut state, is_idle);
+        }
         if state.closed {
             return None;
         }
@@ -268,7 +262,7 @@ impl Queue {
 
     /// Returns whether [`Queue::take`] would have to wait.
     pub fn is_idle(&self) -> bool {
-        self.state().is_idle()
+        self.state.lock().is_idle()
     }
 
     /// Waits until the queue is closed.
@@ -278,12 +272,12 @@ impl Queue {
     }
 
     pub fn is_closed(&self) -> bool {
-        self.state().closed
+        self.state.lock().closed
     }
 
     /// Closes the queue: discards the queued inputs and rejects new inputs.
     pub fn close(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.closed = true;
         state.proposals.clear();
         state.bytes = 0;

@@ -1,10 +1,11 @@
 //! The interface between the log's thread and the network.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use mezzo_store::Store;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::config::{Config, FoundingTag, GroupId, MAX_MEMBERS, MAX_METADATA_BYTES};
@@ -100,7 +101,7 @@ impl Inbox {
                 return false;
             }
             if peer_metadata.len() >= MAX_PEER_METADATA {
-                let status = self.status.lock().unwrap_or_else(PoisonError::into_inner);
+                let status = self.status.lock();
                 peer_metadata
                     .retain(|id, _| status.voters.contains(id) || status.learners.contains(id));
             }
@@ -112,7 +113,7 @@ impl Inbox {
     /// Records in the store that node `node_id` is a member of this group. Also remembers, in memory, the random id
     /// `incarnation` of that node's current process.
     pub(crate) fn record_member(&self, node_id: u64, incarnation: &Bytes) {
-        let mut known_members = self.known_members.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known_members = self.known_members.lock();
         if known_members.len() < MAX_PEER_METADATA || known_members.contains_key(&node_id) {
             known_members.insert(node_id, incarnation.clone());
         }
@@ -134,7 +135,7 @@ impl Inbox {
     /// Returns whether the process with the random id `incarnation` has already identified itself as member `node_id`
     /// of this group.
     pub(crate) fn is_known_incarnation(&self, node_id: u64, incarnation: &Bytes) -> bool {
-        let known_members = self.known_members.lock().unwrap_or_else(PoisonError::into_inner);
+        let known_members = self.known_members.lock();
         !incarnation.is_empty() && known_members.get(&node_id) == Some(incarnation)
     }
 
@@ -144,7 +145,7 @@ impl Inbox {
     }
 
     fn store(&self) -> Option<Store> {
-        self.store.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.store.lock().clone()
     }
 
     /// Queues a message without checking its sender, or drops it if the queue is full. Returns whether the log
@@ -191,8 +192,7 @@ impl Inbox {
     /// The snapshot is invalid for this node, or another snapshot is being received. The sender retries.
     pub fn begin_state(&self, first_frame: &[u8]) -> Result<StateInbox, StateError> {
         let store = self.store().ok_or(StateError::Ended)?;
-        let mut incoming_snapshot =
-            self.incoming_snapshot.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut incoming_snapshot = self.incoming_snapshot.lock();
         if incoming_snapshot.strong_count() > 0 {
             return Err(StateError::Busy);
         }

@@ -2,7 +2,7 @@
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::clock::Clock;
@@ -53,10 +53,8 @@ impl Worker {
         let outcome = catch_unwind(AssertUnwindSafe(|| self.run_loop()))
             .unwrap_or_else(|panic| Err(LogError::Raft { reason: panic_text(&*panic) }));
         self.inbox.queue.close();
-        if let Ok(status) = self.inbox.status.lock().as_deref_mut() {
-            status.leading = None;
-        }
-        self.inbox.store.lock().unwrap_or_else(PoisonError::into_inner).take();
+        self.inbox.status.lock().leading = None;
+        self.inbox.store.lock().take();
         // Release the store before closing the channel, so that the application can reopen it after the last event.
         let Self { node, dispatcher, .. } = self;
         let events = dispatcher.shut_down();
@@ -241,7 +239,7 @@ impl Worker {
         let status = self.node.status();
         let leadership = Leadership { role: status.role, leader: status.leader };
         // Store the status first, because the watchers of the leadership read the term from it.
-        *self.inbox.status.lock().unwrap_or_else(PoisonError::into_inner) = status;
+        *self.inbox.status.lock() = status;
         self.inbox
             .leadership
             .send_if_modified(|current| std::mem::replace(current, leadership) != leadership);

@@ -12,10 +12,11 @@
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use rocksdb::{DB, WriteBatch, WriteOptions};
 
 use crate::batch::{Batch, BatchOp};
@@ -149,16 +150,12 @@ impl GroupCommit {
     /// Wraps a database that was opened read-only because its disk is full.
     pub fn read_only(db: DB, dir: PathBuf, lock: File) -> Self {
         let group = Self { read_only_lock: Some(lock), ..Self::new(db, dir) };
-        group.enter_full(&mut group.state(), OutOfSpace::Space);
+        group.enter_full(&mut group.state.lock(), OutOfSpace::Space);
         tracing::warn!(
             store = %group.dir.display(),
             "opened the store read-only; the daemon restarts itself once the disk has free space"
         );
         group
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Sets the observer of sync durations.
@@ -168,19 +165,19 @@ impl GroupCommit {
     }
 
     pub fn check_disk_space(&self) -> Result<(), Shortage> {
-        let state = self.state();
+        let state = self.state.lock();
         let out_of_space = state.full_since.and(state.out_of_space);
         drop(state);
         self.space_monitor.check(out_of_space)
     }
 
     pub fn is_full(&self) -> bool {
-        self.state().full_since.is_some()
+        self.state.lock().full_since.is_some()
     }
 
     /// Returns details if the disk is slow, and logs a rate-limited warning.
     pub fn slowness(&self) -> Option<Slowness> {
-        self.note_slowness(&mut self.state())
+        self.note_slowness(&mut self.state.lock())
     }
 
     fn note_slowness(&self, state: &mut State) -> Option<Slowness> {
@@ -194,7 +191,7 @@ impl GroupCommit {
     }
 
     pub fn failure(&self) -> Option<WriteError> {
-        self.state().failure.clone()
+        self.state.lock().failure.clone()
     }
 
     fn refusing_error(&self, first_error: &WriteError) -> WriteError {
@@ -208,7 +205,7 @@ impl GroupCommit {
         batch: Batch,
         notification: WriteNotification,
     ) -> Result<Option<WriteNotification>, WriteError> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if let Some(first_error) = &state.failure {
             return Err(self.refusing_error(first_error));
         }
@@ -229,11 +226,11 @@ impl GroupCommit {
                 Ok(Some(notification))
             }
             Err(error) if error.kind() == rocksdb::ErrorKind::Incomplete => {
-                self.hold(self.state(), batch, notification)
+                self.hold(self.state.lock(), batch, notification)
             }
             Err(error) => {
                 let out_of_space = self.out_of_space(error)?;
-                let mut state = self.state();
+                let mut state = self.state.lock();
                 self.enter_full(&mut state, out_of_space);
                 self.hold(state, batch, notification)
             }
@@ -297,13 +294,13 @@ impl GroupCommit {
         }
         // If a concurrent write hit the full disk first, RocksDB reports only that an earlier write failed, without the
         // cause. Try a write without data, whose error contains the original cause.
-        let mark = self.state().synced_sequence;
+        let mark = self.state.lock().synced_sequence;
         let probe = self.put(&Batch::new(), Some(mark), &WriteOptions::default());
         if let Some(out_of_space) = probe.err().and_then(|cause| WriteError::out_of_space(&cause)) {
             return Ok(out_of_space);
         }
         let error = WriteError::from_engine(self.dir.clone(), error);
-        Err(self.record_failure(&mut self.state(), error))
+        Err(self.record_failure(&mut self.state.lock(), error))
     }
 
     fn enter_full(&self, state: &mut State, out_of_space: OutOfSpace) {
@@ -344,7 +341,7 @@ impl GroupCommit {
     /// Schedules a sync within [`FLUSH_INTERVAL`] for a batch that is in the WAL and whose writer does not wait for
     /// the sync.
     pub fn schedule_flush(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if state.dirty_since.is_none() {
             state.dirty_since = Some(Instant::now());
             // This is the first write since the last sync, so wake the sync thread to set its flush timer. If writers
@@ -359,7 +356,7 @@ impl GroupCommit {
     /// Schedules a sync for a batch that is in the WAL, and calls `callback` after the sync.
     pub fn schedule_sync(&self, callback: Callback) {
         self.synced_writes.fetch_add(1, Ordering::Relaxed);
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.dirty_since.get_or_insert_with(Instant::now);
         state.waiters.push(callback);
         // Only the first waiter has to wake the thread.
@@ -373,7 +370,7 @@ impl GroupCommit {
     /// The caller must have written its batch to the WAL. If the disk is full, only queues `callback` for a later sync.
     pub fn sync_on_this_thread(&self, callback: Callback) {
         self.synced_writes.fetch_add(1, Ordering::Relaxed);
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.waiters.push(callback);
         if state.full_since.is_some() {
             state.dirty_since.get_or_insert_with(Instant::now);
@@ -398,7 +395,7 @@ impl GroupCommit {
                 }
                 drop(state);
                 let outcome = self.sync(is_check_due);
-                state = self.state();
+                state = self.state.lock();
                 self.record_sync_duration(&mut state, began);
                 match outcome {
                     Ok(SyncOutcome::SyncedTo(sequence)) => {
@@ -476,7 +473,7 @@ impl GroupCommit {
     /// Runs the sync thread: syncs in rounds until [`GroupCommit::stop`] is called, and then syncs the remaining
     /// writes.
     pub fn run(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         loop {
             if let Some(first_error) = state.failure.clone() {
                 // The store has failed, so the batches that wait in memory can no longer be written.
@@ -486,44 +483,41 @@ impl GroupCommit {
                 for callback in callbacks {
                     callback(Err(self.refusing_error(&first_error)));
                 }
-                state = self.state();
+                state = self.state.lock();
             } else if state.full_since.is_some() {
                 if state.stopping {
                     let error = WriteError::QueueOverflow { dir: self.dir.clone() };
                     self.record_failure(&mut state, error);
                     continue;
                 }
-                state = self.wait(state, RETRY_INTERVAL);
+                self.wake.wait_for(&mut state, RETRY_INTERVAL);
                 drop(state);
                 self.try_resume();
-                state = self.state();
+                state = self.state.lock();
                 continue;
             } else if !state.held.is_empty() {
                 state.draining = true;
                 drop(state);
                 self.drain();
-                state = self.state();
+                state = self.state.lock();
                 continue;
             }
             let due = state.dirty_since.map(|since| since + FLUSH_INTERVAL);
             let until_flush = due.map(|due| due.saturating_duration_since(Instant::now()));
             if state.waiters.is_empty() && !state.stopping && until_flush != Some(Duration::ZERO) {
-                state = match until_flush {
-                    None => self.wake.wait(state).unwrap_or_else(PoisonError::into_inner),
-                    Some(until_flush) => self.wait(state, until_flush),
-                };
+                if let Some(until_flush) = until_flush {
+                    self.wake.wait_for(&mut state, until_flush);
+                } else {
+                    self.wake.wait(&mut state);
+                }
                 continue;
             }
             if state.stopping && state.waiters.is_empty() && state.dirty_since.is_none() {
                 return;
             }
             self.sync_round(state);
-            state = self.state();
+            state = self.state.lock();
         }
-    }
-
-    fn wait<'a>(&self, state: MutexGuard<'a, State>, timeout: Duration) -> MutexGuard<'a, State> {
-        self.wake.wait_timeout(state, timeout).unwrap_or_else(PoisonError::into_inner).0
     }
 
     /// Checks whether RocksDB accepts writes again after a full disk, by trying a write without data.
@@ -535,25 +529,25 @@ impl GroupCommit {
             // Reopening at once would let a task that frees and refills the disk keep the daemon restarting.
             if self.has_had_space_for_long() && self.space_monitor.has_quota() {
                 self.record_failure(
-                    &mut self.state(),
+                    &mut self.state.lock(),
                     WriteError::Reopen { dir: self.dir.clone() },
                 );
             }
             return;
         }
-        let state = self.state();
+        let state = self.state.lock();
         let (out_of_space, mark) = (state.out_of_space, state.synced_sequence);
         drop(state);
         if out_of_space == Some(OutOfSpace::Quota) {
             if self.space_monitor.has_quota() {
                 let error = WriteError::Reopen { dir: self.dir.clone() };
-                self.record_failure(&mut self.state(), error);
+                self.record_failure(&mut self.state.lock(), error);
             }
             return;
         }
         match self.put(&Batch::new(), Some(mark), &WriteOptions::default()) {
             Ok(()) => {
-                let mut state = self.state();
+                let mut state = self.state.lock();
                 let since = state.full_since.take();
                 (state.out_of_space, state.space_since) = (None, None);
                 let (held, waiting) = (state.held.len(), state.waiters.len());
@@ -570,7 +564,7 @@ impl GroupCommit {
             // for longer than `RESUME_TIMEOUT`. Any other error is fatal.
             Err(error) => {
                 let is_stuck = self.has_had_space_for_long();
-                let mut state = self.state();
+                let mut state = self.state.lock();
                 match WriteError::out_of_space(&error) {
                     Some(OutOfSpace::Space) if is_stuck => {
                         self.record_failure(
@@ -591,7 +585,7 @@ impl GroupCommit {
     /// Checks the free space, and returns whether all checks for more than [`RESUME_TIMEOUT`] have found enough.
     fn has_had_space_for_long(&self) -> bool {
         let has_space = !is_low_on_space(&self.dir);
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.space_since = has_space.then(|| state.space_since.unwrap_or_else(Instant::now));
         state.space_since.is_some_and(|since| since.elapsed() > RESUME_TIMEOUT)
     }
@@ -600,7 +594,7 @@ impl GroupCommit {
     /// meanwhile are added to the same queue.
     fn drain(&self) {
         loop {
-            let mut state = self.state();
+            let mut state = self.state.lock();
             let Some((batch, notification)) = state.held.pop() else {
                 state.draining = false;
                 return;
@@ -613,7 +607,7 @@ impl GroupCommit {
                 Ok(()) => self.on_logged(notification),
                 Err(error) => {
                     let outcome = self.out_of_space(error);
-                    let mut state = self.state();
+                    let mut state = self.state.lock();
                     state.held.push_front(batch, notification);
                     state.draining = false;
                     if let Ok(out_of_space) = outcome {
@@ -627,7 +621,7 @@ impl GroupCommit {
 
     fn on_logged(&self, notification: WriteNotification) {
         self.writes.fetch_add(1, Ordering::Relaxed);
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.dirty_since.get_or_insert_with(Instant::now);
         match notification {
             WriteNotification::None => {}
@@ -644,7 +638,7 @@ impl GroupCommit {
 
     /// Asks the sync thread to end once everything written is synced.
     pub fn stop(&self) {
-        self.state().stopping = true;
+        self.state.lock().stopping = true;
         self.wake.notify_all();
     }
 
@@ -653,7 +647,7 @@ impl GroupCommit {
             writes: self.writes.load(Ordering::Relaxed),
             synced_writes: self.synced_writes.load(Ordering::Relaxed),
             syncs: self.syncs.load(Ordering::Relaxed),
-            held: self.state().held.len() as u64,
+            held: self.state.lock().held.len() as u64,
         }
     }
 

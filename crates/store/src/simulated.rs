@@ -16,7 +16,9 @@ mod tests;
 
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use crate::batch::Batch;
 use crate::disk_space::Shortage;
@@ -57,12 +59,12 @@ impl Disk {
 
     /// Returns the number of unsynced batches.
     pub fn unsynced(&self) -> usize {
-        self.state().unsynced.len()
+        self.state.lock().unsynced.len()
     }
 
     /// Simulates a power loss. The oldest `kept` unsynced batches survive, and the newer batches are lost.
     pub fn lose_power(&self, kept: usize) {
-        let State { visible, synced, unsynced, .. } = &mut *self.state();
+        let State { visible, synced, unsynced, .. } = &mut *self.state.lock();
         unsynced.drain(..).take(kept).for_each(|batch| synced.apply(batch));
         *visible = Arc::new(synced.clone());
     }
@@ -70,38 +72,34 @@ impl Disk {
     /// Sets whether the disk is reported as too full for new work. Writes still succeed. On a full disk the real store
     /// queues writes in memory and blocks syncs; a simulation that needs this delay must add it itself.
     pub fn set_full(&self, full: bool) {
-        self.state().full = full;
+        self.state.lock().full = full;
     }
 
     /// Makes all writes fail until the store is reopened.
     pub fn fail(&self) {
-        self.state().failing = true;
+        self.state.lock().failing = true;
     }
 
     /// Returns whether writes are failing because of [`Disk::fail`].
     pub fn has_failed(&self) -> bool {
-        self.state().failing
+        self.state.lock().failing
     }
 
     /// Clears all injected faults.
     pub fn clear_faults(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         (state.full, state.failing, state.steps_until_crash) = (false, false, None);
     }
 
     /// Simulates a crash by unwinding with [`SimulatedCrash`] after `steps` more steps. There is a step before each
     /// write, after each write, and after each sync. `None` cancels the crash.
     pub fn die_after(&self, steps: Option<u32>) {
-        self.state().steps_until_crash = steps;
+        self.state.lock().steps_until_crash = steps;
     }
 
     /// Returns the total number of steps, as counted by [`Disk::die_after`].
     pub fn steps(&self) -> u64 {
-        self.state().steps
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().steps
     }
 
     pub(crate) fn dir(&self) -> &Path {
@@ -109,7 +107,7 @@ impl Disk {
     }
 
     pub(crate) fn open(&self, families: &[&'static str]) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.failing = false;
         Arc::make_mut(&mut state.visible).add(families);
         state.synced = (*state.visible).clone();
@@ -117,12 +115,12 @@ impl Disk {
     }
 
     pub(crate) fn tables(&self) -> Arc<Tables> {
-        Arc::clone(&self.state().visible)
+        Arc::clone(&self.state.lock().visible)
     }
 
     pub(crate) fn write(&self, batch: Batch) -> Result<(), WriteError> {
         self.step();
-        let mut state = self.state();
+        let mut state = self.state.lock();
         self.check(&state)?;
         Arc::make_mut(&mut state.visible).apply(batch.clone());
         state.unsynced.push(batch);
@@ -133,7 +131,7 @@ impl Disk {
 
     /// Makes all written batches durable.
     pub(crate) fn sync(&self) -> Result<(), WriteError> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         self.check(&state)?;
         let State { synced, unsynced, .. } = &mut *state;
         unsynced.drain(..).for_each(|batch| synced.apply(batch));
@@ -153,7 +151,7 @@ impl Disk {
     /// Counts one step of a write or sync, and simulates a crash if [`Disk::die_after`] has scheduled the crash for
     /// this step. The crash unwinds the stack, so the lock is released first.
     fn step(&self) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.steps += 1;
         let crashes = state.steps_until_crash == Some(0);
         state.steps_until_crash =
@@ -165,7 +163,7 @@ impl Disk {
     }
 
     pub(crate) fn check_disk_space(&self) -> Result<(), Shortage> {
-        let full = self.state().full;
+        let full = self.state.lock().full;
         let shortage = Shortage {
             dir: self.dir.to_path_buf(),
             free: 0,

@@ -2,10 +2,11 @@
 
 use std::fmt;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rocksdb::DEFAULT_COLUMN_FAMILY_NAME;
 
 use crate::batch::Batch;
@@ -305,7 +306,7 @@ impl fmt::Debug for Store {
 impl Drop for Rocks {
     fn drop(&mut self) {
         self.group.stop();
-        let sync_thread = self.sync_thread.get_mut().unwrap_or_else(PoisonError::into_inner).take();
+        let sync_thread = self.sync_thread.get_mut().take();
         // A callback on the sync thread may drop the last handle of the store. The thread cannot join itself, so skip
         // the join in that case; the thread exits right afterwards.
         if let Some(sync_thread) = sync_thread

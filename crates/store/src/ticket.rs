@@ -2,8 +2,10 @@
 
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
+
+use parking_lot::{Condvar, Mutex};
 
 use crate::error::WriteError;
 
@@ -27,18 +29,12 @@ struct Slot {
     waker: Option<Waker>,
 }
 
-impl Shared {
-    fn slot(&self) -> MutexGuard<'_, Slot> {
-        self.slot.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 /// Returns a ticket and the callback that completes it.
 pub(crate) fn ticket() -> (Ticket, impl FnOnce(Result<(), WriteError>) + Send + 'static) {
     let shared = Arc::new(Shared::default());
     let ticket = Ticket { shared: Arc::clone(&shared) };
     let complete = move |outcome| {
-        let mut slot = shared.slot();
+        let mut slot = shared.slot.lock();
         slot.outcome = Some(outcome);
         let waker = slot.waker.take();
         drop(slot);
@@ -53,12 +49,12 @@ pub(crate) fn ticket() -> (Ticket, impl FnOnce(Result<(), WriteError>) + Send + 
 impl Ticket {
     /// Blocks the calling thread until the sync has happened or failed.
     pub fn wait(self) -> Result<(), WriteError> {
-        let mut slot = self.shared.slot();
+        let mut slot = self.shared.slot.lock();
         loop {
             if let Some(outcome) = slot.outcome.take() {
                 return outcome;
             }
-            slot = self.shared.filled.wait(slot).unwrap_or_else(PoisonError::into_inner);
+            self.shared.filled.wait(&mut slot);
         }
     }
 }
@@ -67,7 +63,7 @@ impl Future for Ticket {
     type Output = Result<(), WriteError>;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let mut slot = self.shared.slot();
+        let mut slot = self.shared.slot.lock();
         match slot.outcome.take() {
             Some(outcome) => Poll::Ready(outcome),
             None => {

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write};
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric, text};
 use prometheus_client::metrics::MetricType;
@@ -135,20 +136,20 @@ impl Metrics {
     /// Registers a callback that adds values whenever metrics are read. It should be fast and must not register
     /// metrics.
     pub fn source(&self, read: impl Fn(&mut Readings) + Send + Sync + 'static) {
-        lock(&self.shared.sources).push(Arc::new(read));
+        self.shared.sources.lock().push(Arc::new(read));
     }
 
     /// Like [`source`](Self::source), but only for the JSON snapshot. Use it for metric names that contain the name
     /// of an object, such as a framework. Prometheus would keep such metric names forever, so export those values to
     /// Prometheus with labels, using [`family_source`](Self::family_source).
     pub fn snapshot_source(&self, read: impl Fn(&mut Readings) + Send + Sync + 'static) {
-        lock(&self.shared.snapshot_sources).push(Arc::new(read));
+        self.shared.snapshot_sources.lock().push(Arc::new(read));
     }
 
     /// Registers a callback that adds labelled metrics on each Prometheus scrape. The callback is allowed to block;
     /// [`Metrics::render_prometheus`] waits for it.
     pub fn family_source(&self, read: impl Fn(&mut Families) + Send + Sync + 'static) {
-        lock(&self.shared.family_sources).push(Arc::new(read));
+        self.shared.family_sources.lock().push(Arc::new(read));
     }
 
     /// Registers the machine's `system/…` gauges.
@@ -159,7 +160,7 @@ impl Metrics {
     /// Lets `register` add labelled metric families directly to the Prometheus registry. The JSON snapshot omits
     /// them.
     pub fn register_native(&self, register: impl FnOnce(&mut Registry)) {
-        register(&mut lock(&self.shared.native));
+        register(&mut self.shared.native.lock());
     }
 
     /// Returns every metric by its Mesos name, omitting non-finite values.
@@ -206,24 +207,24 @@ impl Metrics {
         let mut out = String::new();
         // Writing to a string cannot fail.
         let _ = text::encode_registry(&mut out, &registry);
-        let _ = text::encode_registry(&mut out, &lock(&self.shared.native));
+        let _ = text::encode_registry(&mut out, &self.shared.native.lock());
         let _ = text::encode_eof(&mut out);
         out
     }
 
     fn get_or_register(&self, name: &str, make: impl FnOnce() -> Instrument) -> Instrument {
-        lock(&self.shared.instruments).entry(name.to_owned()).or_insert_with(make).clone()
+        self.shared.instruments.lock().entry(name.to_owned()).or_insert_with(make).clone()
     }
 
     /// Returns a copy of the registered metrics with their names, so that the caller can read their values without
     /// holding the registry's lock.
     fn instruments(&self) -> Vec<(String, Instrument)> {
-        let instruments = lock(&self.shared.instruments);
+        let instruments = self.shared.instruments.lock();
         instruments.iter().map(|(name, instrument)| (name.clone(), instrument.clone())).collect()
     }
 
     fn read_family_sources(&self) -> Families {
-        let sources = lock(&self.shared.family_sources).clone();
+        let sources = self.shared.family_sources.lock().clone();
         let mut families = Families::default();
         for source in sources {
             source(&mut families);
@@ -233,7 +234,7 @@ impl Metrics {
 }
 
 fn read_sources(sources: &Mutex<Vec<Source>>) -> Readings {
-    let sources = lock(sources).clone();
+    let sources = sources.lock().clone();
     let mut readings = Readings::default();
     for source in sources {
         source(&mut readings);
@@ -245,11 +246,6 @@ impl fmt::Debug for Metrics {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Metrics").finish_non_exhaustive()
     }
-}
-
-/// Locks a mutex and ignores poisoning: a panic cannot leave the registry inconsistent.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[derive(Debug)]

@@ -1,9 +1,10 @@
 //! Duration metrics.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 
 /// Number of recent durations used for the statistics.
@@ -39,7 +40,7 @@ impl Timer {
 
     pub fn observe(&self, duration: Duration) {
         self.histogram.observe(duration.as_secs_f64());
-        let mut latest = self.latest();
+        let mut latest = self.latest.lock();
         if latest.len() == WINDOW {
             latest.pop_front();
         }
@@ -54,7 +55,7 @@ impl Timer {
     /// Returns the statistics in milliseconds, named as in Mesos: `<name>` for the latest duration, then
     /// `<name>/count`, `<name>/min` and so on. If no duration was recorded, returns only the count.
     pub(crate) fn statistics(&self, name: &str) -> Vec<(String, f64)> {
-        let latest = self.latest();
+        let latest = self.latest.lock();
         let Some(&last) = latest.back() else {
             return vec![(format!("{name}/count"), 0.0)];
         };
@@ -71,10 +72,6 @@ impl Timer {
             statistics.push((format!("{name}/{suffix}"), percentile(&sorted, quantile)));
         }
         statistics
-    }
-
-    fn latest(&self) -> MutexGuard<'_, VecDeque<f64>> {
-        self.latest.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -125,6 +122,6 @@ mod tests {
     fn dropping_a_timing_records_its_duration() {
         let timer = Timer::new();
         drop(timer.start());
-        assert_eq!(timer.latest().len(), 1);
+        assert_eq!(timer.latest.lock().len(), 1);
     }
 }

@@ -1,8 +1,9 @@
 //! Temporary changes of the log level by an operator.
 
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tracing_subscriber::filter::EnvFilter;
 use tracing_subscriber::{Registry, reload};
 
@@ -47,7 +48,7 @@ impl Verbosity {
 
     /// Returns the current level.
     pub fn level(&self) -> u32 {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner).level
+        self.state.lock().level
     }
 
     /// Sets the level for `duration`, then resets it to 0. A newer call overrides this call. Requires a tokio
@@ -68,7 +69,7 @@ impl Verbosity {
     /// `None` for a new request. When a request expires, its timer passes the request's sequence number in
     /// `expired_request`, to reset the level. That reset is skipped if a newer request has set the level since.
     fn apply(&self, level: u32, expired_request: Option<u64>) -> u64 {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         if expired_request.is_some_and(|sequence| sequence != state.sequence) {
             return state.sequence;
         }

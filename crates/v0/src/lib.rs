@@ -18,8 +18,3 @@ mod wire;
 pub use envelope::{DecodedCall, is_message};
 pub use error::Error;
 pub use upid::Upid;
-
-/// Locks a table. No table of this crate can be left inconsistent by a panic.
-fn lock<T>(table: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    table.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
-}

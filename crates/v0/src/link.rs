@@ -2,18 +2,19 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_http_server::set_tcp_options;
 use mezzo_limits::Budget;
+use parking_lot::Mutex;
 use tokio::io::{AsyncWriteExt, BufWriter};
 use tokio::net::TcpSocket;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::time::timeout;
 
 use crate::wire::Outgoing;
-use crate::{Error, Upid, lock};
+use crate::{Error, Upid};
 
 /// Time allowed for opening or closing a link. It covers two lost SYN packets.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -116,17 +117,17 @@ impl<K: Ord + Clone> LinkBudget<K> {
     }
 
     pub(crate) fn take(&self, holder: K) -> Result<LinkPermit<K>, Error> {
-        let is_taken = lock(&self.0).try_take(&holder, 1);
+        let is_taken = self.0.lock().try_take(&holder, 1);
         is_taken.then(|| LinkPermit(Arc::clone(&self.0), holder)).ok_or(Error::TooManyLinks)
     }
 
     pub(crate) fn usage(&self, holder: &K) -> usize {
-        lock(&self.0).usage(holder)
+        self.0.lock().usage(holder)
     }
 }
 
 impl<K: Ord + Clone> Drop for LinkPermit<K> {
     fn drop(&mut self) {
-        lock(&self.0).release(&self.1, 1);
+        self.0.lock().release(&self.1, 1);
     }
 }

@@ -5,15 +5,14 @@
 
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep};
-
-use crate::lock;
 
 #[derive(Clone)]
 pub(crate) struct Activity(Arc<Mutex<Instant>>);
@@ -31,12 +30,12 @@ impl Activity {
     }
 
     fn elapsed(&self) -> Duration {
-        lock(&self.0).elapsed()
+        self.0.lock().elapsed()
     }
 
     fn record<T>(&self, poll: Poll<T>) -> Poll<T> {
         if poll.is_ready() {
-            *lock(&self.0) = Instant::now();
+            *self.0.lock() = Instant::now();
         }
         poll
     }

@@ -33,10 +33,3 @@ mod table;
 
 pub use limits::Limits;
 pub use router::{InvalidBackend, Router};
-
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
-/// Ignores poisoning, so that a panic in one connection does not end all routing.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}

@@ -4,19 +4,19 @@ use std::collections::HashMap;
 use std::convert::Infallible;
 use std::io;
 use std::net::IpAddr;
-use std::sync::Mutex;
 
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use mezzo_limits::Budget;
+use parking_lot::Mutex;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
+use crate::Limits;
 use crate::activity::{Activity, WatchedStream};
 use crate::limits::{ACCEPT_PAUSE, BUFFER_BYTES};
 use crate::proxy::{Peer, Proxy};
-use crate::{Limits, lock};
 
 pub(crate) async fn serve(listener: TcpListener, proxy: Proxy, limits: Limits) -> Infallible {
     // Once half of the connections are open, the other half goes only to clients that have few connections.
@@ -83,6 +83,6 @@ async fn serve_requests(
         .preserve_header_case(true)
         .serve_connection(stream, service);
     connection.with_upgrades().await.map_err(io::Error::other)?;
-    let Some(tunnel) = lock(&peer.tunnel).take() else { return Ok(()) };
+    let Some(tunnel) = peer.tunnel.lock().take() else { return Ok(()) };
     tunnel.run().await
 }

@@ -3,14 +3,14 @@
 //! hyper's pooling client cannot open a connection without committing a request to it, which a race of connects needs.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use hyper::client::conn::http1::SendRequest;
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
 use crate::connection::RequestBody;
 use crate::limits::{POOL_CONNECTIONS_MAX, POOL_TIMEOUT};
-use crate::lock;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Pool(Arc<Mutex<State>>);
@@ -26,7 +26,7 @@ struct State {
 impl Pool {
     /// Takes the newest connection that is still open.
     pub(crate) fn take(&self) -> Option<SendRequest<RequestBody>> {
-        let mut state = lock(&self.0);
+        let mut state = self.0.lock();
         std::iter::from_fn(|| state.idle.pop_back())
             .map(|(sender, _)| sender)
             .find(SendRequest::is_ready)
@@ -46,7 +46,7 @@ impl Pool {
     }
 
     fn put(&self, sender: SendRequest<RequestBody>) {
-        let mut state = lock(&self.0);
+        let mut state = self.0.lock();
         if state.idle.len() < POOL_CONNECTIONS_MAX {
             state.idle.push_back((sender, Instant::now() + POOL_TIMEOUT));
         }
@@ -62,7 +62,7 @@ impl Pool {
 
     /// Returns the next expiry, or `None` if the pool is now empty.
     fn close_expired(&self) -> Option<Instant> {
-        let (mut state, now) = (lock(&self.0), Instant::now());
+        let (mut state, now) = (self.0.lock(), Instant::now());
         state.idle.retain(|(_, expiry)| *expiry > now);
         state.has_reaper = !state.idle.is_empty();
         state.idle.front().map(|(_, expiry)| *expiry)

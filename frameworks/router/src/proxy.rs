@@ -2,7 +2,6 @@
 
 use std::io;
 use std::net::IpAddr;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,11 +12,12 @@ use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 
 use crate::activity::Activity;
 use crate::attempts::Attempts;
+use crate::headers;
 use crate::table::{Lease, Table};
-use crate::{headers, lock};
 
 type ProxyResponse = Response<BoxBody<Bytes, hyper::Error>>;
 
@@ -90,7 +90,7 @@ impl Proxy {
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
             let client = upgrade.ok_or(ProxyError::Backend)?;
             let backend = hyper::upgrade::on(&mut response);
-            *lock(&peer.tunnel) = Some(Tunnel { client, backend, _lease: lease });
+            *peer.tunnel.lock() = Some(Tunnel { client, backend, _lease: lease });
             return Ok(response.map(BodyExt::boxed));
         }
         // The body owns this closure, so the lease lasts until the backend has sent the whole body.

@@ -2,17 +2,17 @@
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use http::uri::Authority;
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout};
 
 use crate::backend::Backend;
 use crate::health::Rank;
 use crate::limits::ROUTINE_PROBES_MAX;
-use crate::lock;
 use crate::proxy::ProxyError;
 
 /// One lock covers choosing a backend and counting the request. Once a backend is removed, its count therefore
@@ -53,7 +53,7 @@ impl Table {
 
     /// Replaces the backends of a host. A backend that stays keeps its health and its connections.
     pub(crate) fn set(&self, host: &str, addresses: Vec<Authority>) {
-        let State { routes, is_stale, routine_probes, .. } = &mut *lock(&self.0);
+        let State { routes, is_stale, routine_probes, .. } = &mut *self.0.lock();
         let backends = routes.entry(normalize(host)).or_default();
         let mut former: HashMap<_, _> =
             backends.drain(..).map(|backend| (backend.address.clone(), backend)).collect();
@@ -67,18 +67,18 @@ impl Table {
     }
 
     pub(crate) fn set_suspects(&self, host: &str, is_suspect: impl Fn(&str) -> bool) {
-        for backend in lock(&self.0).routes.get(&normalize(host)).into_iter().flatten() {
+        for backend in self.0.lock().routes.get(&normalize(host)).into_iter().flatten() {
             backend.update(|health| health.set_suspect(is_suspect(backend.address.as_str())));
         }
     }
 
     pub(crate) fn remove_host(&self, host: &str) {
-        lock(&self.0).routes.remove(&normalize(host));
+        self.0.lock().routes.remove(&normalize(host));
     }
 
     /// Returns the number of requests of a backend, or `None` if the backend is idle.
     pub(crate) fn requests(&self, backend: &Authority) -> Option<watch::Receiver<usize>> {
-        lock(&self.0).requests.get(backend).map(watch::Sender::subscribe)
+        self.0.lock().requests.get(backend).map(watch::Sender::subscribe)
     }
 
     /// Chooses the host's next backend among those with the best rank.
@@ -88,7 +88,7 @@ impl Table {
         excluded: &HashSet<Authority>,
     ) -> Result<Lease, ProxyError> {
         let (host, now) = (normalize(host), Instant::now());
-        let mut state = lock(&self.0);
+        let mut state = self.0.lock();
         let backends = state.routes.get_mut(&host).ok_or(ProxyError::NoRoute)?;
         let candidates =
             backends.iter().enumerate().filter(|(_, backend)| !excluded.contains(&backend.address));
@@ -102,25 +102,25 @@ impl Table {
     }
 
     pub(crate) fn confirm(&self) {
-        lock(&self.0).confirmed_at.send_replace(Instant::now());
+        self.0.lock().confirmed_at.send_replace(Instant::now());
     }
 
     pub(crate) fn age(&self) -> Duration {
-        lock(&self.0).confirmed_at.borrow().elapsed()
+        self.0.lock().confirmed_at.borrow().elapsed()
     }
 
     /// Allows routine probes, and marks the table as stale whenever its age exceeds `age_max`.
     pub(crate) async fn supervise(self, age_max: Option<Duration>) -> Infallible {
-        lock(&self.0).routine_probes.add_permits(ROUTINE_PROBES_MAX);
+        self.0.lock().routine_probes.add_permits(ROUTINE_PROBES_MAX);
         let Some(age_max) = age_max else { return std::future::pending().await };
-        let mut confirmations = lock(&self.0).confirmed_at.subscribe();
+        let mut confirmations = self.0.lock().confirmed_at.subscribe();
         loop {
             self.set_stale(timeout(age_max, confirmations.changed()).await.is_err());
         }
     }
 
     fn set_stale(&self, is_stale: bool) {
-        let mut state = lock(&self.0);
+        let mut state = self.0.lock();
         if std::mem::replace(&mut state.is_stale, is_stale) == is_stale {
             return;
         }
@@ -144,7 +144,7 @@ impl Lease {
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        let mut state = lock(&self.table.0);
+        let mut state = self.table.0.lock();
         let Some(requests) = state.requests.get(&self.backend.address) else { return };
         requests.send_modify(|count| *count -= 1);
         if *requests.borrow() == 0 {

@@ -4,12 +4,13 @@
 //! holds only digests of the secrets, so a backup does not let its reader log in.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use mezzo_access::{Credentials, IssuedAt};
 use mezzo_proto::v1::state::{Call, Change, List, Write, call};
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use tokio::sync::OnceCell;
@@ -125,7 +126,7 @@ impl Sessions {
 
     async fn table(&self) -> Result<MutexGuard<'_, Table>, RelayError> {
         let table = self.table.get_or_try_init(|| self.load()).await?;
-        Ok(table.lock().unwrap_or_else(PoisonError::into_inner))
+        Ok(table.lock())
     }
 
     async fn load(&self) -> Result<Mutex<Table>, RelayError> {

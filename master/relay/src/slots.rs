@@ -1,8 +1,9 @@
 //! Limits the number of open requests, each of which holds a connection and its buffers.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use mezzo_limits::Budget;
+use parking_lot::Mutex;
 
 use crate::RelayError;
 
@@ -36,20 +37,16 @@ impl Slots {
     /// The caller has too many open requests.
     pub fn take(&self, caller: Option<String>) -> Result<Slot, RelayError> {
         let caller = caller.unwrap_or_default();
-        match self.lock().try_take(&caller, 1) {
+        match self.0.lock().try_take(&caller, 1) {
             true => Ok(Slot { slots: self.clone(), caller }),
             false => Err(RelayError::TooManyRequests),
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Budget<String>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        self.slots.lock().release(&self.caller, 1);
+        self.slots.0.lock().release(&self.caller, 1);
     }
 }
 

@@ -5,10 +5,11 @@
 //! accepts.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use mezzo_access::AgentKey;
 use mezzo_proto::internal::v1::Registered;
+use parking_lot::Mutex;
 use uuid::Uuid;
 
 /// Keys by agent id. Cheap to clone; the lock is held for one look-up only.
@@ -26,7 +27,7 @@ impl AgentKeys {
         let agent_id = registered.agent_id.clone();
         let key = AgentKey::new(agent_id.as_str(), &secret)?;
         registered.token_key = secret.into();
-        self.lock().insert(agent_id.clone(), key.clone());
+        self.connected.lock().insert(agent_id.clone(), key.clone());
         Some(SharedKey { keys: self.clone(), agent_id, key })
     }
 
@@ -36,12 +37,7 @@ impl AgentKeys {
     }
 
     pub(crate) fn get(&self, agent_id: &str) -> Option<AgentKey> {
-        self.lock().get(agent_id).cloned()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<String, AgentKey>> {
-        // Ignore lock poisoning: a panic under the lock cannot leave the map inconsistent.
-        self.connected.lock().unwrap_or_else(PoisonError::into_inner)
+        self.connected.lock().get(agent_id).cloned()
     }
 }
 
@@ -55,7 +51,7 @@ pub(crate) struct SharedKey {
 
 impl Drop for SharedKey {
     fn drop(&mut self) {
-        let mut connected = self.keys.lock();
+        let mut connected = self.keys.connected.lock();
         // Remove only this guard's key: the agent may have reregistered over another connection and got a new key.
         if connected.get(&self.agent_id) == Some(&self.key) {
             connected.remove(&self.agent_id);

@@ -4,11 +4,12 @@
 //! probes at another server.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, Shared, WeakShared, join_all};
 use mezzo_discovery::{Address, MASTER_PORT};
+use parking_lot::Mutex;
 use tokio::net::lookup_host;
 
 use crate::cluster::addresses::Masters;
@@ -32,7 +33,7 @@ impl HolderProbes {
     }
 
     fn join_or_start(&self, master: String) -> Shared<Probe> {
-        let mut probes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut probes = self.0.lock();
         if let Some(running) = probes.get(&master).and_then(WeakShared::upgrade) {
             return running;
         }

@@ -2,9 +2,10 @@
 //! id.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use mezzo_master_core::{Refusal, StreamId};
+use parking_lot::Mutex;
 
 /// Open subscriptions by their `Mesos-Stream-Id`, which this module calls the stream's name. The lock is held for one
 /// look-up only.
@@ -24,7 +25,7 @@ impl StreamNames {
     /// Generates the `Mesos-Stream-Id` for a stream. The value is a UUID, because clients require that format.
     pub(crate) fn add(&self, stream: StreamId, principal: Option<String>) -> String {
         let name = uuid::Uuid::new_v4().to_string();
-        self.lock().insert(name.clone(), StreamEntry { stream, principal });
+        self.open.lock().insert(name.clone(), StreamEntry { stream, principal });
         name
     }
 
@@ -34,7 +35,7 @@ impl StreamNames {
     /// Another principal opened the stream. As in Mesos, knowing a framework's `Mesos-Stream-Id` is not enough to make
     /// calls as that framework.
     pub(crate) fn find(&self, name: &str, principal: Option<&str>) -> Result<StreamId, Refusal> {
-        let open = self.lock();
+        let open = self.open.lock();
         let Some(entry) = open.get(name) else { return Ok(StreamId(0)) };
         if entry.principal.as_deref() == principal {
             return Ok(entry.stream);
@@ -47,12 +48,7 @@ impl StreamNames {
     }
 
     pub(crate) fn remove(&self, name: &str) {
-        self.lock().remove(name);
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, HashMap<String, StreamEntry>> {
-        // Ignore lock poisoning: a panic under the lock cannot leave the map inconsistent.
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        self.open.lock().remove(name);
     }
 }
 

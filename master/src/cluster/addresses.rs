@@ -1,8 +1,8 @@
 //! Addresses of the masters, for peer connections and client redirects.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,6 +11,7 @@ use mezzo_master_core::{FIRST_FORMAT, Registry};
 use mezzo_proto::storage::v1::command::Command as Kind;
 use mezzo_proto::storage::v1::{CommandBatch, MasterRecord, PutCounters};
 use mezzo_replicated_log::grpc::Peers;
+use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::sync::watch;
 
@@ -34,6 +35,7 @@ struct Shared {
     peers: Peers,
     identity: Identity,
     committed: Mutex<CommittedMasters>,
+    /// The connected peers. To avoid a deadlock, code that needs both locks must lock `committed` first.
     dialled: Mutex<BTreeSet<u64>>,
     /// The addresses in `committed`.
     addresses: watch::Sender<Vec<String>>,
@@ -68,8 +70,8 @@ impl Masters {
 
     /// Replaces the known masters with those in the registry, unless it lists no masters.
     pub(crate) fn replace(&self, registry: &Registry) {
-        self.committed().format = registry.format();
-        self.committed().cluster_id.clone_from(&registry.counters.cluster_id);
+        self.shared.committed.lock().format = registry.format();
+        self.shared.committed.lock().cluster_id.clone_from(&registry.counters.cluster_id);
         if registry.masters.is_empty() {
             return;
         }
@@ -87,9 +89,9 @@ impl Masters {
                     put.masters.iter().for_each(|master| self.learn(master.clone()));
                 }
                 Kind::RemoveMaster(remove) => self.forget(remove.node_id),
-                Kind::PutFormat(put) => self.committed().format = put.format,
+                Kind::PutFormat(put) => self.shared.committed.lock().format = put.format,
                 Kind::PutCounters(PutCounters { counters: Some(counters) }) => {
-                    self.committed().cluster_id.clone_from(&counters.cluster_id);
+                    self.shared.committed.lock().cluster_id.clone_from(&counters.cluster_id);
                 }
                 _ => {}
             }
@@ -99,7 +101,7 @@ impl Masters {
     /// Disconnects from peers that are in neither the raft group nor the registry.
     pub(crate) fn disconnect_non_members(&self, voters: &[u64], learners: &[u64]) {
         let records = self.all();
-        let mut dialled = self.dialled();
+        let mut dialled = self.shared.dialled.lock();
         let has_left =
             |id: &u64| !records.contains_key(id) && !voters.contains(id) && !learners.contains(id);
         let departed: Vec<u64> = dialled.iter().filter(|id| has_left(id)).copied().collect();
@@ -110,7 +112,7 @@ impl Masters {
     }
 
     pub(crate) fn address(&self, node_id: u64) -> Option<String> {
-        self.committed().records.get(&node_id).map(|master| master.address.clone())
+        self.shared.committed.lock().records.get(&node_id).map(|master| master.address.clone())
     }
 
     /// Asks another master whether its disk has space for new work.
@@ -119,17 +121,17 @@ impl Masters {
     }
 
     pub(crate) fn all(&self) -> BTreeMap<u64, MasterRecord> {
-        self.committed().records.clone()
+        self.shared.committed.lock().records.clone()
     }
 
     /// Returns the cluster's id, which is empty until this master has received it from the first leader.
     pub(crate) fn cluster_id(&self) -> String {
-        self.committed().cluster_id.clone()
+        self.shared.committed.lock().cluster_id.clone()
     }
 
     /// Returns the cluster's registry format.
     pub(crate) fn format(&self) -> u32 {
-        self.committed().format.max(FIRST_FORMAT)
+        self.shared.committed.lock().format.max(FIRST_FORMAT)
     }
 
     /// Returns the records (address, release and format) that the masters sent when they connected. They may be newer
@@ -163,7 +165,7 @@ impl Masters {
 
     fn learn(&self, master: MasterRecord) {
         let MasterRecord { node_id, address, .. } = &master;
-        let mut committed = self.committed();
+        let mut committed = self.shared.committed.lock();
         if committed.records.get(node_id).is_none_or(|record| record.address != *address) {
             match self.shared.identity.endpoint(ServerKind::Master, address) {
                 Ok(first_endpoint) => {
@@ -177,7 +179,7 @@ impl Masters {
                             .unwrap_or_else(|_| first_endpoint.clone())
                             .connect_timeout(CONNECT_TIMEOUT)
                     });
-                    self.dialled().insert(*node_id);
+                    self.shared.dialled.lock().insert(*node_id);
                 }
                 // Addresses are validated before they are persisted, so this should not happen.
                 Err(error) => {
@@ -197,18 +199,8 @@ impl Masters {
     /// Forgets another master's record. The connection to that master stays open until raft has removed it from
     /// the group, so that it still receives the log entry that removes it.
     fn forget(&self, node_id: u64) {
-        let mut committed = self.committed();
+        let mut committed = self.shared.committed.lock();
         committed.records.remove(&node_id);
         self.publish_addresses(&committed);
-    }
-
-    /// Locks the set of connected peers. To avoid a deadlock, code that needs both locks must lock `committed`
-    /// first.
-    fn dialled(&self) -> MutexGuard<'_, BTreeSet<u64>> {
-        self.shared.dialled.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn committed(&self) -> MutexGuard<'_, CommittedMasters> {
-        self.shared.committed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,10 +1,11 @@
 //! Requests to the raft group: membership changes, leadership transfers and campaigns.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use mezzo_replicated_log::{DropReason, Leadership, Log, MembershipChange, ProposeError, Status};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot, watch};
 
 /// First token for membership and leadership requests. A token is the number by which the replicated log reports the
@@ -77,7 +78,7 @@ impl MembershipRequests {
     }
 
     pub(crate) fn report_rejection(&self, token: u64, reason: DropReason) {
-        if let Some(waiting) = self.waiting().remove(&token) {
+        if let Some(waiting) = self.shared.waiting.lock().remove(&token) {
             // The requester may no longer be waiting.
             waiting.send(reason).ok();
         }
@@ -93,15 +94,11 @@ impl MembershipRequests {
     fn begin(&self) -> (u64, RejectionReceiver) {
         let token = self.shared.next.fetch_add(1, Ordering::Relaxed);
         let (sender, rejection) = oneshot::channel();
-        let mut waiting = self.waiting();
+        let mut waiting = self.shared.waiting.lock();
         if waiting.len() >= WAITING_MAX {
             waiting.clear();
         }
         waiting.insert(token, sender);
         (token, rejection)
-    }
-
-    fn waiting(&self) -> MutexGuard<'_, HashMap<u64, oneshot::Sender<DropReason>>> {
-        self.shared.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

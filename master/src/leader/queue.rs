@@ -1,8 +1,9 @@
 //! Queue of outgoing messages for one peer, bounded in count and bytes.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::leader::link_backlog::Unsent;
@@ -82,7 +83,7 @@ impl<M> Sender<M> {
         bytes: usize,
         unsent: Option<Unsent>,
     ) -> Result<(), QueueUsage> {
-        let mut state = self.shared.lock();
+        let mut state = self.shared.state.lock();
         if state.closed {
             return Ok(());
         }
@@ -107,20 +108,20 @@ impl<M> Sender<M> {
 
     /// Returns whether the queue has reached `limits`, by count or by bytes.
     pub(crate) fn has_reached(&self, limits: QueueLimits) -> bool {
-        let state = self.shared.lock();
+        let state = self.shared.state.lock();
         state.messages.len() >= limits.messages || state.bytes >= limits.bytes
     }
 
     /// Returns the current backlog.
     pub(crate) fn waiting(&self) -> QueueUsage {
-        let state = self.shared.lock();
+        let state = self.shared.state.lock();
         QueueUsage { messages: state.messages.len(), bytes: state.bytes }
     }
 
     /// Discards the queued messages, queues `last` instead, and closes the queue. The messages are discarded because a
     /// slow peer could otherwise keep them in memory indefinitely.
     pub(crate) fn end_with(self, last: Option<Box<M>>) {
-        let mut state = self.shared.lock();
+        let mut state = self.shared.state.lock();
         if !state.closed {
             state.messages = last.map(|last| (0, last, None)).into_iter().collect();
             state.bytes = 0;
@@ -130,7 +131,7 @@ impl<M> Sender<M> {
 
 impl<M> Drop for Sender<M> {
     fn drop(&mut self) {
-        let mut state = self.shared.lock();
+        let mut state = self.shared.state.lock();
         state.closed = true;
         // The peer may never read the remaining messages, so they must not keep their callers paused.
         for (_, _, unsent) in &mut state.messages {
@@ -143,14 +144,14 @@ impl<M> Drop for Sender<M> {
 
 impl<M> Receiver<M> {
     pub(crate) fn is_empty(&self) -> bool {
-        self.shared.lock().messages.is_empty()
+        self.shared.state.lock().messages.is_empty()
     }
 
     /// Returns the next message, or `None` once the queue is closed and empty. Cancel-safe.
     pub(crate) async fn recv(&mut self) -> Option<Box<M>> {
         loop {
             {
-                let mut state = self.shared.lock();
+                let mut state = self.shared.state.lock();
                 if let Some((bytes, message, _)) = state.messages.pop_front() {
                     state.bytes -= bytes;
                     if state.messages.is_empty() && state.messages.capacity() > RETAINED_CAPACITY {
@@ -169,17 +170,10 @@ impl<M> Receiver<M> {
 
 impl<M> Drop for Receiver<M> {
     fn drop(&mut self) {
-        let mut state = self.shared.lock();
+        let mut state = self.shared.state.lock();
         state.closed = true;
         state.messages = VecDeque::new();
         state.bytes = 0;
-    }
-}
-
-impl<M> Shared<M> {
-    fn lock(&self) -> MutexGuard<'_, QueueState<M>> {
-        // Ignore lock poisoning: a panic under the lock cannot leave the queue inconsistent.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -251,6 +245,6 @@ mod tests {
         for _ in 0..10 {
             sender.send(Box::new(2), 1).expect("the message should be discarded without an error");
         }
-        assert!(sender.shared.lock().messages.is_empty());
+        assert!(sender.shared.state.lock().messages.is_empty());
     }
 }

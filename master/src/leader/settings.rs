@@ -1,13 +1,14 @@
 //! Read-only copy of the operator settings: weights, quotas and maintenance.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::Arc;
 
 use mezzo_authorization::Action;
 use mezzo_master_core::ViewChange;
 use mezzo_proto::v1;
 use mezzo_proto::v1::maintenance::{ClusterStatus, Schedule};
 use mezzo_proto::v1::quota::{QuotaConfig, QuotaInfo, QuotaStatus};
+use parking_lot::RwLock;
 
 use mezzo_access::Caller;
 
@@ -28,7 +29,7 @@ struct State {
 impl OperatorSettings {
     /// Applies a change if it concerns these settings.
     pub(crate) fn apply(&self, change: &ViewChange) {
-        let write = || self.state.write().unwrap_or_else(PoisonError::into_inner);
+        let write = || self.state.write();
         match change {
             ViewChange::Weights(weights) => write().weights = weights.clone(),
             ViewChange::Quotas(quotas) => write().quotas = quotas.clone(),
@@ -47,7 +48,7 @@ impl OperatorSettings {
             role: Some(role.clone()),
             weight: *weight,
         };
-        let state = self.read();
+        let state = self.state.read();
         let visible =
             state.weights.iter().filter(|(role, _)| caller.may(Action::ViewRoles, Some(role)));
         visible.map(weight).collect()
@@ -56,7 +57,7 @@ impl OperatorSettings {
     /// GET_QUOTA, in both the current and the deprecated format.
     #[expect(deprecated, reason = "old clients read the old form")]
     pub(crate) fn quotas(&self, caller: &Caller) -> QuotaStatus {
-        let state = self.read();
+        let state = self.state.read();
         let visible = state.quotas.values();
         let visible = visible.filter(|quota| caller.may(Action::GetQuotas, Some(&quota.role)));
         let configs: Vec<QuotaConfig> = visible.cloned().collect();
@@ -66,17 +67,13 @@ impl OperatorSettings {
     /// GET_MAINTENANCE_SCHEDULE: empty if the caller lacks the permission, as in Mesos.
     pub(crate) fn schedule(&self, caller: &Caller) -> Schedule {
         let is_visible = caller.may(Action::GetMaintenanceSchedules, None);
-        if is_visible { self.read().schedule.clone() } else { Schedule::default() }
+        if is_visible { self.state.read().schedule.clone() } else { Schedule::default() }
     }
 
     /// GET_MAINTENANCE_STATUS: empty if the caller lacks the permission.
     pub(crate) fn maintenance_status(&self, caller: &Caller) -> ClusterStatus {
         let is_visible = caller.may(Action::GetMaintenanceStatuses, None);
-        if is_visible { self.read().status.clone() } else { ClusterStatus::default() }
-    }
-
-    fn read(&self) -> RwLockReadGuard<'_, State> {
-        self.state.read().unwrap_or_else(PoisonError::into_inner)
+        if is_visible { self.state.read().status.clone() } else { ClusterStatus::default() }
     }
 }
 

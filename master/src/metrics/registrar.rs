@@ -1,10 +1,11 @@
 //! Registry metrics under Mesos' names: commit latency, queue length and size.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use mezzo_replicated_log::Role;
 use mezzo_telemetry::{Gauge, Metrics, Timer};
+use parking_lot::Mutex;
 
 use crate::cluster::membership_requests::MembershipRequests;
 use crate::registry::store::RegistryStore;
@@ -80,7 +81,7 @@ struct SizeState {
 impl SizeCache {
     /// Returns the cached size of the registry. If that value is stale, starts a new measurement in the background.
     fn cached(&self) -> Option<u64> {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         let stale =
             state.measured_at.is_none_or(|measured_at| measured_at.elapsed() >= SIZE_CACHE_TTL);
         if stale
@@ -97,7 +98,7 @@ impl SizeCache {
 
     fn refresh(&self) {
         let result = self.store.size();
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         state.is_measuring = false;
         match result {
             Ok(bytes) => state.bytes = Some(bytes),

@@ -15,7 +15,7 @@ use super::visibility::Viewer;
 impl View {
     /// Returns the `host:port` of an agent.
     pub(crate) fn agent_address(&self, id: &str) -> Option<String> {
-        let state = self.lock();
+        let state = self.state.lock();
         let info = &state.agent(id)?.facts.info;
         Some(match info.hostname.parse::<std::net::Ipv6Addr>() {
             Ok(ip) => format!("[{ip}]:{}", info.port()),
@@ -25,7 +25,7 @@ impl View {
 
     /// Returns the state of all agents.
     pub(crate) fn agents_by_host(&self) -> authority::Agents {
-        let Agents { registered, recovered, unreachable, gone } = self.lock().agents.clone();
+        let Agents { registered, recovered, unreachable, gone } = self.state.lock().agents.clone();
         let mut agents = authority::Agents::default();
         for agent in [registered, recovered, unreachable, gone].iter().flat_map(Pages::iter) {
             let facts = &agent.facts;
@@ -63,7 +63,7 @@ impl View {
 
     /// Returns the frameworks with this name whose schedulers have announced a URL, oldest first.
     pub(crate) fn registrations(&self, name: &str) -> Vec<Registration> {
-        let frameworks = self.lock().frameworks.clone();
+        let frameworks = self.state.lock().frameworks.clone();
         let facts = frameworks.iter().map(|framework| &framework.facts);
         let mut named = Vec::from_iter(facts.filter(|facts| facts.info.name == name));
         named.retain(|facts| facts.owner != FrameworkOwner::Unknown);

@@ -8,7 +8,7 @@ use super::View;
 impl View {
     /// Returns `None` if the framework has not subscribed to this leader.
     pub(crate) fn framework_state(&self, id: &str) -> Option<FrameworkState> {
-        let state = self.lock();
+        let state = self.state.lock();
         let facts = &state.framework(id)?.facts;
         match facts.connected {
             true => Some(FrameworkState::Connected),
@@ -18,7 +18,7 @@ impl View {
 
     /// Returns the ids of a framework's outstanding offers.
     pub(crate) fn offer_ids(&self, framework: &str) -> Vec<v1::OfferId> {
-        let offers = self.lock().framework(framework).map(|entry| entry.offers.clone());
+        let offers = self.state.lock().framework(framework).map(|entry| entry.offers.clone());
         offers.unwrap_or_default().iter().map(|entry| (&entry.offer.id).into()).collect()
     }
 }

@@ -1,8 +1,9 @@
 //! Tracks which cached encodings of the view are unused, so that they can be evicted. In a large cluster these
 //! encodings take hundreds of megabytes.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use super::pages::{FORMS, Form};
 
@@ -15,13 +16,13 @@ pub(super) struct LastRequests(Mutex<[Option<Instant>; FORMS]>);
 
 impl LastRequests {
     pub(super) fn record(&self, form: Form) {
-        let mut last_requests = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last_requests = self.0.lock();
         last_requests[form as usize] = Some(Instant::now());
     }
 
     /// Returns the output formats that were not requested within `idle`, and stops tracking them.
     pub(super) fn take_idle(&self, idle: Duration) -> Vec<Form> {
-        let mut last_requests = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last_requests = self.0.lock();
         let forms = [Form::Protobuf, Form::Json, Form::Legacy, Form::Summary, Form::Full];
         let take_if_idle = |form: &Form| {
             let last = &mut last_requests[*form as usize];

@@ -3,10 +3,11 @@
 //! A list is a two-level tree. Cloning half a million entries copies a few hundred pointers. A change copies
 //! one page, and only if a reader still holds the old page.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use super::scan::put_field_header;
 
@@ -73,7 +74,7 @@ impl<T> Page<T> {
 
     fn entries_mut(&mut self) -> &mut Vec<T> {
         self.version = new_version();
-        *self.encoded.get_mut().unwrap_or_else(PoisonError::into_inner) = [const { None }; FORMS];
+        *self.encoded.get_mut() = [const { None }; FORMS];
         &mut self.entries
     }
 }
@@ -87,7 +88,7 @@ impl<T: Entry> Page<T> {
     /// Returns the cached encoding of all entries. In protobuf, each entry is a field with the tag `number`. In JSON,
     /// the entries are separated by commas.
     pub(super) fn encoded(&self, form: Form, number: u32) -> Bytes {
-        let mut encoded = self.encoded.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut encoded = self.encoded.lock();
         let cached = &mut encoded[form as usize];
         cached.get_or_insert_with(|| encode(&self.entries, form, number)).clone()
     }
@@ -229,7 +230,7 @@ impl<T: Clone> Pages<T> {
     /// Evicts the cached encodings in one output format.
     pub(super) fn evict(&self, form: Form) {
         for page in self.pages() {
-            let mut encoded = page.encoded.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut encoded = page.encoded.lock();
             encoded[form as usize] = None;
         }
     }

@@ -3,13 +3,14 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use futures::FutureExt;
 use mezzo_access::{Caller, may_log_refusal};
 use mezzo_proto::v1::master::event::Type;
+use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 
@@ -141,21 +142,13 @@ impl Broadcaster {
         }
     }
 
-    fn retained(&self) -> MutexGuard<'_, RetainedBatches> {
-        self.retained.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn listeners(&self) -> MutexGuard<'_, VecDeque<Listener>> {
-        self.listeners.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn count(&self) -> usize {
-        self.listeners().len()
+        self.listeners.lock().len()
     }
 
     /// Returns the encodings that at least one subscriber uses.
     fn encodings(&self) -> Vec<Encoding> {
-        let listeners = self.listeners();
+        let listeners = self.listeners.lock();
         [Encoding::Protobuf, Encoding::Json]
             .into_iter()
             .filter(|encoding| listeners.iter().any(|listener| listener.encoding == *encoding))
@@ -164,7 +157,7 @@ impl Broadcaster {
 
     fn push_batch(&self, batch: Batch) {
         let end = batch.end();
-        let mut retained = self.retained();
+        let mut retained = self.retained.lock();
         retained.bytes += batch.bytes;
         retained.batches.push_back(Arc::new(batch));
         // Drop the oldest batches until the buffer is within its limits. Always keep the newest batch, even if it alone
@@ -206,7 +199,7 @@ impl View {
 
     pub(super) async fn publish_pending(&self) {
         let (cells, end) = {
-            let mut state = self.lock();
+            let mut state = self.state.lock();
             (state.take_events(), state.last_event + 1)
         };
         // Look up which encodings the subscribers use only after taking the events. A subscriber that registers after
@@ -236,16 +229,20 @@ impl View {
         // Free the buffered events if there are no subscribers. Holding the `listeners` lock keeps a new subscriber
         // from registering in the meantime. A subscriber that registers afterwards starts from a snapshot and does not
         // need these events.
-        let listeners = self.broadcaster.listeners();
+        let listeners = self.broadcaster.listeners.lock();
         if listeners.is_empty() {
-            *self.broadcaster.retained() = RetainedBatches::default();
+            *self.broadcaster.retained.lock() = RetainedBatches::default();
         }
     }
 
     /// Closes the event streams of all subscribers. Called when the ACLs change, because each stream is filtered by the
     /// permissions that its subscriber had when it subscribed.
     pub(crate) fn disconnect_listeners(&self) {
-        self.broadcaster.listeners().iter().for_each(|listener| listener.close_signal.notify_one());
+        self.broadcaster
+            .listeners
+            .lock()
+            .iter()
+            .for_each(|listener| listener.close_signal.notify_one());
     }
 
     /// Subscribes to the current state and all later events. If that exceeds the subscriber limit, closes the oldest
@@ -254,7 +251,7 @@ impl View {
     pub(crate) fn watch(&self, caller: &Caller, encoding: Encoding) -> Watch {
         let id = self.broadcaster.next_id.fetch_add(1, Ordering::Relaxed);
         let close_signal = Arc::new(Notify::new());
-        let mut listeners = self.broadcaster.listeners();
+        let mut listeners = self.broadcaster.listeners.lock();
         let principal = caller.principal();
         listeners.push_back(Listener {
             id,
@@ -278,7 +275,7 @@ impl View {
             surplus.close_signal.notify_one();
         }
         let snapshot = {
-            let mut state = self.lock();
+            let mut state = self.state.lock();
             state.has_subscribers = true;
             Snapshot::of(&state, false, &self.last_requests)
         };
@@ -408,7 +405,7 @@ impl Watch {
             return Ok(Vec::new());
         }
         let batches: Vec<Arc<Batch>> = {
-            let retained = self.view.broadcaster.retained();
+            let retained = self.view.broadcaster.retained.lock();
             let from = retained.batches.partition_point(|batch| batch.end() <= self.next);
             retained.batches.range(from..).cloned().collect()
         };
@@ -442,10 +439,10 @@ impl Watch {
 
 impl Drop for Watch {
     fn drop(&mut self) {
-        let mut listeners = self.view.broadcaster.listeners();
+        let mut listeners = self.view.broadcaster.listeners.lock();
         listeners.retain(|listener| listener.id != self.id);
         if listeners.is_empty() {
-            let mut state = self.view.lock();
+            let mut state = self.view.state.lock();
             state.has_subscribers = false;
             state.take_events();
         }

@@ -21,18 +21,18 @@ use super::task::{TaskEntry, holds_resources};
 
 impl web::Cluster for View {
     fn next_change(&self) -> BoxFuture<'static, ()> {
-        let mut unchanged = self.lock().unchanged.get_or_insert_default().subscribe();
+        let mut unchanged = self.state.lock().unchanged.get_or_insert_default().subscribe();
         async move { unchanged.changed().await.unwrap_or_default() }.boxed()
     }
 
     fn agents(&self) -> Vec<Arc<dyn web::Agent>> {
-        let Agents { registered, recovered, unreachable, gone } = self.lock().agents.clone();
+        let Agents { registered, recovered, unreachable, gone } = self.state.lock().agents.clone();
         let lists = [registered, recovered, unreachable, gone];
         lists.iter().flat_map(Pages::iter).map(|agent| Arc::clone(agent) as _).collect()
     }
 
     fn agent(&self, id: &str) -> Option<Arc<dyn web::Agent>> {
-        self.lock().agent(id).map(|agent| Arc::clone(agent) as _)
+        self.state.lock().agent(id).map(|agent| Arc::clone(agent) as _)
     }
 
     fn frameworks(&self) -> Vec<Arc<dyn web::Framework>> {
@@ -74,7 +74,7 @@ impl web::Cluster for View {
     }
 
     fn events(&self) -> web::Events {
-        self.lock().latest_events.clone()
+        self.state.lock().latest_events.clone()
     }
 }
 

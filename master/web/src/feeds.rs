@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::fmt;
 use std::num::NonZeroU64;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -18,6 +18,7 @@ use mezzo_limits::{Rate, TokenBucket};
 use mezzo_permits::Permits;
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeValLike;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::{Instant, sleep, timeout};
@@ -27,7 +28,7 @@ use crate::content::Content;
 use crate::message::{Failure, Replies};
 use crate::query::{Query, Subject};
 use crate::reader::Reader;
-use crate::source::{Source, lock};
+use crate::source::Source;
 use crate::viewer::Viewer;
 
 /// A feed pauses this many times as long as it computed, so that an expensive feed leaves time for cheap feeds.
@@ -118,7 +119,7 @@ impl Feeds {
 
     fn feed(self: &Arc<Self>, caller: &Caller, query: Query) -> Arc<Feed> {
         let key = Arc::new((Viewer::of(caller), query));
-        let mut by_key = lock(&self.by_key);
+        let mut by_key = self.by_key.lock();
         if let Some(feed) = by_key.get(&key).and_then(Weak::upgrade) {
             return feed;
         }
@@ -189,7 +190,7 @@ impl fmt::Debug for Feeds {
 
 impl Drop for Feed {
     fn drop(&mut self) {
-        let mut by_key = lock(&self.feeds.by_key);
+        let mut by_key = self.feeds.by_key.lock();
         // Another tab may have started a new feed for the key in the meantime.
         if by_key.get(&self.key).is_some_and(|feed| feed.strong_count() == 0) {
             by_key.remove(&self.key);

@@ -1,10 +1,11 @@
 //! The data from which queries are answered: the master's state, and the history of its resources.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use mezzo_access::Caller;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use crate::cluster::{Cluster, Masters};
@@ -60,7 +61,7 @@ impl Source {
         let totals = self.cluster.totals();
         let tasks: usize =
             self.cluster.frameworks().iter().map(|framework| framework.task_count()).sum();
-        let mut history = lock(&self.history);
+        let mut history = self.history.lock();
         if history.len() == SAMPLES_MAX {
             history.pop_front();
         }
@@ -74,16 +75,11 @@ impl Source {
 
     /// Returns the samples. They are sums over all users and roles, so a restricted viewer gets no samples.
     pub(crate) fn history(&self, viewer: &Viewer) -> Value {
-        if viewer.sees_all() { json!(*lock(&self.history)) } else { json!([]) }
+        if viewer.sees_all() { json!(*self.history.lock()) } else { json!([]) }
     }
 }
 
 /// Returns the current time in seconds since 1970.
 pub fn unix_time() -> f64 {
     UNIX_EPOCH.elapsed().unwrap_or_default().as_secs_f64()
-}
-
-/// Locks a collection that stays valid if a thread panics.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,8 +1,9 @@
 //! Unacknowledged tasks and updates, kept for resending after a reconnection.
 
 use std::collections::{HashMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use prost::bytes::Bytes;
 
 use crate::v1;
@@ -34,14 +35,15 @@ struct Entry {
 
 impl Ledger {
     pub(crate) fn launched(&self, tasks: impl IntoIterator<Item = v1::TaskInfo>) {
-        self.entries()
+        self.0
+            .lock()
             .tasks
             .extend(tasks.into_iter().map(|task| (task.task_id.value.clone(), task)));
     }
 
     /// Records a status update until the agent acknowledges it. Returns false if too many updates are unacknowledged.
     pub(crate) fn record_update(&self, status: v1::TaskStatus) -> bool {
-        let mut entries = self.entries();
+        let mut entries = self.0.lock();
         let has_capacity = entries.updates.len() < MAX_UPDATES;
         if has_capacity {
             entries.updates.push_back(Entry { status, sent: false });
@@ -52,23 +54,23 @@ impl Ledger {
     /// Removes an update that the agent has acknowledged. Also removes its task, because a task counts as acknowledged
     /// once any of its updates is.
     pub(crate) fn acknowledged(&self, task: &v1::TaskId, uuid: &Bytes) {
-        let mut entries = self.entries();
+        let mut entries = self.0.lock();
         entries.tasks.remove(&task.value);
         entries.forget(uuid);
     }
 
     /// Forgets an update that the agent refused.
     pub(crate) fn refused(&self, uuid: &Bytes) {
-        self.entries().forget(uuid);
+        self.0.lock().forget(uuid);
     }
 
     pub(crate) fn unconfirmed(&self) -> usize {
-        self.entries().updates.len()
+        self.0.lock().updates.len()
     }
 
     /// Builds the body of SUBSCRIBE and marks all updates as sent.
     pub(crate) fn build_subscribe(&self) -> call::Subscribe {
-        let mut entries = self.entries();
+        let mut entries = self.0.lock();
         for entry in &mut entries.updates {
             entry.sent = true;
         }
@@ -82,18 +84,13 @@ impl Ledger {
     /// Returns the status updates that were added after the latest SUBSCRIBE call was built, and marks them as sent.
     /// That call did not include them, so send them once the agent has confirmed the subscription.
     pub(crate) fn take_unsent(&self) -> Vec<v1::TaskStatus> {
-        let mut entries = self.entries();
+        let mut entries = self.0.lock();
         let unsent = entries.updates.iter_mut().filter(|entry| !entry.sent);
         let take = |entry: &mut Entry| {
             entry.sent = true;
             entry.status.clone()
         };
         unsent.map(take).collect()
-    }
-
-    fn entries(&self) -> MutexGuard<'_, Entries> {
-        // A poisoned lock is safe to use, because a panic cannot leave the entries half updated.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

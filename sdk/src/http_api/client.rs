@@ -1,11 +1,12 @@
 //! An HTTP client for operator calls.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::Method;
 use mezzo_proto::json::JsonMessage;
+use parking_lot::Mutex;
 use prost::Message;
 use tokio::time::timeout;
 
@@ -113,7 +114,7 @@ impl Client {
         for _ in 0..=MAX_REDIRECTS {
             let is_original_peer = peer.target.address == self.peer.target.address;
             let idle = match is_original_peer {
-                true => self.idle.lock().unwrap_or_else(PoisonError::into_inner).take(),
+                true => self.idle.lock().take(),
                 false => None,
             };
             let mut request = peer.request(self.path, message.clone());
@@ -145,7 +146,7 @@ impl Client {
     }
 
     fn store_idle(&self, sender: Sender) {
-        *self.idle.lock().unwrap_or_else(PoisonError::into_inner) = Some(sender);
+        *self.idle.lock() = Some(sender);
     }
 
     fn lost_error(&self, call: &str, message: String) -> OperatorError {

@@ -1,7 +1,7 @@
 //! Tests of the operator clients against servers that record the calls.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
@@ -11,6 +11,7 @@ use axum::response::{IntoResponse, Response};
 use mezzo_proto::recordio;
 use mezzo_sdk::v1::{self, agent, master};
 use mezzo_sdk::{Agent, ClusterEvent, Master, OperatorError, Transport};
+use parking_lot::Mutex;
 use prost::Message;
 use tokio::net::TcpListener;
 
@@ -26,7 +27,7 @@ async fn start(body: Vec<u8>) -> (String, RecordedCalls) {
 }
 
 async fn post(State((recorded, body)): State<(RecordedCalls, Bytes)>, call: Bytes) -> Response {
-    recorded.lock().unwrap().push(call);
+    recorded.lock().push(call);
     body.into_response()
 }
 
@@ -112,7 +113,7 @@ async fn every_call_to_a_master_has_a_method() -> Result<(), OperatorError> {
     master.teardown(v1::FrameworkId::default()).await?;
     master.mark_agent_gone(agent_id()).await?;
 
-    let calls = recorded.lock().unwrap().clone();
+    let calls = recorded.lock().clone();
     let decode = |bytes: &Bytes| master::Call::decode(bytes.clone()).expect("a call");
     let calls = Vec::from_iter(calls.iter().map(decode));
     let sent_types = BTreeSet::from_iter(calls.iter().map(|call| call.r#type() as i32));
@@ -197,7 +198,7 @@ async fn every_call_to_an_agent_has_a_method() -> Result<(), OperatorError> {
     agent.mark_resource_provider_gone(v1::ResourceProviderId::default()).await?;
     agent.prune_images([]).await?;
 
-    let calls = recorded.lock().unwrap().clone();
+    let calls = recorded.lock().clone();
     let kind = |bytes: &Bytes| agent::Call::decode(bytes.clone()).expect("a call").r#type() as i32;
     let sent_types = BTreeSet::from_iter(calls.iter().map(kind));
     // Every call type must have been sent, except UNKNOWN (0) and the types in `skipped`. Types 14 to 16 and 21
@@ -298,5 +299,5 @@ async fn follows_redirect_to_leader() {
     let master = Master::connect_over(Transport::Http, &addresses).await.expect("connects");
     assert_eq!(master.address(), standby);
     assert!(master.health().await.expect("answered"));
-    assert_eq!(recorded.lock().unwrap().len(), 1);
+    assert_eq!(recorded.lock().len(), 1);
 }

@@ -2,8 +2,9 @@
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use serde_json::Value;
 
 /// A recorded call or event. They are ordered by start time.
@@ -47,12 +48,8 @@ impl Wiretap {
 
     /// Returns the traffic recorded so far.
     pub fn traffic(&self) -> Vec<RecordedMessage> {
-        lock(&self.recording).clone()
+        self.recording.lock().clone()
     }
-}
-
-fn lock(recording: &Recording) -> std::sync::MutexGuard<'_, Vec<RecordedMessage>> {
-    recording.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Forwards traffic between a client and a daemon, with one thread per direction. The threads share a list of the calls
@@ -70,8 +67,7 @@ fn relay(client: &TcpStream, upstream: &TcpStream, recording: &Recording) {
             let mut chunked = false;
             while let Ok(count @ 1..) = from.read(&mut buffer) {
                 received.extend_from_slice(&buffer[..count]);
-                let mut pending_calls =
-                    pending_calls.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut pending_calls = pending_calls.lock();
                 if from_client {
                     record_calls(&mut received, &recording, &mut pending_calls);
                 } else {
@@ -114,7 +110,7 @@ fn record_calls(received: &mut Vec<u8>, recording: &Recording, pending_calls: &m
         }
         let body = serde_json::from_slice(&received[begin..end]).ok();
         let request_line = lines[0].trim_end_matches(" HTTP/1.1").to_owned();
-        let mut recording = lock(recording);
+        let mut recording = recording.lock();
         pending_calls.push(recording.len());
         recording.push(RecordedMessage::Call {
             request_line,
@@ -149,7 +145,7 @@ fn record_responses(
             if let Some(begin) = chunk.iter().position(|byte| *byte == b'\n') {
                 let event =
                     serde_json::from_slice(&chunk[begin + 1..]).expect("the JSON should parse");
-                lock(recording).push(RecordedMessage::Event(event));
+                recording.lock().push(RecordedMessage::Event(event));
             }
             *chunked = size > 0;
             received.drain(..end);
@@ -165,7 +161,7 @@ fn record_responses(
         let text = String::from_utf8_lossy(&received[begin..end]).into_owned();
         if !pending_calls.is_empty()
             && let Some(RecordedMessage::Call { code, response_body, .. }) =
-                lock(recording).get_mut(pending_calls.remove(0))
+                recording.lock().get_mut(pending_calls.remove(0))
         {
             *code = status;
             *response_body = text;

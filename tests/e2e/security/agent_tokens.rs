@@ -2,7 +2,7 @@
 
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use mezzo_proto::internal::v1::agent_link_client::AgentLinkClient;
 use mezzo_proto::internal::v1::agent_to_master::Message as ToMaster;
@@ -16,6 +16,7 @@ use mezzo_proto::v1::agent::{
 use mezzo_proto::v1::{self, TaskState};
 use mezzo_sdk::resource::scalar;
 use mezzo_tests_harness::{Cluster, Options};
+use parking_lot::Mutex;
 use prost::Message;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
@@ -93,10 +94,7 @@ impl Spy {
         let authorization = authorization.map(|authorization| {
             authorization.to_str().expect("the value should be valid text").to_owned()
         });
-        self.authorizations
-            .lock()
-            .expect("the mutex should not be poisoned")
-            .push(authorization.unwrap_or_default());
+        self.authorizations.lock().push(authorization.unwrap_or_default());
     }
 }
 
@@ -198,9 +196,7 @@ async fn fake_agent_cannot_reuse_client_credentials() {
             &["top", "--count=1", "--interval=1ms"],
         ] {
             cluster.mezzo(&[command, &[auth_flag.as_str()]].concat()).expect("mezzo should run");
-            let authorizations = std::mem::take(
-                &mut *spy.authorizations.lock().expect("the mutex should not be poisoned"),
-            );
+            let authorizations = std::mem::take(&mut *spy.authorizations.lock());
             assert!(!authorizations.is_empty(), "{command:?} did not call the agent");
             for authorization in authorizations {
                 let authorization = ("Authorization", authorization.as_str());

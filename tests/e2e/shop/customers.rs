@@ -1,12 +1,13 @@
 //! The load: customers who place one order after another through the routers.
 
+use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use mezzo_tests_harness::{Machine, eventually, http_request};
+use parking_lot::Mutex;
 
 /// The route of the web app.
 pub(super) const HOST: &str = "shop.example.org";
@@ -50,9 +51,9 @@ impl Customers {
 
     /// Waits until the shop confirms new orders without a failure. Returns the position after these orders.
     pub(super) fn wait_until_served(&self) -> Result<Mark> {
-        let start = self.orders().len();
+        let start = self.orders.lock().len();
         let served = eventually("confirmed orders", || {
-            let orders = self.orders();
+            let orders = self.orders.lock();
             let streak = orders[start..].last_chunk::<STREAK>()?;
             streak.iter().all(|order| order.error.is_none()).then_some(Mark(orders.len()))
         });
@@ -69,16 +70,12 @@ impl Customers {
 
     /// Returns the numbers of the confirmed orders.
     pub(super) fn confirmed(&self) -> Vec<u64> {
-        let orders = self.orders();
+        let orders = self.orders.lock();
         orders.iter().filter(|order| order.error.is_none()).map(|order| order.number).collect()
     }
 
     fn errors_since(&self, Mark(start): Mark) -> Vec<String> {
-        self.orders()[start..].iter().filter_map(|order| order.error.clone()).collect()
-    }
-
-    fn orders(&self) -> MutexGuard<'_, Vec<Order>> {
-        self.orders.lock().unwrap_or_else(PoisonError::into_inner)
+        self.orders.lock()[start..].iter().filter_map(|order| order.error.clone()).collect()
     }
 }
 
@@ -92,7 +89,7 @@ fn place_orders(
         let router = &routers[0];
         let outcome = place_order(router, number);
         let error = outcome.err().map(|error| format!("order {number} at {router}: {error:#}"));
-        orders.lock().unwrap_or_else(PoisonError::into_inner).push(Order { number, error });
+        orders.lock().push(Order { number, error });
         match changes.recv_timeout(ORDER_INTERVAL) {
             Ok(changed) => routers = changed,
             Err(RecvTimeoutError::Timeout) => {}

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use std::net::Ipv4Addr;
 use std::process::{Command, Stdio};
-use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context, Result, bail};
+use parking_lot::Mutex;
 
 use crate::wire::{Host, ip};
 
@@ -89,7 +89,7 @@ impl Network {
 
     /// Drops all packets in the given `(from, to)` directions and restores all other directions.
     pub fn cut(&self, directions: &[(usize, usize)]) -> Result<()> {
-        let mut blocked = self.blocked.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut blocked = self.blocked.lock();
         for (number, host) in self.hosts.iter().enumerate() {
             let blocked_senders =
                 directions.iter().filter(|(_, to)| *to == number).map(|(from, _)| *from).collect();

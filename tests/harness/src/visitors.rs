@@ -1,10 +1,11 @@
 //! Steady GET requests through routers: [`Visitors`].
 
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use parking_lot::Mutex;
 
 use crate::{Machine, eventually, http_request};
 
@@ -66,7 +67,7 @@ impl Visitors {
 
     /// Returns the requests that have ended after `time`, oldest first.
     pub fn since(&self, time: Instant) -> Vec<Visit> {
-        let visits = self.visits.lock().unwrap_or_else(PoisonError::into_inner);
+        let visits = self.visits.lock();
         visits.iter().filter(|visit| visit.ended > time).cloned().collect()
     }
 
@@ -103,7 +104,7 @@ fn keep_visiting(router: &str, host: &str, path: &str, visits: &Weak<Mutex<Vec<V
             Err(error) => (None, format!("{error:#}")),
         };
         let Some(visits) = visits.upgrade() else { return };
-        let mut visits = visits.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut visits = visits.lock();
         visits.push(Visit {
             router: router.to_owned(),
             started,

@@ -1,7 +1,7 @@
 //! The thread that initializes eBPF accounting and then reads the kernel's events.
 
 use std::os::fd::AsFd;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use mezzo_agent_accounting::{
@@ -11,6 +11,7 @@ use mezzo_telemetry::chain;
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::eventfd::{EfdFlags, EventFd};
+use parking_lot::Mutex;
 
 use super::handle::{RunningContainers, Shared};
 use super::options::ensure_bpffs;
@@ -113,8 +114,7 @@ fn open(shared: &Shared, running: &RunningContainers) -> Result<Accounting, Stri
     }
     let accounting = Accounting::open(settings, running).map_err(describe)?;
     let events = accounting.events().map_err(describe)?;
-    *shared.thread_control.events.lock().unwrap_or_else(PoisonError::into_inner) =
-        Some(EventStream(events));
+    *shared.thread_control.events.lock() = Some(EventStream(events));
     Ok(accounting)
 }
 
@@ -122,7 +122,7 @@ fn open(shared: &Shared, running: &RunningContainers) -> Result<Accounting, Stri
 fn read_events(shared: &Shared) {
     let Some(stop_fd) = shared.thread_control.stop_fd.get() else { return };
     let descriptors = {
-        let events = shared.thread_control.events.lock().unwrap_or_else(PoisonError::into_inner);
+        let events = shared.thread_control.events.lock();
         let Some(EventStream(events)) = &*events else { return };
         events.descriptors().map(|fd| fd.try_clone_to_owned())
     };
@@ -157,7 +157,7 @@ fn read_events(shared: &Shared) {
 impl Shared {
     /// Processes all pending events.
     pub(super) fn drain(&self) {
-        let mut events = self.thread_control.events.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut events = self.thread_control.events.lock();
         let Some(EventStream(events)) = &mut *events else { return };
         while let Some(event) = events.take() {
             let notable = self.table().record(&event);

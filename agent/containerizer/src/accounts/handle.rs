@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use mezzo_agent_accounting::{
     Accounting, Admission, AdmitError, Delays, Feature, Grant, LostEvents, Options, PortPolicy,
     ReadError, Status, TaskId as CgroupId, Usage,
 };
 use mezzo_types::ContainerId;
+use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use super::event_thread;
@@ -116,7 +117,7 @@ impl Accounts {
     /// previous run, if any. `existing` lists the existing containers. Returns immediately; methods that need
     /// the outcome wait for it.
     pub(crate) fn start_init(&self, existing: Vec<(AccountOwner, ContainerCgroup, Grant)>) {
-        let mut stage = self.shared.stage();
+        let mut stage = self.shared.stage.lock();
         match &*stage {
             Stage::Idle => *stage = Stage::Opening,
             Stage::Unavailable(reason) => {
@@ -155,22 +156,21 @@ impl Accounts {
 
     /// Waits until the initialization of eBPF accounting has finished. Returns `None` if accounting is unavailable.
     fn wait_for_init(&self) -> Option<Arc<Accounting>> {
-        let stage = self.shared.stage();
-        let opening = |stage: &mut Stage| matches!(stage, Stage::Opening);
-        let stage = self.shared.initialized.wait_while(stage, opening);
-        stage.unwrap_or_else(PoisonError::into_inner).open()
+        let mut stage = self.shared.stage.lock();
+        self.shared.initialized.wait_while(&mut stage, |stage| matches!(stage, Stage::Opening));
+        stage.open()
     }
 
     fn if_open(&self) -> Option<Arc<Accounting>> {
-        self.shared.stage().open()
+        self.shared.stage.lock().open()
     }
 
     /// Denies a daemon's port to all containers, regardless of `--ports-policy`. Has no effect without eBPF.
     pub fn reserve_daemon_port(&self, port: u16) {
-        match &*self.shared.stage() {
+        match &*self.shared.stage.lock() {
             // Remember the port, and deny it when eBPF accounting has been initialized. No container starts before
             // then.
-            Stage::Idle | Stage::Opening => self.shared.daemon_ports().push(port),
+            Stage::Idle | Stage::Opening => self.shared.daemon_ports.lock().push(port),
             Stage::Open(accounting) => reserve_daemon_ports(accounting, &[port]),
             Stage::Unavailable(_) => {}
         }
@@ -210,7 +210,7 @@ impl Accounts {
         self.shared.drain();
         // If eBPF accounting is still being initialized, only remove the container from the in-memory table.
         // Later, `finish_init` deletes the eBPF map entries of all containers that are not in that table.
-        let stage = self.shared.stage();
+        let stage = self.shared.stage.lock();
         let Some((owner, cgroup_id)) = self.shared.table().remove(container) else { return };
         let Some(accounting) = stage.open() else { return };
         drop(stage);
@@ -287,7 +287,7 @@ impl Accounts {
             let off_entry = |feature| (feature, Status::Off(reason.to_owned()));
             Feature::ALL.into_iter().map(off_entry).collect()
         };
-        match &*self.shared.stage() {
+        match &*self.shared.stage.lock() {
             Stage::Idle | Stage::Opening => all_off("eBPF is still being set up"),
             Stage::Open(accounting) => accounting.state().features.clone(),
             Stage::Unavailable(reason) => all_off(reason),
@@ -364,17 +364,8 @@ impl Stage {
 }
 
 impl Shared {
-    fn stage(&self) -> MutexGuard<'_, Stage> {
-        // Poisoning can be ignored: no code panics while it holds this lock.
-        self.stage.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(super) fn table(&self) -> MutexGuard<'_, AccountTable> {
-        self.table.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn daemon_ports(&self) -> MutexGuard<'_, Vec<u16>> {
-        self.daemon_ports.lock().unwrap_or_else(PoisonError::into_inner)
+        self.table.lock()
     }
 
     /// Stops the eBPF programs of the agent's previous run from dropping traffic at offered ports. If this agent runs
@@ -398,12 +389,12 @@ impl Shared {
     /// Records the outcome of initializing eBPF accounting. Removes the map entries of containers that are not in the
     /// table: those containers ended while the agent was down, or while accounting was being initialized.
     pub(super) fn finish_init(&self, outcome: Result<Accounting, String>) {
-        let mut stage = self.stage();
+        let mut stage = self.stage.lock();
         let mut stale = None;
         *stage = match outcome {
             Ok(accounting) => {
                 let accounting = Arc::new(accounting);
-                reserve_daemon_ports(&accounting, &std::mem::take(&mut *self.daemon_ports()));
+                reserve_daemon_ports(&accounting, &std::mem::take(&mut *self.daemon_ports.lock()));
                 let table = self.table();
                 let stale_ids = accounting.tasks().map(|mut cgroup_ids| {
                     cgroup_ids.retain(|cgroup_id| !table.contains(*cgroup_id));

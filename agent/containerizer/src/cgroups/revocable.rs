@@ -5,8 +5,9 @@
 //! the v2 tree; in the other hierarchies, revocable containers are below the agent's root.
 
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use super::tree::CgroupDir;
 use super::{
@@ -82,7 +83,7 @@ impl RevocableRoot {
     }
 
     fn change(&self, change: impl FnOnce(&mut State)) {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         let before = *state;
         change(&mut state);
         let is_idle = state.boosts == 0;

@@ -3,14 +3,14 @@
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use mezzo_agent_disk::{Footprint, Reserve, Shortage, Usage, deleted_files};
 use mezzo_types::{ContainerId, Resources};
+use parking_lot::Mutex;
 
 use super::breach::BreachSignal;
 use super::deleted::MountRoots;
-use super::lock;
 use super::logs::Logs;
 use super::marker::Marker;
 use super::monitor::{Measurable, Turn};
@@ -195,11 +195,11 @@ impl Account {
     }
 
     pub(super) fn snapshot(&self) -> State {
-        lock(&self.state).clone()
+        self.state.lock().clone()
     }
 
     pub(super) fn add_volume(&self, volume: Arc<Volume>) {
-        let volumes = &mut lock(&self.state).volumes;
+        let volumes = &mut self.state.lock().volumes;
         if !volumes.iter().any(|known| Arc::ptr_eq(known, &volume)) {
             volumes.push(volume);
         }
@@ -208,14 +208,14 @@ impl Account {
     /// Returns whether the container is being prepared, or has run since its last measurement began. Blocks to read one
     /// cgroup file.
     pub(super) fn may_have_changed(&self) -> bool {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         let measured_at = state.latest.and_then(|latest| latest.cpu_ns);
         measured_at.is_none() || state.cpu_time_ns() != measured_at
     }
 
     /// Applies the changed resources of an executor.
     pub(super) fn reallocate(&self, resources: &Resources) -> io::Result<()> {
-        let (bytes, mut state) = (allocated_bytes(resources), lock(&self.state));
+        let (bytes, mut state) = (allocated_bytes(resources), self.state.lock());
         if state.owner.is_some()
             || std::mem::replace(&mut state.allocated_bytes, bytes) == bytes
             || state.is_exempt
@@ -247,7 +247,7 @@ impl Account {
             return Ok(());
         };
         let measurement = state.measure_trees(sandbox, &marker.logs, &mut pace.throttle())?;
-        let mut current = lock(&self.state);
+        let mut current = self.state.lock();
         current.subcontainers.insert(id.clone(), measurement.total());
         if current.used().exceeds(own.tolerated(limit)) {
             self.breach.exceeded(
@@ -262,11 +262,11 @@ impl Account {
     }
 
     fn record(&self, sandbox: &Tree, measurement: Measurement) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         (state.latest, state.needs_repair) = (Some(measurement), false);
         let (used, limit) = match &state.owner {
             Some(owner) => {
-                let mut owner = lock(&owner.state);
+                let mut owner = owner.state.lock();
                 // A measurement can outlast the removal of the sandbox.
                 owner
                     .subcontainers
@@ -283,19 +283,19 @@ impl Account {
 
     /// Returns the space that the container's logs took on one file system at the latest measurement.
     pub(super) fn log_bytes(&self, device: u64) -> u64 {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         let is_there = state.sandbox.as_ref().is_some_and(|(tree, _)| tree.device == device);
         state.latest.filter(|_| is_there).map_or(0, |latest| latest.uncounted_log_bytes)
     }
 
     /// Notes that the latest measurement precedes the next shortage, unless the reserve is short now.
     pub(super) fn advance_baseline(&self) {
-        let state = match &*lock(&self.state) {
+        let state = match &*self.state.lock() {
             state if state.before_shortage == state.latest => return,
             state => state.clone(),
         };
         if state.trees().all(|tree| state.reserve.shortage(&tree.path).is_none()) {
-            lock(&self.state).before_shortage = state.latest;
+            self.state.lock().before_shortage = state.latest;
         }
     }
 

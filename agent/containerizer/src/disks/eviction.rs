@@ -2,20 +2,21 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use mezzo_agent_disk::{FileSystem, Footprint, Growth, RELEASE_TIME, Shortage, Space, Usage};
 use mezzo_agent_images::Images;
 use mezzo_types::{ContainerId, ProblemKind};
+use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
 use super::account::{Measurement, State};
 use super::breach::megabytes;
 use super::cleanup::Cleaner;
 use super::monitor::measure_everything;
-use super::{Disks, Reserve, lock};
+use super::{Disks, Reserve};
 use crate::problems::Problems;
 use crate::sandbox::Sandboxes;
 
@@ -56,7 +57,7 @@ struct Refusals {
 
 impl Refusals {
     fn set(&self, path: &Path, shortage: Option<Shortage>) {
-        let mut shortages = lock(&self.shortages);
+        let mut shortages = self.shortages.lock();
         if let Some(shortage) = shortage {
             if shortages.insert(path.to_owned(), shortage).is_none() {
                 tracing::warn!(?path, missing = ?shortage.missing, "less than --disk-reserve is free; refusing new tasks");

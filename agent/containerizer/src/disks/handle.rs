@@ -20,7 +20,7 @@ use super::overfill::CommandHash;
 use super::pace::Pace;
 use super::tree::{FileSystems, Tree};
 use super::volume_table::VolumeTable;
-use super::{DiskOptions, NamedVolumeError, VolumeUsage, lock};
+use super::{DiskOptions, NamedVolumeError, VolumeUsage};
 use crate::ContainerizerConfig;
 use crate::blocking::run_delayable;
 use crate::provisioner::WRITABLE_LAYERS;
@@ -98,7 +98,7 @@ impl Disks {
     /// Returns the usage of a container, which is empty if the container is unknown.
     pub fn usage(&self, id: &ContainerId) -> DiskUsage {
         let Some(account) = self.account(id) else { return DiskUsage::default() };
-        let state = lock(&account.state);
+        let state = account.state.lock();
         DiskUsage {
             used_bytes: state.latest.map(|latest| latest.total().bytes),
             limit_bytes: state.limit().map(|limit| limit.bytes),
@@ -164,7 +164,7 @@ impl Disks {
     pub(crate) fn add_layer_quota(&self, id: &ContainerId, directory: &Path) {
         let Some(account) = self.account(id) else { return };
         let layers = Tree::with_quota(self.file_systems.of(directory), directory, None);
-        lock(&account.state).layers = Some(layers);
+        account.state.lock().layers = Some(layers);
     }
 
     /// Limits a new sandbox. Its `stdout` and `stderr` already exist, and so stay out of its project. Blocks briefly.
@@ -180,7 +180,7 @@ impl Disks {
             true => Tree::with_quota(self.file_systems.of(path), path, state.layers.as_ref()),
             false => Tree::walked(self.file_systems.of(path), path),
         };
-        lock(&account.state).sandbox = Some((tree, marker));
+        account.state.lock().sandbox = Some((tree, marker));
         account.snapshot().apply_limit();
         Ok(())
     }
@@ -196,7 +196,7 @@ impl Disks {
         let is_needed = |state: &State| {
             state.limit().is_some() && state.trees().any(|tree| tree.project.is_none())
         };
-        let Some(account) = self.account(id).filter(|account| is_needed(&lock(&account.state)))
+        let Some(account) = self.account(id).filter(|account| is_needed(&account.state.lock()))
         else {
             return;
         };
@@ -230,7 +230,7 @@ impl Disks {
     /// Stops counting the files of an ended subcontainer towards its ancestor's limit.
     pub(crate) fn discharge(&self, id: &ContainerId) {
         if let Some(owner) = self.owner_of(id) {
-            lock(&owner.state).subcontainers.remove(id);
+            owner.state.lock().subcontainers.remove(id);
         }
     }
 
@@ -246,7 +246,7 @@ impl Disks {
     ) -> Arc<Account> {
         let owner = self.owner_of(id);
         let shared_bytes = owner.as_ref().map(|owner| {
-            let mut owner = lock(&owner.state);
+            let mut owner = owner.state.lock();
             owner.subcontainers.entry(id.clone()).or_default();
             owner.allocated_bytes
         });

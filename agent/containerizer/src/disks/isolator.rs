@@ -10,13 +10,13 @@ use mezzo_agent_container::Limitation;
 use mezzo_agent_disk::{Ending, forbid_project_changes};
 use mezzo_proto::v1::volume::Mode;
 
+use super::Disks;
 use super::account::{Account, State, allocated_bytes};
 use super::deleted::MountRoots;
 use super::logs::Logs;
 use super::marker::Marker;
 use super::tree::Tree;
 use super::volume::Volume;
-use super::{Disks, lock};
 use crate::Container;
 use crate::cgroups::ContainerCgroup;
 use crate::isolators::{BoxError, Breach, IsolationPlan, Isolator};
@@ -55,7 +55,7 @@ impl Isolator for Disks {
         self.set_persistent_volumes(&account, container);
         let State { volumes, command, .. } = account.snapshot();
         volumes.iter().try_for_each(|volume| volume.begin_use(&container.id, command))?;
-        lock(&account.state).cgroup = writers(container);
+        account.state.lock().cgroup = writers(container);
         Ok(account.reallocate(&container.demand.resources)?)
     }
 
@@ -98,7 +98,7 @@ impl Disks {
         }
         for volume in unused {
             volume.remove_user(&account.id);
-            lock(&account.state).volumes.retain(|other| !Arc::ptr_eq(other, &volume));
+            account.state.lock().volumes.retain(|other| !Arc::ptr_eq(other, &volume));
         }
     }
 

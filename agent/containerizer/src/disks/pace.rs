@@ -1,13 +1,12 @@
 //! Limits the CPU time of all measurements together.
 
 use std::num::NonZeroU64;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use mezzo_limits::{Rate, TokenBucket};
+use parking_lot::Mutex;
 
-use super::lock;
 use crate::host::clock::Clock;
 
 /// Number of files, descriptors and mappings to visit. A cached file takes a few microseconds.
@@ -48,6 +47,6 @@ impl Pace {
 
     fn pay(&self) -> bool {
         self.is_urgent.load(Ordering::Relaxed)
-            || lock(&self.bucket).try_take(self.clock.now().mono_ns, VISITS, BATCH)
+            || self.bucket.lock().try_take(self.clock.now().mono_ns, VISITS, BATCH)
     }
 }

@@ -6,15 +6,15 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use mezzo_agent_disk::{FileSystem, Shortage, Usage};
 use mezzo_types::{ContainerId, Resource, Value};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::breach::BreachSignal;
-use super::lock;
 use super::monitor::{Measurable, Turn};
 use super::overfill::{CLEANUP_ROOM, CommandHash, Overfills, VolumeFull};
 use super::pace::Pace;
@@ -108,7 +108,7 @@ impl Volume {
 
     pub(super) fn usage(&self) -> VolumeUsage {
         let mut names = self.path.iter().rev().map(|name| name.to_string_lossy().into_owned());
-        let state = lock(&self.state);
+        let state = self.state.lock();
         VolumeUsage {
             name: names.next().unwrap_or_default(),
             role: names.next().unwrap_or_default().replace(' ', "/"),
@@ -120,22 +120,22 @@ impl Volume {
     }
 
     pub(super) fn is_persistent(&self) -> bool {
-        lock(&self.state).resource.is_some()
+        self.state.lock().resource.is_some()
     }
 
     pub(super) fn is_current(&self) -> bool {
-        lock(&self.state).is_current
+        self.state.lock().is_current
     }
 
     pub(super) fn set_resource(&self, resource: &Resource) {
-        if lock(&self.state).resource.as_ref() != Some(resource) {
+        if self.state.lock().resource.as_ref() != Some(resource) {
             self.change(|state| state.resource = Some(resource.clone()));
         }
     }
 
     /// Marks the volume as in use. Call [`begin_use`](Self::begin_use) before the container can write.
     pub(super) fn add_user(&self, id: &ContainerId, breach: Option<BreachSignal>) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let user = state.users.entry(id.clone()).or_default();
         user.breach = user.breach.take().or(breach);
     }
@@ -147,16 +147,16 @@ impl Volume {
         id: &ContainerId,
         command: Option<CommandHash>,
     ) -> Result<(), VolumeFull> {
-        let can_write = match lock(&self.state).users.get(id) {
+        let can_write = match self.state.lock().users.get(id) {
             Some(user) if user.since.is_none() => user.breach.is_some(),
             _ => return Ok(()),
         };
         let (tree, mut visits) = (self.apply_limit(), 0..LAUNCH_VISITS_MAX);
         let found = tree.usage(|_| false, |_| visits.next().is_some());
         let found = found.ok().filter(|_| !visits.is_empty());
-        let used = found.or(lock(&self.state).used);
+        let used = found.or(self.state.lock().used);
         if can_write && let Some((used, limit)) = used.zip(self.limit()) {
-            let admitted = lock(&self.state).overfills.admit(command, used, tree.tolerated(limit));
+            let admitted = self.state.lock().overfills.admit(command, used, tree.tolerated(limit));
             admitted.map_err(|source| VolumeFull {
                 path: self.path.clone(),
                 used,
@@ -190,7 +190,7 @@ impl Volume {
 
     /// Removes the quota of a destroyed volume. Blocks.
     pub(super) fn remove_quota(&self) {
-        lock(&self.state).resource = None;
+        self.state.lock().resource = None;
         if self.tree.get().is_some() {
             self.apply_limit();
         }
@@ -203,7 +203,7 @@ impl Volume {
         device: u64,
         shortage: &Shortage,
     ) -> Option<Usage> {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         let user = state
             .users
             .get(id)
@@ -217,19 +217,19 @@ impl Volume {
     }
 
     fn change(&self, change: impl FnOnce(&mut State)) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         change(&mut state);
         state.is_current = false;
         self.changed.notify_one();
     }
 
     fn limit(&self) -> Option<Usage> {
-        Usage::limit(lock(&self.state).size_bytes().filter(|_| self.is_enforced)?)
+        Usage::limit(self.state.lock().size_bytes().filter(|_| self.is_enforced)?)
     }
 
     fn apply_limit(&self) -> &Tree {
         let tree = self.tree.get_or_init(|| self.open_tree());
-        let _guard = lock(&self.setting_quota);
+        let _guard = self.setting_quota.lock();
         tree.set_limit(self.limit());
         tree
     }
@@ -251,7 +251,7 @@ impl Volume {
     /// Stores the result of a measurement that began at `started`, and ends the users that have overfilled the volume.
     fn record(&self, tree: &Tree, mut used: Usage, started: Instant) {
         let (limit, subject) = (self.limit(), format!("the volume '{}'", self.usage().name));
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         if tree.project.is_none() {
             used += state.users.values().map(|user| user.deleted).sum();
         }
@@ -289,7 +289,7 @@ impl Measurable for Volume {
     }
 
     fn measure(&self, pace: &Pace) {
-        lock(&self.state).is_current = true;
+        self.state.lock().is_current = true;
         let (started, tree, mut visit) = (Instant::now(), self.apply_limit(), pace.throttle());
         let proceed = |_| {
             visit();

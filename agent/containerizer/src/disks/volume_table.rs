@@ -2,13 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use mezzo_types::{ContainerId, Resource, Resources};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::breach::BreachSignal;
-use super::lock;
 use super::tree::FileSystems;
 use super::volume::Volume;
 use crate::volumes::{VolumeError, Volumes, list_named, locate, named_path};
@@ -55,20 +55,20 @@ impl VolumeTable {
             changed,
         };
         for path in list_named(work_dir) {
-            table.entry(&mut lock(&table.entries), path);
+            table.entry(&mut table.entries.lock(), path);
         }
         table
     }
 
     pub(super) fn all(&self) -> Vec<Arc<Volume>> {
-        lock(&self.entries).volumes.values().cloned().collect()
+        self.entries.lock().volumes.values().cloned().collect()
     }
 
     /// Returns the volume of a container's `resource`, or `None` if that is not a persistent volume.
     pub(super) fn persistent(&self, resource: &Resource) -> Option<Arc<Volume>> {
         resource.persistence_id()?;
         let path = locate(&self.work_dir, resource).ok()?.path;
-        let volume = self.entry(&mut lock(&self.entries), path);
+        let volume = self.entry(&mut self.entries.lock(), path);
         // Containers are recovered before the agent's resources.
         if !volume.is_persistent() {
             volume.set_resource(resource);
@@ -85,7 +85,7 @@ impl VolumeTable {
                 kept.insert(volume.path.clone());
             }
         }
-        let mut entries = lock(&self.entries);
+        let mut entries = self.entries.lock();
         let destroyed = entries
             .volumes
             .extract_if(.., |path, volume| volume.is_persistent() && !kept.contains(path));
@@ -100,7 +100,7 @@ impl VolumeTable {
         user: &ContainerId,
         breach: Option<BreachSignal>,
     ) -> Result<Arc<Volume>, NamedVolumeError> {
-        let (path, mut entries) = (named_path(&self.work_dir, role, name), lock(&self.entries));
+        let (path, mut entries) = (named_path(&self.work_dir, role, name), self.entries.lock());
         if entries.removing.contains(&path) {
             return Err(NamedVolumeError::Removing(name.to_owned()));
         }
@@ -112,7 +112,7 @@ impl VolumeTable {
     /// Ends a container's use of a volume. Forgets a named volume that a failed launch has not created. Blocks.
     pub(super) fn release(&self, volume: &Volume, user: &ContainerId) {
         let is_missing = !volume.is_persistent() && !volume.path.exists();
-        let mut entries = lock(&self.entries);
+        let mut entries = self.entries.lock();
         volume.remove_user(user);
         if is_missing && !volume.usage().in_use {
             entries.volumes.remove(&volume.path);
@@ -125,7 +125,7 @@ impl VolumeTable {
         role: &str,
         name: &str,
     ) -> Result<(), NamedVolumeError> {
-        let mut entries = lock(&self.entries);
+        let mut entries = self.entries.lock();
         // The names are untrusted, so only the path of a known volume reaches the file system.
         let volume = entries.volumes.get(&named_path(&self.work_dir, role, name));
         let Some(volume) = volume.filter(|volume| !volume.is_persistent()).cloned() else {
@@ -142,7 +142,7 @@ impl VolumeTable {
         }
         drop(entries);
         let removed = storage.remove_named(&volume.path);
-        let mut entries = lock(&self.entries);
+        let mut entries = self.entries.lock();
         entries.removing.remove(&volume.path);
         removed?;
         entries.volumes.remove(&volume.path);

@@ -1,8 +1,9 @@
 //! The agent's GPUs.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use mezzo_types::ContainerId;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::assignments::Assignments;
@@ -31,10 +32,6 @@ impl Gpus {
         Gpus { inner: Arc::new(Inner { inventory, assignments, changed: Notify::new() }) }
     }
 
-    fn assignments(&self) -> MutexGuard<'_, Assignments> {
-        self.inner.assignments.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Assigns `wanted` GPUs to a container and returns their ids. A container that already has GPUs keeps those. No
     /// other container can use the GPUs until they are released, but other containers can queue for them once this
     /// container is being destroyed.
@@ -43,7 +40,7 @@ impl Gpus {
         container: &ContainerId,
         wanted: usize,
     ) -> Result<Vec<String>, NotEnoughGpus> {
-        let mut assignments = self.assignments();
+        let mut assignments = self.inner.assignments.lock();
         let is_new = assignments.gpus_of(container).is_empty();
         let gpus = assignments.assign(container, wanted)?;
         if is_new && !gpus.is_empty() {
@@ -59,7 +56,7 @@ impl Gpus {
         wanted: usize,
     ) -> Result<Vec<String>, NotEnoughGpus> {
         let before = self.gpus_of(container).len();
-        let gpus = self.assignments().resize(container, wanted)?;
+        let gpus = self.inner.assignments.lock().resize(container, wanted)?;
         if gpus.len() < before {
             self.inner.changed.notify_waiters();
         }
@@ -81,12 +78,12 @@ impl Gpus {
                 gpus.push(id.clone());
             }
         }
-        self.assignments().recover(container, &gpus, started);
+        self.inner.assignments.lock().recover(container, &gpus, started);
     }
 
     /// Ids of a container's GPUs.
     pub fn gpus_of(&self, container: &ContainerId) -> Vec<String> {
-        self.assignments().gpus_of(container)
+        self.inner.assignments.lock().gpus_of(container)
     }
 
     /// Returns the GPU with this id, if the machine has it.
@@ -101,7 +98,7 @@ impl Gpus {
             let mut changed = std::pin::pin!(self.inner.changed.notified());
             // Register for the notification before checking, so that no change is missed.
             changed.as_mut().enable();
-            if self.assignments().is_ready(container) {
+            if self.inner.assignments.lock().is_ready(container) {
                 return;
             }
             let gpus = self.gpus_of(container).join(",");
@@ -116,12 +113,12 @@ impl Gpus {
 
     /// Marks the container as being destroyed, so that other containers can queue for its GPUs.
     pub(crate) fn mark_ending(&self, container: &ContainerId) {
-        self.assignments().mark_ending(container);
+        self.inner.assignments.lock().mark_ending(container);
     }
 
     /// Releases a container's GPUs. Call it after the container is destroyed and its checkpoint record is deleted.
     pub(crate) fn release(&self, container: &ContainerId) {
-        if self.assignments().release(container) {
+        if self.inner.assignments.lock().release(container) {
             self.inner.changed.notify_waiters();
         }
     }

@@ -8,9 +8,9 @@ use std::fs::File;
 use std::io::{self, Read, Seek};
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use parking_lot::Mutex;
 
 use super::mount_table::{MOUNT_TABLE, mounts};
 
@@ -29,7 +29,7 @@ impl ProcMounts {
 
     /// Returns the current mount points. Blocks briefly.
     pub(crate) fn mount_points(&self) -> io::Result<Vec<PathBuf>> {
-        let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut cache = self.cache.lock();
         // The kernel reports `POLLPRI` once after each change of the table.
         let mut poll_fds = [PollFd::new(self.table.as_fd(), PollFlags::POLLPRI)];
         let is_unchanged = poll(&mut poll_fds, PollTimeout::ZERO) == Ok(0);

@@ -5,10 +5,10 @@
 use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::os::fd::OwnedFd;
-use std::sync::Mutex;
 
 use mezzo_agent_container::{HOST_ID_OF_ROOT, MAPPED_IDS, namespace_owner};
 use mezzo_agent_sys::create_user_namespace;
+use parking_lot::Mutex;
 
 /// Holds a user namespace that was created in advance for the next container.
 #[derive(Debug, Default)]
@@ -20,14 +20,14 @@ impl UserNamespaces {
     /// Returns a user namespace that no container has used.
     pub(crate) fn take(&self) -> io::Result<OwnedFd> {
         // Do not wait for a refill in progress, so that concurrent launches create their namespaces in parallel.
-        let spare = self.spare.try_lock().ok().and_then(|mut spare| spare.take());
+        let spare = self.spare.try_lock().and_then(|mut spare| spare.take());
         spare.map_or_else(create, Ok)
     }
 
     /// Creates the user namespace for the next container, unless it exists or another thread is creating it. Ignores a
     /// failure, because [`take`](Self::take) then tries again and reports the error.
     pub(crate) fn refill(&self) {
-        if let Ok(mut spare) = self.spare.try_lock()
+        if let Some(mut spare) = self.spare.try_lock()
             && spare.is_none()
         {
             *spare = create().ok();
@@ -57,7 +57,7 @@ mod tests {
     fn hands_out_the_spare_namespace_only_once() {
         let namespaces = UserNamespaces::default();
         namespaces.refill();
-        let spare = namespaces.spare.lock().unwrap().as_ref().map(inode);
+        let spare = namespaces.spare.lock().as_ref().map(inode);
         let (first, second) = (namespaces.take().unwrap(), namespaces.take().unwrap());
         assert_eq!(Some(inode(&first)), spare);
         assert_ne!(inode(&first), inode(&second));

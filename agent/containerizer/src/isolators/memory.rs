@@ -1,11 +1,12 @@
 //! The `memory` isolator. It sets the cgroup's soft limit to the requested memory, and the hard limit to the
 //! container's memory limit. An OOM kill ends the whole container.
 
-use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, LazyLock};
 
 use async_trait::async_trait;
 use mezzo_agent_container::Limitation;
 use mezzo_proto::v1;
+use parking_lot::Mutex;
 
 use super::leftover_memory::LeftoverMemory;
 use super::{BoxError, Breach, ContainerDemand, IsolationPlan, Isolator};
@@ -34,20 +35,16 @@ impl MemoryIsolator {
         }
     }
 
-    fn leftovers(&self) -> MutexGuard<'_, LeftoverMemory<ContainerCgroup>> {
-        self.leftovers.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn add(&self, Container { tenant, id, cgroup, .. }: &Container) {
-        self.leftovers().add(tenant, id, cgroup.clone());
+        self.leftovers.lock().add(tenant, id, cgroup.clone());
     }
 
     /// Returns whether ended containers of this container's tenant have left more shared memory allocated than is
     /// tolerated. If so, this container is suspected of keeping that memory alive.
     fn may_hold_leftovers(&self, Container { tenant, cgroup, .. }: &Container) -> bool {
-        self.leftovers().is_over_limit(tenant) && {
+        self.leftovers.lock().is_over_limit(tenant) && {
             let total = cgroup.total_shared_memory().unwrap_or(u64::MAX);
-            let mut leftovers = self.leftovers();
+            let mut leftovers = self.leftovers.lock();
             leftovers.cap(tenant, total);
             leftovers.is_over_limit(tenant)
         }
@@ -163,11 +160,11 @@ impl Isolator for MemoryIsolator {
         let Container { tenant, id, cgroup, .. } = container;
         // A launch that failed early may have no memory cgroup.
         let bytes = cgroup.shared_memory().unwrap_or(0);
-        self.leftovers().remove(tenant, id, bytes);
+        self.leftovers.lock().remove(tenant, id, bytes);
         if bytes == 0 || !self.may_hold_leftovers(container) {
             return Ok(());
         }
-        let suspects = self.leftovers().take_suspects(tenant);
+        let suspects = self.leftovers.lock().take_suspects(tenant);
         if !suspects.is_empty() {
             tracing::warn!(
                 principal = %tenant.principal,

@@ -1,10 +1,9 @@
 //! Tests of when the containerizer calls the methods of an isolator, and how it handles an isolator that hangs or
 //! fails.
 
-use std::sync::Mutex;
-
 use async_trait::async_trait;
 use mezzo_agent_container::Namespaces;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::sample_isolator::PrivateTmp;
@@ -58,7 +57,7 @@ impl Isolator for FaultyIsolator {
 
     async fn recover(&self, containers: &[Arc<Container>]) -> Result<(), BoxError> {
         self.attempt()?;
-        *self.recovered.lock().expect("lock") = containers.to_vec();
+        *self.recovered.lock() = containers.to_vec();
         Ok(())
     }
 
@@ -182,7 +181,7 @@ async fn recover_and_cleanup_are_retried() {
     let records = vec![f.record("c", pid, start_time_ticks)];
     faulty.fail_next(2);
     let (mut f, _) = f.restart(records).await;
-    let container = faulty.recovered.lock().expect("lock").pop().expect("a container");
+    let container = faulty.recovered.lock().pop().expect("a container");
     assert_eq!(container.process, Some(Process { pid, start_time_ticks }));
     assert_eq!(container.sandbox, Some(f.sandbox("c")));
     assert_eq!(container.namespaces, Namespaces::ALL);

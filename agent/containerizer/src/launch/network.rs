@@ -4,11 +4,12 @@ use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use mezzo_agent_container::{ContainerSpec, Mount, MountSource, path_bytes};
 use mezzo_agent_images::Image;
 use mezzo_types::{ContainerId, DnsRequest};
+use parking_lot::Mutex;
 
 use super::executor::namespace_variables;
 use super::network_files::{NetworkFiles, RESOLV_CONF};

@@ -11,11 +11,12 @@
 //! That is the reason for the third threshold, and for [`PRINCIPAL_SLOTS`].
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use mezzo_agent_container::Tenant;
 use mezzo_limits::Budget;
 use mezzo_types::{FrameworkId, Principal};
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 /// A role that already has a download slot gets another slot only while fewer than this many are in use.
@@ -149,7 +150,7 @@ impl FetchSlots {
         let role = (framework.clone(), role);
         let (grant_sender, grant_receiver) = oneshot::channel();
         let slot = {
-            let mut state = self.state();
+            let mut state = self.0.lock();
             let ticket = state.next_ticket;
             state.next_ticket += 1;
             state.waiting.insert(ticket, grant_sender);
@@ -161,15 +162,11 @@ impl FetchSlots {
         let _ = grant_receiver.await;
         slot
     }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        let mut state = self.slots.state();
+        let mut state = self.slots.0.lock();
         state.waiting.remove(&self.ticket);
         state.queue.remove(&self.role, self.ticket);
         state.grant_slots();
@@ -316,7 +313,7 @@ mod tests {
         held.pop();
         try_acquire(&slots, &slow).await.expect("a cancelled launch should release its slot");
         drop(held);
-        assert!(slots.state().queue.roles.is_empty() && slots.state().waiting.is_empty());
+        assert!(slots.0.lock().queue.roles.is_empty() && slots.0.lock().waiting.is_empty());
     }
 
     #[test]

@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use nix::errno::Errno;
 use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify, InotifyEvent, WatchDescriptor};
+use parking_lot::Mutex;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
 use tokio::sync::watch;
@@ -116,7 +117,7 @@ impl Changes {
     /// Subscribes to all future writes to a file.
     pub fn follow(&self, file: &File) -> io::Result<FileSubscription> {
         let broadcaster = Arc::clone(&self.0.broadcaster);
-        let mut followed = broadcaster.followed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut followed = broadcaster.followed.lock();
         let watch = broadcaster.inotify.add(file, AddWatchFlags::IN_MODIFY)?;
         let changed = followed.entry(watch).or_insert_with(|| watch::Sender::new(())).subscribe();
         drop(followed);
@@ -132,7 +133,7 @@ impl Drop for Shared {
 
 impl Broadcaster {
     fn notify(&self, events: &[InotifyEvent]) {
-        let followed = self.followed.lock().unwrap_or_else(PoisonError::into_inner);
+        let followed = self.followed.lock();
         for event in events {
             if event.mask.contains(AddWatchFlags::IN_Q_OVERFLOW) {
                 // Events were lost, so wake all followers.
@@ -163,7 +164,7 @@ impl FileSubscription {
 
 impl Drop for FileSubscription {
     fn drop(&mut self) {
-        let mut followed = self.broadcaster.followed.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut followed = self.broadcaster.followed.lock();
         self.changed = None;
         if followed.get(&self.watch).is_some_and(|sender| sender.receiver_count() == 0) {
             followed.remove(&self.watch);
@@ -191,6 +192,6 @@ mod tests {
         file.write_all(b"y").expect("writes");
         second.changed().await;
         drop(second);
-        assert!(changes.0.broadcaster.followed.lock().expect("lock").is_empty());
+        assert!(changes.0.broadcaster.followed.lock().is_empty());
     }
 }

@@ -13,7 +13,7 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use mezzo_agent_disk::Reserve;
@@ -21,6 +21,7 @@ use mezzo_agent_sys::clear_protection;
 use mezzo_store::is_low_on_space;
 use mezzo_types::ContainerId;
 use nix::sys::statvfs::statvfs;
+use parking_lot::{Mutex, RwLock};
 use tokio::sync::{Notify, Semaphore};
 
 use super::removal::{RemovalError, remove_tree};
@@ -117,14 +118,14 @@ impl Collector {
     /// Protects a sandbox from garbage collection. Called for a container that is about to run, or that was still
     /// running when the agent restarted.
     pub(super) fn mark_live(&self, container: &ContainerId, sandbox: Option<SandboxId>) {
-        self.state().live.insert(container.clone(), sandbox);
+        self.state.lock().live.insert(container.clone(), sandbox);
     }
 
     /// Starts the retention period of an ended container's sandbox. Blocks for as long as the sandbox is locked in the
     /// kernel. A task that still runs can keep it locked, if the container passed the sandbox's descriptor to that
     /// task.
     pub(super) fn mark_ended(&self, container: &ContainerId) {
-        let sandbox = self.state().live.remove(container);
+        let sandbox = self.state.lock().live.remove(container);
         // A recovered container may have no known sandbox path yet. In that case `scan` finds the sandbox on disk and
         // schedules its removal.
         if let Some(Some(sandbox)) = sandbox {
@@ -143,7 +144,7 @@ impl Collector {
             }
         }
         let now = self.clock.now();
-        self.state().ended.add(now, sandbox, now.unix_ns);
+        self.state.lock().ended.add(now, sandbox, now.unix_ns);
         self.changed.notify_one();
     }
 
@@ -158,7 +159,7 @@ impl Collector {
             if self.stop.load(Ordering::Relaxed) {
                 return;
             }
-            let mut state = self.state();
+            let mut state = self.state.lock();
             if let Some(entry) = state.live.get_mut(&sandbox.container) {
                 *entry = Some(sandbox);
                 continue;
@@ -173,13 +174,13 @@ impl Collector {
         }
         let leftovers = fs::read_dir(&self.removing_dir).into_iter().flatten().flatten();
         let leftovers = leftovers.filter_map(|entry| entry.file_name().into_string().ok());
-        self.state().stuck.extend(leftovers);
+        self.state.lock().stuck.extend(leftovers);
         tracing::debug!(found, "scanned the work directory for old sandboxes to garbage-collect");
         self.changed.notify_one();
     }
 
     pub(super) fn expire(&self, sandbox: SandboxId) {
-        self.state().ended.expire(sandbox);
+        self.state.lock().ended.expire(sandbox);
         self.changed.notify_one();
     }
 
@@ -199,7 +200,7 @@ impl Collector {
     }
 
     pub(super) fn removals(&self) -> Removals {
-        let state = self.state();
+        let state = self.state.lock();
         let waiting = state.ended.len() + state.unmoved.len() + state.stuck.len();
         Removals {
             pending: waiting as u64 + self.active_removals.load(Ordering::Relaxed),
@@ -234,7 +235,7 @@ impl Collector {
             }
             self.remove_older(allowed_age);
             let wake_time = {
-                let state = self.state();
+                let state = self.state.lock();
                 let due = state.ended.poll_timeout(allowed_age);
                 let has_retries = !state.unmoved.is_empty() || !state.stuck.is_empty();
                 let has_work = due.is_some() || has_retries;
@@ -261,7 +262,7 @@ impl Collector {
     fn remove_older(self: &Arc<Self>, allowed_age: Duration) {
         while let Ok(permit) = Arc::clone(&self.removal_permits).try_acquire_owned() {
             let (sandbox, name) = {
-                let mut state = self.state();
+                let mut state = self.state.lock();
                 let Some(sandbox) = state.ended.take_older(self.clock.now(), allowed_age) else {
                     return;
                 };
@@ -284,7 +285,7 @@ impl Collector {
                             %error,
                             "a sandbox could not be removed; will retry"
                         );
-                        this.state().unmoved.push(sandbox);
+                        this.state.lock().unmoved.push(sandbox);
                     }
                 }
                 this.active_removals.fetch_sub(1, Ordering::Relaxed);
@@ -298,7 +299,7 @@ impl Collector {
     /// again.
     fn retry_unmoved(&self) {
         let now = self.clock.now();
-        let mut state = self.state();
+        let mut state = self.state.lock();
         for sandbox in std::mem::take(&mut state.unmoved) {
             state.ended.add(now, sandbox, now.unix_ns);
         }
@@ -306,7 +307,7 @@ impl Collector {
 
     fn retry_stuck(self: &Arc<Self>) {
         while let Ok(permit) = Arc::clone(&self.removal_permits).try_acquire_owned() {
-            let Some(name) = self.state().stuck.pop_first() else { return };
+            let Some(name) = self.state.lock().stuck.pop_first() else { return };
             self.active_removals.fetch_add(1, Ordering::Relaxed);
             let this = Arc::clone(self);
             tokio::task::spawn_blocking(move || {
@@ -331,7 +332,7 @@ impl Collector {
                     let error = mezzo_telemetry::chain(&error).to_string();
                     tracing::warn!(error, "a sandbox could not be removed entirely; will retry");
                 }
-                self.state().stuck.insert(name);
+                self.state.lock().stuck.insert(name);
             }
         }
     }
@@ -341,7 +342,7 @@ impl Collector {
         let path = sandbox_path(&self.work_dir, sandbox).map_err(io::Error::other)?;
         create_private_dir(&self.removing_dir)?;
         let to = self.removing_dir.join(name);
-        let _moving = self.move_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let _moving = self.move_lock.lock();
         let moved = match fs::rename(&path, &to) {
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
                 // The agent is root, so only the immutable or append-only flag (`chattr`) can cause this error.
@@ -359,7 +360,7 @@ impl Collector {
         let Some(runs) = path.parent() else { return Ok(true) };
         // Take this lock only after the rename, because all launches need the lock and any task can delay the rename
         // for hours.
-        let _guard = self.layout_lock.write().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.layout_lock.write();
         let latest = runs.join("latest");
         if fs::read_link(&latest)
             .is_ok_and(|target| target == Path::new(sandbox.container.as_str()))
@@ -373,10 +374,6 @@ impl Collector {
             }
         }
         Ok(true)
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -556,7 +553,7 @@ mod tests {
         let ids = sandbox_id("a", "e", "c");
         let path = fixture.create(&ids);
         std::thread::scope(|scope| {
-            let _launch = fixture.collector.layout_lock.read().unwrap();
+            let _launch = fixture.collector.layout_lock.read();
             scope.spawn(|| fixture.collector.move_to_trash(&ids, "1.0").unwrap());
             let start = std::time::Instant::now();
             while path.exists() {
@@ -572,7 +569,7 @@ mod tests {
         let options = super::super::SandboxOptions::default();
         let sandboxes = super::super::Sandboxes::start(work.path(), options).unwrap();
         // This lock stands in for the kernel's lock of the sandbox.
-        let _locked = sandboxes.collector.state();
+        let _locked = sandboxes.collector.state.lock();
         assert!(sandboxes.mark_ended(&"c".into()).now_or_never().is_none());
     }
 

@@ -32,7 +32,7 @@ use std::io::{self, Read, Seek, SeekFrom};
 use std::ops::Range;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::fs::{FileExt, MetadataExt, fchown};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
@@ -42,6 +42,7 @@ use nix::errno::Errno;
 use nix::fcntl::{AtFlags, FallocateFlags, OFlag, fallocate, open, openat};
 use nix::sys::stat::Mode;
 use nix::unistd::{UnlinkatFlags, Whence, lseek, unlinkat};
+use parking_lot::RwLock;
 
 use super::beneath::open_file;
 use crate::host::path_lookup::Links;
@@ -273,7 +274,7 @@ impl Log {
 
     /// Finishes or undoes a rotation that a crash interrupted.
     pub fn recover(&self, method: Method) -> io::Result<()> {
-        let _guard = self.lock().write().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.lock().write();
         // The rotated files need repair only if a crash left the draft behind. The draft is the temporary file that a
         // rotation renames to `.1`.
         if self.exists(&self.draft_name())? {
@@ -329,7 +330,7 @@ impl Log {
     }
 
     fn rotate_once(&self, limits: LogLimits, method: Method) -> io::Result<bool> {
-        let _turn = self.lock.rewriting.lock().unwrap_or_else(PoisonError::into_inner);
+        let _turn = self.lock.rewriting.lock();
         let metadata = self.file.metadata()?;
         // Do not rotate a file that the task has deleted, so that its content does not reappear in rotated files.
         if metadata.nlink() == 0 {
@@ -358,7 +359,7 @@ impl Log {
         self.remove(&self.draft_name())?;
         let copied = self.write_draft(head, length, &metadata)?;
 
-        let _guard = self.lock().write().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.lock().write();
         let draft = self.draft_name();
         let end = head.offset.saturating_add(length);
         // The task may have truncated the file meanwhile, or moved its data behind `end` by inserting a hole.
@@ -484,7 +485,7 @@ impl Log {
 
     /// Returns the byte range of the task's whole output that can be read now.
     pub fn span(&self) -> io::Result<Span> {
-        let _guard = self.lock().read().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.lock().read();
         let head = self.head()?;
         let oldest = self.pieces()?.pop().map_or(head.position, |oldest| oldest.start);
         let unrotated_bytes = self.file.metadata()?.len().saturating_sub(head.offset);
@@ -499,7 +500,7 @@ impl Log {
     /// that byte, reads from the oldest remaining byte. Returns the position that was used and the data, which is empty
     /// at the end of the output.
     pub fn read(&self, position: u64, max: usize) -> io::Result<(u64, Bytes)> {
-        let _guard = self.lock().read().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.lock().read();
         let head = self.head()?;
         let location = self.find(head, position)?;
         let mut buffer =
@@ -519,7 +520,7 @@ impl Log {
     /// Returns the position of the first written byte at or after `position` in the task's output. Skips the holes of a
     /// sparse file, because a task can make its file terabytes long without writing anything.
     pub fn next_written(&self, position: u64) -> io::Result<u64> {
-        let _guard = self.lock().read().unwrap_or_else(PoisonError::into_inner);
+        let _guard = self.lock().read();
         let location = self.find(self.head()?, position)?;
         let hole_bytes =
             first_data(location.file(self), location.offset)?.saturating_sub(location.offset);

@@ -13,12 +13,13 @@ use std::os::fd::OwnedFd;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, mpsc};
+use std::sync::{Arc, OnceLock, mpsc};
 use std::time::{Duration, Instant};
 
 use mezzo_agent_container::Tenant;
 use mezzo_types::{ContainerId, FrameworkId};
 use nix::sys::inotify::{AddWatchFlags, InotifyEvent, WatchDescriptor};
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::task::AbortHandle;
@@ -161,7 +162,7 @@ impl Rotation {
         if rotator.method.is_none() {
             return;
         }
-        rotator.state().keys_by_container.entry(container.clone()).or_default();
+        rotator.state.lock().keys_by_container.entry(container.clone()).or_default();
         for (name, output) in OUTPUTS.into_iter().zip(outputs) {
             match nix::sys::stat::fstat(output) {
                 Ok(stat) => rotator.add_file(container, owner, sandbox, name, stat.st_ino),
@@ -180,7 +181,7 @@ impl Rotation {
     pub(crate) fn resume(&self, container: &ContainerId, owner: LogOwner, sandbox: &Path) {
         let rotator = &self.0.rotator;
         let Some(method) = rotator.method else { return };
-        rotator.state().keys_by_container.entry(container.clone()).or_default();
+        rotator.state.lock().keys_by_container.entry(container.clone()).or_default();
         let (rotator, id, sandbox) = (Arc::clone(rotator), container.clone(), sandbox.to_owned());
         // Use a separate channel to wait for the thread, because the receiver that `start_thread` returns has no
         // `recv_timeout`.
@@ -197,7 +198,7 @@ impl Rotation {
     /// Discards all but the newest `tail_bytes` of each output of a running container, and returns the freed disk
     /// space. A task can make this call wait for hours.
     pub(crate) async fn trim(&self, container: &ContainerId, tail_bytes: u64) -> u64 {
-        let files = self.0.rotator.state().files_of(container);
+        let files = self.0.rotator.state.lock().files_of(container);
         let mut freed_bytes: u64 = 0;
         for watched in files {
             let (rotator, (sender, freed)) = (Arc::clone(&self.0.rotator), oneshot::channel());
@@ -209,7 +210,7 @@ impl Rotation {
 
     /// Stops watching the output of an ended container.
     pub(crate) fn forget(&self, container: &ContainerId) {
-        let mut state = self.0.rotator.state();
+        let mut state = self.0.rotator.state.lock();
         for key in state.keys_by_container.remove(container).unwrap_or_default() {
             state.logs.remove(&key);
             state.due.remove(&key);
@@ -248,10 +249,6 @@ impl State {
 }
 
 impl Rotator {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn open(&self, sandbox: &Path, name: &str, inode: Option<u64>) -> io::Result<Log> {
         Log::open(File::open(sandbox)?.into(), name, inode, self.locks.clone())
     }
@@ -296,7 +293,7 @@ impl Rotator {
             failed: AtomicBool::new(false),
             discarded: AtomicU32::new(0),
         };
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let key = state.next_key;
         state.next_key += 1;
         // The container may have ended while its recovery was delayed.
@@ -312,7 +309,7 @@ impl Rotator {
 
     async fn run(self: Arc<Self>) {
         loop {
-            let nothing_due = self.state().is_idle();
+            let nothing_due = self.state.lock().is_idle();
             tokio::select! {
                 // Cancel-safe: events stay in the kernel until they are read.
                 events = self.inotify.next(), if nothing_due => match events {
@@ -327,7 +324,7 @@ impl Rotator {
                 () = tokio::time::sleep(CHECK_DELAY), if !nothing_due => {
                     let events = self.inotify.read_pending().unwrap_or_default();
                     self.handle_events(&events);
-                    self.state().start_round();
+                    self.state.lock().start_round();
                     let (this, runtime) = (Arc::clone(&self), Handle::current());
                     if let Some(ended) = start_thread(move || this.check_due(&runtime)) {
                         // If the size checks time out, the next iteration continues with the remaining files.
@@ -339,7 +336,7 @@ impl Rotator {
     }
 
     fn handle_events(&self, events: &[InotifyEvent]) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         for event in events {
             if event.mask.contains(AddWatchFlags::IN_Q_OVERFLOW) {
                 let keys: Vec<u64> = state.logs.keys().copied().collect();
@@ -356,8 +353,8 @@ impl Rotator {
     /// Re-arms the inotify watches of the files that need a size check, and starts rotating the files that exceed the
     /// size limit.
     fn check_due(self: &Arc<Self>, runtime: &Handle) {
-        for key in std::iter::from_fn(|| self.state().unchecked.pop_front()) {
-            let Some(watched) = self.state().logs.get(&key).cloned() else { continue };
+        for key in std::iter::from_fn(|| self.state.lock().unchecked.pop_front()) {
+            let Some(watched) = self.state.lock().logs.get(&key).cloned() else { continue };
             let log = match self.open(&watched.sandbox, watched.name, Some(watched.inode)) {
                 Ok(log) => log,
                 Err(error) => {
@@ -374,7 +371,7 @@ impl Rotator {
             let flags = AddWatchFlags::IN_MODIFY | AddWatchFlags::IN_ONESHOT;
             match self.inotify.add(log.file(), flags) {
                 Ok(watch) => {
-                    let mut state = self.state();
+                    let mut state = self.state.lock();
                     if state.logs.contains_key(&key) {
                         state.keys_by_watch.insert(watch, key);
                         state.watches.insert(key, watch);
@@ -388,7 +385,7 @@ impl Rotator {
                         "could not watch a task's log file with inotify, polling it instead; check \
                          fs.inotify.max_user_watches",
                     );
-                    self.state().due.insert(key);
+                    self.state.lock().due.insert(key);
                     self.due.notify_one();
                 }
             }
@@ -460,7 +457,7 @@ impl Rotator {
         watched.rotating.store(false, Ordering::Release);
         if needs_recheck {
             // Schedule another size check of the file, because the task may have written more during the rotation.
-            let mut state = self.state();
+            let mut state = self.state.lock();
             if state.logs.contains_key(&key) {
                 state.due.insert(key);
                 drop(state);

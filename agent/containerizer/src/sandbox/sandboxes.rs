@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_agent_container::Tenant;
@@ -81,7 +81,7 @@ impl Sandboxes {
     ) -> Result<Sandbox, SandboxError> {
         self.collector.mark_live(&ids.container, Some(ids.clone()));
         let sandbox = {
-            let _guard = self.collector.layout_lock.read().unwrap_or_else(PoisonError::into_inner);
+            let _guard = self.collector.layout_lock.read();
             Sandbox::create(&self.work_dir, ids, owner)?
         };
         let log_owner = LogOwner { framework: ids.framework.clone(), tenant };

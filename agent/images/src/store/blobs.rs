@@ -134,7 +134,7 @@ impl ImageStore {
     /// Returns the handle to a blob's download file, which protects the file from garbage collection. Does no I/O: the
     /// file is created on first use.
     pub(crate) fn blob(&self, origin: Origin) -> Blob {
-        let mut index = self.index();
+        let mut index = self.index.lock();
         let entry = index.blobs.entry(origin).or_insert_with(|| {
             let name = format!("{}.{}", origin.0.hex(), self.file_numbers.next());
             BlobEntry {

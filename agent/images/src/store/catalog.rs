@@ -58,7 +58,7 @@ impl ImageStore {
     /// Looks up an image in the cache, without any I/O. Finds the image only if it was pulled before without task
     /// credentials, or with the task credentials that `access` identifies.
     pub(crate) fn cached_image(&self, reference: &Arc<Reference>, access: Access) -> Option<Image> {
-        let mut index = self.index();
+        let mut index = self.index.lock();
         let entry = index.find(reference).filter(|entry| entry.admits(access))?;
         entry.mark_used();
         Some(Image::new(reference.clone(), entry.content.clone()))
@@ -67,7 +67,7 @@ impl ImageStore {
     /// Returns a stored image and protects it from garbage collection. Checks no credentials, so the caller must just
     /// have fetched the image's manifest, which proves that the requester may read the image.
     pub(crate) fn content(&self, key: &ImageKey) -> Option<Arc<Content>> {
-        Some(self.index().images.get(key)?.content.clone())
+        Some(self.index.lock().images.get(key)?.content.clone())
     }
 
     /// Stores a pulled image: syncs its new layers to disk, writes the database records of the layers and the image,
@@ -79,13 +79,13 @@ impl ImageStore {
         access: Access,
         content: Arc<Content>,
     ) -> Result<(Image, Option<Ticket>), StoreError> {
-        if !self.index().is_durable(&content) {
+        if !self.index.lock().is_durable(&content) {
             let layers = &self.paths.layers;
             let synced = File::open(layers).and_then(|directory| Ok(syncfs(directory)?));
             synced.map_err(StoreError::io("sync", layers))?;
             tracing::debug!(image = %content.key, "synced the layers of an image to disk");
         }
-        let mut index = self.index();
+        let mut index = self.index.lock();
         let mut batch = Batch::new();
         let content = index.add_image(content, access, &mut batch);
         if reference.digest.is_none() {
@@ -101,7 +101,7 @@ impl ImageStore {
         key: &ImageKey,
         config: ImageConfig,
     ) -> Result<(), StoreError> {
-        let index = self.index();
+        let index = self.index.lock();
         if let Some(entry) = index.images.get(key)
             && entry.content.refreshed_config.set(config).is_ok()
         {
@@ -114,7 +114,7 @@ impl ImageStore {
 
     pub(crate) fn list(&self) -> Vec<ImageSummary> {
         let mut summaries = Vec::new();
-        for (key, entry) in &self.index().images {
+        for (key, entry) in &self.index.lock().images {
             let summary = |name| ImageSummary {
                 name,
                 digest: key.digest.to_string(),

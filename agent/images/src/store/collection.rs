@@ -11,7 +11,6 @@ use super::removal::Removal;
 use super::{ImageStore, Recent, RemoveError, Space, StoreError};
 use crate::digest::Digest;
 use crate::reference::Reference;
-use crate::sync::lock;
 
 /// The data that [`Images::prune`](crate::Images::prune) removed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -93,7 +92,7 @@ impl ImageStore {
         recent: Recent,
         excluded: &[Reference],
     ) -> Result<PruneSummary, StoreError> {
-        let _collecting = lock(&self.collecting);
+        let _collecting = self.collecting.lock();
         let missing_bytes = missing_bytes()?;
         let mut removal = Removal::new(self);
         removal.remove_leftovers(missing_bytes > 0);

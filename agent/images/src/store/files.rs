@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_store::Batch;
@@ -65,7 +65,7 @@ struct WriteGuard<'a> {
 
 impl Drop for WriteGuard<'_> {
     fn drop(&mut self) {
-        self.store.index().filling.remove(&self.key);
+        self.store.index.lock().filling.remove(&self.key);
         self.store.filled.notify_all();
     }
 }
@@ -80,31 +80,28 @@ impl ImageStore {
         // Keep only a digest of the key, because a key is typically a URL, which may contain a token.
         let key = Digest::of(key);
         let _filling = loop {
-            let mut index = self.index();
+            let mut index = self.index.lock();
             if let Some(entry) = index.files.get_mut(&key) {
                 return Ok(self.use_file(key, entry)?);
             }
             if index.filling.insert(key) {
                 break WriteGuard { store: self, key };
             }
-            drop(
-                self.filled
-                    .wait_timeout(index, CANCEL_CHECK)
-                    .unwrap_or_else(PoisonError::into_inner),
-            );
+            self.filled.wait_for(&mut index, CANCEL_CHECK);
+            drop(index);
             if is_cancelled() {
                 return Err(CacheError::Cancelled);
             }
         };
         self.collect(0);
         let entry = FileEntry { file: self.create_file(fill)?, last_used_micros: 0 };
-        let file = self.use_file(key, self.index().files.entry(key).or_insert(entry))?;
+        let file = self.use_file(key, self.index.lock().files.entry(key).or_insert(entry))?;
         self.collect(0);
         Ok(file)
     }
 
     pub(crate) fn cached_file_bytes(&self) -> u64 {
-        self.index().files.values().map(|entry| entry.file.size_bytes()).sum()
+        self.index.lock().files.values().map(|entry| entry.file.size_bytes()).sum()
     }
 
     fn create_file<E>(

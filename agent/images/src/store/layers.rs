@@ -26,20 +26,20 @@ impl ImageStore {
     /// Returns a stored layer and protects it from garbage collection. Checks no permissions: before giving the layer
     /// to a requester, the caller must verify that the requester can obtain the same content from its source.
     pub(crate) fn layer(&self, chain_id: Digest) -> Option<Arc<Layer>> {
-        Some(self.index().layers.get(&chain_id)?.layer.clone())
+        Some(self.index.lock().layers.get(&chain_id)?.layer.clone())
     }
 
     /// Returns a stored layer and protects it from garbage collection, but only if the registry blob `origin` was
     /// verified earlier to contain this layer.
     pub(crate) fn layer_from(&self, chain_id: Digest, origin: Origin) -> Option<Arc<Layer>> {
-        let index = self.index();
+        let index = self.index.lock();
         let entry = index.layers.get(&chain_id).filter(|entry| entry.origins.contains(&origin))?;
         Some(entry.layer.clone())
     }
 
     /// Notes that the blob `origin` was verified to contain `layer`.
     pub(crate) fn add_origin(&self, layer: &Layer, origin: Origin) {
-        if let Some(entry) = self.index().layers.get_mut(&layer.chain_id) {
+        if let Some(entry) = self.index.lock().layers.get_mut(&layer.chain_id) {
             push_bounded(&mut entry.origins, origin, ORIGINS_MAX);
         }
     }
@@ -62,7 +62,7 @@ impl ImageStore {
         let size_bytes = unpack(&partial.path)?;
         tracing::debug!(number, size_bytes, "unpacked an image layer");
         partial.publish(&path)?;
-        let mut index = self.index();
+        let mut index = self.index.lock();
         let entry = index.layers.entry(chain_id).or_insert_with(|| LayerEntry {
             layer: Arc::new(Layer { chain_id, number, size_bytes }),
             origins: Vec::new(),

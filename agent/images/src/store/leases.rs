@@ -26,7 +26,7 @@ impl ImageStore {
         let mut batch =
             Batch::new().put(LEASES, holder, encode(&Vec::from_iter(images.iter().map(record))));
         let (sender, written) = sync_channel(1);
-        let mut index = self.index();
+        let mut index = self.index.lock();
         index.touch(images, &mut batch);
         let progress = self.records.write_or_hold(batch, move |result| _ = sender.send(result))?;
         index.leases.insert(holder.to_owned(), images.to_vec());
@@ -42,7 +42,7 @@ impl ImageStore {
     }
 
     pub(crate) fn release(&self, holder: &str) {
-        let mut index = self.index();
+        let mut index = self.index.lock();
         let Some(images) = index.leases.remove(holder) else { return };
         let mut batch = Batch::new().delete(LEASES, holder);
         index.touch(&images, &mut batch);
@@ -59,7 +59,7 @@ impl ImageStore {
     /// Ends the leases of all holders (such as containers) that are not in `live`, so that their images can be garbage
     /// collected. Returns the images of each remaining holder.
     pub(crate) fn retain_leases(&self, live: &BTreeSet<String>) -> BTreeMap<String, Vec<Image>> {
-        let mut leases = self.index().leases.clone();
+        let mut leases = self.index.lock().leases.clone();
         for (holder, _) in leases.extract_if(.., |holder, _| !live.contains(holder)) {
             self.release(&holder);
         }

@@ -4,10 +4,11 @@ use std::collections::HashSet;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Condvar, Mutex};
+use std::sync::Arc;
 use std::time::Instant;
 
 use mezzo_store::{Batch, Store};
+use parking_lot::{Condvar, Mutex};
 
 use super::blobs::BlobFile;
 use super::files::CachedFile;

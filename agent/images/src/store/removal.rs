@@ -3,10 +3,11 @@
 use std::collections::BinaryHeap;
 use std::fs;
 use std::path::PathBuf;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_store::Batch;
+use parking_lot::MutexGuard;
 
 use super::blobs::Origin;
 use super::index::{ImageEntry, Index, is_leased, now_micros};
@@ -52,7 +53,7 @@ impl Removal<'_> {
     pub(super) fn new(store: &ImageStore) -> Removal<'_> {
         Removal {
             store,
-            index: store.index(),
+            index: store.index.lock(),
             batch: Batch::new(),
             layers: Vec::new(),
             blobs: Vec::new(),

@@ -5,7 +5,6 @@
 
 use std::io;
 use std::net::{IpAddr, UdpSocket};
-use std::sync::Mutex;
 
 use netlink_packet_core::{DefaultNla, Emitable, NLA_F_NESTED};
 use netlink_packet_netfilter::conntrack::ConntrackAttribute::CtaTupleOrig;
@@ -16,9 +15,9 @@ use netlink_packet_netfilter::{
     NetfilterHeader, NetfilterMessage, NetfilterMessageInner, NetfilterProtoFamily,
 };
 use netlink_sys::protocols::NETLINK_NETFILTER;
+use parking_lot::Mutex;
 
 use super::Lease;
-use crate::blocking::lock;
 use crate::error::failed_to;
 use crate::netlink::{Netlink, optional};
 use crate::{NetworkError, PortMapping, Protocol};
@@ -52,7 +51,7 @@ impl Conntrack {
     }
 
     fn forget(&self, family: NetfilterProtoFamily, mapping: &PortMapping) -> io::Result<()> {
-        let socket = &mut *lock(&self.0);
+        let socket = &mut *self.0.lock();
         let netlink = match socket {
             Some(netlink) => netlink,
             None => socket.insert(Netlink::open(NETLINK_NETFILTER)?),

@@ -9,7 +9,6 @@ use super::forwarding::Family;
 use super::health::Health;
 use super::{Bridge, State, rules};
 use crate::NetworkError;
-use crate::blocking::lock;
 use crate::error::{failed_to, log_failure};
 use crate::nftables::Nftables;
 
@@ -22,7 +21,7 @@ impl Bridge {
         log_failure(
             rules::delete_stale_tables(nftables).map_err(failed_to("delete stale nftables tables")),
         );
-        let state = &mut *lock(&self.state);
+        let state = &mut *self.state.lock();
         log_failure(self.restore_rules(state));
         log_failure(self.transit.restore(nftables));
     }
@@ -70,7 +69,7 @@ impl Bridge {
 
     /// Repeats a failed setup or a failed restoration of the rules. Returns the error if it remains.
     fn repeat_failed_steps(&self) -> Option<String> {
-        let state = &mut *lock(&self.state);
+        let state = &mut *self.state.lock();
         if let Err(error) = self.restore_rules(state) {
             return Some(chain(&error).to_string());
         }
@@ -82,13 +81,13 @@ impl Bridge {
 
     /// Waits for packets without the lock, so that a firewall delays no launch.
     fn probe(&self) -> Result<(), NetworkError> {
-        let (probe, subnets) = match &lock(&self.state).host {
+        let (probe, subnets) = match &self.state.lock().host {
             Some(host) => (host.probe.clone(), host.subnets),
             None => return Ok(()),
         };
         let setting = Family::all_of(subnets).try_for_each(Family::check);
         let Some(probe) = probe else { return setting };
-        let add_detour = || match &mut lock(&self.state).host {
+        let add_detour = || match &mut self.state.lock().host {
             Some(host) => host.rules.add_dns_detour(),
             None => Ok(()),
         };

@@ -1,11 +1,12 @@
 //! Keeps the tasks of a run away from the agents whose problems would affect them.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use mezzo_sdk::Task;
 use mezzo_sdk::v1::{self, scheduler::event};
 use mezzo_toolkit::{AgentConditions, Mismatch, Statement};
 use mezzo_types::{AgentId, ContainerRequest, NetworkMode, ProblemKind};
+use parking_lot::Mutex;
 
 /// The agents to avoid. Clones share their state, because a callback places a gang.
 #[derive(Clone, Debug)]
@@ -26,32 +27,32 @@ impl ProblemFilter {
 
     /// Applies an event. Returns whether the problems of an agent have changed.
     pub(super) fn apply(&self, event: &event::AgentConditions) -> bool {
-        let conditions = &mut self.lock().conditions;
+        let conditions = &mut self.0.lock().conditions;
         let former = conditions.apply(event);
         conditions.have_problems_changed(&former)
     }
 
     /// Forgets all problems, which a master of an earlier release would never end.
     pub(super) fn clear(&self) {
-        self.lock().conditions = AgentConditions::default();
+        self.0.lock().conditions = AgentConditions::default();
     }
 
     /// Returns the problem that excludes `agent`.
     pub(super) fn check(&self, agent: &AgentId) -> Option<Mismatch> {
-        let State { network, conditions } = &*self.lock();
+        let State { network, conditions } = &*self.0.lock();
         conditions.check(agent, network)
     }
 
     /// Returns the problem of any excluded agent.
     pub(super) fn example(&self) -> Option<Mismatch> {
-        let State { network, conditions } = &*self.lock();
+        let State { network, conditions } = &*self.0.lock();
         let agent = conditions.excluded_agents(network).next()?;
         conditions.check(agent, network)
     }
 
     /// Keeps the master from making room on the excluded agents.
     pub(super) fn restrict(&self, statement: &mut Statement) {
-        let State { network, conditions } = &*self.lock();
+        let State { network, conditions } = &*self.0.lock();
         statement.exclude_agents(conditions.excluded_agents(network));
     }
 
@@ -61,12 +62,8 @@ impl ProblemFilter {
         let problem = problems?.into_iter().find(|problem| {
             matches!(problem, Mismatch::Problem { kind: ProblemKind::Network(_), .. })
         })?;
-        self.lock().network = NetworkMode::None;
+        self.0.lock().network = NetworkMode::None;
         Some(problem)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

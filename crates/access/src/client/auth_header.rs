@@ -1,10 +1,11 @@
 //! Adds the `Authorization` header to every gRPC call.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use http::HeaderValue;
 use http::header::AUTHORIZATION;
+use parking_lot::Mutex;
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
@@ -85,7 +86,7 @@ impl AuthHeader {
         }
         let Some(token) = &self.token else { return self.fixed.clone() };
         let reread = secret_file::reread_token(&token.path);
-        let mut latest = token.latest.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut latest = token.latest.lock();
         if let Some(header) = reread {
             *latest = header;
         }

@@ -4,13 +4,14 @@
 //! only a token that no other server accepts. The master signs the token with a key that only it and this agent know.
 
 use std::fmt;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use http::HeaderValue;
 use jsonwebtoken::{
     Algorithm, DecodingKey, EncodingKey, Header, Validation, decode, encode, get_current_timestamp,
 };
 use mezzo_types::Principal;
+use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 
 use crate::IssuedAt;
@@ -102,24 +103,24 @@ pub struct OwnAgentKey(Arc<RwLock<Option<AgentKey>>>);
 impl OwnAgentKey {
     /// Replaces the key. Without a key, the agent rejects all tokens issued by masters.
     pub fn replace(&self, key: Option<AgentKey>) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = key;
+        *self.0.write() = key;
     }
 
     /// Verifies the token in a request's `Authorization` header and returns the token's principal.
     pub(crate) fn principal(&self, authorization: &HeaderValue) -> Option<Principal> {
-        let key = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let key = self.0.read();
         key.as_ref()?.principal(authorization)
     }
 
     /// Returns the time at which the header's token was issued, if the token is valid.
     pub(crate) fn issued_at(&self, authorization: &HeaderValue) -> Option<IssuedAt> {
-        let key = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let key = self.0.read();
         Some(key.as_ref()?.claims(authorization)?.issued_ms)
     }
 
     /// Returns whether the header has a valid token of [`AgentKey::issue_for_relay`].
     pub(crate) fn is_relayed(&self, authorization: &HeaderValue) -> bool {
-        let key = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let key = self.0.read();
         key.as_ref().and_then(|key| key.claims(authorization)).is_some_and(|claims| claims.relayed)
     }
 }

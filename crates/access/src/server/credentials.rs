@@ -4,13 +4,14 @@ use std::collections::HashMap;
 use std::fmt;
 use std::net::IpAddr;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::thread::available_parallelism;
 
 use argon2::Argon2;
 use argon2::password_hash::phc::PasswordHash;
 use argon2::password_hash::{PasswordHasher, PasswordVerifier};
 use mezzo_types::Principal;
+use parking_lot::Mutex;
 use serde::Deserialize;
 use subtle::ConstantTimeEq;
 use tokio::sync::oneshot;
@@ -163,7 +164,7 @@ impl Credentials {
         }
         let (reply, verdict) = oneshot::channel();
         {
-            let mut pool = shared.lock_pool();
+            let mut pool = shared.pool.lock();
             // If the queue overflows, `push` evicts a secret and returns it. Dropping the evicted secret closes the
             // reply channels of the requests that wait for it, so those requests fail with `QueueFull`.
             drop(pool.queue.push(stored.map(|_| &**principal), secret, address, reply));
@@ -188,7 +189,7 @@ impl Shared {
     fn check_all(&self) {
         loop {
             let (principal, guess) = {
-                let mut pool = self.lock_pool();
+                let mut pool = self.pool.lock();
                 let Some(next) = pool.queue.pop() else {
                     pool.threads -= 1;
                     return;
@@ -208,11 +209,6 @@ impl Shared {
                 let _ = caller.send(is_correct);
             }
         }
-    }
-
-    fn lock_pool(&self) -> MutexGuard<'_, VerifierPool> {
-        // A panic under this lock cannot leave the state inconsistent.
-        self.pool.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

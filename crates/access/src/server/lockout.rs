@@ -1,9 +1,10 @@
 //! Refuses the requests of removed machines and users, and ends their connections.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
@@ -53,7 +54,7 @@ impl Lockout {
         if is_cut_off || self.has_revoked_key(&roster) {
             return false;
         }
-        let mut admitted = self.admitted();
+        let mut admitted = self.admitted.lock();
         admitted.has_requests = true;
         if let Some(user) =
             principal.filter(|name| issued_at.is_some() || roster.users.contains_key(&*name.0))
@@ -66,7 +67,7 @@ impl Lockout {
     /// Resolves when a machine or user that has used this connection is removed. Cancel-safe.
     pub async fn removed(&self) {
         let is_removed = |roster: &Arc<Roster>| {
-            let Admitted { has_requests, users } = &*self.admitted();
+            let Admitted { has_requests, users } = &*self.admitted.lock();
             *has_requests && self.has_revoked_key(roster)
                 || users.iter().any(|(user, before)| valid_from(roster, user) > *before)
         };
@@ -82,10 +83,6 @@ impl Lockout {
 
     fn has_revoked_key(&self, roster: &Roster) -> bool {
         self.key.is_some_and(|key| roster.revoked_keys.contains_key(&key))
-    }
-
-    fn admitted(&self) -> MutexGuard<'_, Admitted> {
-        self.admitted.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -2,8 +2,9 @@
 //! holds the store too.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 const WINDOW: Duration = Duration::from_secs(60);
 /// Maximum bytes of log text per principal in each time window: about a thousand ordinary lines.
@@ -24,7 +25,7 @@ static LIMIT: Mutex<RefusalLimit> = Mutex::new(RefusalLimit::new());
 /// Logs a warning when a principal reaches its limit. The first refusal in a later time window also logs how many
 /// lines were suppressed.
 pub fn may_log_refusal(principal: Option<&str>, bytes: usize) -> bool {
-    let mut limit = LIMIT.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut limit = LIMIT.lock();
     let previous_usage = limit.advance(Instant::now());
     let suppressed = limit.charge(principal.unwrap_or(SHARED), bytes);
     drop(limit);

@@ -2,8 +2,10 @@
 
 use std::fmt;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::SystemTime;
+
+use parking_lot::Mutex;
 
 use crate::TlsError;
 use crate::reload::{self, Reload, ReloadError};
@@ -42,7 +44,7 @@ impl<F: TlsFiles> Watched<F> {
     /// Returns the current content. Keeps the previous content while the files are invalid.
     pub(crate) fn current(&self) -> Arc<F::Content> {
         let times = modification_times(&self.files);
-        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.current.lock();
         if current.0 != times {
             match self.files.load() {
                 Ok(content) => {
@@ -70,7 +72,7 @@ impl<F: TlsFiles> Reload for Weak<Watched<F>> {
     fn reload(&self) -> Result<(), ReloadError> {
         if let Some(watched) = self.upgrade() {
             let loaded = load(&watched.files)?;
-            *watched.current.lock().unwrap_or_else(PoisonError::into_inner) = loaded;
+            *watched.current.lock() = loaded;
         }
         Ok(())
     }

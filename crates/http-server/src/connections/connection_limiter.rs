@@ -1,10 +1,11 @@
 //! Limits the number of connections, and evicts old connections to admit new ones.
 
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::browser::web_pages::PageError;
@@ -144,7 +145,7 @@ impl ConnectionLimiter {
     /// Logs, with a rate limit, that `accept` failed for lack of file descriptors or memory.
     pub(crate) fn report_failure(&self, error: &io::Error) {
         let now = Instant::now();
-        let mut table = self.table();
+        let mut table = self.shared.table.lock();
         if is_due(table.failure_logged_at, now) {
             table.failure_logged_at = Some(now);
             tracing::warn!(
@@ -161,7 +162,7 @@ impl ConnectionLimiter {
     /// Logs why a request was refused, at most once in [`REPORT_PAUSE`].
     pub(crate) fn report_refusal(&self, refusal: &PageError) {
         let now = Instant::now();
-        let mut table = self.table();
+        let mut table = self.shared.table.lock();
         if is_due(table.refusal_logged_at, now) {
             table.refusal_logged_at = Some(now);
             tracing::warn!(
@@ -174,7 +175,7 @@ impl ConnectionLimiter {
     /// Logs that the limit was reached. Rate-limited, so that a flood cannot fill the log.
     fn report_limit(&self) {
         let now = Instant::now();
-        let mut table = self.table();
+        let mut table = self.shared.table.lock();
         if is_due(table.limit_logged_at, now) {
             table.limit_logged_at = Some(now);
             tracing::warn!(
@@ -194,32 +195,23 @@ impl ConnectionLimiter {
 
     /// Runs `action` with the eviction queue locked.
     pub(crate) fn with_eviction_queue<T>(&self, action: impl FnOnce(&mut EvictionQueue) -> T) -> T {
-        action(&mut self.table().eviction_queue)
+        action(&mut self.shared.table.lock().eviction_queue)
     }
 
     /// Locks the table of connections per principal, and runs `action` on it.
     pub(crate) fn with_shares<T>(&self, action: impl FnOnce(&mut Shares) -> T) -> T {
-        action(&mut self.table().shares)
+        action(&mut self.shared.table.lock().shares)
     }
 
     /// Counts a connection as closed.
     pub(crate) fn count_closed(&self) {
         self.shared.open.fetch_sub(1, Ordering::Relaxed);
     }
-
-    fn table(&self) -> MutexGuard<'_, Table> {
-        lock(&self.shared.table)
-    }
 }
 
 /// Returns whether the rate limit allows another log line.
 pub(crate) fn is_due(last: Option<Instant>, now: Instant) -> bool {
     last.is_none_or(|last| now.duration_since(last) >= REPORT_PAUSE)
-}
-
-/// Locks a mutex and ignores poisoning: a panic under these locks cannot leave the state inconsistent.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -1,12 +1,13 @@
 //! Tracks the requests of an admitted connection.
 
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Waker};
 
 use mezzo_access::ConnectionPrincipal;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::connections::connection_limiter::{ConnectionLimiter, lock};
+use crate::connections::connection_limiter::ConnectionLimiter;
 
 /// Number of open requests at which the server stops reading from an unauthenticated connection.
 const UNAUTHENTICATED_OPEN_MAX: usize = 32;
@@ -79,7 +80,7 @@ impl ConnectionPermit {
 
     /// Registers a request, which is active until the guard is dropped.
     pub(crate) fn begin_request(self: &Arc<Self>) -> BusyGuard {
-        let mut activity = self.activity();
+        let mut activity = self.activity.lock();
         activity.open_requests += 1;
         activity.requests += 1;
         if !self.is_unauthenticated() {
@@ -93,7 +94,7 @@ impl ConnectionPermit {
     /// or by `with_requests` when the peer authenticates.
     pub(crate) fn poll_may_read(&self, context: &mut Context<'_>) -> Poll<()> {
         if self.is_unauthenticated() {
-            let mut activity = self.activity();
+            let mut activity = self.activity.lock();
             if activity.open_requests >= UNAUTHENTICATED_OPEN_MAX {
                 activity.reader = Some(context.waker().clone());
                 return Poll::Pending;
@@ -103,16 +104,16 @@ impl ConnectionPermit {
     }
 
     pub(crate) fn set_one_way(&self, is_one_way: bool) {
-        self.activity().is_one_way = is_one_way;
+        self.activity.lock().is_one_way = is_one_way;
     }
 
     pub(crate) fn is_one_way(&self) -> bool {
-        self.activity().is_one_way
+        self.activity.lock().is_one_way
     }
 
     /// Returns `Pending` while a one-way request is in progress.
     pub(crate) fn poll_one_way_handled(&self, context: &mut Context<'_>) -> Poll<()> {
-        let mut activity = self.activity();
+        let mut activity = self.activity.lock();
         if activity.is_one_way && activity.open_requests > 0 {
             activity.reader = Some(context.waker().clone());
             return Poll::Pending;
@@ -121,11 +122,11 @@ impl ConnectionPermit {
     }
 
     pub(crate) fn is_kept_open(&self) -> bool {
-        self.activity().holders > 0
+        self.activity.lock().holders > 0
     }
 
     pub(crate) fn is_busy(&self) -> bool {
-        self.activity().open_requests > 0
+        self.activity.lock().open_requests > 0
     }
 
     /// Returns whether this connection may be closed to make room for a new connection: it is idle or unauthenticated.
@@ -145,7 +146,7 @@ impl ConnectionPermit {
 
     /// Returns the number of requests received so far.
     pub(crate) fn requests(&self) -> u64 {
-        self.activity().requests
+        self.activity.lock().requests
     }
 
     pub(crate) fn limiter(&self) -> &ConnectionLimiter {
@@ -171,15 +172,11 @@ impl ConnectionPermit {
             .with_eviction_queue(|eviction_queue| eviction_queue.add_idle(&self.eviction));
         activity.eviction_key = Some(eviction_key);
     }
-
-    fn activity(&self) -> MutexGuard<'_, Activity> {
-        lock(&self.activity)
-    }
 }
 
 impl Drop for ConnectionPermit {
     fn drop(&mut self) {
-        self.leave_eviction_queue(&mut self.activity());
+        self.leave_eviction_queue(&mut self.activity.lock());
         if let Some(key) = self.share_key {
             self.limiter.with_shares(|shares| shares.remove(key, &self.principal));
         }
@@ -195,7 +192,7 @@ pub(crate) struct BusyGuard {
 
 impl Drop for BusyGuard {
     fn drop(&mut self) {
-        let mut activity = self.permit.activity();
+        let mut activity = self.permit.activity.lock();
         activity.open_requests -= 1;
         if let Some(reader) = activity.reader.take() {
             reader.wake();
@@ -213,7 +210,7 @@ impl KeepOpen {
     pub fn new(extensions: &http::Extensions) -> Self {
         let permit = extensions.get::<Weak<ConnectionPermit>>().cloned().unwrap_or_default();
         if let Some(permit) = permit.upgrade() {
-            permit.activity().holders += 1;
+            permit.activity.lock().holders += 1;
         }
         Self(permit)
     }
@@ -222,7 +219,7 @@ impl KeepOpen {
 impl Drop for KeepOpen {
     fn drop(&mut self) {
         if let Some(permit) = self.0.upgrade() {
-            let mut activity = permit.activity();
+            let mut activity = permit.activity.lock();
             activity.holders -= 1;
             permit.mark_if_idle(&mut activity);
         }

@@ -2,14 +2,14 @@
 //! tonic limits the size of each message, but not its duration or the total memory.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use hyper::body::{Body, Frame, SizeHint};
+use parking_lot::Mutex;
 use tonic::Status;
 
-use crate::connections::connection_limiter::lock;
 use crate::limits::Limits;
 use crate::memory::budget::{Budget, Charge};
 use crate::memory::partial_body::{AbortReason, PartialBody};
@@ -55,14 +55,14 @@ impl MessageCharge {
     /// Keeps the larger of `charge` and the current reservation. One HTTP/2 frame can complete a large message and then
     /// a small message. The large message is still unread at that point, so its memory must stay reserved.
     fn hold(&self, charge: Charge) {
-        let mut current = lock(&self.0);
+        let mut current = self.0.lock();
         if charge.reserved_bytes() > current.reserved_bytes() {
             *current = charge;
         }
     }
 
     pub(crate) fn release(&self) {
-        *lock(&self.0) = Charge::default();
+        *self.0.lock() = Charge::default();
     }
 }
 

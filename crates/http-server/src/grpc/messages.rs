@@ -5,16 +5,16 @@
 //! separately.
 
 use std::mem::take;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::Request;
 use bytes::{Buf, Bytes};
 use http::Extensions;
 use http_body_util::BodyExt;
+use parking_lot::Mutex;
 use tonic::Status;
 
-use crate::connections::connection_limiter::lock;
 use crate::grpc::frames::{MessageCharge, PREFIX_BYTES};
 
 /// Size limit of requests that contain little more than names or ids, such as those to the reflection and health
@@ -60,7 +60,7 @@ impl Messages {
     ) -> Result<Messages, Status> {
         let DetachedBody(body) =
             extensions.get().ok_or_else(|| Status::internal("the gRPC stream has no body"))?;
-        let mut messages = Messages::new(take(&mut *lock(body)), limit_bytes);
+        let mut messages = Messages::new(take(&mut *body.lock()), limit_bytes);
         messages.last_charge = extensions.get::<MessageCharge>().cloned().unwrap_or_default();
         Ok(messages)
     }

@@ -6,7 +6,7 @@
 use std::convert::Infallible;
 use std::mem::take;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use axum::body::Body;
@@ -15,10 +15,10 @@ use bytes::{BufMut, Bytes};
 use futures::stream::{BoxStream, Stream, StreamExt};
 use http::HeaderMap;
 use hyper::body::{Body as HttpBody, Frame};
+use parking_lot::Mutex;
 use prost::Message;
 use tonic::Status;
 
-use crate::connections::connection_limiter::lock;
 use crate::grpc::frames::PREFIX_BYTES;
 
 /// Ready messages are batched up to this size before they are sent, as in tonic.
@@ -43,7 +43,7 @@ pub fn send_messages<M: Message + 'static>(
 /// Middleware that replaces the empty body of a response of [`send_messages`] with the messages.
 pub async fn attach_messages(mut response: Response) -> Response {
     if let Some(AttachedBody(body)) = response.extensions_mut().remove::<AttachedBody>() {
-        *response.body_mut() = take(&mut *lock(&body));
+        *response.body_mut() = take(&mut *body.lock());
     }
     response
 }

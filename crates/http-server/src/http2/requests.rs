@@ -9,12 +9,13 @@
 use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use hyper::rt::Executor;
+use parking_lot::Mutex;
 
 /// Maximum number of concurrent requests, such as health checks, on an unauthenticated connection.
 const UNAUTHENTICATED_REQUESTS: usize = 8;
@@ -37,7 +38,7 @@ impl<F: Future<Output = ()> + Send + 'static> Executor<F> for RequestQueue {
 
 impl RequestQueue {
     fn with_locked<T>(&self, access: impl FnOnce(&mut VecDeque<RequestFuture>) -> T) -> T {
-        access(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+        access(&mut self.0.lock())
     }
 }
 

@@ -6,16 +6,16 @@
 //! request bodies return.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Wake, Waker};
 
 use bytes::Bytes;
 use futures::task::AtomicWaker;
 use http::{Request, Version};
 use hyper::body::{Body, Frame, Incoming, SizeHint};
+use parking_lot::Mutex;
 
-use crate::connections::connection_limiter::lock;
 use crate::http2::frame_scanner::{DATA, FrameHeader, HEAD_BYTES, HEADERS};
 use crate::memory::unread_responses::{ConnectionMemory, MemoryGauge};
 
@@ -121,7 +121,7 @@ impl UnreadData {
     }
 
     fn update(&self, change: impl FnOnce(&mut Backlog)) {
-        let mut backlog = lock(&self.backlog);
+        let mut backlog = self.backlog.lock();
         // Unless a request lags, all frames were read or discarded.
         let is_lagging = || {
             self.lagging_bodies.load(Ordering::Relaxed) > 0
@@ -167,7 +167,7 @@ impl Reader {
 
     fn change_state(&self, next: impl FnOnce(ReaderState) -> ReaderState) {
         let is_lagging = |state| matches!(state, ReaderState::Lagging | ReaderState::Polling);
-        let (mut state, count) = (lock(&self.state), &self.connection.lagging_bodies);
+        let (mut state, count) = (self.state.lock(), &self.connection.lagging_bodies);
         let before = *state;
         if before != ReaderState::Dropped {
             *state = next(before);

@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
@@ -14,6 +14,7 @@ use axum::body::Body;
 use bytes::Bytes;
 use http::Extensions;
 use hyper::body::{Body as HttpBody, Frame, SizeHint};
+use parking_lot::Mutex;
 
 use crate::memory::unread_responses::{MemoryGuard, ResponseMemory};
 
@@ -61,7 +62,7 @@ impl Leases {
             unsent_bytes: AtomicUsize::new(bytes),
             started_at: Instant::now(),
         });
-        let mut active = self.active.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut active = self.active.lock();
         active.retain(|lease| lease.strong_count() > 0);
         revoke_slow(&active, self.limit_bytes, SLOW_AFTER);
         active.push(Arc::downgrade(&lease));
@@ -85,7 +86,7 @@ fn revoke_slow(active: &[Weak<Lease>], limit_bytes: usize, slow_after: Duration)
             return;
         }
         held_bytes -= lease.unsent_bytes.swap(0, Ordering::Relaxed).min(held_bytes);
-        *lease.parts.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *lease.parts.lock() = None;
         tracing::warn!(
             "aborted an HTTP response to free memory, because the client read it too slowly"
         );
@@ -105,7 +106,7 @@ impl HttpBody for LeaseGuard {
         self: Pin<&mut Self>,
         _: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
-        let mut parts = self.lease.parts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut parts = self.lease.parts.lock();
         let Some(parts) = parts.as_mut() else {
             return Poll::Ready(Some(Err(LeaseRevoked.into())));
         };
@@ -122,7 +123,7 @@ impl HttpBody for LeaseGuard {
     }
 
     fn is_end_stream(&self) -> bool {
-        let parts = self.lease.parts.lock().unwrap_or_else(PoisonError::into_inner);
+        let parts = self.lease.parts.lock();
         parts.as_ref().is_some_and(VecDeque::is_empty)
     }
 
@@ -171,10 +172,10 @@ mod tests {
         first.frame().await.unwrap().unwrap();
         let second = leases.body(parts(4), &extensions);
         {
-            let active = leases.active.lock().unwrap();
+            let active = leases.active.lock();
             revoke_slow(&active, 7000, SLOW_AFTER);
             revoke_slow(&active, 8000, Duration::ZERO);
-            assert!(active[0].upgrade().unwrap().parts.lock().unwrap().is_some());
+            assert!(active[0].upgrade().unwrap().parts.lock().is_some());
             revoke_slow(&active, 7000, Duration::ZERO);
         }
         let error = first.frame().await.unwrap().unwrap_err();

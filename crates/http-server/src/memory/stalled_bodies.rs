@@ -2,13 +2,13 @@
 //! longest is aborted. Otherwise a few uploads that stall near their end could block all large requests.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::connections::connection_limiter::lock;
 use crate::memory::budget::Charge;
 
 /// Time after which a body that has not delivered its next [`PART`](crate::memory::partial_body::PART) counts as stalled and
@@ -37,7 +37,7 @@ type Key = (Instant, u64);
 impl Loans {
     /// Lets other requests reclaim the memory of a body that has been waiting for data since `since`.
     pub(crate) fn lend(&self, charge: Charge, since: Instant, reader: &Waker) -> Loan {
-        let mut table = self.table();
+        let mut table = self.table.lock();
         table.last_sequence += 1;
         let key = (since, table.last_sequence);
         table.charges.insert(key, (charge, reader.clone()));
@@ -48,7 +48,7 @@ impl Loans {
     /// that, aborts nothing and returns `false`.
     pub(crate) fn reclaim(&self, bytes: usize) -> bool {
         let now = Instant::now();
-        let mut table = self.table();
+        let mut table = self.table.lock();
         let stalled =
             table.charges.iter().take_while(|((since, _), _)| now - *since >= STALL_TIMEOUT);
         let (mut freed_bytes, mut keys) = (0, Vec::new());
@@ -78,10 +78,6 @@ impl Loans {
         readers.into_iter().for_each(Waker::wake);
         true
     }
-
-    fn table(&self) -> MutexGuard<'_, Table> {
-        lock(&self.table)
-    }
 }
 
 /// A handle to the memory reservation of a body that is waiting for data. Other requests can reclaim that memory.
@@ -94,7 +90,7 @@ pub(crate) struct Loan {
 impl Loan {
     /// Resolves when another request has reclaimed the body's memory.
     pub(crate) fn poll_taken(&self, context: &Context<'_>) -> Poll<()> {
-        match self.loans.table().charges.get_mut(&self.key) {
+        match self.loans.table.lock().charges.get_mut(&self.key) {
             Some((_, reader)) => {
                 reader.clone_from(context.waker());
                 Poll::Pending
@@ -105,7 +101,7 @@ impl Loan {
 
     /// Takes the memory reservation back, or returns `None` if another request has reclaimed the memory.
     pub(crate) fn recover(&self) -> Option<Charge> {
-        self.loans.table().charges.remove(&self.key).map(|(charge, _)| charge)
+        self.loans.table.lock().charges.remove(&self.key).map(|(charge, _)| charge)
     }
 }
 

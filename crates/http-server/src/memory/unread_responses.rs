@@ -7,13 +7,14 @@
 //! affected. All unauthenticated connections count as one principal.
 
 use std::collections::{BTreeMap, BinaryHeap};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use bytes::{Buf, Bytes};
 use http::Extensions;
 use mezzo_access::ConnectionPrincipal;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::connections::connection_limiter::is_due;
@@ -141,7 +142,7 @@ impl UnreadResponses {
     /// Registers a new connection and returns the handle that counts its memory.
     pub(crate) fn connection_of(&self, principal: ConnectionPrincipal) -> Arc<ConnectionMemory> {
         let backlog = Arc::new(Backlog { principal, ..Backlog::default() });
-        let mut connections = self.connections();
+        let mut connections = self.shared.connections.lock();
         let key = connections.next_key;
         connections.next_key += 1;
         connections.all.insert(key, Arc::clone(&backlog));
@@ -153,7 +154,7 @@ impl UnreadResponses {
     /// one response: the state of a large cluster can exceed the limit on its own, and clients must still be able to
     /// fetch that state.
     fn close_excess_connections(&self) {
-        let mut connections = self.connections();
+        let mut connections = self.shared.connections.lock();
         // Check again: another thread may have closed connections while this thread waited for the lock.
         if !self.shared.is_scan_due() {
             return;
@@ -192,10 +193,6 @@ impl UnreadResponses {
             closed += 1;
         }
         connections.report(closed);
-    }
-
-    fn connections(&self) -> MutexGuard<'_, Connections> {
-        self.shared.connections.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -270,7 +267,7 @@ impl ConnectionMemory {
 impl Drop for ConnectionMemory {
     fn drop(&mut self) {
         self.subtract(self.backlog.table_bytes.load(Ordering::Relaxed));
-        self.unread.connections().all.remove(&self.key);
+        self.unread.shared.connections.lock().all.remove(&self.key);
     }
 }
 
@@ -428,7 +425,7 @@ mod tests {
         drop((pieces, large, kept, responders));
         assert_eq!(unread.shared.total.load(Ordering::Relaxed), 0);
         drop((light, greedy, single));
-        assert!(unread.connections().all.is_empty());
+        assert!(unread.shared.connections.lock().all.is_empty());
     }
 
     /// Regression test: a client requested 900 listings and read none of them. The responses were built in full but not

@@ -1,10 +1,10 @@
 //! The containers that the plugins know.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use mezzo_proto::plugin::v1::Container;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::Limitation;
@@ -27,16 +27,16 @@ struct Entry {
 impl Table {
     pub(super) fn insert(&self, record: Record) {
         let id = record.container.id.clone();
-        self.lock().insert(id, Entry { record, limitation: watch::Sender::default() });
+        self.entries.lock().insert(id, Entry { record, limitation: watch::Sender::default() });
     }
 
     pub(super) fn remove(&self, id: &str) -> Option<Record> {
-        Some(self.lock().remove(id)?.record)
+        Some(self.entries.lock().remove(id)?.record)
     }
 
     /// Reads or changes the record of a container. Returns `None` if the container is unknown.
     pub(super) fn with<T>(&self, id: &str, access: impl FnOnce(&mut Record) -> T) -> Option<T> {
-        self.lock().get_mut(id).map(|entry| access(&mut entry.record))
+        self.entries.lock().get_mut(id).map(|entry| access(&mut entry.record))
     }
 
     pub(super) fn container(&self, id: &str) -> Option<Container> {
@@ -55,18 +55,18 @@ impl Table {
             pid: container.pid,
             ..Container::default()
         };
-        self.lock().values().map(summary).collect()
+        self.entries.lock().values().map(summary).collect()
     }
 
     /// Records a container's first limitation.
     pub(super) fn limit(&self, id: &str, limitation: Limitation) {
-        if let Some(entry) = self.lock().get(id) {
+        if let Some(entry) = self.entries.lock().get(id) {
             entry.limitation.send_modify(|first| *first = first.take().or(Some(limitation)));
         }
     }
 
     pub(super) fn limitation(&self, id: &str) -> impl Future<Output = Limitation> + Send + use<> {
-        let receiver = self.lock().get(id).map(|entry| entry.limitation.subscribe());
+        let receiver = self.entries.lock().get(id).map(|entry| entry.limitation.subscribe());
         async {
             let reported = async { receiver?.wait_for(Option::is_some).await.ok()?.clone() };
             match reported.await {
@@ -91,9 +91,5 @@ impl Table {
         let earlier = pending.borrow().clone();
         let _ =
             tokio::time::timeout(timeout, pending.wait_for(|ids| ids.is_disjoint(&earlier))).await;
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Entry>> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

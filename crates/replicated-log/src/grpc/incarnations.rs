@@ -6,9 +6,9 @@
 //! older stays connected.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::proto::Hello;
@@ -67,7 +67,7 @@ impl Incarnations {
         if life.is_empty() {
             return Ok(StreamPermit { incarnation, current: None });
         }
-        let mut nodes = self.nodes();
+        let mut nodes = self.nodes.lock();
         if nodes.len() >= NODES_MAX {
             nodes.retain(|_, peer| peer.current.receiver_count() > 0);
         }
@@ -94,10 +94,6 @@ impl Incarnations {
             peer.current.send_replace(incarnation.clone());
         }
         Ok(StreamPermit { incarnation, current: Some(peer.current.subscribe()) })
-    }
-
-    fn nodes(&self) -> MutexGuard<'_, BTreeMap<u64, PeerIncarnation>> {
-        self.nodes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -154,6 +150,6 @@ mod tests {
         (0..1000).for_each(|from| {
             drop(incarnations.admit(&hello(from, 1)).expect("the peer should be admitted"))
         });
-        assert!(incarnations.nodes().len() <= NODES_MAX);
+        assert!(incarnations.nodes.lock().len() <= NODES_MAX);
     }
 }

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
@@ -41,7 +42,7 @@ pub struct Peers {
 
 impl fmt::Debug for Peers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_set().entries(self.peers().keys()).finish()
+        f.debug_set().entries(self.shared.peers.lock().keys()).finish()
     }
 }
 
@@ -126,7 +127,7 @@ impl Peers {
             queued_bytes: Arc::clone(&queued_bytes),
         };
         let dialler_task = self.shared.runtime.spawn(dialler.run());
-        self.peers().insert(
+        self.shared.peers.lock().insert(
             node_id,
             Peer { connector, queue, queued_bytes, dialler_task, snapshot_task: None },
         );
@@ -134,12 +135,12 @@ impl Peers {
 
     /// Disconnects from node `node_id` and forgets it.
     pub fn remove(&self, node_id: u64) {
-        self.peers().remove(&node_id);
+        self.shared.peers.lock().remove(&node_id);
     }
 
     /// Asks node `node_id` whether its disk has space for new work. Returns false if the node does not answer.
     pub async fn has_disk_space(&self, node_id: u64) -> bool {
-        let connecting = self.peers().get(&node_id).map(|peer| (peer.connector)());
+        let connecting = self.shared.peers.lock().get(&node_id).map(|peer| (peer.connector)());
         let asking = async {
             let mut client = ReplicatedLogClient::new(connecting?.await.ok()?);
             client.disk_space(request(&self.shared.inbox, DiskSpaceRequest {})).await.ok()
@@ -147,15 +148,11 @@ impl Peers {
         let response = tokio::time::timeout(HANDSHAKE_TIMEOUT, asking).await.ok().flatten();
         response.is_some_and(|response| response.get_ref().has_space)
     }
-
-    fn peers(&self) -> std::sync::MutexGuard<'_, BTreeMap<u64, Peer>> {
-        self.shared.peers.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Transport for Peers {
     fn send(&self, to: u64, message: Vec<u8>) {
-        let peers = self.peers();
+        let peers = self.shared.peers.lock();
         let Some(peer) = peers.get(&to) else { return };
         let bytes = message.len();
         if peer.queued_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > QUEUED_BYTES_MAX
@@ -166,7 +163,7 @@ impl Transport for Peers {
     }
 
     fn open_state(&self, to: u64) -> Option<Box<dyn StateSink>> {
-        let mut peers = self.peers();
+        let mut peers = self.shared.peers.lock();
         let peer = peers.get_mut(&to)?;
         let connecting = (peer.connector)();
         let (frames, receiver) = mpsc::channel(QUEUED_FRAMES_MAX);

@@ -2,14 +2,15 @@
 //! transport.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use mezzo_replicated_log::{
     Config, Events, FAMILIES, Inbox, Log, LogEvent, StateFamilies, StateSink, Transport,
 };
 use mezzo_store::{Layout, Store};
+use parking_lot::Mutex;
 use tempfile::TempDir;
 
 const STATE: &str = "state";
@@ -29,8 +30,7 @@ struct MemoryTransport {
 impl Transport for MemoryTransport {
     fn send(&self, to: u64, message: Vec<u8>) {
         let silent = self.network.silent.load(Ordering::SeqCst);
-        if let Some(inbox) =
-            self.network.inboxes.lock().expect("the mutex should not be poisoned").get(&to)
+        if let Some(inbox) = self.network.inboxes.lock().get(&to)
             && silent != to
             && silent != self.from
         {
@@ -49,7 +49,7 @@ fn start(id: u64, dir: &TempDir, network: &Arc<Network>) -> (Log, Events) {
     let state = StateFamilies { families: vec![STATE], applied: (STATE, b"applied") };
     let config = Config { founders: vec![1, 2, 3], state: Some(state), ..Config::new(id) };
     Log::start_with(store, &config, 0, |inbox| {
-        network.inboxes.lock().expect("the mutex should not be poisoned").insert(id, inbox);
+        network.inboxes.lock().insert(id, inbox);
         Box::new(MemoryTransport { from: id, network: Arc::clone(network) })
     })
     .expect("starts")

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::Request;
@@ -13,6 +13,7 @@ use http::request::Parts;
 use mezzo_access::{ConnectionPrincipal, Credentials, Principal};
 use mezzo_http_server::{Budget, FREE_BYTES, KeepOpen, Limits, read_body};
 use mezzo_proto::v1::scheduler::Call;
+use parking_lot::Mutex;
 use tokio::net::TcpSocket;
 
 use super::authentication::{Challenge, FAILURE, Recent, Throttle};
@@ -21,7 +22,7 @@ use super::{FrameworkState, Master, Message, events, parse};
 use crate::envelope::Envelope;
 use crate::link::{Link, LinkBudget, Route};
 use crate::wire::{Outgoing, Writer};
-use crate::{Error, Upid, lock};
+use crate::{Error, Upid};
 
 /// The master opens at most one link per this many allowed connections, which leaves enough file descriptors for its
 /// store.
@@ -77,7 +78,7 @@ impl<M: Master> Schedulers<M> {
     /// Returns the UPIDs of the subscribed drivers by framework id. A UPID lets every process with the driver's IP
     /// address act as the framework.
     pub fn upids(&self) -> BTreeMap<String, String> {
-        let sessions = lock(&self.sessions);
+        let sessions = self.sessions.lock();
         sessions
             .iter()
             .filter_map(|(upid, session)| Some((session.framework()?.value, upid.to_string())))
@@ -98,13 +99,13 @@ impl<M: Master> Schedulers<M> {
         if envelope.receiver != Upid::MASTER {
             return Err(Error::Receiver(envelope.receiver));
         }
-        let session = lock(&self.sessions).get(&envelope.from).cloned();
+        let session = self.sessions.lock().get(&envelope.from).cloned();
         let principal = match &session {
             Some(session) if session.route.address.ip() == envelope.peer => {
                 session.principal.clone()
             }
             Some(_) => return Err(Error::ForeignAddress(envelope.peer)),
-            None => lock(&self.logins).get(&envelope).cloned(),
+            None => self.logins.lock().get(&envelope).cloned(),
         };
         if let Some(principal) = &principal {
             ConnectionPrincipal::record(&head.extensions, principal);
@@ -149,7 +150,7 @@ impl<M: Master> Schedulers<M> {
         subscribe: Subscribe,
     ) -> Result<(), Error> {
         let route = self.route(envelope, &envelope.from);
-        let mut sessions = lock(&self.sessions);
+        let mut sessions = self.sessions.lock();
         if let Some(session) = sessions.get(&route.to) {
             return session.repeat(envelope.peer, subscribe);
         }
@@ -162,7 +163,7 @@ impl<M: Master> Schedulers<M> {
                 Ok(link) => session.run(link, subscribe, repetitions).await,
                 Err(error) => error.log(Some(session.route.address.ip())),
             }
-            lock(&this.sessions).remove(&session.route.to);
+            this.sessions.lock().remove(&session.route.to);
             drop(permit);
         });
         Ok(())
@@ -179,7 +180,7 @@ impl<M: Master> Schedulers<M> {
         if scheduler.address != envelope.from.address {
             return Err(Error::ForeignAddress(envelope.peer));
         }
-        lock(&self.challenges).insert(
+        self.challenges.lock().insert(
             envelope.peer,
             envelope.from.clone(),
             Challenge::new(scheduler),
@@ -190,20 +191,20 @@ impl<M: Master> Schedulers<M> {
     }
 
     async fn send_challenge(&self, envelope: &Envelope) -> Result<(), Error> {
-        let text = lock(&self.challenges).get(envelope).ok_or(Error::NoChallenge)?.text.clone();
+        let text = self.challenges.lock().get(envelope).ok_or(Error::NoChallenge)?.text.clone();
         let message = Writer::default().bytes(1, text).named("AuthenticationStepMessage");
         self.reply(envelope, &envelope.from, message).await
     }
 
     async fn log_in(&self, envelope: &Envelope, response: &[u8]) -> Result<(), Error> {
-        let challenge = lock(&self.challenges).remove(envelope).ok_or(Error::NoChallenge)?;
+        let challenge = self.challenges.lock().remove(envelope).ok_or(Error::NoChallenge)?;
         let verified = match &self.config.credentials {
             Some(known) => Some(self.throttle.run(|| challenge.verify(response, known)).await),
             None => None,
         };
         let verdict = match verified {
             Some(Ok(principal)) => {
-                lock(&self.logins).insert(envelope.peer, challenge.scheduler, principal);
+                self.logins.lock().insert(envelope.peer, challenge.scheduler, principal);
                 "AuthenticationCompletedMessage"
             }
             // As over HTTP, a master without credentials treats the caller as anonymous.

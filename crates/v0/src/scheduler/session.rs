@@ -1,7 +1,7 @@
 //! The subscription of one scheduler driver. It lasts as long as the master's link to that driver.
 
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -11,12 +11,13 @@ use mezzo_access::Principal;
 use mezzo_http_server::{Charge, KeepOpen};
 use mezzo_proto::v1::scheduler::{Call, Event, call, event};
 use mezzo_proto::v1::{Filters, FrameworkId};
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::activity::Activity;
 use super::{FrameworkState, Master, calls, events};
 use crate::link::{Link, Route};
-use crate::{DecodedCall, Error, lock};
+use crate::{DecodedCall, Error};
 
 /// Time after a subscription in which a resubscription is taken for a retry that crossed the answer. Ignoring it is
 /// safe, because a driver retries until it gets an answer.
@@ -82,7 +83,7 @@ impl<M: Master> Session<M> {
     }
 
     fn ids(&self) -> Result<(u64, FrameworkId), Error> {
-        lock(&self.ids).clone().ok_or(Error::NotSubscribed)
+        self.ids.lock().clone().ok_or(Error::NotSubscribed)
     }
 
     /// Queues a further SUBSCRIBE. Drops it if the session is busy, because the driver will retry.
@@ -191,7 +192,7 @@ impl<M: Master> Session<M> {
                 ));
             }
         };
-        *lock(&self.ids) = Some((stream, subscribed.framework_id.clone()));
+        *self.ids.lock() = Some((stream, subscribed.framework_id.clone()));
         Ok(Subscription {
             subscribed,
             events,

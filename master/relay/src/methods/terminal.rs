@@ -1,7 +1,7 @@
 //! The page's terminal. The stream `terminal` runs a command, and the call `terminalInput` steers it.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use futures::{Stream, StreamExt, stream};
@@ -13,6 +13,7 @@ use mezzo_proto::v1::agent::{SessionRequest, SessionResponse, StartSession};
 use mezzo_proto::v1::environment::Variable;
 use mezzo_proto::v1::tty_info::WindowSize;
 use mezzo_proto::v1::{CommandInfo, Environment, FrameworkId, TaskId, TtyInfo};
+use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::{Notify, mpsc};
@@ -82,7 +83,7 @@ pub(super) async fn open(
 
     let (id, table) = (Uuid::new_v4().to_string(), client.relay.terminals);
     let controls = Arc::new(Controls { requests, resumed: Notify::new() });
-    table.lock().insert(id.clone(), Arc::clone(&controls));
+    table.0.lock().insert(id.clone(), Arc::clone(&controls));
     let terminal = Terminal { id, table, controls, responses, undrawn_bytes: 0 };
     Ok(stream::try_unfold(terminal, |mut terminal| async {
         Ok(terminal.next().await?.map(|reply| (reply, terminal)))
@@ -91,7 +92,7 @@ pub(super) async fn open(
 
 /// Ignores input for a terminal that has ended, because its stream reports the end.
 pub(super) async fn input(client: Client, Input { id, action }: Input) -> Reply {
-    let Some(controls) = client.relay.terminals.lock().get(&id).cloned() else {
+    let Some(controls) = client.relay.terminals.0.lock().get(&id).cloned() else {
         return Ok(Value::Null);
     };
     let send = |request| controls.requests.send(request);
@@ -125,12 +126,6 @@ impl From<Open> for StartSession {
     }
 }
 
-impl Terminals {
-    fn lock(&self) -> MutexGuard<'_, HashMap<String, Arc<Controls>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 impl Terminal {
     async fn next(&mut self) -> Result<Option<Value>, RelayError> {
         if self.is_paused() {
@@ -155,6 +150,6 @@ impl Terminal {
 
 impl Drop for Terminal {
     fn drop(&mut self) {
-        self.table.lock().remove(&self.id);
+        self.table.0.lock().remove(&self.id);
     }
 }

@@ -335,7 +335,7 @@ async fn drops_unpublished_events_above_memory_limit() {
     let view = View::default();
     let mut watch = view.watch(&unrestricted(), Encoding::Protobuf);
     update_large_framework(&view, 270);
-    assert!(view.lock().events.len() < 270);
+    assert!(view.state.lock().events.len() < 270);
     view.publish_pending().await;
     assert_eq!(watch.records().await, Err(CloseReason::Slow { behind: 270 }));
 }
@@ -345,7 +345,7 @@ async fn frees_old_events_while_publishing_backlog() {
     let view = View::default();
     let _watch = view.watch(&unrestricted(), Encoding::Protobuf);
     update_large_framework(&view, 60);
-    let oldest = Arc::downgrade(&view.lock().events[0]);
+    let oldest = Arc::downgrade(&view.state.lock().events[0]);
     // Each poll publishes one event. Fifty such events and their encodings do not fit in the event buffer, so the
     // oldest event must be freed.
     let mut publishing = Box::pin(view.publish_pending());

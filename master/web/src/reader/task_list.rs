@@ -6,17 +6,17 @@
 
 use std::cmp::{Ordering, max_by, min_by};
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use foldhash::HashMap;
 use mezzo_proto::v1::TaskState;
 use mezzo_types::is_terminal;
+use parking_lot::Mutex;
 
 use super::Reader;
 use crate::cluster::{Framework, Task, TaskPage};
 use crate::content::shortened;
 use crate::query::Filter;
-use crate::source::lock;
 use crate::viewer::Viewer;
 
 /// Number of filters whose summaries are kept. With 400,000 tasks, each filter takes 270 KB.
@@ -47,13 +47,13 @@ pub(super) struct TaskList<'a> {
 
 impl SummaryCache {
     fn get(&self, viewer: &Viewer, filter: &Filter) -> Summaries {
-        let entries = lock(&self.0);
+        let entries = self.0.lock();
         let entry = entries.iter().find(|entry| (&entry.0, &entry.1) == (viewer, filter));
         entry.map(|(_, _, summaries)| Arc::clone(summaries)).unwrap_or_default()
     }
 
     fn put(&self, viewer: &Viewer, filter: &Filter, summaries: Summaries) {
-        let mut entries = lock(&self.0);
+        let mut entries = self.0.lock();
         entries.retain(|entry| (&entry.0, &entry.1) != (viewer, filter));
         entries.push_front((viewer.clone(), filter.clone(), summaries));
         entries.truncate(FILTERS_MAX);

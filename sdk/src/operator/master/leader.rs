@@ -2,11 +2,12 @@
 
 use std::error::Error;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_access::AuthChannel;
 use mezzo_discovery::{Address, Dialer, Search, Term};
+use parking_lot::Mutex;
 use tokio::time::timeout;
 use tonic::{Code, Response, Status};
 
@@ -57,11 +58,11 @@ impl Leader {
     }
 
     fn current(&self) -> Arc<LeaderConnection> {
-        Arc::clone(&self.current.lock().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.current.lock())
     }
 
     fn set_current(&self, connection: LeaderConnection) {
-        *self.current.lock().unwrap_or_else(PoisonError::into_inner) = Arc::new(connection);
+        *self.current.lock() = Arc::new(connection);
     }
 
     /// Replaces a broken TLS channel. The channel would reconnect by itself, but with the client certificate of its first

@@ -1,10 +1,10 @@
 //! A channel to one master, and the watch for that master's successor.
 
 use std::future::pending;
-use std::sync::{Mutex, PoisonError};
 
 use mezzo_access::AuthChannel;
 use mezzo_discovery::{Address, Term};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::detection::Detector;
@@ -34,7 +34,7 @@ impl LeaderConnection {
 
     /// Starts the long poll for the end of `term`. Returns false if the term was already known.
     pub(super) fn watch_term(&self, detector: &Detector, term: Term) -> bool {
-        let mut current = self.watch.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.watch.lock();
         if current.as_ref().is_some_and(|current| current.term == term) {
             return false;
         }
@@ -66,7 +66,7 @@ impl LeaderConnection {
     }
 
     fn receiver(&self) -> Option<watch::Receiver<Option<Address>>> {
-        let watch = self.watch.lock().unwrap_or_else(PoisonError::into_inner);
+        let watch = self.watch.lock();
         watch.as_ref().map(|watch| watch.successor.clone())
     }
 }

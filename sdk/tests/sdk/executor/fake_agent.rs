@@ -1,8 +1,8 @@
 //! A scripted agent that serves the executor API over gRPC and HTTP.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 
 use axum::body::{Body, Bytes};
 use axum::extract::State;
@@ -15,6 +15,7 @@ use mezzo_sdk::v1::executor::executor_server::{Executor, ExecutorServer};
 use mezzo_sdk::v1::executor::{
     Call, CallResult, ConnectRequest, ConnectResponse, Event, call, event,
 };
+use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
@@ -90,7 +91,7 @@ async fn post(State(service): State<Service>, headers: HeaderMap, body: Bytes) -
     };
     let sequence = service.sequence.fetch_add(1, Ordering::SeqCst);
     if call.r#type != Some(call::Type::Subscribe as i32) {
-        let stream = service.stream.lock().unwrap().clone().expect("a subscription");
+        let stream = service.stream.lock().clone().expect("a subscription");
         let (code, message) = stream.forward_call(sequence, call).await;
         return (StatusCode::from_u16(code).expect("a code"), message).into_response();
     }
@@ -103,7 +104,7 @@ async fn post(State(service): State<Service>, headers: HeaderMap, body: Bytes) -
     let events = Events::Http { records, unanswered };
     let session = Session { authorization, calls: receiver, events };
     service.sessions.send(session).await.expect("the test runs");
-    *service.stream.lock().unwrap() = Some(stream.clone());
+    *service.stream.lock() = Some(stream.clone());
     let (code, message) = stream.forward_call(sequence, call).await;
     if code != 200 {
         return (StatusCode::from_u16(code).expect("a code"), message).into_response();
@@ -121,7 +122,7 @@ impl Stream {
     /// Passes the call to the test and waits, without a timeout, for the test's response.
     async fn forward_call(&self, sequence: u64, call: Call) -> (u16, String) {
         let (sender, answer) = oneshot::channel();
-        self.unanswered.lock().unwrap().insert(sequence, sender);
+        self.unanswered.lock().insert(sequence, sender);
         let posted = self.calls.send((sequence, call)).await;
         match (posted, answer.await) {
             (Ok(()), Ok(answer)) => answer,
@@ -193,8 +194,7 @@ impl Session {
                 let _ = responses.send(Ok(response)).await;
             }
             Events::Http { unanswered, .. } => {
-                let reply =
-                    unanswered.lock().unwrap().remove(&seq).expect("the call should be pending");
+                let reply = unanswered.lock().remove(&seq).expect("the call should be pending");
                 let _ = reply.send((u16::try_from(code).expect("a code"), message));
             }
         }

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use axum::body::{Body, Bytes};
 use axum::extract::State;
@@ -15,6 +15,7 @@ use mezzo_sdk::v1::scheduler::{
     Call, CallResult, ConnectRequest, ConnectResponse, Event, call, event,
 };
 use mezzo_sdk::v1::{self, TaskState};
+use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
@@ -95,7 +96,7 @@ async fn post(State(service): State<Service>, headers: HeaderMap, body: Bytes) -
     };
     if call.r#type != Some(call::Type::Subscribe as i32) {
         let id = headers["mesos-stream-id"].to_str().expect("text").to_owned();
-        let stream = service.streams.lock().unwrap().get(&id).cloned().expect("a known stream");
+        let stream = service.streams.lock().get(&id).cloned().expect("a known stream");
         let sequence = stream.sequence.fetch_add(1, std::sync::atomic::Ordering::SeqCst);
         let (code, message) = stream.forward_call(sequence, call).await;
         return (StatusCode::from_u16(code).expect("a code"), message).into_response();
@@ -117,7 +118,7 @@ async fn post(State(service): State<Service>, headers: HeaderMap, body: Bytes) -
         return (StatusCode::from_u16(code).expect("a code"), message).into_response();
     }
     let id = {
-        let mut streams = service.streams.lock().unwrap();
+        let mut streams = service.streams.lock();
         let id = format!("stream-{}", streams.len());
         streams.insert(id.clone(), stream);
         id
@@ -135,7 +136,7 @@ impl Stream {
     /// Passes the call to the test and waits, without a timeout, for the test's response.
     async fn forward_call(&self, sequence: u64, call: Call) -> (u16, String) {
         let (sender, answer) = oneshot::channel();
-        self.unanswered.lock().unwrap().insert(sequence, sender);
+        self.unanswered.lock().insert(sequence, sender);
         let posted = self.calls.send(PostedCall { sequence, call }).await;
         match (posted, answer.await) {
             (Ok(()), Ok(answer)) => answer,
@@ -249,8 +250,7 @@ impl Session {
                 let _ = responses.send(Ok(response)).await;
             }
             Events::Http { unanswered, .. } => {
-                let reply =
-                    unanswered.lock().unwrap().remove(&seq).expect("the call should be pending");
+                let reply = unanswered.lock().remove(&seq).expect("the call should be pending");
                 let _ = reply.send((u16::try_from(code).expect("a code"), message));
             }
         }

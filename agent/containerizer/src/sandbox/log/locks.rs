@@ -5,7 +5,9 @@
 //! the lock during such calls.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak};
+use std::sync::{Arc, Weak};
+
+use parking_lot::{Mutex, RwLock};
 
 /// The locks of all open output files, by inode number. Cheap to clone.
 #[derive(Clone, Debug, Default)]
@@ -23,7 +25,7 @@ pub(crate) struct LogLock {
 
 impl LogLocks {
     pub(crate) fn for_inode(&self, inode: u64) -> Arc<LogLock> {
-        let mut by_inode = self.by_inode();
+        let mut by_inode = self.0.lock();
         by_inode.get(&inode).and_then(Weak::upgrade).unwrap_or_else(|| {
             let (offsets, rewriting) = Default::default();
             let lock = Arc::new(LogLock { offsets, rewriting, inode, locks: self.clone() });
@@ -31,15 +33,11 @@ impl LogLocks {
             lock
         })
     }
-
-    fn by_inode(&self) -> MutexGuard<'_, BTreeMap<u64, Weak<LogLock>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl Drop for LogLock {
     fn drop(&mut self) {
-        let mut by_inode = self.locks.by_inode();
+        let mut by_inode = self.locks.0.lock();
         // Another thread may already have replaced the entry with a new lock.
         if by_inode.get(&self.inode).is_some_and(|lock| lock.strong_count() == 0) {
             by_inode.remove(&self.inode);
@@ -55,11 +53,11 @@ mod tests {
     fn lock_blocks_only_readers_of_the_same_file() {
         let locks = LogLocks::default();
         let lock = locks.for_inode(0);
-        let guard = lock.offsets.write().unwrap();
-        let is_readable = |inode: &u64| locks.for_inode(*inode).offsets.try_read().is_ok();
+        let guard = lock.offsets.write();
+        let is_readable = |inode: &u64| locks.for_inode(*inode).offsets.try_read().is_some();
         assert_eq!(Vec::from_iter((0..1000).filter(|inode| !is_readable(inode))), [0]);
         drop(guard);
         drop(lock);
-        assert!(locks.by_inode().is_empty());
+        assert!(locks.0.lock().is_empty());
     }
 }

@@ -6,7 +6,6 @@
 
 use std::io;
 use std::os::unix::fs::MetadataExt;
-use std::sync::PoisonError;
 
 use mezzo_agent_disk::Usage;
 
@@ -16,8 +15,8 @@ impl Log {
     /// Discards the output before the newest `tail_bytes`, and returns the freed disk space. A rotated file stays if it
     /// has a part of that tail. Blocks until a running rotation has ended.
     pub(crate) fn trim(&self, tail_bytes: u64, method: Method) -> io::Result<u64> {
-        let _turn = self.lock.rewriting.lock().unwrap_or_else(PoisonError::into_inner);
-        let _guard = self.lock().write().unwrap_or_else(PoisonError::into_inner);
+        let _turn = self.lock.rewriting.lock();
+        let _guard = self.lock().write();
         let (head, metadata, before) = (self.head()?, self.file.metadata()?, self.disk_bytes()?);
         let unrotated_bytes = metadata.len().saturating_sub(head.offset);
         let tail_start = head.position.saturating_add(unrotated_bytes).saturating_sub(tail_bytes);

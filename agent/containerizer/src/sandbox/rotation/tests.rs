@@ -41,7 +41,7 @@ fn blocked_files_delay_neither_recovery_nor_other_rotations() {
     let locks = LogLocks::default();
     let rotation = Rotation::start(other.path(), LIMITS, locks.clone()).unwrap();
     let held = outputs.each_ref().map(|output| locks.for_inode(output.metadata().unwrap().ino()));
-    let _guards = held.each_ref().map(|lock| lock.offsets.write().unwrap());
+    let _guards = held.each_ref().map(|lock| lock.offsets.write());
 
     rotation.watch(
         &"running".into(),
@@ -88,7 +88,7 @@ fn backs_off_if_task_removes_data_during_the_copy() {
     let locks = LogLocks::default();
     let rotation = Rotation::start(sandbox.path(), LIMITS, locks.clone()).unwrap();
     let held = outputs.each_ref().map(|output| locks.for_inode(output.metadata().unwrap().ino()));
-    let guards = held.each_ref().map(|lock| lock.offsets.write().unwrap());
+    let guards = held.each_ref().map(|lock| lock.offsets.write());
 
     rotation.watch(
         &"running".into(),
@@ -107,7 +107,7 @@ fn backs_off_if_task_removes_data_during_the_copy() {
     drop(guards);
 
     wait_until("the backoff of both files", || {
-        rotation.0.rotator.state().logs.values().all(|file| file.backoff() == CHECK_DELAY)
+        rotation.0.rotator.state.lock().logs.values().all(|file| file.backoff() == CHECK_DELAY)
     });
 }
 
@@ -120,7 +120,7 @@ fn frameworks_take_turns() {
     let locks = LogLocks::default();
     let rotation = Rotation::start(other.path(), LIMITS, locks.clone()).unwrap();
     let held = outputs.each_ref().map(|output| locks.for_inode(output.metadata().unwrap().ino()));
-    let _guards = held.each_ref().map(|lock| lock.offsets.write().unwrap());
+    let _guards = held.each_ref().map(|lock| lock.offsets.write());
     let outputs = outputs.map(OwnedFd::from);
     // Each of these containers would hold both rotation permits for `ROTATION_TIMEOUT`.
     for number in 0..100 {

@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 /// The first byte of a TLS connection.
 const TLS_HANDSHAKE: u8 = 0x16;
@@ -100,7 +102,7 @@ impl Server {
     }
 
     pub fn requests(&self) -> Vec<Request> {
-        self.state.requests.lock().unwrap().clone()
+        self.state.requests.lock().clone()
     }
 
     /// Counts the GET requests whose target contains `part`.
@@ -128,7 +130,7 @@ fn serve(mut stream: TcpStream, state: &State) -> io::Result<()> {
         return stream.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n");
     }
     let request = read_request(&mut reader)?;
-    state.requests.lock().unwrap().push(request.clone());
+    state.requests.lock().push(request.clone());
     let Response { status, headers, body, delivery } = (state.handler)(&request);
     let length = body.len();
     let head = format!("HTTP/1.1 {status} X\r\nconnection: close\r\ncontent-length: {length}\r\n");

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::ops::Deref;
-use std::sync::{Arc, Once, RwLock};
+use std::sync::{Arc, Once};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use parking_lot::RwLock;
 
 use super::http::{Request, Response, Server};
 use super::image::TestImage;
@@ -34,7 +35,7 @@ impl Registry {
         let state = Arc::<RwLock<State>>::default();
         let shared = state.clone();
         let server = Server::start(ip, move |request| {
-            let state = shared.read().unwrap();
+            let state = shared.read();
             let (response, filter) = (state.respond(request), state.filter.clone());
             drop(state);
             filter.into_iter().fold(response, |response, filter| filter(request, response))
@@ -44,7 +45,7 @@ impl Registry {
 
     /// Adds an image with the tag `latest`, and returns its reference.
     pub fn push(&self, repository: &str, image: &TestImage) -> String {
-        let content = &mut self.state.write().unwrap().content;
+        let content = &mut self.state.write().content;
         for (digest, blob) in &image.blobs {
             for kind in ["blobs", "manifests"] {
                 content.insert(format!("/v2/{repository}/{kind}/{digest}"), blob.clone());
@@ -57,7 +58,7 @@ impl Registry {
     }
 
     pub fn filter(&self, filter: impl Fn(&Request, Response) -> Response + Send + Sync + 'static) {
-        self.state.write().unwrap().filter = Some(Arc::new(filter));
+        self.state.write().filter = Some(Arc::new(filter));
     }
 
     /// Delays the responses for targets that contain `part`, until the test calls `call_once` on the returned
@@ -75,7 +76,7 @@ impl Registry {
     }
 
     pub fn clear_filter(&self) {
-        self.state.write().unwrap().filter = None;
+        self.state.write().filter = None;
     }
 }
 

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
-use std::sync::{Arc, Mutex, mpsc};
+use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
 use mezzo_replicated_log::grpc::{Peers, service};
 use mezzo_replicated_log::{Config, FAMILIES, Log, LogEvent, StateFamilies, Status, Transport};
 use mezzo_store::{Batch, Layout, Store};
+use parking_lot::Mutex;
 use tokio::runtime::Runtime;
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::transport::{Endpoint, Server};
@@ -125,7 +126,7 @@ impl Node {
                             index.to_be_bytes(),
                         );
                         store.write_derived(batch).expect("writes");
-                        if let Some(log) = &*log.lock().expect("the mutex should not be poisoned") {
+                        if let Some(log) = &*log.lock() {
                             log.applied(index);
                         }
                         // The test may have stopped listening.
@@ -149,11 +150,7 @@ impl Node {
     }
 
     pub fn log(&self) -> Log {
-        self.log
-            .lock()
-            .expect("the mutex should not be poisoned")
-            .clone()
-            .expect("the node should be running")
+        self.log.lock().clone().expect("the node should be running")
     }
 
     /// Sets the addresses of the other nodes.
@@ -191,7 +188,7 @@ impl Node {
             // A handler may hold the store. A thread that closes RocksDB while the process exits would abort it.
             runtime.shutdown_timeout(TEST_TIMEOUT);
         }
-        self.log.lock().expect("the mutex should not be poisoned").take();
+        self.log.lock().take();
         self.consumer.take().expect("the consumer thread should exist").join().expect("ends");
     }
 }
