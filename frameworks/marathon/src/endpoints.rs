@@ -134,7 +134,8 @@ pub(crate) fn suspects(core: &Scheduler, id: &PathId) -> BTreeSet<String> {
 /// Returns `host:port` for each port of an instance. A port without a host port is reached at the container's address.
 pub(crate) fn addresses(instance: &Instance) -> Vec<Option<String>> {
     let Instance { app, agent, task, .. } = instance;
-    let own_ip = LazyCell::new(|| task.addresses.first().filter(|_| app.has_routable_address()));
+    let own_ip =
+        LazyCell::new(|| if app.has_routable_address() { task.addresses.first() } else { None });
     let ports = app.assigned_ports(&task.ports).into_iter().map(|port| match port.host_port {
         // Any other address, such as 127.0.0.1 or Docker's 172.17.0.1, could lead a router to its own machine.
         Some(_) if port.host_ip.is_some_and(|ip| agent.ip != Some(ip)) => None,

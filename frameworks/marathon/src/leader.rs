@@ -207,8 +207,10 @@ fn dns_records(core: &Scheduler, id: &PathId) -> Option<Name> {
         return None;
     }
     // Keep an empty name while a removed app has tasks, because DNS would otherwise list those tasks again.
-    let exists = core.catalog().app(id).is_some() || core.instances(id).next().is_some();
+    if core.catalog().app(id).is_none() && core.instances(id).next().is_none() {
+        return None;
+    }
     let routed = core.instances(id).filter(|instance| instance.is_routed());
     let task_ids = routed.map(|instance| instance.task_id().to_string()).collect();
-    exists.then(|| Name { task_ids, ..Name::default() })
+    Some(Name { task_ids, ..Name::default() })
 }

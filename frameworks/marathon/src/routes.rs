@@ -137,7 +137,7 @@ impl Routes {
     ) -> Option<BoxFuture<'static, ()>> {
         let mut requests =
             join_all(backends.map(|backend| self.router.idle(&backend))).map(drop).boxed();
-        (&mut requests).now_or_never().is_none().then_some(requests)
+        if (&mut requests).now_or_never().is_some() { None } else { Some(requests) }
     }
 
     fn update(&mut self, host: &str, app: &PathId, backends: Option<&[String]>) {
@@ -188,10 +188,8 @@ mod tests {
 
     #[tokio::test]
     async fn keeps_backends_after_a_restore_until_their_hosts_are_verified() {
-        let (mut routes, id) = (
-            Routes::new(Router::new(mezzo_router::Limits::default())),
-            "/web".parse::<PathId>().unwrap(),
-        );
+        let mut routes = Routes::new(Router::new(mezzo_router::Limits::default()));
+        let id = "/web".parse::<PathId>().unwrap();
         routes.set(&id, &route(&["a:1", "a:2", "b:1", "c:1"]));
         routes.apply(&Update::Recovering);
         routes.retain(|_| false);

@@ -45,11 +45,13 @@ impl Server {
     /// # Errors
     /// The flags are unsafe or inconsistent, a file is invalid, or a port cannot be bound.
     pub async fn bind(mut flags: Flags, choice: PortChoice) -> Result<Server, MarathonError> {
-        let (min, max) = (flags.local_port_min, flags.local_port_max);
+        let min = flags.local_port_min;
+        let max = flags.local_port_max;
         if !(1..=max).contains(&min) {
             return Err(MarathonError::ServicePorts { min, max });
         }
-        let (kind, name) = (SchedulerKind::APPS, &flags.framework_name);
+        let kind = SchedulerKind::APPS;
+        let name = &flags.framework_name;
         let shell =
             shell::Server::bind(kind, name, flags.shell.clone(), flags.port, choice).await?;
         let router_ip = flags.router_ip.unwrap_or(flags.shell.ip);

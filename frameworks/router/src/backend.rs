@@ -61,7 +61,8 @@ impl Backend {
     /// Probes the backend while a response is overdue. Completes when the backend's machine does not answer. A refusal
     /// does not count, because a server that shuts down closes its port before it finishes its requests.
     pub(crate) async fn silence(self: &Arc<Self>) {
-        let (mut health, mut patience) = (self.health.subscribe(), RESPONSE_PATIENCE);
+        let mut health = self.health.subscribe();
+        let mut patience = RESPONSE_PATIENCE;
         while timeout(patience, health.wait_for(Health::is_silent)).await.is_err() {
             self.update(|health| health.is_probe_requested = true);
             patience *= 2;
@@ -81,7 +82,9 @@ async fn monitor(
         _ = health.wait_for(|health| health.is_probe_requested || !health.needs_probe()) => None,
     };
     let start = Instant::now();
-    if let Some(backend) = backend.upgrade().filter(|_| health.borrow().needs_probe()) {
+    if let Some(backend) = backend.upgrade()
+        && health.borrow().needs_probe()
+    {
         backend.update(|health| health.is_probe_requested = false);
         let contact = probe(&backend.address).await;
         tracing::debug!(backend = %backend.address, ?contact, "probed a backend");

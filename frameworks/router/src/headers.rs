@@ -66,7 +66,8 @@ pub(crate) fn rewrite_request(headers: &mut HeaderMap, authority: &Authority, cl
     for name in Vec::from_iter(headers.keys().filter(|name| describes_client(name)).cloned()) {
         headers.remove(name);
     }
-    let (client, port) = (client.to_string(), authority.port_u16().unwrap_or(80).to_string());
+    let client = client.to_string();
+    let port = authority.port_u16().unwrap_or(80).to_string();
     for (name, value) in [
         ("host", authority.as_str()),
         ("x-forwarded-for", &client),

@@ -100,7 +100,8 @@ mod tests {
     #[test]
     fn backend_is_down_until_it_accepts() {
         for failure in [Contact::Silent, Contact::Refused] {
-            let (mut health, later) = (Health::default(), Instant::now() + 100 * FAILURE_PAUSE);
+            let mut health = Health::default();
+            let later = Instant::now() + 100 * FAILURE_PAUSE;
             health.record(failure);
             health.record(Contact::Unknown);
             assert_eq!((health.rank(later), health.needs_probe()), (Some(Rank::Down), true));
@@ -111,7 +112,8 @@ mod tests {
 
     #[test]
     fn suspect_backend_serves_once_it_accepts() {
-        let (mut health, now) = (Health::default(), Instant::now());
+        let mut health = Health::default();
+        let now = Instant::now();
         health.set_suspect(true);
         assert_eq!(health.rank(now), Some(Rank::Doubted));
         health.record(Contact::Silent);
@@ -122,7 +124,8 @@ mod tests {
 
     #[test]
     fn refusing_backend_stays_dropped_until_it_is_confirmed() {
-        let (mut health, now) = (Health::default(), Instant::now());
+        let mut health = Health::default();
+        let now = Instant::now();
         health.set_suspect(true);
         health.record(Contact::Refused);
         health.record(Contact::Accepted);

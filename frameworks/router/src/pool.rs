@@ -62,7 +62,8 @@ impl Pool {
 
     /// Returns the next expiry, or `None` if the pool is now empty.
     fn close_expired(&self) -> Option<Instant> {
-        let (mut state, now) = (self.0.lock(), Instant::now());
+        let mut state = self.0.lock();
+        let now = Instant::now();
         state.idle.retain(|(_, expiry)| *expiry > now);
         state.has_reaper = !state.idle.is_empty();
         state.idle.front().map(|(_, expiry)| *expiry)

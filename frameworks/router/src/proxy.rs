@@ -75,10 +75,12 @@ impl Proxy {
         peer: &Peer,
     ) -> Result<ProxyResponse, ProxyError> {
         let (mut head, body) = request.into_parts();
-        let authority = headers::authority(&head).filter(|_| head.method != Method::CONNECT);
-        let authority = authority.ok_or(ProxyError::BadRequest)?;
-        let upgrade =
-            head.extensions.remove::<OnUpgrade>().filter(|_| headers::is_websocket(&head.headers));
+        if head.method == Method::CONNECT {
+            return Err(ProxyError::BadRequest);
+        }
+        let authority = headers::authority(&head).ok_or(ProxyError::BadRequest)?;
+        let on_upgrade = head.extensions.remove::<OnUpgrade>();
+        let upgrade = if headers::is_websocket(&head.headers) { on_upgrade } else { None };
         headers::rewrite_request(&mut head.headers, &authority, peer.address);
         head.version = Version::HTTP_11;
         head.uri = Uri::from(head.uri.path_and_query().ok_or(ProxyError::BadRequest)?.clone());

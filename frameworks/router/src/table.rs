@@ -87,7 +87,8 @@ impl Table {
         host: &str,
         excluded: &HashSet<Authority>,
     ) -> Result<Lease, ProxyError> {
-        let (host, now) = (normalize(host), Instant::now());
+        let host = normalize(host);
+        let now = Instant::now();
         let mut state = self.0.lock();
         let backends = state.routes.get_mut(&host).ok_or(ProxyError::NoRoute)?;
         let candidates =

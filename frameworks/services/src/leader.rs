@@ -39,7 +39,8 @@ impl Framework for Services {
         is_from_backup: bool,
         disk_shortage: Option<String>,
     ) -> Result<(State, v1::FrameworkInfo), ShellError> {
-        let (daemon, clock) = (Arc::clone(&self.0), Clock::start());
+        let daemon = Arc::clone(&self.0);
+        let clock = Clock::start();
         let principal = daemon.replica.principal.as_ref().map(ToString::to_string);
         let no_launches = daemon.replica.flags.no_launches || disk_shortage.is_some();
         let config =

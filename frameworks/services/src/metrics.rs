@@ -12,9 +12,12 @@ pub(crate) struct Instruments {
 
 impl Instruments {
     pub(crate) fn new() -> Self {
-        let (registry, (statuses, latest)) = (Metrics::new(), watch::channel(Vec::new()));
+        let registry = Metrics::new();
+        let (statuses, latest) = watch::channel(Vec::new());
         registry.family_source(move |families| {
-            latest.borrow().iter().for_each(|status| export(status, families))
+            for status in latest.borrow().iter() {
+                export(status, families);
+            }
         });
         Self { registry, statuses }
     }

@@ -154,7 +154,8 @@ impl<F: Framework> Candidate<F> {
 
     /// Keeps a connection to the leader at `address`. Requests are forwarded while that connection works.
     async fn follow(&mut self, namespace: &Namespace, address: &str) -> Infallible {
-        let (mut leader, mut pause) = (None, PAUSE_MIN);
+        let mut leader = None;
+        let mut pause = PAUSE_MIN;
         loop {
             // Keep the known token while no master answers.
             leader = read_peer(namespace).await.filter(|peer| peer.address == address).or(leader);

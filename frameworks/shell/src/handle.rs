@@ -48,7 +48,7 @@ impl<S: Send + Sync + 'static> Handle<S> {
         // Lock only after getting a thread, so that the loop never waits for queued readers.
         let reading = READS.run(move || {
             let shared = shared.blocking_read();
-            shared.is_stored.then(|| read(&shared.state))
+            if shared.is_stored { Some(read(&shared.state)) } else { None }
         });
         timeout(TIMEOUT, reading)
             .await
@@ -77,7 +77,10 @@ impl<S: Send + Sync + 'static> Handle<S> {
         let (sender, reply) = oneshot::channel();
         let job: Job<S> = Box::new(move |state| {
             // Skip a request that has timed out, so that it does not take effect long after its error.
-            let reply = (!sender.is_closed()).then(|| change(state))?;
+            if sender.is_closed() {
+                return None;
+            }
+            let reply = change(state);
             // The client may have disconnected.
             Some(Box::new(move || drop(sender.send(reply))))
         });

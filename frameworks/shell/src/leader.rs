@@ -139,7 +139,8 @@ impl<'a, F: Framework> Leader<'a, F> {
         event: Option<Event>,
         job: Option<Job<F::State>>,
     ) -> Result<(), ShellError> {
-        let (mut shared, term) = (self.shared.write().await, &mut self.term);
+        let mut shared = self.shared.write().await;
+        let term = &mut self.term;
         shared.is_stored = false;
         let state = &mut shared.state;
         // The next call of `next` repeats an error.
@@ -151,12 +152,19 @@ impl<'a, F: Framework> Leader<'a, F> {
             F::handle(state, event);
         }
         let jobs = job.into_iter().chain(std::iter::from_fn(|| self.jobs.try_recv().ok()));
-        let replies = Vec::from_iter(jobs.take(JOBS_PER_ROUND).filter_map(|job| job(state)));
+        let mut replies = Vec::new();
+        for job in jobs.take(JOBS_PER_ROUND) {
+            if let Some(reply) = job(state) {
+                replies.push(reply);
+            }
+        }
         self.framework.finish_round(state, term).await?;
         shared.is_stored = true;
         drop(shared);
 
-        replies.into_iter().for_each(|send| send());
+        for send in replies {
+            send();
+        }
         // A task leaves DNS before it is killed.
         if !term.is_read_only() {
             term.names.flush(&term.lease).await;

@@ -60,7 +60,8 @@ mod tests {
     fn repeats_the_update_with_the_effect_of_later_calls() {
         let names = |names: &[&str]| Vec::from_iter(names.iter().map(ToString::to_string));
         let demand = |count| {
-            let (role, demands) = ("bank".to_owned(), vec![Default::default(); count]);
+            let role = "bank".to_owned();
+            let demands = vec![Default::default(); count];
             Call { demand: Some(Box::new(call::Demands { role, demands })), ..Call::default() }
         };
         let suppress = Some(call::Suppress { roles: names(&["shop"]) });

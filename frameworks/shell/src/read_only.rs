@@ -22,7 +22,11 @@ pub(crate) async fn end_of_term(mut lease: Lease, is_read_only: bool) {
     let mut full_since = None;
     loop {
         lease.renewed().await;
-        full_since = lease.disk_shortage().map(|_| full_since.unwrap_or_else(Instant::now));
+        if lease.disk_shortage().is_none() {
+            full_since = None;
+        } else if full_since.is_none() {
+            full_since = Some(Instant::now());
+        }
         let has_ended = match full_since {
             Some(since) => !is_read_only && since.elapsed() >= GRACE,
             None => is_read_only,

@@ -101,7 +101,7 @@ impl Server {
         // A forwarded request needs two descriptors. The other half of the descriptors is left to a router.
         let connections = connection_limit_for(raise_open_files(), Share::Half) / 2;
         let replica = Replica {
-            principal: identity.principal(true).filter(|_| flags.identity.token.is_none()),
+            principal: if flags.identity.token.is_some() { None } else { identity.principal(true) },
             limits: Limits { single_user: flags.single_user, ..Limits::new(connections) },
             acls: with_users(mezzo_plugins::current_acls(flags.acls.as_ref()), upkeep.as_ref()),
             budget: Budget::new(MEMORY_BYTES),

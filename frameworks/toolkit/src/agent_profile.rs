@@ -32,7 +32,8 @@ impl AgentProfile {
 
     /// Describes an agent of the master's answer to GET_AGENTS. Its address is known only if it is also its host name.
     pub fn of_info(info: v1::AgentInfo) -> Option<Self> {
-        let (id, ip) = (AgentId::from(info.id.as_ref()?), info.hostname.parse().ok());
+        let id = AgentId::from(info.id.as_ref()?);
+        let ip = info.hostname.parse().ok();
         Some(Self::new(id, info.hostname, ip, info.domain.as_ref(), &info.attributes))
     }
 

@@ -32,7 +32,7 @@ impl Backoff {
     /// `policy.max` ago.
     pub fn fail(&mut self, now: Now, policy: &BackoffPolicy) {
         let is_recent = now.since(self.deadline_ns) <= policy.max;
-        let delay = policy.delay_after(self.delay.filter(|_| is_recent));
+        let delay = policy.delay_after(if is_recent { self.delay } else { None });
         *self = Backoff { delay: Some(delay), deadline_ns: now.plus(delay) };
     }
 
@@ -43,7 +43,7 @@ impl Backoff {
 
     /// Returns the end of the latest delay in monotonic nanoseconds. It may be in the past.
     pub fn deadline(&self) -> Option<u64> {
-        self.delay.map(|_| self.deadline_ns)
+        self.delay.is_some().then_some(self.deadline_ns)
     }
 
     /// Returns the time until the next launch is allowed.

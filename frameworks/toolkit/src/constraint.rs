@@ -104,7 +104,8 @@ impl Constraint {
             Operator::GroupBy(None) => count == 0 || counts.values().all(|other| count <= *other),
             Operator::GroupBy(Some(groups)) if count == 0 => counts.len() < *groups as usize,
             Operator::GroupBy(Some(groups)) => {
-                let (share, remainder) = (target / groups, target % groups);
+                let share = target / groups;
+                let remainder = target % groups;
                 let above_share = counts.values().filter(|other| **other > share);
                 count < share || (count == share && above_share.count() < remainder as usize)
             }

@@ -60,7 +60,10 @@ pub fn check_task(task: &v1::TaskInfo) -> Result<(), SizeError> {
     for command in check_commands(task) {
         check_size("the command of a check", command.encoded_len(), CHECK_COMMAND_BYTES_MAX)?;
     }
-    task.executor.as_ref().map_or(Ok(()), check_executor)
+    if let Some(executor) = &task.executor {
+        check_executor(executor)?;
+    }
+    Ok(())
 }
 
 /// Checks an executor that need not have its resources yet.

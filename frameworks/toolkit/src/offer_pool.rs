@@ -221,8 +221,12 @@ impl OfferPool {
         let usable =
             self.remaining.iter().filter(|resource| owner.owns(resource) || can_reserve(resource));
         let mut selection = Selection::new(usable);
-        let mut spaces =
-            Vec::from_iter(demand.volumes.iter().filter_map(|volume| selection.take_disk(volume)));
+        let mut spaces = Vec::new();
+        for volume in &demand.volumes {
+            if let Some(space) = selection.take_disk(volume) {
+                spaces.push(space);
+            }
+        }
         let mut needed = selection.finish(demand)?.resources;
 
         let reservation = owner.reservation(&self.role);

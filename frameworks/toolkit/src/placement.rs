@@ -75,15 +75,18 @@ impl Placement {
     /// instances, which `GROUP_BY` divides into shares.
     pub fn check(&self, agent: &AgentProfile, target: u32) -> Vec<Mismatch> {
         let target = self.widened(target);
-        let violations = self.constraints.iter().filter_map(|(constraint, counts)| {
+        let mut violations = Vec::new();
+        for (constraint, counts) in &self.constraints {
             let value = agent.field(constraint.field());
-            (!constraint.allows(value, counts, target)).then(|| Mismatch::Constraint {
-                constraint: constraint.to_string().chars().take(QUOTED_LENGTH_MAX).collect(),
-                value: value.map(str::to_owned),
-                instances: value.and_then(|value| counts.get(value)).copied().unwrap_or(0),
-            })
-        });
-        violations.collect()
+            if !constraint.allows(value, counts, target) {
+                violations.push(Mismatch::Constraint {
+                    constraint: constraint.to_string().chars().take(QUOTED_LENGTH_MAX).collect(),
+                    value: value.map(str::to_owned),
+                    instances: value.and_then(|value| counts.get(value)).copied().unwrap_or(0),
+                });
+            }
+        }
+        violations
     }
 
     /// Restricts `filter` to the agents that pass [`check`](Self::check).

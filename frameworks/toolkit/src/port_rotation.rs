@@ -28,7 +28,8 @@ impl PortRotation {
         let known = self.last_ports.get(&pool.agent().id).copied();
         pool.last_port = known.or_else(|| {
             let free = pool.remaining().ports();
-            let (first, last) = (lowest_from(&free, FIRST_DYNAMIC_PORT)?, free.iter().last()?.1);
+            let first = lowest_from(&free, FIRST_DYNAMIC_PORT)?;
+            let last = free.iter().last()?.1;
             let microseconds = now.unix_ns.unsigned_abs() / 1000;
             (first + microseconds % (last - first + 1)).try_into().ok()
         });

@@ -32,7 +32,7 @@ impl Selection {
     /// Takes the space for a new volume from the smallest disk that fits. The space is not part of the allocation.
     pub(crate) fn take_disk(&mut self, volume: &VolumeDemand) -> Option<Resource> {
         let is_whole = volume.disk == DiskType::Mount;
-        let max_mb = volume.max_size_mb.filter(|_| is_whole).unwrap_or(Scalar::MAX);
+        let max_mb = if is_whole { volume.max_size_mb.unwrap_or(Scalar::MAX) } else { Scalar::MAX };
         let suits = |disk: &Resource| volume.suits(disk) && amount(disk) <= max_mb;
         let fitting =
             self.candidates.iter_mut().filter(|disk| suits(disk) && amount(disk) >= volume.size_mb);
@@ -94,12 +94,16 @@ impl Selection {
             }
         }
         let last_port = self.last_port;
-        let ports = Vec::from_iter(demands.iter().filter_map(|demand| match demand {
-            PortDemand::Fixed(port) => Some(*port),
-            PortDemand::Any => self.take_port(|free| next_port(free, last_port)),
-        }));
+        let mut ports = Vec::new();
+        for demand in demands {
+            match demand {
+                PortDemand::Fixed(port) => ports.push(*port),
+                PortDemand::Any => ports.extend(self.take_port(|free| next_port(free, last_port))),
+            }
+        }
         if ports.len() < demands.len() {
-            let (needed, offered) = (demands.len() as u64, self.taken.ports().count());
+            let needed = demands.len() as u64;
+            let offered = self.taken.ports().count();
             self.mismatches.push(Mismatch::Ports { needed, offered });
         }
         ports

@@ -180,7 +180,8 @@ impl RoleDemands {
             return None;
         }
         let demands = first().map(|(_, demand)| demand.clone()).collect();
-        (self.stated, self.is_forgotten) = (encodings, false);
+        self.stated = encodings;
+        self.is_forgotten = false;
         Some(demands)
     }
 }

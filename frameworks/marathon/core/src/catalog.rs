@@ -1,7 +1,7 @@
 //! The definitions of apps and groups, with their earlier versions.
 //!
 //! A version of a group is only a time. Its content is looked up in the histories of the apps, so changing one app
-//! writes that app and its enclosing groups, whatever the number of other apps.
+//! writes that app and its enclosing groups, regardless of the number of other apps.
 
 mod claims;
 mod domains;
@@ -155,7 +155,8 @@ impl Catalog {
             changed_groups.extend(id.ancestors().chain([id.clone()]));
             if let Some(settings) = &transition.new {
                 let group = self.groups.entry(id.clone()).or_default();
-                (group.id, group.settings) = (id.clone(), settings.clone());
+                group.id = id.clone();
+                group.settings = settings.clone();
             } else {
                 self.groups.remove(id);
                 cx.store.delete(Table::Groups, id);

@@ -124,7 +124,8 @@ impl Context {
         if wanted > max {
             return Err(Excess::Share { wanted, max });
         }
-        let (wanted, max) = (self.store.bytes() + total_growth, self.config.stored_bytes_ceiling());
+        let wanted = self.store.bytes() + total_growth;
+        let max = self.config.stored_bytes_ceiling();
         if wanted > max { Err(Excess::Total { wanted, max }) } else { Ok(()) }
     }
 

@@ -46,8 +46,8 @@ impl Deployment {
         state: DeploymentState,
         reason: Option<String>,
     ) -> api::Deployment {
-        let (id, version) = (self.plan.id.to_string(), self.plan.version);
-        api::Deployment { id, version, apps, state, reason, rollback_id: None }
+        let id = self.plan.id.to_string();
+        api::Deployment { id, version: self.plan.version, apps, state, reason, rollback_id: None }
     }
 
     /// Returns a plan with the unfinished work on the apps that are not `excluded`.
@@ -69,7 +69,8 @@ impl Deployment {
     fn enter(&mut self, step: usize) {
         let actions = self.plan.steps.get(step).into_iter().flatten();
         let actions = actions.filter(|action| action.kind != ActionKind::Start);
-        (self.step, self.pending) = (step, actions.map(|action| action.app.clone()).collect());
+        self.step = step;
+        self.pending = actions.map(|action| action.app.clone()).collect();
     }
 }
 

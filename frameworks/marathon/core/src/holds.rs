@@ -184,7 +184,9 @@ impl Holds {
     /// Ends a hold, and deletes its unreadable records. Returns the tasks of its strays.
     pub fn release(&mut self, app: &PathId, store: &mut Store) -> Vec<TaskId> {
         let hold = self.by_app.remove(app).unwrap_or_default();
-        hold.unreadable.iter().for_each(|key| store.discard(key));
+        for key in &hold.unreadable {
+            store.discard(key);
+        }
         store.delete(Table::Holds, app);
         hold.stray_tasks().cloned().collect()
     }

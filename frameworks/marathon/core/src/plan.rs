@@ -106,7 +106,8 @@ impl ActionKind {
 impl Plan {
     /// Returns a plan that changes no definition, and only follows the instances of `app` on their way to it.
     pub(crate) fn follow(app: &Arc<App>, version: Timestamp) -> Plan {
-        let (old, new) = (Some(app.clone()), Some(app.clone()));
+        let old = Some(app.clone());
+        let new = Some(app.clone());
         Plan {
             version,
             apps: [(app.id.clone(), Transition { old, new, stable: None, restores: None })].into(),
@@ -158,7 +159,10 @@ impl PlanRecord {
             let apps =
                 versions.map(|version| version.map(|version| cache.get(&id, version)).transpose());
             // Older records name no restored versions.
-            let restores = restores.get(&id).copied().or(reverts.map(|_| version));
+            let restores = match restores.get(&id) {
+                None if reverts.is_some() => Some(version),
+                named => named.copied(),
+            };
             // A version that could not read this plan may have changed the app since.
             if let [Ok(old), Ok(new), Ok(stable)] = apps
                 && new.as_ref().map(|app| app.version) == cache.current(&id)

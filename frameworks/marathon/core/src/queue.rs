@@ -172,7 +172,9 @@ impl Queue {
     }
 
     pub fn forget_agent(&mut self, agent: &AgentId) {
-        self.entries.values_mut().for_each(|(_, offers)| offers.rejections.forget(agent));
+        for (_, offers) in self.entries.values_mut() {
+            offers.rejections.forget(agent);
+        }
     }
 
     pub fn get(&self, id: &PathId) -> Option<&(Need, OfferStatistics)> {

@@ -47,7 +47,8 @@ impl Shortage {
                 let Some(limit) = amount(&usage.limits, resource) else { continue };
                 let consumed = amount(&usage.consumed, resource).unwrap_or_default();
                 if consumed.saturating_sub(freed.get(resource)).saturating_add(needed) > limit {
-                    let (role, resource) = (role.to_owned(), resource.clone());
+                    let role = role.to_owned();
+                    let resource = resource.clone();
                     return Some(Shortage { role, resource, needed, consumed, limit });
                 }
             }

@@ -109,7 +109,10 @@ impl Releases {
     }
 
     fn unindex(&mut self, agent: &str, id: &InstanceId) {
-        if self.by_agent.get_mut(agent).is_some_and(|ids| ids.remove(id) && ids.is_empty()) {
+        if let Some(ids) = self.by_agent.get_mut(agent)
+            && ids.remove(id)
+            && ids.is_empty()
+        {
             self.by_agent.remove(agent);
         }
     }

@@ -1,6 +1,6 @@
 //! The roles for which the master sends offers.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem::take;
 
 use mezzo_marathon_model::PathId;
@@ -67,7 +67,7 @@ impl Roles {
         self.revive_all();
     }
 
-    pub fn flush(&mut self, now: Now, default_role: &str, effects: &mut impl Extend<Effect>) {
+    pub fn flush(&mut self, now: Now, default_role: &str, effects: &mut VecDeque<Effect>) {
         let (revived, mut suppressed): (Vec<_>, _) =
             take(&mut self.changed).into_iter().partition(|role| self.waiting.contains_key(role));
         if self.subscribed.is_empty() || revived.iter().any(|role| !self.subscribed.contains(role))
@@ -75,12 +75,16 @@ impl Roles {
             // Dropping the idle roles keeps the list short. Tasks keep running when their role is dropped.
             self.subscribed = self.waiting.keys().cloned().collect();
             self.subscribed.insert(default_role.to_owned());
-            effects.extend([self.update()]);
+            effects.push_back(self.update());
             self.demands.restate();
             effects.extend(std::iter::from_fn(|| self.poll_demands(now)));
         }
         suppressed.retain(|role| self.subscribed.contains(role));
-        effects.extend((!suppressed.is_empty()).then(|| Effect::Call(calls::suppress(suppressed))));
-        effects.extend((!revived.is_empty()).then(|| Effect::Call(calls::revive(revived))));
+        if !suppressed.is_empty() {
+            effects.push_back(Effect::Call(calls::suppress(suppressed)));
+        }
+        if !revived.is_empty() {
+            effects.push_back(Effect::Call(calls::revive(revived)));
+        }
     }
 }

@@ -113,7 +113,11 @@ impl Scheduler {
             Input::Disconnected if self.cx.is_subscribed() => self.set_subscribed(false),
             Input::Disconnected => {}
             Input::Offers(offers) => self.use_offers(offers),
-            Input::InverseOffers(offers) => offers.iter().for_each(|offer| self.start_drain(offer)),
+            Input::InverseOffers(offers) => {
+                for offer in &offers {
+                    self.start_drain(offer);
+                }
+            }
             Input::InverseRescinded(id) => self.cancel_drains(|inverse_offer| *inverse_offer == id),
             Input::Update(status) => self.update(status),
             Input::Inventory(state) => self.take_inventory(*state),
@@ -167,7 +171,8 @@ impl Scheduler {
                 self.fire(timer);
             }
             let Some(id) = self.workloads.pop_changed(&mut self.cx) else { return };
-            let (is_held, cx) = (self.review_hold(&id), &mut self.cx);
+            let is_held = self.review_hold(&id);
+            let cx = &mut self.cx;
             let (progress, need) = match self.workloads.get_mut(&id) {
                 // Without launches, an update must not stop the instances that it cannot replace.
                 Some(_) if is_held || cx.config.no_launches => (Progress::Ongoing, None),
@@ -189,7 +194,8 @@ impl Scheduler {
     }
 
     fn fire(&mut self, timer: Timer) {
-        let (workloads, cx) = (&mut self.workloads, &mut self.cx);
+        let workloads = &mut self.workloads;
+        let cx = &mut self.cx;
         match timer {
             Timer::Instance(id) => {
                 _ = workloads.change(&id.app, |workload| workload.handle_instance_timer(&id, cx))
@@ -222,7 +228,9 @@ impl Scheduler {
         self.cx.set_subscribed(is_subscribed);
         // The master repeats its inverse offers in each subscription.
         self.cancel_drains(|_| true);
-        self.workloads.iter_mut().for_each(|workload| workload.reconcile(&mut self.cx));
+        for workload in self.workloads.iter_mut() {
+            workload.reconcile(&mut self.cx);
+        }
         // A master of an earlier release would never end the conditions.
         self.apply_conditions(&AgentConditions { reset: Some(true), conditions: Vec::new() });
     }
@@ -247,7 +255,9 @@ impl Scheduler {
                     workload.launch(need, enforce_role, &mut offers, statistics, cx)
                 });
             });
-            offers.into_iter().for_each(|offer| offer.answer(cx));
+            for offer in offers {
+                offer.answer(cx);
+            }
         }
     }
 
@@ -258,7 +268,8 @@ impl Scheduler {
             self.agent_seen(&agent.into());
         }
         let cx = &mut self.cx;
-        let (task, state) = (TaskId::from(&status.task_id), status.state());
+        let task = TaskId::from(&status.task_id);
+        let state = status.state();
         let id = InstanceId::parse(task.as_str());
 
         if let Some(id) =
@@ -271,9 +282,10 @@ impl Scheduler {
         {
             cx.shorten_timer(Timer::Reconciliation, RETURN_DELAY);
         }
-        let is_known = id.clone().and_then(|id| {
-            self.workloads.change(&id.app, |workload| workload.update(&id, &status, cx))
-        });
+        let is_known = match &id {
+            Some(id) => self.workloads.change(&id.app, |workload| workload.update(id, &status, cx)),
+            None => None,
+        };
         if let Some(key) = status.agent_id.as_ref().map(|agent| (task.clone(), agent.into())) {
             // These states can follow a lost launch. The master then does not know the task, and will not report by
             // itself that the agent has returned or left.

@@ -1,4 +1,4 @@
-//! Records in the masters' key-value store. The changes of a round are atomic, whatever their size.
+//! Records in the masters' key-value store. The changes of a round are atomic, regardless of their size.
 //!
 //! A large value is split into the parts `KEY`, `KEY#000001` and so on. Changes that exceed one batch use a write-ahead
 //! log: they are written below `staged/`, committed with a single key, and then moved to their own keys.
@@ -157,7 +157,9 @@ impl Store {
             }
             store.writes.push_back((staged_key, None));
         }
-        store.writes.extend(is_committed.then(|| (COMMITTED.to_owned(), None)));
+        if is_committed {
+            store.writes.push_back((COMMITTED.to_owned(), None));
+        }
 
         let mut values: BTreeMap<String, Vec<u8>> = BTreeMap::new();
         for (key, part) in records.into_iter().filter(|(_, part)| !part.is_empty()) {
@@ -222,7 +224,8 @@ impl Store {
         let mut parts = value.chunks(self.batch_bytes_max / 2);
         for number in 0.. {
             let key = if number == 0 { key.to_owned() } else { format!("{key}#{number:06}") };
-            let (old_size, part) = (self.sizes.remove(&key), parts.next());
+            let old_size = self.sizes.remove(&key);
+            let part = parts.next();
             if old_size.is_none() && part.is_none() {
                 return;
             }

@@ -110,7 +110,8 @@ impl Workload {
     pub fn new(app: &Arc<App>) -> Workload {
         let record = WorkloadRecord { id: app.id.clone(), removed: true, ..Default::default() };
         let instances = Instances::new(Target::new(app.clone(), None));
-        let (resize, failed_starts) = (resize::Attempt::of(app), FailedStarts::default());
+        let resize = resize::Attempt::of(app);
+        let failed_starts = FailedStarts::default();
         let quota = QuotaState::default();
         Workload { record, instances, stable: None, watch: None, resize, failed_starts, quota }
     }
@@ -158,8 +159,8 @@ impl Workload {
             let has_old_instances = self.is_update(app) && self.app().instances > 0;
             let waits = has_canaries && has_old_instances && restores.is_none();
             self.record.pause = waits.then_some(Pause::Canaries);
-        } else if !has_canaries {
-            self.record.pause.take_if(|pause| *pause == Pause::Canaries);
+        } else if !has_canaries && self.record.pause == Some(Pause::Canaries) {
+            self.record.pause = None;
         }
         self.resize = resize::Attempt::of(app);
         self.quota.shortage = None;
@@ -318,9 +319,11 @@ impl Workload {
     }
 
     fn capacity(&self) -> Capacity {
-        let canaries =
-            self.app().mezzo.canary.filter(|_| self.record.pause == Some(Pause::Canaries));
-        Capacity::new(&self.instances, canaries.unwrap_or(0))
+        let canaries = match self.record.pause {
+            Some(Pause::Canaries) => self.app().mezzo.canary.unwrap_or(0),
+            _ => 0,
+        };
+        Capacity::new(&self.instances, canaries)
     }
 
     /// Returns whether an instance has the target's configuration and receives requests.
@@ -353,15 +356,19 @@ impl Workload {
             self.is_update(&app) || self.instances.iter().any(|instance| instance.is_foreign);
         let min_healthy_time =
             if replaces_instances { wanted } else { wanted.min(FIRST_HEALTHY_TIME_MAX) };
-        let fallback =
-            self.record.pause.as_ref().map(|_| self.stable.as_ref().unwrap_or(&app).clone());
-        let fallback = fallback.or_else(|| self.resize.as_ref().map(|_| app.clone()));
+        let fallback = if self.record.pause.is_some() {
+            Some(self.stable.as_ref().unwrap_or(&app).clone())
+        } else if self.resize.is_some() {
+            Some(app.clone())
+        } else {
+            None
+        };
         self.instances.set_target(Target::new(app, fallback), min_healthy_time);
         self.set_schedule_timer(cx);
     }
 
     fn restart_deadline(&self, cx: &mut Context) {
-        let deadline = self.watch.as_ref().and(self.app().mezzo.progress_deadline);
+        let deadline = if self.watch.is_some() { self.app().mezzo.progress_deadline } else { None };
         let delay = deadline.map(|deadline| deadline.0).filter(|delay| !delay.is_zero());
         self.set_timer(AppTimer::ProgressDeadline, delay, cx);
     }

@@ -68,9 +68,10 @@ impl App {
 
     /// Returns `executorResources`, which apply only to a pod or a custom executor.
     pub(crate) fn executor_demand(&self) -> ExecutorResources {
-        let nothing = ExecutorResources { cpus: 0.0, mem: 0.0, disk: 0.0 };
-        let applies = self.is_pod() || self.custom_executor().is_some();
-        self.executor_resources.filter(|_| applies).unwrap_or(nothing)
+        match self.executor_resources {
+            Some(resources) if self.is_pod() || self.custom_executor().is_some() => resources,
+            _ => ExecutorResources { cpus: 0.0, mem: 0.0, disk: 0.0 },
+        }
     }
 
     /// Returns the entries of `resourceLimits`.

@@ -152,7 +152,9 @@ impl<'a> Parser<'a> {
         if !old.is_some_and(|old| app.only_scales_down(old)) {
             app.validate()?;
         }
-        old.map_or(Ok(()), |old| app.validate_change(old))?;
+        if let Some(old) = old {
+            app.validate_change(old)?;
+        }
         Ok(app)
     }
 

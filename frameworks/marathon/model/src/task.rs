@@ -39,8 +39,10 @@ impl App {
     /// Returns the task to launch. A pod needs [`task_group`](Self::task_group) instead.
     pub fn task_info(&self, launch: &Launch) -> v1::TaskInfo {
         let ports = self.assigned_ports(&launch.host_ports);
-        let default_grace = self.mezzo.pre_stop_command().and(Some(PRE_STOP_GRACE_SECONDS));
-        let grace = self.task_kill_grace_period_seconds.or(default_grace);
+        let grace = match self.task_kill_grace_period_seconds {
+            None if self.mezzo.pre_stop_command().is_some() => Some(PRE_STOP_GRACE_SECONDS),
+            seconds => seconds,
+        };
         let grace = grace.map(|seconds| duration(Duration::from_secs(seconds.into())));
         let timeout = self.mezzo.job.as_ref().and_then(|job| job.timeout);
         let mut task = v1::TaskInfo {
@@ -70,7 +72,7 @@ impl App {
 
 fn command(app: &App, environment: v1::Environment) -> v1::CommandInfo {
     // With an image, `args` follow the image's entrypoint.
-    let program = app.args.first().filter(|_| app.image().is_none());
+    let program = if app.image().is_some() { None } else { app.args.first() };
     let uris = app.fetch.iter().map(|artifact| v1::command_info::Uri {
         value: artifact.uri.clone(),
         executable: Some(artifact.executable),
@@ -92,7 +94,8 @@ fn command(app: &App, environment: v1::Environment) -> v1::CommandInfo {
 fn executor(app: &App, path: &str, task: &mut v1::TaskInfo) -> v1::ExecutorInfo {
     let quote = |word: &str| format!("'{}'", word.replace('\'', r"'\''"));
     let quoted_args = || Vec::from_iter(app.args.iter().map(|word| quote(word))).join(" ");
-    let (path, arguments) = (quote(path), app.cmd.clone().unwrap_or_else(quoted_args));
+    let path = quote(path);
+    let arguments = app.cmd.clone().unwrap_or_else(quoted_args);
     let command = v1::CommandInfo {
         shell: Some(true),
         value: Some(format!("[ -x {path} ] || chmod +x {path}; exec {path} {arguments}")),
@@ -114,7 +117,8 @@ fn executor(app: &App, path: &str, task: &mut v1::TaskInfo) -> v1::ExecutorInfo 
 
 /// Takes an amount out of `resources`. It may be spread over several reservations.
 fn split_off(resources: &mut Vec<v1::Resource>, name: &str, amount: f64) -> Vec<v1::Resource> {
-    let (mut missing, mut taken) = (scalar(amount), Vec::new());
+    let mut missing = scalar(amount);
+    let mut taken = Vec::new();
     resources.retain_mut(|resource| {
         if resource.name != name || resource.disk.is_some() || missing.is_zero() {
             return true;

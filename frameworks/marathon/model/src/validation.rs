@@ -92,7 +92,9 @@ fn command(app: &App, errors: &mut Invalid) {
     }
     errors.each("/args", &app.args, |argument, errors| no_zero_byte(errors, "", argument));
     errors.each("/fetch", &app.fetch, |artifact, errors| text(errors, "/uri", &artifact.uri));
-    app.user.iter().for_each(|user| text(errors, "/user", user));
+    if let Some(user) = &app.user {
+        text(errors, "/user", user);
+    }
 }
 
 fn environment(app: &App, errors: &mut Invalid) {
@@ -224,7 +226,8 @@ fn residency(app: &App, errors: &mut Invalid) {
 }
 
 fn in_range(errors: &mut Invalid, path: &str, value: impl Into<f64>, range: RangeInclusive<f64>) {
-    let (value, (minimum, maximum)) = (value.into(), range.into_inner());
+    let value = value.into();
+    let (minimum, maximum) = range.into_inner();
     errors.require(
         value >= minimum,
         path,

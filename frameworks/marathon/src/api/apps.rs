@@ -50,7 +50,8 @@ pub(super) fn versions(state: &State, call: &Call) -> Reply {
 }
 
 pub(super) fn version(state: &State, call: &Call) -> Reply {
-    let (id, version) = (&call.visible_app(state)?.id, call.item().parse()?);
+    let id = &call.visible_app(state)?.id;
+    let version = call.item().parse()?;
     let app = state
         .core
         .catalog()
@@ -78,7 +79,8 @@ pub(super) fn create(state: &mut State, call: &mut Call) -> Reply {
 
 /// Handles `PUT` and `PATCH` of one app.
 pub(super) fn update(state: &mut State, call: &mut Call) -> Reply {
-    let (id, body) = (call.id()?, call.take_body()?);
+    let id = call.id()?;
+    let body = call.take_body()?;
     let exists = state.core.catalog().app(&id).is_some();
     let app = read_update(state, call, &id, body)?;
     let plan = changes::deploy(state, call, define(vec![app]))?;
@@ -131,7 +133,8 @@ pub(super) fn remove(state: &mut State, call: &mut Call) -> Reply {
 /// Returns the definition that an app has after an update. A partial update that has only a version rolls back.
 fn read_update(state: &State, call: &Call, id: &PathId, body: Value) -> Result<App, ApiError> {
     call.caller.check_manage(id)?;
-    let (catalog, is_patch) = (state.core.catalog(), call.method == Method::PATCH);
+    let catalog = state.core.catalog();
+    let is_patch = call.method == Method::PATCH;
     let is_partial = match catalog.app(id) {
         None if is_patch => return Err(Error::UnknownApp(id.clone()).into()),
         None if id.is_root() => return Err(Invalid::at("/id", "must not be empty").into()),
@@ -147,7 +150,9 @@ fn read_update(state: &State, call: &Call, id: &PathId, body: Value) -> Result<A
             let former = catalog
                 .app_version(id, version)
                 .ok_or_else(|| Error::UnknownVersion(id.clone(), version))?;
-            catalog.app(id).map_or(Ok(()), |current| former.validate_change(current))?;
+            if let Some(current) = catalog.app(id) {
+                former.validate_change(current)?;
+            }
             Ok(App::clone(&former))
         }
     }
@@ -163,7 +168,9 @@ fn location(state: &State, id: &PathId) -> String {
 
 /// Sends `api_post_event`, which makes load balancers read the app again.
 pub(super) fn announce(state: &mut State, call: &Call, id: &PathId) {
-    if let Some(app) = state.core.catalog().app(id).filter(|_| state.subscribers.want_events()) {
+    if state.subscribers.want_events()
+        && let Some(app) = state.core.catalog().app(id)
+    {
         if app.is_pod() {
             return pods::announce(state, call, id, "pod_updated_event");
         }

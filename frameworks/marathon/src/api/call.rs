@@ -48,7 +48,8 @@ impl Call {
         let wants_text = accepted.contains("text/plain")
             && !accepted.contains("json")
             && !accepted.contains("*/*");
-        let (method, uri) = (head.method.clone(), head.uri.clone());
+        let method = head.method.clone();
+        let uri = head.uri.clone();
         Self {
             caller,
             ip,
@@ -77,7 +78,9 @@ impl Call {
                 .charge(bytes.len() + values * VALUE_BYTES)
                 .map(|memory| (memory, Some(serde_json::from_slice(&bytes))))
         });
-        (self._memory, self.body) = parsing.await?;
+        let (memory, body) = parsing.await?;
+        self._memory = memory;
+        self.body = body;
         self.caller = self.caller.refreshed();
         Ok(())
     }
@@ -99,12 +102,10 @@ impl Call {
     /// Returns the app in the path. An app that the caller may not view is reported as missing.
     pub(super) fn visible_app<'a>(&self, state: &'a State) -> Result<&'a Arc<App>, ApiError> {
         let id = self.id()?;
-        Ok(state
-            .core
-            .catalog()
-            .app(&id)
-            .filter(|_| self.caller.may_view(&id))
-            .ok_or(Error::UnknownApp(id))?)
+        match state.core.catalog().app(&id) {
+            Some(app) if self.caller.may_view(&id) => Ok(app),
+            _ => Err(Error::UnknownApp(id).into()),
+        }
     }
 
     /// Returns the app in the path, if the caller may change it.
@@ -116,7 +117,8 @@ impl Call {
 
     /// Returns the visible apps in the path's group and its subgroups. A group is visible if any of these apps is.
     pub(super) fn visible_apps<'a>(&self, state: &'a State) -> Result<Vec<&'a Arc<App>>, ApiError> {
-        let (id, catalog) = (self.id()?, state.core.catalog());
+        let id = self.id()?;
+        let catalog = state.core.catalog();
         let apps = Vec::from_iter(catalog.apps(&id).filter(|app| self.caller.may_view(&app.id)));
         let is_visible = id.is_root() || !apps.is_empty() || self.caller.may_view_group(&id);
         if is_visible && catalog.group(&id).is_some() {

@@ -21,7 +21,7 @@ struct Managed<'a>(&'a State, &'a Caller);
 
 impl Stored for Managed<'_> {
     fn app(&self, id: &PathId) -> Option<&App> {
-        self.0.core.app(id).filter(|_| self.1.check_manage(id).is_ok())
+        if self.1.check_manage(id).is_ok() { self.0.core.app(id) } else { None }
     }
 
     fn enforces_role(&self, group: &PathId) -> Option<bool> {
@@ -38,8 +38,12 @@ pub(super) fn plan(state: &State, call: &Call, change: Change) -> Result<Plan, A
     let caller = &call.caller;
     // The plan omits unchanged apps, so a caller could otherwise test guesses about a foreign definition.
     if let Change::Define(definitions) = &change {
-        definitions.groups.iter().try_for_each(|group| caller.check_manage_group(&group.id))?;
-        definitions.apps.iter().try_for_each(|app| caller.check_manage(&app.id))?;
+        for group in &definitions.groups {
+            caller.check_manage_group(&group.id)?;
+        }
+        for app in &definitions.apps {
+            caller.check_manage(&app.id)?;
+        }
     }
     let plan = state.core.plan(state.now(), change)?;
     // The missing parents of a new app need no permission.
@@ -115,10 +119,9 @@ pub(super) fn start(
         let cancelled =
             plan.apps.keys().filter_map(|id| state.core.deployment_of(id)).map(Deployment::plan);
         let cancelled = BTreeMap::from_iter(cancelled.map(|plan| (plan.id, plan)));
-        cancelled
-            .values()
-            .flat_map(|plan| plan.apps.keys())
-            .try_for_each(|id| call.caller.check_manage(id))?;
+        for id in cancelled.values().flat_map(|plan| plan.apps.keys()) {
+            call.caller.check_manage(id)?;
+        }
     }
     let group = enclosing_group(&plan);
     let mut fields = json!({ "groupId": group, "version": plan.version });

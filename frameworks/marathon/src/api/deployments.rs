@@ -22,7 +22,9 @@ pub(super) fn cancel(state: &mut State, call: &mut Call) -> Reply {
         .ok_or_else(|| ApiError::UnknownDeployment(call.item().to_owned()))?
         .plan()
         .clone();
-    plan.apps.keys().try_for_each(|app| call.caller.check_manage(app))?;
+    for app in plan.apps.keys() {
+        call.caller.check_manage(app)?;
+    }
     if call.flag("force") {
         state.core.execute(state.now(), Command::Cancel(plan.id))?;
         return Ok(StatusCode::ACCEPTED.into_response());

@@ -9,7 +9,8 @@ use super::{Call, Permissions, Reply, response};
 use crate::leader::State;
 
 pub(super) fn list(state: &State, call: &Call) -> Reply {
-    let (caller, mut domains) = (&call.caller, state.core.domains());
+    let caller = &call.caller;
+    let mut domains = state.core.domains();
     if !caller.may_all(Action::ManageApps) {
         domains.retain(|domain| caller.may(Action::ViewRoles, Some(&domain.role)));
         for domain in &mut domains {
@@ -22,7 +23,8 @@ pub(super) fn list(state: &State, call: &Call) -> Reply {
 /// The role is a parameter, because the audit log has the URL but not the body.
 pub(super) fn assign(state: &mut State, call: &mut Call) -> Reply {
     call.caller.check_all(Action::ManageApps)?;
-    let (name, role) = (call.item().to_owned(), call.parameter("role").unwrap_or_default());
+    let name = call.item().to_owned();
+    let role = call.parameter("role").unwrap_or_default();
     state.core.execute(state.now(), Command::AssignDomain { name, role })?;
     let assigned = state.core.domains().into_iter().find(|domain| domain.name == call.item());
     Ok(response::json(&assigned))

@@ -12,12 +12,14 @@ use crate::leader::Handle;
 pub(super) async fn explain(leader: &Handle, call: Call) -> Reply {
     let may_name_frameworks = call.caller.may_all(Action::ViewFrameworks);
     let reading = leader.read(move |state| {
-        let (core, app) = (&state.core, call.visible_app(state)?);
+        let core = &state.core;
+        let app = call.visible_app(state)?;
         let explanation = core
             .explain(state.now(), &app.id, |other| call.caller.may_view(other))
             .ok_or(DispatchError::Internal)?;
         let asks_master = core.waits_for_offers(&app.id) && state.master.is_some();
-        let framework = core.framework_id().filter(|_| asks_master).map(ToString::to_string);
+        let framework =
+            if asks_master { core.framework_id().map(ToString::to_string) } else { None };
         Ok::<_, ApiError>((explanation, framework, app.role.clone()))
     });
     let (mut explanation, framework, role) = reading.await??;

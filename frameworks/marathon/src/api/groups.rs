@@ -55,7 +55,8 @@ fn tree(state: &State, call: &Call, apps: Vec<&Arc<App>>, version: Option<Timest
 }
 
 pub(super) fn create(state: &mut State, call: &mut Call) -> Reply {
-    let (base, body) = (call.id()?, call.take_body()?);
+    let base = call.id()?;
+    let body = call.take_body()?;
     let GroupUpdate::Define(definitions) =
         changes::parse(state, call, |parser| parser.group(&base, body))?
     else {
@@ -83,7 +84,8 @@ pub(super) fn update(state: &mut State, call: &mut Call) -> Reply {
 
 /// Changes only `enforceRole`.
 pub(super) fn patch(state: &mut State, call: &mut Call) -> Reply {
-    let (id, body) = (call.id()?, call.take_body()?);
+    let id = call.id()?;
+    let body = call.take_body()?;
     call.caller.check_manage_group(&id)?;
     state.core.catalog().group(&id).ok_or(Error::UnknownGroup(id))?;
     update_with(state, call, json!({ "enforceRole": body["enforceRole"] }))

@@ -11,7 +11,8 @@ use crate::leader::State;
 const API_VERSION: &str = "1.10.0";
 
 pub(super) fn info(state: &State, call: &Call) -> Reply {
-    let (node, flags) = (&state.node, &state.node.flags);
+    let node = &state.node;
+    let flags = &state.node.flags;
     let config = json!({
         "checkpoint": true,
         "default_network_name": flags.default_network_name,

@@ -22,7 +22,9 @@ pub(super) fn apply(state: &mut State, call: &mut Call) -> Reply {
     }
     let definitions = changes::parse(state, call, |parser| parser.apply(definition, mode))?;
     let ids = Vec::from_iter(definitions.apps.iter().map(|app| app.id.clone()));
-    ids.iter().try_for_each(|id| check_mode(state, call, id, mode))?;
+    for id in &ids {
+        check_mode(state, call, id, mode)?;
+    }
     let plan = changes::plan(state, call, Change::Define(definitions))?;
     deploy(state, call, plan, ids, force, dry_run)
 }
@@ -51,7 +53,9 @@ fn deploy(
     let is_empty = plan.apps.is_empty() && plan.groups.is_empty();
     if !dry_run && !is_empty {
         let plan = changes::start(state, call, plan, force)?;
-        plan.apps.keys().for_each(|id| apps::announce(state, call, id));
+        for id in plan.apps.keys() {
+            apps::announce(state, call, id);
+        }
         result.deployment_id = Some(plan.id.to_string());
     }
     Ok(response::json(&result))
@@ -133,7 +137,9 @@ pub(super) fn promote(state: &mut State, call: &mut Call) -> Reply {
         .ok_or_else(|| Error::NothingToPromote(id.clone()))?
         .plan()
         .clone();
-    plan.apps.keys().try_for_each(|app| call.caller.check_manage(app))?;
+    for app in plan.apps.keys() {
+        call.caller.check_manage(app)?;
+    }
     state.core.execute(state.now(), Command::Promote(id))?;
     Ok(response::json(&state.core.deployment_status(plan.id)))
 }

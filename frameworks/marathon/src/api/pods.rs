@@ -35,7 +35,8 @@ pub(super) fn versions(state: &State, call: &Call) -> Reply {
 }
 
 pub(super) fn version(state: &State, call: &Call) -> Reply {
-    let (id, version) = (&visible_pod(state, call)?.id, call.item().parse()?);
+    let id = &visible_pod(state, call)?.id;
+    let version = call.item().parse()?;
     let pod = state.core.catalog().app_version(id, version);
     Ok(response::json(&definition(
         call,
@@ -53,7 +54,8 @@ pub(super) fn create(state: &mut State, call: &mut Call) -> Reply {
 }
 
 pub(super) fn update(state: &mut State, call: &mut Call) -> Reply {
-    let (path, pod) = (call.id()?, read(state, call)?);
+    let path = call.id()?;
+    let pod = read(state, call)?;
     if pod.id != path {
         return Err(ApiError::DifferentIds { path, body: pod.id });
     }

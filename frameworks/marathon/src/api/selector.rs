@@ -48,7 +48,7 @@ impl FromStr for LabelSelector {
         while !rest.0.is_empty() {
             let may_follow =
                 conditions.is_empty() || conditions.len() < CONDITIONS_MAX && rest.skip(",");
-            let condition = may_follow.then(|| rest.condition()).flatten();
+            let condition = if may_follow { rest.condition() } else { None };
             conditions.push(condition.ok_or(SelectorError { offset: text.len() - rest.0.len() })?);
         }
         Ok(Self(conditions))
@@ -75,7 +75,10 @@ impl Cursor<'_> {
     }
 
     fn set(&mut self) -> Option<BTreeSet<String>> {
-        let mut values = self.skip("(").then(BTreeSet::new)?;
+        if !self.skip("(") {
+            return None;
+        }
+        let mut values = BTreeSet::new();
         while !self.skip(")") {
             if !values.is_empty() && !self.skip(",") {
                 return None;

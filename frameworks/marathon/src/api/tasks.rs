@@ -71,7 +71,9 @@ pub(super) fn kill_listed(state: &mut State, call: &mut Call) -> Reply {
             Invalid::at(format!("/ids({index})"), "must be the id of an app's task")
         })?;
         call.caller.check_manage(&id.app)?;
-        ids.extend(state.core.instance(&id).is_some().then_some(id));
+        if state.core.instance(&id).is_some() {
+            ids.insert(id);
+        }
     }
     kill(state, call, Vec::from_iter(ids), |tasks| json!({ "tasks": tasks }))
 }

@@ -58,7 +58,8 @@ impl State {
             default_network_name: flags.default_network_name.clone(),
             new_group_enforce_role: config.new_group_enforce_role,
         };
-        let (clock, seed) = (Clock::start(), uuid::Uuid::new_v4().as_u64_pair().into());
+        let clock = Clock::start();
+        let seed = uuid::Uuid::new_v4().as_u64_pair().into();
         let records = entries.into_iter().map(|entry| (entry.key, entry.value.into()));
         let core = Scheduler::restore(config, clock.now(), seed, records, is_from_backup)?;
         for error in core.unreadable_records() {

@@ -82,10 +82,11 @@ impl Subscribers {
         }
         let (queue, frames) = mpsc::unbounded_channel();
         let room = Arc::new(Semaphore::new(BACKLOG_BYTES));
-        let greeting = (topic == Topic::Endpoints).then(|| format!("{GREETING}\n\n"));
+        let greeting =
+            if topic == Topic::Endpoints { format!("{GREETING}\n\n") } else { String::new() };
         self.all.push(Subscriber { caller: caller.clone(), ip, topic, queue, room });
         let updates = snapshot.into_iter().map(|update| endpoints_frame(&update));
-        let snapshot = String::from_iter(greeting.into_iter().chain(updates));
+        let snapshot = greeting + &String::from_iter(updates);
         let frames = stream::unfold(frames, |mut frames| async move {
             match timeout(KEEP_ALIVE, frames.recv()).await {
                 Ok(next) => Some((next?.0, frames)),

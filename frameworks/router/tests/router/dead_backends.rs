@@ -115,7 +115,8 @@ async fn silent_backend_loses_its_get_but_keeps_its_post() {
 #[tokio::test]
 async fn overloaded_backend_can_still_answer_a_repeated_request() {
     let (router, address) = start(Limits::default()).await;
-    let (overloaded, other) = (mortal_backend(), new_backend(&router).await);
+    let overloaded = mortal_backend();
+    let other = new_backend(&router).await;
     router.set("web", [name(&overloaded), name(&other)]).unwrap();
     let mut client = Wire::open(address, GET).await;
     let mut original = next_request(&overloaded).await;

@@ -54,7 +54,8 @@ impl Wire {
 }
 
 async fn start(limits: Limits) -> (Router, SocketAddr) {
-    let (router, listener) = (Router::new(limits), TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let router = Router::new(limits);
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     tokio::spawn(router.serve(listener));
     (router, address)
@@ -152,7 +153,8 @@ async fn retries_post_with_its_body_after_refused_connection() {
 async fn retries_delivered_request_only_if_idempotent() {
     for (method, status) in [("GET", 204), ("POST", 502)] {
         let (router, address) = start(Limits::default()).await;
-        let (crashing, healthy) = (new_backend(&router).await, new_backend(&router).await);
+        let crashing = new_backend(&router).await;
+        let healthy = new_backend(&router).await;
         router.set("web", [name(&crashing), name(&healthy)]).unwrap();
         let (served, _receiver) = mpsc::channel(1);
         tokio::spawn(serve(healthy, served));
@@ -241,7 +243,8 @@ async fn one_address_cannot_take_all_connections() {
 async fn serve(backend: TcpListener, served: mpsc::Sender<()>) {
     let mut connections = JoinSet::new();
     loop {
-        let (mut wire, served) = (Wire::accept(&backend).await, served.clone());
+        let mut wire = Wire::accept(&backend).await;
+        let served = served.clone();
         connections.spawn(async move {
             while wire.head().await.is_some() {
                 let _ = served.try_send(());
@@ -269,7 +272,8 @@ async fn no_request_fails_during_rolling_update() {
     }
     let updates = async {
         for _ in 0..50 {
-            let (old, (served, mut requests)) = (name(&backend), mpsc::channel(1));
+            let old = name(&backend);
+            let (served, mut requests) = mpsc::channel(1);
             let process = tokio::spawn(serve(backend, served));
             requests.recv().await;
             backend = new_backend(&router).await;

@@ -101,8 +101,12 @@ fn start(is_initialized: bool, mode: Mode) -> Vec<Action> {
         actions.extend([Action::Reserve, Action::Hook(Hook::Init), Action::MarkInitialized]);
     }
     actions.extend([Action::Hook(Hook::BeforeStart), Action::Start]);
-    actions.extend((mode != Mode::Restart).then_some(Action::Hook(Hook::Join)));
+    if mode != Mode::Restart {
+        actions.push(Action::Hook(Hook::Join));
+    }
     actions.extend([Action::AwaitReady, Action::Hook(Hook::AfterStart)]);
-    actions.extend((mode == Mode::Replace).then_some(Action::DeleteRetiredVolumes));
+    if mode == Mode::Replace {
+        actions.push(Action::DeleteRetiredVolumes);
+    }
     actions
 }

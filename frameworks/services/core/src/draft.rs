@@ -90,7 +90,8 @@ impl Draft {
             }
             Command::Rollback => drafter.roll_back(&mut service)?,
             Command::AddNodes(new) => {
-                service.add_nodes(&new).and_then(|()| service.configure(&Values::new()))?
+                service.add_nodes(&new)?;
+                service.configure(&Values::new())?;
             }
             Command::Nodes { action, selection, force } => {
                 service.act_on_nodes(action, &selection, force)?
@@ -131,7 +132,8 @@ impl Drafter<'_> {
     /// Returns a service without a package, or the deleted service whose data was kept.
     fn blank(&mut self, name: &str) -> Result<Service, Error> {
         if let Some(mut service) = self.cx.services.get(name).cloned() {
-            return service.revive().map(|()| service);
+            service.revive()?;
+            return Ok(service);
         }
         if self.cx.unreadable.contains_key(name) || self.cx.unmanaged.has(name) {
             return Err(Error::Exists(name.to_owned()));
@@ -256,7 +258,7 @@ impl Drafter<'_> {
 
     fn check_uses(&self, definition: &Definition, depth: usize) -> Result<(), Error> {
         Error::check_limit("levels of services that use each other", depth, USES_DEPTH_MAX)?;
-        definition.uses().try_for_each(|(key, name)| {
+        for (key, name) in definition.uses() {
             let wanted = &definition.package.spec.parameters[key];
             let used = self.find(name).map(Service::definition).filter(|used| {
                 let spec = &used.package.spec;
@@ -264,14 +266,13 @@ impl Drafter<'_> {
                     && spec.name == wanted.package
                     && wanted.endpoints.iter().all(|key| spec.endpoints.contains_key(key))
             });
-            let unsuitable = || {
-                Error::Parameter(
-                    key.clone(),
-                    ValueError::Service(name.to_owned(), wanted.package.clone()),
-                )
+            let Some(used) = used else {
+                let error = ValueError::Service(name.to_owned(), wanted.package.clone());
+                return Err(Error::Parameter(key.clone(), error));
             };
-            self.check_uses(used.ok_or_else(unsuitable)?, depth + 1)
-        })
+            self.check_uses(used, depth + 1)?;
+        }
+        Ok(())
     }
 }
 

@@ -65,7 +65,8 @@ pub(crate) fn reservation(mut pod: Demand, sizes: &Sizes) -> Demand {
         .chain([&sizes.hook_mem_mb])
         .map(|mem_mb| (helper_cpus(sizes), *mem_mb));
     for (cpus, mem_mb) in helpers.chain([(sizes.cpus, sizes.mem_mb)]) {
-        (pod.cpus, pod.mem_mb) = (pod.cpus.saturating_add(cpus), pod.mem_mb.saturating_add(mem_mb));
+        pod.cpus = pod.cpus.saturating_add(cpus);
+        pod.mem_mb = pod.mem_mb.saturating_add(mem_mb);
     }
     pod
 }
@@ -115,7 +116,9 @@ pub(crate) fn servers(
         },
     });
     let group = Vec::from_iter([server].into_iter().chain(sidecars));
-    group.iter().try_for_each(|task| check_task(&task.info))?;
+    for task in &group {
+        check_task(&task.info)?;
+    }
     Ok(group)
 }
 

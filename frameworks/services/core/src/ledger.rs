@@ -79,7 +79,8 @@ impl Ledger {
 
     /// Checks the record of a new or changed service, unless that record does not grow.
     pub fn check_record(&self, service: &Service) -> Result<(), Error> {
-        let (old, new) = (self.by_service.get(service.name()), service.footprint());
+        let old = self.by_service.get(service.name());
+        let new = service.footprint();
         if old.is_some_and(|old| new.record_bytes <= old.record_bytes) {
             return Ok(());
         }
@@ -88,9 +89,12 @@ impl Ledger {
 
     /// Checks the amounts that a service and its new dependencies, which have the same top-level role, add to that role.
     pub fn check_shares(&self, service: &Service, dependencies: &[Service]) -> Result<(), Error> {
-        let (mut services, mut listed_bytes, mut stored_bytes) = (0, 0, 0);
+        let mut services = 0;
+        let mut listed_bytes = 0;
+        let mut stored_bytes = 0;
         for service in dependencies.iter().chain([service]) {
-            let (old, new) = (self.by_service.get(service.name()), service.footprint());
+            let old = self.by_service.get(service.name());
+            let new = service.footprint();
             if old.is_none() {
                 services += 1;
                 listed_bytes += role_bytes(&new.role);

@@ -310,7 +310,8 @@ impl Node {
     /// Gives up the volume for a replacement, but keeps its data.
     pub fn retire_volume(&mut self) {
         if !self.is_blank() && self.mode != Mode::Replace {
-            (self.mode, self.previous) = (Mode::Replace, self.volume.clone());
+            self.mode = Mode::Replace;
+            self.previous = self.volume.clone();
         }
         self.retired.extend(self.volume.take());
         self.volume = self.replacement.take();

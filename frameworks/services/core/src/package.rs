@@ -87,8 +87,8 @@ impl TryFrom<Files> for Package {
             .or_insert("".into());
         let templates = compile(&files)?;
         let json = serde_json::json!(files).to_string();
-        let (hash, stored_bytes) = (stable_hash(json.as_bytes()), json.len());
-        let package = Package { files, hash, stored_bytes, spec, types, templates };
+        let hash = stable_hash(json.as_bytes());
+        let package = Package { files, hash, stored_bytes: json.len(), spec, types, templates };
         if let Some(name) = redefined {
             return Err(package
                 .error(&["parameters", &name], "every package already has this parameter")
@@ -162,7 +162,8 @@ impl Package {
         sources: &Texts,
         scope: &Scope,
     ) -> Result<Texts, PackageError> {
-        let (mut output, mut texts) = (Output::default(), Texts::new());
+        let mut output = Output::default();
+        let mut texts = Texts::new();
         for (name, source) in sources {
             let text = self.render_value(source, scope, &mut output).map_err(|error| {
                 self.error(&[path, &[name.as_str()]].concat(), describe(&error))

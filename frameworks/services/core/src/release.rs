@@ -110,7 +110,7 @@ impl Releases {
             return self.previous;
         }
         let is_rolling_back = self.stable.is_some_and(|stable| self.equals_newest(stable));
-        self.undone.filter(|_| is_rolling_back && has_failed).or(self.stable)
+        if is_rolling_back && has_failed { self.undone.or(self.stable) } else { self.stable }
     }
 
     /// Begins a rollback to the release `number`. Only a failure of this rollback leads back to the rejected release.

@@ -240,7 +240,9 @@ impl Scheduler {
         let due = self
             .deadlines
             .extract_if(.., |_, deadline| self.is_subscribed && now.reached(*deadline));
-        Vec::from_iter(due).iter().for_each(|(name, _)| self.settle(name));
+        for (name, _) in Vec::from_iter(due) {
+            self.settle(&name);
+        }
         if self.services().any(Service::is_held) {
             self.watch.extend(now);
         }
@@ -251,13 +253,11 @@ impl Scheduler {
 
     /// Returns the next deadline in monotonic nanoseconds.
     pub fn poll_timeout(&self) -> Option<u64> {
-        self.deadlines
-            .values()
-            .copied()
-            .chain(self.watch.deadline())
-            .chain(self.cx.demands.poll_timeout())
-            .min()
-            .filter(|_| self.is_subscribed)
+        if !self.is_subscribed {
+            return None;
+        }
+        let deadlines = self.deadlines.values().copied();
+        deadlines.chain(self.watch.deadline()).chain(self.cx.demands.poll_timeout()).min()
     }
 
     /// Returns the next effect. The writes come first.
@@ -268,7 +268,9 @@ impl Scheduler {
             let new = self.cx.services.get(&name).map(ServiceRecords::of);
             let batch =
                 new.as_ref().unwrap_or(&ServiceRecords::default()).changes_since(&old, &name);
-            self.stored.extend(new.map(|new| (name, new)));
+            if let Some(new) = new {
+                self.stored.insert(name, new);
+            }
             if !batch.is_empty() {
                 return Some(Effect::Persist(batch));
             }
@@ -298,7 +300,9 @@ impl Scheduler {
         let result = change(&mut service, &mut self.cx);
         service.settle(&mut self.cx);
         self.deadlines.remove(&name);
-        self.deadlines.extend(self.cx.take_deadline().map(|deadline| (name.clone(), deadline)));
+        if let Some(deadline) = self.cx.take_deadline() {
+            self.deadlines.insert(name.clone(), deadline);
+        }
         self.changed.insert(name.clone());
         if service.is_gone() {
             self.cx.demands.remove(&name);
@@ -318,13 +322,14 @@ impl Scheduler {
 
     fn settle_where(&mut self, is_affected: impl Fn(&Service) -> bool) {
         let affected = self.services().filter(|service| is_affected(service));
-        Vec::from_iter(affected.map(|service| service.name().to_owned()))
-            .iter()
-            .for_each(|name| self.settle(name));
+        for name in Vec::from_iter(affected.map(|service| service.name().to_owned())) {
+            self.settle(&name);
+        }
     }
 
     fn subscribed(&mut self, id: FrameworkId, is_local: bool) {
-        (self.is_subscribed, self.is_local) = (true, is_local);
+        self.is_subscribed = true;
+        self.is_local = is_local;
         if self.framework_id() != Some(&id) {
             let first = self.cx.framework_ids.take().map_or(id.clone(), |[first, _]| first);
             let record = (FRAMEWORK_KEY.to_owned(), Some(encode(&[first.as_str(), id.as_str()])));
@@ -336,7 +341,9 @@ impl Scheduler {
         self.cx.conditions = AgentConditions::default();
         self.update_roles();
         self.cx.call(calls::reconcile(&[]));
-        self.cx.services.values_mut().for_each(Service::subscribed);
+        for service in self.cx.services.values_mut() {
+            service.subscribed();
+        }
         self.settle_where(|_| true);
     }
 
@@ -379,9 +386,10 @@ impl Scheduler {
                 return Some(true);
             }
             // The task can belong to another service with the same name, which the backup lacks.
-            let is_foreign =
-                cx.was_restored && service.definition().id.launch_serial(task).is_none();
-            (!is_foreign).then(|| service.unknown_task_updated(&status))
+            if cx.was_restored && service.definition().id.launch_serial(task).is_none() {
+                return None;
+            }
+            Some(service.unknown_task_updated(&status))
         });
         let is_wanted = is_wanted.flatten();
         // The master answers a kill in these states with the same state.

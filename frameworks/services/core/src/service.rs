@@ -289,7 +289,9 @@ impl Service {
         for name in
             Vec::from_iter(self.nodes.values().filter(is_unused).map(|node| node.name.clone()))
         {
-            self.doomed.extend(self.nodes.get_mut(&name).and_then(|node| node.replacement.take()));
+            if let Some(node) = self.nodes.get_mut(&name) {
+                self.doomed.extend(node.replacement.take());
+            }
         }
         self.doomed.retain(|volume| !volume.is_lost);
     }

@@ -47,18 +47,24 @@ impl Unmanaged {
     /// Describes the tasks that have the name of a recorded service, but the id of another service.
     pub fn namesake_reason(&self, name: &str) -> Option<String> {
         let count = self.tasks_of(name).count();
-        (count > 0).then(|| {
-            format!("{count} tasks belong to another service {name} that the masters' backup lacks; commands for this service leave them running")
-        })
+        if count == 0 {
+            return None;
+        }
+        Some(format!(
+            "{count} tasks belong to another service {name} that the masters' backup lacks; commands for this service leave them running"
+        ))
     }
 
     /// Describes a service that is newer than the masters' backup.
     pub fn status(&self, name: &str) -> Option<ServiceStatus> {
         let count = self.tasks_of(name).count();
+        if count == 0 {
+            return None;
+        }
         let reason = format!(
             "the masters' backup lacks this service; its {count} tasks run until `mezzo service delete {name}` kills them"
         );
-        (count > 0).then(|| ServiceStatus {
+        Some(ServiceStatus {
             problems: vec!["it is newer than the masters' backup".to_owned()],
             reasons: vec![reason],
             ..ServiceStatus::empty(name, UNKNOWN_ROLE.to_owned(), ServiceState::Degraded)

@@ -16,7 +16,8 @@ pub(super) async fn answer(leader: &Handle<State>, caller: Caller, name: String)
     let reading = leader.read(move |state| {
         let core = &state.core;
         let asks_master = core.is_subscribed() && core.waits_for_offers(&name);
-        let framework = core.framework_id().filter(|_| asks_master).map(ToString::to_string);
+        let framework =
+            if asks_master { core.framework_id().map(ToString::to_string) } else { None };
         let status = visible_status(state, &caller, &name).ok_or(Error::UnknownService(name))?;
         Ok::<_, ApiError>((status, framework))
     });

@@ -46,7 +46,8 @@ pub(super) fn answer(state: &State, caller: &Caller, uri: &Uri) -> Reply {
             json(&status(name).ok_or_else(|| Error::UnknownService(name.to_owned()))?)
         }
         ["v1", "services", name, "endpoints"] => {
-            let (service, with_secrets) = (visible(name)?, flag(uri, "secrets")?);
+            let service = visible(name)?;
+            let with_secrets = flag(uri, "secrets")?;
             if with_secrets {
                 let permission = check(caller, Action::ViewServiceSecrets, service);
                 AuditGuard::new(caller, format!("GET {uri}")).log_outcome(&permission);
@@ -69,7 +70,8 @@ pub(super) fn visible_status(state: &State, caller: &Caller, name: &str) -> Opti
 fn changes(state: &State) -> Response {
     let frames = stream::unfold(state.rounds.subscribe(), |mut rounds| async move {
         let frame = match timeout(KEEP_ALIVE, rounds.changed()).await {
-            Ok(change) => change.map(|()| "data: {}\n\n").ok()?,
+            Ok(Ok(())) => "data: {}\n\n",
+            Ok(Err(_)) => return None,
             Err(_) => "\n",
         };
         Some((Ok::<_, Infallible>(frame), rounds))

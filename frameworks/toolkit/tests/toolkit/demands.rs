@@ -127,7 +127,9 @@ fn sends_list_only_if_master_lacks_it() {
 #[test]
 fn demands_beyond_limit_take_turns() {
     let mut demands = StatedDemands::default();
-    (1..=40).for_each(|waiter| set(&mut demands, waiter, waiter));
+    for waiter in 1..=40 {
+        set(&mut demands, waiter, waiter);
+    }
     assert_eq!(poll(&mut demands, START), Some((1..=32).collect()));
     for turn in 1..=9 {
         let later = START.advanced(Duration::from_nanos(demands.poll_timeout().unwrap()));

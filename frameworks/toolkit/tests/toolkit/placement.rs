@@ -32,7 +32,9 @@ fn spreads_seven_instances_within_constraints() {
         ("@zone:UNIQUE", ""),
         ("rack:IS:r1 @hostname:UNIQUE", "ab"),
     ] {
-        let (mut pools, mut placement, demand) = (cluster(), placement(constraints), cpus(1));
+        let mut pools = cluster();
+        let mut placement = placement(constraints);
+        let demand = cpus(1);
         let placed = placement.spread(&mut pools, &demand, 7, |_, _| ()).take(7);
         let hosts = String::from_iter(placed.map(|(index, _)| &"abcde"[index..=index]));
         assert_eq!(hosts, expected, "{constraints}");
@@ -41,7 +43,8 @@ fn spreads_seven_instances_within_constraints() {
 
 #[test]
 fn group_by_keeps_share_of_group_without_offers() {
-    let (mut pools, mut placement) = (cluster(), placement("rack:GROUP_BY:2"));
+    let mut pools = cluster();
+    let mut placement = placement("rack:GROUP_BY:2");
     assert_eq!(placement.spread(&mut pools[..2], &cpus(1), 5, |_, _| ()).count(), 3);
     let agent = pools[0].agent();
     let expected = ["constraint rack:GROUP_BY:2 is not met (r1 has 3 instances)"];

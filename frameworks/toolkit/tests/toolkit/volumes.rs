@@ -94,7 +94,8 @@ fn reserves_growth_beside_running_task_and_applies_it_after_the_task() {
         ["no disk for the volume data (needs 31 MiB, offered 30 MiB)"]
     );
 
-    let ((extra, larger), mut second) = (extra(90), pool(&free));
+    let (extra, larger) = extra(90);
+    let mut second = pool(&free);
     assert_eq!(second.reserve_more(&extra, &owner("a")), Ok(false));
     let free = apply(free, &second.into_operations());
     assert_eq!(pool(&free).reserve_more(&extra, &owner("a")), Ok(true));

@@ -48,7 +48,8 @@ impl Claims {
         &self,
         range: &RangeInclusive<u16>,
     ) -> impl Iterator<Item = u16> + use<> {
-        let (first, last) = (*range.start(), *range.end());
+        let first = *range.start();
+        let last = *range.end();
         let highest = self.ports.range(..(last, PathId::root())).next_back();
         let start = highest.map_or(0, |(port, _)| port + 1).max(first.midpoint(last));
         (start..=last).chain(first..start)

@@ -113,7 +113,7 @@ impl Domains {
     /// Returns the innermost assigned domain that contains `host`, unless `role` may use that domain.
     pub fn foreign_domain<'a>(&self, host: &'a str, role: &str) -> Option<&'a str> {
         let domain = enclosing(host).find(|domain| self.roles.contains_key(*domain))?;
-        (!is_same_or_subrole(role, &self.roles[domain])).then_some(domain)
+        if is_same_or_subrole(role, &self.roles[domain]) { None } else { Some(domain) }
     }
 
     /// Checks that an app of `role` may add a route for `host`.

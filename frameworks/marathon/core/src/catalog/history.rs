@@ -9,7 +9,7 @@ use crate::store::encode;
 
 /// Size of an app's versions above which the oldest are dropped. It keeps an app within 50 KiB of memory.
 const BYTES_MAX: usize = 32 << 10;
-/// Number of versions that are kept whatever their size, so that large apps can be rolled back too.
+/// Number of versions that are kept regardless of their size, so that large apps can be rolled back too.
 const VERSIONS_MIN: usize = 5;
 
 /// Definitions by version, as JSON, which is several times smaller than an [`App`]. `None` marks a removal of the app.
@@ -29,7 +29,7 @@ impl History {
 
     /// Returns the versions since the app was last created, newest first.
     pub fn versions(&self) -> impl Iterator<Item = Timestamp> {
-        self.0.iter().rev().map_while(|(version, json)| json.as_ref().map(|_| *version))
+        self.0.iter().rev().take_while(|(_, json)| json.is_some()).map(|(version, _)| *version)
     }
 
     /// Returns the times of all changes and removals, oldest first.

@@ -66,7 +66,8 @@ impl Usage {
 
     /// Checks the roles that no app has yet.
     pub fn check_roles(&self, plan: &Plan) -> Result<(), Error> {
-        let (mut added, mut bytes) = (BTreeSet::new(), self.role_bytes);
+        let mut added = BTreeSet::new();
+        let mut bytes = self.role_bytes;
         for app in plan.apps.values().flat_map(|transition| &transition.new) {
             if self.roles.usage(&app.role) > 0 || !added.insert(&app.role) {
                 continue;

@@ -87,7 +87,8 @@ impl Task {
         let before = container.task.state;
         container.task.apply(status, time);
         if container.task.state != before {
-            (container.since, container.message) = (time, message_of(status));
+            container.since = time;
+            container.message = message_of(status);
         }
         if !container.task.addresses.is_empty() {
             self.addresses.clone_from(&container.task.addresses);

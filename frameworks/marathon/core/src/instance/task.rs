@@ -93,7 +93,9 @@ impl Task {
         if progress(state) < progress(self.state) {
             return;
         }
-        (self.state, self.unreachable_since, self.inactive) = (state, None, false);
+        self.state = state;
+        self.unreachable_since = None;
+        self.inactive = false;
         if state == TaskState::TaskRunning {
             self.started_at.get_or_insert(time);
             self.ready |= status.ready();
@@ -113,10 +115,10 @@ impl Task {
 impl Health {
     fn apply(&mut self, status: &TaskStatus, time: Timestamp) {
         let is_probe = status.reason() == Reason::TaskHealthCheckStatusUpdated;
-        let Some(healthy) = status.healthy.filter(|_| is_probe || status.healthy != self.healthy)
-        else {
+        let Some(healthy) = status.healthy else { return };
+        if !is_probe && status.healthy == self.healthy {
             return;
-        };
+        }
         self.healthy = Some(healthy);
         if healthy {
             self.consecutive_failures = 0;

@@ -105,9 +105,9 @@ impl<'a> Draft<'a> {
             }
             if group.replaces_groups {
                 let children = catalog.groups(&group.id).map(|child| &child.id).filter(is_child);
-                children
-                    .filter(|id| !named.contains(id))
-                    .try_for_each(|id| self.remove_group(id))?;
+                for id in children.filter(|id| !named.contains(id)) {
+                    self.remove_group(id)?;
+                }
             }
         }
         for group in definitions.groups {
@@ -118,7 +118,9 @@ impl<'a> Draft<'a> {
             };
             self.put_group(group.id, settings);
         }
-        definitions.apps.into_iter().for_each(|app| self.put(app));
+        for app in definitions.apps {
+            self.put(app);
+        }
         Ok(())
     }
 
@@ -203,7 +205,8 @@ impl<'a> Draft<'a> {
         let depths = order::depths(&self)?;
         let mut plan = Plan { version: self.version, ..Plan::default() };
         for (id, new) in std::mem::take(&mut self.apps) {
-            let (old, stable) = (self.catalog.app(&id).cloned(), stable(&id));
+            let old = self.catalog.app(&id).cloned();
+            let stable = stable(&id);
             let new = new.map(|new| Arc::new(self.stamp(new, old.as_deref(), stable.as_deref())));
             let is_unchanged = old.as_ref().zip(new.as_ref()).is_some_and(|(old, new)| {
                 old.config_version() == new.config_version() && old.same_definition(new)
@@ -228,7 +231,7 @@ impl<'a> Draft<'a> {
         // The rollback of a restart returns to the stable instances, although `old` has the same configuration.
         let order = if self.restores.contains_key(&app.id) { [stable, old] } else { [old, stable] };
         let known = order.into_iter().flatten().find(|known| !app.needs_restart(known));
-        let kept = known.filter(|_| !self.restarts.contains(&app.id));
+        let kept = if self.restarts.contains(&app.id) { None } else { known };
         let version_info = Some(VersionInfo {
             last_scaling_at: self.version,
             last_config_change_at: kept.map_or(self.version, App::config_version),

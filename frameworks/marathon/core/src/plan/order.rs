@@ -48,7 +48,8 @@ pub(super) fn steps(
     apps: &BTreeMap<PathId, Transition>,
     depths: &BTreeMap<PathId, usize>,
 ) -> Vec<Vec<Action>> {
-    let (mut stops, mut starts) = (Vec::new(), Vec::new());
+    let mut stops = Vec::new();
+    let mut starts = Vec::new();
     let mut layers: BTreeMap<usize, Vec<Action>> = BTreeMap::new();
     for (id, transition) in apps {
         let action = |kind| Action { kind, app: id.clone() };

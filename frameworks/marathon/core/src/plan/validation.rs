@@ -23,7 +23,8 @@ pub(super) fn assign_service_ports(
         let field = ports_field(app);
         for (index, port) in app.service_ports_mut().enumerate().filter(|(_, port)| **port == 0) {
             *port = free.next().ok_or_else(|| {
-                let (first, last) = (range.start(), range.end());
+                let first = range.start();
+                let last = range.end();
                 let message = format!(
                     "all service ports from {first} to {last} are in use; name another port"
                 );
@@ -42,7 +43,9 @@ pub(super) fn check(draft: &Draft) -> Result<(), Invalid> {
     }
     // The parser has not seen the definitions that a rollback brings back.
     for app in draft.apps.values().flatten() {
-        draft.catalog.app(&app.id).map_or(Ok(()), |old| app.validate_change(old))?;
+        if let Some(old) = draft.catalog.app(&app.id) {
+            app.validate_change(old)?;
+        }
     }
     check_service_ports(draft)?;
     check_dns_names(draft)?;
@@ -52,10 +55,8 @@ pub(super) fn check(draft: &Draft) -> Result<(), Invalid> {
 /// Apps with `requirePorts` are exempt: their ports are host ports, which apps on different agents can share.
 fn check_service_ports(draft: &Draft) -> Result<(), Invalid> {
     let mut claimed = BTreeMap::new();
-    for app in draft.apps.values().flatten().filter(|app| !app.require_ports) {
-        for (index, port) in
-            app.ports().map(|port| port.service_port).filter(|_| !app.is_pod()).enumerate()
-        {
+    for app in draft.apps.values().flatten().filter(|app| !app.require_ports && !app.is_pod()) {
+        for (index, port) in app.ports().map(|port| port.service_port).enumerate() {
             let is_stored = draft.catalog.claims().apps_with_port(port).any(|holder| {
                 !draft.apps.contains_key(holder)
                     && draft.app(holder).is_some_and(|app| !app.require_ports)

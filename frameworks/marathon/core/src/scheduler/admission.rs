@@ -42,7 +42,8 @@ impl Scheduler {
         }
         let mut only_shrinks = growths.is_empty();
         for (id, Transition { old, new, .. }) in &plan.apps {
-            let (old, Some(new)) = (old.as_deref(), new.as_deref()) else { continue };
+            let Some(new) = new.as_deref() else { continue };
+            let old = old.as_deref();
             let added = new.instances.saturating_sub(old.map_or(0, |old| old.instances)) as usize;
             // An app has records for its version, its workload and each instance.
             *growths.entry(tenant::of_app(id)).or_default() +=
@@ -50,7 +51,8 @@ impl Scheduler {
             only_shrinks &= old.is_some_and(|old| is_smaller(new, old));
         }
         let is_remedy = only_shrinks || plan.apps.values().any(|app| app.restores.is_some());
-        let (shares, total) = (self.cx.store.shares(), growths.values().sum());
+        let shares = self.cx.store.shares();
+        let total = growths.values().sum();
         for (group, growth) in growths {
             let outcome = match is_remedy {
                 true => self.cx.check_ceilings(&group, growth, total),

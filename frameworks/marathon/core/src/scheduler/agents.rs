@@ -81,8 +81,12 @@ impl Scheduler {
 
     /// Moves instances off a draining agent. As in Marathon, a maintenance schedule moves nothing.
     pub(super) fn start_drain(&mut self, offer: &v1::InverseOffer) {
-        let Some(agent) = offer.agent_id.as_ref().filter(|_| offer.draining()) else { return };
-        let (agent, inverse_offer) = (AgentId::from(agent), OfferId::from(&offer.id));
+        if !offer.draining() {
+            return;
+        }
+        let Some(agent) = &offer.agent_id else { return };
+        let agent = AgentId::from(agent);
+        let inverse_offer = OfferId::from(&offer.id);
         let mut moving = BTreeSet::new();
         self.for_instances_on(&agent, |workload, id, cx| {
             if workload.evacuate(id, cx) {

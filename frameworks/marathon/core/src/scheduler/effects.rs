@@ -38,7 +38,8 @@ impl Scheduler {
     }
 
     fn effects_on_volumes(&self, old: Option<&App>, app: &App) -> Vec<String> {
-        let (id, mut effects) = (&app.id, Vec::new());
+        let id = &app.id;
+        let mut effects = Vec::new();
         let added = app.instances.saturating_sub(old.map_or(0, |old| old.instances));
         for kept in self.cx.kept.fitting(app).into_iter().take(added as usize) {
             effects.push(format!("{id} gets its kept volumes on {} back", kept.agent.hostname));

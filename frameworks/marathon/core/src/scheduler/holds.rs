@@ -107,7 +107,9 @@ impl Scheduler {
         for app in self.catalog.apps(&PathId::root()) {
             cx.holds.set_from_backup(&app.id, true, &mut cx.store);
         }
-        self.workloads.iter_mut().for_each(|workload| workload.distrust(cx));
+        for workload in self.workloads.iter_mut() {
+            workload.distrust(cx);
+        }
     }
 
     /// Holds the apps that lack a record. Fails only if the framework's id is unreadable, because all apps depend on it.

@@ -79,8 +79,10 @@ impl Scheduler {
 
         let mut strays: BTreeMap<InstanceId, Listing> = BTreeMap::new();
         for task in state.get_tasks.unwrap_or_default().tasks {
-            let id = InstanceId::parse(&task.task_id.value);
-            let Some(id) = id.filter(|_| framework == *task.framework_id.value) else { continue };
+            if framework != *task.framework_id.value {
+                continue;
+            }
+            let Some(id) = InstanceId::parse(&task.task_id.value) else { continue };
             let is_stray = self.is_stray(&id, &TaskId::from(&task.task_id));
             let is_awaited = self.workloads.instance(&id).is_some_and(|stored| !stored.confirmed);
             if is_stray || is_awaited {
@@ -125,7 +127,8 @@ impl Scheduler {
 
     /// Keeps the volumes of unknown instances, so that their apps do not start on empty volumes.
     fn keep_unknown_volumes(&mut self, agent: &AgentProfile, resources: &[v1::Resource]) {
-        let (Some([framework, _]), cx) = (&self.framework_ids, &mut self.cx) else { return };
+        let Some([framework, _]) = &self.framework_ids else { return };
+        let cx = &mut self.cx;
         let mut found: BTreeMap<InstanceId, Kept> = BTreeMap::new();
         for resource in resources.iter().flat_map(Resource::from_proto) {
             let Some((owner, disk)) = OwnedVolume::of(&resource, framework) else { continue };

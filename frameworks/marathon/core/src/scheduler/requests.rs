@@ -19,11 +19,14 @@ impl Scheduler {
     /// Validates a change and returns its effects, without changing anything.
     pub fn plan(&self, now: Now, change: Change) -> Result<Plan, Error> {
         let mut draft = Draft::new(&self.catalog, &self.cx.config, now.into());
-        let (mut reverts, mut victims) = (None, Vec::new());
+        let mut reverts = None;
+        let mut victims = Vec::new();
         let destroys_volumes = matches!(change, Change::RemoveApp(_) | Change::RemoveGroup(_));
         match change {
             Change::Define(definitions) => {
-                definitions.apps.iter().try_for_each(|app| self.check_volume_sizes(app))?;
+                for app in &definitions.apps {
+                    self.check_volume_sizes(app)?;
+                }
                 draft.define(definitions)?;
             }
             Change::RemoveApp(id) => draft.remove_app(&id)?,
@@ -67,7 +70,9 @@ impl Scheduler {
             "a forced change replaced it"
         };
         if plan.destroys_volumes {
-            plan.apps.keys().for_each(|id| self.kill_strays(id));
+            for id in plan.apps.keys() {
+                self.kill_strays(id);
+            }
         }
         let plan = self.start(plan, reason);
         self.settle();
@@ -83,7 +88,9 @@ impl Scheduler {
             Command::Discard(id) => self.discard(&id)?,
             Command::DeleteKeptVolumes(id) => self.delete_kept_volumes(&id)?,
             Command::Kill { instances, wipe } => {
-                instances.iter().try_for_each(|id| self.existing_instance(id).map(drop))?;
+                for id in &instances {
+                    self.existing_instance(id)?;
+                }
                 for id in instances {
                     self.workloads
                         .change(&id.app, |workload| workload.kill(&id, wipe, &mut self.cx));
@@ -120,9 +127,11 @@ impl Scheduler {
         draft: &mut Draft,
         ids: Vec<InstanceId>,
     ) -> Result<Vec<InstanceId>, Error> {
-        let (mut slots, mut victims) = (BTreeSet::new(), Vec::new());
+        let mut slots = BTreeSet::new();
+        let mut victims = Vec::new();
         for id in ids {
-            let (instance, app) = (self.existing_instance(&id)?, draft.existing_app(&id.app)?);
+            let instance = self.existing_instance(&id)?;
+            let app = draft.existing_app(&id.app)?;
             if app.mezzo.job.is_some() || app.mezzo.instances.is_some() {
                 let message =
                     format!("'{}' has no fixed number of instances; kill without scale", app.id);
@@ -159,7 +168,9 @@ impl Scheduler {
             let running = workloads.get(id).into_iter().flat_map(Workload::versions);
             running.chain(plan.apps[id].versions().into_iter().flatten()).collect()
         });
-        plan.apps.values().for_each(|transition| announce_health_checks(transition, cx));
+        for transition in plan.apps.values() {
+            announce_health_checks(transition, cx);
+        }
         for id in &plan.victims {
             let Some(app) = catalog.app(&id.app) else { continue };
             let workload = workloads.get_or_create(app);
@@ -238,8 +249,11 @@ fn announce_health_checks(transition: &Transition, cx: &mut Context) {
     let [old, new] = [&transition.old, &transition.new]
         .map(|app| app.as_ref().filter(|app| !app.health_checks.is_empty()));
     if old.map(|app| app.config_version()) != new.map(|app| app.config_version()) {
-        let removed = old.map(|app| Event::HealthChecksRemoved(app.id.clone()));
-        let added = new.cloned().map(Event::HealthChecksAdded);
-        removed.into_iter().chain(added).for_each(|event| cx.emit(event));
+        if let Some(old) = old {
+            cx.emit(Event::HealthChecksRemoved(old.id.clone()));
+        }
+        if let Some(new) = new {
+            cx.emit(Event::HealthChecksAdded(new.clone()));
+        }
     }
 }

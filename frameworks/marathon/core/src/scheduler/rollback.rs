@@ -46,10 +46,8 @@ impl Scheduler {
 
     /// Pauses, rolls back or ends the deployment of an app that has exceeded `limit`.
     pub(super) fn fail_deployment_of(&mut self, id: &PathId, limit: &str) {
-        let (Some(deployment), Some(workload)) = (self.deployments.of(id), self.workloads.get(id))
-        else {
-            return;
-        };
+        let Some(deployment) = self.deployments.of(id) else { return };
+        let Some(workload) = self.workloads.get(id) else { return };
         if !deployment.pending().contains(id) {
             return;
         }
@@ -83,9 +81,8 @@ impl Scheduler {
         if !workload.is_release() || workload.instances().any(|instance| instance.is_foreign) {
             return Ok(None);
         }
-        let (Some(stable), Some(app)) = (workload.stable(), self.catalog.app(workload.id())) else {
-            return Ok(None);
-        };
+        let Some(stable) = workload.stable() else { return Ok(None) };
+        let Some(app) = self.catalog.app(workload.id()) else { return Ok(None) };
         let mut draft = Draft::new(&self.catalog, &self.cx.config, self.cx.time());
         draft.put_back(stable, app.instances);
         Ok(Some(Plan { reverts: Some(failed.plan().id), ..self.finish(draft)? }))
@@ -98,11 +95,10 @@ impl Scheduler {
         failed: &Deployment,
         leaves: impl Fn(&PathId) -> bool,
     ) {
-        let (plan, draft) = (
-            failed.remainder(|_| false),
-            Draft::new(&self.catalog, &self.cx.config, self.cx.time()),
-        );
-        let (mut missing, mut dependents) = (BTreeSet::new(), Vec::new());
+        let plan = failed.remainder(|_| false);
+        let draft = Draft::new(&self.catalog, &self.cx.config, self.cx.time());
+        let mut missing = BTreeSet::new();
+        let mut dependents = Vec::new();
         for Action { kind, app: id } in plan.steps.iter().flatten() {
             let Transition { old, new: Some(app), restores, .. } = &plan.apps[id] else { continue };
             if *kind != ActionKind::Restart && old.is_some() {

@@ -44,9 +44,10 @@ impl Scheduler {
     /// Refuses a request to shrink a volume. An earlier version may return, because it does not ask for that.
     pub(super) fn check_volume_sizes(&self, app: &App) -> Result<(), Invalid> {
         let is_earlier_version = app.version != Timestamp::default();
-        let Some(current) = self.catalog.app(&app.id).filter(|_| !is_earlier_version) else {
+        if is_earlier_version {
             return Ok(());
-        };
+        }
+        let Some(current) = self.catalog.app(&app.id) else { return Ok(()) };
         for (name, size_mb) in self.larger_volumes(app) {
             let size_in = |app: &App| {
                 app.persistent_volumes()

@@ -130,12 +130,17 @@ impl Workload {
     /// Describes the difference between the instances and the records, as the actions that an adoption takes.
     pub fn adoption_steps(&self) -> Vec<String> {
         if self.kind() == Kind::Job {
-            let stops_runs = self.desired() > 0 && self.instances.counts().tasks == 0;
-            let stop = stops_runs.then(|| "stop the active runs, which have no tasks".to_owned());
-            let schedule = self.next_run().map(|_| "continue the schedule".to_owned());
-            return stop.into_iter().chain(schedule).collect();
+            let mut steps = Vec::new();
+            if self.desired() > 0 && self.instances.counts().tasks == 0 {
+                steps.push("stop the active runs, which have no tasks".to_owned());
+            }
+            if self.next_run().is_some() {
+                steps.push("continue the schedule".to_owned());
+            }
+            return steps;
         }
-        let (running, desired) = (self.instances.counts().tasks, self.desired());
+        let running = self.instances.counts().tasks;
+        let desired = self.desired();
         let surplus = running.saturating_sub(desired);
         let outdated = self.instances.count(Mark::Stale).saturating_sub(surplus);
         let update = match self.record.pause {

@@ -116,7 +116,10 @@ impl Failures {
             self.never_healthy = self.never_healthy.saturating_add(1);
         }
         self.count = self.count.saturating_add(1);
-        let Some(policy) = app.mezzo.restart.filter(|_| !self.gave_up) else { return };
+        if self.gave_up {
+            return;
+        }
+        let Some(policy) = app.mezzo.restart else { return };
         self.recent
             .retain(|failed| policy.within.is_none_or(|within| time.since(*failed) < within.0));
         self.recent.push_back(time);

@@ -86,7 +86,8 @@ impl Workload {
     pub(super) fn room_phrase(&self, rejections: Option<&Rejections>) -> Option<String> {
         let key = self.instances.marked(Mark::NeedsRoom).next()?;
         let instance = self.instances.slot(key).iter().find(|instance| is_active(instance))?;
-        let (index, host) = (instance.index, &instance.agent.hostname);
+        let index = instance.index;
+        let host = &instance.agent.hostname;
         let mut rejections = rejections.into_iter().flat_map(Rejections::iter);
         let reason = match rejections.find(|(agent, _)| **agent == instance.agent.id) {
             Some((_, rejection)) => {

@@ -139,7 +139,8 @@ impl Instances {
         status: &TaskStatus,
         cx: &mut Context,
     ) -> Option<Instance> {
-        let (old, time) = (self.get(id)?.task.clone(), cx.time());
+        let old = self.get(id)?.task.clone();
+        let time = cx.time();
         let condition = cx.conditions.get(&self.get(id)?.agent.id);
         let instance = self.edit(id, cx, |instance| {
             instance.apply(status, time);
@@ -170,9 +171,14 @@ impl Instances {
                 .task
                 .live_containers()
                 .filter(|live| live.task.state == TaskState::TaskRunning);
-            running.for_each(|container| cx.kills.request(instance.container_id(container)));
+            for container in running {
+                cx.kills.request(instance.container_id(container));
+            }
         }
-        let ended = instance.is_idle().then(|| instance.clone())?;
+        if !instance.is_idle() {
+            return None;
+        }
+        let ended = instance.clone();
         let is_agent_leaving = status.reason() == Reason::AgentDraining || condition.shutting_down;
         self.dispose(&ended, is_agent_leaving || is_agent_lost(status.state()), cx);
         Some(ended)

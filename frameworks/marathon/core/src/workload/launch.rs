@@ -60,7 +60,10 @@ impl Workload {
         let has_lost_tasks = self.kind() == Kind::Job && self.instances.count(Mark::Lost) > 0;
         let wants_offers =
             count > 0 || watches_agents || has_lost_tasks || self.misfits().next().is_some();
-        (wants_offers && app.check_expansion().is_ok()).then(|| Need {
+        if !wants_offers || app.check_expansion().is_err() {
+            return None;
+        }
+        Some(Need {
             app: app.clone(),
             count,
             tasks: self.instances.counts().tasks,
@@ -79,11 +82,15 @@ impl Workload {
         statistics: &mut OfferStatistics,
         cx: &mut Context,
     ) {
-        let (app, is_per_agent) = (&need.app, self.kind() == Kind::PerAgent);
-        let vacant = self.instances.marked(Mark::Vacant).take_while(|_| is_per_agent);
-        let idle = vacant.filter_map(|key| self.idle_instance(key));
-        let idle_by_agent = idle.map(|idle| (idle.agent.id.clone(), idle.id.clone())).collect();
-        let mut attempt = Attempt { idle_by_agent, ..Attempt::new(app, enforce_role) };
+        let app = &need.app;
+        let is_per_agent = self.kind() == Kind::PerAgent;
+        let mut attempt = Attempt::new(app, enforce_role);
+        if is_per_agent {
+            let idle =
+                self.instances.marked(Mark::Vacant).filter_map(|key| self.idle_instance(key));
+            attempt.idle_by_agent =
+                idle.map(|idle| (idle.agent.id.clone(), idle.id.clone())).collect();
+        }
 
         let now = cx.now;
         let rank = |workload: &Workload, offer: &Offer| {
@@ -92,7 +99,8 @@ impl Workload {
         };
         let ranks = offers.iter().map(|offer| rank(self, offer));
         let mut candidates = BinaryHeap::from_iter(ranks.zip(0_usize..).map(Reverse));
-        let (mut launched, mut is_constrained) = (0, false);
+        let mut launched = 0;
+        let mut is_constrained = false;
         while (is_per_agent || launched < need.count)
             && let Some(Reverse((queued, index))) = candidates.pop()
         {
@@ -171,7 +179,8 @@ impl Workload {
         if let Some(problem) = restart_obstacle(&self.instances, instance, cx) {
             return Err(vec![problem]);
         }
-        let (id, demand) = (&instance.id, &attempt.demand);
+        let id = &instance.id;
+        let demand = &attempt.demand;
         let taken = match instance.is_resident() {
             true => offer.take_grown(demand, id, cx),
             false => offer.take(demand, id, cx).map(Some),
@@ -211,7 +220,8 @@ impl Workload {
         offer: &Offer,
         cx: &Context,
     ) -> Result<(), Vec<Mismatch>> {
-        let (app, capacity) = (attempt.app, self.capacity());
+        let app = attempt.app;
+        let capacity = self.capacity();
         if self.kind() == Kind::Resident && !self.needs_new_volumes() {
             return Err(vec![Mismatch::Reservation]);
         }

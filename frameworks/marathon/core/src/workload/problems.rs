@@ -21,7 +21,8 @@ pub(super) fn restart_obstacle(
     instance: &Instance,
     cx: &Context,
 ) -> Option<Mismatch> {
-    let (agent, target) = (&instance.agent.id, slots.target());
+    let agent = &instance.agent.id;
+    let target = slots.target();
     // An instance that leaves its agent does not count on that agent's room.
     if instance.is_resident() || instance.evacuating || cx.conditions.get(agent).problems.is_empty()
     {
@@ -43,7 +44,8 @@ impl Workload {
         let (instance, problem) = outdated.find_map(|instance| {
             Some((instance, restart_obstacle(&self.instances, instance, cx)?))
         })?;
-        let (index, host) = (instance.index, &instance.agent.hostname);
+        let index = instance.index;
+        let host = &instance.agent.hostname;
         let mut phrase = format!(
             "instance {index} keeps running, because it could not start again on {host}: {problem}"
         );

@@ -56,7 +56,8 @@ impl Workload {
         let Some(shortage) = self.quota.shortage.clone() else {
             return self.is_between_moves() && self.quota.drain.take().is_some();
         };
-        let (id, held) = (leaving.id.clone(), leaving.app.demand());
+        let id = leaving.id.clone();
+        let held = leaving.app.demand();
         let can_move = held.role == demand.role
             && Shortage::find(quotas, &demand.role, &needed, &held.quantities()).is_none();
         self.quota.drain = Some(LimitedDrain { shortage, can_move });

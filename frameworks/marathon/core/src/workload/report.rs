@@ -80,13 +80,15 @@ impl Workload {
     pub fn paused_state(&self) -> Option<(DeploymentState, Option<String>)> {
         match &self.record.pause {
             Some(Pause::Failure(reason)) => Some((DeploymentState::Paused, Some(reason.clone()))),
-            _ => self.awaits_promotion().then_some((DeploymentState::AwaitingPromotion, None)),
+            _ if self.awaits_promotion() => Some((DeploymentState::AwaitingPromotion, None)),
+            _ => None,
         }
     }
 
     /// Describes the limit that fails the app's deployment.
     pub(super) fn exceeded_limit(&self) -> Option<String> {
-        let (settings, failures) = (&self.app().mezzo, self.record.failures.count());
+        let settings = &self.app().mezzo;
+        let failures = self.record.failures.count();
         if matches!(self.record.pause, Some(Pause::Failure(_))) {
             return None;
         }
@@ -100,8 +102,10 @@ impl Workload {
         if self.gave_up() || (is_over_max && self.watch.is_some() && !self.is_proven()) {
             return Some(format!("{} failed", counted(failures, "new instance")));
         }
-        let deadline =
-            self.watch.as_ref().filter(|watch| watch.is_overdue).and(settings.progress_deadline)?;
+        if !self.watch.as_ref()?.is_overdue {
+            return None;
+        }
+        let deadline = settings.progress_deadline?;
         Some(format!("no further instance became ready within {} s", deadline.0.as_secs_f64()))
     }
 
@@ -125,10 +129,13 @@ impl Workload {
         let is_delayed = !self.delay(now).is_zero();
         // Once a drain has stopped an instance, other reasons can keep the replacement from starting.
         let has_all_tasks = self.instances.counts().tasks >= self.instances.count(Mark::Member);
-        if let Some(warning) = self.drain_warning().filter(|_| !is_delayed && has_all_tasks) {
+        if !is_delayed
+            && has_all_tasks
+            && let Some(warning) = self.drain_warning()
+        {
             return Some(warning);
         }
-        if let Some(limit) = self.quota_phrase().filter(|_| !is_delayed) {
+        if !is_delayed && let Some(limit) = self.quota_phrase() {
             return Some(format!("the next instance cannot start: {limit}"));
         }
         let Some(need) = self.need(now).filter(|need| need.count > 0 || self.expected() == 0)
@@ -154,7 +161,8 @@ impl Workload {
     /// Describes the instances in one sentence. An `obstacle` replaces their numbers, unless instances are unknown.
     pub fn summary(&self, now: Now, obstacle: Option<String>) -> String {
         let obstacle = obstacle.or_else(|| self.no_offers_phrase(now));
-        let (numbers, outlook) = (self.numbers_phrase(), self.outlook_suffix());
+        let numbers = self.numbers_phrase();
+        let outlook = self.outlook_suffix();
         match (self.silence_phrase(now), obstacle) {
             (None, None) => format!("{numbers}{outlook}"),
             (None, Some(obstacle)) => obstacle,
@@ -192,7 +200,10 @@ impl Workload {
     }
 
     fn failure_phrase(&self) -> Option<String> {
-        let failure = self.last_failure().filter(|_| self.record.failures.count() > 0)?;
+        if self.record.failures.count() == 0 {
+            return None;
+        }
+        let failure = self.last_failure()?;
         Some(format!("last failure on {}: {}", failure.host, failure.message))
     }
 
@@ -203,8 +214,8 @@ impl Workload {
         let of_all = |instances: &[&Instance]| {
             format!("{} of {}", instances.len(), counted(self.expected(), "instance"))
         };
-        let (unhealthy, unreachable) =
-            (in_state(InstanceState::Unhealthy), in_state(InstanceState::Unreachable));
+        let unhealthy = in_state(InstanceState::Unhealthy);
+        let unreachable = in_state(InstanceState::Unreachable);
         if let Some(first) = unhealthy.first()
             && let Some(cause) = &first.task.health.last_failure_cause
         {
@@ -234,11 +245,11 @@ impl Workload {
     }
 
     pub fn check_invariants(&self) -> Result<(), Violation> {
-        let rule = "the marks and counts must match the instances";
-        self.instances
-            .is_consistent()
-            .then_some(())
-            .ok_or_else(|| Violation { app: self.id().clone(), rule })
+        if !self.instances.is_consistent() {
+            let rule = "the marks and counts must match the instances";
+            return Err(Violation { app: self.id().clone(), rule });
+        }
+        Ok(())
     }
 }
 

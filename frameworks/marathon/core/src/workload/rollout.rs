@@ -36,7 +36,8 @@ impl Capacity {
         let mut max_tasks = (f64::from(desired) * (1.0 + strategy.maximum_over_capacity)) as u32;
         // As in Marathon, a strategy that leaves no room is widened by one instance.
         if target.is_pinned() {
-            (min_healthy, max_tasks) = (min_healthy.min(desired.saturating_sub(1)), u32::MAX);
+            min_healthy = min_healthy.min(desired.saturating_sub(1));
+            max_tasks = u32::MAX;
         } else {
             max_tasks = max_tasks.max(min_healthy.saturating_add(1));
         }
@@ -123,7 +124,8 @@ fn reclaim_kept_volumes(instances: &mut Instances, capacity: Capacity, cx: &mut 
         let Some(kept) = cx.kept.remove(&id, &mut cx.store) else { continue };
         let mut instance = kept.into_instance(&app);
         if instances.slot((None, instance.index)).iter().any(|other| other.goal == Goal::Running) {
-            (_, instance.index) = instances.free_slot();
+            let (_, index) = instances.free_slot();
+            instance.index = index;
         }
         instances.launch(instance, cx);
         cx.roles.revive(&app.role);

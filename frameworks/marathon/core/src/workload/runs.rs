@@ -68,8 +68,10 @@ impl Runs {
         instances: &mut Instances,
         cx: &mut Context,
     ) -> bool {
-        let is_due = self.due.is_some_and(|due| due <= cx.time());
-        let Some(schedule) = job.schedule.as_ref().filter(|_| is_due) else { return false };
+        if self.due.is_none_or(|due| due > cx.time()) {
+            return false;
+        }
+        let Some(schedule) = &job.schedule else { return false };
         self.due = schedule.next_after(cx.time());
         if schedule.overlap == Overlap::Replace {
             self.stop(instances, cx);
@@ -137,7 +139,8 @@ impl Runs {
     ) {
         for run in self.runs.iter_mut().filter(|run| run.state == RunState::Active) {
             let Some(state) = outcome(run) else { continue };
-            (run.state, run.ended_at) = (state, Some(cx.time()));
+            run.state = state;
+            run.ended_at = Some(cx.time());
             self.launched.remove(&run.number);
             for id in instances.ids(|instance| instance.run == Some(run.number)) {
                 instances.stop(&id, Goal::Decommissioned, cx);
@@ -149,6 +152,11 @@ impl Runs {
 }
 
 fn outcome(job: &Job, run: &Run) -> Option<RunState> {
-    let succeeded = (run.succeeded >= job.completions).then_some(RunState::Succeeded);
-    succeeded.or((run.failed > job.retries).then_some(RunState::Failed))
+    if run.succeeded >= job.completions {
+        Some(RunState::Succeeded)
+    } else if run.failed > job.retries {
+        Some(RunState::Failed)
+    } else {
+        None
+    }
 }

@@ -1,4 +1,4 @@
-//! The instances of an app by index. A change examines one slot, whatever the number of instances.
+//! The instances of an app by index. A change examines one slot, regardless of the number of instances.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -62,7 +62,9 @@ impl Slots {
             occupancy: Placement::new(limits),
             free_from: 0,
         };
-        instances.into_iter().for_each(|instance| slots.insert(instance));
+        for instance in instances {
+            slots.insert(instance);
+        }
         slots
     }
 

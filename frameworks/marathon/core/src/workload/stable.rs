@@ -38,7 +38,8 @@ impl Workload {
         if self.record.stable == Some(app.version) || !self.has_worked() {
             return;
         }
-        let (earlier, restores) = (&mut self.record.earlier, self.record.restores.take());
+        let earlier = &mut self.record.earlier;
+        let restores = self.record.restores.take();
         let old = self.stable.replace(app.clone()).filter(|old| !old.same_configuration(&app));
         match (old, restores) {
             (None, _) => {}

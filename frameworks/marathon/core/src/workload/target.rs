@@ -153,9 +153,14 @@ impl Target {
 
     pub fn marks(&self, slot: &[Instance]) -> Vec<Mark> {
         let has_goal = |goal| slot.iter().any(|instance| instance.goal == goal);
-        let mut marks = Vec::from_iter(has_goal(Goal::Kept).then_some(Mark::Keeping));
+        let mut marks = Vec::new();
+        if has_goal(Goal::Kept) {
+            marks.push(Mark::Keeping);
+        }
         if !has_goal(Goal::Running) {
-            marks.extend(has_goal(Goal::Stopped).then_some(Mark::Suspended));
+            if has_goal(Goal::Stopped) {
+                marks.push(Mark::Suspended);
+            }
             return marks;
         }
         let is_movable = self.kind == Kind::Movable;
@@ -172,22 +177,30 @@ impl Target {
         if needs_spare {
             marks.push(Mark::NeedsSpare);
         }
-        marks.extend(match active(slot).map(|instance| self.tier(instance)).max() {
-            // A singleton starts again only after its end is confirmed, whatever the reason for its stop.
-            None if is_movable && slot.iter().any(is_stopping) && self.app.is_singleton() => None,
-            None => (is_movable || slot.iter().any(Instance::is_idle)).then_some(Mark::Vacant),
-            Some(Tier::Evacuating | Tier::Outdated) if needs_spare => None,
-            Some(Tier::Evacuating) => Some(Mark::Leaving),
-            Some(Tier::Outdated) => is_movable.then_some(Mark::Outdated),
-            Some(Tier::Current) => Some(Mark::Current),
-        });
+        match active(slot).map(|instance| self.tier(instance)).max() {
+            // After any stop, a singleton starts again only when the end of its task is confirmed.
+            None if is_movable && slot.iter().any(is_stopping) && self.app.is_singleton() => {}
+            None if is_movable || slot.iter().any(Instance::is_idle) => marks.push(Mark::Vacant),
+            Some(Tier::Evacuating) if !needs_spare => marks.push(Mark::Leaving),
+            Some(Tier::Outdated) if is_movable && !needs_spare => marks.push(Mark::Outdated),
+            Some(Tier::Current) => marks.push(Mark::Current),
+            None | Some(Tier::Evacuating | Tier::Outdated) => {}
+        }
         for instance in active(slot) {
             let is_done =
                 self.tier(instance) == Tier::Current && instance.phase() == Phase::Available;
-            marks.extend(is_done.then_some(Mark::Done));
-            marks.extend((!self.is_current(instance)).then_some(Mark::Stale));
-            marks.extend((is_done && instance.has_surplus).then_some(Mark::Surplus));
-            marks.extend(self.missing_room(instance).map(|_| Mark::NeedsRoom));
+            if is_done {
+                marks.push(Mark::Done);
+            }
+            if !self.is_current(instance) {
+                marks.push(Mark::Stale);
+            }
+            if is_done && instance.has_surplus {
+                marks.push(Mark::Surplus);
+            }
+            if self.missing_room(instance).is_some() {
+                marks.push(Mark::NeedsRoom);
+            }
             marks.extend(self.reason_to_stop(instance, slot));
             if is_redundant(instance, slot) && self.counts_as_healthy(instance) {
                 marks.push(Mark::Doubled);

@@ -59,7 +59,7 @@ impl Workload {
             _ => {
                 // After failed health checks, the last status names only the signal.
                 let health = &instance.task.health;
-                let cause = health.last_failure_cause.clone().filter(|_| is_unhealthy);
+                let cause = if is_unhealthy { health.last_failure_cause.clone() } else { None };
                 self.task_ended(&instance, cause.unwrap_or(message), is_unhealthy, cx);
             }
         }
@@ -79,7 +79,9 @@ impl Workload {
             }
             Phase::Inactive => self.give_up(id, cx),
             Phase::Stopping => {
-                instance.task_ids().into_iter().for_each(|task| cx.kills.request(task))
+                for task in instance.task_ids() {
+                    cx.kills.request(task);
+                }
             }
             Phase::Staging if staged < cx.config.launch_timeout => {
                 ask_master(&instance, cx);
@@ -111,14 +113,16 @@ impl Workload {
         if instance.task.stopping || (is_held && instance.task.state != TaskFinished) {
             return;
         }
-        let (app, state) = (self.app().clone(), instance.task.state);
+        let app = self.app().clone();
+        let state = instance.task.state;
         let is_own_fault =
             is_unresponsive || matches!(state, TaskFailed | TaskFinished | TaskError);
         let succeeded = instance.run.is_some() && state == TaskFinished;
         if succeeded {
             self.instances.forget(&instance.id, cx);
         } else if state != TaskKilled || is_unresponsive || instance.run.is_some() {
-            let (target, failures) = (self.instances.target(), &mut self.record.failures);
+            let target = self.instances.target();
+            let failures = &mut self.record.failures;
             failures.set_last(instance, message, cx.time());
             // The failures of an old version must not delay the version that repairs it.
             let is_relaunched = target.is_current(instance) || target.fallback.is_some();
@@ -137,7 +141,8 @@ impl Workload {
             return;
         }
         // A launch that was lost on its way does not use up a retry.
-        if let (Some(job), Some(run)) = (&app.mezzo.job, instance.run)
+        if let Some(job) = &app.mezzo.job
+            && let Some(run) = instance.run
             && (is_own_fault || instance.task.started_at.is_some())
         {
             self.record.runs.record(job, run, succeeded, &mut self.instances, cx);

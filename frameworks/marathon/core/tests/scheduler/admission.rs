@@ -145,7 +145,8 @@ fn large_launches_are_spread_over_rounds() {
 #[test]
 fn scheduler_without_launches_only_removes() {
     let mut world = World::running(2, &[resident("/db", 1), resident("/bad", 1)]);
-    let (before, launches) = (world.ids("/db"), world.checker.launches());
+    let before = world.ids("/db");
+    let launches = world.checker.launches();
     world.config.no_launches = true;
     world.fail_over();
     world.put(&[json!({"id": "/db", "cmd": "v2"}), app("/web", 1, json!({}))]);

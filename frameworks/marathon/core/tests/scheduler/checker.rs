@@ -74,8 +74,10 @@ impl Checker {
             Input::AgentConditions(event) => {
                 for condition in &event.conditions {
                     self.conditions.insert(condition.agent_id.value.clone(), condition.clone());
-                    for task in self.launched.values().filter(|_| condition.suspicion.is_some()) {
-                        if task.status.agent_id.as_ref() == Some(&condition.agent_id) {
+                    for task in self.launched.values() {
+                        if condition.suspicion.is_some()
+                            && task.status.agent_id.as_ref() == Some(&condition.agent_id)
+                        {
                             self.suspected.insert(task.id.clone());
                         }
                     }

@@ -96,7 +96,8 @@ impl Cluster {
             let tasks = Vec::from_iter(self.live_tasks().filter(|task| task.agent == index));
             let total =
                 tasks.iter().fold(agent.free.clone(), |total, task| &total + &task.resources);
-            let (id, hostname) = (Some(agent.id.clone()), format!("host{index}"));
+            let id = Some(agent.id.clone());
+            let hostname = format!("host{index}");
             state.get_agents.get_or_insert_default().agents.push(get_agents::Agent {
                 agent_info: v1::AgentInfo { id, hostname, ..Default::default() },
                 total_resources: total.unallocated().to_proto(),
@@ -125,7 +126,9 @@ impl Cluster {
         self.demands.clear();
         for agent in 0..self.agents.len() {
             self.announce_condition(agent);
-            self.tasks_on(agent).iter().for_each(|id| self.forward(id));
+            for id in &self.tasks_on(agent) {
+                self.forward(id);
+            }
             if self.agents[agent].is_draining {
                 self.set_draining(agent, true);
             }
@@ -133,7 +136,8 @@ impl Cluster {
     }
 
     pub fn set_unreachable(&mut self, agent: usize, is_unreachable: bool) {
-        (self.agents[agent].is_unreachable, self.agents[agent].offer) = (is_unreachable, None);
+        self.agents[agent].is_unreachable = is_unreachable;
+        self.agents[agent].offer = None;
         self.agents[agent].suspicion = None;
         self.agents[agent].is_shutting_down = false;
         for id in self.tasks_on(agent) {
@@ -197,15 +201,17 @@ impl Cluster {
             self.events.push_back(Input::Update(task.status));
         }
         self.events.push_back(Input::AgentRemoved((&self.agents[agent].id).into()));
-        let (id, free) = (v1::AgentId { value: self.next_id() }, self.agents[agent].free.clone());
+        let id = v1::AgentId { value: self.next_id() };
+        let free = self.agents[agent].free.clone();
         self.agents[agent] = Agent { id, free, ..Agent::default() };
     }
 
     pub fn set_draining(&mut self, agent: usize, is_draining: bool) {
         let agent = &mut self.agents[agent];
-        (agent.is_draining, agent.offer) = (is_draining, None);
-        let (id, agent_id) =
-            (v1::OfferId { value: agent.id.value.clone() }, Some(agent.id.clone()));
+        agent.is_draining = is_draining;
+        agent.offer = None;
+        let id = v1::OfferId { value: agent.id.value.clone() };
+        let agent_id = Some(agent.id.clone());
         self.events.push_back(if is_draining {
             Input::InverseOffers(vec![v1::InverseOffer {
                 id,
@@ -229,7 +235,9 @@ impl Cluster {
             self.agents[task.agent].free += &task.resources;
             self.agents[task.agent].refused_until_ms = 0;
             if self.cpu_limit.is_some() {
-                self.agents.iter_mut().for_each(|agent| agent.refused_until_ms = 0);
+                for agent in &mut self.agents {
+                    agent.refused_until_ms = 0;
+                }
             }
         }
         if task.updates.len() == 1 {
@@ -270,7 +278,8 @@ impl Cluster {
                 resources += format!("cpus:{left}").parse::<Resources>().unwrap().allocate(ROLE);
             }
             let text = Some(v1::value::Text { value: format!("rack{}", index % 2) });
-            let (name, r#type) = ("rack".to_owned(), v1::value::Type::Text as i32);
+            let name = "rack".to_owned();
+            let r#type = v1::value::Type::Text as i32;
             offers.push(v1::Offer {
                 id: agent.offer.insert(v1::OfferId { value: self.serial.to_string() }).clone(),
                 agent_id: agent.id.clone(),
@@ -282,7 +291,9 @@ impl Cluster {
                 ..Default::default()
             });
         }
-        self.events.extend((!offers.is_empty()).then_some(Input::Offers(offers)));
+        if !offers.is_empty() {
+            self.events.push_back(Input::Offers(offers));
+        }
     }
 
     pub fn call(&mut self, call: Call) {
@@ -305,17 +316,25 @@ impl Cluster {
                 self.forward(&id);
             }
         } else if let Some(reconcile) = call.reconcile {
-            let all = self.tasks.values().take_while(|_| reconcile.tasks.is_empty());
-            let mut tasks = Vec::from_iter(all.map(|task| (task.status.task_id.clone(), None)));
-            tasks.extend(reconcile.tasks.into_iter().map(|task| (task.task_id, task.agent_id)));
-            tasks.into_iter().for_each(|(task, agent)| self.reconcile(&task, agent));
+            if reconcile.tasks.is_empty() {
+                for id in
+                    Vec::from_iter(self.tasks.values().map(|task| task.status.task_id.clone()))
+                {
+                    self.reconcile(&id, None);
+                }
+            }
+            for task in reconcile.tasks {
+                self.reconcile(&task.task_id, task.agent_id);
+            }
         } else if let Some(list) = call.demand {
             self.demands = list.demands;
         } else if call.decline_inverse_offers.is_some() {
             self.declined_drains += 1;
         } else {
             self.is_suppressed = call.suppress.is_some();
-            self.agents.iter_mut().for_each(|agent| agent.refused_until_ms = 0);
+            for agent in &mut self.agents {
+                agent.refused_until_ms = 0;
+            }
         }
     }
 

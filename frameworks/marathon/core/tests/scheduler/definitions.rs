@@ -177,7 +177,8 @@ fn full_store_replaces_instances_but_adds_none() {
     world.run(1.0);
     world.put(&[job(json!({"completions": 40, "parallelism": 40}), "v1")]);
     world.run(1.0);
-    let (tasks, before) = (world.ids("/job").len(), world.ids("/web"));
+    let tasks = world.ids("/job").len();
+    let before = world.ids("/web");
     world.cluster.add_agent();
     world.kill(&before[0], false).unwrap();
     world.run(5.0);

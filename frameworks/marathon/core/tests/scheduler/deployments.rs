@@ -187,7 +187,9 @@ fn failed_probe_during_a_stuck_update_stops_no_instance() {
     let before = world.ids("/web");
     world.put(&[json!({"id": "/web", "constraints": [["hostname", "LIKE", "none"]]})]);
     for is_healthy in [false, true] {
-        before.iter().for_each(|task| world.probe(task, is_healthy));
+        for task in &before {
+            world.probe(task, is_healthy);
+        }
         world.run(3.0);
     }
     assert_eq!((world.ids("/web"), world.checker.published["/web"].len()), (before, 3));
@@ -197,7 +199,9 @@ fn failed_probe_during_a_stuck_update_stops_no_instance() {
 fn update_replaces_instances_that_stay_unhealthy() {
     let strategy = json!({"minimumHealthCapacity": 1, "maximumOverCapacity": 0});
     let mut world = World::running(2, &[app("/web", 3, json!({"upgradeStrategy": strategy}))]);
-    world.ids("/web").iter().for_each(|task| world.probe(task, false));
+    for task in &world.ids("/web") {
+        world.probe(task, false);
+    }
     let plan = world.put(&command("v2"));
     world.run(5.0);
     assert_eq!((world.state(&plan), world.commands("/web").len()), (Succeeded, 3));

@@ -235,7 +235,9 @@ fn retries_avoid_an_agent_on_which_starts_fail() {
 #[test]
 fn failures_with_one_cause_delay_launches_once() {
     let mut world = World::running(2, &[app("/web", 45, json!({"cpus": 0.1}))]);
-    world.ids("/web").iter().for_each(|task| world.cluster.report(task, TaskState::TaskGone));
+    for task in &world.ids("/web") {
+        world.cluster.report(task, TaskState::TaskGone);
+    }
     world.run(1.5);
     assert_eq!(world.checker.published["/web"].len(), 45);
 }

@@ -58,7 +58,8 @@ fn rejects_new_dns_name_outside_its_group() {
 
 #[test]
 fn stored_app_keeps_a_dns_name_that_is_now_refused() {
-    let (mut world, long) = (World::new(1), "a".repeat(70));
+    let mut world = World::new(1);
+    let long = "a".repeat(70);
     world.put(&[app("/shop/short", 0, json!({}))]);
     let records = std::mem::take(&mut world.records).into_iter();
     world.records = records

@@ -138,12 +138,14 @@ fn unreadable_record_holds_only_its_app_until_it_is_readable_or_adopted() {
         for is_adopted in [false, true] {
             let canary = json!({"mezzo": {"canary": 1}});
             let mut world = World::running(2, &[resident("/db", 1), app("/web", 1, canary)]);
-            let (volumes, broken) = (world.volumes("/db"), "{\"newer\": true}".as_bytes());
+            let volumes = world.volumes("/db");
+            let broken = "{\"newer\": true}".as_bytes();
             world.put(&[json!({"id": "/db", "mem": 9000})]);
             world.run(5.0);
             let is_of_db = |key: &&String| key.contains("db") || table == "plan";
             let key = world.records.keys().filter(|key| key.starts_with(table)).find(is_of_db);
-            let (key, tasks) = (key.unwrap().clone(), world.ids("/db"));
+            let key = key.unwrap().clone();
+            let tasks = world.ids("/db");
             let original = world.records.insert(key.clone(), broken.to_vec()).unwrap();
 
             world.fail_over();

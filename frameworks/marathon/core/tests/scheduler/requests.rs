@@ -59,7 +59,8 @@ fn definitions(world: &World) -> Definitions {
 }
 
 fn check_rollback(world: &World, app: &App) {
-    let (name, command) = (app.id.as_str(), app.cmd.as_deref().unwrap());
+    let name = app.id.as_str();
+    let command = app.cmd.as_deref().unwrap();
     assert!(world.checker.has_worked(name, command), "rollback-works: {name} returns to {command}");
 }
 
@@ -98,7 +99,8 @@ fn request_for_app(world: &mut World, name: &PathId, other: &PathId) {
         let state = status.deployment.map(|deployment| deployment.state);
         Some((status.app, state.filter(|state| *state != DeploymentState::Running)))
     };
-    let (before, app) = (observe(world), world.scheduler.catalog().app(name).unwrap().clone());
+    let before = observe(world);
+    let app = world.scheduler.catalog().app(name).unwrap().clone();
     let Some(change) = random_change(world, &app) else { return };
     let is_rollback = matches!(change, Change::RollBackApp(_, None));
     let force = world.below(4) > 0;
@@ -123,7 +125,9 @@ fn request_for_app(world: &mut World, name: &PathId, other: &PathId) {
 
 /// Returns a change of `app`, or carries out a command.
 fn random_change(world: &mut World, app: &App) -> Option<Change> {
-    let (name, command, instances) = (app.id.clone(), random_command(world), world.below(5));
+    let name = app.id.clone();
+    let command = random_command(world);
+    let instances = world.below(5);
     let fields = match world.below(16) {
         0 if app.mezzo.job.is_some() => return execute(world, Command::StopRuns(name)),
         _ if app.mezzo.job.is_some() => return execute(world, Command::StartRun(name)),

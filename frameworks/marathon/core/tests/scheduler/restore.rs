@@ -172,7 +172,8 @@ fn user_chooses_between_two_databases_with_the_same_index() {
     let backup = world.records.clone();
     world.put(&[resident("/db", 1)]);
     world.run(5.0);
-    let (before, task) = (world.volumes("/db"), world.ids("/db").remove(0));
+    let before = world.volumes("/db");
+    let task = world.ids("/db").remove(0);
     world.cluster.set_unreachable(before[0].0, true);
     world.restore(&backup);
     world.checker.wiped.push("db.".to_owned());

@@ -154,7 +154,9 @@ fn crashes_of_existing_instances_do_not_fail_scaling() {
     let mut world = World::running(1, &[app("/web", 3, json!({"mezzo": {"maxFailures": 3}}))]);
     let tasks = world.ids("/web");
     let plan = world.put(&web(json!({"instances": 5})));
-    tasks.iter().for_each(|task| world.cluster.report(task, TaskState::TaskFailed));
+    for task in &tasks {
+        world.cluster.report(task, TaskState::TaskFailed);
+    }
     world.run(0.0);
     assert_eq!(world.state(&plan), Running);
     world.run(10.0);

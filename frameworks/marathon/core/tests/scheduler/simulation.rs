@@ -51,7 +51,8 @@ fn simulate(seed: u64) -> World {
     user.put(&mut world, &apps);
     let head_start = pick(&mut world, &[0.0, 3.0, 3.0]);
     world.run(head_start);
-    let (mut backup, backup_at) = (None, world.below(4 * ACTIONS));
+    let mut backup = None;
+    let backup_at = world.below(4 * ACTIONS);
     for action in 0..ACTIONS {
         if action == backup_at {
             backup = Some(world.records.clone());
@@ -102,7 +103,9 @@ fn check_restore(world: &mut World, backup: &Records) {
     let mut wiped =
         Vec::from_iter(world.scheduler.reservations(&id("/db")).map(|idle| idle.id.to_string()));
     wiped.retain(|instance| !resources.contains(instance));
-    wiped.iter().for_each(|instance| world.kill(instance, true).unwrap());
+    for instance in &wiped {
+        world.kill(instance, true).unwrap();
+    }
     heal(world);
     check_final_state(world);
 }
@@ -152,20 +155,22 @@ fn fault(world: &mut World) {
         4 | 5 => world.crash_after = Some(world.below(12)),
         6 => {
             world.calls.retain(|call| call.kill.is_none() && call.reconcile.is_none());
-            world
-                .calls
-                .iter_mut()
-                .flat_map(|call| &mut call.accept)
-                .for_each(|accept| accept.operations.clear());
+            for accept in world.calls.iter_mut().flat_map(|call| &mut call.accept) {
+                accept.operations.clear();
+            }
         }
-        7 => _ = random_task(world).map(|task| world.cluster.report(&task, TaskState::TaskFailed)),
+        7 => {
+            if let Some(task) = random_task(world) {
+                world.cluster.report(&task, TaskState::TaskFailed);
+            }
+        }
         8 => {
             let Some(task) = random_task(world) else { return };
             // An unhealthy task recovers at its next step.
             let sick = world.cluster.tasks.get_mut(&task).unwrap();
             if sick.next_step_ms.is_none() {
-                (sick.status.healthy, sick.next_step_ms) =
-                    (Some(false), Some(world.cluster.now_ms + 3000));
+                sick.status.healthy = Some(false);
+                sick.next_step_ms = Some(world.cluster.now_ms + 3000);
                 world.cluster.report(&task, TaskState::TaskRunning);
             }
         }
@@ -185,7 +190,7 @@ fn fault(world: &mut World) {
 
 pub fn random_task(world: &mut World) -> Option<String> {
     let tasks = Vec::from_iter(world.cluster.live_tasks().map(|task| task.id.clone()));
-    (!tasks.is_empty()).then(|| pick(world, &tasks))
+    if tasks.is_empty() { None } else { Some(pick(world, &tasks)) }
 }
 
 /// Ends the faults, and makes the deployments satisfiable: replaces broken commands and sizes, and promotes canaries.
@@ -228,8 +233,8 @@ fn check_final_state(world: &World) {
     let mut total = 0;
     for app in world.scheduler.catalog().apps(&id("/")) {
         let is_per_agent = app.mezzo.instances.is_some() && app.instances > 0;
-        let (name, count) =
-            (app.id.as_str(), if is_per_agent { AGENTS } else { app.instances as usize });
+        let name = app.id.as_str();
+        let count = if is_per_agent { AGENTS } else { app.instances as usize };
         let expected = vec![app.cmd.clone().unwrap(); count];
         assert_eq!(
             world.commands(name),

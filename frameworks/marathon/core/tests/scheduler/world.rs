@@ -98,7 +98,9 @@ impl World {
             config,
             random: IdSource::new([seed, 2]),
         };
-        (0..agents).for_each(|_| world.cluster.add_agent());
+        for _ in 0..agents {
+            world.cluster.add_agent();
+        }
         world.reconnect();
         world.run(0.0);
         world
@@ -156,10 +158,12 @@ impl World {
 
     pub fn kill(&mut self, task: &str, wipe: bool) -> Result<(), Error> {
         let instance = InstanceId::parse(task).unwrap();
-        self.checker
-            .killed
-            .extend(self.scheduler.instance(&instance).map(|found| found.task_id().to_string()));
-        self.checker.wiped.extend(wipe.then(|| instance.to_string()));
+        if let Some(found) = self.scheduler.instance(&instance) {
+            self.checker.killed.push(found.task_id().to_string());
+        }
+        if wipe {
+            self.checker.wiped.push(instance.to_string());
+        }
         self.execute(Command::Kill { instances: vec![instance], wipe })
     }
 
@@ -224,7 +228,8 @@ impl World {
     fn start_leader(&mut self, from_backup: bool) {
         self.trace(&if from_backup { "restore" } else { "failover" });
         let seed = [self.random.next_u64(), self.random.next_u64()];
-        let (config, records) = (self.config.clone(), self.records.clone());
+        let config = self.config.clone();
+        let records = self.records.clone();
         self.scheduler =
             Scheduler::restore(config, self.now(), seed, records, from_backup).unwrap();
         self.checker.published.clear();

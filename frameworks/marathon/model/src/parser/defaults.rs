@@ -11,7 +11,9 @@ use crate::{
 
 /// Completes `app`, which was read from `request` and replaces `old`.
 pub(super) fn fill_in(app: &mut App, request: &Value, old: Option<&App>, settings: &Settings) {
-    if let Some(old) = old.filter(|_| request["mezzo"].is_null()) {
+    if let Some(old) = old
+        && request["mezzo"].is_null()
+    {
         app.mezzo = old.mezzo.clone();
     }
     if app.mezzo.job.is_some() {
@@ -27,7 +29,9 @@ pub(super) fn fill_in(app: &mut App, request: &Value, old: Option<&App>, setting
         keep_service_ports(app, old);
     }
     strategies(app, request);
-    app.health_checks.iter_mut().for_each(health_check);
+    for check in &mut app.health_checks {
+        health_check(check);
+    }
     for volume in app.container.iter_mut().flat_map(|container| &mut container.volumes) {
         volume.mode = volume.secret.is_none().then(|| volume.mode.unwrap_or_default());
     }
@@ -45,11 +49,14 @@ fn networks(app: &mut App, settings: &Settings) {
 }
 
 fn pod(pod: &mut App, request: &Value) {
-    [pod.cpus, pod.mem] = ["cpus", "mem"].map(|name| request[name].as_f64().unwrap_or(0.0));
+    pod.cpus = request["cpus"].as_f64().unwrap_or(0.0);
+    pod.mem = request["mem"].as_f64().unwrap_or(0.0);
     pod.executor_resources.get_or_insert_default();
     let needs_host_port = pod.networks.iter().any(|network| network.mode != NetworkMode::Container);
     for endpoint in pod.containers.iter_mut().flat_map(|container| &mut container.endpoints) {
-        endpoint.host_port = endpoint.host_port.or(needs_host_port.then_some(0));
+        if needs_host_port {
+            endpoint.host_port.get_or_insert(0);
+        }
         if endpoint.protocol.is_empty() {
             endpoint.protocol.push(Protocol::Tcp);
         }
@@ -63,7 +70,9 @@ fn ports(app: &mut App) {
         let default =
             default_name.map(|name| PortDefinition { name: Some(name), ..Default::default() });
         app.port_definitions.get_or_insert_with(|| Vec::from_iter(default));
-        app.container.iter_mut().for_each(|container| container.port_mappings = None);
+        if let Some(container) = &mut app.container {
+            container.port_mappings = None;
+        }
         return;
     }
     app.require_ports = false;
@@ -106,11 +115,14 @@ fn strategies(app: &mut App, request: &Value) {
 /// Leaves exactly the fields that apply to the check's protocol.
 fn health_check(check: &mut HealthCheck) {
     let is_http = check.protocol.scheme().is_some();
-    check.path.take_if(|_| !is_http);
+    if !is_http {
+        check.path = None;
+    }
     check.ignore_http1xx =
         (is_http && check.protocol.is_legacy()).then(|| check.ignore_http1xx.unwrap_or(false));
     if check.protocol == HealthProtocol::Command {
-        (check.port, check.port_index) = (None, None);
+        check.port = None;
+        check.port_index = None;
     } else if check.port.is_none() {
         check.port_index.get_or_insert(0);
     }

@@ -85,7 +85,8 @@ impl Parser<'_> {
         let Definitions { mut groups, mut apps } = collector.definitions;
         groups.retain(|group| !group.id.is_root());
         for group in &mut groups {
-            (group.replaces_apps, group.replaces_groups) = (false, false);
+            group.replaces_apps = false;
+            group.replaces_groups = false;
         }
         for app in apps.iter_mut().filter(|app| app.mezzo.job.is_none()) {
             let is_untouched = |old: &App| !app.needs_restart(old) && app.mezzo == old.mezzo;
@@ -151,7 +152,9 @@ impl<'a> Collector<'a> {
     fn group(&mut self, id: &PathId, mut body: Value) -> Result<(), Invalid> {
         let Outline { enforce_role, apps, groups, pods } = json::read_object(&body)?;
         let paths = json::read_object::<Paths>(&body)?.dependencies;
-        self.parser.enforce_role.extend(enforce_role.map(|enforce| (id.clone(), enforce)));
+        if let Some(enforce) = enforce_role {
+            self.parser.enforce_role.insert(id.clone(), enforce);
+        }
         self.definitions.groups.push(GroupDefinition {
             id: id.clone(),
             dependencies: paths.map(|paths| resolve_dependencies(&paths, |_| id)).transpose()?,

@@ -86,17 +86,22 @@ fn describe(error: &serde_json::Error) -> String {
 /// Compares a request with the JSON of its result, because serde also reads a struct from an array.
 pub(super) fn reject_arrays_for_objects(request: &Value, result: &Value) -> Result<(), Invalid> {
     match request {
-        Value::Array(_) if result.is_object() => Err(Invalid::at("/", "must be an object")),
-        Value::Array(items) => items.iter().enumerate().try_for_each(|(index, item)| {
-            reject_arrays_for_objects(item, &result[index])
-                .map_err(|error| error.below(format!("({index})")))
-        }),
-        Value::Object(fields) => fields.iter().try_for_each(|(key, value)| {
-            reject_arrays_for_objects(value, &result[key])
-                .map_err(|error| error.below(format!("/{key}")))
-        }),
-        _ => Ok(()),
+        Value::Array(_) if result.is_object() => return Err(Invalid::at("/", "must be an object")),
+        Value::Array(items) => {
+            for (index, item) in items.iter().enumerate() {
+                reject_arrays_for_objects(item, &result[index])
+                    .map_err(|error| error.below(format!("({index})")))?;
+            }
+        }
+        Value::Object(fields) => {
+            for (key, value) in fields {
+                reject_arrays_for_objects(value, &result[key])
+                    .map_err(|error| error.below(format!("/{key}")))?;
+            }
+        }
+        _ => {}
     }
+    Ok(())
 }
 
 /// Applies a JSON merge patch. Removed fields stay as `null`.
@@ -127,9 +132,15 @@ fn drop_nulls_and_zero_fractions(value: &mut Value) {
     match value {
         Value::Object(fields) => {
             fields.retain(|_, value| !value.is_null());
-            fields.values_mut().for_each(drop_nulls_and_zero_fractions);
+            for field in fields.values_mut() {
+                drop_nulls_and_zero_fractions(field);
+            }
         }
-        Value::Array(items) => items.iter_mut().for_each(drop_nulls_and_zero_fractions),
+        Value::Array(items) => {
+            for item in items {
+                drop_nulls_and_zero_fractions(item);
+            }
+        }
         _ => {
             if let Some(number) =
                 value.as_f64().filter(|&number| f64::from(number as u32) == number)
@@ -142,7 +153,11 @@ fn drop_nulls_and_zero_fractions(value: &mut Value) {
 
 fn replace_texts(value: &mut Value, path: &str, replace: fn(&str) -> Value) {
     match value {
-        Value::Array(items) => items.iter_mut().for_each(|item| replace_texts(item, path, replace)),
+        Value::Array(items) => {
+            for item in items {
+                replace_texts(item, path, replace);
+            }
+        }
         Value::String(text) if path.is_empty() => *value = replace(text),
         _ => {
             let (key, rest) = path.split_once('/').unwrap_or((path, ""));

@@ -142,7 +142,6 @@ impl OldNotation {
 
     fn network(&self) -> Option<Network> {
         let address = self.ip_address.as_ref();
-        let name = address.and_then(|address| address.network_name.clone());
         let mode = match self.container.docker.network {
             Some(DockerNetwork::Host) => NetworkMode::Host,
             Some(DockerNetwork::Bridge) => NetworkMode::Bridge,
@@ -150,8 +149,12 @@ impl OldNotation {
             None if address?.network_name.as_deref() == Some("mesos-bridge") => NetworkMode::Bridge,
             None => NetworkMode::Container,
         };
+        let name = match address {
+            Some(address) if mode == NetworkMode::Container => address.network_name.clone(),
+            _ => None,
+        };
         let labels = address.map(|address| address.labels.clone()).unwrap_or_default();
-        Some(Network { name: name.filter(|_| mode == NetworkMode::Container), mode, labels })
+        Some(Network { name, mode, labels })
     }
 }
 

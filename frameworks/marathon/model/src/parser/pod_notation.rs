@@ -42,8 +42,10 @@ pub(super) fn translate(pod: &mut Value) -> impl Fn(Invalid) -> Invalid + use<> 
     for (path, field) in RENAMED {
         if let Some(value) = pod.pointer_mut(path).map(Value::take) {
             // Only pods allow fractions of a second.
-            let seconds = value.as_f64().filter(|_| field.ends_with("Seconds"));
-            pod[field] = seconds.map_or(value, |seconds| seconds.ceil().into());
+            pod[field] = match value.as_f64() {
+                Some(seconds) if field.ends_with("Seconds") => seconds.ceil().into(),
+                _ => value,
+            };
             moved.push((format!("/{field}"), path));
         }
     }

@@ -25,7 +25,8 @@ pub(super) fn add(app: &App, ports: &[Port<'_>], task: &mut v1::TaskInfo) {
 }
 
 fn health(check: &HealthCheck, ports: &[Port<'_>]) -> v1::HealthCheck {
-    let (mut delay, mut number) = (check.delay_seconds, check.port);
+    let mut delay = check.delay_seconds;
+    let mut number = check.port;
     if check.protocol.is_legacy() {
         delay = check.interval_seconds.min(FIRST_RUN_SECONDS_MAX);
         // Marathon connected from outside, so `port` is a host port.

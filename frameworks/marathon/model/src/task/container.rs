@@ -39,8 +39,12 @@ impl App {
 }
 
 pub(super) fn build(app: &App, index: u32, ports: &[Port<'_>]) -> Option<v1::ContainerInfo> {
-    let (plain, has_terminal) = (Container::default(), app.tty == Some(true));
-    let container = app.container.as_ref().or((has_terminal || app.is_pod()).then_some(&plain))?;
+    let has_terminal = app.tty == Some(true);
+    let container = match &app.container {
+        Some(container) => container,
+        None if has_terminal || app.is_pod() => &Container::default(),
+        None => return None,
+    };
     let networks = app.networks.iter().filter(|network| network.mode != NetworkMode::Host);
     // A persistent volume is one of the task's resources.
     let volumes = container.volumes.iter().filter(|volume| volume.persistent.is_none());
@@ -123,8 +127,10 @@ fn network(network: &Network, ports: &[Port<'_>]) -> v1::NetworkInfo {
     let name = network.name.clone().unwrap_or_else(|| BRIDGE_NETWORK.to_owned());
     let mut port_mappings = Vec::new();
     for port in ports {
-        let applies = port.network_names.is_empty() || port.network_names.contains(&name);
-        let Some(host_port) = port.host_port.filter(|_| applies) else { continue };
+        if !port.network_names.is_empty() && !port.network_names.contains(&name) {
+            continue;
+        }
+        let Some(host_port) = port.host_port else { continue };
         port_mappings.extend(port.protocol.names().iter().map(|&protocol| PortMapping {
             host_port: host_port.into(),
             container_port: port.container_port.into(),

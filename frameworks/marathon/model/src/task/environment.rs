@@ -65,7 +65,7 @@ pub(super) fn of_container(pod: &App, container: &PodContainer, ports: &[Port<'_
     }
     variables.insert("MARATHON_CONTAINER_RESOURCE_GPUS".to_owned(), own.gpus.to_string());
     for port in ports {
-        let inner = Some(port.container_port).filter(|_| !pod.uses_host_network());
+        let inner = if pod.uses_host_network() { None } else { Some(port.container_port) };
         for (prefix, number) in [
             ("ENDPOINT", port.host_port.or(inner)),
             ("EP_HOST", port.host_port),
@@ -97,8 +97,12 @@ fn of_ports(app: &App, ports: &[Port<'_>]) -> Variables {
             assigned.push(number);
         }
     }
-    variables.extend(assigned.first().map(|first| ("PORT".to_owned(), first.clone())));
-    variables.extend(ports.first().map(|_| ("PORTS".to_owned(), assigned.join(","))));
+    if let Some(first) = assigned.first() {
+        variables.insert("PORT".to_owned(), first.clone());
+    }
+    if !ports.is_empty() {
+        variables.insert("PORTS".to_owned(), assigned.join(","));
+    }
     variables
 }
 

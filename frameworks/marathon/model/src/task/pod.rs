@@ -20,18 +20,17 @@ impl App {
     pub fn task_group(&self, launch: &Launch, task_id: impl Fn(&str) -> String) -> LaunchGroup {
         let ports = self.assigned_ports(&launch.host_ports);
         let mut remaining = launch.resources.clone();
-        let tasks = Vec::from_iter(self.containers.iter().map(|container| {
+        let mut tasks = Vec::new();
+        for container in &self.containers {
             let PodResources { cpus, mem, disk, gpus } = container.resources;
             let amounts = [("cpus", cpus), ("mem", mem), ("disk", disk), ("gpus", gpus.into())];
-            let resources =
-                amounts.map(|(name, amount)| split_off(&mut remaining, name, amount)).concat();
-            task(
-                self,
-                container,
-                &ports,
-                &Launch { task_id: task_id(&container.name), resources, ..launch.clone() },
-            )
-        }));
+            let mut resources = Vec::new();
+            for (name, amount) in amounts {
+                resources.extend(split_off(&mut remaining, name, amount));
+            }
+            let launch = Launch { task_id: task_id(&container.name), resources, ..launch.clone() };
+            tasks.push(task(self, container, &ports, &launch));
+        }
         // Ports and volumes stay with the executor, so that they outlive a container that finishes.
         let executor = v1::ExecutorInfo {
             r#type: Some(v1::executor_info::Type::Default as i32),
@@ -58,12 +57,15 @@ fn task(pod: &App, container: &PodContainer, ports: &[Port<'_>], launch: &Launch
     let mut task = as_app(pod, container, ports).task_info(launch);
     task.name = format!("{}.{}", container.name, task.name);
     task.discovery = None;
-    if let (Some(command), Some(exec)) = (&mut task.command, &container.exec)
+    if let Some(command) = &mut task.command
+        && let Some(exec) = &container.exec
         && exec.override_entrypoint == Some(true)
     {
         command.value = checks::command(&exec.command).value;
     }
-    if let (Some(message), Some(check)) = (&mut task.health_check, &container.health_check) {
+    if let Some(message) = &mut task.health_check
+        && let Some(check) = &container.health_check
+    {
         message.command = check.exec.as_ref().map(|exec| checks::command(&exec.command));
     }
     for volume in task.container.iter_mut().flat_map(|container| &mut container.volumes) {
@@ -134,9 +136,12 @@ fn volume(pod: &App, VolumeMount { name, mount_path, read_only }: VolumeMount) -
     let source = pod.pod_volumes.iter().find(|volume| volume.name == name);
     let (host, secret) =
         source.map(|source| (source.host.clone(), source.secret.clone())).unwrap_or_default();
+    if secret.is_some() {
+        return Volume { container_path: mount_path, secret, ..Volume::default() };
+    }
     let mode = if read_only == Some(true) { VolumeMode::Ro } else { VolumeMode::Rw };
-    let (host_path, mode) = secret.is_none().then_some((host.unwrap_or(name), mode)).unzip();
-    Volume { container_path: mount_path, host_path, mode, secret, ..Volume::default() }
+    let host_path = Some(host.unwrap_or(name));
+    Volume { container_path: mount_path, host_path, mode: Some(mode), ..Volume::default() }
 }
 
 fn health_check(check: PodCheck, ports: &[Port<'_>]) -> HealthCheck {
@@ -170,7 +175,7 @@ fn general_check(check: PodCheck, ports: &[Port<'_>]) -> Check {
         health_check(check.clone(), ports);
     let scheme = check.http.map(|http| http.scheme.unwrap_or_default());
     let http = scheme.map(|scheme| HttpCheck { port, path, scheme, port_index: None });
-    let tcp = check.tcp.map(|_| TcpCheck { port, port_index: None });
+    let tcp = check.tcp.is_some().then_some(TcpCheck { port, port_index: None });
     Check { http, tcp, exec: check.exec, interval_seconds, timeout_seconds, delay_seconds }
 }
 

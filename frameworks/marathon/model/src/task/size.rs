@@ -40,7 +40,10 @@ impl App {
         }
         let group = self.task_group(&launch, str::to_owned);
         check_executor(&group.executor)?;
-        group.task_group.tasks.iter().try_for_each(check_task)
+        for task in &group.task_group.tasks {
+            check_task(task)?;
+        }
+        Ok(())
     }
 }
 

@@ -67,8 +67,12 @@ fn volume(app: &App, volume: &Volume, errors: &mut Invalid) {
         "",
         "needs exactly one of hostPath, persistent, external and secret",
     );
-    host_path.iter().for_each(|path| text(errors, "/hostPath", path));
-    name.iter().for_each(|name| secret(app, errors, "", name));
+    if let Some(path) = host_path {
+        text(errors, "/hostPath", path);
+    }
+    if let Some(name) = name {
+        secret(app, errors, "", name);
+    }
     if let Some(persistent) = persistent {
         let is_name = !path.contains(['/', '#']) && !matches!(path.as_str(), "." | "..");
         let rule =

@@ -17,7 +17,9 @@ pub(super) fn validate(app: &App, errors: &mut Invalid) {
         routes(app, errors);
         deployment(app, errors);
         conflicts(app, errors);
-        app.mezzo.pre_stop_command().iter().for_each(|line| text(errors, "/preStop/command", line));
+        if let Some(line) = app.mezzo.pre_stop_command() {
+            text(errors, "/preStop/command", line);
+        }
         if let Some(settings) = &app.mezzo.job {
             errors.within("/job", |errors| job(settings, errors));
         }
@@ -84,14 +86,14 @@ fn conflicts(app: &App, errors: &mut Invalid) {
     ];
     let mut used = settings.into_iter().filter_map(|(is_used, name)| is_used.then_some(name));
     let Some(first) = used.next() else { return };
-    let other = used
-        .next()
-        .or(app.is_resident().then_some("persistent volumes"))
-        .or(app.is_single_instance().then_some("the label MARATHON_SINGLE_INSTANCE_APP"))
-        .or((mezzo.job.is_some() && !mezzo.routes.is_empty()).then_some("routes"));
-    if let Some(other) = other {
-        errors.add(format!("/{first}"), format!("cannot be combined with {other}"));
-    }
+    let other = match used.next() {
+        Some(second) => second,
+        None if app.is_resident() => "persistent volumes",
+        None if app.is_single_instance() => "the label MARATHON_SINGLE_INSTANCE_APP",
+        None if mezzo.job.is_some() && !mezzo.routes.is_empty() => "routes",
+        None => return,
+    };
+    errors.add(format!("/{first}"), format!("cannot be combined with {other}"));
 }
 
 fn job(job: &Job, errors: &mut Invalid) {

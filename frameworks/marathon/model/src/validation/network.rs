@@ -74,7 +74,8 @@ fn ports(app: &App, errors: &mut Invalid) {
     if app.ports().count() > PORTS_MAX {
         return errors.add(ports_path(app), format!("may have at most {PORTS_MAX} entries"));
     }
-    let (mut names, mut numbers) = (BTreeSet::new(), BTreeSet::new());
+    let mut names = BTreeSet::new();
+    let mut numbers = BTreeSet::new();
     each_port(app, errors, |port, errors| {
         if let Some(name) = port.name {
             errors.require(

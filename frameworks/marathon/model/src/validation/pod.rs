@@ -134,7 +134,9 @@ fn container(pod: &App, container: &PodContainer, errors: &mut Invalid) {
         );
     });
     for (path, entry) in [("/healthCheck", &container.health_check), ("/check", &container.check)] {
-        entry.iter().for_each(|entry| errors.within(path, |errors| check(pod, entry, errors)));
+        if let Some(entry) = entry {
+            errors.within(path, |errors| check(pod, entry, errors));
+        }
     }
 }
 
@@ -160,7 +162,9 @@ fn volume(pod: &App, volume: &PodVolume, errors: &mut Invalid) {
         "/host",
         "must be an absolute path",
     );
-    volume.secret.iter().for_each(|name| secret(pod, errors, "", name));
+    if let Some(name) = &volume.secret {
+        secret(pod, errors, "", name);
+    }
     if let Some(persistent) = &volume.persistent {
         errors.within("/persistent", |errors| persistent_volume(persistent, errors));
         errors.each("/persistent/constraints", &persistent.constraints, |words, errors| {

@@ -16,7 +16,8 @@ fn members_get_absolute_ids_and_the_enforced_role() {
     let front = json!({ "id": "front", "dependencies": ["../db"], "apps": [web] });
     let update = shop(json!({ "id": "shop", "enforceRole": true, "groups": [front] }));
     let Ok(GroupUpdate::Define(definitions)) = update else { panic!("{update:?}") };
-    let (app, front) = (&definitions.apps[0], &definitions.groups[1]);
+    let app = &definitions.apps[0];
+    let front = &definitions.groups[1];
     assert_eq!((app.id.as_str(), app.role.as_str()), ("/shop/front/web", "shop"));
     assert_eq!(json!(app.dependencies), json!(["/shop/db/main", "/shop/front/cache"]));
     assert_eq!(json!(front.dependencies), json!(["/shop/db"]));

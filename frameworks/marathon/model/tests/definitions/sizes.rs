@@ -21,7 +21,8 @@ fn list(count: usize, item: impl Fn(String) -> Value) -> Value {
 
 #[test]
 fn rejects_definitions_that_expand_too_far() {
-    let (long, plain) = ("/".repeat(125_000), json!({}));
+    let long = "/".repeat(125_000);
+    let plain = json!({});
     let secrets = json!({ "s": { "source": long } });
     let references =
         Value::from_iter((0..5400).map(|number| (format!("V{number}"), json!({ "secret": "s" }))));

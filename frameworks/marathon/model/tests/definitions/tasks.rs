@@ -70,7 +70,8 @@ fn container_has_mappings_volumes_and_an_indexed_host_name() {
 #[test]
 fn checks_use_container_ports() {
     let task = web_task();
-    let (health, lifecycle) = (task.health_check.unwrap(), task.lifecycle.unwrap());
+    let health = task.health_check.unwrap();
+    let lifecycle = task.lifecycle.unwrap();
     assert_eq!(health.consecutive_failures(), u32::MAX);
     let http = health.http.unwrap();
     assert_eq!((http.scheme(), http.port, http.path()), ("https", 80, "/health"));

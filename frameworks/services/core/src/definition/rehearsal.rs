@@ -25,7 +25,8 @@ impl Package {
         let samples =
             Values::from_iter(required.map(|(name, parameter)| (name.clone(), parameter.sample())));
         for profile in [&Values::new()].into_iter().chain(package.spec.profiles.values()) {
-            let (name, id) = ("sample".to_owned(), SAMPLE_ID);
+            let name = "sample".to_owned();
+            let id = SAMPLE_ID;
             let parameters = Values::from([("insecure".to_owned(), true.into())]);
             let mut definition = Definition { name, id, parameters, package: Arc::clone(&package) };
             definition.set(&samples.clone().into_iter().chain(profile.clone()).collect())?;
@@ -42,7 +43,8 @@ impl Package {
 impl Definition {
     /// Checks the service as a whole. Returns the cron expressions of its scheduled plans.
     pub fn rehearse(&self) -> Result<Texts, Error> {
-        let (package, scope) = (&self.package, self.sample_scope(None));
+        let package = &self.package;
+        let scope = self.sample_scope(None);
         self.check_rules(&scope)?;
         self.endpoints(&scope)?;
         for (name, kind) in &package.spec.nodes {
@@ -73,7 +75,8 @@ impl Definition {
 
     /// Checks a node with its own settings, and returns its fingerprint and its sizes.
     pub fn rehearse_node(&self, node: &Node) -> Result<(u64, Sizes), Error> {
-        let (kind, (sample, scope)) = (self.type_of(node), self.stand_in(node));
+        let kind = self.type_of(node);
+        let (sample, scope) = self.stand_in(node);
         self.check_rules(&scope)?;
         self.check_sources(node)?;
         self.constraints(node)?;
@@ -103,7 +106,8 @@ impl Definition {
     /// Checks the size of a node's server and sidecars. Its real peers and the files of used services can add to that.
     pub fn rehearse_launch(&self, node: &Node) -> Result<(), Error> {
         let (sample, scope) = self.stand_in(node);
-        let (sizes, setup) = (self.sizes(&sample, &scope)?, self.setup(&sample, &scope)?);
+        let sizes = self.sizes(&sample, &scope)?;
+        let setup = self.setup(&sample, &scope)?;
         match launch::servers(&sample, self.type_of(node), &sizes, &setup) {
             Ok(_) => Ok(()),
             Err(error) => Err(Error::LargeLaunch(node.name.clone(), error)),

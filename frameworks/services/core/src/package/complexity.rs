@@ -25,7 +25,9 @@ pub(super) fn expression(source: &str) -> Result<&str, Error> {
 }
 
 fn check(source: &str, is_expression: bool) -> Result<&str, Error> {
-    let (mut tokens, mut depth, mut branches) = (0, 0_usize, 0);
+    let mut tokens = 0;
+    let mut depth = 0_usize;
+    let mut branches = 0;
     // The compiler reports an invalid token.
     for (token, span) in
         tokenize(source, is_expression, SyntaxConfig::default()).map_while(Result::ok)

@@ -33,7 +33,8 @@ struct Place<'a> {
 }
 
 pub(super) fn validate(package: &Package) -> Outcome {
-    let (root, spec) = (Place { package, path: Vec::new() }, &package.spec);
+    let root = Place { package, path: Vec::new() };
+    let spec = &package.spec;
     if let Some(name) = package.files.keys().find(|name| !is_name(name, "-_.")) {
         return Err(PackageError::new(
             name,
@@ -60,18 +61,20 @@ pub(super) fn validate(package: &Package) -> Outcome {
             is_service != parameter.package.is_empty(),
             "`package` and the type service go together",
         )?;
-        parameter
-            .default
-            .iter()
-            .try_for_each(|default| place.succeed(parameter.accept(default)))?;
+        if let Some(default) = &parameter.default {
+            place.succeed(parameter.accept(default))?;
+        }
     }
     for (name, values) in &spec.profiles {
         root.at("profiles").at(name).succeed(accept_all(&spec.parameters, values))?;
     }
-    spec.nodes
-        .iter()
-        .try_for_each(|(name, kind)| root.at("nodes").at(name).node_type(name, kind))?;
-    spec.plans.iter().try_for_each(|(name, plan)| root.at("plans").at(name).plan(plan))
+    for (name, kind) in &spec.nodes {
+        root.at("nodes").at(name).node_type(name, kind)?;
+    }
+    for (name, plan) in &spec.plans {
+        root.at("plans").at(name).plan(plan)?;
+    }
+    Ok(())
 }
 
 impl<'a> Place<'a> {
@@ -84,26 +87,28 @@ impl<'a> Place<'a> {
     }
 
     fn require(&self, condition: bool, message: &str) -> Outcome {
-        self.succeed(condition.then_some(()).ok_or(message))
+        if condition { Ok(()) } else { Err(self.package.error(&self.path, message)) }
     }
 
     fn has_parameter(&self, name: &str, kind: ParameterType) -> bool {
         self.package.parameters_of(kind).any(|(other, _)| other == name)
     }
 
-    fn names(&self, mut names: impl Iterator<Item = &'a String>, marks: &str) -> Outcome {
+    fn names(&self, names: impl Iterator<Item = &'a String>, marks: &str) -> Outcome {
         let message = format!("a name needs letters, digits or the characters {marks}");
-        names.try_for_each(|name| self.at(name).require(is_name(name, marks), &message))
+        for name in names {
+            self.at(name).require(is_name(name, marks), &message)?;
+        }
+        Ok(())
     }
 
     fn files(&self, files: &'a Texts) -> Outcome {
         self.names(files.keys(), "-_.")?;
-        files.iter().try_for_each(|(name, file)| {
-            self.at(name).require(
-                self.package.files.contains_key(file),
-                &format!("the package has no file '{file}'"),
-            )
-        })
+        for (name, file) in files {
+            let exists = self.package.files.contains_key(file);
+            self.at(name).require(exists, &format!("the package has no file '{file}'"))?;
+        }
+        Ok(())
     }
 
     fn node_type(&self, name: &str, kind: &'a NodeType) -> Outcome {
@@ -136,7 +141,9 @@ impl<'a> Place<'a> {
                 tasks.0.iter().all(|task| task.add.is_none()),
                 "only a plan can add nodes",
             )?;
-            tasks.0.iter().try_for_each(|task| place.task(task))?;
+            for task in &tasks.0 {
+                place.task(task)?;
+            }
         }
         Ok(())
     }
@@ -146,10 +153,15 @@ impl<'a> Place<'a> {
         if plan.recover.is_some() || !plan.after.is_empty() || !plan.schedule.is_empty() {
             self.at("parameters").succeed(complete(&plan.parameters, &Values::new()))?;
         }
-        plan.recover.iter().try_for_each(|source| self.at("recover").expression(source))?;
+        if let Some(source) = &plan.recover {
+            self.at("recover").expression(source)?;
+        }
         let has_types = plan.phases.iter().all(|task| task.types().next().is_some());
         self.at("phases").require(has_types, "each phase needs `each`, `any` or `add`")?;
-        plan.phases.iter().try_for_each(|task| self.task(task))
+        for task in &plan.phases {
+            self.task(task)?;
+        }
+        Ok(())
     }
 
     fn task(&self, task: &'a TaskSpec) -> Outcome {
@@ -173,10 +185,10 @@ impl<'a> Place<'a> {
             self.at(name)
                 .variables(template.map(|template| template.undeclared_variables(true)))?;
         }
-        [&task.when, &task.r#where, &task.expect]
-            .into_iter()
-            .flatten()
-            .try_for_each(|source| self.at(source).expression(source))
+        for source in [&task.when, &task.r#where, &task.expect].into_iter().flatten() {
+            self.at(source).expression(source)?;
+        }
+        Ok(())
     }
 
     fn expression(&self, source: &str) -> Outcome {
@@ -190,8 +202,8 @@ impl<'a> Place<'a> {
         names: Result<impl IntoIterator<Item = String>, minijinja::Error>,
     ) -> Outcome {
         let Package { spec, templates, .. } = self.package;
-        self.succeed(names.as_ref().map_err(describe))?;
-        BTreeSet::from_iter(names.into_iter().flatten()).iter().try_for_each(|name| {
+        let names = names.map_err(|error| self.package.error(&self.path, describe(&error)))?;
+        for name in BTreeSet::from_iter(names) {
             let is_known = match Vec::from_iter(name.split('.'))[..] {
                 ["parameters" | "uses", key, ..] => spec.parameters.contains_key(key),
                 ["nodes", key, ..] => spec.nodes.contains_key(key),
@@ -201,8 +213,9 @@ impl<'a> Place<'a> {
                 }
                 [] => false,
             };
-            self.require(is_known, &format!("undefined value: {name}"))
-        })
+            self.require(is_known, &format!("undefined value: {name}"))?;
+        }
+        Ok(())
     }
 }
 

@@ -160,8 +160,10 @@ impl Service {
             }
         }
         for name in self.definition.type_of(node).ports.keys() {
-            if !ports.contains_key(name) {
-                ports.extend(unnamed.pop_last().map(|port| (name.clone(), port)));
+            if !ports.contains_key(name)
+                && let Some(port) = unnamed.pop_last()
+            {
+                ports.insert(name.clone(), port);
             }
         }
         ports

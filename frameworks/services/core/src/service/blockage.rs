@@ -85,7 +85,8 @@ impl Service {
 pub(crate) fn unlisted(services: &Services) -> BTreeSet<String> {
     let mut services = Vec::from_iter(services.values());
     services.sort_by_cached_key(|service| (Reverse(service.holdings()), service.role().len()));
-    let (mut bytes, mut unlisted) = (0, BTreeSet::new());
+    let mut bytes = 0;
+    let mut unlisted = BTreeSet::new();
     for service in services {
         let with_role = bytes + role_bytes(&service.role());
         if with_role <= ROLE_LIST_BYTES_MAX {

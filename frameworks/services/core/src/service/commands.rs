@@ -21,13 +21,17 @@ impl Service {
     /// Changes parameters, and plans the steps that bring the nodes in line with them.
     pub(crate) fn configure(&mut self, changes: &Values) -> Result<(), Error> {
         self.redefine(changes)?;
-        self.nodes.values_mut().for_each(Node::forget_failures);
+        for node in self.nodes.values_mut() {
+            node.forget_failures();
+        }
         // The change may be the cure for a failed step.
-        self.plans
-            .iter_mut()
-            .filter(|plan| plan.header.origin <= Origin::Sequel)
-            .filter(|plan| !plan.steps().any(|step| step.has_killed_node))
-            .for_each(Plan::retry);
+        for plan in &mut self.plans {
+            if plan.header.origin <= Origin::Sequel
+                && !plan.steps().any(|step| step.has_killed_node)
+            {
+                plan.retry();
+            }
+        }
         self.plan_configuration();
         Ok(())
     }
@@ -66,9 +70,13 @@ impl Service {
             |node: &&mut Node| node.kind == kind && node.operation() != Some(Operation::Remove);
         let mut nodes = Vec::from_iter(self.nodes.values_mut().filter(is_undecided));
         nodes.sort_by_key(|node| (node.is_leaving, node.index));
-        nodes.iter_mut().enumerate().for_each(|(rank, node)| node.is_leaving = rank >= count);
-        (nodes.len()..count)
-            .try_for_each(|_| self.insert_node(kind, self.next_index(kind), Values::new()))
+        for (rank, node) in nodes.iter_mut().enumerate() {
+            node.is_leaving = rank >= count;
+        }
+        for _ in nodes.len()..count {
+            self.insert_node(kind, self.next_index(kind), Values::new())?;
+        }
+        Ok(())
     }
 
     fn next_index(&self, kind: &str) -> u32 {
@@ -113,7 +121,8 @@ impl Service {
 
     /// Adds nodes, but no plan that starts them.
     pub(crate) fn add_nodes(&mut self, new: &NewNodes) -> Result<(), Error> {
-        let (kind, types) = (&new.r#type, &self.definition.package.types);
+        let kind = &new.r#type;
+        let types = &self.definition.package.types;
         if !types.contains(kind) {
             return Err(Error::unknown("node type", kind, types));
         }
@@ -126,7 +135,9 @@ impl Service {
         if !settings.is_empty() {
             self.check_not_cancelled(&BTreeSet::new())?;
         }
-        (first..=last).try_for_each(|index| self.insert_node(kind, index, settings.clone()))?;
+        for index in first..=last {
+            self.insert_node(kind, index, settings.clone())?;
+        }
         self.redefine(&self.counts()?)
     }
 
@@ -155,7 +166,9 @@ impl Service {
                 return self.configure(&Values::new());
             }
             NodeAction::Remove => {
-                selected.for_each(|node| node.is_leaving = true);
+                for node in selected {
+                    node.is_leaving = true;
+                }
                 self.configure(&self.counts()?)?;
                 if force {
                     self.plan_operation(Origin::Nodes, Operation::Remove, force, is_selected);
@@ -177,7 +190,9 @@ impl Service {
                 let volumes = self.doomed.len()
                     + self.nodes.values().map(|node| node.retired.len()).sum::<usize>();
                 Error::check_limit("undeleted volumes", volumes, NODES_MAX)?;
-                names.iter().for_each(|name| self.plan_replacement(name, force));
+                for name in &names {
+                    self.plan_replacement(name, force);
+                }
             }
         }
         Error::check_limit("unfinished plans", self.plans.len(), PLANS_MAX)
@@ -207,7 +222,9 @@ impl Service {
         let is_selected = |plan: &Plan| {
             name.is_none_or(|name| plan.header.name == name || name.parse() == Ok(plan.header.id))
         };
-        if let Some(name) = name.filter(|_| !self.plans.iter().any(is_selected)) {
+        if let Some(name) = name
+            && !self.plans.iter().any(is_selected)
+        {
             return Err(Error::unknown(
                 "unfinished plan",
                 name,
@@ -222,7 +239,9 @@ impl Service {
                 PlanAction::Retry => {
                     plan.header.force |= force;
                     plan.retry();
-                    self.nodes.values_mut().for_each(Node::forget_failures);
+                    for node in self.nodes.values_mut() {
+                        node.forget_failures();
+                    }
                 }
                 PlanAction::Cancel => self.cancel(plan, force),
             }
@@ -234,7 +253,9 @@ impl Service {
                 .filter(|step| step.operation == Some(Operation::Remove))
                 .map(|step| step.node.clone()),
         );
-        self.nodes.values_mut().for_each(|node| node.is_leaving &= removals.contains(&node.name));
+        for node in self.nodes.values_mut() {
+            node.is_leaving &= removals.contains(&node.name);
+        }
         // Nodes that were added in the meantime can bring the count above its limit. The next update then removes a node.
         let counts = self.counts()?;
         if self.definition.clone().set(&counts).is_ok() {
@@ -268,8 +289,8 @@ impl Service {
                     && !node.is_lost()
                 {
                     phase.work = Work::Operation(Operation::Start);
-                    (step.state, step.actions) =
-                        (StepState::Running, Operation::Start.actions(node).into());
+                    step.state = StepState::Running;
+                    step.actions = Operation::Start.actions(node).into();
                 }
             }
         }
@@ -285,7 +306,10 @@ impl Service {
             self.deletion.max(Some(if data { Deletion::DeleteData } else { Deletion::KeepData }));
         self.plans.clear();
         self.restore.take_if(|restore| restore.is_held);
-        self.nodes.values_mut().for_each(|node| (node.goal, node.claim) = (Goal::Held, None));
+        for node in self.nodes.values_mut() {
+            node.goal = Goal::Held;
+            node.claim = None;
+        }
     }
 
     /// Reverts a deletion that has kept the data.

@@ -62,9 +62,10 @@ impl Service {
             // Giving resources back is never urgent.
             Need::Surplus { .. } | Need::Destruction { .. } | Need::Inventory => return Ok(None),
         };
-        let Some(volume) = node.volume.as_ref().filter(|_| !cx.is_draining(node)) else {
+        if cx.is_draining(node) {
             return Ok(None);
-        };
+        }
+        let Some(volume) = &node.volume else { return Ok(None) };
         let mut statement = Statement::of_owner(&demand, &cx.owner(volume.id), &volume.agent.id);
         if let Some(statement) = &mut statement {
             statement.avoid_maintenance(Duration::ZERO);

@@ -144,8 +144,10 @@ impl Service {
         let mut labels = Vec::new();
         for (id, status) in &self.session.inventory.strays {
             let task = TaskName::parse(id);
-            let ip = self.agent_of(status).and_then(|agent| agent.ip);
-            let Some(ip) = ip.filter(|_| task.helper.is_none()) else { continue };
+            if task.helper.is_some() {
+                continue;
+            }
+            let Some(ip) = self.agent_of(status).and_then(|agent| agent.ip) else { continue };
             labels.push((task.node, ip));
             let mut pod = Pod::default();
             pod.apply_check(status, 0);

@@ -41,7 +41,8 @@ impl Service {
         step: &Step,
         cx: &Context,
     ) -> Result<Progress, Error> {
-        let (mut invocation, subject) = (invocation.clone(), self.nodes.get(&step.node));
+        let mut invocation = invocation.clone();
+        let subject = self.nodes.get(&step.node);
         if invocation.task.each.is_some() && subject.is_none() {
             return Ok(Progress::Done);
         }
@@ -117,7 +118,7 @@ impl Service {
             else {
                 return Ok(Progress::Done);
             };
-            is_usable(node).then_some(node).ok_or(Obstacle::Down(node.name.clone()))
+            if is_usable(node) { Ok(node) } else { Err(Obstacle::Down(node.name.clone())) }
         } else if let Some(kind) = invocation.task.any.as_ref().or(peer_type) {
             let nodes = self
                 .candidates(kind, invocation, plan, step, cx)?
@@ -150,15 +151,17 @@ impl Service {
         });
         let Some(condition) = &invocation.task.r#where else { return Ok(nodes.collect()) };
         let scope = self.task_scope(plan, step, None, cx);
-        let holds =
-            |node| self.definition.package.holds(condition, &self.definition.focus(&scope, node));
-        nodes
-            .filter_map(|node| holds(node).map(|holds| holds.then_some(node)).transpose())
-            .collect()
+        let mut candidates = Vec::new();
+        for node in nodes {
+            if self.definition.package.holds(condition, &self.definition.focus(&scope, node))? {
+                candidates.push(node);
+            }
+        }
+        Ok(candidates)
     }
 
     fn subject(&self, step: &Step) -> Option<&Node> {
-        step.operation.and(self.nodes.get(&step.node))
+        if step.operation.is_some() { self.nodes.get(&step.node) } else { None }
     }
 
     fn task_scope(&self, plan: &Header, step: &Step, node: Option<&Node>, cx: &Context) -> Scope {
@@ -273,18 +276,20 @@ impl Service {
             return Outcome::Interrupted("the output was lost".to_owned());
         };
         let is_shallow = line.matches(['[', '{']).count() <= OUTPUT_DEPTH_MAX;
-        let output: Value = serde_json::from_str(&line)
-            .ok()
-            .filter(|_| is_shallow)
-            .unwrap_or_else(|| line.as_str().into());
+        let output: Value = match serde_json::from_str(&line) {
+            Ok(output) if is_shallow => output,
+            _ => line.as_str().into(),
+        };
         if let Some(condition) = &task.expect {
             let scope = context! { output => Serde(&output), ..self.task_scope(plan, step, self.nodes.get(host), cx) };
             if !self.definition.package.holds(condition, &scope).unwrap_or(false) {
                 return Outcome::Interrupted(format!("expected {condition}, got {line}"));
             }
         }
-        if let Some((name, node)) = task.output.clone().zip(self.nodes.get_mut(host)) {
-            node.outputs.insert(name, output);
+        if let Some(name) = &task.output
+            && let Some(node) = self.nodes.get_mut(host)
+        {
+            node.outputs.insert(name.clone(), output);
         }
         Outcome::Succeeded(Some(line))
     }

@@ -81,7 +81,9 @@ impl Service {
             self.applied_sizes(node, &cx.services)?
         };
         let old_mb = node.volume_mb.and_then(|size_mb| Scalar::from_f64(size_mb).ok());
-        if let Some(old_mb) = old_mb.filter(|_| !node.is_blank()) {
+        if let Some(old_mb) = old_mb
+            && !node.is_blank()
+        {
             sizes.volume_mb = sizes.volume_mb.max(old_mb);
         }
         Ok(sizes)

@@ -183,7 +183,10 @@ impl Service {
     }
 
     fn stable_release_for(&self, node: &Node) -> Option<AppliedRelease> {
-        let number = self.releases.stable.filter(|_| node.settings.is_empty())?;
+        if !node.settings.is_empty() {
+            return None;
+        }
+        let number = self.releases.stable?;
         let applied = AppliedRelease { number, ..AppliedRelease::default() };
         let (definition, node) = self.as_applied(&Node { applied, ..node.clone() });
         if !definition.package.types.contains(&node.kind) {

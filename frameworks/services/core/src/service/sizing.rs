@@ -86,7 +86,10 @@ impl Service {
         cx: &Context,
     ) -> Result<(), Error> {
         let node = &self.nodes[name];
-        let Some(volume) = node.volume.as_ref().filter(|_| !has_hook(node)) else { return Ok(()) };
+        let Some(volume) = &node.volume else { return Ok(()) };
+        if has_hook(node) {
+            return Ok(());
+        }
         let Some(offer) = offers.iter_mut().find(|offer| offer.suits(node, cx)) else {
             return Ok(());
         };
@@ -107,7 +110,8 @@ impl Service {
 
     /// Returns the part of the newest release's reservation that the node's server does not use.
     pub(super) fn missing_room(&self, node: &Node, services: &Services) -> Result<Demand, Error> {
-        let (mut used, mut ports) = (Demand::default(), Vec::new());
+        let mut used = Demand::default();
+        let mut ports = Vec::new();
         if node.pod.is_some() {
             let sizes = self.applied_sizes(node, services)?;
             used = launch::without_hook(self.reservation(node, &sizes), &sizes);
@@ -125,9 +129,10 @@ impl Service {
         cx: &Context,
     ) -> Result<bool, Error> {
         let node = &self.nodes[name];
-        let Some(volume) = node.volume.as_ref().filter(|_| node.pod.is_none()) else {
+        let Some(volume) = &node.volume else { return Ok(true) };
+        if node.pod.is_some() {
             return Ok(true);
-        };
+        }
         let owner = cx.owner(volume.id);
         let mut demand = self.reservation(node, &self.applied_sizes(node, &cx.services)?);
         let Some(node) = self.nodes.get_mut(name) else { return Ok(false) };
@@ -167,9 +172,10 @@ impl Service {
         cx: &Context,
     ) -> Result<(), Error> {
         let node = &self.nodes[name];
-        let Some(volume) = node.volume.as_ref().filter(|_| self.can_free_surplus(node)) else {
+        let Some(volume) = &node.volume else { return Ok(()) };
+        if !self.can_free_surplus(node) {
             return Ok(());
-        };
+        }
         let Some(offer) = offers.iter_mut().find(|offer| offer.has_reservation(volume.id)) else {
             return Ok(());
         };

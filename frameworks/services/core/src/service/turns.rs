@@ -26,14 +26,17 @@ impl Service {
     pub(super) fn advance_plans(&mut self, cx: &Context) -> bool {
         self.match_claims();
         let mut plans = std::mem::take(&mut self.plans);
-        let has_changed = plans.iter_mut().any(|plan| self.continue_steps(plan, cx));
-        let has_ended = plans
-            .iter()
-            .position(|plan| !plan.steps().any(Step::is_open))
-            .map(|index| plans.remove(index));
-        let has_changed = has_changed || has_ended.is_some() || self.give_turn(&mut plans, cx);
+        let mut has_changed = false;
+        for plan in &mut plans {
+            if self.continue_steps(plan, cx) {
+                has_changed = true;
+                break;
+            }
+        }
+        let ended = plans.extract_if(.., |plan| !plan.steps().any(Step::is_open)).next();
+        let has_changed = has_changed || ended.is_some() || self.give_turn(&mut plans, cx);
         self.plans = plans;
-        if let Some(plan) = has_ended {
+        if let Some(plan) = ended {
             self.finish(plan, cx);
         }
         let is_deploying =
@@ -55,10 +58,9 @@ impl Service {
                 }
             }
         }
-        self.nodes
-            .values_mut()
-            .filter(|node| !claimed.contains(&node.name))
-            .for_each(|node| node.claim = None);
+        for node in self.nodes.values_mut().filter(|node| !claimed.contains(&node.name)) {
+            node.claim = None;
+        }
     }
 
     fn continue_steps(&mut self, plan: &mut Plan, cx: &Context) -> bool {
@@ -76,7 +78,9 @@ impl Service {
                     step.reset(StepState::Pending);
                 }
                 self.drive(&plan.header, step, cx);
-                plan.operations.extend(step.operation.filter(|_| !step.is_open()));
+                if !step.is_open() {
+                    plan.operations.extend(step.operation);
+                }
                 if (step.state, step.is_committed) != (StepState::Running, was_committed) {
                     return true;
                 }
@@ -94,13 +98,16 @@ impl Service {
         order.sort_by_key(|index| {
             (plans[*index].steps().map(|step| step.retry_at_ns).max(), plans[*index].header.origin)
         });
-        order.into_iter().any(|index| {
+        for index in order {
             if blocker(plans, &plans[index]).is_some() {
                 spend_patience(&mut plans[index], cx);
             }
             let has_turn = blocker(plans, &plans[index]).is_none();
-            self.begin_step(&mut plans[index], has_turn, cx)
-        })
+            if self.begin_step(&mut plans[index], has_turn, cx) {
+                return true;
+            }
+        }
+        false
     }
 
     fn begin_step(&mut self, plan: &mut Plan, has_turn: bool, cx: &Context) -> bool {
@@ -121,16 +128,23 @@ impl Service {
             // Broken nodes go first, because they block the gates of the other nodes. The leader goes last.
             steps.sort_by_key(|step| self.nodes.get(&step.node).and_then(Node::readiness));
         }
-        steps.into_iter().take(if phase.is_parallel { usize::MAX } else { 1 }).any(|step| {
+        if !phase.is_parallel {
+            steps.truncate(1);
+        }
+        for step in steps {
             let actions = self.actions(&phase.work, step, cx);
             if actions.is_empty()
                 || (self.may_begin(&plan.header, step, has_turn) && cx.is_due(step.retry_at_ns))
             {
-                (step.state, step.actions) = (StepState::Running, actions.into());
+                step.state = StepState::Running;
+                step.actions = actions.into();
                 self.drive(&plan.header, step, cx);
             }
-            step.state != StepState::Pending
-        })
+            if step.state != StepState::Pending {
+                return true;
+            }
+        }
+        false
     }
 
     fn may_begin(&self, plan: &Header, step: &Step, has_turn: bool) -> bool {

@@ -208,7 +208,8 @@ fn scheduler_without_launches_only_deletes() {
     assert_eq!(world.versions(), [1; 4]);
     assert!(world.status().reasons[0].starts_with("launches are off"));
 
-    (world.checker.allows_stops, world.checker.allows_deletion) = (true, true);
+    world.checker.allows_stops = true;
+    world.checker.allows_deletion = true;
     world.command(DELETE).unwrap();
     world.run_until(|world| world.scheduler.status_of(world.now, "db").is_none());
 }

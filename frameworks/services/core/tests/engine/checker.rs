@@ -150,7 +150,10 @@ impl Checker {
     fn kill(&mut self, id: &str) {
         let is_planned =
             self.killed.insert(id.to_owned()) && self.ready.contains(id) && !self.allows_stops;
-        let Some(task) = self.tasks.get(id).filter(|_| is_planned) else { return };
+        if !is_planned {
+            return;
+        }
+        let Some(task) = self.tasks.get(id) else { return };
         let node = &task.env["NODE_NAME"];
         self.history.push(format!("stop {node}"));
         if self.forced_nodes.contains(node) || self.leaving.contains(id) {
@@ -174,8 +177,9 @@ impl Checker {
 
     /// One bootstrap, and one server per node.
     fn launch(&mut self, id: &str, task: Task, volume_mb: f64) {
-        let (node, volume, mode) =
-            (&task.env["NODE_NAME"], &task.env["NODE_ID"], &task.env["NODE_MODE"]);
+        let node = &task.env["NODE_NAME"];
+        let volume = &task.env["NODE_ID"];
+        let mode = &task.env["NODE_MODE"];
         assert!(
             task.command != "init" || !self.volumes.contains_key(volume),
             "init of {node} meets data"

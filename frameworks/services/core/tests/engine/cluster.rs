@@ -113,8 +113,11 @@ impl Cluster {
     }
 
     pub fn set_condition(&mut self, index: usize, condition: Condition) {
-        let (agent, id) = (&mut self.agents[index], v1::OfferId { value: index.to_string() });
-        (agent.condition, agent.offer, agent.is_refused) = (condition, None, false);
+        let agent = &mut self.agents[index];
+        let id = v1::OfferId { value: index.to_string() };
+        agent.condition = condition;
+        agent.offer = None;
+        agent.is_refused = false;
         self.events.push_back(match condition {
             Condition::Draining => Input::InverseOffers(vec![v1::InverseOffer {
                 id,
@@ -125,9 +128,9 @@ impl Cluster {
             _ => Input::InverseRescinded(id.into()),
         });
         let tasks = self.tasks.values().filter(|task| task.agent == index);
-        Vec::from_iter(tasks.map(|task| task.status.task_id.clone()))
-            .iter()
-            .for_each(|task| self.reconcile(task, index));
+        for task in Vec::from_iter(tasks.map(|task| task.status.task_id.clone())) {
+            self.reconcile(&task, index);
+        }
         self.tasks.retain(|_, task| task.agent != index || condition != Condition::Gone);
         self.send_conditions();
     }
@@ -193,8 +196,12 @@ impl Cluster {
         let others = self.tasks.iter().filter(|(id, task)| task.pod == *pod && *id != first);
         let others = Vec::from_iter(others.map(|(id, _)| id.clone()));
         self.exceed_disk_limit(first);
-        others.iter().for_each(|id| self.report(id, TaskKilling));
-        others.iter().for_each(|id| self.exceed_disk_limit(id));
+        for id in &others {
+            self.report(id, TaskKilling);
+        }
+        for id in &others {
+            self.exceed_disk_limit(id);
+        }
     }
 
     fn exceed_disk_limit(&mut self, id: &str) {
@@ -219,31 +226,25 @@ impl Cluster {
                 && agent.condition == Condition::Up
                 && agent.offer.is_none()
         };
-        let offers = Vec::from_iter(
-            self.agents.iter_mut().enumerate().filter(|(_, agent)| is_open(agent)).map(
-                |(index, agent)| {
-                    self.serial += 1;
-                    agent.is_refused = true;
-                    let address =
-                        v1::Address { ip: Some(format!("10.0.0.{index}")), ..Default::default() };
-                    v1::Offer {
-                        id: agent
-                            .offer
-                            .insert(v1::OfferId { value: self.serial.to_string() })
-                            .clone(),
-                        agent_id: agent_id(index),
-                        hostname: index.to_string(),
-                        url: Some(v1::Url { address, ..Default::default() }),
-                        resources: agent.free.to_proto(),
-                        allocation_info: Some(v1::resource::AllocationInfo {
-                            role: Some(ROLE.to_owned()),
-                        }),
-                        ..Default::default()
-                    }
-                },
-            ),
-        );
-        self.events.extend((!offers.is_empty()).then_some(Input::Offers(offers)));
+        let mut offers = Vec::new();
+        for (index, agent) in self.agents.iter_mut().enumerate().filter(|(_, agent)| is_open(agent))
+        {
+            self.serial += 1;
+            agent.is_refused = true;
+            let address = v1::Address { ip: Some(format!("10.0.0.{index}")), ..Default::default() };
+            offers.push(v1::Offer {
+                id: agent.offer.insert(v1::OfferId { value: self.serial.to_string() }).clone(),
+                agent_id: agent_id(index),
+                hostname: index.to_string(),
+                url: Some(v1::Url { address, ..Default::default() }),
+                resources: agent.free.to_proto(),
+                allocation_info: Some(v1::resource::AllocationInfo { role: Some(ROLE.to_owned()) }),
+                ..Default::default()
+            });
+        }
+        if !offers.is_empty() {
+            self.events.push_back(Input::Offers(offers));
+        }
     }
 
     pub fn call(&mut self, call: Call) {
@@ -266,16 +267,15 @@ impl Cluster {
                 self.report(&kill.task_id.value, TaskKilling);
             }
         } else if let Some(reconcile) = call.reconcile {
-            let all = self.tasks.values().take_while(|_| reconcile.tasks.is_empty());
-            let mut tasks =
-                Vec::from_iter(all.map(|task| (task.status.task_id.clone(), task.agent)));
-            tasks.extend(
-                reconcile
-                    .tasks
-                    .into_iter()
-                    .map(|task| (task.task_id, task.agent_id.unwrap().value.parse().unwrap())),
-            );
-            tasks.iter().for_each(|(task, agent)| self.reconcile(task, *agent));
+            if reconcile.tasks.is_empty() {
+                let all = self.tasks.values().map(|task| (task.status.task_id.clone(), task.agent));
+                for (id, agent) in Vec::from_iter(all) {
+                    self.reconcile(&id, agent);
+                }
+            }
+            for task in reconcile.tasks {
+                self.reconcile(&task.task_id, task.agent_id.unwrap().value.parse().unwrap());
+            }
         } else if let Some(reconcile) = call.reconcile_operations {
             for operation in reconcile.operations {
                 let agent: usize = operation.agent_id.unwrap().value.parse().unwrap();
@@ -296,7 +296,9 @@ impl Cluster {
             self.accepted_drains += 1;
         } else {
             self.is_suppressed = call.suppress.is_some();
-            self.agents.iter_mut().for_each(|agent| agent.is_refused = false);
+            for agent in &mut self.agents {
+                agent.is_refused = false;
+            }
         }
     }
 
@@ -334,7 +336,8 @@ impl Cluster {
     }
 
     fn launch(&mut self, index: usize, group: &LaunchGroup) {
-        let (free, pod) = (&mut self.agents[index].free, &group.executor.executor_id.value);
+        let free = &mut self.agents[index].free;
+        let pod = &group.executor.executor_id.value;
         if !self.pods.contains_key(pod) {
             let resources = Resources::from_proto(&group.executor.resources).unwrap();
             *free = free.checked_sub(&resources).expect("the volume should be free");

@@ -123,7 +123,9 @@ fn shutdown_stops_nodes_without_gates_or_failures_and_leader_hands_over() {
         }
         assert!(world.cluster.tasks.values().all(|task| task.agent != agent));
 
-        (0..AGENTS).for_each(|agent| world.set_condition(agent, Condition::Up));
+        for agent in 0..AGENTS {
+            world.set_condition(agent, Condition::Up);
+        }
         let history = world.finish();
         let events = history.split(", ").filter_map(|line| line.strip_suffix(node));
         assert_eq!(String::from_iter(events).trim_end(), expected);
@@ -134,9 +136,13 @@ fn shutdown_stops_nodes_without_gates_or_failures_and_leader_hands_over() {
 #[test]
 fn full_disk_gets_no_new_node() {
     let mut world = World::new(1, MANIFEST);
-    (0..AGENTS).for_each(|agent| world.cluster.set_disk_full(agent, true));
+    for agent in 0..AGENTS {
+        world.cluster.set_disk_full(agent, true);
+    }
     world.wait_because("the disk is nearly full");
     assert!(world.cluster.agents.iter().all(|agent| agent.free.persistent_volumes().is_empty()));
-    (0..AGENTS).for_each(|agent| world.cluster.set_disk_full(agent, false));
+    for agent in 0..AGENTS {
+        world.cluster.set_disk_full(agent, false);
+    }
     world.finish();
 }

@@ -75,7 +75,7 @@ fn scaling_restarts_no_peer_and_reuses_no_index() {
 fn new_configuration_supersedes_a_stuck_update() {
     let mut world = World::deployed();
     world.set("version", BROKEN).unwrap();
-    (0..100).for_each(|_| world.tick());
+    world.wait(100);
     world.set("version", 1).unwrap();
     assert_eq!(stops(&world.finish()), ["meta-0"]);
 }
@@ -115,9 +115,10 @@ fn cancelling_a_failed_step_runs_after_start() {
 #[test]
 fn node_is_replaced_only_when_its_agent_is_gone() {
     let mut world = World::deployed();
-    let (agent, ports) = (world.agent_of("data-1"), world.status().nodes[3].ports.clone());
+    let agent = world.agent_of("data-1");
+    let ports = world.status().nodes[3].ports.clone();
     world.set_condition(agent, Condition::Unreachable);
-    (0..100).for_each(|_| world.tick());
+    world.wait(100);
     world.act(NodeAction::Restart, "data-1").unwrap();
     world.wait_because("may still be running");
     assert!(world.checker.history.is_empty());

@@ -57,7 +57,11 @@ fn collect_names(value: &Value, names: &mut BTreeSet<String>) {
                 collect_names(value, names);
             }
         }
-        Value::Array(items) => items.iter().for_each(|item| collect_names(item, names)),
+        Value::Array(items) => {
+            for item in items {
+                collect_names(item, names);
+            }
+        }
         Value::String(text) if is_name(text) && text.starts_with(char::is_uppercase) => {
             names.insert(text.clone());
         }
@@ -67,7 +71,9 @@ fn collect_names(value: &Value, names: &mut BTreeSet<String>) {
 
 fn names_in(sample: &Sample) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
-    sample.values().for_each(|record| collect_names(record, &mut names));
+    for record in sample.values() {
+        collect_names(record, &mut names);
+    }
     names
 }
 
@@ -127,7 +133,7 @@ fn unreadable_record_holds_only_its_service() {
         let damaged = String::from_utf8_lossy(&intact).replace(old, new).into_bytes();
         world.store.insert(key.to_owned(), damaged.clone());
         world.fail_over();
-        (0..60).for_each(|_| world.tick());
+        world.wait(60);
 
         let status = world.scheduler.status_of(world.now, "db").unwrap();
         assert!(status.state == ServiceState::Failed && status.reasons[0].contains(key));

@@ -59,13 +59,17 @@ fn simulate(world: &mut World, seed: u64) {
         world.finish();
     }
     for _ in 0..DISTURBANCES {
-        (0..world.random(12)).for_each(|_| world.tick());
+        for _ in 0..world.random(12) {
+            world.tick();
+        }
         match world.random(5) {
             0..3 => request(world),
             _ => fault(world),
         }
         if seed >= FIRST_MACHINE_SEED {
-            (0..world.random(6)).for_each(|_| world.tick());
+            for _ in 0..world.random(6) {
+                world.tick();
+            }
             machine_fault(world);
         }
     }
@@ -74,9 +78,11 @@ fn simulate(world: &mut World, seed: u64) {
 }
 
 fn fault(world: &mut World) {
-    let (agent, pick) = (world.random(AGENTS as u64) as usize, world.random(6) as usize);
+    let agent = world.random(AGENTS as u64) as usize;
+    let pick = world.random(6) as usize;
     let is_gone = |agent: usize| world.cluster.agents[agent].condition == Condition::Gone;
-    let (exists, may_vanish) = (!is_gone(agent), !(0..AGENTS).any(is_gone) && has_copies(world));
+    let exists = !is_gone(agent);
+    let may_vanish = !(0..AGENTS).any(is_gone) && has_copies(world);
     match world.random(9) {
         0 | 1 if exists => world.set_condition(agent, Condition::Draining),
         2 if exists => world.set_condition(agent, Condition::Unreachable),
@@ -202,8 +208,9 @@ fn converge(world: &mut World) {
 }
 
 fn delete(world: &mut World) {
-    (world.checker.allows_stops, world.checker.allows_deletion, world.failover_percent) =
-        (true, true, 5);
+    world.checker.allows_stops = true;
+    world.checker.allows_deletion = true;
+    world.failover_percent = 5;
     world.command(Command::Delete { data: true, force: false }).unwrap();
     world.run_until(|world| world.scheduler.services().next().is_none());
     for agent in world.cluster.agents.iter().filter(|agent| agent.condition == Condition::Up) {

@@ -88,7 +88,9 @@ fn node_keeps_running_until_its_agent_has_room() {
 #[test]
 fn node_keeps_running_until_its_replacement_is_reserved() {
     let mut world = World::deployed();
-    (0..AGENTS).for_each(|agent| drop(fill(&mut world, agent)));
+    for agent in 0..AGENTS {
+        fill(&mut world, agent);
+    }
     world.act(NodeAction::Replace, "data-1").unwrap();
     world.wait_because("no disk for the volume");
     world.wait(60);

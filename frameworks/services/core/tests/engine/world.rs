@@ -55,11 +55,13 @@ pub fn creation(manifest: &str) -> Changes {
 impl World {
     /// Creates the service `db`.
     pub fn new(seed: u64, manifest: &str) -> World {
-        let (now, store) = (Now { mono_ns: 1, unix_ns: 1 }, BTreeMap::new());
+        let now = Now { mono_ns: 1, unix_ns: 1 };
+        let store = BTreeMap::new();
         let packages = [("model".to_owned(), files(MANIFEST))].into();
         let config = Config { packages, ..Config::default() };
         let scheduler = Scheduler::restore(config, now, &store).unwrap();
-        let (cluster, checker) = (Cluster::new(), Checker::default());
+        let cluster = Cluster::new();
+        let checker = Checker::default();
         let mut world = World {
             scheduler,
             cluster,
@@ -124,7 +126,9 @@ impl World {
     }
 
     pub fn set_condition(&mut self, agent: usize, condition: Condition) {
-        self.checker.drained.extend((condition == Condition::Draining).then_some(agent));
+        if condition == Condition::Draining {
+            self.checker.drained.insert(agent);
+        }
         self.cluster.set_condition(agent, condition);
     }
 
@@ -179,7 +183,9 @@ impl World {
     }
 
     pub fn wait(&mut self, seconds: u64) {
-        (0..seconds).for_each(|_| self.tick());
+        for _ in 0..seconds {
+            self.tick();
+        }
     }
 
     #[track_caller]
@@ -218,9 +224,9 @@ impl World {
         self.scheduler.handle_timeout(self.now);
         self.flush();
         self.cluster.allocate();
-        Vec::from_iter(self.cluster.tasks.keys().cloned())
-            .iter()
-            .for_each(|id| self.advance_task(id));
+        for id in Vec::from_iter(self.cluster.tasks.keys().cloned()) {
+            self.advance_task(&id);
+        }
         for _ in 0..self.cluster.events.len() {
             let Some(input) = self.cluster.events.pop_front() else { break };
             match &input {
