@@ -1,25 +1,13 @@
-//! Finds out whether a machine is running, by asking its kernel for a TCP connection.
-//!
-//! Silence cannot tell a dead machine from a busy or restarting daemon. A connect can, because the kernel accepts for a
-//! stopped process and refuses for a process that has exited.
+//! Decides from a TCP probe whether a machine is running.
 
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use futures::StreamExt;
-use futures::stream::FuturesUnordered;
 use mezzo_master_detector::LATENESS_MAX;
 pub(crate) use mezzo_master_detector::Verdict;
+use mezzo_net::probe_connects;
 use tokio::net::TcpStream;
-use tokio::time::{Instant, sleep_until, timeout_at};
-
-/// Number of connects in a probe. TCP repeats a lost SYN only after a second, so a single connect would not do.
-const CONNECTS: u32 = 3;
-/// Time between two connects, so that one burst of packet loss does not hit them all.
-const CONNECT_SPACING: Duration = Duration::from_millis(250);
-/// Duration of a probe that gets no answer.
-const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Probes the machine at `address`. Sends no data.
 pub(crate) async fn probe(address: SocketAddr) -> Verdict {
@@ -30,34 +18,16 @@ pub(crate) async fn probe(address: SocketAddr) -> Verdict {
 }
 
 async fn probe_with<F: Future<Output = io::Result<()>>>(connect: impl Fn() -> F) -> Verdict {
-    let start = Instant::now();
-    let deadline = start + TIMEOUT;
-    let mut attempts = FuturesUnordered::new();
-    for index in 0..CONNECTS {
-        attempts.push(attempt(connect(), start + CONNECT_SPACING * index, deadline));
-    }
+    let mut connects = probe_connects(connect);
     let mut verdict = Verdict::Dead;
-    while let Some(outcome) = attempts.next().await {
-        match outcome {
+    while let Some(connect) = connects.next().await {
+        match interpret(connect.result) {
             Verdict::Alive => return Verdict::Alive,
-            Verdict::Unknown => verdict = Verdict::Unknown,
-            Verdict::Dead => {}
+            Verdict::Dead if connect.lateness < LATENESS_MAX => {}
+            Verdict::Dead | Verdict::Unknown => verdict = Verdict::Unknown,
         }
     }
     verdict
-}
-
-async fn attempt(
-    connect: impl Future<Output = io::Result<()>>,
-    start: Instant,
-    deadline: Instant,
-) -> Verdict {
-    sleep_until(start).await;
-    let started_late = start.elapsed() >= LATENESS_MAX;
-    let verdict = timeout_at(deadline, connect).await.map_or(Verdict::Dead, interpret);
-    // A process that was not running may have missed the answer.
-    let was_stalled = started_late || deadline.elapsed() >= LATENESS_MAX;
-    if verdict == Verdict::Dead && was_stalled { Verdict::Unknown } else { verdict }
 }
 
 fn interpret(connected: io::Result<()>) -> Verdict {
@@ -80,6 +50,8 @@ mod tests {
     use std::future::{pending, ready};
     use std::pin::pin;
 
+    use mezzo_net::{PROBE_CONNECTS, PROBE_TIMEOUT};
+
     use super::*;
 
     const EMFILE: i32 = 24;
@@ -96,7 +68,7 @@ mod tests {
         let connects = Cell::new(0);
         let connect = || async {
             connects.set(connects.get() + 1);
-            if connects.get() < CONNECTS {
+            if connects.get() < PROBE_CONNECTS {
                 pending::<()>().await;
             }
             Err(ErrorKind::ConnectionRefused.into())
@@ -114,7 +86,7 @@ mod tests {
     async fn stalled_observer_gives_no_verdict() {
         let mut probe = pin!(probe_with(pending));
         assert!(futures::poll!(&mut probe).is_pending());
-        tokio::time::advance(TIMEOUT * 10).await;
+        tokio::time::advance(PROBE_TIMEOUT * 10).await;
         assert_eq!(probe.await, Verdict::Unknown);
     }
 }

@@ -10,14 +10,14 @@ use std::time::Duration;
 use futures::stream::{FuturesUnordered, SelectAll};
 use futures::{FutureExt, Stream, StreamExt};
 use mezzo_agent_core::LinkId;
+use mezzo_clock::Clock;
 use mezzo_proto::internal::v1::{
     AgentToMaster, Heartbeat, MasterToAgent, agent_to_master, master_to_agent,
 };
-use mezzo_types::{ContainerId, IdSource, Now};
+use mezzo_types::{Backoff, ContainerId, IdSource, Now, Pauses};
 use tokio::sync::watch;
 use tonic::Streaming;
 
-use crate::clock::Clock;
 use crate::fleet::FleetCounters;
 use crate::machine::{DriverRequest, Machine};
 use crate::outgoing::{CloseSignal, Sender, outgoing};
@@ -28,8 +28,7 @@ const DIALS_MAX: usize = 32;
 /// Maximum number of messages handled before timers are checked again.
 const MESSAGES_PER_ROUND: usize = 256;
 /// Bounds of the reconnect backoff.
-const RETRY_FIRST: Duration = Duration::from_millis(50);
-const RETRY_LONGEST: Duration = Duration::from_secs(2);
+const PAUSES: Pauses = Pauses { first: Duration::from_millis(50), longest: Duration::from_secs(2) };
 
 /// Index of an agent among the agents that share a connection.
 type Index = u32;
@@ -45,8 +44,6 @@ pub(crate) struct ConnectionDriver {
     /// Agents that are waiting to open their stream to the master.
     to_dial: VecDeque<Index>,
     timers: BTreeSet<(u64, Index, Alarm)>,
-    /// Random source for backoff jitter.
-    jitter: IdSource,
     /// False if the agents register like those of a version without heartbeats.
     answers_heartbeats: bool,
     /// Buffer for the actions that a simulated agent requests, such as sending a message. Reused to avoid allocations.
@@ -58,8 +55,7 @@ struct Agent {
     machine: Machine,
     link: Option<(LinkId, Sender)>,
     last_link_id: u64,
-    /// Current reconnect backoff.
-    backoff: Duration,
+    backoff: Backoff,
     /// Monotonic time of this agent's pending `Alarm::Core` timer, if any. It may be earlier than the deadline that
     /// `Machine::timeout` returns, but never later.
     alarm: Option<u64>,
@@ -127,14 +123,14 @@ impl ConnectionDriver {
         counters: Arc<FleetCounters>,
         route: Route,
         machines: Vec<Machine>,
-        jitter: IdSource,
+        mut jitter: IdSource,
         answers_heartbeats: bool,
     ) -> ConnectionDriver {
         let agents = machines.into_iter().map(|machine| Agent {
             machine,
             link: None,
             last_link_id: 0,
-            backoff: RETRY_FIRST,
+            backoff: Backoff::new(PAUSES, [jitter.next_u64(), jitter.next_u64()]),
             alarm: None,
             registered_at: None,
             left: false,
@@ -150,7 +146,6 @@ impl ConnectionDriver {
             dialling: FuturesUnordered::new(),
             to_dial,
             timers: BTreeSet::new(),
-            jitter,
             answers_heartbeats,
             requests: Vec::new(),
         }
@@ -242,10 +237,7 @@ impl ConnectionDriver {
         if state.left {
             return;
         }
-        // Randomize half of the delay, so that the agents do not all reconnect at once.
-        let half = u64::try_from(state.backoff.as_nanos() / 2).unwrap_or(u64::MAX).max(1);
-        let delay = Duration::from_nanos(half + self.jitter.next_u64() % half);
-        state.backoff = (state.backoff * 2).min(RETRY_LONGEST);
+        let delay = state.backoff.next_delay();
         self.timers.insert((now.plus(delay), agent, Alarm::Dial));
     }
 
@@ -328,7 +320,7 @@ impl ConnectionDriver {
                 }
                 DriverRequest::Registered(registered) => {
                     if registered {
-                        state.backoff = RETRY_FIRST;
+                        state.backoff.reset();
                     }
                     if registered != state.registered_at.is_some() {
                         state.registered_at = registered.then_some(now.mono_ns);

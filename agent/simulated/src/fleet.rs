@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use mezzo_access::{Identity, IdentityError};
 use mezzo_agent_core::{Config, RecoverError};
+use mezzo_clock::Clock;
 use mezzo_discovery::{Detector, LocatorError};
 use mezzo_proto::v1;
 use mezzo_types::{
@@ -15,7 +16,6 @@ use mezzo_types::{
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::clock::Clock;
 use crate::driver::ConnectionDriver;
 use crate::flags::Flags;
 use crate::machine::Machine;

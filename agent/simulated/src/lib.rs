@@ -18,7 +18,6 @@
 //! | `fleet` | starting and stopping all agents |
 
 mod behaviour;
-mod clock;
 mod driver;
 mod flags;
 mod fleet;

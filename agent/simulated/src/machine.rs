@@ -128,11 +128,10 @@ impl Machine {
                 }
                 // A simulated agent creates no directories for persistent volumes, so report success at once.
                 Effect::MakeVolumes { operation, .. } => {
-                    self.core.handle(now, Input::VolumesMade { operation, outcome: Ok(()) });
+                    self.core.handle(now, Input::VolumesMade { operation });
                 }
                 Effect::Resize { container, .. } => {
-                    let updated =
-                        ContainerEvent::Updated { container, resize_seq: 0, result: Ok(()) };
+                    let updated = ContainerEvent::Updated { container, resize_seq: 0 };
                     self.core.handle(now, Input::Container(updated));
                 }
                 Effect::RemoveVolumes { .. } => {}

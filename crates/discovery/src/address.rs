@@ -17,8 +17,22 @@ pub const LEADER_METADATA: &str = "mezzo-leader";
 
 /// Reason why an address is invalid. Completes the message "… is not of the form host:port: {reason}".
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct BadAddress(pub &'static str);
+pub enum BadAddress {
+    #[error("only http:// is supported")]
+    Scheme,
+    #[error("it is empty")]
+    Empty,
+    #[error("it must contain only a host and a port")]
+    ExtraParts,
+    #[error("an IPv6 address goes in brackets, as in [::1]:5050")]
+    MissingBrackets,
+    #[error("the host is missing")]
+    MissingHost,
+    #[error("brackets go around an IPv6 address only, as in [::1]:5050")]
+    MisplacedBrackets,
+    #[error("the port is not a number from 1 to 65535")]
+    Port,
+}
 
 impl Address {
     /// Parses `host:port`, with an optional `http://` prefix and trailing `/`. The port defaults to `default_port`.
@@ -29,30 +43,29 @@ impl Address {
         let authority = text.trim();
         let authority = authority.strip_prefix("http://").unwrap_or(authority);
         if authority.contains("://") {
-            return Err(BadAddress("only http:// is supported"));
+            return Err(BadAddress::Scheme);
         }
         let authority = authority.strip_suffix('/').unwrap_or(authority);
         if authority.is_empty() {
-            return Err(BadAddress("it is empty"));
+            return Err(BadAddress::Empty);
         }
         if authority.contains(|c: char| {
             c.is_whitespace() || c.is_control() || matches!(c, '/' | '@' | '?' | '#')
         }) {
-            return Err(BadAddress("it must contain only a host and a port"));
+            return Err(BadAddress::ExtraParts);
         }
-        let (host, port) = split(authority)
-            .ok_or(BadAddress("an IPv6 address goes in brackets, as in [::1]:5050"))?;
+        let (host, port) = split(authority).ok_or(BadAddress::MissingBrackets)?;
         if host.is_empty() || host == "[]" {
-            return Err(BadAddress("the host is missing"));
+            return Err(BadAddress::MissingHost);
         }
         if without_brackets(host).contains(['[', ']']) {
-            return Err(BadAddress("brackets go around an IPv6 address only, as in [::1]:5050"));
+            return Err(BadAddress::MisplacedBrackets);
         }
         let port = match port {
             None => default_port,
             Some(port) => match port.parse::<u16>() {
                 Ok(number) if number > 0 => number,
-                _ => return Err(BadAddress("the port is not a number from 1 to 65535")),
+                _ => return Err(BadAddress::Port),
             },
         };
         Ok(Self::new_unchecked(host, port))

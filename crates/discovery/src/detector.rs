@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 #[cfg(any(feature = "dns", feature = "zookeeper"))]
+use mezzo_types::Pauses;
 use tokio::sync::Mutex;
 
 use crate::address::{Address, MASTER_PORT};
-use crate::backoff::Pauses;
 use crate::dialer::Dialer;
 use crate::error::DetectError;
 use crate::locator::{Locator, LocatorError};
@@ -182,7 +182,7 @@ impl Detector {
     pub fn leader_search(&self, pauses: Pauses) -> LeaderSearch {
         LeaderSearch {
             detector: self.clone(),
-            search: Search::new(pauses, entropy()),
+            search: Search::new(pauses, random_seed()),
             likely_leader: None,
             current: None,
             non_leader: None,
@@ -260,7 +260,7 @@ impl Inner {
             Some((watched_url, master_lists)) if watched_url == url => master_lists.clone(),
             _ => {
                 let settings = self.settings.clone();
-                let master_lists = MasterListWatcher::start(url.clone(), settings, entropy());
+                let master_lists = MasterListWatcher::start(url.clone(), settings, random_seed());
                 *zookeeper_watch = Some((url.clone(), master_lists.clone()));
                 master_lists
             }
@@ -372,7 +372,7 @@ async fn read_bounded(path: &Path) -> std::io::Result<String> {
 }
 
 /// Returns a seed that is good enough for jitter: the standard library seeds each `RandomState` differently.
-pub(crate) fn entropy() -> [u64; 2] {
+pub fn random_seed() -> [u64; 2] {
     [(); 2].map(|()| RandomState::new().build_hasher().finish())
 }
 

@@ -23,10 +23,9 @@ mod model;
 
 use std::time::Duration;
 
-use mezzo_types::Now;
+use mezzo_types::{Backoff, Now, Pauses};
 
 use crate::address::Address;
-use crate::backoff::{Backoff, Pauses};
 
 /// Number of unanswered campaigns after which a master lets the next master campaign, because that master may be able
 /// to reach a quorum. To do so, the master moves its znode to the end of the masters' list in ZooKeeper.

@@ -23,7 +23,6 @@
 mod address;
 #[cfg(feature = "zookeeper")]
 mod announcement;
-mod backoff;
 mod detector;
 mod dialer;
 #[cfg(feature = "dns")]
@@ -41,13 +40,13 @@ mod zookeeper;
 mod zookeeper_url;
 
 pub use address::{Address, BadAddress, LEADER_METADATA, MASTER_PORT};
-pub use backoff::Pauses;
-pub use detector::{Detector, DetectorSettings, LeaderSearch};
+pub use detector::{Detector, DetectorSettings, LeaderSearch, random_seed};
 pub use dialer::{DIAL_DELAY, Dialer};
 #[cfg(feature = "zookeeper")]
 pub use election::{Candidate, ElectionSettings, RaftView};
 pub use error::DetectError;
 pub use locator::{Locator, LocatorError};
+pub use mezzo_types::Pauses;
 pub use search::{Search, SearchStep};
 pub use succession::{NEXT_LEADER_PATH, TERM_HEADER, Term, successor_in};
 #[cfg(feature = "zookeeper")]

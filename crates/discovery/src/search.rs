@@ -8,8 +8,9 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use mezzo_types::{Backoff, Pauses};
+
 use crate::address::Address;
-use crate::backoff::{Backoff, Pauses};
 
 /// Maximum number of redirects (hints) that are followed in one pass over the candidate masters. The limit ends
 /// redirect loops.

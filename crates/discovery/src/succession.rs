@@ -10,11 +10,11 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use http::{HeaderMap, Response, StatusCode, Uri};
+use mezzo_types::{Backoff, Pauses};
 use tokio::time::{sleep, timeout};
 
 use crate::address::{Address, LEADER_METADATA, MASTER_PORT};
-use crate::backoff::{Backoff, Pauses};
-use crate::detector::{Detector, entropy};
+use crate::detector::{Detector, random_seed};
 
 /// The response header in which the leader names its term.
 pub const TERM_HEADER: &str = "mezzo-term";
@@ -93,7 +93,7 @@ async fn poll_until_answered<F: Future<Output = Option<Address>>>(
     master: Address,
     poll: &impl Fn(Address) -> F,
 ) -> Address {
-    let mut backoff = Backoff::new(PAUSES, entropy());
+    let mut backoff = Backoff::new(PAUSES, random_seed());
     loop {
         if let Some(successor) = poll(master.clone()).await {
             return successor;

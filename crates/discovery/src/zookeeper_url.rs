@@ -33,8 +33,24 @@ struct Credentials {
 /// Reason why a ZooKeeper URL is invalid, for example "zk:// is missing". It is printed after a general error message
 /// that shows the expected format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct BadZooKeeperUrl(pub &'static str);
+pub enum BadZooKeeperUrl {
+    #[error("zk:// is missing")]
+    Scheme,
+    #[error("the part before @ is not of the form user:password")]
+    Credentials,
+    #[error("the user before @ is missing")]
+    MissingUser,
+    #[error("the path is missing; add a path such as /mezzo after the servers")]
+    MissingPath,
+    #[error("the URL lists more than 32 servers")]
+    TooManyServers,
+    #[error("the servers are not of the form host:port,host:port,…")]
+    Server,
+    #[error("the path is the root (/); use a path below the root, such as /mezzo")]
+    RootPath,
+    #[error("a part of the path is empty, is '.' or '..', or contains an unprintable character")]
+    PathSegment,
+}
 
 /// Failure to read a ZooKeeper URL from a flag.
 #[derive(Debug, thiserror::Error)]
@@ -84,34 +100,27 @@ impl ZooKeeperUrl {
     /// # Errors
     /// A part is missing or invalid. The error omits the text, which may contain a password.
     pub fn parse(text: &str) -> Result<Self, BadZooKeeperUrl> {
-        let rest = text.trim().strip_prefix("zk://").ok_or(BadZooKeeperUrl("zk:// is missing"))?;
+        let rest = text.trim().strip_prefix("zk://").ok_or(BadZooKeeperUrl::Scheme)?;
         // Split at the last `@`, because a password may contain `@` but host names and paths do not.
         let (credentials, rest) = match rest.rsplit_once('@') {
             None => (None, rest),
             Some((pair, rest)) => {
-                let (user, password) = pair
-                    .split_once(':')
-                    .ok_or(BadZooKeeperUrl("the part before @ is not of the form user:password"))?;
+                let (user, password) = pair.split_once(':').ok_or(BadZooKeeperUrl::Credentials)?;
                 if user.is_empty() {
-                    return Err(BadZooKeeperUrl("the user before @ is missing"));
+                    return Err(BadZooKeeperUrl::MissingUser);
                 }
                 let [user, password] = [user, password].map(str::to_owned);
                 (Some(Credentials { user, password }), rest)
             }
         };
-        let slash = rest.find('/').ok_or(BadZooKeeperUrl(
-            "the path is missing; add a path such as /mezzo after the servers",
-        ))?;
+        let slash = rest.find('/').ok_or(BadZooKeeperUrl::MissingPath)?;
         let (servers, path) = rest.split_at(slash);
         let servers = Vec::from_iter(servers.split(',').take(MAX_SERVERS + 1));
         if servers.len() > MAX_SERVERS {
-            return Err(BadZooKeeperUrl("the URL lists more than 32 servers"));
+            return Err(BadZooKeeperUrl::TooManyServers);
         }
-        let parse_server = |text: &&str| {
-            Address::parse(text, CLIENT_PORT).map_err(|_| {
-                BadZooKeeperUrl("the servers are not of the form host:port,host:port,…")
-            })
-        };
+        let parse_server =
+            |text: &&str| Address::parse(text, CLIENT_PORT).map_err(|_| BadZooKeeperUrl::Server);
         Ok(ZooKeeperUrl {
             servers: servers.iter().map(parse_server).collect::<Result<_, _>>()?,
             path: check_path(path)?,
@@ -149,9 +158,7 @@ impl ZooKeeperUrl {
 fn check_path(path: &str) -> Result<String, BadZooKeeperUrl> {
     let path = path.strip_suffix('/').unwrap_or(path);
     if path.is_empty() {
-        return Err(BadZooKeeperUrl(
-            "the path is the root (/); use a path below the root, such as /mezzo",
-        ));
+        return Err(BadZooKeeperUrl::RootPath);
     }
     let is_valid = |part: &str| {
         !matches!(part, "" | "." | "..")
@@ -159,9 +166,7 @@ fn check_path(path: &str) -> Result<String, BadZooKeeperUrl> {
     };
     match path.split('/').skip(1).all(is_valid) {
         true => Ok(path.to_owned()),
-        false => Err(BadZooKeeperUrl(
-            "a part of the path is empty, is '.' or '..', or contains an unprintable character",
-        )),
+        false => Err(BadZooKeeperUrl::PathSegment),
     }
 }
 

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use mezzo_access::{IdentityFlags, Roster};
+use mezzo_atomic_file::Draft;
 use rcgen::KeyPair;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use tempfile::NamedTempFile;
 
 #[cfg(feature = "daemon")]
 use crate::Ca;
@@ -220,16 +220,13 @@ impl Directory {
         self.replace(name, |file| file.write_all(&serde_json::to_vec_pretty(value)?))
     }
 
-    fn replace(&self, name: &str, fill: impl FnOnce(&mut File) -> io::Result<()>) -> Result<()> {
+    fn replace(&self, name: &str, fill: impl FnOnce(&mut Draft) -> io::Result<()>) -> Result<()> {
         let path = self.0.join(name);
         let replace = || {
             fs::create_dir_all(&self.0)?;
-            let mut file = NamedTempFile::new_in(&self.0)?;
-            fill(file.as_file_mut())?;
-            file.as_file().sync_all()?;
-            file.persist(&path)?;
-            // Windows cannot open a directory as a file.
-            if cfg!(unix) { File::open(&self.0)?.sync_all() } else { Ok(()) }
+            let mut draft = Draft::beside(&path)?;
+            fill(&mut draft)?;
+            draft.commit(&path)
         };
         replace().map_err(|source| EnrollmentError::Write { path, source })
     }

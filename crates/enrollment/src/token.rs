@@ -59,7 +59,7 @@ impl Secret {
 
     /// Returns the token's public id: the first twelve hexadecimal digits of the digest.
     pub fn id(&self) -> String {
-        Vec::from_iter(self.digest().0[..6].iter().map(|byte| format!("{byte:02x}"))).concat()
+        hex::encode(&self.digest().0[..6])
     }
 }
 

@@ -8,15 +8,14 @@ use http::header::{AUTHORIZATION, CONTENT_TYPE, HOST, LOCATION};
 use http::{Request, Response};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
-use hyper::client::conn::http1::{self, SendRequest};
-use hyper_util::rt::TokioIo;
+use hyper::client::conn::http1::SendRequest;
 use mezzo_access::{Fingerprint, Identity, ServerKind, dial};
 use mezzo_discovery::{Address, Detector, Dialer, Search};
+use mezzo_net::start_http1;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_rustls::rustls;
-use tokio_util::either::Either;
 
 use crate::error::Cause;
 use crate::validity::is_outside_period;
@@ -124,17 +123,10 @@ impl Transport {
 
     async fn connect(&self, address: &str) -> io::Result<SendRequest<Full<Bytes>>> {
         let stream = dial(address).await?;
-        let stream = match &self.trust {
-            Trust::Identity(identity) => {
-                identity.secure(ServerKind::Master, address, stream).await?
-            }
-            Trust::Pinned(ca) => Either::Right(Box::new(pinned::connect(*ca, stream).await?)),
-        };
-        let (sender, connection) =
-            http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
-        // The task ends with the response, which also reports the connection's errors.
-        tokio::spawn(connection);
-        Ok(sender)
+        match &self.trust {
+            Trust::Identity(identity) => identity.http1(ServerKind::Master, address, stream).await,
+            Trust::Pinned(ca) => start_http1(pinned::connect(*ca, stream).await?).await,
+        }
     }
 }
 

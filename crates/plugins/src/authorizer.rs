@@ -8,6 +8,7 @@ use mezzo_access::{AclsFlag, CurrentAcls};
 use mezzo_authorization::Acls;
 use mezzo_proto::plugin::v1::WatchRequest;
 use mezzo_proto::plugin::v1::authorizer_client::AuthorizerClient;
+use mezzo_types::{Backoff, Pauses};
 use tokio::sync::watch;
 use tonic::Status;
 use tonic::transport::Channel;
@@ -17,8 +18,7 @@ use crate::{Monitor, socket};
 
 pub(crate) const NAME: &str = "acls";
 /// Initial and maximum delay between attempts to reach the plugin. The delay doubles each time.
-const RETRY_INITIAL: Duration = Duration::from_millis(50);
-const RETRY_MAX: Duration = Duration::from_secs(5);
+const PAUSES: Pauses = Pauses { first: Duration::from_millis(50), longest: Duration::from_secs(5) };
 
 /// Returns the ACLs that `--acls` specifies; without the flag, everything is allowed. An authorizer plugin is
 /// watched until all clones of the result are dropped. Requires a tokio runtime.
@@ -42,7 +42,7 @@ pub fn monitored_acls(flag: Option<&AclsFlag>, monitor: &Monitor) -> CurrentAcls
 
 async fn follow(socket: PathBuf, sender: watch::Sender<Arc<Acls>>, health: Arc<Health>) {
     let channel = socket::channel(&socket);
-    let mut retry_delay = RETRY_INITIAL;
+    let mut backoff = Backoff::without_jitter(PAUSES);
     let mut is_unreachable = false;
     let mut is_first = true;
     loop {
@@ -54,8 +54,8 @@ async fn follow(socket: PathBuf, sender: watch::Sender<Arc<Acls>>, health: Arc<H
         };
         // Reset the backoff only if the connection lasted for a while. A plugin that keeps disconnecting thus counts as
         // one outage, with growing delays and a single warning.
-        if started_at.elapsed() > RETRY_MAX {
-            retry_delay = RETRY_INITIAL;
+        if started_at.elapsed() > PAUSES.longest {
+            backoff.reset();
             is_unreachable = false;
         }
         let reason = result.err().map_or(
@@ -71,8 +71,7 @@ async fn follow(socket: PathBuf, sender: watch::Sender<Arc<Acls>>, health: Arc<H
                  plugin has not sent any ACLs yet, every action is denied"
             );
         }
-        tokio::time::sleep(retry_delay).await;
-        retry_delay = RETRY_MAX.min(2 * retry_delay);
+        tokio::time::sleep(backoff.next_delay()).await;
     }
 }
 

@@ -15,7 +15,7 @@ use tonic::Status;
 
 use crate::Monitor;
 use crate::health::Health;
-use crate::socket::{Backoff, Connection, ORIGIN, status_text};
+use crate::socket::{Connection, ORIGIN, RetryTimer, status_text};
 
 const NAME: &str = "allocation-policy";
 const USAGE_INTERVAL: Duration = Duration::from_secs(1);
@@ -53,7 +53,7 @@ impl PolicyPlugin {
 
     /// Sends the usage of `target` to the plugin and applies the plugin's policies, until the future is dropped.
     pub async fn steer(self, target: impl PolicyTarget) {
-        let mut backoff = Backoff::new();
+        let mut retry = RetryTimer::new();
         loop {
             let reason = match self.exchange(&target).await {
                 Ok(()) => "the plugin closed the stream".to_owned(),
@@ -65,7 +65,7 @@ impl PolicyPlugin {
                     "the allocation policy plugin is down; its last policy applies until it lapses"
                 );
             }
-            backoff.wait().await;
+            retry.wait().await;
         }
     }
 

@@ -10,6 +10,7 @@ use futures::future::BoxFuture;
 use hyper::body::Incoming;
 use hyper::client::conn::http2::{self, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use mezzo_types::{Backoff, Pauses};
 use nix::unistd::geteuid;
 use tokio::net::UnixStream;
 use tokio::task::JoinHandle;
@@ -23,10 +24,10 @@ use crate::health::shortened;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Keepalive interval and timeout. A hung plugin is detected within twice this time.
 const KEEP_ALIVE: Duration = Duration::from_secs(5);
-/// Initial and maximum delay of [`Backoff`]. The maximum is well below the default timeout of a call, so that a waiting
+/// Initial and maximum delay of [`RetryTimer`]. The maximum is well below the default timeout of a call, so that a waiting
 /// launch finds a plugin that has restarted.
-const RETRY_INITIAL: Duration = Duration::from_millis(10);
-const RETRY_MAX: Duration = Duration::from_millis(500);
+const PAUSES: Pauses =
+    Pauses { first: Duration::from_millis(10), longest: Duration::from_millis(500) };
 
 /// The `:scheme` and `:authority` of all requests.
 pub(crate) static ORIGIN: LazyLock<http::Uri> =
@@ -92,21 +93,22 @@ impl tower::Service<http::Request<Body>> for Connection {
 }
 
 /// Delays between attempts to reach a plugin. The delay doubles, unless the last attempt lasted for a while.
-pub(crate) struct Backoff {
-    delay: Duration,
+pub(crate) struct RetryTimer {
+    backoff: Backoff,
     attempt_started: Instant,
 }
 
-impl Backoff {
+impl RetryTimer {
     pub(crate) fn new() -> Self {
-        Backoff { delay: RETRY_INITIAL, attempt_started: Instant::now() }
+        RetryTimer { backoff: Backoff::without_jitter(PAUSES), attempt_started: Instant::now() }
     }
 
     pub(crate) async fn wait(&mut self) {
-        let has_lasted = self.attempt_started.elapsed() > RETRY_MAX;
-        let delay = if has_lasted { RETRY_INITIAL } else { self.delay };
-        tokio::time::sleep(delay).await;
-        *self = Backoff { delay: RETRY_MAX.min(2 * delay), ..Backoff::new() };
+        if self.attempt_started.elapsed() > PAUSES.longest {
+            self.backoff.reset();
+        }
+        tokio::time::sleep(self.backoff.next_delay()).await;
+        self.attempt_started = Instant::now();
     }
 }
 

@@ -7,7 +7,7 @@ use http::{Request, Response};
 use http_body_util::{Either, Empty};
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{Builder, SendRequest};
-use hyper_util::rt::TokioIo;
+use mezzo_net::start_http1_with;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
@@ -43,14 +43,9 @@ impl Connection {
         lease.backend.update(|health| health.record(contact_of(&connected)));
         let stream = connected?;
         stream.set_nodelay(true)?;
-        let (sender, connection) = Builder::new()
-            .max_buf_size(BUFFER_BYTES)
-            .preserve_header_case(true)
-            .handshake(TokioIo::new(stream))
-            .await
-            .map_err(io::Error::other)?;
-        // The task ends after the sender and the response, which also reports the connection's errors.
-        tokio::spawn(connection.with_upgrades());
+        let mut options = Builder::new();
+        options.max_buf_size(BUFFER_BYTES).preserve_header_case(true);
+        let sender = start_http1_with(&options, stream).await?;
         Ok(Connection { lease, sender })
     }
 

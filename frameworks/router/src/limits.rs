@@ -25,11 +25,8 @@ pub(crate) const DOWN_BACKENDS_MAX: usize = 16;
 /// accept queue of a server that handles one request at a time.
 pub(crate) const RESPONSE_PATIENCE: Duration = Duration::from_millis(500);
 
-/// Number of connects of a probe, so that a lost packet does not fail the probe.
-pub(crate) const PROBE_CONNECTS: u32 = 3;
-
 /// Maximum duration of a probe, and minimum time between the starts of two probes of a backend.
-pub(crate) const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const PROBE_INTERVAL: Duration = mezzo_net::PROBE_TIMEOUT;
 
 /// Maximum number of concurrent probes that no request has asked for. Each counts for at least [`CONNECT_STAGGER`],
 /// so a router with a large table starts at most 1,024 of them per second.

@@ -3,21 +3,16 @@
 use std::io::{self, ErrorKind};
 
 use futures::StreamExt;
-use futures::stream::FuturesUnordered;
 use http::uri::Authority;
+use mezzo_net::probe_connects;
 use tokio::net::TcpStream;
-use tokio::time::{sleep, timeout};
 
 use crate::health::Contact;
-use crate::limits::{CONNECT_STAGGER, PROBE_CONNECTS, PROBE_INTERVAL};
 
 /// Returns the outcome of the first of several connects that ends. Sends no data.
 pub(crate) async fn probe(address: &Authority) -> Contact {
-    let mut connects = FuturesUnordered::from_iter((0..PROBE_CONNECTS).map(|number| async move {
-        sleep(CONNECT_STAGGER * number).await;
-        contact_of(&TcpStream::connect(address.as_str()).await)
-    }));
-    timeout(PROBE_INTERVAL, connects.next()).await.ok().flatten().unwrap_or(Contact::Silent)
+    let first = probe_connects(|| TcpStream::connect(address.as_str())).next().await;
+    first.map_or(Contact::Silent, |connect| contact_of(&connect.result))
 }
 
 pub(crate) fn contact_of(connect: &io::Result<TcpStream>) -> Contact {

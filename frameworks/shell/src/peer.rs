@@ -7,8 +7,7 @@ use axum::body::Body;
 use axum::extract::Request;
 use axum::response::Response;
 use http::header::{ACCEPT, CONNECTION, CONTENT_LENGTH, HOST, TRANSFER_ENCODING};
-use hyper::client::conn::http1::{SendRequest, handshake};
-use hyper_util::rt::TokioIo;
+use hyper::client::conn::http1::SendRequest;
 use mezzo_access::{SchedulerLeader, Sender, dial};
 use tokio::time::timeout;
 
@@ -42,16 +41,10 @@ pub(crate) async fn connect(
     replica: &Replica,
 ) -> io::Result<SendRequest<Body>> {
     let connecting = async {
-        replica
-            .identity
-            .secure(replica.kind.server, &leader.address, dial(&leader.address).await?)
-            .await
+        let stream = dial(&leader.address).await?;
+        replica.identity.http1_for_forwarding(replica.kind.server, &leader.address, stream).await
     };
-    let stream = TokioIo::new(timeout(CONNECT_TIMEOUT, connecting).await??);
-    let (client, connection) = handshake(stream).await.map_err(io::Error::other)?;
-    // The task ends with the response, which also reports the connection's errors.
-    tokio::spawn(connection);
-    Ok(client)
+    timeout(CONNECT_TIMEOUT, connecting).await?
 }
 
 /// Sends a request to the leader. Both bodies are streamed.

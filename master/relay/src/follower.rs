@@ -80,8 +80,9 @@ impl Follower {
             Some(_) => self.identity.clone(),
             None => self.identity.anonymous(),
         };
-        let attempt = |identity| async move {
-            upstream::http1(&identity, ServerKind::Master, leader, dial(leader).await?).await
+        let attempt = |identity: Identity| async move {
+            let stream = dial(leader).await?;
+            Ok(identity.http1_for_forwarding(ServerKind::Master, leader, stream).await?)
         };
         match upstream::connect(&identity, attempt).await {
             Ok(client) => Ok(LeaderConnection { client, leader: leader.to_owned(), slot }),

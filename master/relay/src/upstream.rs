@@ -10,10 +10,7 @@ use futures::FutureExt;
 use http::header::{CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, StatusCode};
 use http_body_util::{BodyExt, StreamBody};
-use hyper::client::conn::http1::{Builder, SendRequest};
-use hyper_util::rt::TokioIo;
-use mezzo_access::{Identity, ServerKind, check_local_server};
-use tokio::net::TcpStream;
+use mezzo_access::Identity;
 use tokio::time::timeout;
 
 use crate::RelayError;
@@ -21,7 +18,7 @@ use crate::error::Cause;
 
 /// Timeout for name resolution and all handshakes together.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Bytes of a response that the master reads ahead of the caller.
+/// Bytes of an agent's response that the master reads ahead of the caller.
 pub(crate) const BUFFER_BYTES: u32 = 128 << 10;
 
 /// Runs `attempt` with a timeout. While the cluster migrates to TLS, repeats a failed attempt without TLS.
@@ -36,24 +33,6 @@ pub(crate) async fn connect<T, F: Future<Output = Result<T, Cause>>>(
         }
     };
     timeout(CONNECT_TIMEOUT, attempts).await?
-}
-
-/// Starts HTTP/1.1 with a server that has a certificate for `name`. Without TLS, a trusted user must run a local server.
-pub(crate) async fn http1(
-    identity: &Identity,
-    server: ServerKind,
-    name: &str,
-    stream: TcpStream,
-) -> Result<SendRequest<Body>, Cause> {
-    if !identity.is_encrypted() {
-        check_local_server(&stream).await?;
-    }
-    let stream = TokioIo::new(identity.secure(server, name, stream).await?);
-    let (client, connection) =
-        Builder::new().max_buf_size(BUFFER_BYTES as usize).handshake(stream).await?;
-    // The task ends with the response, which also reports the connection's errors.
-    tokio::spawn(connection.with_upgrades());
-    Ok(client)
 }
 
 /// Returns a copy of the named headers.

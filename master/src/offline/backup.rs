@@ -9,11 +9,11 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
 
+use mezzo_clock::Clock;
 use mezzo_store::{FamilyContents, ReadError, SalvageError, Store};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use crate::clock::Clock;
 use crate::offline::store_contents::StoreContents;
 use crate::registry::store::{APPLIED_KEY, META, REGISTRY, STATE, cluster_id};
 

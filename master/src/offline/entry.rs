@@ -100,10 +100,12 @@ fn describe(kind: &Kind) -> String {
         }
         Kind::PutOperations(put) => format_ids(
             "put operations",
-            put.operations.iter().map(|o| format!("{} on {}", hex(&o.operation_uuid), o.agent_id)),
+            put.operations
+                .iter()
+                .map(|o| format!("{} on {}", hex::encode(&o.operation_uuid), o.agent_id)),
         ),
         Kind::ForgetOperations(forget) => {
-            format_ids("forget operations", forget.operation_uuids.iter().map(|uuid| hex(uuid)))
+            format_ids("forget operations", forget.operation_uuids.iter().map(hex::encode))
         }
         Kind::PutWeights(put) => format_ids(
             "put weights",
@@ -124,7 +126,7 @@ fn describe(kind: &Kind) -> String {
         ),
         Kind::RemoveMaster(remove) => format_ids("remove master", [remove.node_id]),
         Kind::EndResize(end) => {
-            format_ids("end resize", end.operation.iter().map(|o| hex(&o.operation_uuid)))
+            format_ids("end resize", end.operation.iter().map(|o| hex::encode(&o.operation_uuid)))
         }
         Kind::PutState(put) => format!("put {} records of framework state", put.records.len()),
         Kind::PutFormat(put) => format!("put format {}", put.format),
@@ -139,10 +141,6 @@ fn format_ids<T: ToString>(name: &str, ids: impl IntoIterator<Item = T>) -> Stri
         more => format!(" and {more} more"),
     };
     format!("{name} {}{rest}", listed.join(", "))
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]

@@ -6,12 +6,12 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use mezzo_clock::Clock;
 use mezzo_proto::storage::v1::Counters;
 use mezzo_replicated_log::{FAMILIES, Inspection, force_new_group};
 use mezzo_store::{RepairReport, SalvageError};
 use prost::Message;
 
-use crate::clock::Clock;
 use crate::offline::fresh_ids::FreshIds;
 use crate::offline::peers::{StoredMembership, describe_master};
 use crate::offline::repair::RepairedStore;

@@ -7,12 +7,12 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use mezzo_clock::Clock;
 use mezzo_proto::storage::v1::Counters;
 use mezzo_replicated_log::{FAMILIES, begin_after};
 use mezzo_store::{Batch, OpenError, Store, WriteError};
 use prost::Message;
 
-use crate::clock::Clock;
 use crate::offline::backup::{Backup, BackupFileError, BackupHeader};
 use crate::offline::fresh_ids::FreshIds;
 use crate::registry::store::{COUNTERS_KEY, MASTERS, META, layout, store_path};
@@ -151,13 +151,10 @@ mod tests {
         back_up_running(store.store(), 3, &mut current).expect("the backup should succeed");
 
         if std::env::var_os("MEZZO_RECORD").is_some() && !Path::new(FIXTURE_PATH).exists() {
-            let text: String = current.iter().map(|byte| format!("{byte:02x}")).collect();
-            fs::write(FIXTURE_PATH, text + "\n").expect("writes");
+            fs::write(FIXTURE_PATH, hex::encode(&current) + "\n").expect("writes");
         }
         let text = fs::read_to_string(FIXTURE_PATH).expect("MEZZO_RECORD=1 writes it");
-        let byte =
-            |offset: usize| u8::from_str_radix(&text[offset..offset + 2], 16).expect("a byte");
-        let fixture: Vec<u8> = (0..text.trim_end().len()).step_by(2).map(byte).collect();
+        let fixture = hex::decode(text.trim_end()).expect("hexadecimal digits");
         assert_eq!(stable_parts(&current), stable_parts(&fixture), "the backup format has changed");
 
         let (file, new) = (dir.path().join("backup"), dir.path().join("new"));

@@ -6,7 +6,9 @@ use std::path::PathBuf;
 
 use http::Uri;
 use http::uri::Scheme;
+use hyper::client::conn::http1::SendRequest;
 use hyper_util::rt::TokioIo;
+use mezzo_net::{RequestBody, start_http1};
 use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
 use tokio_util::either::Either;
@@ -256,6 +258,37 @@ impl Identity {
         self.auth_header.wrap(channel)
     }
 
+    /// [Secures](Self::secure) a connection to `host:port`, and starts HTTP/1.1 on it.
+    ///
+    /// # Errors
+    /// See [`secure`](Self::secure).
+    pub async fn http1<B: RequestBody>(
+        &self,
+        server: ServerKind,
+        address: &str,
+        stream: TcpStream,
+    ) -> io::Result<SendRequest<B>> {
+        start_http1(self.secure(server, address, stream).await?).await
+    }
+
+    /// Like [`http1`](Self::http1), but checks the owner of a local server even if this identity has no credential,
+    /// because forwarded requests carry their own secrets.
+    ///
+    /// # Errors
+    /// See [`secure`](Self::secure).
+    pub async fn http1_for_forwarding<B: RequestBody>(
+        &self,
+        server: ServerKind,
+        address: &str,
+        stream: TcpStream,
+    ) -> io::Result<SendRequest<B>> {
+        if self.is_encrypted() {
+            return self.http1(server, address, stream).await;
+        }
+        local_server::check(&stream).await?;
+        start_http1(stream).await
+    }
+
     /// Prepares an HTTP/1.1 connection to `host:port` for sending credentials: performs the TLS handshake, or
     /// checks the owner of a local server.
     ///
@@ -318,4 +351,27 @@ async fn connect(
         dial_with_policy(&format!("{host}:{port}"), policy).await.map(TokioIo::new)
     };
     endpoint.connect_with_connector(service_fn(dial)).await
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn forwarding_checks_local_server_even_without_credential() {
+        // The server never accepts, so its owner stays unknown.
+        let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = server.local_addr().unwrap().to_string();
+        let anonymous = Identity::default();
+
+        let stream = TcpStream::connect(&address).await.unwrap();
+        anonymous.http1::<String>(ServerKind::Master, &address, stream).await.unwrap();
+
+        let stream = TcpStream::connect(&address).await.unwrap();
+        let forwarding =
+            anonymous.http1_for_forwarding::<String>(ServerKind::Master, &address, stream);
+        assert_eq!(forwarding.await.unwrap_err().kind(), io::ErrorKind::TimedOut);
+    }
 }

@@ -49,7 +49,7 @@ pub fn is_untrusted_peer(error: &(dyn Error + 'static)) -> bool {
 ///
 /// # Errors
 /// The server is on this machine, and no trusted user runs it.
-pub async fn check(stream: &TcpStream) -> io::Result<()> {
+pub(crate) async fn check(stream: &TcpStream) -> io::Result<()> {
     // Only Linux reports the owner of a socket.
     if !Path::new("/proc/net/tcp").exists() {
         return Ok(());

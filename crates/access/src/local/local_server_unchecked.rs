@@ -12,6 +12,6 @@ pub fn is_untrusted_peer(_: &(dyn Error + 'static)) -> bool {
 }
 
 /// Accepts every server.
-pub async fn check(_: &TcpStream) -> io::Result<()> {
+pub(crate) async fn check(_: &TcpStream) -> io::Result<()> {
     Ok(())
 }

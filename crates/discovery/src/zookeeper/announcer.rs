@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mezzo_proto::v1::MasterInfo;
-use mezzo_types::Now;
+use mezzo_types::{Backoff, Now};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
@@ -13,7 +13,6 @@ use super::protection;
 use super::session::{self, SessionError};
 use crate::address::Address;
 use crate::announcement::{self, NodeName, PREFIX};
-use crate::backoff::Backoff;
 use crate::election::Candidate;
 use crate::znode::{Announcement, DesiredState, Node, Step, ZnodeOwner};
 use crate::zookeeper_url::ZooKeeperUrl;

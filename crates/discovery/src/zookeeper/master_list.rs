@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 
+use mezzo_types::Backoff;
 use tokio::sync::watch;
 use zookeeper_client::{Client, Error, Stat};
 
@@ -9,7 +10,6 @@ use super::protection;
 use super::session::{self, SessionError};
 use crate::address::Address;
 use crate::announcement::{self, NodeName};
-use crate::backoff::Backoff;
 use crate::detector::DetectorSettings;
 use crate::zookeeper_url::ZooKeeperUrl;
 

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use mezzo_types::Pauses;
 use zookeeper_client::{Client, Error, SessionState, Stat};
 
-use crate::backoff::Pauses;
 use crate::zookeeper_url::ZooKeeperUrl;
 
 /// Backoff for reconnecting to ZooKeeper. ZooKeeper may be back immediately, or only after it has elected a new leader

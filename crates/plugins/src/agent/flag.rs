@@ -91,13 +91,8 @@ impl FromStr for PluginFlag {
     }
 }
 
-/// Accepts the units of Mesos, such as `500ms` and `2secs`, and also `2s`.
 fn parse_timeout(text: &str) -> Result<Duration, FlagError> {
-    let seconds = || Duration::try_from_secs_f64(text.strip_suffix('s')?.parse().ok()?).ok();
-    let timeout = parse_duration(text)
-        .ok()
-        .or_else(seconds)
-        .filter(|time| !time.is_zero() && *time <= TIMEOUT_MAX);
+    let timeout = parse_duration(text).ok().filter(|time| !time.is_zero() && *time <= TIMEOUT_MAX);
     timeout.ok_or_else(|| FlagError::Timeout(text.to_owned()))
 }
 

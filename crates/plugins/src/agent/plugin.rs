@@ -129,7 +129,7 @@ impl Plugin {
             Err(error) => PluginError::Call { plugin: self.flag.name.clone(), error },
         };
         let ignored = self.flag.on_failure == OnFailure::Ignore;
-        tracing::warn!(container = container.id, %error, ignored, "a call to a plugin failed");
+        tracing::warn!(%error, ignored, "a call to a plugin failed");
         if !ignored {
             return Err(error);
         }

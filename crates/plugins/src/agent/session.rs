@@ -7,18 +7,18 @@ use mezzo_proto::plugin::v1::{Call, SynchronizeRequest, SynchronizeResponse};
 use super::plugin::{Plugin, limitations, unary};
 use super::table::Table;
 use super::{CallError, Limitation};
-use crate::socket::{Backoff, Connection, status_text};
+use crate::socket::{Connection, RetryTimer, status_text};
 
 /// Keeps the plugin connected. Never returns.
 pub(super) async fn run(plugin: &Plugin, table: &Table) {
-    let mut backoff = Backoff::new();
+    let mut retry = RetryTimer::new();
     loop {
         let Err(error) = serve(plugin, table).await;
         plugin.link.send_modify(|link| link.connection = None);
         if plugin.health.set_down(&error) {
             tracing::warn!("plugin '{}' {error}; running tasks continue", plugin.flag.name);
         }
-        backoff.wait().await;
+        retry.wait().await;
     }
 }
 
@@ -64,7 +64,7 @@ async fn synchronize(
 
 /// Reopens the stream of limitations whenever it ends. Launches do not depend on the stream.
 async fn watch(plugin: &Plugin, table: &Table, connection: &Connection) -> Infallible {
-    let (mut backoff, mut has_warned) = (Backoff::new(), false);
+    let (mut retry, mut has_warned) = (RetryTimer::new(), false);
     loop {
         let result = receive_limitations(plugin, table, connection.clone()).await;
         plugin.health.count(&result);
@@ -73,7 +73,7 @@ async fn watch(plugin: &Plugin, table: &Table, connection: &Connection) -> Infal
         {
             tracing::warn!("plugin '{}' {error}; calling it again", plugin.flag.name);
         }
-        backoff.wait().await;
+        retry.wait().await;
     }
 }
 

@@ -15,7 +15,7 @@ use super::plugin::Plugin;
 use super::store::Store;
 use super::{AgentPlugins, InvalidResponse, PluginFlag, description};
 use crate::Monitor;
-use crate::socket::Backoff;
+use crate::socket::RetryTimer;
 
 /// Maximum number of plugins. A launch calls them one after another.
 const PLUGINS_MAX: usize = 8;
@@ -136,7 +136,7 @@ fn names<N: Into<String>>(
 }
 
 async fn wait_for_description(plugin: &Plugin) -> DescribeResponse {
-    let (mut backoff, mut last_error) = (Backoff::new(), String::new());
+    let (mut retry, mut last_error) = (RetryTimer::new(), String::new());
     loop {
         let error = match plugin.connect().await {
             Ok((_, _, description)) => return description,
@@ -146,6 +146,6 @@ async fn wait_for_description(plugin: &Plugin) -> DescribeResponse {
             tracing::warn!("waiting to register, because plugin '{}' {error}", plugin.flag.name);
             last_error = error;
         }
-        backoff.wait().await;
+        retry.wait().await;
     }
 }

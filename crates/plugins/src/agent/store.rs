@@ -1,11 +1,12 @@
 //! The files that let an agent restart without its plugins: `descriptions/PLUGIN` and `containers/ID`.
 
 use std::collections::BTreeMap;
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, DirBuilder};
 use std::io::{self, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+use mezzo_atomic_file::Draft;
 use mezzo_proto::plugin::v1::{Container, DescribeResponse};
 use prost::Message;
 
@@ -60,10 +61,7 @@ impl Store {
         if self.load_description(plugin).as_ref() == Some(new) {
             return Ok(());
         }
-        self.replace(DESCRIPTIONS, plugin, |mut file| {
-            file.write_all(&new.encode_to_vec()).and_then(|()| file.sync_all())
-        })?;
-        File::open(self.path(DESCRIPTIONS)?)?.sync_all()
+        self.draft(plugin, new)?.commit(&self.path(DESCRIPTIONS)?.join(plugin))
     }
 
     /// Returns the records by container id, and deletes damaged records.
@@ -81,8 +79,8 @@ impl Store {
 
     /// Writes a record without a sync, because a power loss ends the container too.
     pub(super) fn save_record(&self, record: &Record) -> io::Result<()> {
-        let write = |mut file: File| file.write_all(&record.encode_to_vec());
-        self.replace(CONTAINERS, &record.container.id, write)
+        let id = &record.container.id;
+        self.draft(id, record)?.commit_without_sync(&self.path(CONTAINERS)?.join(id))
     }
 
     pub(super) fn remove_record(&self, id: &str) {
@@ -90,17 +88,10 @@ impl Store {
         let _ = self.path(CONTAINERS).and_then(|directory| fs::remove_file(directory.join(id)));
     }
 
-    /// Replaces a file atomically.
-    fn replace(
-        &self,
-        directory: &str,
-        name: &str,
-        write: impl FnOnce(File) -> io::Result<()>,
-    ) -> io::Result<()> {
-        let (partial, path) = (self.path(PARTIAL)?.join(name), self.path(directory)?.join(name));
-        let result =
-            File::create(&partial).and_then(write).and_then(|()| fs::rename(&partial, path));
-        result.inspect_err(|_| drop(fs::remove_file(&partial)))
+    fn draft(&self, name: &str, content: &impl Message) -> io::Result<Draft> {
+        let mut draft = Draft::at(&self.path(PARTIAL)?.join(name), 0o666)?;
+        draft.write_all(&content.encode_to_vec())?;
+        Ok(draft)
     }
 
     fn path(&self, directory: &str) -> io::Result<PathBuf> {

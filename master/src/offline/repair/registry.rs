@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use mezzo_clock::Clock;
 use mezzo_proto::storage::v1::{
     AgentRecord, Counters, FrameworkRecord, Placement, PutMaintenance, agent_record,
     framework_record,
@@ -9,7 +10,6 @@ use mezzo_proto::storage::v1::{
 use mezzo_store::{FamilyContents, RepairReport};
 use prost::Message;
 
-use crate::clock::Clock;
 use crate::offline::fresh_ids::FreshIds;
 use crate::registry::keys;
 use crate::registry::store::{

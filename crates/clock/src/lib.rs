@@ -1,33 +1,32 @@
-//! The clock that supplies the time to the core.
+//! The clock from which a daemon reads the time for its core.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use mezzo_types::Now;
 
-/// Wall-clock time, and monotonic time since the process started.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Clock {
+/// Wall clock and monotonic clock.
+#[derive(Clone, Copy, Debug)]
+pub struct Clock {
     start: Instant,
 }
 
 impl Clock {
-    pub(crate) fn start() -> Self {
-        Self { start: Instant::now() }
+    /// Creates a clock whose monotonic time counts from this call.
+    pub fn start() -> Self {
+        Clock { start: Instant::now() }
     }
 
-    pub(crate) fn now(&self) -> Now {
+    /// Reads both clocks.
+    pub fn now(&self) -> Now {
+        let unix = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         Now {
             mono_ns: u64::try_from(self.start.elapsed().as_nanos()).unwrap_or(u64::MAX),
-            unix_ns: SystemTime::now()
-                .duration_since(UNIX_EPOCH)
-                .ok()
-                .and_then(|d| i64::try_from(d.as_nanos()).ok())
-                .unwrap_or(0),
+            unix_ns: i64::try_from(unix.as_nanos()).unwrap_or(i64::MAX),
         }
     }
 
-    /// Converts a monotonic reading to a Tokio instant.
-    pub(crate) fn instant(&self, mono_ns: u64) -> tokio::time::Instant {
+    /// Converts a monotonic reading to an instant for timers.
+    pub fn instant(&self, mono_ns: u64) -> tokio::time::Instant {
         // This cannot overflow: a u64 holds 584 years in nanoseconds.
         tokio::time::Instant::from_std(self.start + Duration::from_nanos(mono_ns))
     }
@@ -39,7 +38,7 @@ mod tests {
 
     #[tokio::test]
     async fn timers_work_after_years_of_uptime() {
-        let clock = Clock { start: Instant::now() };
+        let clock = Clock::start();
         let latest = clock.instant(u64::MAX);
         assert_eq!(latest - clock.instant(0), Duration::from_nanos(u64::MAX));
         let timer = tokio::time::sleep_until(latest);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mezzo_types::IdSource;
+use crate::IdSource;
 
 /// The initial and maximum backoff delays.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -13,18 +13,24 @@ pub struct Pauses {
 
 /// Backoff state. Deterministic: the jitter comes from a seed.
 #[derive(Debug, Clone)]
-pub(crate) struct Backoff {
+pub struct Backoff {
     pauses: Pauses,
     next: Duration,
-    random: IdSource,
+    random: Option<IdSource>,
 }
 
 impl Backoff {
+    /// Creates a backoff with jitter.
     pub fn new(pauses: Pauses, seed: [u64; 2]) -> Self {
-        Backoff { pauses, next: pauses.first, random: IdSource::new(seed) }
+        Backoff { pauses, next: pauses.first, random: Some(IdSource::new(seed)) }
     }
 
-    /// Returns the next delay, randomly reduced by up to half.
+    /// Creates a backoff with exact delays, for the only client of a server.
+    pub fn without_jitter(pauses: Pauses) -> Self {
+        Backoff { pauses, next: pauses.first, random: None }
+    }
+
+    /// Returns the next delay. Jitter reduces it by up to half.
     pub fn next_delay(&mut self) -> Duration {
         let pause = self.next;
         self.next = pause.saturating_mul(2).min(self.pauses.longest);
@@ -32,13 +38,14 @@ impl Backoff {
         pause.saturating_sub(Duration::from_nanos(self.random_below(half)))
     }
 
+    /// Starts again with the first delay.
     pub fn reset(&mut self) {
         self.next = self.pauses.first;
     }
 
-    /// Returns a random number in `0..limit`, or 0 if `limit` is 0.
+    /// Returns a random number in `0..limit`, or 0 if `limit` is 0 or the backoff has no jitter.
     pub fn random_below(&mut self, limit: u64) -> u64 {
-        self.random.next_u64() % limit.max(1)
+        self.random.as_mut().map_or(0, IdSource::next_u64) % limit.max(1)
     }
 }
 
@@ -56,6 +63,13 @@ mod tests {
         }
         backoff.reset();
         assert!(backoff.next_delay() <= ms(4));
+    }
+
+    #[test]
+    fn delays_are_exact_without_jitter() {
+        let ms = Duration::from_millis;
+        let mut backoff = Backoff::without_jitter(Pauses { first: ms(4), longest: ms(14) });
+        assert_eq!([(); 4].map(|()| backoff.next_delay()), [4, 8, 14, 14].map(ms));
     }
 
     #[test]
