@@ -9,9 +9,7 @@ use mezzo_authorization::{AccessDenied, Action, Object};
 use mezzo_legacy_json::{allocation_role, roles_of};
 use mezzo_proto::v1;
 use mezzo_proto::v1::agent::response::{GetExecutors, GetFrameworks, GetTasks};
-use mezzo_types::{
-    ContainerId, ExecutorId, FrameworkId, Resource, ResourceOperation, Resources, user_of,
-};
+use mezzo_types::{ContainerId, ExecutorId, FrameworkId, ResourceOperation, Resources, user_of};
 
 use super::{Entry, Overview, State, View};
 use crate::meter::MeterTarget;
@@ -216,13 +214,6 @@ impl Viewer<'_> {
         self.sees(Action::ViewExecutors, framework, command_user, allocation_role(&info.resources))
     }
 
-    /// Returns whether the caller may view every role that the resource is reserved for or allocated to.
-    fn sees_resource(&self, resource: &Resource) -> bool {
-        let reserved = resource.reservations.iter().map(|level| &*level.role);
-        let mut roles = reserved.chain(resource.allocation_role.as_deref());
-        self.users.is_none() || roles.all(|role| self.caller.may(Action::ViewRoles, Some(role)))
-    }
-
     /// Returns whether the caller may view a container's usage.
     pub(crate) fn sees_container(&self, target: &MeterTarget) -> bool {
         self.sees(
@@ -274,9 +265,7 @@ impl Viewer<'_> {
         let mut info = self.view.agent()?;
         info.resources.retain(|proto| {
             let parsed = Resources::from_proto(std::slice::from_ref(proto));
-            parsed.is_ok_and(|resources| {
-                resources.iter().all(|resource| self.sees_resource(resource))
-            })
+            parsed.is_ok_and(|resources| self.caller.may_view_resources(&resources))
         });
         Some(info)
     }
@@ -285,9 +274,7 @@ impl Viewer<'_> {
         let mut operations = self.view.operations();
         operations.retain(|operation| {
             let parsed = ResourceOperation::from_proto(&operation.info);
-            parsed.is_ok_and(|parsed_operation| {
-                parsed_operation.consumed().iter().all(|resource| self.sees_resource(resource))
-            })
+            parsed.is_ok_and(|parsed| self.caller.may_view_resources(&parsed.consumed()))
         });
         operations
     }
@@ -298,9 +285,8 @@ impl Viewer<'_> {
         if self.users.is_none() {
             return overview;
         }
-        let visible =
-            |resources: &Resources| resources.filter(|resource| self.sees_resource(resource));
-        (overview.total, overview.used) = (visible(&overview.total), visible(&overview.used));
+        overview.total = self.caller.visible_resources(&overview.total);
+        overview.used = self.caller.visible_resources(&overview.used);
         overview.tasks = self.visible_tasks(overview.tasks);
         overview.frameworks = self.visible_frameworks(overview.frameworks);
         overview.executors.retain(|executor| self.sees_executor(&executor.info));

@@ -20,7 +20,6 @@ use mezzo_access::{
     Caller, Identity, SchedulerKind, SchedulerLeader, Sender, dial, is_local_address,
     mark_if_restricted,
 };
-use mezzo_authorization::Action;
 use mezzo_proto::v1::state::{Call, Get, call};
 use tokio::time::timeout;
 
@@ -38,36 +37,15 @@ pub(crate) struct Api {
     prefixes: &'static [&'static str],
     /// The path of the stream that has an event for each change.
     pub(crate) changes: &'static str,
-    /// The permissions that the scheduler checks for relayed requests, besides [`LAUNCH_ACTIONS`].
-    actions: &'static [Action],
 }
-
-const LAUNCH_ACTIONS: &[Action] = &[
-    Action::RunTasks,
-    Action::RegisterFrameworks,
-    Action::ReserveResources,
-    Action::CreateVolumes,
-];
 
 const APIS: [Api; 2] = [
     Api {
         kind: SchedulerKind::APPS,
         prefixes: &["/v2/", "/mezzo/v1/"],
         changes: "/mezzo/v1/changes",
-        actions: &[Action::ViewApps, Action::ManageApps, Action::ViewFlags],
     },
-    Api {
-        kind: SchedulerKind::SERVICES,
-        prefixes: &["/v1/"],
-        changes: "/v1/changes",
-        actions: &[
-            Action::ViewServices,
-            Action::ViewServiceSecrets,
-            Action::ManageServices,
-            Action::ForceServices,
-            Action::UploadServicePackages,
-        ],
-    },
+    Api { kind: SchedulerKind::SERVICES, prefixes: &["/v1/"], changes: "/v1/changes" },
 ];
 
 impl Api {
@@ -95,13 +73,13 @@ impl Relay {
         caller: &Caller,
         request: Request,
     ) -> Result<Response, RelayError> {
-        let Api { kind, actions, .. } = Api::of(request.uri().path())?;
+        let kind = Api::of(request.uri().path())?.kind;
         let slot = self.slots.take(caller.principal())?;
         let Connection { mut client, address, headers } = self.find_scheduler(kind, caller).await?;
         let mut request =
             upstream::stripped(request, &["accept", "content-length", "content-type"]);
         request.headers_mut().extend(headers);
-        mark_if_restricted(request.headers_mut(), caller, &[actions, LAUNCH_ACTIONS].concat());
+        mark_if_restricted(request.headers_mut(), caller, &kind.actions());
         let sending = async {
             Ok::<_, Cause>(timeout(RESPONSE_TIMEOUT, client.send_request(request)).await??)
         };
@@ -185,7 +163,8 @@ async fn verify(
     if !(identity.is_encrypted() || may_be_remote || is_local_address(stream.peer_addr()?.ip())?) {
         return Ok(Err(RelayError::UntrustedScheduler(kind, address.to_owned())));
     }
-    let mut client = upstream::http1(&identity, kind.server, kind.certificate_name, stream).await?;
+    let mut client =
+        identity.http1_for_forwarding(kind.server, kind.certificate_name, stream).await?;
     let mut probe = Request::head("/ping").body(Body::empty())?;
     *probe.headers_mut() = headers.clone();
     if !client.send_request(probe).await?.headers().contains_key(SchedulerLeader::ACCEPTED_HEADER) {

@@ -8,7 +8,7 @@ use mezzo_access::Caller;
 use mezzo_authorization::Action;
 use mezzo_legacy_json::{allocation_role, roles_of};
 use mezzo_proto::v1;
-use mezzo_types::{Resource, ResourceOperation, Resources};
+use mezzo_types::{ResourceOperation, Resources};
 
 use super::agent::{AgentEntry, AgentFacts, Load};
 use super::framework::FrameworkEntry;
@@ -37,14 +37,6 @@ impl Viewer {
         self.0.may(Action::ViewRoles, Some(role))
     }
 
-    /// A resource is visible only if all its reservation roles and its allocation role are visible.
-    fn sees_resource(&self, resource: &Resource) -> bool {
-        let reservation_roles = resource.reservations.iter().map(|level| &*level.role);
-        reservation_roles
-            .chain(resource.allocation_role.as_deref())
-            .all(|role| self.sees_role(role))
-    }
-
     pub(super) fn sees_framework(&self, info: &v1::FrameworkInfo) -> bool {
         self.0.may_view_framework(&info.user, info.principal.as_deref(), roles_of(info))
     }
@@ -67,9 +59,7 @@ impl Viewer {
 
     fn sees_operation(&self, operation: &v1::Operation) -> bool {
         let parsed = ResourceOperation::from_proto(&operation.info);
-        parsed.is_ok_and(|operation| {
-            operation.consumed().iter().all(|resource| self.sees_resource(resource))
-        })
+        parsed.is_ok_and(|operation| self.0.may_view_resources(&operation.consumed()))
     }
 
     /// Removes the resources and offers that a visible framework has in roles outside the caller's grants. Their
@@ -78,9 +68,8 @@ impl Viewer {
         if self.0.may(Action::ViewFrameworks, Some(&entry.facts.info.user)) {
             return entry.clone();
         }
-        let is_visible = |resource: &Resource| self.sees_resource(resource);
         let offers =
-            entry.offers.iter().filter(|entry| entry.offer.resources.iter().all(is_visible));
+            entry.offers.iter().filter(|entry| self.0.may_view_resources(&entry.offer.resources));
         FrameworkEntry {
             offers: offers.cloned().collect(),
             allocated: self.filter_sum(&entry.allocated),
@@ -91,7 +80,7 @@ impl Viewer {
 
     fn filter_sum(&self, sum: &Sum) -> Sum {
         let mut visible = Sum::default();
-        visible.add(&sum.total().filter(|resource| self.sees_resource(resource)));
+        visible.add(&self.0.visible_resources(&sum.total()));
         visible
     }
 
@@ -126,7 +115,7 @@ impl Viewer {
         let mut info = facts.info.clone();
         info.resources.retain(|message| {
             let parsed = Resources::from_proto(std::slice::from_ref(message));
-            parsed.is_ok_and(|parsed| parsed.iter().all(|resource| self.sees_resource(resource)))
+            parsed.is_ok_and(|parsed| self.0.may_view_resources(&parsed))
         });
         let visible_frameworks = load.frameworks.iter();
         let visible_frameworks = visible_frameworks
@@ -135,7 +124,7 @@ impl Viewer {
             facts: Arc::new(AgentFacts {
                 info,
                 version: facts.version.clone(),
-                total: facts.total.filter(|resource| self.sees_resource(resource)),
+                total: self.0.visible_resources(&facts.total),
                 drain: facts.drain,
                 condition: facts.condition.clone(),
                 encoded: OnceLock::new(),

@@ -57,13 +57,10 @@ impl Viewer {
 
     /// Removes the resources that are reserved for a hidden role, or allocated to a hidden role.
     pub(crate) fn resources(&self, resources: &Resources) -> Resources {
-        if self.sees_all() {
-            return resources.clone();
+        match &self.restricted {
+            Some(caller) => caller.visible_resources(resources),
+            None => resources.clone(),
         }
-        resources.filter(|resource| {
-            let roles = resource.reservations.iter().map(|level| &level.role);
-            roles.chain(&resource.allocation_role).all(|role| self.may(Action::ViewRoles, role))
-        })
     }
 
     /// The address identifies a version of the ACLs, because this viewer keeps that version alive.

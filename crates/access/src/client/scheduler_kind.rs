@@ -2,9 +2,11 @@
 
 use std::fmt::{self, Display};
 
+use mezzo_authorization::Action;
+
 use crate::ServerKind;
 
-/// The names of a built-in scheduler. Displays as a phrase, such as `app scheduler`.
+/// The names and permissions of a built-in scheduler. Displays as a phrase, such as `app scheduler`.
 #[derive(Debug, PartialEq, Eq)]
 pub struct SchedulerKind {
     /// Default name of the framework, and the principal of its certificate.
@@ -15,6 +17,8 @@ pub struct SchedulerKind {
     pub command: &'static str,
     pub default_port: u16,
     pub server: ServerKind,
+    /// The permissions for the scheduler's own API.
+    api_actions: &'static [Action],
 }
 
 impl SchedulerKind {
@@ -24,6 +28,7 @@ impl SchedulerKind {
         command: "marathon",
         default_port: 8080,
         server: ServerKind::Scheduler,
+        api_actions: &[Action::ViewApps, Action::ManageApps, Action::ViewFlags],
     };
     pub const SERVICES: &Self = &Self {
         name: "services",
@@ -31,7 +36,30 @@ impl SchedulerKind {
         command: "service-scheduler",
         default_port: 8090,
         server: ServerKind::ServiceScheduler,
+        api_actions: &[
+            Action::ViewServices,
+            Action::ViewServiceSecrets,
+            Action::ManageServices,
+            Action::ForceServices,
+            Action::UploadServicePackages,
+        ],
     };
+
+    /// Returns the permissions that a caller needs for a role before a scheduler runs the caller's tasks in that role.
+    pub fn role_actions(has_volumes: bool) -> &'static [Action] {
+        if has_volumes {
+            &[Action::RegisterFrameworks, Action::ReserveResources, Action::CreateVolumes]
+        } else {
+            &[Action::RegisterFrameworks]
+        }
+    }
+
+    /// Returns the permissions that the scheduler checks. A scheduler without ACLs serves a relayed request only if
+    /// the caller has these permissions for all objects.
+    pub fn actions(&self) -> Vec<Action> {
+        let shared = [Action::RunTasks, Action::ResizeVolumes, Action::ViewFrameworks];
+        [self.api_actions, &shared, Self::role_actions(true)].concat()
+    }
 }
 
 impl Display for SchedulerKind {

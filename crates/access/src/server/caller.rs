@@ -7,6 +7,7 @@ use axum::extract::Request;
 use axum::middleware::map_request;
 use http::StatusCode;
 use mezzo_authorization::{AccessDenied, Acls, Action, Object};
+use mezzo_types::{Resource, Resources};
 
 use crate::server::restricted_callers::WithoutContainerApi;
 use crate::{CurrentAcls, Principal};
@@ -149,6 +150,22 @@ impl Caller {
             && self.may_on(action, Object::named(user.or(framework_user)).in_role(role))
     }
 
+    /// Removes the resources that are reserved for a hidden role, or allocated to a hidden role.
+    pub fn visible_resources(&self, resources: &Resources) -> Resources {
+        resources.filter(|resource| self.may_view_resource(resource))
+    }
+
+    /// Returns whether all `resources` are [visible](Self::visible_resources).
+    pub fn may_view_resources(&self, resources: &Resources) -> bool {
+        resources.iter().all(|resource| self.may_view_resource(resource))
+    }
+
+    fn may_view_resource(&self, resource: &Resource) -> bool {
+        let reserved = resource.reservations.iter().map(|level| &*level.role);
+        let mut roles = reserved.chain(resource.allocation_role.as_deref());
+        roles.all(|role| self.may(Action::ViewRoles, Some(role)))
+    }
+
     /// Like [`may_all`](Self::may_all), but explains a denial.
     ///
     /// # Errors
@@ -167,6 +184,19 @@ mod tests {
     use tokio::sync::watch;
 
     use super::*;
+
+    #[test]
+    fn hides_resources_reserved_for_or_allocated_to_hidden_role() {
+        let acls =
+            r#"{"view_roles": [{"principals": {"type": "NONE"}, "roles": {"values": ["bank"]}}]}"#;
+        let caller = Caller::new(Some(Principal::new("ann")), Arc::new(acls.parse().unwrap()));
+        let all: Resources = "cpus:1;cpus(shop):2;cpus(bank):4".parse().unwrap();
+        let visible: Resources = "cpus:1;cpus(shop):2".parse().unwrap();
+        assert_eq!(caller.visible_resources(&all), visible);
+        assert!(!caller.may_view_resources(&all));
+        assert!(caller.may_view_resources(&visible.allocate("shop")));
+        assert!(caller.visible_resources(&visible.allocate("bank")).is_empty());
+    }
 
     /// The attack: a client sends the headers of a request, and the body only after it has lost its permissions.
     #[test]

@@ -63,3 +63,30 @@ pub fn require_relay_for_containers(router: Router, key: OwnAgentKey) -> Router 
         std::future::ready(request)
     }))
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::SchedulerKind;
+
+    #[test]
+    fn marks_caller_who_lacks_one_permission_of_a_scheduler() {
+        for (action, objects, is_marked) in [
+            ("resize_volumes", "roles", true),
+            ("view_frameworks", "users", true),
+            ("update_weights", "roles", false),
+        ] {
+            let rule =
+                format!(r#""principals": {{"type": "NONE"}}, "{objects}": {{"type": "ANY"}}"#);
+            let acls = format!(r#"{{"{action}": [{{{rule}}}]}}"#);
+            let caller = Caller::new(Some(Principal::new("ann")), Arc::new(acls.parse().unwrap()));
+            for kind in [SchedulerKind::APPS, SchedulerKind::SERVICES] {
+                let mut headers = HeaderMap::new();
+                mark_if_restricted(&mut headers, &caller, &kind.actions());
+                assert_eq!(headers.contains_key(HEADER), is_marked, "{action} at the {kind}");
+            }
+        }
+    }
+}

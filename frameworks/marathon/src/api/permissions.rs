@@ -3,7 +3,7 @@
 //! The object of an app is its id. The object of a group ends with a slash, so `/shop/%` covers the group `/shop` with
 //! all its content, but not an app that is named `/shop`.
 
-use mezzo_access::Caller;
+use mezzo_access::{Caller, SchedulerKind};
 use mezzo_authorization::{AccessDenied, Action, Object};
 use mezzo_marathon_model::{App, PathId};
 
@@ -52,7 +52,9 @@ impl Permissions for Caller {
     fn check_run(&self, app: &App, default_user: &str) -> Result<(), AccessDenied> {
         match app.container_request().ok().filter(|request| !request.is_root_equivalent()) {
             Some(_) if app.is_pod() => {
-                app.container_apps().try_for_each(|app| self.check_run(&app, default_user))?
+                for container in app.container_apps() {
+                    self.check_run(&container, default_user)?;
+                }
             }
             Some(request) => {
                 let task = Object::new(app.user.as_deref().unwrap_or(default_user), &app.role);
@@ -60,10 +62,8 @@ impl Permissions for Caller {
             }
             None => self.check_on(Action::RunTasks, Object::new("root", &app.role))?,
         }
-        self.check(Action::RegisterFrameworks, Some(&app.role))?;
-        if app.is_resident() {
-            self.check(Action::ReserveResources, Some(&app.role))?;
-            self.check(Action::CreateVolumes, Some(&app.role))?;
+        for &action in SchedulerKind::role_actions(app.is_resident()) {
+            self.check(action, Some(&app.role))?;
         }
         Ok(())
     }

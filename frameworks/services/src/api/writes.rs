@@ -2,7 +2,7 @@
 
 use axum::extract::Request;
 use http::{Method, Uri};
-use mezzo_access::Caller;
+use mezzo_access::{Caller, SchedulerKind};
 use mezzo_authorization::{AccessDenied, Action, Object};
 use mezzo_http_server::{BodyError, query_value, read_body};
 use mezzo_scheduler_shell::{DispatchError, Handle};
@@ -34,8 +34,9 @@ pub(super) async fn answer(
     // Spend no memory on the body of a caller that may not change the service.
     caller.acls().check_in_any_role(caller.name(), Action::ManageServices, Some(name))?;
     check_query(&head.uri)?;
-    let (name, is_dry_run, budget) =
-        (name.to_owned(), flag(&head.uri, "dry_run")?, daemon.replica.budget.clone());
+    let name = name.to_owned();
+    let is_dry_run = flag(&head.uri, "dry_run")?;
+    let budget = daemon.replica.budget.clone();
     let body =
         read_body(&head.headers, body, BODY_BYTES_MAX, &daemon.replica.limits, &budget).await?;
     let parsing = body.parse(move |bytes| {
@@ -55,13 +56,17 @@ pub(super) async fn answer(
 /// Refuses unknown names, so that `dryRun`, as the app scheduler spells it, does not make a real change.
 fn check_query(uri: &Uri) -> Result<(), ApiError> {
     let pairs = uri.query().unwrap_or_default().split('&');
-    let mut names = pairs.filter_map(|pair| pair.split('=').next());
-    let unknown = names.find(|name| !matches!(*name, "" | "data" | "dry_run" | "force" | "plan"));
-    unknown.map_or(Ok(()), |name| Err(ApiError::UnknownQuery(name.to_owned())))
+    for name in pairs.filter_map(|pair| pair.split('=').next()) {
+        if !matches!(name, "" | "data" | "dry_run" | "force" | "plan") {
+            return Err(ApiError::UnknownQuery(name.to_owned()));
+        }
+    }
+    Ok(())
 }
 
 fn parse(method: &Method, uri: &Uri, body: &[u8]) -> Result<Command, ApiError> {
-    let (body, force) = (if body.is_empty() { b"{}" } else { body }, flag(uri, "force")?);
+    let body = if body.is_empty() { b"{}" } else { body };
+    let force = flag(uri, "force")?;
     Ok(match (method.as_str(), &segments(uri)[3..]) {
         ("POST", []) => Command::Create(from_slice(body)?),
         ("PATCH", []) => Command::Update(from_slice(body)?),
@@ -172,8 +177,9 @@ fn check_draft(
     for service in draft.dependencies.iter().chain([&draft.service]) {
         check(caller, Action::ManageServices, service)?;
         // A dependency may revive a deleted service, with its data.
-        core.service(service.name())
-            .map_or(Ok(()), |old| check(caller, Action::ManageServices, old))?;
+        if let Ok(old) = core.service(service.name()) {
+            check(caller, Action::ManageServices, old)?;
+        }
         for name in service.uses() {
             let mut known = draft.dependencies.iter().chain(core.services());
             match known.find(|used| used.name() == name) {
@@ -188,9 +194,8 @@ fn check_draft(
                 launcher.check(Action::ResizeVolumes, Some(&service.role()))?;
             }
             launcher.check_on(Action::RunTasks, Object::new(&daemon.user, &service.role()))?;
-            for action in
-                [Action::RegisterFrameworks, Action::ReserveResources, Action::CreateVolumes]
-            {
+            let has_volumes = true;
+            for &action in SchedulerKind::role_actions(has_volumes) {
                 launcher.check(action, Some(&service.role()))?;
             }
         }
