@@ -7,6 +7,7 @@ use http::StatusCode;
 use http::header::CONTENT_TYPE;
 use mezzo_access::{SchedulerKind, ServerKind};
 use mezzo_telemetry::chain;
+use serde::Serialize;
 use tonic::{Code, Status};
 
 pub(crate) type Cause = Box<dyn Error + Send + Sync>;
@@ -101,10 +102,11 @@ impl RelayError {
 impl IntoResponse for RelayError {
     fn into_response(self) -> Response {
         let body = serde_json::json!({ "message": self.to_string() });
-        (self.status(), json_response(body.to_string())).into_response()
+        (self.status(), json_response(&body)).into_response()
     }
 }
 
-pub(crate) fn json_response(text: String) -> Response {
+pub(crate) fn json_response(body: &impl Serialize) -> Response {
+    let text = serde_json::to_string(body).expect("the keys of all answers are texts");
     ([(CONTENT_TYPE, "application/json")], text).into_response()
 }

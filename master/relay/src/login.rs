@@ -11,6 +11,7 @@ use http::request::Parts;
 use http::{Extensions, HeaderMap, StatusCode};
 use mezzo_access::{AuditGuard, Caller, IssuedAt};
 use mezzo_http_server::query_value;
+use serde::Serialize;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
@@ -36,6 +37,26 @@ pub fn session_end(extensions: &Extensions) -> impl Future<Output = ()> + Send +
             None => std::future::pending().await,
         }
     }
+}
+
+/// The answer to `GET /session`.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(crate) struct CurrentSession {
+    /// `None` for an anonymous caller.
+    principal: Option<String>,
+    expires: Option<u64>,
+    /// The address for login links.
+    url: Option<String>,
+}
+
+/// The answer to a login.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(crate) struct NewSession {
+    principal: String,
+    expires: u64,
+    key: String,
 }
 
 struct Secret {
@@ -85,9 +106,8 @@ pub(crate) async fn resume(relay: &Relay, head: &Parts) -> Result<Option<Entry>,
 /// Answers `GET /session`.
 pub(crate) fn describe(relay: &Relay, head: &Parts) -> Response {
     let expires = head.extensions.get::<Entry>().map(|session| session.login.expires);
-    let caller = Caller::of(&head.extensions);
-    let body = json!({ "principal": caller.name(), "expires": expires, "url": relay.web_url });
-    json_response(body.to_string())
+    let principal = Caller::of(&head.extensions).name().map(str::to_owned);
+    json_response(&CurrentSession { principal, expires, url: relay.web_url.clone() })
 }
 
 /// Answers `POST /session`.
@@ -109,7 +129,7 @@ pub(crate) async fn issue_ticket(relay: &Relay, head: &Parts) -> Result<Response
         }
         None => None,
     };
-    Ok(json_response(json!({ "ticket": ticket }).to_string()))
+    Ok(json_response(&json!({ "ticket": ticket })))
 }
 
 /// Answers `POST /session?ticket=…`.
@@ -142,8 +162,9 @@ async fn start(relay: &Relay, head: &Parts, login: Login) -> Result<Response, Re
     audit.log_outcome(&stored);
     stored?;
     let cookie = set_cookie(relay, head, &secret, login.expires.saturating_sub(now()));
-    let body = json!({ "principal": login.principal, "expires": login.expires, "key": secret.key.to_string() });
-    Ok(([(SET_COOKIE, cookie)], json_response(body.to_string())).into_response())
+    let key = secret.key.to_string();
+    let session = NewSession { principal: login.principal, expires: login.expires, key };
+    Ok(([(SET_COOKIE, cookie)], json_response(&session)).into_response())
 }
 
 fn login_of(head: &Parts) -> Option<Login> {

@@ -1,10 +1,12 @@
-//! The methods of the page's WebSocket that agents and the app scheduler answer. `web/src/api/protocol.ts` defines their
-//! parameters and replies.
+//! The methods of the page's WebSocket that agents and the app scheduler answer. `web/src/api/protocol.ts` lists the
+//! types of their parameters and replies.
 
 mod agent;
 mod files;
 mod scheduler;
 mod terminal;
+#[cfg(test)]
+mod typescript;
 
 use std::sync::Arc;
 
@@ -12,14 +14,15 @@ use futures::stream::BoxStream;
 use futures::{FutureExt, Stream, StreamExt, TryFutureExt};
 use http::Extensions;
 use mezzo_access::Caller;
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 pub(crate) use self::terminal::Terminals;
 use crate::{Relay, RelayError, TaskRoute};
 
-type Reply = Result<Value, RelayError>;
+type Reply<T> = Result<T, RelayError>;
+type JsonTexts = BoxStream<'static, Reply<String>>;
 
 /// The relay, acting for one caller.
 #[derive(Clone)]
@@ -31,6 +34,7 @@ struct Client {
 }
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 struct TaskRef {
     framework_id: String,
@@ -38,15 +42,15 @@ struct TaskRef {
 }
 
 impl Relay {
-    /// Returns the replies to a method, or `None` for an unknown method. The next reply is fetched only when it is polled.
-    /// Responses count against the memory of the connection whose request has the extensions `connection`.
+    /// Returns the replies to a method as JSON texts, or `None` for an unknown method. The next reply is fetched only when it
+    /// is polled. Responses count against the memory of the connection whose request has the extensions `connection`.
     pub fn open(
         &self,
         caller: &Caller,
         connection: Arc<Extensions>,
         method: &str,
         params: Value,
-    ) -> Option<BoxStream<'static, Result<Value, RelayError>>> {
+    ) -> Option<JsonTexts> {
         let client = Client { relay: self.clone(), caller: caller.clone(), connection };
         Some(match method {
             "readFile" => flatten(client.call(params, files::read)),
@@ -87,12 +91,16 @@ impl Client {
     }
 }
 
-fn once(reply: impl Future<Output = Reply> + Send + 'static) -> BoxStream<'static, Reply> {
-    reply.into_stream().boxed()
+fn once<T: Serialize>(reply: impl Future<Output = Reply<T>> + Send + 'static) -> JsonTexts {
+    reply.into_stream().map(|reply| encode(&reply?)).boxed()
 }
 
-fn flatten<S: Stream<Item = Reply> + Send + 'static>(
+fn flatten<T: Serialize, S: Stream<Item = Reply<T>> + Send + 'static>(
     replies: impl Future<Output = Result<S, RelayError>> + Send + 'static,
-) -> BoxStream<'static, Reply> {
-    replies.try_flatten_stream().boxed()
+) -> JsonTexts {
+    replies.try_flatten_stream().map(|reply| encode(&reply?)).boxed()
+}
+
+fn encode(reply: &impl Serialize) -> Reply<String> {
+    serde_json::to_string(reply).map_err(RelayError::unreadable)
 }

@@ -9,7 +9,8 @@ use axum::extract::Request;
 use axum::response::Response;
 use futures::{StreamExt, TryStreamExt};
 use mezzo_access::{Caller, SocketAddresses};
-use mezzo_master_web::{Failure, Master, Masters, accept, parse, reply};
+use mezzo_master_relay::RelayError;
+use mezzo_master_web::{Failure, FailureCode, Master, Masters, accept, parse, reply};
 use mezzo_proto::v1::master::MasterStatus;
 use mezzo_store::Store;
 
@@ -44,11 +45,16 @@ pub(super) fn socket(context: Context, request: Request) -> Response {
             _ => {
                 let replies = context.relay.open(&caller, Arc::clone(&connection), method, params);
                 let replies = replies.ok_or_else(|| Failure::unknown_method(method))?;
-                replies.map_err(|error| Failure::new(error.status(), error)).boxed()
+                replies.map_err(relay_failure).boxed()
             }
         })
     };
     accept(request, feeds, methods, end)
+}
+
+fn relay_failure(error: RelayError) -> Failure {
+    let code = matches!(error, RelayError::NoScheduler(_)).then_some(FailureCode::NoScheduler);
+    Failure { code, ..Failure::new(error.status(), error) }
 }
 
 /// Returns a function that describes the masters.

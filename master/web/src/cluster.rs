@@ -8,7 +8,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use mezzo_proto::v1;
 use mezzo_types::{AgentProblems, FrameworkId, Quantities, Resources};
-use serde::{Serialize, Serializer};
+use serde::Serialize;
 
 use crate::events::Events;
 
@@ -142,7 +142,9 @@ pub struct Totals {
 }
 
 /// An agent's condition, or else the state of its connection, or else the state that operators have set.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "snake_case")]
 pub enum AgentState {
     Active,
     Deactivated,
@@ -158,7 +160,9 @@ pub enum AgentState {
 }
 
 /// The state of a framework's subscription.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "snake_case")]
 pub enum FrameworkState {
     Active,
     Inactive,
@@ -169,6 +173,7 @@ pub enum FrameworkState {
 
 /// The group of masters, as its leader sees it.
 #[derive(Debug, Default, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct Masters {
     pub cluster_id: String,
@@ -183,6 +188,7 @@ pub struct Masters {
 
 /// A master, with the fields of `MasterStatus`.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct Master {
     pub node_id: u64,
@@ -211,12 +217,6 @@ impl AgentState {
     }
 }
 
-impl Serialize for AgentState {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_str(self.name())
-    }
-}
-
 impl FrameworkState {
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -225,6 +225,31 @@ impl FrameworkState {
             Self::Disconnected => "disconnected",
             Self::Recovered => "recovered",
             Self::Completed => "completed",
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// The page filters by the state that it has read in a row.
+    #[test]
+    fn states_have_the_same_names_in_rows_and_filters() {
+        use AgentState::*;
+        use FrameworkState::{Completed, Inactive, Recovered};
+
+        let connected = [Active, Deactivated, Draining, Drained, ShuttingDown];
+        let absent = [Disconnected, Recovering, Suspect, Unreachable, Gone];
+        for state in connected.into_iter().chain(absent) {
+            assert_eq!(json!(state), state.name());
+        }
+        for state in
+            [FrameworkState::Active, Inactive, FrameworkState::Disconnected, Recovered, Completed]
+        {
+            assert_eq!(json!(state), state.name());
         }
     }
 }

@@ -1,8 +1,9 @@
 //! The result of a query. It is encoded once, and shared by all tabs with that query.
 
 use foldhash::HashMap;
+use indexmap::IndexMap;
 use mezzo_types::Quantities;
-use serde_json::Value;
+use serde::{Serialize, Serializer};
 
 /// Maximum length of a name or message in a list. Frameworks choose these texts, which can be very long.
 const TEXT_BYTES_MAX: usize = 256;
@@ -25,20 +26,33 @@ pub(crate) struct Row {
     json: String,
 }
 
+/// Scalar resources as an object. `mem` and `disk` are in MiB, and an absent name means 0.
+#[cfg_attr(test, derive(ts_rs::TS), ts(type = "Partial<Record<string, number>>"))]
+pub(crate) struct Amounts(pub(crate) Quantities);
+
+/// Labels or attributes as an object that keeps their order.
+#[cfg_attr(test, derive(ts_rs::TS), ts(type = "Record<string, string>"))]
+pub(crate) struct Labels(pub(crate) IndexMap<String, String>);
+
 impl Content {
-    /// Encodes a window. Each row is an object with the text field `key`.
-    pub(crate) fn window(total: usize, sortable: bool, rows: Vec<Value>) -> Self {
+    /// Encodes a window, and makes the keys of its rows unique. `key_of` returns a row's field `key`.
+    pub(crate) fn window<R: Serialize>(
+        total: usize,
+        sortable: bool,
+        rows: Vec<R>,
+        key_of: fn(&mut R) -> &mut String,
+    ) -> Self {
         let mut uses = HashMap::<String, usize>::default();
-        let encode = |mut row: Value| {
-            let key = row["key"].as_str().unwrap_or_default();
+        let rows = rows.into_iter().map(|mut row| {
+            let key = key_of(&mut row);
             // A framework can reuse the id of a task that has ended.
-            let earlier = *uses.entry(key.to_owned()).and_modify(|count| *count += 1).or_default();
+            let earlier = *uses.entry(key.clone()).and_modify(|count| *count += 1).or_default();
             if earlier > 0 {
-                row["key"] = format!("{key}/{earlier}").into();
+                *key = format!("{key}/{earlier}");
             }
-            Row { key: row["key"].to_string(), json: row.to_string() }
-        };
-        Self::Window { total, sortable, rows: rows.into_iter().map(encode).collect() }
+            Row { key: encode(key), json: encode(&row) }
+        });
+        Self::Window { total, sortable, rows: rows.collect() }
     }
 
     /// Returns the JSON text for a tab whose previous message described `known`.
@@ -67,12 +81,24 @@ impl Content {
     }
 }
 
+impl Serialize for Amounts {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(self.0.iter().map(|(name, amount)| (name.as_str(), amount.to_f64())))
+    }
+}
+
+impl Serialize for Labels {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_map(&self.0)
+    }
+}
+
 /// Returns the beginning of a name or message.
 pub(crate) fn shortened(text: &str) -> &str {
     &text[..text.floor_char_boundary(TEXT_BYTES_MAX)]
 }
 
-/// Returns an object with the amount of each resource.
-pub(crate) fn amounts(quantities: &Quantities) -> Value {
-    quantities.iter().map(|(name, amount)| (name.as_str(), amount.to_f64())).collect()
+/// Returns the JSON text of an answer.
+pub(crate) fn encode(answer: &impl Serialize) -> String {
+    serde_json::to_string(answer).expect("the keys of all answers are texts")
 }

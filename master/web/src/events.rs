@@ -9,6 +9,7 @@ use serde::Serialize;
 
 use crate::cluster::{Agent, AgentState, Framework, FrameworkState, Task};
 use crate::content::shortened;
+use crate::query::Table;
 use crate::source::unix_time;
 use crate::viewer::Viewer;
 
@@ -21,6 +22,7 @@ pub struct Events(VecDeque<Arc<Event>>);
 
 /// A change of an agent, a framework or a task.
 #[derive(Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "ClusterEvent"))]
 pub struct Event {
     pub(crate) time: f64,
     #[serde(flatten)]
@@ -35,6 +37,7 @@ pub struct Event {
 
 /// A sentence with a link.
 #[derive(Debug, Clone, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub(crate) struct Notice {
     pub(crate) severity: Severity,
     pub(crate) message: String,
@@ -42,6 +45,7 @@ pub(crate) struct Notice {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub(crate) enum Severity {
     Critical,
@@ -49,14 +53,16 @@ pub(crate) enum Severity {
     Info,
 }
 
+/// The object or list to which a search result or a notice refers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(tag = "kind", rename_all = "camelCase", rename_all_fields = "camelCase")]
 pub(crate) enum Target {
     Task { framework_id: String, task_id: String },
     Agent { agent_id: String },
     Framework { framework_id: String },
     Role { role: String },
-    List { table: &'static str, state: &'static str },
+    List { table: Table, state: &'static str },
     Masters,
 }
 

@@ -100,7 +100,7 @@ impl Feeds {
         caller: &Caller,
         query: Query,
         connection: Arc<Extensions>,
-    ) -> Replies<String> {
+    ) -> Replies {
         let memory = ResponseMemory::count(&connection, query.rows() as usize * ROW_BYTES);
         let is_call = matches!(query.0, Subject::Search(_));
         let feed = self.feed(caller, query);

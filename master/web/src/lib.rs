@@ -1,13 +1,13 @@
 //! The server side of the web interface (`docs/internals/web.md`).
 //!
-//! A tab sends its requests over one WebSocket; `web/src/api/protocol.ts` documents the messages. This crate answers
+//! A tab sends its requests over one WebSocket; `web/src/api/protocol.ts` lists the methods. This crate answers
 //! requests for the cluster's state, which it reads through [`Cluster`]. It passes all other requests to the master.
 //!
 //! | Module | Contents |
 //! |---|---|
 //! | `files` | the embedded page |
 //! | `socket` | the WebSocket of one tab |
-//! | `message`, `query` | requests and replies |
+//! | `message`, `query`, `call` | requests and replies |
 //! | `feeds` | one computation for all tabs with the same query, and its pace |
 //! | `content` | a query's result, and its difference from an earlier result |
 //! | `reader` | the computation of lists, details, search results and the overview |
@@ -15,6 +15,7 @@
 //! | `cluster`, `source` | the data from which queries are answered |
 //! | `events` | the latest events |
 
+mod call;
 mod cluster;
 mod content;
 mod events;
@@ -27,6 +28,7 @@ mod socket;
 mod source;
 mod viewer;
 
+pub use call::{Explain, HandOver, KillTask, Permission};
 pub use cluster::{
     Agent, AgentState, Cluster, Framework, FrameworkState, Iter, Master, Masters, Offer, Role,
     Task, TaskPage, Totals,
@@ -34,7 +36,7 @@ pub use cluster::{
 pub use events::{Event, Events};
 pub use feeds::Feeds;
 pub use files::serve_file;
-pub use message::{Failure, Replies, parse, reply, to_json};
+pub use message::{Failure, FailureCode, Replies, parse, reply, to_json};
 pub use query::Query;
 pub use socket::{SOCKET_PATH, accept};
 pub use source::{Source, unix_time};

@@ -9,36 +9,60 @@ use mezzo_http_server::{ResponseMemory, for_same_connection};
 use mezzo_proto::json::JsonMessage;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Code;
 
-pub(crate) const HEARTBEAT: &str = r#"{"type":"heartbeat"}"#;
+use crate::content::encode;
 
-/// A request of the page.
+/// A request of the page. It replaces the open request with the same id.
 #[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub(crate) struct ClientMessage {
     pub(crate) id: u64,
     pub(crate) method: String,
     #[serde(default)]
+    #[cfg_attr(test, ts(type = "unknown"))]
     pub(crate) params: Value,
 }
 
-/// The replies to a request. The first error ends the request. The stream is not polled while the tab is slow.
-pub type Replies<T = Value> = BoxStream<'static, Result<T, Failure>>;
+/// A message without a reply. [`envelopes`] builds the `data` messages around replies that are already encoded.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(tag = "type", rename_all = "camelCase")]
+pub(crate) enum ControlMessage {
+    End { id: u64 },
+    Error { id: u64, error: Failure },
+    Heartbeat,
+}
 
-/// The reason why a request failed, with an HTTP status code.
+/// The replies to a request, as JSON texts. The first error ends the request. A slow tab does not poll the stream.
+pub type Replies = BoxStream<'static, Result<String, Failure>>;
+
+/// The reason why a request failed, with an HTTP status code. After 502 or 503, a retry may succeed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, thiserror::Error)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[error("{message}")]
 pub struct Failure {
     pub status: u16,
     pub message: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub code: Option<FailureCode>,
+}
+
+/// The cause of a failure that the page handles differently from other failures with the same status.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "camelCase")]
+pub enum FailureCode {
+    /// The cluster does not have the requested scheduler.
+    NoScheduler,
 }
 
 impl Failure {
     /// Creates a failure. The page shows `message` to the user.
     pub fn new(status: StatusCode, message: impl Display) -> Self {
-        Self { status: status.as_u16(), message: message.to_string() }
+        Self { status: status.as_u16(), message: message.to_string(), code: None }
     }
 
     /// Returns the failure for a method that this master does not have.
@@ -88,17 +112,19 @@ pub fn to_json(message: &impl JsonMessage) -> Value {
 }
 
 /// Returns the result of `call` as the only reply.
-pub fn reply(call: impl Future<Output = Result<Value, Failure>> + Send + 'static) -> Replies {
-    stream::once(call).boxed()
+pub fn reply<T: Serialize>(
+    call: impl Future<Output = Result<T, Failure>> + Send + 'static,
+) -> Replies {
+    stream::once(call).map_ok(|data| encode(&data)).boxed()
 }
 
-/// Converts replies to JSON texts. Each reply is produced in its own task, so that a slow tab cannot suspend work that
-/// holds a lock or a permit. A reply that waits for the tab counts against the memory of `connection`.
-pub(crate) fn encoded(replies: Replies, connection: Arc<Extensions>) -> Replies<String> {
+/// Produces each reply in its own task, so that a slow tab cannot suspend work that holds a lock or a permit. A reply
+/// that waits for the tab counts against the memory of `connection`.
+pub(crate) fn spawned(replies: Replies, connection: Arc<Extensions>) -> Replies {
     let next = move |mut replies: Replies| {
         let connection = Arc::clone(&connection);
         let task = AbortOnDropHandle::new(tokio::spawn(for_same_connection(async move {
-            let text = replies.try_next().await?.map(|data| data.to_string());
+            let text = replies.try_next().await?;
             let memory = ResponseMemory::count(&connection, text.as_ref().map_or(0, String::len));
             Ok::<_, Failure>((text, replies, memory))
         })));
@@ -111,22 +137,18 @@ pub(crate) fn encoded(replies: Replies, connection: Arc<Extensions>) -> Replies<
 }
 
 /// Wraps JSON texts in the messages for request `id`. The last message is `end` or `error`.
-pub(crate) fn envelopes(id: u64, replies: Replies<String>) -> BoxStream<'static, String> {
-    let next = move |replies: Option<Replies<String>>| async move {
+pub(crate) fn envelopes(id: u64, replies: Replies) -> BoxStream<'static, String> {
+    let next = move |replies: Option<Replies>| async move {
         let mut replies = replies?;
         Some(match replies.next().await {
             Some(Ok(data)) => {
                 (format!(r#"{{"type":"data","id":{id},"data":{data}}}"#), Some(replies))
             }
-            Some(Err(failure)) => (error(id, &failure), None),
-            None => (json!({"type": "end", "id": id}).to_string(), None),
+            Some(Err(error)) => (encode(&ControlMessage::Error { id, error }), None),
+            None => (encode(&ControlMessage::End { id }), None),
         })
     };
     stream::unfold(Some(replies), next).boxed()
-}
-
-pub(crate) fn error(id: u64, failure: &Failure) -> String {
-    json!({"type": "error", "id": id, "error": failure}).to_string()
 }
 
 #[cfg(test)]
@@ -140,7 +162,7 @@ mod tests {
     async fn stalled_tab_keeps_no_lock() {
         static LOCK: Mutex<()> = Mutex::const_new(());
         let held = LOCK.lock().await;
-        let mut replies = encoded(reply(LOCK.lock().map(|_| Ok(Value::Null))), Arc::default());
+        let mut replies = spawned(reply(LOCK.lock().map(|_| Ok(Value::Null))), Arc::default());
         assert_eq!(replies.next().now_or_never(), None);
         tokio::task::yield_now().await;
         drop(held);

@@ -1,6 +1,6 @@
 //! Requests for the cluster's state.
 
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::message::{Failure, parse};
@@ -28,6 +28,7 @@ pub(crate) enum Subject {
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct Ids {
     pub(crate) framework_id: String,
@@ -37,16 +38,19 @@ pub(crate) struct Ids {
 
 /// A range of the filtered and sorted rows of a table.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 pub(crate) struct Window {
     pub(crate) table: Table,
     #[serde(default)]
+    #[cfg_attr(test, ts(type = "Partial<Filter>", optional))]
     pub(crate) filter: Filter,
     pub(crate) order: Option<Order>,
     pub(crate) first: u32,
     pub(crate) count: u32,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub(crate) enum Table {
     Tasks,
@@ -58,13 +62,17 @@ pub(crate) enum Table {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub(crate) struct Order {
     pub(crate) by: Column,
     #[serde(default)]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub(crate) descending: bool,
 }
 
+/// `Cpus`, `Mem` and `Disk` are the allocated amounts. `Disk` is also the size of a volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub(crate) enum Column {
     Time,
@@ -76,26 +84,35 @@ pub(crate) enum Column {
     Tasks,
 }
 
+/// A table ignores empty fields, and fields that do not apply to its rows.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct Filter {
+    /// Part of an id or a name. For agents also of the zone or of `attribute:value`.
     pub(crate) text: SearchText,
+    /// The row's state. For tasks also `active` or `ended`.
     pub(crate) state: Exact,
     pub(crate) framework_id: Exact,
     pub(crate) agent_id: Exact,
+    /// Beginning of a task's id.
     pub(crate) id_prefix: String,
+    /// A task's name, which finds its earlier runs.
     pub(crate) name: Exact,
     pub(crate) pod: Exact,
+    /// Role of a framework, volume or offer.
     pub(crate) role: Exact,
     pub(crate) zone: Exact,
 }
 
 /// A value that a field must have. The empty value accepts all rows.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub(crate) struct Exact(pub(crate) String);
 
 /// A text that a field must contain, ignoring the case of ASCII letters.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(from = "String")]
 pub(crate) struct SearchText(String);
 

@@ -1,4 +1,4 @@
-//! Computes the result of a query for one viewer. `web/src/api/protocol.ts` documents the fields of the results.
+//! Computes the result of a query for one viewer. Times are seconds since 1970.
 //!
 //! | Module | Contents |
 //! |---|---|
@@ -17,6 +17,8 @@ mod search;
 mod selection;
 mod task_list;
 mod tasks;
+#[cfg(test)]
+mod typescript;
 mod volumes;
 
 use std::cell::OnceCell;
@@ -24,13 +26,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use mezzo_types::{Quantities, Resources};
-use serde_json::{Value, json};
 
-use self::selection::Selection;
 pub(crate) use self::task_list::SummaryCache;
 use self::task_list::TaskList;
 use crate::cluster::{Agent, Cluster, Framework, Totals};
-use crate::content::{Content, amounts};
+use crate::content::{Amounts, Content, encode};
 use crate::query::{Filter, Query, Subject, Table, Window};
 use crate::source::Source;
 use crate::viewer::Viewer;
@@ -59,31 +59,27 @@ impl<'a> Reader<'a> {
     }
 
     pub(crate) fn read(&self, query: &Query) -> Content {
-        let value = match &query.0 {
-            Subject::Window(window) => {
-                let Selection { total, sortable, rows } = self.select(window);
-                return Content::window(total, sortable, rows);
-            }
-            Subject::Overview => overview::read(self),
+        Content::Whole(match &query.0 {
+            Subject::Window(window) => return self.window(window),
+            Subject::Overview => encode(&overview::read(self, &self.cluster.events())),
             Subject::History => self.source.history(self.viewer),
-            Subject::Map => map::read(self),
-            Subject::Masters => json!((self.source.masters)()),
-            Subject::Task(ids) => tasks::detail(self, ids).into(),
-            Subject::Agent(ids) => agents::detail(self, &ids.agent_id).into(),
-            Subject::Framework(ids) => frameworks::detail(self, &ids.framework_id).into(),
-            Subject::Search(filter) => search::read(self, filter),
-        };
-        Content::Whole(value.to_string())
+            Subject::Map => encode(&map::read(self)),
+            Subject::Masters => encode(&(self.source.masters)()),
+            Subject::Task(ids) => encode(&tasks::detail(self, ids)),
+            Subject::Agent(ids) => encode(&agents::detail(self, &ids.agent_id)),
+            Subject::Framework(ids) => encode(&frameworks::detail(self, &ids.framework_id)),
+            Subject::Search(filter) => encode(&search::read(self, filter)),
+        })
     }
 
-    fn select(&self, window: &Window) -> Selection {
+    fn window(&self, window: &Window) -> Content {
         match window.table {
-            Table::Tasks => tasks::select(self, window),
-            Table::Agents => agents::select(self, window),
-            Table::Frameworks => frameworks::select(self, window),
-            Table::Roles => roles::select(self, window),
-            Table::Volumes => volumes::select(self, window),
-            Table::Offers => offers::select(self, window),
+            Table::Tasks => tasks::select(self, window).encode(|row| &mut row.key),
+            Table::Agents => agents::select(self, window).encode(|row| &mut row.key),
+            Table::Frameworks => frameworks::select(self, window).encode(|row| &mut row.key),
+            Table::Roles => roles::select(self, window).encode(|row| &mut row.key),
+            Table::Volumes => volumes::select(self, window).encode(|row| &mut row.key),
+            Table::Offers => offers::select(self, window).encode(|row| &mut row.key),
         }
     }
 
@@ -108,8 +104,8 @@ impl<'a> Reader<'a> {
         self.viewer.resources(&resources.revocable()).quantities()
     }
 
-    fn amounts(&self, resources: &Resources) -> Value {
-        amounts(&self.quantities(resources))
+    fn amounts(&self, resources: &Resources) -> Amounts {
+        Amounts(self.quantities(resources))
     }
 
     fn totals(&self) -> &Totals {

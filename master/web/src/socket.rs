@@ -23,8 +23,9 @@ use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{self, Message};
 
+use crate::content::encode;
 use crate::feeds::Feeds;
-use crate::message::{self, ClientMessage, Failure, Replies};
+use crate::message::{self, ClientMessage, ControlMessage, Failure, Replies};
 use crate::query::Query;
 
 /// The path at which the page opens its WebSocket.
@@ -124,7 +125,9 @@ impl Tab {
                     }
                 }
                 Some((_, reply)) = self.requests.next() => Some(reply),
-                () = sleep_until(last_sent + HEARTBEAT_INTERVAL) => Some(message::HEARTBEAT.into()),
+                () = sleep_until(last_sent + HEARTBEAT_INTERVAL) => {
+                    Some(encode(&ControlMessage::Heartbeat))
+                }
             };
             if let Some(text) = outgoing {
                 // The socket's write buffer grows to the largest message, and never shrinks.
@@ -147,7 +150,7 @@ impl Tab {
         }
         let replies = match self.start(&method, params) {
             Ok(replies) => message::envelopes(id, replies),
-            Err(failure) => return Ok(Some(message::error(id, &failure))),
+            Err(error) => return Ok(Some(encode(&ControlMessage::Error { id, error }))),
         };
         let memory = ResponseMemory::count(&self.connection, text.len() * PARSED_FACTOR);
         let counted = replies.inspect(move |_| {
@@ -157,7 +160,7 @@ impl Tab {
         Ok(None)
     }
 
-    fn start(&self, method: &str, params: Value) -> Result<Replies<String>, Failure> {
+    fn start(&self, method: &str, params: Value) -> Result<Replies, Failure> {
         if self.requests.len() >= REQUESTS_MAX {
             let message = format!("this tab already has {REQUESTS_MAX} open requests; cancel some");
             return Err(Failure::new(StatusCode::TOO_MANY_REQUESTS, message));
@@ -167,7 +170,7 @@ impl Tab {
             Some(query) => self.feeds.subscribe(&caller, query, Arc::clone(&self.connection)),
             None => {
                 let replies = (self.methods)(&caller, method, params)?;
-                message::encoded(replies, Arc::clone(&self.connection))
+                message::spawned(replies, Arc::clone(&self.connection))
             }
         })
     }

@@ -6,10 +6,10 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use mezzo_access::Caller;
 use parking_lot::Mutex;
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use crate::cluster::{Cluster, Masters};
-use crate::content::amounts;
+use crate::content::{Amounts, encode};
 use crate::query::Query;
 use crate::reader::{Reader, SummaryCache};
 use crate::viewer::Viewer;
@@ -24,7 +24,16 @@ pub struct Source {
     pub(crate) cluster: Box<dyn Cluster>,
     pub(crate) masters: Box<dyn Fn() -> Masters + Send + Sync>,
     pub(crate) summaries: SummaryCache,
-    history: Mutex<VecDeque<Value>>,
+    history: Mutex<VecDeque<Sample>>,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(crate) struct Sample {
+    time: f64,
+    total: Amounts,
+    allocated: Amounts,
+    tasks: usize,
 }
 
 impl Source {
@@ -65,17 +74,20 @@ impl Source {
         if history.len() == SAMPLES_MAX {
             history.pop_front();
         }
-        history.push_back(json!({
-            "time": unix_time().floor(),
-            "total": amounts(&totals.total),
-            "allocated": amounts(&totals.allocated),
-            "tasks": tasks,
-        }));
+        history.push_back(Sample {
+            time: unix_time().floor(),
+            total: Amounts(totals.total),
+            allocated: Amounts(totals.allocated),
+            tasks,
+        });
     }
 
-    /// Returns the samples. They are sums over all users and roles, so a restricted viewer gets no samples.
-    pub(crate) fn history(&self, viewer: &Viewer) -> Value {
-        if viewer.sees_all() { json!(*self.history.lock()) } else { json!([]) }
+    /// Returns the samples as JSON. They are sums over all users and roles, so a restricted viewer gets no samples.
+    pub(crate) fn history(&self, viewer: &Viewer) -> String {
+        if !viewer.sees_all() {
+            return "[]".to_owned();
+        }
+        encode(&*self.history.lock())
     }
 }
 

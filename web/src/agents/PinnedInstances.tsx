@@ -1,14 +1,13 @@
-import type { RequestError } from "../api/multiplexer";
 import type { AgentRow } from "../api/protocol";
 import { useSchedulerOnce } from "../apps/api";
 import type { PinnedInstance } from "../apps/model";
 import { Notice } from "../components/Notice";
-import type { Service, ServiceNode } from "../services/model";
+import type { NodeStatus, ServiceStatus } from "../services/model";
 
 /** Lists the instances and service nodes that a drain stops without starting them elsewhere. */
 export function PinnedInstances({ agent }: { agent: AgentRow }) {
   const instances = useSchedulerOnce<PinnedInstance[]>(`/mezzo/v1/pinned/${agent.agentId}`);
-  const services = useSchedulerOnce<Service[]>("/v1/services");
+  const services = useSchedulerOnce<ServiceStatus[]>("/v1/services");
   const lines = [
     ...(instances.data ?? []).map(({ app, index, reason }) => `${app} #${index}: ${reason}`),
     ...(services.data ?? []).flatMap(({ name, nodes }) =>
@@ -18,7 +17,7 @@ export function PinnedInstances({ agent }: { agent: AgentRow }) {
     ),
   ];
   const answers = [instances, services];
-  const failure = answers.find(({ error }) => error && !isSchedulerAbsent(error))?.error;
+  const failure = answers.find(({ error }) => error && error.code !== "noScheduler")?.error;
   return (
     <>
       {answers.some(({ data, error }) => !data && !error) && (
@@ -45,12 +44,7 @@ export function PinnedInstances({ agent }: { agent: AgentRow }) {
   );
 }
 
-function runsOn(node: ServiceNode, { agentId, hostname }: AgentRow): boolean {
+function runsOn(node: NodeStatus, { agentId, hostname }: AgentRow): boolean {
   if (node.task === null) return false;
   return node.agent_id ? node.agent_id === agentId : node.agent === hostname;
-}
-
-/** Recognizes the relay's `NoScheduler`, which has the same status as a failed scheduler. */
-function isSchedulerAbsent({ message }: RequestError): boolean {
-  return /^no \w+ scheduler is registered/.test(message);
 }

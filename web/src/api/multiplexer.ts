@@ -8,10 +8,12 @@ export type Data<M extends keyof Methods> = Methods[M]["data"];
 
 export class RequestError extends Error implements Failure {
   readonly status: number;
+  readonly code: Failure["code"];
 
-  constructor({ status, message }: Failure) {
+  constructor({ status, message, code }: Failure) {
     super(message);
     this.status = status;
+    this.code = code;
   }
 }
 

@@ -4,6 +4,7 @@
  */
 
 import { Store } from "../store";
+import type { CurrentSession, NewSession } from "./protocol";
 
 /** Start of the names of the editor's items in `localStorage`. */
 export const DRAFT_PREFIX = "mezzo.draft:";
@@ -39,7 +40,7 @@ export async function checkSession(): Promise<boolean> {
   // If the user has logged in or out meanwhile, the response describes the previous session.
   if (url !== apiUrl("session")) return checkSession();
   if (response.ok) {
-    const { principal }: { principal: string | null } = await response.json();
+    const { principal }: CurrentSession = await response.json();
     session.set({ state: "active", principal });
   } else if (localStorage.getItem(KEY_ITEM)) {
     endSession("Your login has expired. Log in again to continue where you left off.");
@@ -76,7 +77,7 @@ export async function logOut(): Promise<void> {
 async function logIn(parameters: Record<string, string>, headers: HeadersInit, refusal: string) {
   const response = await request(apiUrl("session", parameters), { method: "POST", headers });
   if (!response.ok) throw new Error(refusal);
-  const { principal, key }: { principal: string | null; key?: string } = await response.json();
+  const { principal, key }: NewSession | (CurrentSession & { key?: never }) = await response.json();
   if (key) localStorage.setItem(KEY_ITEM, key);
   session.set({ state: "active", principal });
 }

@@ -5,7 +5,7 @@ import { Button } from "../components/Button";
 import { Loaded } from "../components/Loaded";
 import { Time } from "../components/Time";
 import { AppAction } from "./actions/AppAction";
-import { type AppProps, request, useScheduler, useSchedulerOnce } from "./api";
+import { type AppProps, rollBack, useScheduler, useSchedulerOnce } from "./api";
 import { Diff } from "./Diff";
 import { differences } from "./json";
 import { type App, type AppStatus, definitionOf, kindOf, type Timestamp } from "./model";
@@ -102,8 +102,8 @@ function RollBack({ status, to }: { status: AppStatus; to: App }) {
   const changes = differences(definitionOf(status.app), definition);
   if (changes.length === 0) return null;
 
-  async function rollBack(force: boolean) {
-    await request("POST", `/mezzo/v1/rollback${to.id}`, { version: to.version, force });
+  async function run(force: boolean) {
+    await rollBack(to.id, { version: to.version, force });
     navigate(appPath(to.id, kindOf(to)));
   }
 
@@ -114,7 +114,7 @@ function RollBack({ status, to }: { status: AppStatus; to: App }) {
       icon={Undo2}
       command={`mezzo app rollback ${to.id} --to ${to.version}`}
       deploys
-      run={rollBack}
+      run={run}
     >
       <p>Deploys this version again, with the current number of instances.</p>
       <Diff changes={changes} />

@@ -3,7 +3,7 @@ import { Card } from "../components/Card";
 import { type Column, Table } from "../components/Table";
 import { Time } from "../components/Time";
 import { useScheduler } from "./api";
-import { type DeploymentPlan, describeStep } from "./model";
+import { type DeploymentPlan, describeStep, subjectOf } from "./model";
 import { appPath } from "./paths";
 
 const currentStep = (plan: DeploymentPlan) => plan.steps[plan.currentStep - 1] ?? { actions: [] };
@@ -33,7 +33,7 @@ export function Deployments() {
         rowKey={({ id }) => id}
         href={(plan) => {
           const [first] = currentStep(plan).actions;
-          return appPath(first?.app ?? first?.pod ?? "/");
+          return appPath(first ? subjectOf(first) : "/");
         }}
       />
     </Card>

@@ -1,4 +1,4 @@
-import type { FieldChange } from "./json";
+import type { FieldChange } from "./model";
 
 export function Diff({ changes }: { changes: FieldChange[] }) {
   return (

@@ -5,7 +5,7 @@ import { type Reloadable, type Remote, useCall, useWatch } from "../api/hooks";
 import { RequestError } from "../api/multiplexer";
 import type { SchedulerResponse } from "../api/protocol";
 import { useWindow } from "../api/useWindow";
-import type { AppChange, Apply, AppStatus, Kind } from "./model";
+import type { Apply, AppPage, AppStatus, Detail, Kind, Plan, Rollback } from "./model";
 import { taskIdPrefix } from "./paths";
 
 /** The scheduler's `AppPage::SIZE`. */
@@ -13,7 +13,7 @@ export const PAGE_SIZE = 100;
 
 interface RefusalBody {
   message?: string;
-  details?: { path: string; errors: string[] }[];
+  details?: Detail[];
 }
 
 /** A response of the scheduler with an error status. */
@@ -39,8 +39,12 @@ export async function request<T>(method: string, path: string, body?: unknown): 
   return response.body as T;
 }
 
-export function apply(body: Apply) {
-  return request<{ changes: AppChange[] }>("POST", "/mezzo/v1/apply", body);
+export function apply(body: Partial<Apply>) {
+  return request<Plan>("POST", "/mezzo/v1/apply", body);
+}
+
+export function rollBack(id: string, body: Partial<Rollback> = {}) {
+  return request<Plan>("POST", `/mezzo/v1/rollback${id}`, body);
 }
 
 /** Follows the response to a `GET`. */
@@ -63,11 +67,6 @@ interface PageQuery {
   kind?: Kind;
   text: string;
   first?: number;
-}
-
-interface AppPage {
-  total: number;
-  apps: AppStatus[];
 }
 
 function pagePath({ group = "", first = 0, ...filter }: PageQuery): string {

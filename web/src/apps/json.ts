@@ -1,16 +1,11 @@
 /** Reads, changes and compares JSON values of unknown shape. */
 
+import type { FieldChange } from "./model";
+
 export type JsonObject = Record<string, unknown>;
 
 /** The keys and indexes that lead to a value. */
 export type Path = readonly (string | number)[];
-
-/** A changed value, in the form of the scheduler's plans. `null` stands for a missing field. */
-export interface FieldChange {
-  path: string;
-  old: unknown;
-  new: unknown;
-}
 
 export function isObject(value: unknown): value is JsonObject {
   return typeof value === "object" && value !== null && !Array.isArray(value);

@@ -22,7 +22,7 @@ const TONES: Record<State, Tone> = {
 export function StateBadge({
   state,
   silentSince,
-}: { state: State } & Pick<Instance, "silentSince">) {
+}: { state: State } & Partial<Pick<Instance, "silentSince">>) {
   return (
     <Badge tone={TONES[state]}>
       {formatConstant(state)}

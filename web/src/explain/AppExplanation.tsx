@@ -1,28 +1,12 @@
 import { useEffect, useState } from "react";
 import { useSchedulerOnce } from "../apps/api";
-import type { AppStatus } from "../apps/model";
+import type { AppStatus, Explanation } from "../apps/model";
 import { Notice } from "../components/Notice";
 import { Answer, type Reason, Reasons } from "./Answer";
 import { QuotaNotice } from "./QuotaNotice";
 
 /** A healthy cluster launches a missing instance within this time. */
 const PATIENCE_MS = 2_000;
-
-/** Remedies by the beginning of a cause, as `Mismatch` in `frameworks/toolkit` words it. */
-const REMEDIES = Object.entries({
-  "not enough": "Ask for less, stop other tasks, or add a larger agent.",
-  constraint: "Relax the constraint, or add an agent that meets it.",
-  port: "Let Mezzo choose the host port, or stop the task that holds it.",
-  "no offer": "Check the role's quota and the agents' reservations.",
-  "no disk": "Ask for a smaller volume, or add an agent with such a disk.",
-  "the instance's volumes": "Bring back the agent that has the volumes.",
-  maintenance: "Wait until the maintenance has ended, or cancel it.",
-});
-
-interface Explanation {
-  summary: string;
-  agents: { host: string; reason: string }[];
-}
 
 /** Shows nothing unless instances are missing. */
 export function AppExplanation({ status }: { status: AppStatus }) {
@@ -65,16 +49,16 @@ function AppAnswer({ status: { app, waiting, unknown } }: { status: AppStatus })
   );
 }
 
-/** Groups the agents by cause, without the details in parentheses, which differ between agents. */
+/** Groups the agents by cause. An older scheduler sends only the whole reason. */
 function reasonsOf(agents: Explanation["agents"]): Reason[] {
-  const cases = agents.flatMap(({ host, reason }) =>
-    reason.split("; ").map((text) => ({ host, cause: text.replace(/ \([^(]*\)$/, "") })),
+  const cases = agents.flatMap(({ host, reason, causes = [{ phrase: reason, remedy: null }] }) =>
+    causes.map(({ phrase, remedy }) => ({ host, cause: phrase, remedy })),
   );
   return Array.from(
     Map.groupBy(cases, ({ cause }) => cause),
     ([cause, group]) => ({
       cause,
-      remedy: REMEDIES.find(([start]) => cause.startsWith(start))?.[1],
+      remedy: group[0]?.remedy ?? undefined,
       count: group.length,
       hosts: group.map(({ host }) => host).sort(),
     }),

@@ -5,7 +5,7 @@ import { Badge } from "../components/Badge";
 import { Card } from "../components/Card";
 import { Fact, Facts } from "../components/Facts";
 import { Meter } from "../components/Meter";
-import { type Plan, TONES } from "./model";
+import { type PlanStatus, TONES } from "./model";
 import { StateBadge } from "./StateBadge";
 
 const ACTIONS = {
@@ -20,7 +20,7 @@ const ACTIONS = {
 
 interface PlanProps {
   service: string;
-  plan: Plan;
+  plan: PlanStatus;
 }
 
 export function PlanProgress(props: PlanProps) {

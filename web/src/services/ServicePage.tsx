@@ -5,11 +5,18 @@ import { Loaded } from "../components/Loaded";
 import { Notice } from "../components/Notice";
 import { Page } from "../components/Page";
 import { type Column, Table } from "../components/Table";
-import { hasEnded, type Plan, type Service, type ServiceNode, TONES } from "./model";
+import {
+  type Endpoints,
+  hasEnded,
+  type NodeStatus,
+  type PlanStatus,
+  type ServiceStatus,
+  TONES,
+} from "./model";
 import { PlanProgress } from "./PlanProgress";
 import { StateBadge } from "./StateBadge";
 
-const NODE_COLUMNS: Column<ServiceNode>[] = [
+const NODE_COLUMNS: Column<NodeStatus>[] = [
   { title: "Node", cell: ({ name, leader }) => (leader ? `${name} (leader)` : name) },
   {
     title: "State",
@@ -27,13 +34,13 @@ const NODE_COLUMNS: Column<ServiceNode>[] = [
   },
 ];
 
-const PLAN_COLUMNS: Column<Plan>[] = [
+const PLAN_COLUMNS: Column<PlanStatus>[] = [
   { title: "Plan", cell: ({ name }) => name },
   { title: "State", width: 140, cell: ({ state }) => <StateBadge state={state} /> },
 ];
 
 export default function ServicePage({ params: { name } }: { params: { name: string } }) {
-  const remote = useScheduler<Service>(`/v1/services/${encodeURIComponent(name)}`);
+  const remote = useScheduler<ServiceStatus>(`/v1/services/${encodeURIComponent(name)}`);
   return (
     <Page
       title={name}
@@ -46,10 +53,8 @@ export default function ServicePage({ params: { name } }: { params: { name: stri
   );
 }
 
-function Details({ name, state, reasons, plans, nodes, parameters }: Service) {
-  const clients = useScheduler<{ endpoints: Record<string, string> }>(
-    `/v1/services/${name}/endpoints`,
-  );
+function Details({ name, state, reasons, plans, nodes, parameters }: ServiceStatus) {
+  const clients = useScheduler<Endpoints>(`/v1/services/${name}/endpoints`);
   return (
     <>
       {reasons.length > 0 && (
@@ -85,7 +90,7 @@ function Details({ name, state, reasons, plans, nodes, parameters }: Service) {
   );
 }
 
-function Values({ title, values }: { title: string; values: Service["parameters"] }) {
+function Values({ title, values }: { title: string; values: ServiceStatus["parameters"] }) {
   return (
     <Card title={title}>
       <Facts>

@@ -4,10 +4,10 @@ import { Loaded } from "../components/Loaded";
 import { Page } from "../components/Page";
 import { Empty } from "../components/Placeholder";
 import { type Column, Table } from "../components/Table";
-import type { Service } from "./model";
+import type { ServiceStatus } from "./model";
 import { StateBadge } from "./StateBadge";
 
-const COLUMNS: Column<Service>[] = [
+const COLUMNS: Column<ServiceStatus>[] = [
   { title: "Service", cell: ({ name }) => name },
   { title: "State", width: 120, cell: ({ state }) => <StateBadge state={state} /> },
   { title: "Package", from: "medium", cell: (service) => `${service.package} ${service.version}` },
@@ -21,7 +21,7 @@ const COLUMNS: Column<Service>[] = [
 ];
 
 export default function ServicesPage() {
-  const services = useScheduler<Service[]>("/v1/services");
+  const services = useScheduler<ServiceStatus[]>("/v1/services");
   return (
     <Page title="Services" command="mezzo service ls">
       <Loaded remote={services}>

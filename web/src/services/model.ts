@@ -1,8 +1,18 @@
 /** The responses of the service scheduler; see `frameworks/services/core/src/api.rs`. */
 
 import type { Tone } from "../components/Badge";
+import type {
+  NodeState,
+  PlanState,
+  PlanStatus,
+  ServiceState,
+  StepState,
+} from "../generated/services";
 
-/** The states of services, nodes, plans and steps. */
+export type * from "../generated/services";
+
+export type State = ServiceState | NodeState | PlanState | StepState;
+
 export const TONES = {
   ready: "good",
   complete: "good",
@@ -23,40 +33,8 @@ export const TONES = {
   stopped: "idle",
   cancelled: "idle",
   deleted: "idle",
-} satisfies Record<string, Tone>;
+} satisfies Record<State, Tone>;
 
-export type State = keyof typeof TONES;
-
-export interface Service {
-  name: string;
-  package: string;
-  version: string;
-  state: State;
-  reasons: string[];
-  parameters: Record<string, string | number | boolean>;
-  nodes: ServiceNode[];
-  plans: Plan[];
-}
-
-export interface ServiceNode {
-  name: string;
-  state: State;
-  leader: boolean;
-  task: string | null;
-  agent: string | null;
-  /** An older scheduler omits this field and the next. */
-  agent_id?: string | null;
-  silent_since?: number | null;
-  ports: Record<string, number>;
-}
-
-export interface Plan {
-  id: number;
-  name: string;
-  state: State;
-  phases: { name: string; steps: { node: string; state: State }[] }[];
-}
-
-export function hasEnded({ state }: Plan): boolean {
+export function hasEnded({ state }: PlanStatus): boolean {
   return state === "complete" || state === "cancelled";
 }

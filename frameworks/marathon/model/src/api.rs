@@ -34,9 +34,11 @@ pub const PREFIX: &str = "/mezzo/v1";
 
 /// A request to create or change apps in one deployment. Apps that it does not name stay as they are.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 pub struct Apply {
     /// An app, a group, or a list of apps and groups.
+    #[cfg_attr(test, ts(type = "unknown"))]
     pub definition: Value,
     pub mode: ApplyMode,
     /// True to cancel running deployments of the same apps.
@@ -51,6 +53,7 @@ pub struct Apply {
 
 /// The treatment of existing apps.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub enum ApplyMode {
     /// Create the apps, or replace their definitions.
@@ -64,6 +67,7 @@ pub enum ApplyMode {
 
 /// A request to return one app to an earlier configuration. The app keeps its number of instances and its volumes.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 pub struct Rollback {
     /// The version to return to. The default is the last configuration that worked, other than the current one.
@@ -109,6 +113,7 @@ pub struct ForeignRoute {
 
 /// The effects of a request.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct Plan {
     /// `None` for a dry run, and if nothing changes.
@@ -146,6 +151,7 @@ pub enum VolumeState {
 
 /// An app or job with its current state.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct AppStatus {
     pub app: App,
@@ -155,9 +161,11 @@ pub struct AppStatus {
     pub ready: usize,
     /// Number of instances in the state [`InstanceState::Unknown`].
     #[serde(default)]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub unknown: usize,
     /// The agents of the unknown instances, longest silence first; at most [`SilentAgent::MAX_LISTED`].
     #[serde(default)]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub silent_agents: Vec<SilentAgent>,
     pub instances: Vec<Instance>,
     /// The deployment that is changing the app.
@@ -180,6 +188,7 @@ pub struct AppStatus {
 
 /// An agent that has stopped answering the master.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct SilentAgent {
     pub host: String,
     /// The time of the agent's last answer.
@@ -193,6 +202,7 @@ impl SilentAgent {
 
 /// An instance that a drain stops without starting it on another agent.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct PinnedInstance {
     pub app: PathId,
     pub index: u32,
@@ -204,6 +214,7 @@ pub struct PinnedInstance {
 ///
 /// The parameters `kind` (`app` or `job`) and `text` (part of the id) filter the list, and `first` skips entries.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct AppPage {
     /// Number of entries that match the filters.
     pub total: usize,
@@ -218,6 +229,7 @@ impl AppPage {
 
 /// An instance that has a task.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct Instance {
     pub index: u32,
@@ -241,6 +253,7 @@ pub struct Instance {
 
 /// The state of an [`Instance`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub enum InstanceState {
     /// The task does not run yet, or its checks have not passed yet.
@@ -256,6 +269,7 @@ pub enum InstanceState {
 
 /// A task that ended although it should have continued or succeeded.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct TaskFailure {
     pub task_id: String,
@@ -266,6 +280,7 @@ pub struct TaskFailure {
 
 /// A running or ended deployment.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct Deployment {
     pub id: String,
@@ -280,6 +295,7 @@ pub struct Deployment {
 
 /// The state of a [`Deployment`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub enum DeploymentState {
     Running,
@@ -294,6 +310,7 @@ pub enum DeploymentState {
 
 /// The reasons why an app has fewer instances than it should.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct Explanation {
     /// One sentence with numbers, also if all instances run.
     pub summary: String,
@@ -302,13 +319,28 @@ pub struct Explanation {
 
 /// The reason why an agent cannot take an instance.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct AgentReason {
     pub host: String,
     pub reason: String,
+    /// The parts of `reason`.
+    #[serde(default)]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub causes: Vec<Cause>,
+}
+
+/// A part of an [`AgentReason`], without the details that differ between agents.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub struct Cause {
+    pub phrase: String,
+    /// One sentence with the next step.
+    pub remedy: Option<String>,
 }
 
 /// A run of a job.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct Run {
     /// Counts the runs of the job, from 1.
@@ -324,6 +356,7 @@ pub struct Run {
 
 /// The state of a [`Run`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub enum RunState {
     Active,

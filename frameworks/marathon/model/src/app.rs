@@ -24,6 +24,7 @@ const ROUTED_DRAIN_TIME: Duration = Duration::from_secs(2);
 /// Read requests with a [`Parser`](crate::Parser), and write responses with [`to_json`](Self::to_json). The serde
 /// implementations are lossless and meant for storage; they do not validate.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(default, rename_all = "camelCase")]
 pub struct App {
     pub id: PathId,
@@ -32,6 +33,7 @@ pub struct App {
     pub accepted_resource_roles: Option<BTreeSet<String>>,
     /// Command line that runs without a shell.
     #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub args: Vec<String>,
     pub backoff_factor: f64,
     pub backoff_seconds: u32,
@@ -40,29 +42,36 @@ pub struct App {
     pub cmd: Option<String>,
     /// Each constraint is `[field, operator]` or `[field, operator, value]`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub constraints: Vec<Vec<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub container: Option<Container>,
     /// Makes the definition a pod. Its own command, image, checks, ports and resources are then empty.
     #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub containers: Vec<PodContainer>,
     #[serde(rename = "volumes", skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub pod_volumes: Vec<PodVolume>,
     pub cpus: f64,
     /// Apps and groups that are deployed before this app.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub dependencies: BTreeSet<PathId>,
     /// Size of the sandbox in MiB.
     pub disk: f64,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub env: BTreeMap<String, EnvValue>,
     /// Path of a custom executor. Empty or `//cmd` if the agent runs the command itself.
     pub executor: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub executor_resources: Option<ExecutorResources>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub fetch: Vec<Artifact>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub health_checks: Vec<HealthCheck>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub check: Option<Check>,
@@ -77,6 +86,7 @@ pub struct App {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub port_definitions: Option<Vec<PortDefinition>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub readiness_checks: Vec<ReadinessCheck>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub residency: Option<Residency>,
@@ -85,13 +95,14 @@ pub struct App {
     /// True if the ports of `port_definitions` are also the host ports.
     pub require_ports: bool,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub secrets: BTreeMap<String, Secret>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub task_kill_grace_period_seconds: Option<u32>,
     pub upgrade_strategy: UpgradeStrategy,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
-    /// Time of the last change; see [`set_version`](Self::set_version).
+    /// Time of the last change.
     pub version: Timestamp,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version_info: Option<VersionInfo>,
@@ -105,6 +116,7 @@ pub struct App {
 
 /// The times of an app's last changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct VersionInfo {
     pub last_scaling_at: Timestamp,
@@ -205,14 +217,6 @@ impl App {
     pub fn can_resize(&self, old: &App) -> bool {
         self.mezzo.resize_in_place == Some(true)
             && !self.needs_restart(&App { cpus: self.cpus, mem: self.mem, ..old.clone() })
-    }
-
-    /// Sets `version` and `version_info` of a definition that replaces `old`.
-    pub fn set_version(&mut self, version: Timestamp, old: Option<&App>) {
-        let kept = old.filter(|old| !self.needs_restart(old));
-        let last_config_change_at = kept.map_or(version, App::config_version);
-        self.version = version;
-        self.version_info = Some(VersionInfo { last_scaling_at: version, last_config_change_at });
     }
 
     /// Returns the version of the last change that restarted the instances.

@@ -7,6 +7,7 @@ use crate::{App, PathId};
 
 /// The effect of a new definition on an app.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct AppChange {
     pub id: PathId,
     pub kind: ChangeKind,
@@ -16,6 +17,7 @@ pub struct AppChange {
 
 /// The effect of a new definition on the instances.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub enum ChangeKind {
     Create,
@@ -32,10 +34,13 @@ pub enum ChangeKind {
 
 /// A changed value. `null` stands for a missing field.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct FieldChange {
     /// Path such as `container.docker.image` or `healthChecks[0].path`.
     pub path: String,
+    #[cfg_attr(test, ts(type = "unknown"))]
     pub old: Value,
+    #[cfg_attr(test, ts(type = "unknown"))]
     pub new: Value,
 }
 

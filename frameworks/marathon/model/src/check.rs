@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 /// A check whose repeated failure replaces the instance.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(default, rename_all = "camelCase")]
 pub struct HealthCheck {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -50,12 +51,14 @@ impl Default for HealthCheck {
 
 /// The shell command of a health check.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct HealthCommand {
     pub value: String,
 }
 
 /// The kind of a health check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 pub enum HealthProtocol {
     Http,
@@ -85,6 +88,7 @@ impl HealthProtocol {
 
 /// The IP version with which a health check connects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub enum IpProtocol {
     IPv4,
     IPv6,
@@ -92,6 +96,7 @@ pub enum IpProtocol {
 
 /// HTTP with or without TLS.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 pub enum Scheme {
     #[default]
@@ -101,6 +106,7 @@ pub enum Scheme {
 
 /// A check that must pass once before an instance gets requests and before a deployment continues.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default, rename_all = "camelCase")]
 pub struct ReadinessCheck {
     pub name: String,
@@ -130,6 +136,7 @@ impl Default for ReadinessCheck {
 
 /// A check whose result is only reported. Exactly one of `http`, `tcp` and `exec` is set.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(default, rename_all = "camelCase")]
 pub struct Check {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -158,6 +165,7 @@ impl Default for Check {
 
 /// The request of a [`Check`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(default, rename_all = "camelCase")]
 pub struct HttpCheck {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -171,6 +179,7 @@ pub struct HttpCheck {
 
 /// The port to which a [`Check`] connects.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(rename_all = "camelCase")]
 pub struct TcpCheck {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -181,12 +190,14 @@ pub struct TcpCheck {
 
 /// The command of a [`Check`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct ExecCheck {
     pub command: CommandLine,
 }
 
 /// A command with or without a shell.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub enum CommandLine {
     Shell(String),

@@ -6,6 +6,7 @@ use crate::{Labels, PortMapping, SecretRef};
 
 /// The field `container` of an app.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(default, rename_all = "camelCase")]
 pub struct Container {
     #[serde(rename = "type")]
@@ -22,6 +23,7 @@ pub struct Container {
 
 /// The type of the task's `ContainerInfo`. The agent runs both types itself.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 pub enum Engine {
     #[default]
@@ -31,6 +33,7 @@ pub enum Engine {
 
 /// A container image and the options for running it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(default, rename_all = "camelCase")]
 pub struct Docker {
     /// A secret that contains Docker's `config.json`, with the credentials for the registry.
@@ -44,6 +47,7 @@ pub struct Docker {
 
 /// An option of `docker run`, without the leading hyphens.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct Parameter {
     pub key: String,
     pub value: String,
@@ -51,6 +55,7 @@ pub struct Parameter {
 
 /// Kernel settings of a `MESOS` container.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(rename_all = "camelCase")]
 pub struct LinuxInfo {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -61,6 +66,7 @@ pub struct LinuxInfo {
 
 /// The filter of system calls: a profile on the agent, or no filter.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(default, rename_all = "camelCase")]
 pub struct Seccomp {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -70,6 +76,7 @@ pub struct Seccomp {
 
 /// The IPC namespace and `/dev/shm`.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(rename_all = "camelCase")]
 pub struct IpcInfo {
     pub mode: IpcMode,
@@ -80,6 +87,7 @@ pub struct IpcInfo {
 
 /// The owner of the IPC namespace: the container or the agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 pub enum IpcMode {
     Private,
@@ -88,6 +96,7 @@ pub enum IpcMode {
 
 /// A directory or file in the container. Exactly one of `host_path`, `persistent`, `external` and `secret` is set.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(default, rename_all = "camelCase")]
 pub struct Volume {
     pub container_path: String,
@@ -108,6 +117,7 @@ pub struct Volume {
 
 /// Access to a volume: read and write, or read-only.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 pub enum VolumeMode {
     #[default]
@@ -117,6 +127,7 @@ pub enum VolumeMode {
 
 /// Reserved disk space that outlives the tasks of an instance.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(default, rename_all = "camelCase")]
 pub struct PersistentVolume {
     #[serde(rename = "type")]
@@ -134,6 +145,7 @@ pub struct PersistentVolume {
 
 /// The kind of disk that holds a persistent volume.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub enum DiskType {
     #[default]
@@ -144,6 +156,7 @@ pub enum DiskType {
 
 /// A named volume of a Docker volume driver.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(default, rename_all = "camelCase")]
 pub struct ExternalVolume {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -151,6 +164,7 @@ pub struct ExternalVolume {
     pub name: String,
     pub provider: String,
     #[serde(skip_serializing_if = "Labels::is_empty")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub options: Labels,
     /// True if several instances may use the volume.
     pub shared: bool,

@@ -7,9 +7,11 @@ use crate::{Job, Seconds};
 
 /// The key `mezzo` of an app. With the default value, the app behaves as in Marathon.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 pub struct Extensions {
     #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub routes: Vec<Route>,
     /// A deployment fails if no further instance becomes ready for this time.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -65,6 +67,7 @@ impl Extensions {
 
 /// A host name whose requests the router forwards to the app. A definition may also give only the name.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 pub struct Route {
     /// Host name in lowercase, without a port.
@@ -75,6 +78,7 @@ pub struct Route {
 
 /// The reaction to a failed deployment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub enum OnFailure {
     /// Return to the previous definition.
@@ -86,6 +90,7 @@ pub enum OnFailure {
 
 /// The event that lets a deployment continue after its canaries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub enum Promote {
     /// `mezzo app promote`.
@@ -97,6 +102,7 @@ pub enum Promote {
 
 /// The limit on replacements of failed instances. A new version or a restart resets the count.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(deny_unknown_fields)]
 pub struct RestartPolicy {
     /// Number of failed instances that are replaced.
@@ -110,6 +116,7 @@ pub struct RestartPolicy {
 
 /// The reaction to a failure beyond [`RestartPolicy::attempts`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub enum GiveUp {
     /// Start no further instances.
@@ -119,6 +126,7 @@ pub enum GiveUp {
 
 /// The steps between the removal of an instance from routing and its stop signal.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 pub struct PreStop {
     /// Time in which the instance can finish its requests.
@@ -131,6 +139,7 @@ pub struct PreStop {
 
 /// A number of instances that follows the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub enum Instances {
     /// One instance on each agent that meets the constraints.

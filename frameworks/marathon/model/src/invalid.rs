@@ -18,6 +18,7 @@ pub struct Invalid {
 
 /// The errors of one field.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct Detail {
     /// Path in Marathon's notation, such as `/container/volumes(0)/mode`.
     pub path: String,

@@ -9,6 +9,7 @@ use crate::{Seconds, Timestamp};
 /// The key `mezzo.job`. A run starts on request or by the schedule. A job without a schedule also runs when it is
 /// created.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 pub struct Job {
     /// Number of tasks that must succeed in a run. Their indexes count from 0.
@@ -32,6 +33,7 @@ impl Default for Job {
 
 /// The times at which a job runs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
 pub struct Schedule {
     /// Five fields as in crontab(5), six with leading seconds, or a name such as `@daily`.
@@ -56,8 +58,10 @@ impl Default for Schedule {
 impl Schedule {
     /// Returns the first scheduled time after `time`, or `None` if the schedule is suspended or has ended.
     pub fn next_after(&self, time: Timestamp) -> Option<Timestamp> {
-        let next = next_cron_time(&self.cron, &self.time_zone, time.unix_ms());
-        next.filter(|_| !self.suspended).map(Timestamp::from_unix_ms)
+        if self.suspended {
+            return None;
+        }
+        next_cron_time(&self.cron, &self.time_zone, time.unix_ms()).map(Timestamp::from_unix_ms)
     }
 
     /// Looks the zone up in the built-in database, so that all copies of the scheduler agree.
@@ -68,6 +72,7 @@ impl Schedule {
 
 /// The action at a scheduled time while an earlier run is still active.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub enum Overlap {
     /// Skip the new run.

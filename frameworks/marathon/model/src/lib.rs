@@ -17,6 +17,7 @@ mod change;
 mod check;
 mod container;
 mod demand;
+mod deployment;
 mod extensions;
 mod host_name;
 mod invalid;
@@ -30,6 +31,8 @@ mod spare;
 mod strategy;
 mod task;
 mod time;
+#[cfg(test)]
+mod typescript;
 mod validation;
 
 pub use app::{App, Labels, VersionInfo};
@@ -41,6 +44,9 @@ pub use check::{
 pub use container::{
     Container, DiskType, Docker, Engine, ExternalVolume, IpcInfo, IpcMode, LinuxInfo, Parameter,
     PersistentVolume, Seccomp, Volume, VolumeMode,
+};
+pub use deployment::{
+    CurrentAction, DeploymentAction, DeploymentPlan, DeploymentStep, ReadinessResult,
 };
 pub use extensions::{
     Extensions, GiveUp, Instances, OnFailure, PreStop, Promote, RestartPolicy, Route,

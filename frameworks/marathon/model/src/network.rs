@@ -8,6 +8,7 @@ use crate::{App, Endpoint, Labels};
 
 /// A network that the app's containers join.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(default)]
 pub struct Network {
     /// Set exactly for [`NetworkMode::Container`].
@@ -15,11 +16,13 @@ pub struct Network {
     pub name: Option<String>,
     pub mode: NetworkMode,
     #[serde(skip_serializing_if = "Labels::is_empty")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub labels: Labels,
 }
 
 /// The kind of a network.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub enum NetworkMode {
     /// A named CNI network.
@@ -33,6 +36,7 @@ pub enum NetworkMode {
 
 /// The transport protocols of a port.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub enum Protocol {
     #[default]
@@ -55,11 +59,13 @@ impl Protocol {
 
 /// A port of an app on the host's network.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(default)]
 pub struct PortDefinition {
     /// The service port. With `requirePorts` it is also the host port.
     pub port: u16,
     #[serde(skip_serializing_if = "Labels::is_empty")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub labels: Labels,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
@@ -68,6 +74,7 @@ pub struct PortDefinition {
 
 /// A port of an app that has its own network namespace. [`Port`] explains the numbers.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(default, rename_all = "camelCase")]
 pub struct PortMapping {
     pub container_port: u16,
@@ -82,6 +89,7 @@ pub struct PortMapping {
     pub service_port: u16,
     /// Networks on which the port is mapped; empty for all networks.
     #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub network_names: Vec<String>,
 }
 
@@ -149,7 +157,9 @@ impl App {
         let mut host_ports = host_ports.iter().copied();
         let mut ports: Vec<Port<'_>> = self.ports().collect();
         for port in &mut ports {
-            port.host_port = port.host_port.and_then(|_| host_ports.next());
+            if port.host_port.is_some() {
+                port.host_port = host_ports.next();
+            }
             if port.container_port == 0 {
                 port.container_port = port.host_port.unwrap_or(port.service_port);
             }

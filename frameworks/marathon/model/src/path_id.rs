@@ -15,6 +15,7 @@ const SEGMENTS_MAX: usize = 16;
 ///
 /// Ids are ordered segment by segment, so a group is directly followed by everything that it contains.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(try_from = "String", into = "String")]
 pub struct PathId(Arc<str>);
 

@@ -12,6 +12,7 @@ use crate::{
 
 /// One task of each instance of a pod. Its `environment`, `labels` and `user` override those of the pod.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(default, rename_all = "camelCase")]
 pub struct PodContainer {
     pub name: String,
@@ -21,10 +22,12 @@ pub struct PodContainer {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub resource_limits: Option<ResourceLimits>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub endpoints: Vec<Endpoint>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub image: Option<PodImage>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub environment: BTreeMap<String, EnvValue>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
@@ -33,10 +36,13 @@ pub struct PodContainer {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub check: Option<PodCheck>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub volume_mounts: Vec<VolumeMount>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub artifacts: Vec<Artifact>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub labels: Labels,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lifecycle: Option<PodLifecycle>,
@@ -48,6 +54,7 @@ pub struct PodContainer {
 
 /// The command of a container.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(rename_all = "camelCase")]
 pub struct PodExec {
     pub command: CommandLine,
@@ -58,6 +65,7 @@ pub struct PodExec {
 
 /// Amounts of resources. Sizes are in MiB.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default)]
 pub struct PodResources {
     pub cpus: f64,
@@ -74,6 +82,7 @@ impl Default for PodResources {
 
 /// A port of a container. [`Port`] explains the numbers.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(default, rename_all = "camelCase")]
 pub struct Endpoint {
     pub name: String,
@@ -85,13 +94,16 @@ pub struct Endpoint {
     pub host_ip: Option<IpAddr>,
     pub protocol: Vec<Protocol>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub labels: Labels,
     #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub network_names: Vec<String>,
 }
 
 /// The image of a container.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(default, rename_all = "camelCase")]
 pub struct PodImage {
     pub kind: ImageKind,
@@ -104,6 +116,7 @@ pub struct PodImage {
 
 /// The format of a [`PodImage`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 pub enum ImageKind {
     #[default]
@@ -113,6 +126,7 @@ pub enum ImageKind {
 /// A health check or a general check. Exactly one of `http`, `tcp` and `exec` is set. The other fields have the meanings
 /// and defaults of a [`HealthCheck`](crate::HealthCheck).
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(rename_all = "camelCase")]
 pub struct PodCheck {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -135,6 +149,7 @@ pub struct PodCheck {
 
 /// The target of a [`PodCheck`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 pub struct EndpointCheck {
     /// Name of an [`Endpoint`] of the pod.
     pub endpoint: String,
@@ -146,6 +161,7 @@ pub struct EndpointCheck {
 
 /// The way in which a container is stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(rename_all = "camelCase")]
 pub struct PodLifecycle {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -154,6 +170,7 @@ pub struct PodLifecycle {
 
 /// The place of a [`PodVolume`] in a container.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(rename_all = "camelCase")]
 pub struct VolumeMount {
     pub name: String,
@@ -164,6 +181,7 @@ pub struct VolumeMount {
 
 /// A volume that containers can share. Without `host`, `persistent` and `secret`, it ends with the instance.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 pub struct PodVolume {
     pub name: String,
     /// An absolute path on the agent.

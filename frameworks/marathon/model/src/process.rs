@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// A file that the agent downloads into the sandbox.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(default, rename_all = "camelCase")]
 pub struct Artifact {
     pub uri: String,
@@ -29,6 +30,7 @@ impl Default for Artifact {
 
 /// The value of an environment variable.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(untagged, expecting = "must be a string, or an object with the field 'secret'")]
 pub enum EnvValue {
     Text(String),
@@ -37,12 +39,14 @@ pub enum EnvValue {
 
 /// A reference to an entry of the app's `secrets`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct SecretRef {
     pub secret: String,
 }
 
 /// An entry of the app's `secrets`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct Secret {
     /// The name under which the agent's secret resolver knows the secret.
     pub source: String,
@@ -50,6 +54,7 @@ pub struct Secret {
 
 /// Resources of a custom executor, in addition to those of its task. Sizes are in MiB.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default)]
 pub struct ExecutorResources {
     pub cpus: f64,
@@ -65,6 +70,7 @@ impl Default for ExecutorResources {
 
 /// The amounts that a task may use beyond its request.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 pub struct ResourceLimits {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cpus: Option<Limit>,
@@ -74,6 +80,7 @@ pub struct ResourceLimits {
 
 /// A number, or `"unlimited"`.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "lowercase", expecting = "must be a number or \"unlimited\"")]
 pub enum Limit {
     Unlimited,

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// Bounds on the number of instances during a restart, as fractions of `instances`.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default, rename_all = "camelCase")]
 pub struct UpgradeStrategy {
     /// Share of additional instances that may run.
@@ -20,6 +21,7 @@ impl Default for UpgradeStrategy {
 
 /// The treatment of an instance whose agent is unreachable.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(
     rename_all = "lowercase",
     expecting = "must be \"disabled\", or an object with inactiveAfterSeconds and expungeAfterSeconds"
@@ -46,6 +48,7 @@ impl Default for UnreachableStrategy {
 
 /// The order in which otherwise equal instances are stopped.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 pub enum KillSelection {
     #[default]
@@ -55,6 +58,7 @@ pub enum KillSelection {
 
 /// Settings of resident apps that have no effect, as in Marathon 1.10.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(default, rename_all = "camelCase")]
 pub struct Residency {
     pub relaunch_escalation_timeout_seconds: u64,
@@ -72,6 +76,7 @@ impl Default for Residency {
 
 /// See [`Residency`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "SCREAMING_SNAKE_CASE")]
 pub enum TaskLostBehavior {
     #[default]

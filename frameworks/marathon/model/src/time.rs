@@ -11,6 +11,7 @@ use serde_json::Value;
 
 /// A point in time with a precision of milliseconds, written as `2026-03-01T12:00:00.000Z`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(type = "string"))]
 pub struct Timestamp(i64);
 
 /// A text that is not a [`Timestamp`].
@@ -80,6 +81,7 @@ impl<'de> Deserialize<'de> for Timestamp {
 /// A duration below the key `mezzo`. It is read from a number of seconds or from a text such as `5m`, and written as
 /// a number of seconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(type = "number"))]
 pub struct Seconds(pub Duration);
 
 impl Seconds {

@@ -52,11 +52,12 @@ impl Embeds {
 }
 
 pub(crate) fn app(state: &State, app: &App, embeds: Embeds) -> Value {
-    let (core, id) = (&state.core, &app.id);
+    let core = &state.core;
+    let id = &app.id;
     let instances = Vec::from_iter(core.instances(id));
     let mut fields = Value::Object(app.to_json(embeds.mezzo));
     if embeds.readiness {
-        fields["readinessCheckResults"] = readiness(core, id);
+        fields["readinessCheckResults"] = json!(readiness(core, id));
     }
     if embeds.counts {
         for (key, count) in ["tasksStaged", "tasksRunning", "tasksHealthy", "tasksUnhealthy"]
@@ -76,7 +77,9 @@ pub(crate) fn app(state: &State, app: &App, embeds: Embeds) -> Value {
     if embeds.tasks {
         fields["tasks"] = instances.iter().copied().map(task).collect();
     }
-    if let Some(last) = core.last_failure(id).filter(|_| embeds.last_failure) {
+    if embeds.last_failure
+        && let Some(last) = core.last_failure(id)
+    {
         fields["lastTaskFailure"] = failure(id, last);
     }
     if embeds.statistics {

@@ -50,7 +50,8 @@ impl<'a> GroupTree<'a> {
 
     /// Adds a group and its enclosing groups.
     pub(crate) fn add_group(&mut self, id: &PathId) {
-        if let Some(parent) = id.parent().filter(|_| self.with_groups)
+        if self.with_groups
+            && let Some(parent) = id.parent()
             && self.groups.entry(parent.clone()).or_default().insert(id.clone())
         {
             self.add_group(&parent);

@@ -56,11 +56,13 @@ fn summary(offers: &OfferStatistics) -> Value {
 
 /// Lists for each reason how many offers were left after the previous reasons, and how many of them were declined.
 fn funnel(mut remaining: u64, count: impl Fn(&str) -> u64) -> Value {
-    Value::from_iter(REASONS.map(|reason| {
-        let (processed, declined) = (remaining, count(reason));
+    let mut steps = Vec::new();
+    for reason in REASONS {
+        let declined = count(reason);
+        steps.push(json!({ "reason": reason, "declined": declined, "processed": remaining }));
         remaining = remaining.saturating_sub(declined);
-        json!({ "reason": reason, "declined": declined, "processed": processed })
-    }))
+    }
+    Value::Array(steps)
 }
 
 fn unused_offer(UnusedOffer { offer, reasons, time }: &UnusedOffer) -> Value {

@@ -28,7 +28,7 @@ pub(crate) fn task(instance: &Instance) -> Value {
         "state": task.state.as_str_name(),
         "stagedAt": live.map(|task| task.staged_at),
         "startedAt": live.and_then(|task| task.started_at),
-        "version": live.map(|_| app.version),
+        "version": live.is_some().then_some(app.version),
         "localVolumes": volumes(instance),
         "region": agent.region,
         "zone": agent.zone,

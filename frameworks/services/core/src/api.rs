@@ -65,6 +65,7 @@ pub enum PlanAction {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct ServiceStatus {
     pub name: String,
     pub package: String,
@@ -113,6 +114,7 @@ impl ServiceStatus {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "snake_case")]
 pub enum ServiceState {
     Ready,
@@ -127,6 +129,7 @@ pub enum ServiceState {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct NodeStatus {
     pub name: String,
     pub r#type: String,
@@ -154,6 +157,7 @@ pub struct NodeStatus {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "snake_case")]
 pub enum NodeState {
     Pending,
@@ -185,6 +189,7 @@ impl NodeState {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct PlanStatus {
     pub id: u64,
     pub name: String,
@@ -194,6 +199,7 @@ pub struct PlanStatus {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "snake_case")]
 pub enum PlanState {
     Waiting,
@@ -205,12 +211,14 @@ pub enum PlanState {
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct PhaseStatus {
     pub name: String,
     pub steps: Vec<StepStatus>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct StepStatus {
     /// A node, or a node type for a task that may run on any node.
     pub node: String,
@@ -220,6 +228,7 @@ pub struct StepStatus {
 
 /// The values and files that clients need.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct Endpoints {
     pub endpoints: BTreeMap<String, String>,
     pub files: Files,

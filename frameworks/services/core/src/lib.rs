@@ -35,6 +35,8 @@ mod records;
 mod release;
 mod scheduler;
 mod service;
+#[cfg(test)]
+mod typescript;
 mod unmanaged;
 mod watch;
 

@@ -133,6 +133,7 @@ pub(crate) enum Shortage {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "snake_case")]
 pub enum StepState {
     #[default]
@@ -192,7 +193,9 @@ impl Plan {
 
     /// Drops all steps except those that must be finished.
     pub fn keep_committed_steps(&mut self) {
-        self.phases.iter_mut().for_each(|phase| phase.steps.retain(|step| step.is_committed));
+        for phase in &mut self.phases {
+            phase.steps.retain(|step| step.is_committed);
+        }
         self.phases.retain(|phase| !phase.steps.is_empty());
     }
 
@@ -217,10 +220,14 @@ impl Step {
 
     /// Forgets the step's progress. Its task is then killed, and its claim on the node ends.
     pub fn reset(&mut self, state: StepState) {
-        (self.state, self.is_committed, self.attempt, self.host) = (state, false, None, None);
+        self.state = state;
+        self.is_committed = false;
+        self.attempt = None;
+        self.host = None;
         self.actions.clear();
         if !self.is_open() {
-            (self.message, self.retry_at_ns) = (String::new(), 0);
+            self.message = String::new();
+            self.retry_at_ns = 0;
             self.shortage = None;
         }
     }
@@ -234,7 +241,9 @@ impl Step {
     }
 
     pub fn fail(&mut self, reason: String) {
-        (self.state, self.message, self.host) = (StepState::Failed, reason, None);
+        self.state = StepState::Failed;
+        self.message = reason;
+        self.host = None;
         self.has_failed_start = false;
     }
 

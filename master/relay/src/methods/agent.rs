@@ -21,12 +21,14 @@ use crate::RelayError;
 const SAMPLE_PAUSE: Duration = Duration::from_secs(2);
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub(super) struct AgentRef {
     agent_id: String,
 }
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub(super) struct VolumeRef {
     agent_id: String,
@@ -37,7 +39,7 @@ pub(super) struct VolumeRef {
 pub(super) async fn usage(
     client: Client,
     task: TaskRef,
-) -> Result<impl Stream<Item = Reply>, RelayError> {
+) -> Result<impl Stream<Item = Reply<Value>>, RelayError> {
     let agent = OperatorClient::new(client.agent(&client.locate(&task)?.agent_id));
     let request = StatisticsRequest {
         framework_id: Some(FrameworkId { value: task.framework_id }),
@@ -53,18 +55,18 @@ pub(super) async fn usage(
     ))
 }
 
-pub(super) async fn features(client: Client, AgentRef { agent_id }: AgentRef) -> Reply {
+pub(super) async fn features(client: Client, AgentRef { agent_id }: AgentRef) -> Reply<Value> {
     let mut agent = OperatorClient::new(client.agent(&agent_id));
     let mut statistics = agent.statistics(StatisticsRequest::default()).await?.into_inner();
     statistics.tasks.clear();
     to_json(&statistics)
 }
 
-pub(super) async fn images(client: Client, AgentRef { agent_id }: AgentRef) -> Reply {
+pub(super) async fn images(client: Client, AgentRef { agent_id }: AgentRef) -> Reply<Value> {
     to_json(ImagesClient::new(client.agent(&agent_id)).list(ListImagesRequest {}).await?.get_ref())
 }
 
-pub(super) async fn volumes(client: Client, AgentRef { agent_id }: AgentRef) -> Reply {
+pub(super) async fn volumes(client: Client, AgentRef { agent_id }: AgentRef) -> Reply<Value> {
     to_json(
         VolumesClient::new(client.agent(&agent_id)).list(ListVolumesRequest {}).await?.get_ref(),
     )
@@ -73,11 +75,11 @@ pub(super) async fn volumes(client: Client, AgentRef { agent_id }: AgentRef) -> 
 pub(super) async fn remove_volume(
     client: Client,
     VolumeRef { agent_id, role, name }: VolumeRef,
-) -> Reply {
+) -> Reply<()> {
     VolumesClient::new(client.agent(&agent_id)).remove(RemoveVolumeRequest { role, name }).await?;
-    Ok(Value::Null)
+    Ok(())
 }
 
-fn to_json(message: &impl JsonMessage) -> Reply {
+fn to_json(message: &impl JsonMessage) -> Reply<Value> {
     serde_json::from_slice(&json::to_vec(message)).map_err(RelayError::unreadable)
 }

@@ -10,7 +10,7 @@ use http::Request;
 use http::header::CONTENT_TYPE;
 use http_body_util::Limited;
 use mezzo_http_server::{HeavyWork, ResponseMemory};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -33,18 +33,32 @@ const CHANGES_MAX: usize = 4096;
 static PARSING: HeavyWork = HeavyWork::new();
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "SchedulerCall"))]
 pub(super) struct Call {
     method: String,
     path: String,
+    #[cfg_attr(test, ts(type = "unknown", optional))]
     body: Option<Value>,
 }
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "SchedulerWatch"))]
 pub(super) struct Watch {
     path: String,
 }
 
-pub(super) async fn request(client: Client, Call { method, path, body }: Call) -> Reply {
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(super) struct SchedulerResponse {
+    status: u16,
+    #[cfg_attr(test, ts(type = "unknown"))]
+    body: Value,
+}
+
+pub(super) async fn request(
+    client: Client,
+    Call { method, path, body }: Call,
+) -> Reply<SchedulerResponse> {
     let body = body.map(|body| Body::from(body.to_string())).unwrap_or_default();
     let request = Request::builder()
         .method(&*method)
@@ -52,15 +66,14 @@ pub(super) async fn request(client: Client, Call { method, path, body }: Call) -
         .header(CONTENT_TYPE, "application/json")
         .body(body)?;
     let response = client.relay.scheduler(&client.caller, request).await?;
-    let mut reply = json!({ "status": response.status().as_u16() });
-    reply["body"] = read_json(&client, response).await?;
-    Ok(reply)
+    let status = response.status().as_u16();
+    Ok(SchedulerResponse { status, body: read_json(&client, response).await? })
 }
 
 pub(super) async fn watch(
     client: Client,
     Watch { path }: Watch,
-) -> Result<impl Stream<Item = Reply>, RelayError> {
+) -> Result<impl Stream<Item = Reply<SchedulerResponse>>, RelayError> {
     // Subscribe before the first request, so that no change is missed.
     let changes = subscribe(client.clone(), Api::of(&path)?).await?;
     let merged = changes.ready_chunks(CHANGES_MAX).then(|changes| async {
@@ -103,7 +116,7 @@ async fn subscribe(
 }
 
 /// Reads a body. An empty body becomes `null`, and plain text becomes a `message`.
-async fn read_json(client: &Client, response: Response) -> Reply {
+async fn read_json(client: &Client, response: Response) -> Reply<Value> {
     let mut chunks = Body::new(Limited::new(response.into_body(), BYTES_MAX)).into_data_stream();
     let (mut body, mut _memory) = (Vec::new(), None);
     let deadline = Instant::now() + SILENCE_MAX;

@@ -14,8 +14,7 @@ use mezzo_proto::v1::environment::Variable;
 use mezzo_proto::v1::tty_info::WindowSize;
 use mezzo_proto::v1::{CommandInfo, Environment, FrameworkId, TaskId, TtyInfo};
 use parking_lot::Mutex;
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, mpsc};
 use tonic::Streaming;
 use uuid::Uuid;
@@ -47,6 +46,7 @@ struct Terminal {
 }
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "OpenTerminal"))]
 pub(super) struct Open {
     #[serde(flatten)]
     task: TaskRef,
@@ -56,6 +56,7 @@ pub(super) struct Open {
 }
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "TerminalInput"))]
 pub(super) struct Input {
     id: String,
     #[serde(flatten)]
@@ -63,17 +64,28 @@ pub(super) struct Input {
 }
 
 #[derive(Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "TerminalAction"))]
 #[serde(tag = "type", rename_all = "camelCase")]
-enum Action {
+pub(super) enum Action {
     Keys { text: String },
     Resize { rows: u32, columns: u32 },
     Resume,
 }
 
+/// `data` is Base64. After `paused`, the relay waits for [`Action::Resume`].
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "TerminalEvent"))]
+#[serde(tag = "type", rename_all = "camelCase")]
+pub(super) enum Event {
+    Started { id: String },
+    Output { data: String, paused: bool },
+    Exited { code: u32, message: String },
+}
+
 pub(super) async fn open(
     client: Client,
     params: Open,
-) -> Result<impl Stream<Item = Reply>, RelayError> {
+) -> Result<impl Stream<Item = Reply<Event>>, RelayError> {
     let mut agent = SessionsClient::new(client.agent(&client.locate(&params.task)?.agent_id));
     let (requests, mut queued) = mpsc::channel(1);
     let messages = stream::iter([Request::Start(params.into())])
@@ -91,9 +103,9 @@ pub(super) async fn open(
 }
 
 /// Ignores input for a terminal that has ended, because its stream reports the end.
-pub(super) async fn input(client: Client, Input { id, action }: Input) -> Reply {
+pub(super) async fn input(client: Client, Input { id, action }: Input) -> Reply<()> {
     let Some(controls) = client.relay.terminals.0.lock().get(&id).cloned() else {
-        return Ok(Value::Null);
+        return Ok(());
     };
     let send = |request| controls.requests.send(request);
     match action {
@@ -103,7 +115,7 @@ pub(super) async fn input(client: Client, Input { id, action }: Input) -> Reply 
         }
         Action::Resume => controls.resumed.notify_one(),
     }
-    Ok(Value::Null)
+    Ok(())
 }
 
 impl From<Open> for StartSession {
@@ -127,19 +139,19 @@ impl From<Open> for StartSession {
 }
 
 impl Terminal {
-    async fn next(&mut self) -> Result<Option<Value>, RelayError> {
+    async fn next(&mut self) -> Result<Option<Event>, RelayError> {
         if self.is_paused() {
             self.controls.resumed.notified().await;
             self.undrawn_bytes = 0;
         }
         let message = self.responses.message().await?.and_then(|response| response.message);
         Ok(message.map(|message| match message {
-            Response::Started(_) => json!({ "type": "started", "id": self.id }),
+            Response::Started(_) => Event::Started { id: self.id.clone() },
             Response::Stdout(data) | Response::Stderr(data) => {
                 self.undrawn_bytes += data.len();
-                json!({ "type": "output", "data": BASE64_STANDARD.encode(data), "paused": self.is_paused() })
+                Event::Output { data: BASE64_STANDARD.encode(data), paused: self.is_paused() }
             }
-            Response::Exited(end) => json!({ "type": "exited", "code": end.code, "message": end.message }),
+            Response::Exited(end) => Event::Exited { code: end.code, message: end.message },
         }))
     }
 

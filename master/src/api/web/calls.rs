@@ -2,50 +2,25 @@
 
 use http::StatusCode;
 use mezzo_access::{Caller, SocketAddresses};
-use mezzo_master_web::{Cluster, Failure, to_json};
+use mezzo_master_web::{Cluster, Explain, Failure, HandOver, KillTask, Permission, to_json};
 use mezzo_proto::v1::master::allocation_server::Allocation;
 use mezzo_proto::v1::master::explain_request::Subject;
 use mezzo_proto::v1::master::masters_server::Masters;
 use mezzo_proto::v1::master::operator_server::Operator;
 use mezzo_proto::v1::master::{Call, Claim, ExplainRequest, HandOverRequest, KillTaskRequest};
 use mezzo_proto::{json, v1};
-use serde::Deserialize;
 use serde_json::Value;
 
 use crate::access::local_callers;
 use crate::api::{Context, allocation_service, masters_service, operator_grpc, reads};
 
-#[derive(Deserialize)]
-pub(super) struct Permission {
-    action: String,
-    object: Option<String>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct KillTask {
-    framework_id: String,
-    task_id: String,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct HandOver {
-    node_id: u64,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) enum Explain {
-    FrameworkId(String),
-    Role(String),
-    AgentId(String),
-}
-
-pub(super) fn permission(caller: &Caller, permission: &Permission) -> Result<Value, Failure> {
+pub(super) fn permission(
+    caller: &Caller,
+    permission: &Permission,
+) -> Result<Option<String>, Failure> {
     let action = permission.action.parse().map_err(Failure::invalid)?;
     let denied = caller.check(action, permission.object.as_deref()).err();
-    Ok(denied.map(|denied| denied.to_string()).into())
+    Ok(denied.map(|denied| denied.to_string()))
 }
 
 pub(super) async fn operator(
@@ -66,24 +41,24 @@ pub(super) async fn kill_task(
     context: Context,
     caller: Caller,
     task: KillTask,
-) -> Result<Value, Failure> {
+) -> Result<(), Failure> {
     let kill = KillTaskRequest {
         framework_id: Some(v1::FrameworkId { value: task.framework_id }),
         task_id: Some(v1::TaskId { value: task.task_id }),
         kill_policy: None,
     };
     operator_grpc::Api::new(context).kill_task(request(caller, kill)).await?;
-    Ok(Value::Null)
+    Ok(())
 }
 
 pub(super) async fn resize_task(
     context: Context,
     caller: Caller,
     resize: Value,
-) -> Result<Value, Failure> {
+) -> Result<(), Failure> {
     let resize = json::from_slice(resize.to_string().as_bytes()).map_err(Failure::invalid)?;
     operator_grpc::Api::new(context).resize_task(request(caller, resize)).await?;
-    Ok(Value::Null)
+    Ok(())
 }
 
 pub(super) async fn hand_over(
@@ -91,7 +66,7 @@ pub(super) async fn hand_over(
     caller: Caller,
     peer: Option<SocketAddresses>,
     HandOver { node_id }: HandOver,
-) -> Result<Value, Failure> {
+) -> Result<(), Failure> {
     if caller.name().is_none() {
         let allowed = local_callers::check_hand_over(peer).await;
         allowed.map_err(|reason| Failure::new(StatusCode::FORBIDDEN, reason))?;
@@ -99,7 +74,7 @@ pub(super) async fn hand_over(
     masters_service::Api::new(context)
         .hand_over(request(caller, HandOverRequest { node_id }))
         .await?;
-    Ok(Value::Null)
+    Ok(())
 }
 
 pub(super) async fn explain(

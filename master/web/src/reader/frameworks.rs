@@ -1,17 +1,53 @@
 //! The table of frameworks, and the details of a framework.
 
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use super::selection::{Selection, SortKey};
 use super::{Reader, roles};
-use crate::cluster::Framework;
-use crate::content::{amounts, shortened};
+use crate::cluster::{Framework, FrameworkState};
+use crate::content::{Amounts, shortened};
 use crate::query::{Column, Filter, Window};
 
 /// Maximum number of roles in a row. The details list all roles.
 const ROLES_MAX: usize = 8;
 
-pub(super) fn select(reader: &Reader<'_>, window: &Window) -> Selection {
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "camelCase")]
+pub(super) struct FrameworkRow {
+    pub(super) key: String,
+    pub(super) framework_id: String,
+    pub(super) name: String,
+    pub(super) state: FrameworkState,
+    user: String,
+    principal: String,
+    roles: Vec<String>,
+    registered_at: f64,
+    ended_at: Option<f64>,
+    allocated: Amounts,
+    offered: Amounts,
+    /// The dominant share of `allocated`, from 0 to 1.
+    share: f64,
+    tasks: usize,
+    offers: usize,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "camelCase")]
+pub(super) struct FrameworkDetail {
+    #[serde(flatten)]
+    row: FrameworkRow,
+    hostname: Option<String>,
+    /// Untrusted: may have any scheme.
+    web_url: Option<String>,
+    failover_timeout_seconds: f64,
+    capabilities: Vec<&'static str>,
+    /// See [`roles::fair_share`].
+    fair_share: f64,
+}
+
+pub(super) fn select(reader: &Reader<'_>, window: &Window) -> Selection<FrameworkRow> {
     let frameworks =
         Vec::from_iter(reader.frameworks().filter(|framework| matches(&window.filter, *framework)));
     Selection::new(
@@ -39,35 +75,37 @@ fn sort_key<'a>(reader: &Reader<'_>, framework: &'a dyn Framework, column: Colum
     }
 }
 
-fn row(reader: &Reader<'_>, framework: &dyn Framework) -> Value {
+fn row(reader: &Reader<'_>, framework: &dyn Framework) -> FrameworkRow {
     let (info, allocated) = (framework.info(), framework.allocated().quantities());
-    json!({
-        "key": framework.id(),
-        "frameworkId": framework.id(),
-        "name": shortened(&info.name),
-        "state": framework.state().name(),
-        "user": shortened(&info.user),
-        "principal": shortened(info.principal()),
-        "roles": Vec::from_iter(framework.roles().into_iter().take(ROLES_MAX)),
-        "registeredAt": framework.registered_at(),
-        "endedAt": framework.ended_at(),
-        "allocated": amounts(&allocated),
-        "offered": amounts(&framework.offered().quantities()),
-        "share": reader.dominant_share(&allocated),
-        "tasks": reader.tasks_of(framework),
-        "offers": framework.offers().count(),
-    })
+    FrameworkRow {
+        key: framework.id().to_owned(),
+        framework_id: framework.id().to_owned(),
+        name: shortened(&info.name).to_owned(),
+        state: framework.state(),
+        user: shortened(&info.user).to_owned(),
+        principal: shortened(info.principal()).to_owned(),
+        roles: framework.roles().into_iter().take(ROLES_MAX).map(str::to_owned).collect(),
+        registered_at: framework.registered_at(),
+        ended_at: framework.ended_at(),
+        allocated: Amounts(allocated.clone()),
+        offered: Amounts(framework.offered().quantities()),
+        share: reader.dominant_share(&allocated),
+        tasks: reader.tasks_of(framework),
+        offers: framework.offers().count(),
+    }
 }
 
-pub(super) fn detail(reader: &Reader<'_>, id: &str) -> Option<Value> {
+pub(super) fn detail(reader: &Reader<'_>, id: &str) -> Option<FrameworkDetail> {
     let framework = reader.frameworks().find(|framework| framework.id() == id)?;
-    let (info, mut detail) = (framework.info(), row(reader, framework));
-    detail["roles"] = framework.roles().into();
-    detail["hostname"] = info.hostname.as_deref().into();
-    detail["webUrl"] = info.webui_url.as_deref().into();
-    detail["failoverTimeoutSeconds"] = info.failover_timeout().into();
-    detail["capabilities"] =
-        info.capabilities.iter().map(|capability| capability.r#type().as_str_name()).collect();
-    detail["fairShare"] = roles::fair_share(&roles::visible(reader), id).into();
-    Some(detail)
+    let info = framework.info();
+    let all_roles = framework.roles().into_iter().map(str::to_owned).collect();
+    let capabilities = info.capabilities.iter().map(|capability| capability.r#type().as_str_name());
+    Some(FrameworkDetail {
+        row: FrameworkRow { roles: all_roles, ..row(reader, framework) },
+        hostname: info.hostname.clone(),
+        web_url: info.webui_url.clone(),
+        failover_timeout_seconds: info.failover_timeout(),
+        capabilities: capabilities.collect(),
+        fair_share: roles::fair_share(&roles::visible(reader), id),
+    })
 }

@@ -1,14 +1,28 @@
 //! The table of outstanding offers.
 
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use super::selection::{Selection, SortKey};
 use super::{Reader, allocation_role};
 use crate::cluster::{Framework, Offer};
-use crate::content::{amounts, shortened};
+use crate::content::{Amounts, shortened};
 use crate::query::{Column, Window};
 
-pub(super) fn select(reader: &Reader<'_>, window: &Window) -> Selection {
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "camelCase")]
+pub(super) struct OfferRow {
+    pub(super) key: String,
+    framework_id: String,
+    framework_name: String,
+    agent_id: String,
+    hostname: String,
+    role: String,
+    resources: Amounts,
+    since: f64,
+}
+
+pub(super) fn select(reader: &Reader<'_>, window: &Window) -> Selection<OfferRow> {
     let filter = &window.filter;
     let offers: Vec<_> = (reader.frameworks())
         .filter(|framework| filter.framework_id.accepts(framework.id()))
@@ -30,15 +44,15 @@ pub(super) fn select(reader: &Reader<'_>, window: &Window) -> Selection {
     )
 }
 
-fn row(reader: &Reader<'_>, framework: &dyn Framework, offer: &Offer<'_>) -> Value {
-    json!({
-        "key": offer.id,
-        "frameworkId": framework.id(),
-        "frameworkName": shortened(&framework.info().name),
-        "agentId": offer.agent_id,
-        "hostname": reader.hostname(offer.agent_id),
-        "role": allocation_role(offer.resources),
-        "resources": amounts(&offer.resources.quantities()),
-        "since": offer.since,
-    })
+fn row(reader: &Reader<'_>, framework: &dyn Framework, offer: &Offer<'_>) -> OfferRow {
+    OfferRow {
+        key: offer.id.to_owned(),
+        framework_id: framework.id().to_owned(),
+        framework_name: shortened(&framework.info().name).to_owned(),
+        agent_id: offer.agent_id.to_owned(),
+        hostname: reader.hostname(offer.agent_id),
+        role: allocation_role(offer.resources).to_owned(),
+        resources: Amounts(offer.resources.quantities()),
+        since: offer.since,
+    }
 }

@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use serde_json::{Value, json};
+use mezzo_types::format_silence;
+use serde::Serialize;
 
 use super::Reader;
 use crate::cluster::{Agent, AgentState, FrameworkState, Masters, Totals};
-use crate::content::amounts;
-use crate::events::{Event, Notice, Severity, Target};
+use crate::content::Amounts;
+use crate::events::{Event, Events, Notice, Severity, Target};
+use crate::query::Table;
 use crate::source::unix_time;
 
 const EVENTS_SHOWN: usize = 30;
@@ -23,14 +25,36 @@ const PROBLEM_KINDS_MAX: usize = 5;
 
 type AgentCounts = BTreeMap<AgentState, usize>;
 
-pub(super) fn read(reader: &Reader<'_>) -> Value {
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(super) struct Overview<'a> {
+    /// The value of `--cluster`.
+    cluster: Option<String>,
+    version: &'static str,
+    /// The cluster's health in one sentence.
+    summary: String,
+    /// Most severe first.
+    problems: Vec<Notice>,
+    /// Newest first.
+    events: Vec<&'a Event>,
+    agents: AgentCounts,
+    /// Number of frameworks that have not ended.
+    frameworks: usize,
+    /// Number of tasks that hold resources.
+    tasks: usize,
+    total: Amounts,
+    allocated: Amounts,
+    offered: Amounts,
+}
+
+pub(super) fn read<'a>(reader: &Reader<'_>, events: &'a Events) -> Overview<'a> {
     let all_agents = reader.cluster.agents();
     let registered = all_agents.iter().filter(|agent| agent.is_registered()).count();
     let mut agents = AgentCounts::new();
     for agent in &all_agents {
         *agents.entry(agent.state()).or_default() += 1;
     }
-    let (totals, tasks, events) = (reader.totals(), reader.task_count(), reader.cluster.events());
+    let (totals, tasks) = (reader.totals(), reader.task_count());
     let events = events.seen_by(reader.viewer);
     let mut problems = master_problems((reader.source.masters)());
     problems.extend(agent_problems(&agents));
@@ -41,19 +65,19 @@ pub(super) fn read(reader: &Reader<'_>) -> Value {
     problems.extend(shortages(totals));
     problems.extend(latest_failure(&events));
     problems.sort_by_key(|problem| problem.severity);
-    json!({
-        "cluster": reader.source.name,
-        "version": env!("CARGO_PKG_VERSION"),
-        "summary": summary(&problems, tasks, registered),
-        "problems": problems,
-        "events": events[..events.len().min(EVENTS_SHOWN)],
-        "agents": agents,
-        "frameworks": reader.frameworks().filter(|found| found.ended_at().is_none()).count(),
-        "tasks": tasks,
-        "total": amounts(&totals.total),
-        "allocated": amounts(&totals.allocated),
-        "offered": amounts(&totals.offered),
-    })
+    Overview {
+        cluster: reader.source.name.clone(),
+        version: env!("CARGO_PKG_VERSION"),
+        summary: summary(&problems, tasks, registered),
+        problems,
+        events: events.into_iter().take(EVENTS_SHOWN).collect(),
+        agents,
+        frameworks: reader.frameworks().filter(|found| found.ended_at().is_none()).count(),
+        tasks,
+        total: Amounts(totals.total.clone()),
+        allocated: Amounts(totals.allocated.clone()),
+        offered: Amounts(totals.offered.clone()),
+    }
 }
 
 fn summary(problems: &[Notice], tasks: usize, agents: usize) -> String {
@@ -77,7 +101,7 @@ fn agent_problems(agents: &AgentCounts) -> impl Iterator<Item = Notice> {
     let no_capacity = (!agents.contains_key(&AgentState::Active)).then(|| Notice {
         severity: Severity::Critical,
         message: "No agent is active, so no task can start".to_owned(),
-        target: Target::List { table: "agents", state: "" },
+        target: Target::List { table: Table::Agents, state: "" },
     });
     no_capacity.into_iter().chain(agents.iter().filter_map(|(state, count)| {
         let severity = match state {
@@ -90,7 +114,7 @@ fn agent_problems(agents: &AgentCounts) -> impl Iterator<Item = Notice> {
             }
             AgentState::Unreachable => Severity::Critical,
         };
-        in_state(severity, *count, "agents", state.name())
+        in_state(severity, *count, "agent", Table::Agents, state.name())
     }))
 }
 
@@ -98,14 +122,16 @@ fn suspects(agents: &[Arc<dyn Agent>]) -> Vec<Notice> {
     let state = AgentState::Suspect;
     let suspects = Vec::from_iter(agents.iter().filter(|agent| agent.state() == state));
     if suspects.len() > SUSPECTS_NAMED_MAX {
-        return Vec::from_iter(in_state(Severity::Warning, suspects.len(), "agents", state.name()));
+        let notice =
+            in_state(Severity::Warning, suspects.len(), "agent", Table::Agents, state.name());
+        return Vec::from_iter(notice);
     }
     let notices = suspects.into_iter().map(|agent| {
         let hostname = &agent.info().hostname;
-        let duration_s = (unix_time() - agent.since()).max(0.0).floor();
+        let duration_s = (unix_time() - agent.since()).max(0.0) as u64;
         Notice {
             severity: Severity::Warning,
-            message: format!("Agent {hostname} has not answered for {duration_s} s"),
+            message: format!("Agent {}", format_silence(hostname, duration_s)),
             target: Target::Agent { agent_id: agent.id().to_owned() },
         }
     });
@@ -116,7 +142,7 @@ fn held_spares(agents: &[Arc<dyn Agent>]) -> Option<Notice> {
     agents.iter().any(|agent| agent.has_spares_held()).then(|| Notice {
         severity: Severity::Warning,
         message: "Spares are held back, because too many agents fell silent together".to_owned(),
-        target: Target::List { table: "agents", state: AgentState::Suspect.name() },
+        target: Target::List { table: Table::Agents, state: AgentState::Suspect.name() },
     })
 }
 
@@ -144,7 +170,7 @@ fn framework_problems(reader: &Reader<'_>) -> impl Iterator<Item = Notice> {
     [FrameworkState::Disconnected, FrameworkState::Recovered].into_iter().filter_map(|state| {
         let expected = reader.frameworks().filter(|framework| !framework.is_detached());
         let count = expected.filter(|framework| framework.state() == state).count();
-        in_state(Severity::Warning, count, "frameworks", state.name())
+        in_state(Severity::Warning, count, "framework", Table::Frameworks, state.name())
     })
 }
 
@@ -152,10 +178,11 @@ fn framework_problems(reader: &Reader<'_>) -> impl Iterator<Item = Notice> {
 fn in_state(
     severity: Severity,
     count: usize,
-    table: &'static str,
+    noun: &str,
+    table: Table,
     state: &'static str,
 ) -> Option<Notice> {
-    let subject = counted(count, table.trim_end_matches('s'));
+    let subject = counted(count, noun);
     let words = state.replace('_', " ");
     let message = match (state, count) {
         (_, 0) => return None,
@@ -176,7 +203,7 @@ fn shortages(totals: &Totals) -> impl Iterator<Item = Notice> {
         (total > 0.0 && percent >= FULL_PERCENT).then(|| Notice {
             severity: Severity::Warning,
             message: format!("{:.0}% of the {subject} allocated", percent.min(100.0)),
-            target: Target::List { table: "agents", state: "" },
+            target: Target::List { table: Table::Agents, state: "" },
         })
     })
 }

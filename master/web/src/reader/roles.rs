@@ -6,15 +6,36 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use mezzo_authorization::Action;
 use mezzo_proto::v1;
 use mezzo_types::role_and_ancestors;
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use super::Reader;
 use super::selection::{Selection, SortKey};
 use crate::cluster::Role;
-use crate::content::amounts;
+use crate::content::Amounts;
 use crate::query::{Column, Window};
 
 type Roles = BTreeMap<String, Role>;
+
+/// A role. Its amounts include the subroles.
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub(super) struct RoleRow {
+    pub(super) key: String,
+    pub(super) name: String,
+    weight: f64,
+    guarantees: BTreeMap<String, f64>,
+    limits: BTreeMap<String, f64>,
+    preemptible: bool,
+    allocated: Amounts,
+    offered: Amounts,
+    reserved: Amounts,
+    /// The amounts that count against the quota.
+    consumed: Amounts,
+    share: f64,
+    frameworks: usize,
+    /// True for the result of [`next_role`].
+    next: bool,
+}
 
 /// Returns the visible roles, without hidden frameworks and quotas.
 pub(super) fn visible(reader: &Reader<'_>) -> Roles {
@@ -30,7 +51,7 @@ pub(super) fn visible(reader: &Reader<'_>) -> Roles {
     roles.into_iter().map(|role| (role.name.clone(), role)).collect()
 }
 
-pub(super) fn select(reader: &Reader<'_>, window: &Window) -> Selection {
+pub(super) fn select(reader: &Reader<'_>, window: &Window) -> Selection<RoleRow> {
     let roles = visible(reader);
     let next = next_role(reader, &roles);
     Selection::new(
@@ -44,24 +65,24 @@ pub(super) fn select(reader: &Reader<'_>, window: &Window) -> Selection {
     )
 }
 
-fn row(reader: &Reader<'_>, role: &Role, is_next: bool) -> Value {
+fn row(reader: &Reader<'_>, role: &Role, is_next: bool) -> RoleRow {
     let [guarantees, limits] = [&role.quota.guarantees, &role.quota.limits]
-        .map(|quota| Value::from_iter(quota.iter().map(|(name, amount)| (name, amount.value))));
-    json!({
-        "key": role.name,
-        "name": role.name,
-        "weight": role.weight,
-        "guarantees": guarantees,
-        "limits": limits,
-        "preemptible": role.quota.preemptible(),
-        "allocated": amounts(&role.allocated),
-        "offered": amounts(&role.offered),
-        "reserved": amounts(&role.reserved),
-        "consumed": amounts(&role.consumed),
-        "share": reader.dominant_share(&role.allocated),
-        "frameworks": role.frameworks.len(),
-        "next": is_next,
-    })
+        .map(|quota| quota.iter().map(|(name, amount)| (name.clone(), amount.value)).collect());
+    RoleRow {
+        key: role.name.clone(),
+        name: role.name.clone(),
+        weight: role.weight,
+        guarantees,
+        limits,
+        preemptible: role.quota.preemptible(),
+        allocated: Amounts(role.allocated.clone()),
+        offered: Amounts(role.offered.clone()),
+        reserved: Amounts(role.reserved.clone()),
+        consumed: Amounts(role.consumed.clone()),
+        share: reader.dominant_share(&role.allocated),
+        frameworks: role.frameworks.len(),
+        next: is_next,
+    }
 }
 
 fn subscribed(roles: &Roles) -> impl Iterator<Item = &Role> {

@@ -3,15 +3,16 @@
 use std::cmp::Ordering;
 
 use mezzo_types::Quantities;
-use serde_json::Value;
+use serde::Serialize;
 
+use crate::content::Content;
 use crate::query::{Column, Window};
 
-pub(super) struct Selection {
+pub(super) struct Selection<R> {
     /// Number of rows that match the filter.
     pub(super) total: usize,
     pub(super) sortable: bool,
-    pub(super) rows: Vec<Value>,
+    pub(super) rows: Vec<R>,
 }
 
 /// A row's value in the column that orders the table.
@@ -44,14 +45,14 @@ impl SortKey<'_> {
     }
 }
 
-impl Selection {
+impl<R: Serialize> Selection<R> {
     /// Selects from the `items` that match the window's filter. `key` returns an item's value in a column, and its
     /// id. The id orders equal values, so that rows keep their places between updates.
     pub(super) fn new<'a, T: 'a, Id: Ord>(
         window: &Window,
         items: impl IntoIterator<Item = &'a T>,
         key: impl Fn(&'a T, Column) -> (SortKey<'a>, Id),
-        row: impl Fn(&'a T) -> Value,
+        row: impl Fn(&'a T) -> R,
     ) -> Self {
         let order = window.order();
         let mut keyed = Vec::from_iter(items.into_iter().map(|item| (key(item, order.by), item)));
@@ -76,5 +77,9 @@ impl Selection {
             sortable: true,
             rows: keyed[first..].iter().map(|(_, item)| row(item)).collect(),
         }
+    }
+
+    pub(super) fn encode(self, key_of: fn(&mut R) -> &mut String) -> Content {
+        Content::window(self.total, self.sortable, self.rows, key_of)
     }
 }

@@ -1,14 +1,16 @@
 //! The table of tasks, and the details of a task.
 
+use std::collections::BTreeMap;
+
 use mezzo_proto::v1;
 use mezzo_types::is_terminal;
-use serde_json::{Value, json};
+use serde::Serialize;
 
 use super::selection::{Selection, SortKey};
 use super::task_list::{Found, TaskList, start_order};
 use super::{Reader, allocation_role};
 use crate::cluster::{AgentState, Task};
-use crate::content::{amounts, shortened};
+use crate::content::{Amounts, Labels, shortened};
 use crate::query::{Column, Ids, Window};
 
 /// Maximum number of tasks that are sorted by another column than the start time. Such an order needs a visit to
@@ -17,7 +19,68 @@ const SORTED_MAX: usize = 20_000;
 /// Maximum number of ports in a row. A task can hold thousands of ports.
 const PORTS_MAX: usize = 8;
 
-pub(super) fn select(reader: &Reader<'_>, window: &Window) -> Selection {
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "camelCase")]
+pub(super) struct TaskRow {
+    pub(super) key: String,
+    pub(super) framework_id: String,
+    pub(super) task_id: String,
+    pub(super) name: String,
+    /// For example `TASK_RUNNING`.
+    pub(super) state: &'static str,
+    healthy: Option<bool>,
+    /// Time of the last answer of a suspect agent. `state` and `healthy` are then out of date.
+    pub(super) silent_since: Option<f64>,
+    framework_name: String,
+    agent_id: String,
+    hostname: String,
+    ports: Vec<u64>,
+    role: String,
+    resources: Amounts,
+    started_at: Option<f64>,
+    ended_at: Option<f64>,
+    /// The beginning of the last status message.
+    message: String,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "camelCase")]
+pub(super) struct TaskDetail {
+    #[serde(flatten)]
+    row: TaskRow,
+    /// The revocable part of `resources`.
+    borrowed: Amounts,
+    pod: Option<String>,
+    user: String,
+    image: Option<String>,
+    labels: Labels,
+    /// Finite limits only.
+    limits: BTreeMap<String, f64>,
+    ip_addresses: Vec<String>,
+    /// Oldest first.
+    statuses: Vec<TaskStatus>,
+    /// The object of `teardown_frameworks`, the permission to kill the task.
+    framework_principal: String,
+}
+
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "camelCase")]
+struct TaskStatus {
+    state: &'static str,
+    time: Option<f64>,
+    message: String,
+    reason: Option<&'static str>,
+    source: Option<&'static str>,
+    healthy: Option<bool>,
+    exit_code: Option<i32>,
+    signal: Option<i32>,
+    out_of_memory: bool,
+}
+
+pub(super) fn select(reader: &Reader<'_>, window: &Window) -> Selection<TaskRow> {
     let list = TaskList::new(reader, &window.filter);
     let total = list.len();
     let sortable = total <= SORTED_MAX;
@@ -44,26 +107,26 @@ fn sort_key<'a>(
     (value, (task.id(), framework.id(), start_order(task).to_bits()))
 }
 
-fn row(reader: &Reader<'_>, (framework, task): Found<'_>) -> Value {
+fn row(reader: &Reader<'_>, (framework, task): Found<'_>) -> TaskRow {
     let (resources, status) = (task.resources(), task.last_status().unwrap_or_default());
-    json!({
-        "key": format!("{}/{}", framework.id(), task.id()),
-        "frameworkId": framework.id(),
-        "taskId": task.id(),
-        "name": shortened(task.name()),
-        "state": task.state().as_str_name(),
-        "healthy": status.healthy,
-        "silentSince": silent_since(reader, task),
-        "frameworkName": shortened(&framework.info().name),
-        "agentId": task.agent_id(),
-        "hostname": reader.hostname(task.agent_id()),
-        "ports": Vec::from_iter(resources.ports().values().take(PORTS_MAX)),
-        "role": allocation_role(&resources),
-        "resources": amounts(&resources.quantities()),
-        "startedAt": task.started_at(),
-        "endedAt": status.timestamp.filter(|_| is_terminal(status.state())),
-        "message": shortened(status.message()),
-    })
+    TaskRow {
+        key: format!("{}/{}", framework.id(), task.id()),
+        framework_id: framework.id().to_owned(),
+        task_id: task.id().to_owned(),
+        name: shortened(task.name()).to_owned(),
+        state: task.state().as_str_name(),
+        healthy: status.healthy,
+        silent_since: silent_since(reader, task),
+        framework_name: shortened(&framework.info().name).to_owned(),
+        agent_id: task.agent_id().to_owned(),
+        hostname: reader.hostname(task.agent_id()),
+        ports: resources.ports().values().take(PORTS_MAX).collect(),
+        role: allocation_role(&resources).to_owned(),
+        resources: Amounts(resources.quantities()),
+        started_at: task.started_at(),
+        ended_at: status.timestamp.filter(|_| is_terminal(status.state())),
+        message: shortened(status.message()).to_owned(),
+    }
 }
 
 /// Returns the time of the agent's last answer, if that agent is suspect and the task may still be running.
@@ -72,25 +135,26 @@ fn silent_since(reader: &Reader<'_>, task: &dyn Task) -> Option<f64> {
     (agent.state() == AgentState::Suspect && !is_terminal(task.state())).then(|| agent.since())
 }
 
-pub(super) fn detail(reader: &Reader<'_>, ids: &Ids) -> Option<Value> {
+pub(super) fn detail(reader: &Reader<'_>, ids: &Ids) -> Option<TaskDetail> {
     let (framework, task) = reader.cluster.task(&ids.framework_id, &ids.task_id)?;
     if !reader.viewer.sees_task(&*framework, &*task) {
         return None;
     }
-    let mut detail = row(reader, (&*framework, &*task));
-    detail["borrowed"] = amounts(&task.resources().revocable().quantities());
-    detail["pod"] = task.pod().into();
-    let task = task.decode();
-    let labels = task.labels.iter().flat_map(|labels| &labels.labels);
-    let limits = task.limits.iter().filter(|(_, limit)| limit.value.is_finite());
-    detail["user"] = task.user.as_deref().unwrap_or(&framework.info().user).into();
-    detail["image"] = task.container.as_ref().and_then(image).into();
-    detail["labels"] = labels.map(|label| (&label.key, label.value())).collect();
-    detail["limits"] = limits.map(|(name, limit)| (name, limit.value)).collect();
-    detail["ipAddresses"] = ip_addresses(&task).collect();
-    detail["statuses"] = task.statuses.iter().map(status).collect();
-    detail["frameworkPrincipal"] = framework.info().principal().into();
-    Some(detail)
+    let decoded = task.decode();
+    let labels = decoded.labels.iter().flat_map(|labels| &labels.labels);
+    let limits = decoded.limits.iter().filter(|(_, limit)| limit.value.is_finite());
+    Some(TaskDetail {
+        row: row(reader, (&*framework, &*task)),
+        borrowed: Amounts(task.resources().revocable().quantities()),
+        pod: task.pod().map(str::to_owned),
+        user: decoded.user.as_ref().unwrap_or(&framework.info().user).clone(),
+        image: decoded.container.as_ref().and_then(image).map(str::to_owned),
+        labels: Labels(labels.map(|label| (label.key.clone(), label.value().to_owned())).collect()),
+        limits: limits.map(|(name, limit)| (name.clone(), limit.value)).collect(),
+        ip_addresses: ip_addresses(&decoded).map(str::to_owned).collect(),
+        statuses: decoded.statuses.iter().map(status).collect(),
+        framework_principal: framework.info().principal().to_owned(),
+    })
 }
 
 fn image(container: &v1::ContainerInfo) -> Option<&str> {
@@ -110,17 +174,17 @@ fn ip_addresses(task: &v1::Task) -> impl Iterator<Item = &str> {
         .filter_map(|address| address.ip_address.as_deref())
 }
 
-fn status(status: &v1::TaskStatus) -> Value {
+fn status(status: &v1::TaskStatus) -> TaskStatus {
     let termination = status.termination.unwrap_or_default();
-    json!({
-        "state": status.state().as_str_name(),
-        "time": status.timestamp,
-        "message": status.message(),
-        "reason": status.reason.map(|_| status.reason().as_str_name()),
-        "source": status.source.map(|_| status.source().as_str_name()),
-        "healthy": status.healthy,
-        "exitCode": termination.exit_code,
-        "signal": termination.signal,
-        "outOfMemory": termination.oom(),
-    })
+    TaskStatus {
+        state: status.state().as_str_name(),
+        time: status.timestamp,
+        message: status.message().to_owned(),
+        reason: status.reason.map(|_| status.reason().as_str_name()),
+        source: status.source.map(|_| status.source().as_str_name()),
+        healthy: status.healthy,
+        exit_code: termination.exit_code,
+        signal: termination.signal,
+        out_of_memory: termination.oom(),
+    }
 }

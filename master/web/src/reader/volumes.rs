@@ -3,7 +3,8 @@
 use std::collections::{HashMap, HashSet};
 
 use mezzo_types::{Resource, Resources};
-use serde_json::{Value, json};
+use serde::Serialize;
+use serde_json::Value;
 
 use super::Reader;
 use super::selection::{Selection, SortKey};
@@ -14,10 +15,39 @@ use crate::query::{Column, Exact, Filter, Window};
 struct Volume<'a> {
     agent: &'a dyn Agent,
     resource: Resource,
-    state: &'static str,
+    state: VolumeState,
 }
 
-pub(super) fn select(reader: &Reader<'_>, window: &Window) -> Selection {
+#[derive(Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "camelCase")]
+pub(super) struct VolumeRow {
+    pub(super) key: String,
+    name: String,
+    state: VolumeState,
+    role: String,
+    /// The creator: the object of `destroy_volumes`.
+    principal: String,
+    agent_id: String,
+    hostname: String,
+    size_mib: f64,
+    shared: bool,
+    /// The volume in Mesos' JSON, which the page passes to `DESTROY_VOLUMES`.
+    #[cfg_attr(test, ts(type = "unknown"))]
+    resource: Value,
+    /// For an unused volume, the end of its last task, if the master remembers that task.
+    last_used_at: Option<f64>,
+}
+
+#[derive(Clone, Copy, PartialEq, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "camelCase")]
+enum VolumeState {
+    Used,
+    Unused,
+}
+
+pub(super) fn select(reader: &Reader<'_>, window: &Window) -> Selection<VolumeRow> {
     let mut agents = reader.cluster.agents();
     agents.retain(|agent| window.filter.agent_id.accepts(agent.id()));
     let volumes =
@@ -30,17 +60,16 @@ pub(super) fn select(reader: &Reader<'_>, window: &Window) -> Selection {
     );
     let times = last_uses(reader, &selection.rows);
     for row in &mut selection.rows {
-        let time = row["key"].as_str().and_then(|key| times.get(key)).copied();
-        row["lastUsedAt"] = time.into();
+        row.last_used_at = times.get(&row.key).copied();
     }
     selection
 }
 
 /// Returns the end of each volume's last remembered task, by row key. Decodes only the tasks of the agents that have an
 /// unused volume in `rows`.
-fn last_uses(reader: &Reader<'_>, rows: &[Value]) -> HashMap<String, f64> {
-    let unused = rows.iter().filter(|row| row["state"] == "unused");
-    let agents: HashSet<&str> = unused.filter_map(|row| row["agentId"].as_str()).collect();
+fn last_uses(reader: &Reader<'_>, rows: &[VolumeRow]) -> HashMap<String, f64> {
+    let unused = rows.iter().filter(|row| row.state == VolumeState::Unused);
+    let agents: HashSet<&str> = unused.map(|row| row.agent_id.as_str()).collect();
     let mut times = HashMap::<String, f64>::new();
     if agents.is_empty() {
         return times;
@@ -66,9 +95,19 @@ fn volumes_on<'a>(reader: &Reader<'_>, agent: &'a dyn Agent) -> Vec<Volume<'a>> 
     let allocated = std::cell::LazyCell::new(|| agent.allocated());
     let describe = |resource: &Resource| {
         let is_used = allocated.iter().any(|used| used.volume_key() == resource.volume_key());
-        Volume { agent, resource: resource.clone(), state: if is_used { "used" } else { "unused" } }
+        let state = if is_used { VolumeState::Used } else { VolumeState::Unused };
+        Volume { agent, resource: resource.clone(), state }
     };
     volumes.iter().map(describe).collect()
+}
+
+impl VolumeState {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Used => "used",
+            Self::Unused => "unused",
+        }
+    }
 }
 
 impl Volume<'_> {
@@ -83,34 +122,35 @@ impl Volume<'_> {
 
     fn matches(&self, filter: &Filter) -> bool {
         let (role, name) = self.role_and_name();
-        filter.state.accepts(self.state)
+        filter.state.accepts(self.state.name())
             && filter.role.accepts(role)
             && filter.text.is_in(&[name, role, &self.agent.info().hostname])
     }
 
     fn sort_key(&self, column: Column) -> SortKey<'_> {
         match column {
-            Column::State => SortKey::Text(self.state),
+            Column::State => SortKey::Text(self.state.name()),
             Column::Disk => SortKey::Number(self.size_mib()),
             _ => SortKey::Text(self.role_and_name().1),
         }
     }
 
-    fn row(&self) -> Value {
+    fn row(&self) -> VolumeRow {
         let (role, name) = self.role_and_name();
         let disk = self.resource.disk.as_ref();
         let creator = disk.and_then(|disk| disk.persistence.as_ref()?.principal.as_deref());
-        json!({
-            "key": row_key(self.agent.id(), role, name),
-            "name": name,
-            "state": self.state,
-            "role": role,
-            "principal": creator.unwrap_or_default(),
-            "agentId": self.agent.id(),
-            "hostname": self.agent.info().hostname,
-            "sizeMib": self.size_mib(),
-            "shared": self.resource.shared,
-            "resource": crate::message::to_json(&self.resource.to_proto()),
-        })
+        VolumeRow {
+            key: row_key(self.agent.id(), role, name),
+            name: name.to_owned(),
+            state: self.state,
+            role: role.to_owned(),
+            principal: creator.unwrap_or_default().to_owned(),
+            agent_id: self.agent.id().to_owned(),
+            hostname: self.agent.info().hostname.clone(),
+            size_mib: self.size_mib(),
+            shared: self.resource.shared,
+            resource: crate::message::to_json(&self.resource.to_proto()),
+            last_used_at: None,
+        }
     }
 }

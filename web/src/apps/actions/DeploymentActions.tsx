@@ -1,6 +1,6 @@
 import { ChevronsUp, Undo2 } from "lucide-react";
-import { request } from "../api";
-import type { AppStatus, Deployment, DeploymentPlan } from "../model";
+import { request, rollBack } from "../api";
+import { type AppStatus, type Deployment, type DeploymentPlan, subjectOf } from "../model";
 import { AppAction } from "./AppAction";
 
 interface DeploymentActionsProps {
@@ -13,7 +13,7 @@ export function DeploymentActions({ status, deployment, plan }: DeploymentAction
   const { id } = status.app;
   // A new app has no earlier configuration, and scaling is not a release.
   const isRelease = plan?.steps.some(({ actions }) =>
-    actions.some(({ action, app, pod }) => action.startsWith("Restart") && (app ?? pod) === id),
+    actions.some((entry) => entry.action.startsWith("Restart") && subjectOf(entry) === id),
   );
   return (
     <>
@@ -25,7 +25,7 @@ export function DeploymentActions({ status, deployment, plan }: DeploymentAction
           label="Roll back"
           icon={Undo2}
           command={`mezzo app rollback ${id}`}
-          run={() => request("POST", `/mezzo/v1/rollback${id}`, {})}
+          run={() => rollBack(id)}
         >
           <p>
             Returns to the last configuration that worked. Other apps, volumes and the number of

@@ -10,7 +10,7 @@ mod tasks;
 
 use std::collections::BTreeMap;
 
-use mezzo_marathon_model::{App, Invalid, Parser, Settings, requested_version};
+use mezzo_marathon_model::{App, Invalid, Parser, Settings, VersionInfo, requested_version};
 use serde_json::{Value, json};
 
 fn settings() -> Settings {
@@ -53,7 +53,9 @@ fn assert_round_trip(app: &App) {
 fn minimal_app_gets_the_defaults_of_marathon() {
     let mut app = define(&json!({}), &Value::Null).unwrap();
     let version = "2026-03-01T12:00:00.000Z";
-    app.set_version(version.parse().unwrap(), None);
+    app.version = version.parse().unwrap();
+    app.version_info =
+        Some(VersionInfo { last_scaling_at: app.version, last_config_change_at: app.version });
     let expected = json!({
         "id": "/shop/app", "backoffFactor": 1.15, "backoffSeconds": 1, "cmd": "serve", "cpus": 1.0, "disk": 0.0,
         "executor": "", "instances": 1, "labels": {}, "maxLaunchDelaySeconds": 300, "mem": 128.0, "gpus": 0,

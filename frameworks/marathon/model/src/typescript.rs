@@ -1,0 +1,19 @@
+//! The types from which `web/src/generated/apps.ts` is generated.
+
+use mezzo_tests_typescript::Declarations;
+
+use crate::{DeploymentPlan, Detail, api};
+
+#[test]
+fn generated_file_is_current() {
+    Declarations::default()
+        .with::<api::AppPage>()
+        .with::<api::Apply>()
+        .with::<api::Explanation>()
+        .with::<api::PinnedInstance>()
+        .with::<api::Plan>()
+        .with::<api::Rollback>()
+        .with::<DeploymentPlan>()
+        .with::<Detail>()
+        .assert_recorded("apps.ts");
+}

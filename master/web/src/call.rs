@@ -1,0 +1,41 @@
+//! The parameters of the calls that the master's handlers answer.
+
+use serde::Deserialize;
+
+/// A permission that the page checks before it offers an action.
+#[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
+pub struct Permission {
+    /// The name of an ACL, such as `drain_agents`.
+    pub action: String,
+    /// `None` means all objects.
+    pub object: Option<String>,
+}
+
+/// The task to kill.
+#[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "camelCase")]
+pub struct KillTask {
+    pub framework_id: String,
+    pub task_id: String,
+}
+
+/// The master that should become the leader.
+#[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "camelCase")]
+pub struct HandOver {
+    /// With 0, the leader chooses.
+    pub node_id: u64,
+}
+
+/// The subject for which the allocator explains its offers.
+#[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "camelCase")]
+pub enum Explain {
+    FrameworkId(String),
+    Role(String),
+    AgentId(String),
+}
