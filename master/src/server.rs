@@ -11,8 +11,8 @@ use axum::middleware::map_request;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use http::{StatusCode, header};
-use mezzo_access::is_grpc;
-use mezzo_discovery::NEXT_LEADER_PATH;
+use mezzo_access::{ErrorCode, is_grpc};
+use mezzo_discovery::{LEADER_METADATA, NEXT_LEADER_PATH};
 use mezzo_http_server::Priority;
 use mezzo_master_relay::Relay;
 use mezzo_master_web::serve_file;
@@ -27,9 +27,6 @@ use tower::ServiceExt as _;
 
 use crate::api::next_leader::NextLeader;
 use crate::api::{self, Readers};
-
-/// The gRPC metadata key with the leader's `host:port`.
-pub(crate) const LEADER_METADATA_KEY: &str = "mezzo-leader";
 
 /// Maximum time for which a request is held while no leader is known. It is much longer than an election takes, and
 /// shorter than client timeouts.
@@ -140,14 +137,17 @@ fn redirect_to_leader(request: &Request, leader: Option<&str>) -> Response {
 
 fn not_leader_status(leader: Option<&str>) -> Status {
     let Some(leader) = leader else {
-        return Status::unavailable(
+        let mut status = Status::unavailable(
             "no leader is elected; try again, or check that a majority of the masters is running",
         );
+        let code = MetadataValue::from_static(ErrorCode::NoLeader.as_str());
+        status.metadata_mut().insert(ErrorCode::HEADER, code);
+        return status;
     };
     let mut status =
         Status::unavailable(format!("this master is not the leader; the leader is {leader}"));
     if let Ok(leader) = MetadataValue::try_from(leader) {
-        status.metadata_mut().insert(LEADER_METADATA_KEY, leader);
+        status.metadata_mut().insert(LEADER_METADATA, leader);
     }
     status
 }
@@ -180,8 +180,9 @@ mod tests {
         let response = redirect_to_leader(&request, Some("m2:5050"));
         assert_eq!(response.status(), StatusCode::OK);
         assert_eq!(response.headers()["grpc-status"], "14");
-        assert_eq!(response.headers()[LEADER_METADATA_KEY], "m2:5050");
+        assert_eq!(response.headers()[LEADER_METADATA], "m2:5050");
         let response = redirect_to_leader(&request, None);
-        assert!(response.headers().get(LEADER_METADATA_KEY).is_none());
+        assert!(response.headers().get(LEADER_METADATA).is_none());
+        assert_eq!(ErrorCode::from_headers(response.headers()), Some(ErrorCode::NoLeader));
     }
 }

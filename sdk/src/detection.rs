@@ -43,7 +43,11 @@ impl Detector {
             .map_err(|error| address_error(server, error))?;
         if let (ServerKind::Agent, Locator::ZooKeeper(url)) = (server, inner.locator()) {
             let problem = "zk:// works only for masters, not for agents";
-            return Err(ConnectError::Address { server, address: url.to_string(), problem });
+            return Err(ConnectError::Address {
+                server,
+                address: url.to_string(),
+                problem: problem.to_owned(),
+            });
         }
         Ok(Detector { server, inner, identity: Identity::default(), memory: None })
     }
@@ -151,22 +155,23 @@ impl Detector {
 /// Returns the error to report if there was no server to try. This is only a fallback, because a parsed address always
 /// yields at least one server.
 pub(crate) fn no_address(server: ServerKind) -> ConnectError {
-    ConnectError::Address { server, address: String::new(), problem: "it is empty" }
+    ConnectError::Address { server, address: String::new(), problem: "it is empty".to_owned() }
 }
 
 fn address_error(server: ServerKind, error: LocatorError) -> ConnectError {
     let (address, problem) = match error {
-        LocatorError::Address { text, source } => (text, source.0),
-        LocatorError::TooMany => ("…,…".to_owned(), "there are more than 64 addresses"),
+        LocatorError::Address { text, source } => (text, source.to_string()),
+        LocatorError::TooMany => ("…,…".to_owned(), "there are more than 64 addresses".to_owned()),
         // Omit the rest of the URL, which may contain a password.
-        LocatorError::ZooKeeper { source } => ("zk://…".to_owned(), source.0),
+        LocatorError::ZooKeeper { source } => ("zk://…".to_owned(), source.to_string()),
         LocatorError::RelativePath => (
             "file://…".to_owned(),
-            "the path after file:// must be absolute, as in file:///etc/mezzo/master",
+            "the path after file:// must be absolute, as in file:///etc/mezzo/master".to_owned(),
         ),
-        LocatorError::Srv { text } => {
-            (text, "expected a DNS name after srv://, as in srv://_mezzo._tcp.example.org")
-        }
+        LocatorError::Srv { text } => (
+            text,
+            "expected a DNS name after srv://, as in srv://_mezzo._tcp.example.org".to_owned(),
+        ),
     };
     ConnectError::Address { server, address, problem }
 }

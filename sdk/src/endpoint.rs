@@ -39,7 +39,7 @@ impl Target {
             .map_err(|_| ConnectError::Address {
                 server: self.server,
                 address: self.address.clone(),
-                problem: "the host name contains invalid characters",
+                problem: "the host name contains invalid characters".to_owned(),
             })?
             .connect_timeout(CONNECT_TIMEOUT)
             .tcp_nodelay(true)
@@ -48,6 +48,12 @@ impl Target {
             .keep_alive_while_idle(true);
         let channel = self.identity.connect(endpoint).await;
         Ok(self.identity.wrap(channel.map_err(|source| self.not_connected(source.into()))?))
+    }
+
+    /// Returns the error for a server that cannot take a subscription now.
+    pub(crate) fn not_ready(&self, message: String) -> ConnectError {
+        let address = self.address.clone();
+        ConnectError::NotReady { server: self.server, address, message, error_code: None }
     }
 
     /// Converts a connection failure into `Untrusted` or `Unreachable`.

@@ -2,7 +2,9 @@
 
 use std::path::PathBuf;
 
+use mezzo_access::ErrorCode;
 pub use mezzo_access::ServerKind;
+use mezzo_types::MesosPhrase;
 
 use crate::transport::Transport;
 
@@ -18,7 +20,7 @@ pub enum ConnectError {
         /// The address as given.
         address: String,
         /// The rule that the address breaks.
-        problem: &'static str,
+        problem: String,
     },
 
     /// The file with the address cannot be read.
@@ -105,6 +107,8 @@ pub enum ConnectError {
         address: String,
         /// The reason: the server's error message, if it sent any.
         message: String,
+        /// The cause, if the server named it over gRPC.
+        error_code: Option<ErrorCode>,
     },
 }
 
@@ -150,6 +154,12 @@ impl ConnectError {
             | ConnectError::Protocol { .. }
             | ConnectError::Refused { .. } => false,
         }
+    }
+
+    /// Returns whether the master has removed the framework, so that only a subscription without its id can succeed.
+    pub fn is_framework_removed(&self) -> bool {
+        let ConnectError::Refused { message, .. } = self else { return false };
+        MesosPhrase::FrameworkRemoved.begins(message)
     }
 
     /// Returns the reason to end the subscription if this error is fatal.
@@ -295,6 +305,8 @@ pub enum OperatorError {
         call: String,
         /// Description of the network error, or the server's error message.
         message: String,
+        /// The cause, if the server named it over gRPC.
+        error_code: Option<ErrorCode>,
     },
 
     /// The response lacks the expected field.
@@ -367,10 +379,11 @@ impl OperatorError {
         let is_transport_error = std::error::Error::source(&status).is_some();
         match status.code() {
             tonic::Code::Unavailable | tonic::Code::Cancelled => {
-                OperatorError::Lost { server, address, call, message }
+                let error_code = ErrorCode::from_headers(status.metadata().as_ref());
+                OperatorError::Lost { server, address, call, message, error_code }
             }
             tonic::Code::Unknown if is_transport_error => {
-                OperatorError::Lost { server, address, call, message }
+                OperatorError::Lost { server, address, call, message, error_code: None }
             }
             tonic::Code::DataLoss => OperatorError::DataLoss { message },
             code => {
@@ -429,7 +442,21 @@ mod tests {
             message: message.clone(),
         };
         assert!(!refused.is_temporary());
-        assert!(ConnectError::NotReady { server, address, message }.is_temporary());
+        assert!(
+            ConnectError::NotReady { server, address, message, error_code: None }.is_temporary()
+        );
+    }
+
+    #[test]
+    fn quoted_phrase_does_not_mean_that_the_framework_is_removed() {
+        let refused = |message: &str| ConnectError::Refused {
+            server: ServerKind::Master,
+            address: "h:1".to_owned(),
+            code: 403,
+            message: message.to_owned(),
+        };
+        assert!(refused("Framework has been removed").is_framework_removed());
+        assert!(!refused("invalid role 'Framework has been removed'").is_framework_removed());
     }
 
     #[test]

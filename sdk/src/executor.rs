@@ -16,16 +16,17 @@ use std::time::Duration;
 
 use http::HeaderValue;
 use mezzo_access::AuthHeader;
+use mezzo_discovery::random_seed;
+use mezzo_types::{Backoff, Pauses};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
-use crate::backoff::Backoff;
 use crate::detection::Detector;
 use crate::error::{ConnectError, ServerKind};
 use crate::executor::api::ExecutorIds;
 use crate::executor::connection::Connection;
 use crate::executor::ledger::Ledger;
-use crate::link::Finder;
+use crate::link::{Finder, Queues};
 use crate::transport::Transport;
 use crate::v1;
 
@@ -109,15 +110,15 @@ impl Executor {
         let ids = ExecutorIds { framework_id, executor_id };
         let ledger = Ledger::default();
 
-        let max_pause = self.environment.subscription_backoff_max.max(FIRST_PAUSE);
-        let backoff = Backoff::new(FIRST_PAUSE, max_pause);
+        let longest = self.environment.subscription_backoff_max.max(FIRST_PAUSE);
+        let backoff = Backoff::new(Pauses { first: FIRST_PAUSE, longest }, random_seed());
         let deadline = Instant::now() + self.start_timeout;
         let mut start_backoff = backoff.clone();
         let subscribed = loop {
             match connection::subscribe(&mut finder, &ids, &ledger).await {
                 Ok(subscribed) => break subscribed,
                 Err(error) if error.is_temporary() => {
-                    let pause = start_backoff.next_pause();
+                    let pause = start_backoff.next_delay();
                     if Instant::now() + pause > deadline {
                         return Err(error);
                     }
@@ -138,8 +139,7 @@ impl Executor {
             ledger,
             backoff,
             recovery_timeout,
-            commands: command_queue,
-            events: event_queue,
+            queues: Queues { commands: command_queue, events: event_queue },
         };
         tokio::spawn(connection.run(subscribed));
         Ok((calls, ExecutorEvents::new(events)))

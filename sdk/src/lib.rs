@@ -58,7 +58,7 @@
 //! - [`state`]: a scheduler's keys, lease and DNS names, which the masters store
 //! - `detection`, `endpoint`: finding and connecting to a server
 //! - `error`: error types
-//! - `link`, `http_api`, `heartbeat`, `backoff`: the transport layer
+//! - `link`, `http_api`, `heartbeat`: the transport layer
 //!
 //! [`v1`] re-exports the protobuf messages. Their names and fields match Mesos' v1 messages.
 //!
@@ -74,7 +74,6 @@
 #[doc = include_str!("../../docs/frameworks/schedulers.md")]
 struct Guide;
 
-mod backoff;
 mod check;
 mod detection;
 mod endpoint;
@@ -102,7 +101,9 @@ mod task_demand;
 mod task_size;
 mod transport;
 
-pub use mezzo_access::{Credential, Identity, IdentityError, IdentityFlags, MASTER_NAME};
+pub use mezzo_access::{
+    Credential, ErrorCode, Identity, IdentityError, IdentityFlags, MASTER_NAME,
+};
 pub use mezzo_proto::v1;
 pub use mezzo_types::{IoLimits, is_terminal};
 

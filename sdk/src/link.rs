@@ -4,12 +4,14 @@
 //! open      finds a server, follows redirects, subscribes and reads the first event
 //! Link      a queue of outgoing calls and a stream of incoming messages, over gRPC or HTTP
 //! Session   wraps a link, and tracks pending calls and heartbeats
+//! Queues    carry the application's calls and events, and outlive the sessions
 //! ```
 
 mod api;
 mod open;
 mod over_grpc;
 mod over_http;
+mod queues;
 mod session;
 
 use mezzo_discovery::Term;
@@ -18,9 +20,10 @@ use tokio::sync::mpsc;
 pub(crate) use api::{Api, ConnectFuture, Liveness, Outcome, Requests, ServerMessage};
 pub(crate) use open::{Finder, OpenLink};
 pub(crate) use over_grpc::leader_of;
+pub(crate) use queues::Queues;
 pub(crate) use session::{Command, Session, Step};
 
-use crate::error::ConnectError;
+use crate::error::{ConnectError, ServerKind, SubscriptionEnd};
 
 /// Capacity of the queue of outgoing calls. A full queue applies backpressure.
 const OUTGOING_QUEUE: usize = 64;
@@ -54,11 +57,29 @@ impl<A: Api> Incoming<A> {
     }
 }
 
-/// The reason why a subscription's connection ended.
-#[derive(Debug)]
+/// The reason why a subscription's connection ended. Reconnecting may succeed, except after `Fatal`.
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum LinkError {
-    /// The connection was lost. Reconnecting may succeed.
-    Lost(String),
-    /// A permanent error. Reconnecting will not help.
+    #[error("the {0} closed the stream")]
+    EventsClosed(ServerKind),
+    #[error("the stream to the {0} is closed")]
+    CallsClosed(ServerKind),
+    #[error("the HTTP connection used for sending calls broke")]
+    CallsBroken,
+    #[error("the heartbeats of the {0} stopped")]
+    Silent(ServerKind),
+    #[error("{}", .0.message())]
+    Grpc(tonic::Status),
+    #[error(transparent)]
+    Http(hyper::Error),
+    #[error(transparent)]
     Fatal(ConnectError),
+}
+
+impl LinkError {
+    /// Returns the reason to end the subscription if this error is fatal.
+    pub(crate) fn fatal_reason(&self) -> Option<SubscriptionEnd> {
+        let Self::Fatal(error) = self else { return None };
+        error.fatal_reason()
+    }
 }

@@ -27,13 +27,14 @@ mod subscription;
 use std::time::Duration;
 
 use mezzo_access::Identity;
+use mezzo_discovery::random_seed;
+use mezzo_types::{Backoff, Pauses};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use crate::backoff::Backoff;
 use crate::detection::Detector;
 use crate::error::{ConnectError, ServerKind};
-use crate::link::Finder;
+use crate::link::{Finder, Queues};
 use crate::scheduler::connection::Connection;
 use crate::scheduler::subscription::Subscription;
 use crate::state::Lease;
@@ -82,7 +83,7 @@ pub struct Scheduler {
     acknowledgement: Acknowledgement,
     implicit_reconciliation: Option<Duration>,
     start_timeout: Duration,
-    backoff: Backoff,
+    pauses: Pauses,
     event_queue: usize,
 }
 
@@ -123,7 +124,7 @@ impl Scheduler {
             acknowledgement: Acknowledgement::default(),
             implicit_reconciliation: None,
             start_timeout: Duration::ZERO,
-            backoff: Backoff::new(Duration::from_millis(5), Duration::from_secs(10)),
+            pauses: Pauses { first: Duration::from_millis(5), longest: Duration::from_secs(10) },
             event_queue: EVENT_QUEUE,
         }
     }
@@ -192,7 +193,7 @@ impl Scheduler {
     /// Sets the initial and maximum delay between connection attempts. The defaults are 5 ms and 10
     /// s. The delay doubles after each attempt, and jitter shortens it by up to half.
     pub fn backoff(mut self, first: Duration, longest: Duration) -> Self {
-        self.backoff = Backoff::new(first, longest);
+        self.pauses = Pauses { first, longest: longest.max(first) };
         self
     }
 
@@ -227,12 +228,12 @@ impl Scheduler {
         subscription.fence = self.fence;
         subscription.watches_agent_conditions = self.watches_agent_conditions;
         let deadline = Instant::now() + self.start_timeout;
-        let mut backoff = self.backoff.clone();
+        let mut backoff = Backoff::new(self.pauses, random_seed());
         let subscribed = loop {
             match connection::subscribe(&mut finder, &subscription).await {
                 Ok(subscribed) => break subscribed,
                 Err(error) if error.is_temporary() => {
-                    let pause = backoff.next_pause();
+                    let pause = backoff.next_delay();
                     if Instant::now() + pause > deadline {
                         return Err(error);
                     }
@@ -250,9 +251,8 @@ impl Scheduler {
         let connection = Connection {
             finder,
             subscription,
-            backoff: self.backoff,
-            commands: command_queue,
-            events: event_queue,
+            backoff: Backoff::new(self.pauses, random_seed()),
+            queues: Queues { commands: command_queue, events: event_queue },
         };
         tokio::spawn(connection.run(subscribed));
         Ok((calls, events))

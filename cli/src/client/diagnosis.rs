@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use mezzo_discovery::Detector;
+use mezzo_sdk::ErrorCode;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -19,10 +20,6 @@ use crate::output::failure::Failure;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum number of bytes to read from a response; enough for the error that a TLS port returns to a plaintext request.
 const RESPONSE_BYTES_MAX: usize = 512;
-/// Substring that identifies the error with which a master's TLS port answers a plaintext request.
-const TLS_REQUIRED: &str = "this port is encrypted";
-/// Substring that identifies the error returned by a master that does not know the leader.
-const NO_LEADER: &str = "no leader is elected";
 
 /// The result of a plaintext request to a master.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,7 +42,7 @@ pub(crate) async fn diagnose(global: &Global, failure: Failure) -> Failure {
     };
     let probes = addresses.iter().map(|address| probe(address.to_string()));
     let masters = join_all(probes).await;
-    if failure.to_string().contains(NO_LEADER) {
+    if failure.error_code() == Some(ErrorCode::NoLeader) {
         return no_leader(&masters);
     }
     match masters.iter().find(|(_, probe)| *probe == Probe::RequiresTls) {
@@ -70,8 +67,9 @@ async fn probe(address: String) -> (String, Probe) {
         stream.read_buf(&mut response).await?;
         std::io::Result::Ok(String::from_utf8_lossy(&response).into_owned())
     };
+    let tls_header = format!("{}: {}", ErrorCode::HEADER, ErrorCode::TlsRequired.as_str());
     let probe = match timeout(PROBE_TIMEOUT, exchange).await {
-        Ok(Ok(response)) if response.contains(TLS_REQUIRED) => Probe::RequiresTls,
+        Ok(Ok(response)) if response.lines().any(|line| line == tls_header) => Probe::RequiresTls,
         Ok(Ok(response)) if !response.is_empty() => Probe::Responds,
         _ => Probe::NoResponse,
     };

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::io::{IsTerminal, Write};
 use std::process::ExitCode;
 
-use mezzo_sdk::{ConnectError, OperatorError, ServerKind};
+use mezzo_sdk::{ConnectError, ErrorCode, OperatorError, ServerKind};
 
 use crate::output::terminal;
 
@@ -25,6 +25,7 @@ pub(crate) struct Failure {
     #[cfg(feature = "daemons")]
     needs_restart: bool,
     is_master_unavailable: bool,
+    error_code: Option<ErrorCode>,
 }
 
 impl Failure {
@@ -37,6 +38,7 @@ impl Failure {
             #[cfg(feature = "daemons")]
             needs_restart: false,
             is_master_unavailable: false,
+            error_code: None,
         }
     }
 
@@ -92,6 +94,11 @@ impl Failure {
     /// Returns whether the request failed because no master could process it. Returns `false` if a master refused it.
     pub(crate) fn is_master_unavailable(&self) -> bool {
         self.is_master_unavailable
+    }
+
+    /// Returns the cause that an unavailable server has named.
+    pub(crate) fn error_code(&self) -> Option<ErrorCode> {
+        self.error_code
     }
 
     /// Returns a silent failure for a closed output pipe.
@@ -166,7 +173,10 @@ impl From<ConnectError> for Failure {
             ConnectError::Unreachable { server: ServerKind::Master, .. }
                 | ConnectError::NotReady { server: ServerKind::Master, .. }
         );
-        let failure = Failure { is_master_unavailable, ..Failure::of(&error) };
+        let mut failure = Failure { is_master_unavailable, ..Failure::of(&error) };
+        if let ConnectError::NotReady { error_code, .. } = error {
+            failure.error_code = error_code;
+        }
         let names_master = matches!(
             &error,
             ConnectError::Address { server: ServerKind::Master, .. }
@@ -195,7 +205,11 @@ impl From<OperatorError> for Failure {
             OperatorError::Lost { server: ServerKind::Master, .. }
                 | OperatorError::Refused { server: ServerKind::Master, code: 500, .. }
         );
-        Failure { is_master_unavailable, ..Failure::of(&error) }
+        let mut failure = Failure { is_master_unavailable, ..Failure::of(&error) };
+        if let OperatorError::Lost { error_code, .. } = error {
+            failure.error_code = error_code;
+        }
+        failure
     }
 }
 
@@ -244,7 +258,7 @@ mod tests {
         let error = ConnectError::Address {
             server: ServerKind::Master,
             address: "::".to_owned(),
-            problem: "no",
+            problem: "no".to_owned(),
         };
         let text = Failure::from(error).render(false);
         assert!(text.contains("MEZZO_MASTER") && text.contains("\"::\""), "{text}");

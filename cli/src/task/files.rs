@@ -4,7 +4,7 @@ use std::path::{Component, Path, PathBuf, is_separator};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use mezzo_sdk::v1::{FileInfo, Task};
-use mezzo_sdk::{Agent, FileRequest, is_terminal};
+use mezzo_sdk::{Agent, FileReader, FileRequest, OperatorError, is_terminal};
 use serde::Serialize;
 use tempfile::NamedTempFile;
 use tokio::fs::File;
@@ -66,15 +66,18 @@ pub(crate) async fn fs(global: &Global, arguments: &FsArguments) -> Result<(), F
                  its task has ended",
             ));
         }
-        Err(error) => error,
+        // The agent refuses a file with the same status as, for example, a directory with too many entries.
+        Err(error @ OperatorError::Refused { code: 400, .. }) if !arguments.path.is_empty() => {
+            error
+        }
+        Err(error) => return Err(Failure::of(&error)),
     };
-    let message = list_error.to_string();
-    // If the listing failed because the path is a file, print that file. The agent's error then says "not a directory",
-    // or "no directory" in older versions.
-    if !message.contains("not a directory") && !message.contains("no directory") {
-        return Err(Failure::of(&list_error));
+    let request = request(&task, &arguments.path);
+    match agent.read_file(request.clone()).await {
+        // The path is not a regular file either.
+        Err(OperatorError::Refused { code: 409, .. }) => Err(Failure::of(&list_error)),
+        reader => print(reader?, request).await,
     }
-    print(&agent, request(&task, &arguments.path)).await
 }
 
 /// Copies a file or directory from or to a task.
@@ -103,7 +106,7 @@ pub(crate) async fn cp(global: &Global, arguments: &CpArguments) -> Result<(), F
     let with_rotated = matches!(path.trim_start_matches("./"), "stdout" | "stderr");
     let request = FileRequest { with_rotated, ..request(&task, path) };
     match (is_sandbox_file(&agent, &task, path).await, is_stdout) {
-        (true, true) => print(&agent, request).await,
+        (true, true) => print(agent.read_file(request.clone()).await?, request).await,
         (true, false) => save(&agent, request, &local).await,
         (false, true) => archive::print(&agent, &task, path).await,
         (false, false) => archive::download(&agent, &task, path, &local).await,
@@ -130,12 +133,13 @@ async fn save(agent: &Agent, request: FileRequest, to: &Path) -> Result<(), Fail
     let write_error = |error: std::io::Error| {
         Failure::from_error(format!("could not write {}", to.display()), &error)
     };
+    let reader = agent.read_file(request.clone()).await?;
     let mut interrupts = Interrupts::listen()?;
     let temporary = temporary_next_to(to).map_err(write_error)?;
     let mut file = File::from_std(temporary.as_file().try_clone().map_err(write_error)?);
     // Returning removes the partial file, which the default action of a signal would not do.
     let bytes = tokio::select! {
-        copied = copy(agent, request, &mut file, write_error) => copied?,
+        copied = copy(reader, request, &mut file, write_error) => copied?,
         _ = interrupts.next() => return Err(Failure::new("the copy was interrupted")),
     };
     // A network file system may report a full disk only now.
@@ -232,18 +236,17 @@ fn request(task: &Task, path: &str) -> FileRequest {
     }
 }
 
-async fn print(agent: &Agent, request: FileRequest) -> Result<(), Failure> {
-    copy(agent, request, platform::stdout()?, Failure::from).await.map(drop)
+async fn print(reader: FileReader, request: FileRequest) -> Result<(), Failure> {
+    copy(reader, request, platform::stdout()?, Failure::from).await.map(drop)
 }
 
 /// Copies a sandbox file to `sink` and returns the number of bytes. `write_failure` describes an error of `sink`.
 async fn copy(
-    agent: &Agent,
+    mut reader: FileReader,
     request: FileRequest,
     mut sink: impl AsyncWrite + Unpin,
     write_failure: impl Fn(std::io::Error) -> Failure,
 ) -> Result<u64, Failure> {
-    let mut reader = agent.read_file(request.clone()).await?;
     let mut cursor = Cursor::default();
     while let Some(chunk) = reader.next().await? {
         if let Some(gap) = cursor.advance(&chunk).next() {

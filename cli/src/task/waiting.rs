@@ -59,50 +59,43 @@ impl WaitingTasks {
 
     /// Returns the reason why no agent can currently run the tasks.
     pub(crate) fn reason(&self, agents: &[Agent]) -> String {
-        match unschedulable_reason(agents, &self.demand) {
-            reason if self.is_constrained && reason == ALL_BUSY => {
-                format!("{reason}, or excluded by constraints")
+        let demand = &self.demand;
+        let active: Vec<&Agent> =
+            agents.iter().filter(|agent| agent.active && agent.deactivated != Some(true)).collect();
+        if active.is_empty() {
+            return "no agent is active".to_owned();
+        }
+        let wanted = [
+            ("cpus", "CPUs", demand.cpus),
+            ("mem", "MB of memory", demand.mem_mb),
+            ("disk", "MB of disk", demand.disk_mb),
+            ("gpus", "GPUs", f64::from(demand.gpus)),
+            ("ports", "ports", demand.ports as f64),
+        ];
+        let total = |agent: &Agent, name| match name {
+            "ports" => quantity::port_count(&agent.total_resources) as f64,
+            name => quantity::scalar(&quantity::split_revocable(&agent.total_resources).0, name),
+        };
+        for (name, unit, amount) in wanted {
+            let largest = active.iter().map(|agent| total(agent, name)).fold(0.0, f64::max);
+            if amount > largest {
+                return format!("no agent has {amount} {unit}: the largest has {largest}");
             }
-            reason => reason,
         }
+        let mut large_enough = active;
+        large_enough
+            .retain(|agent| wanted.iter().all(|(name, _, amount)| *amount <= total(agent, name)));
+        let reason = if large_enough.is_empty() {
+            "no agent is large enough"
+        } else if demand.gpus == 0 && large_enough.iter().all(|agent| total(agent, "gpus") > 0.0) {
+            "all agents that are large enough are busy or kept for tasks with GPUs; see the master's --filter-gpu-resources"
+        } else if self.is_constrained {
+            return format!("{ALL_BUSY}, or excluded by constraints");
+        } else {
+            ALL_BUSY
+        };
+        reason.to_owned()
     }
-}
-
-/// Returns the reason why no agent can currently run a task with this demand.
-fn unschedulable_reason(agents: &[Agent], demand: &Demand) -> String {
-    let active: Vec<&Agent> =
-        agents.iter().filter(|agent| agent.active && agent.deactivated != Some(true)).collect();
-    if active.is_empty() {
-        return "no agent is active".to_owned();
-    }
-    let wanted = [
-        ("cpus", "CPUs", demand.cpus),
-        ("mem", "MB of memory", demand.mem_mb),
-        ("disk", "MB of disk", demand.disk_mb),
-        ("gpus", "GPUs", f64::from(demand.gpus)),
-        ("ports", "ports", demand.ports as f64),
-    ];
-    let total = |agent: &Agent, name| match name {
-        "ports" => quantity::port_count(&agent.total_resources) as f64,
-        name => quantity::scalar(&quantity::split_revocable(&agent.total_resources).0, name),
-    };
-    for (name, unit, amount) in wanted {
-        let largest = active.iter().map(|agent| total(agent, name)).fold(0.0, f64::max);
-        if amount > largest {
-            return format!("no agent has {amount} {unit}: the largest has {largest}");
-        }
-    }
-    let mut large_enough = active;
-    large_enough
-        .retain(|agent| wanted.iter().all(|(name, _, amount)| *amount <= total(agent, name)));
-    let reason = if large_enough.is_empty() {
-        "no agent is large enough"
-    } else if demand.gpus == 0 && large_enough.iter().all(|agent| total(agent, "gpus") > 0.0) {
-        "all agents that are large enough are busy or kept for tasks with GPUs; see the master's --filter-gpu-resources"
-    } else {
-        ALL_BUSY
-    };
-    reason.to_owned()
 }
 
 #[cfg(test)]
@@ -121,6 +114,10 @@ mod tests {
         };
         let total_resources = vec![scalar("cpus", cpus), scalar("mem", mem)];
         Agent { active: true, total_resources, ..Default::default() }
+    }
+
+    fn unschedulable_reason(agents: &[Agent], demand: &Demand) -> String {
+        WaitingTasks { count: 1, demand: *demand, is_constrained: false }.reason(agents)
     }
 
     #[test]

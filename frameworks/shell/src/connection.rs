@@ -11,6 +11,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::Replica;
+use crate::denied_roles::subscribe_to_allowed;
 use crate::postponed_roles::PostponedRoles;
 use crate::read_only::CallFilter;
 
@@ -24,9 +25,6 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Maximum time for which requests delay a kill; a WebSocket may never end. It is below the time after which the core
 /// repeats a kill, so the core's limit on unanswered kills also limits the delayed kills.
 const KILL_DELAY_MAX: Duration = Duration::from_secs(20);
-
-/// The text by which schedulers of Mesos recognise that their framework id is no longer valid.
-const REMOVED: &str = "Framework has been removed";
 
 /// Pause before an update of the roles is repeated. The master does not report when its disk has space again.
 const ROLES_PAUSE: Duration = Duration::from_secs(2);
@@ -61,7 +59,8 @@ impl Connection {
         is_read_only: bool,
     ) -> Result<Self, ConnectError> {
         let id = info.id.take();
-        (info.hostname, info.webui_url) = (Some(replica.flags.host()), Some(replica.url()));
+        info.hostname = Some(replica.flags.host());
+        info.webui_url = Some(replica.url());
         info.principal = replica.principal.as_ref().map(ToString::to_string);
         info.failover_timeout = Some(replica.flags.failover_timeout.as_secs_f64());
         let subscribe = |id| {
@@ -75,11 +74,8 @@ impl Connection {
                 .start()
         };
         let (calls, events) = match subscribe(id).await {
-            Err(ConnectError::Refused { message, .. }) if message.contains(REMOVED) => {
-                tracing::warn!(
-                    reason = message,
-                    "subscribing as a new framework to start all tasks again"
-                );
+            Err(error) if error.is_framework_removed() => {
+                tracing::warn!(%error, "subscribing as a new framework to start all tasks again");
                 subscribe(None).await?
             }
             subscribed => subscribed?,
@@ -136,7 +132,9 @@ impl Connection {
             self.outbox.splice(..0, postponed.into_calls());
         }
         for outgoing in std::mem::take(&mut self.outbox) {
-            if let (Some((_, postponed)), Outgoing::Call(call)) = (&mut self.postponed, &outgoing) {
+            if let Some((_, postponed)) = &mut self.postponed
+                && let Outgoing::Call(call) = &outgoing
+            {
                 postponed.observe(call);
             }
             match outgoing {
@@ -185,31 +183,23 @@ impl Connection {
     async fn set_roles(&mut self, roles: Vec<String>, suppressed: &[String]) {
         self.denied_roles.clear();
         self.postponed = None;
-        match self.update(roles.clone(), suppressed).await {
-            Err(error @ CallError::Refused { code: 503, .. }) => {
+        let calls = &self.calls;
+        let info = &self.info;
+        let update = |roles: Vec<String>| {
+            let suppressed =
+                suppressed.iter().filter(|role| roles.contains(role)).cloned().collect();
+            calls.update_framework(v1::FrameworkInfo { roles, ..info.clone() }, suppressed, None)
+        };
+        let outcome = subscribe_to_allowed(&roles, update).await;
+        match outcome {
+            Ok(denied) => self.denied_roles = denied,
+            Err(error @ CallError::Refused { .. }) => {
                 tracing::warn!(%error, "could not update the framework's roles; trying again");
                 let postponed = PostponedRoles::new(roles, suppressed);
                 self.postponed = Some((Instant::now() + ROLES_PAUSE, postponed));
-                return;
             }
-            Err(CallError::Refused { .. }) => {}
             // After a lost connection, the core sends the roles again.
-            _ => return,
+            Err(_) => {}
         }
-        let mut allowed = Vec::new();
-        for role in roles {
-            allowed.push(role);
-            if let Err(error) = self.update(allowed.clone(), suppressed).await {
-                tracing::error!(role = allowed.last(), %error, "the tasks of a role cannot start");
-                self.denied_roles.extend(allowed.pop());
-            }
-        }
-    }
-
-    async fn update(&mut self, roles: Vec<String>, suppressed: &[String]) -> Result<(), CallError> {
-        let suppressed = suppressed.iter().filter(|role| roles.contains(role)).cloned().collect();
-        self.calls
-            .update_framework(v1::FrameworkInfo { roles, ..self.info.clone() }, suppressed, None)
-            .await
     }
 }

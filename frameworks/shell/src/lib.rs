@@ -9,13 +9,13 @@
 //! | `flags`, `server` | settings, ports and startup |
 //! | `election` | alternation between standby and leader |
 //! | `leader`, `handle` | the loop around the core, and the access of requests to its state |
-//! | `connection`, `postponed_roles`, `names` | calls to the master, and DNS names |
+//! | `connection`, `denied_roles`, `postponed_roles`, `names` | calls to the master, and DNS names |
 //! | `read_only` | terms during which the masters' disks are full |
 //! | `offer_holders` | the frameworks that keep offers from a waiting task |
 //! | `dispatcher`, `peer` | authentication, and the choice between answering and forwarding a request |
 
-mod clock;
 mod connection;
+mod denied_roles;
 mod dispatcher;
 mod election;
 mod error;
@@ -30,13 +30,13 @@ mod postponed_roles;
 mod read_only;
 mod server;
 
-pub use clock::Clock;
 pub use connection::Connection;
 pub use error::{DispatchError, ShellError, refusal};
 pub use flags::Flags;
 pub use framework::{Api, Framework};
 pub use handle::Handle;
 pub use leader::Term;
+pub use mezzo_clock::Clock;
 pub use names::Names;
 pub use offer_holders::describe_offer_holders;
 pub use peer::get_from_leader;

@@ -8,7 +8,7 @@
 //! | Keep data on an agent | [`VolumeDemand`], [`Owner`], [`OfferPool::reserve`] |
 //! | Give such an instance more resources | [`Demand::beyond`], [`OfferPool::reserve_more`], [`OfferPool::take_grown`] |
 //! | Tell the master which instances wait | [`Statement`], [`StatedDemands`] |
-//! | Explain why an instance waits | [`Mismatch`], [`Rejections`] |
+//! | Explain why an instance waits | [`Mismatch`], [`Rejections`], [`mark_gone_advice`] |
 //! | Follow an instance, also through a failover | [`Phase`] |
 //! | Learn early that an agent is failing, is shutting down or has a problem | [`AgentConditions`] |
 //! | Delay launches after failures | [`Backoff`] |
@@ -28,6 +28,7 @@ pub mod calls;
 mod constraint;
 mod cron;
 mod demand;
+mod gone_advice;
 mod growth;
 pub mod master_limits;
 mod mismatch;
@@ -50,6 +51,7 @@ pub use backoff::{Backoff, BackoffPolicy};
 pub use constraint::{Constraint, ConstraintError, Operator};
 pub use cron::next_cron_time;
 pub use demand::{AcceptedResources, Allocation, Demand, DiskType, PortDemand, VolumeDemand};
+pub use gone_advice::mark_gone_advice;
 pub use growth::OwnedVolume;
 pub use mismatch::Mismatch;
 pub use offer_pool::OfferPool;

@@ -55,7 +55,7 @@ impl Mismatch {
     }
 
     /// Returns the part of the phrase that is the same for all agents.
-    pub(crate) fn cause(&self) -> String {
+    pub fn cause(&self) -> String {
         match self {
             Self::Role { needed, .. } => format!("no offer for the role {needed}"),
             Self::Constraint { constraint, .. } => format!("constraint {constraint} is not met"),
@@ -72,6 +72,22 @@ impl Mismatch {
         }
     }
 
+    /// Returns the next step for the user, as a sentence.
+    pub fn remedy(&self) -> Option<&'static str> {
+        Some(match self {
+            Self::Role { .. } => "Check the role's quota and the agents' reservations.",
+            Self::Constraint { .. } => "Relax the constraint, or add an agent that meets it.",
+            Self::Scalar { .. } | Self::Ports { .. } => {
+                "Ask for less, stop other tasks, or add a larger agent."
+            }
+            Self::Port(_) => "Let Mezzo choose the host port, or stop the task that holds it.",
+            Self::Volume { .. } => "Ask for a smaller volume, or add an agent with such a disk.",
+            Self::Reservation => "Bring back the agent that has the volumes.",
+            Self::Maintenance => "Wait until the maintenance has ended, or cancel it.",
+            Self::Problem { .. } | Self::Policy(_) => return None,
+        })
+    }
+
     /// Returns the needed amount, the offered amount and their unit, if the mismatch is a shortage.
     pub(crate) fn amounts(&self) -> Option<(f64, f64, &'static str)> {
         match self {
@@ -86,16 +102,22 @@ impl Mismatch {
             _ => None,
         }
     }
+
+    /// Returns the amounts of a shortage, or the message of a problem. `verb` precedes the offered amount.
+    pub(crate) fn detail(&self, verb: &str) -> Option<String> {
+        if let Self::Problem { message, .. } = self {
+            return Some(message.clone());
+        }
+        let (needed, offered, unit) = self.amounts()?;
+        Some(format!("needs {needed}{unit}, {verb} {offered}{unit}"))
+    }
 }
 
 impl fmt::Display for Mismatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.cause())?;
-        if let Some((needed, offered, unit)) = self.amounts() {
-            return write!(f, " (needs {needed}{unit}, offered {offered}{unit})");
-        }
-        if let Self::Problem { message, .. } = self {
-            return write!(f, " ({message})");
+        if let Some(detail) = self.detail("offered") {
+            return write!(f, " ({detail})");
         }
         let Self::Constraint { value, instances, .. } = self else { return Ok(()) };
         match (value, instances) {

@@ -69,16 +69,11 @@ impl Rejections {
             AGENTS_MAX => format!("{} of the first {AGENTS_MAX} agents", cases.len()),
             total => format!("{} of {total} agents", cases.len()),
         };
-        if let Some(Mismatch::Problem { message, .. }) = cases.first() {
-            return format!("{cause} on {agents} ({message})");
-        }
-        let shortages = cases.iter().filter_map(|case| case.amounts());
-        match shortages.max_by(|(_, left, _), (_, right, _)| left.total_cmp(right)) {
-            Some((needed, offered, unit)) => {
-                format!(
-                    "{cause} on {agents} (needs {needed}{unit}, offered at most {offered}{unit})"
-                )
-            }
+        let shortages = cases.iter().filter_map(|case| Some((case, case.amounts()?.1)));
+        let largest_offer = shortages.max_by(|(_, left), (_, right)| left.total_cmp(right));
+        let example = largest_offer.map(|(case, _)| case).or(cases.first());
+        match example.and_then(|case| case.detail("offered at most")) {
+            Some(detail) => format!("{cause} on {agents} ({detail})"),
             None => format!("{cause} on {agents}"),
         }
     }

@@ -1,20 +1,17 @@
 //! The Tokio task that owns an executor's connection.
 
-use std::future::Future;
-use std::pin::pin;
 use std::time::Duration;
 
+use mezzo_types::Backoff;
 use prost::bytes::Bytes;
-use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
-use crate::backoff::Backoff;
 use crate::error::{ConnectError, ServerKind, SubscriptionEnd};
 use crate::executor::api::{Api, ExecutorIds};
 use crate::executor::event::{DecodedEvent, ExecutorEvent};
 use crate::executor::ledger::Ledger;
-use crate::link::{self, Command, Finder, Link, LinkError, OpenLink, Session, Step};
+use crate::link::{self, Finder, Link, OpenLink, Queues, Session, Step};
 use crate::v1::executor::{self, Call, call};
 
 /// The reason why a session ended.
@@ -71,8 +68,7 @@ pub(crate) struct Connection {
     /// Maximum time to try to reconnect after the connection to the agent is lost. With `None`, the executor shuts down
     /// without trying.
     pub(crate) recovery_timeout: Option<Duration>,
-    pub(crate) commands: mpsc::Receiver<Command<Api>>,
-    pub(crate) events: mpsc::Sender<Result<ExecutorEvent, SubscriptionEnd>>,
+    pub(crate) queues: Queues<Api, ExecutorEvent>,
 }
 
 impl Connection {
@@ -96,7 +92,8 @@ impl Connection {
                 }
                 break SubscriptionEnd::Shutdown { reason };
             };
-            if self.announce_disconnection(reason).await.is_none() {
+            let disconnected = ExecutorEvent::Disconnected { reason };
+            if self.queues.announce_disconnection(disconnected).await.is_none() {
                 return;
             }
             subscribed = match self.reconnect(recovery_timeout).await {
@@ -110,13 +107,7 @@ impl Connection {
                 None => return,
             };
         };
-        // Fail the queued calls before sending the final event. The application may be waiting for such a call instead
-        // of reading events. If the event queue is full, sending first would deadlock.
-        self.commands.close();
-        while let Some(command) = self.commands.recv().await {
-            command.refuse_ended();
-        }
-        let _ = self.events.send(Err(end_reason)).await;
+        self.queues.close(end_reason).await;
     }
 
     async fn serve(&mut self, subscribed: Subscribed, shutdown_requested: &mut bool) -> SessionEnd {
@@ -136,8 +127,8 @@ impl Connection {
         loop {
             let step = tokio::select! {
                 // Cancel-safe; see `Session::step`.
-                step = session.step(&mut self.commands) => step,
-                () = self.events.closed() => return SessionEnd::EventsDropped,
+                step = session.step(&mut self.queues.commands) => step,
+                () = self.queues.events.closed() => return SessionEnd::EventsDropped,
                 // Cancel-safe: if another branch completes first, no tick of the interval is lost.
                 _ = heartbeat.tick() => {
                     session.enqueue("HEARTBEAT", self.ids.call(call::Type::Heartbeat));
@@ -164,8 +155,7 @@ impl Connection {
                     self.ledger.refused(&context.uuid)
                 }
                 Ok(Step::Answered { accepted: true, .. }) => {}
-                Err(LinkError::Lost(reason)) => return SessionEnd::Lost(reason),
-                Err(LinkError::Fatal(error)) => {
+                Err(error) => {
                     return match error.fatal_reason() {
                         Some(end_reason) => SessionEnd::Ended(end_reason),
                         None => SessionEnd::Lost(error.to_string()),
@@ -178,11 +168,11 @@ impl Connection {
     /// Updates the list of unacknowledged tasks and status updates for a launch or an acknowledgement, then queues the
     /// event for the application.
     fn forward(&self, event: ExecutorEvent) -> Option<SessionEnd> {
-        let permit = match self.events.try_reserve() {
+        let permit = match self.queues.events.try_reserve() {
             Ok(permit) => permit,
             Err(TrySendError::Closed(())) => return Some(SessionEnd::EventsDropped),
             Err(TrySendError::Full(())) => {
-                let queued = self.events.max_capacity();
+                let queued = self.queues.events.max_capacity();
                 return Some(SessionEnd::Lost(format!(
                     "the executor reads events too slowly: {queued} were queued"
                 )));
@@ -206,22 +196,9 @@ impl Connection {
         if already_sent {
             return Some(());
         }
-        let events = self.events.clone();
+        let events = self.queues.events.clone();
         let shutdown = Ok(ExecutorEvent::Shutdown);
-        self.while_disconnected(async { events.send(shutdown).await.ok() }).await.flatten()
-    }
-
-    /// Emits `Disconnected`, then waits until the event queue is at most half full, so that the next connection does
-    /// not overflow it at once. Returns `None` if the application dropped `ExecutorEvents`.
-    async fn announce_disconnection(&mut self, reason: String) -> Option<()> {
-        let events = self.events.clone();
-        let sent = self
-            .while_disconnected(async {
-                events.send(Ok(ExecutorEvent::Disconnected { reason })).await.ok()?;
-                events.reserve_many(events.max_capacity() / 2).await.ok().map(drop)
-            })
-            .await;
-        sent.flatten()
+        self.queues.while_disconnected(async { events.send(shutdown).await.ok() }).await.flatten()
     }
 
     /// Resubscribes, retrying until a fatal error or the timeout. Returns `None` if the event
@@ -230,45 +207,26 @@ impl Connection {
         &mut self,
         recovery_timeout: Duration,
     ) -> Option<Result<Subscribed, SubscriptionEnd>> {
-        let (mut finder, ids) = (self.finder.clone(), self.ids.clone());
-        finder.record_disconnect();
-        let ledger = self.ledger.clone();
+        self.finder.record_disconnect();
         let deadline = Instant::now() + recovery_timeout;
         loop {
-            let pause = self.backoff.next_pause();
+            let pause = self.backoff.next_delay();
             if Instant::now() + pause > deadline {
                 let reason =
                     format!("the agent did not return within {} s", recovery_timeout.as_secs());
                 return Some(Err(SubscriptionEnd::Shutdown { reason }));
             }
             let attempt = async {
-                finder.pause(pause).await;
-                subscribe(&mut finder, &ids, &ledger).await
+                self.finder.pause(pause).await;
+                subscribe(&mut self.finder, &self.ids, &self.ledger).await
             };
-            match self.while_disconnected(attempt).await? {
-                Ok(subscribed) => {
-                    self.finder = finder;
-                    return Some(Ok(subscribed));
-                }
+            match self.queues.while_disconnected(attempt).await? {
+                Ok(subscribed) => return Some(Ok(subscribed)),
                 Err(error) => {
                     if let Some(end_reason) = error.fatal_reason() {
                         return Some(Err(end_reason));
                     }
                 }
-            }
-        }
-    }
-
-    /// Runs `work`. Calls that arrive meanwhile fail as disconnected. Returns `None` if the event stream was dropped.
-    async fn while_disconnected<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
-        let mut work = pin!(work);
-        let events = self.events.clone();
-        loop {
-            tokio::select! {
-                outcome = &mut work => return Some(outcome),
-                () = events.closed() => return None,
-                // `recv` is cancel-safe. Once all senders are dropped it returns `None`, which disables this branch.
-                Some(command) = self.commands.recv() => command.refuse_disconnected(),
             }
         }
     }

@@ -2,9 +2,9 @@
 
 use std::collections::HashMap;
 
+use mezzo_discovery::random_seed;
 use mezzo_types::{IdSource, Resources};
 
-use crate::backoff::random_seed;
 use crate::v1;
 use crate::v1::scheduler::event::Availability;
 

@@ -1,5 +1,6 @@
 //! An HTTP client for operator calls.
 
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -38,14 +39,11 @@ impl Client {
     /// Reads a document with GET on a new connection.
     pub(crate) async fn get(peer: Peer, path: &'static str) -> Result<Bytes, OperatorError> {
         let client = Client { peer, path, idle: Arc::default() };
-        let lost = |message| client.lost_error(path, message);
         let exchange = async {
             let (reply, _) = client.exchange(path, Method::GET, Bytes::new()).await?;
-            reply.bytes().await.map_err(lost)
+            reply.bytes().await.map_err(|error| client.lost_error(path, error))
         };
-        let result = timeout(CALL_TIMEOUT, exchange).await;
-        result
-            .unwrap_or_else(|_| Err(lost(format!("no answer within {} s", CALL_TIMEOUT.as_secs()))))
+        timeout(CALL_TIMEOUT, exchange).await.map_err(|_| client.timeout_error(path))?
     }
 
     /// Sends a call and returns the response, or `None` if the call succeeded with an empty body.
@@ -54,29 +52,24 @@ impl Client {
         C: Message + JsonMessage,
         R: Message + JsonMessage + Default,
     {
-        let lost = |message| self.lost_error(name, message);
         let exchange = async {
             let (reply, sender) = self.post(name, call).await?;
-            let body = reply.bytes().await.map_err(lost)?;
+            let body = reply.bytes().await.map_err(|error| self.lost_error(name, error))?;
             if let Some(sender) = sender {
                 self.store_idle(sender);
             }
-            Ok(body)
+            Ok::<_, OperatorError>(body)
         };
-        let result = timeout(CALL_TIMEOUT, exchange).await;
-        let body = result.unwrap_or_else(|_| {
-            Err(lost(format!("no answer within {} s", CALL_TIMEOUT.as_secs())))
-        })?;
+        let body =
+            timeout(CALL_TIMEOUT, exchange).await.map_err(|_| self.timeout_error(name))??;
         if body.is_empty() {
             return Ok(None);
         }
-        self.peer.encoding.decode(&body).map(Some).map_err(|problem| {
-            OperatorError::InvalidResponse {
-                server: self.peer.target.server,
-                address: self.peer.target.address.clone(),
-                call: name.to_owned(),
-                problem,
-            }
+        self.peer.encoding.decode(&body).map(Some).map_err(|error| OperatorError::InvalidResponse {
+            server: self.peer.target.server,
+            address: self.peer.target.address.clone(),
+            call: name.to_owned(),
+            problem: error.to_string(),
         })
     }
 
@@ -86,9 +79,8 @@ impl Client {
         C: Message + JsonMessage,
     {
         let result = timeout(CALL_TIMEOUT, self.post(name, call)).await;
-        let timeout_error =
-            || self.lost_error(name, format!("no answer within {} s", CALL_TIMEOUT.as_secs()));
-        result.unwrap_or_else(|_| Err(timeout_error())).map(|(reply, _)| reply)
+        let (reply, _) = result.map_err(|_| self.timeout_error(name))??;
+        Ok(reply)
     }
 
     pub(crate) fn peer(&self) -> &Peer {
@@ -119,9 +111,8 @@ impl Client {
             };
             let mut request = peer.request(self.path, message.clone());
             *request.method_mut() = method.clone();
-            let (reply, sender) = send(&peer, idle, request)
-                .await
-                .map_err(|error| self.lost_error(name, error.to_string()))?;
+            let (reply, sender) =
+                send(&peer, idle, request).await.map_err(|error| self.lost_error(name, error))?;
             if let Some(address) = reply.redirect_target() {
                 peer.target.address = address.to_string();
                 continue;
@@ -149,12 +140,17 @@ impl Client {
         *self.idle.lock() = Some(sender);
     }
 
-    fn lost_error(&self, call: &str, message: String) -> OperatorError {
+    fn timeout_error(&self, call: &str) -> OperatorError {
+        self.lost_error(call, format!("no answer within {} s", CALL_TIMEOUT.as_secs()))
+    }
+
+    fn lost_error(&self, call: &str, cause: impl Display) -> OperatorError {
         OperatorError::Lost {
             server: self.peer.target.server,
             address: self.peer.target.address.clone(),
             call: call.to_owned(),
-            message,
+            message: cause.to_string(),
+            error_code: None,
         }
     }
 }

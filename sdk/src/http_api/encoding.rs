@@ -1,10 +1,19 @@
 //! Encoding and decoding of HTTP bodies as protobuf or JSON.
 
 use bytes::Bytes;
-use mezzo_proto::json::{self, JsonMessage};
+use mezzo_proto::json::{self, JsonError, JsonMessage};
 use prost::Message;
 
 use crate::transport::Transport;
+
+/// A body is not a valid message.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DecodeError {
+    #[error(transparent)]
+    Protobuf(#[from] prost::DecodeError),
+    #[error(transparent)]
+    Json(#[from] JsonError),
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Encoding {
@@ -41,10 +50,10 @@ impl Encoding {
     pub(crate) fn decode<M: Message + JsonMessage + Default>(
         self,
         bytes: &[u8],
-    ) -> Result<M, String> {
+    ) -> Result<M, DecodeError> {
         match self {
-            Encoding::Protobuf => M::decode(bytes).map_err(|error| error.to_string()),
-            Encoding::Json => json::from_slice(bytes).map_err(|error| error.to_string()),
+            Encoding::Protobuf => Ok(M::decode(bytes)?),
+            Encoding::Json => Ok(json::from_slice(bytes)?),
         }
     }
 }

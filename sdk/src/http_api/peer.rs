@@ -4,7 +4,6 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode, header};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
-use hyper_util::rt::TokioIo;
 use mezzo_access::dial;
 use mezzo_discovery::Address;
 use tokio::time::timeout;
@@ -18,6 +17,9 @@ const MAX_ERROR_BODY_BYTES: usize = 64 << 10;
 
 /// Sends requests on one connection, one after the other.
 pub(crate) type Sender = hyper::client::conn::http1::SendRequest<Full<Bytes>>;
+
+/// The error of [`http_body_util::Limited`]: the connection broke, or the body is too long.
+type BodyError = Box<dyn std::error::Error + Send + Sync>;
 
 /// A server and the encoding to use with it.
 #[derive(Debug, Clone)]
@@ -37,16 +39,10 @@ impl Peer {
             Err(elapsed) => return Err(unreachable(elapsed.into())),
         };
         let Target { server, address, identity } = &self.target;
-        let securing = timeout(CONNECT_TIMEOUT, identity.secure(*server, address, stream));
-        let stream = match securing.await {
-            Ok(stream) => stream.map_err(|error| unreachable(error.into()))?,
-            Err(elapsed) => return Err(unreachable(elapsed.into())),
-        };
-        let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await;
-        let (sender, connection) = handshake.map_err(|error| unreachable(error.into()))?;
-        // This task only drives the connection. Pending requests and bodies report its errors.
-        tokio::spawn(connection);
-        Ok(sender)
+        match timeout(CONNECT_TIMEOUT, identity.http1(*server, address, stream)).await {
+            Ok(sender) => sender.map_err(|error| unreachable(error.into())),
+            Err(elapsed) => Err(unreachable(elapsed.into())),
+        }
     }
 
     /// Builds a GET request.
@@ -101,7 +97,7 @@ impl Reply {
     }
 
     /// Reads the whole body.
-    pub(crate) async fn bytes(self) -> Result<Bytes, String> {
+    pub(crate) async fn bytes(self) -> Result<Bytes, BodyError> {
         collect(self.body, MAX_MESSAGE_BYTES).await
     }
 
@@ -117,7 +113,7 @@ impl Reply {
     }
 }
 
-async fn collect(body: Incoming, limit: usize) -> Result<Bytes, String> {
+async fn collect(body: Incoming, limit: usize) -> Result<Bytes, BodyError> {
     let collected = http_body_util::Limited::new(body, limit).collect().await;
-    collected.map(http_body_util::Collected::to_bytes).map_err(|error| error.to_string())
+    collected.map(http_body_util::Collected::to_bytes)
 }

@@ -6,19 +6,21 @@ use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use mezzo_proto::json::JsonMessage;
-use mezzo_proto::recordio::Decoder;
+use mezzo_proto::recordio::{Decoder, RecordError};
 use prost::Message;
 
 use crate::endpoint::MAX_MESSAGE_BYTES;
-use crate::http_api::Encoding;
+use crate::http_api::encoding::{DecodeError, Encoding};
 
 /// An error that ends a record stream.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RecordsError {
     #[error("the connection failed while reading the event stream: {0}")]
     Broken(hyper::Error),
-    #[error("{0}")]
-    Decode(String),
+    #[error("could not decode the event stream: {0}")]
+    Framing(RecordError),
+    #[error("could not decode the event stream: {0}")]
+    Decode(DecodeError),
 }
 
 /// A stream of messages.
@@ -40,9 +42,9 @@ impl<M: Message + JsonMessage + Default> RecordReader<M> {
     /// stays in the decoder.
     pub(crate) async fn next(&mut self) -> Result<Option<M>, RecordsError> {
         loop {
-            let record = self.decoder.next_record().map_err(decode_error)?;
+            let record = self.decoder.next_record().map_err(RecordsError::Framing)?;
             if let Some(record) = record {
-                return self.encoding.decode(&record).map(Some).map_err(decode_error);
+                return self.encoding.decode(&record).map(Some).map_err(RecordsError::Decode);
             }
             let frame = match self.body.frame().await {
                 Some(frame) => frame.map_err(RecordsError::Broken)?,
@@ -53,8 +55,4 @@ impl<M: Message + JsonMessage + Default> RecordReader<M> {
             self.decoder.push(&data);
         }
     }
-}
-
-fn decode_error(problem: impl std::fmt::Display) -> RecordsError {
-    RecordsError::Decode(format!("could not decode the event stream: {problem}"))
 }

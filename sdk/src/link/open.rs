@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use mezzo_access::AuthChannel;
-use mezzo_discovery::{Address, Dialer, Pauses, Search, Term};
+use mezzo_discovery::{Address, Dialer, Pauses, Search, Term, random_seed};
 use tokio::time::{sleep, timeout};
 
 use super::{Api, FIRST_SEQUENCE, Link, LinkError, ServerMessage, over_grpc, over_http};
-use crate::backoff::random_seed;
 use crate::detection::{Detector, no_address};
 use crate::endpoint::Target;
 use crate::error::{ConnectError, UnreachableAddresses};
@@ -130,11 +129,11 @@ impl Finder {
                     let message = format!("redirected to the leader {leader}");
                     self.search.refused(Some(leader));
                     self.rejected = Some(address);
-                    redirect = Some(not_ready(target, message));
+                    redirect = Some(target.not_ready(message));
                     continue;
                 }
                 Err(_) => {
-                    not_ready(target, format!("no answer within {} s", attempt_timeout.as_secs()))
+                    target.not_ready(format!("no answer within {} s", attempt_timeout.as_secs()))
                 }
             };
             best_error = Some(match best_error {
@@ -218,12 +217,7 @@ impl Finder {
                     let Target { server, address, .. } = target.clone();
                     match outcome.code {
                         200..300 => {}
-                        503 => {
-                            return Err(OpenError::Failed(not_ready(
-                                target.clone(),
-                                outcome.message,
-                            )));
-                        }
+                        503 => return Err(OpenError::Failed(target.not_ready(outcome.message))),
                         code => {
                             return Err(OpenError::Failed(ConnectError::Refused {
                                 server,
@@ -235,12 +229,12 @@ impl Finder {
                     }
                 }
                 Ok(ServerMessage::Outcome(_)) => {}
-                Err(LinkError::Lost(_)) => {
-                    let message = "the stream ended before SUBSCRIBE was answered".to_owned();
-                    return Err(OpenError::Failed(not_ready(target.clone(), message)));
-                }
                 Err(LinkError::Fatal(error)) => {
                     return Err(OpenError::Failed(with_address(target, error)));
+                }
+                Err(_) => {
+                    let message = "the stream ended before SUBSCRIBE was answered".to_owned();
+                    return Err(OpenError::Failed(target.not_ready(message)));
                 }
             }
         }
@@ -263,10 +257,6 @@ fn rank(error: &ConnectError) -> u8 {
         ConnectError::Unreachable { .. } | ConnectError::Untrusted { .. } => 1,
         _ => 0,
     }
-}
-
-fn not_ready(target: Target, message: String) -> ConnectError {
-    ConnectError::NotReady { server: target.server, address: target.address, message }
 }
 
 /// Fills in the server's address, which was unknown where the error was created.

@@ -1,7 +1,7 @@
 //! A subscription's connection over gRPC: one stream of calls to the server, and one stream of events and responses
 //! from it.
 
-use mezzo_access::AuthChannel;
+use mezzo_access::{AuthChannel, ErrorCode};
 use mezzo_discovery::{Address, LEADER_METADATA, MASTER_PORT, Term};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -40,16 +40,14 @@ impl<A: Api> Incoming<A> {
                         return Ok(received);
                     }
                 }
-                Ok(None) => {
-                    return Err(LinkError::Lost(format!("the {} closed the stream", A::SERVER)));
-                }
+                Ok(None) => return Err(LinkError::EventsClosed(A::SERVER)),
                 Err(status) => {
                     let without_address = Target::without_address(A::SERVER);
                     return Err(match classify_status(&without_address, &status) {
                         OpenError::Failed(error) if !error.is_temporary() => {
                             LinkError::Fatal(error)
                         }
-                        _ => LinkError::Lost(status.message().to_owned()),
+                        _ => LinkError::Grpc(status),
                     });
                 }
             }
@@ -86,6 +84,9 @@ fn classify_status(target: &Target, status: &tonic::Status) -> OpenError {
         tonic::Code::InvalidArgument => refused(400),
         tonic::Code::Unauthenticated => refused(401),
         tonic::Code::PermissionDenied => refused(403),
-        _ => ConnectError::NotReady { server, address, message },
+        _ => {
+            let error_code = ErrorCode::from_headers(status.metadata().as_ref());
+            ConnectError::NotReady { server, address, message, error_code }
+        }
     })
 }

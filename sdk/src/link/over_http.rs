@@ -81,11 +81,7 @@ async fn classify_reply(target: &Target, path: &str, reply: Reply) -> OpenError 
 }
 
 fn not_ready(target: &Target, message: String) -> OpenError {
-    OpenError::Failed(ConnectError::NotReady {
-        server: target.server,
-        address: target.address.clone(),
-        message,
-    })
+    OpenError::Failed(target.not_ready(message))
 }
 
 impl<A: Api> Incoming<A> {
@@ -93,39 +89,33 @@ impl<A: Api> Incoming<A> {
         loop {
             let linger_deadline = self.linger_deadline;
             if linger_deadline.is_some() && pending == 0 {
-                return Err(closed::<A>());
+                return Err(LinkError::EventsClosed(A::SERVER));
             }
             tokio::select! {
                 // Cancel-safe: a partial record stays in the decoder.
                 record = self.records.next(), if linger_deadline.is_none() => match record {
                     Ok(Some(event)) => return Ok(ServerMessage::Event(event)),
                     Ok(None) => self.linger_deadline = Some(Instant::now() + LINGER),
-                    Err(RecordsError::Broken(error)) => {
-                        return Err(LinkError::Lost(error.to_string()));
-                    }
-                    Err(RecordsError::Decode(problem)) => {
+                    Err(RecordsError::Broken(error)) => return Err(LinkError::Http(error)),
+                    Err(error) => {
                         return Err(LinkError::Fatal(ConnectError::Protocol {
                             server: A::SERVER,
                             address: String::new(),
-                            problem,
+                            problem: error.to_string(),
                         }));
                     }
                 },
                 // Cancel-safe: an outcome is either received or still in the queue.
                 outcome = self.outcomes.recv() => return match outcome {
                     Some(outcome) => Ok(ServerMessage::Outcome(outcome)),
-                    None => Err(LinkError::Lost("the HTTP connection used for sending calls broke".to_owned())),
+                    None => Err(LinkError::CallsBroken),
                 },
                 () = sleep_until(linger_deadline.unwrap_or_else(Instant::now)), if linger_deadline.is_some() => {
-                    return Err(closed::<A>());
+                    return Err(LinkError::EventsClosed(A::SERVER));
                 }
             }
         }
     }
-}
-
-fn closed<A: Api>() -> LinkError {
-    LinkError::Lost(format!("the {} closed the stream", A::SERVER))
 }
 
 /// Posts queued calls in order and forwards the results. A call that gets no response ends the connection, because the

@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, VecDeque};
 
+use mezzo_types::MesosPhrase;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
@@ -117,10 +118,7 @@ impl<A: Api> Session<A> {
                 permit = outgoing.reserve(), if self.next_to_send.is_some() => {
                     match (permit, self.next_to_send.take()) {
                         (Ok(permit), Some(numbered)) => permit.send(numbered),
-                        _ => {
-                            let message = format!("the stream to the {} is closed", A::SERVER);
-                            return Err(LinkError::Lost(message));
-                        }
+                        _ => return Err(LinkError::CallsClosed(A::SERVER)),
                     }
                 }
                 // Cancel-safe: a command is either received or still in the queue.
@@ -128,8 +126,7 @@ impl<A: Api> Session<A> {
                     self.queue(command.name, command.call, Some(command.reply));
                 }
                 () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => {
-                    let message = format!("the heartbeats of the {} stopped", A::SERVER);
-                    return Err(LinkError::Lost(message));
+                    return Err(LinkError::Silent(A::SERVER));
                 }
             }
         }
@@ -182,5 +179,23 @@ impl<A: Api> Session<A> {
 
 /// Returns whether the call failed only because the server has already closed the subscription.
 fn is_subscription_closed(outcome: &Outcome) -> bool {
-    outcome.code == 403 && outcome.message.contains("is not subscribed")
+    let phrases = [MesosPhrase::FrameworkNotSubscribed, MesosPhrase::ExecutorNotSubscribed];
+    outcome.code == 403 && phrases.iter().any(|phrase| phrase.begins(&outcome.message))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_phrases_of_mesos_mean_a_closed_subscription() {
+        for (message, is_closed) in [
+            ("Framework is not subscribed: 'F1' has no open subscription", true),
+            ("Executor is not subscribed", true),
+            ("the framework is not subscribed to that role", false),
+        ] {
+            let outcome = Outcome { sequence: 2, code: 403, message: message.to_owned() };
+            assert_eq!(is_subscription_closed(&outcome), is_closed, "{message}");
+        }
+    }
 }

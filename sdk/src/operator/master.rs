@@ -164,9 +164,7 @@ impl Master {
         framework_id: Option<v1::FrameworkId>,
         grace: Option<Duration>,
     ) -> Result<KillTaskResponse, OperatorError> {
-        let Backend::Grpc(leader) = &self.backend else {
-            return Err(OperatorError::NeedsGrpc { call: "KillTask", transport: self.transport });
-        };
+        let leader = self.grpc("KillTask")?;
         let request = KillTaskRequest {
             framework_id,
             task_id: Some(task_id),
@@ -194,9 +192,7 @@ impl Master {
         framework_id: Option<v1::FrameworkId>,
         size: impl Into<v1::TaskSize>,
     ) -> Result<v1::TaskSize, OperatorError> {
-        let Backend::Grpc(leader) = &self.backend else {
-            return Err(OperatorError::NeedsGrpc { call: "ResizeTask", transport: self.transport });
-        };
+        let leader = self.grpc("ResizeTask")?;
         let request =
             ResizeTaskRequest { framework_id, task_id: Some(task_id), size: Some(size.into()) };
         let send = |mut client: OperatorClient<AuthChannel>| {
@@ -251,6 +247,14 @@ impl Master {
             call: call.to_owned(),
             missing,
         })
+    }
+
+    /// Returns the connection for a call that requires gRPC.
+    fn grpc(&self, call: &'static str) -> Result<&Leader, OperatorError> {
+        match &self.backend {
+            Backend::Grpc(leader) => Ok(leader),
+            Backend::Http(_) => Err(OperatorError::NeedsGrpc { call, transport: self.transport }),
+        }
     }
 
     fn status_error(&self, call: &str, status: tonic::Status) -> OperatorError {

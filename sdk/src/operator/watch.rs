@@ -120,11 +120,11 @@ async fn receive(address: &str, backend: &mut Backend) -> Result<Option<Event>, 
         }),
         Backend::Http(records) => records.next().await.map_err(|error| match error {
             RecordsError::Broken(error) => lost_error(address, error.to_string()),
-            RecordsError::Decode(problem) => OperatorError::InvalidResponse {
+            error => OperatorError::InvalidResponse {
                 server: ServerKind::Master,
                 address: address.to_owned(),
                 call: "SUBSCRIBE".to_owned(),
-                problem,
+                problem: error.to_string(),
             },
         }),
     }
@@ -136,6 +136,7 @@ fn lost_error(address: &str, message: String) -> OperatorError {
         address: address.to_owned(),
         call: "SUBSCRIBE".to_owned(),
         message,
+        error_code: None,
     }
 }
 

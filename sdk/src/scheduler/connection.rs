@@ -4,16 +4,14 @@
 //! the application may be waiting for that call instead of reading events. Instead, a full event queue closes the
 //! connection. Pending calls then fail as disconnected, and the application can read its events again.
 
-use std::future::Future;
 use std::pin::pin;
 
 use mezzo_discovery::Address;
-use tokio::sync::mpsc;
+use mezzo_types::Backoff;
 use tokio::sync::mpsc::error::TrySendError;
 
-use crate::backoff::Backoff;
 use crate::error::{ConnectError, ServerKind, SubscriptionEnd};
-use crate::link::{Command, Finder, Link, LinkError, OpenLink, Session, Step};
+use crate::link::{Finder, Link, OpenLink, Queues, Session, Step};
 use crate::scheduler::api::{Api, TrackedCall};
 use crate::scheduler::event::{DecodedEvent, Event};
 use crate::scheduler::subscription::Subscription;
@@ -69,8 +67,7 @@ pub(crate) struct Connection {
     pub(crate) finder: Finder,
     pub(crate) subscription: Subscription,
     pub(crate) backoff: Backoff,
-    pub(crate) commands: mpsc::Receiver<Command<Api>>,
-    pub(crate) events: mpsc::Sender<Result<Event, SubscriptionEnd>>,
+    pub(crate) queues: Queues<Api, Event>,
 }
 
 impl Connection {
@@ -86,7 +83,8 @@ impl Connection {
                     (format!("the master at {leader} has become the leader"), Some(leader))
                 }
             };
-            if self.announce_disconnection(reason).await.is_none() {
+            let disconnected = Event::Disconnected { reason };
+            if self.queues.announce_disconnection(disconnected).await.is_none() {
                 return;
             }
             subscribed = match self.reconnect(leader).await {
@@ -95,13 +93,7 @@ impl Connection {
                 None => return,
             };
         };
-        // Fail the queued calls before sending the final event. The application may be waiting for such a call instead
-        // of reading events. If the event queue is full, sending first would deadlock.
-        self.commands.close();
-        while let Some(command) = self.commands.recv().await {
-            command.refuse_ended();
-        }
-        let _ = self.events.send(Err(end_reason)).await;
+        self.queues.close(end_reason).await;
     }
 
     async fn serve(&mut self, subscribed: Subscribed) -> SessionEnd {
@@ -118,10 +110,10 @@ impl Connection {
         loop {
             let step = tokio::select! {
                 // Cancel-safe; see `Session::step`.
-                step = session.step(&mut self.commands) => step,
+                step = session.step(&mut self.queues.commands) => step,
                 // Cancel-safe: `leader_changed` is pinned outside the loop, so it keeps its progress.
                 leader = &mut leader_changed => return SessionEnd::Replaced(leader),
-                () = self.events.closed() => return SessionEnd::EventsDropped,
+                () = self.queues.events.closed() => return SessionEnd::EventsDropped,
             };
             match step {
                 Ok(Step::Event(event)) => match DecodedEvent::from_wire(event) {
@@ -152,8 +144,7 @@ impl Connection {
                     session.enqueue("DECLINE", *decline);
                 }
                 Ok(Step::Answered { accepted: false, .. }) => {}
-                Err(LinkError::Lost(reason)) => return SessionEnd::Lost(reason),
-                Err(LinkError::Fatal(error)) => {
+                Err(error) => {
                     return match error.fatal_reason() {
                         Some(end_reason) => SessionEnd::Ended(end_reason),
                         None => SessionEnd::Lost(error.to_string()),
@@ -164,27 +155,14 @@ impl Connection {
     }
 
     fn forward(&self, event: Event) -> Option<SessionEnd> {
-        match self.events.try_send(Ok(event)) {
+        match self.queues.events.try_send(Ok(event)) {
             Ok(()) => None,
             Err(TrySendError::Closed(_)) => Some(SessionEnd::EventsDropped),
             Err(TrySendError::Full(_)) => Some(SessionEnd::Lost(format!(
                 "the framework reads events too slowly: {} were queued",
-                self.events.max_capacity()
+                self.queues.events.max_capacity()
             ))),
         }
-    }
-
-    /// Emits `Disconnected`, then waits until the event queue is at most half full, so that the next connection does
-    /// not overflow it at once. Returns `None` if the application dropped `Events`.
-    async fn announce_disconnection(&mut self, reason: String) -> Option<()> {
-        let events = self.events.clone();
-        let sent = self
-            .while_disconnected(async {
-                events.send(Ok(Event::Disconnected { reason })).await.ok()?;
-                events.reserve_many(events.max_capacity() / 2).await.ok().map(drop)
-            })
-            .await;
-        sent.flatten()
     }
 
     /// Resubscribes, retrying until a fatal error. Returns `None` if the event stream was dropped.
@@ -192,40 +170,21 @@ impl Connection {
         &mut self,
         leader: Option<Address>,
     ) -> Option<Result<Subscribed, SubscriptionEnd>> {
-        let mut finder = self.finder.clone();
-        finder.record_disconnect();
-        finder.prefer(leader);
-        let subscription = self.subscription.clone();
+        self.finder.record_disconnect();
+        self.finder.prefer(leader);
         loop {
-            let pause = self.backoff.next_pause();
+            let pause = self.backoff.next_delay();
             let attempt = async {
-                finder.pause(pause).await;
-                subscribe(&mut finder, &subscription).await
+                self.finder.pause(pause).await;
+                subscribe(&mut self.finder, &self.subscription).await
             };
-            match self.while_disconnected(attempt).await? {
-                Ok(subscribed) => {
-                    self.finder = finder;
-                    return Some(Ok(subscribed));
-                }
+            match self.queues.while_disconnected(attempt).await? {
+                Ok(subscribed) => return Some(Ok(subscribed)),
                 Err(error) => {
                     if let Some(end_reason) = error.fatal_reason() {
                         return Some(Err(end_reason));
                     }
                 }
-            }
-        }
-    }
-
-    /// Runs `work`. Calls that arrive meanwhile fail as disconnected. Returns `None` if the event stream was dropped.
-    async fn while_disconnected<T>(&mut self, work: impl Future<Output = T>) -> Option<T> {
-        let mut work = pin!(work);
-        let events = self.events.clone();
-        loop {
-            tokio::select! {
-                outcome = &mut work => return Some(outcome),
-                () = events.closed() => return None,
-                // `recv` is cancel-safe. Once all senders are dropped it returns `None`, which disables this branch.
-                Some(command) = self.commands.recv() => command.refuse_disconnected(),
             }
         }
     }

@@ -6,9 +6,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use mezzo_discovery::random_seed;
+use mezzo_types::{Backoff, Pauses};
 use tokio::time::Instant;
 
-use crate::backoff::Backoff;
 use crate::scheduler::calls::reconciliation;
 use crate::v1;
 use crate::v1::scheduler::Call;
@@ -16,10 +17,8 @@ use crate::v1::scheduler::Call;
 /// Maximum number of tasks per call, which keeps a call well below a megabyte.
 const BATCH_TASKS: usize = 10_000;
 
-const FIRST_PAUSE: Duration = Duration::from_secs(2);
-
-/// Maximum delay between retries. The agents of a large cluster take minutes to reregister.
-const LONGEST_PAUSE: Duration = Duration::from_secs(60);
+/// Delays between retries. The agents of a large cluster take minutes to reregister.
+const PAUSES: Pauses = Pauses { first: Duration::from_secs(2), longest: Duration::from_secs(60) };
 
 /// A reconciliation in progress. Only one runs at a time, so that requests do not pile up.
 #[derive(Debug)]
@@ -38,7 +37,7 @@ impl Reconciliation {
     ) -> Option<Self> {
         let remaining: BTreeMap<_, _> =
             tasks.into_iter().map(|(task, agent)| (task.value, agent)).collect();
-        let backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
+        let backoff = Backoff::new(PAUSES, random_seed());
         (!remaining.is_empty()).then_some(Reconciliation { remaining, backoff, due: now })
     }
 
@@ -57,7 +56,7 @@ impl Reconciliation {
 
     /// Schedules the next retry after the calls were sent.
     pub(crate) fn schedule_retry(&mut self, now: Instant) {
-        self.due = now + self.backoff.next_pause();
+        self.due = now + self.backoff.next_delay();
     }
 
     /// Retries immediately after a reconnection, because earlier requests may be lost.
@@ -100,7 +99,7 @@ mod tests {
             reconciliation.schedule_retry(start);
             longest = longest.max(reconciliation.due() - start);
         }
-        assert!(longest > LONGEST_PAUSE / 2 && longest <= LONGEST_PAUSE, "{longest:?}");
+        assert!(longest > PAUSES.longest / 2 && longest <= PAUSES.longest, "{longest:?}");
         assert!(!reconciliation.record_update(&task("b")));
         assert!(!reconciliation.record_update(&task("b")), "answered twice");
         assert!(!reconciliation.record_update(&task("other")));

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use mezzo_discovery::random_seed;
+use mezzo_types::{Backoff, Pauses};
 use tokio::sync::Mutex;
 
 use super::{Batch, Election, StateError};
-use crate::backoff::Backoff;
 use crate::operator::Master;
 use crate::v1::FrameworkId;
 use crate::v1::state::call::Call as Kind;
@@ -20,8 +21,8 @@ pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Each retry doubles the timeout up to this limit, so that a slow master can finish a large write.
 const CALL_TIMEOUT_MAX: Duration = Duration::from_secs(60);
 /// First and longest pause between retries. A holder must find a new leading master before the shortest lease expires.
-const FIRST_PAUSE: Duration = Duration::from_millis(5);
-const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+const PAUSES: Pauses =
+    Pauses { first: Duration::from_millis(5), longest: Duration::from_millis(500) };
 /// Number of added names, and of removed names, in one call. The masters accept 1024 in total.
 const NAMES_PER_CALL: usize = 512;
 
@@ -136,11 +137,11 @@ impl Namespace {
         kind: Kind,
         mut timeout: Duration,
     ) -> Result<Response, StateError> {
-        let mut backoff = Backoff::new(FIRST_PAUSE, LONGEST_PAUSE);
+        let mut backoff = Backoff::new(PAUSES, random_seed());
         loop {
             match self.call_once(kind.clone(), timeout).await {
                 Err(error) if error.is_temporary() => {
-                    tokio::time::sleep(backoff.next_pause()).await
+                    tokio::time::sleep(backoff.next_delay()).await
                 }
                 result => return result,
             }

@@ -412,7 +412,7 @@ async fn cli_lists_prints_and_copies_files() {
     for (arguments, fragment) in [
         (["fs", "t", "none"], "no such file or directory"),
         (["fs", "t", "pipe"], "a pipe"),
-        (["fs", "t", "../../latest"], "out of the sandbox"),
+        (["fs", "t", "../../latest"], "must be relative to the sandbox"),
         (["cp", "t:none", &directory], "no file 'none'"),
         (["cp", "t", &directory], "TASK:PATH"),
         (["fs", "nobody", "x"], "nobody"),

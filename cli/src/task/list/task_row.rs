@@ -3,6 +3,7 @@
 use mezzo_sdk::v1::task_status::Reason;
 use mezzo_sdk::v1::{CheckStatusInfo, FrameworkInfo, ResourceStatistics, Task, TaskState};
 use mezzo_sdk::{ProcessExit, is_terminal, state_name};
+use mezzo_types::MesosPhrase;
 use serde::Serialize;
 
 use crate::client::conditions::Silence;
@@ -247,8 +248,7 @@ impl TaskRow {
 
 /// Returns the first line of a message, truncated to fit the table.
 fn shortened(message: &str) -> String {
-    // Every launch failure has this prefix.
-    let message = message.trim_start_matches("Failed to launch container: ");
+    let message = MesosPhrase::LaunchFailed.details(message).unwrap_or(message);
     truncated(message.lines().next().unwrap_or_default(), DETAILS_MAX)
 }
 

@@ -1,16 +1,11 @@
 //! Converts a task's final status to an exit code and a message.
 
-use mezzo_sdk::v1::task_status::Reason;
 use mezzo_sdk::v1::{TaskState, TaskStatus};
 use mezzo_sdk::{ProcessExit, Task, state_name, was_evicted};
+use mezzo_types::format_size;
 
 /// Exit code of `mezzo run` for a task that failed without an exit code of its own.
 pub(crate) const FAILED: u8 = 1;
-
-/// The agent's message for a program that does not exist.
-const PROGRAM_NOT_FOUND: &str = "cannot execute the command: No such file or directory";
-/// Start of the agent's message for an out-of-memory kill, as in Mesos. The limit follows.
-const OUT_OF_MEMORY: &str = "Memory limit exceeded: Requested: ";
 
 /// The exit code that a shell would give the command.
 pub(crate) fn exit_code(status: &TaskStatus) -> u8 {
@@ -32,8 +27,10 @@ fn unhealthy(status: &TaskStatus) -> bool {
 
 /// Returns a copy of `status`. If the task's program was not found, the copy's message names the program and adds a hint.
 pub(crate) fn with_program_name(task: &Task, status: &TaskStatus) -> TaskStatus {
-    let program = task.program().filter(|_| status.message().ends_with(PROGRAM_NOT_FOUND));
-    let Some(program) = program else { return status.clone() };
+    let program = match task.program() {
+        Some(program) if status.program_not_found() => program,
+        _ => return status.clone(),
+    };
     let hint = if program.contains(|c: char| c.is_whitespace() || "$;|&<>*".contains(c)) {
         format!("to run a shell command, use: -- sh -c '{}'", program.replace('\'', r"'\''"))
     } else {
@@ -46,15 +43,10 @@ pub(crate) fn with_program_name(task: &Task, status: &TaskStatus) -> TaskStatus 
 
 /// Returns a short message without memory statistics, if the task was killed at its memory limit.
 fn out_of_memory_message(status: &TaskStatus) -> Option<String> {
-    let (limit, _) = status.message().strip_prefix(OUT_OF_MEMORY)?.split_once(' ')?;
-    // A task without a memory limit can be OOM-killed too, when the machine runs out of memory. The status message then
-    // has no number as the limit, and the hint to raise the limit would be wrong.
-    let has_limit = limit.starts_with(|c: char| c.is_ascii_digit());
-    (has_limit && status.reason() == Reason::ContainerLimitationMemory).then(|| {
-        format!(
-            "out of memory: the task reached its limit of {limit}\nhint: raise the limit with `mezzo run --mem MB`"
-        )
-    })
+    let limit = format_size(status.limitation.as_ref()?.memory_limit_bytes?);
+    Some(format!(
+        "out of memory: the task reached its limit of {limit}\nhint: raise the limit with `mezzo run --mem MB`"
+    ))
 }
 
 /// Describes a task's failure: a summary line, then the rest of the status message. Returns `None` if the task
@@ -91,7 +83,8 @@ pub(crate) fn failure_message(task_id: &str, status: &TaskStatus) -> Option<Stri
 
 #[cfg(test)]
 mod tests {
-    use mezzo_sdk::v1::task_status::Termination;
+    use mezzo_sdk::v1::TaskResourceLimitation;
+    use mezzo_sdk::v1::task_status::{Reason, Termination};
 
     use super::*;
 
@@ -145,7 +138,11 @@ mod tests {
     #[test]
     fn out_of_memory_message_has_limit_and_hint_but_no_statistics() {
         let mut failed = status(TaskState::TaskFailed, None, Some(9));
-        failed.message = Some(format!("{OUT_OF_MEMORY}32MB Maximum Used: 32MB\n\nrss 1\n"));
+        failed.message = Some("Memory limit exceeded\n\nrss 1\n".to_owned());
+        failed.limitation = Some(TaskResourceLimitation {
+            memory_limit_bytes: Some(32 << 20),
+            ..Default::default()
+        });
         failed.reason = Some(Reason::ContainerLimitationMemory as i32);
         assert_eq!(
             failure_message("hog", &failed).as_deref(),

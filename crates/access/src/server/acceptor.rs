@@ -13,15 +13,13 @@ use tokio_util::either::Either;
 use x509_parser::parse_x509_certificate;
 
 use crate::tls::config::Tls;
-use crate::{Credential, Fingerprint, Identity, Lockout, WebCertificate};
+use crate::{Credential, ErrorCode, Fingerprint, Identity, Lockout, WebCertificate};
 
 /// First byte of a TLS handshake (RFC 8446, 5.1).
 const HANDSHAKE: u8 = 22;
 
-/// Response to a client that does not use TLS.
-const PLAINTEXT_REJECTION: &[u8] = b"HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\
-    Content-Type: text/plain; charset=utf-8\r\nContent-Length: 55\r\n\r\n\
-    this port is encrypted: use https://, or --tls-ca FILE\n";
+/// Message for a client that does not use TLS.
+pub const TLS_REQUIRED: &str = "this port is encrypted: use https://, or --tls-ca FILE\n";
 
 /// Accepts TLS connections, and presents this process's certificate to the client.
 #[derive(Debug, Clone)]
@@ -147,7 +145,7 @@ impl Acceptor {
                 return Ok((Either::Left(wrap(stream)), CertificateIdentity::default()));
             }
             // Best effort: send the response only if the socket accepts it without waiting.
-            let _ = stream.try_write(PLAINTEXT_REJECTION);
+            let _ = stream.try_write(plaintext_rejection().as_bytes());
             return Err(io::Error::other("the client does not use TLS"));
         }
         let material = self.tls.current();
@@ -197,4 +195,14 @@ fn common_name(certificate: &CertificateDer<'_>) -> Option<Principal> {
     let (_, certificate) = parse_x509_certificate(certificate).ok()?;
     let name = certificate.subject().iter_common_name().next()?.as_str().ok()?;
     Principal::non_empty(name)
+}
+
+fn plaintext_rejection() -> String {
+    format!(
+        "HTTP/1.1 400 Bad Request\r\nConnection: close\r\n{}: {}\r\n\
+         Content-Type: text/plain; charset=utf-8\r\nContent-Length: {}\r\n\r\n{TLS_REQUIRED}",
+        ErrorCode::HEADER,
+        ErrorCode::TlsRequired.as_str(),
+        TLS_REQUIRED.len()
+    )
 }

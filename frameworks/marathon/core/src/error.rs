@@ -119,3 +119,8 @@ pub struct Violation {
     pub app: PathId,
     pub rule: &'static str,
 }
+
+/// A text that is not the id of an instance or of its tasks.
+#[derive(Debug, thiserror::Error)]
+#[error("invalid instance id")]
+pub struct InvalidInstanceId;

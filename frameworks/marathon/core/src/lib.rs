@@ -50,7 +50,7 @@ use mezzo_toolkit::calls;
 pub use catalog::{Catalog, DomainError, Group, GroupSettings};
 pub use config::Config;
 pub use deployments::Deployment;
-pub use error::{Error, Misfit, RestoreError, Violation};
+pub use error::{Error, InvalidInstanceId, Misfit, RestoreError, Violation};
 pub use event::Event;
 pub use instance::{ContainerTask, Goal, Health, Instance, InstanceId, Task};
 pub use io::{Batch, Change, Command, Effect, Input};

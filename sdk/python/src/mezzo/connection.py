@@ -40,6 +40,9 @@ _MISSED_HEARTBEATS = 5
 #: Maximum number of consecutive redirects. More indicate a redirect loop.
 _MAX_REDIRECTS = 4
 
+#: First words of the messages for a closed subscription. Mesos has no code for this error.
+_NOT_SUBSCRIBED = ("Framework is not subscribed", "Executor is not subscribed")
+
 #: Maximum length of an error message. Longer messages are truncated.
 _MAX_ERROR_BYTES = 64 << 10
 
@@ -164,7 +167,7 @@ class Connection(Generic[E]):
                 raise Disconnected(
                     f"the connection to the {self._server} was lost before {name} was answered"
                 ) from error
-            if status == 403 and "is not subscribed" in text:
+            if status == 403 and text.startswith(_NOT_SUBSCRIBED):
                 # The server has closed the subscription, so discard the unread events.
                 self._disconnect()
                 raise Disconnected(f"the {self._server} has ended the subscription: {text}")

@@ -88,12 +88,7 @@ impl Master {
         &self,
         agent_id: v1::AgentId,
     ) -> Result<Option<HeaderValue>, OperatorError> {
-        let Backend::Grpc(leader) = &self.backend else {
-            return Err(OperatorError::NeedsGrpc {
-                call: TOKEN_CALL_NAME,
-                transport: self.transport,
-            });
-        };
+        let leader = self.grpc(TOKEN_CALL_NAME)?;
         let request = IssueAgentTokenRequest { agent_id: Some(agent_id) };
         let send = |mut client: OperatorClient<AuthChannel>| {
             let request = request.clone();

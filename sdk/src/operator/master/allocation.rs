@@ -3,7 +3,7 @@
 use mezzo_access::AuthChannel;
 use tonic::Response;
 
-use super::{Backend, Master};
+use super::Master;
 use crate::error::OperatorError;
 use crate::v1::master::allocation_client::AllocationClient;
 use crate::v1::master::explain_request::Subject;
@@ -15,9 +15,7 @@ impl Master {
     /// # Errors
     /// Returns an [`OperatorError`] if the subject is unknown or the connection is lost.
     pub async fn explain(&self, subject: Subject) -> Result<ExplainResponse, OperatorError> {
-        let Backend::Grpc(leader) = &self.backend else {
-            return Err(OperatorError::NeedsGrpc { call: "Explain", transport: self.transport });
-        };
+        let leader = self.grpc("Explain")?;
         let request = ExplainRequest { subject: Some(subject) };
         let send = |channel: AuthChannel| {
             let request = request.clone();

@@ -21,9 +21,7 @@ impl Master {
         page_size: u32,
         page_token: &str,
     ) -> Result<ListPageResponse, OperatorError> {
-        let Backend::Grpc(leader) = &self.backend else {
-            return Err(OperatorError::NeedsGrpc { call: "ListPage", transport: self.transport });
-        };
+        let leader = self.grpc("ListPage")?;
         let call = Some(Call { r#type: Some(query as i32), ..Default::default() });
         let request = ListPageRequest { call, page_size, page_token: page_token.to_owned() };
         let send = |mut client: OperatorClient<AuthChannel>| {

@@ -4,7 +4,7 @@
 use mezzo_access::AuthChannel;
 use tonic::{Response, Status, Streaming};
 
-use super::{Backend, Master};
+use super::Master;
 use crate::error::{OperatorError, ServerKind};
 use crate::v1::master::masters_client::MastersClient;
 use crate::v1::master::{
@@ -58,9 +58,7 @@ impl Master {
         name: &'static str,
         call: impl Fn(MastersClient<AuthChannel>) -> A,
     ) -> Result<T, OperatorError> {
-        let Backend::Grpc(leader) = &self.backend else {
-            return Err(OperatorError::NeedsGrpc { call: name, transport: self.transport });
-        };
+        let leader = self.grpc(name)?;
         let answer = leader.call_leader(|channel| call(MastersClient::new(channel))).await;
         answer.map(Response::into_inner).map_err(|status| self.status_error(name, status))
     }

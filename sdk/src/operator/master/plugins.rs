@@ -1,6 +1,6 @@
 //! The state of the master's plugins. A Mezzo extension that requires gRPC.
 
-use super::{Backend, Master};
+use super::Master;
 use crate::error::OperatorError;
 use crate::v1::plugins_client::PluginsClient;
 use crate::v1::{ListPluginsRequest, PluginStatus};
@@ -11,12 +11,7 @@ impl Master {
     /// # Errors
     /// Returns an [`OperatorError`] if the caller lacks the permission `view_flags`, or the connection is lost.
     pub async fn plugins(&self) -> Result<Vec<PluginStatus>, OperatorError> {
-        let Backend::Grpc(leader) = &self.backend else {
-            return Err(OperatorError::NeedsGrpc {
-                call: "ListPlugins",
-                transport: self.transport,
-            });
-        };
+        let leader = self.grpc("ListPlugins")?;
         let send =
             |channel| async { PluginsClient::new(channel).list(ListPluginsRequest {}).await };
         let answer = leader.call_leader(send).await;

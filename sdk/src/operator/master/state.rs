@@ -9,7 +9,6 @@ use tonic::{Code, Response, Status};
 use super::leader::OnFailover;
 use super::{Backend, Master};
 use crate::endpoint::MAX_MESSAGE_BYTES;
-use crate::error::OperatorError;
 use crate::state::{Namespace, StateError};
 use crate::v1::state::state_client::StateClient;
 use crate::v1::state::{self, Call};
@@ -34,11 +33,7 @@ impl Master {
         call: &Call,
         timeout: Duration,
     ) -> Result<state::Response, StateError> {
-        let Backend::Grpc(leader) = &self.backend else {
-            return Err(
-                OperatorError::NeedsGrpc { call: CALL_NAME, transport: self.transport }.into()
-            );
-        };
+        let leader = self.grpc(CALL_NAME)?;
         let send = |channel: AuthChannel| async move {
             let mut client = StateClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
             match tokio::time::timeout(timeout, client.invoke(call.clone())).await {

@@ -7,6 +7,8 @@ use mezzo_marathon_model::PathId;
 use mezzo_types::{TaskId, Uuid16};
 use serde::{Deserialize, Serialize};
 
+use crate::InvalidInstanceId;
+
 /// The byte of a UUID whose upper half is its version, and the version for custom layouts (RFC 9562).
 const VERSION_BYTE: usize = 6;
 const CUSTOM_VERSION: u8 = 8;
@@ -33,9 +35,12 @@ impl InstanceId {
 
     /// Returns the index with which the instance was created. The ids of older versions have no index.
     pub(crate) fn first_index(&self) -> Option<u32> {
+        if self.uuid.0[VERSION_BYTE] >> 4 != CUSTOM_VERSION {
+            return None;
+        }
         let mut index = [0; 4];
         index[1..].copy_from_slice(&self.uuid.0[INDEX_BYTES]);
-        (self.uuid.0[VERSION_BYTE] >> 4 == CUSTOM_VERSION).then(|| u32::from_be_bytes(index))
+        Some(u32::from_be_bytes(index))
     }
 
     /// Parses the id of an instance or of one of its tasks.
@@ -69,9 +74,9 @@ impl From<InstanceId> for String {
 }
 
 impl TryFrom<String> for InstanceId {
-    type Error = &'static str;
+    type Error = InvalidInstanceId;
 
     fn try_from(text: String) -> Result<InstanceId, Self::Error> {
-        InstanceId::parse(&text).ok_or("invalid instance id")
+        InstanceId::parse(&text).ok_or(InvalidInstanceId)
     }
 }

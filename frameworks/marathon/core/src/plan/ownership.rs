@@ -5,6 +5,18 @@ use mezzo_types::dns_label;
 
 use super::Draft;
 
+/// The reason why a task cannot have its DNS name.
+#[derive(Debug, thiserror::Error)]
+enum DnsNameError {
+    #[error(
+        "the DNS name of '{name}' would lose the group '{group}': it has {} characters, and the limit is 63; use shorter names",
+        .name.len()
+    )]
+    TooLong { name: String, group: PathId },
+    #[error("the DNS name '{label}' belongs to the group '{owner}'; choose another name")]
+    Foreign { label: String, owner: PathId },
+}
+
 pub(super) fn check(draft: &Draft) -> Result<(), Invalid> {
     for app in draft.apps.values().flatten() {
         check_routes(draft, app)?;
@@ -37,26 +49,23 @@ fn check_dns_names(draft: &Draft, app: &App) -> Result<(), Invalid> {
     let stored = draft.catalog.app(&app.id);
     let name = app.id.discovery_name();
     if stored.is_none() {
-        check_dns_name(draft, &name, &group).map_err(|message| Invalid::at("/id", message))?;
+        check_dns_name(draft, &name, &group).map_err(|error| Invalid::at("/id", error))?;
     }
     let stored_containers = stored.map_or(&[][..], |stored| &stored.containers);
     for (index, container) in app.containers.iter().enumerate() {
         if stored_containers.iter().all(|stored| stored.name != container.name) {
             check_dns_name(draft, &format!("{}.{name}", container.name), &group)
-                .map_err(|message| Invalid::at(format!("/containers({index})/name"), message))?;
+                .map_err(|error| Invalid::at(format!("/containers({index})/name"), error))?;
         }
     }
     Ok(())
 }
 
-/// Checks the name of a task in the top-level `group`. The error is the message for the field that gives the name.
-fn check_dns_name(draft: &Draft, name: &str, group: &PathId) -> Result<(), String> {
+/// Checks the name of a task in the top-level `group`.
+fn check_dns_name(draft: &Draft, name: &str, group: &PathId) -> Result<(), DnsNameError> {
     let label = dns_label(name);
     if label.len() < name.len() {
-        return Err(format!(
-            "the DNS name of '{name}' would lose the group '{group}': it has {} characters, and the limit is 63; use shorter names",
-            name.len()
-        ));
+        return Err(DnsNameError::TooLong { name: name.to_owned(), group: group.clone() });
     }
     // `/shop/pay-eu` would get the name of `/eu-shop/pay`.
     for (hyphen, _) in label.match_indices('-') {
@@ -64,9 +73,7 @@ fn check_dns_name(draft: &Draft, name: &str, group: &PathId) -> Result<(), Strin
             && other.as_str().len() > group.as_str().len()
             && draft.catalog.group(&other).is_some()
         {
-            return Err(format!(
-                "the DNS name '{label}' belongs to the group '{other}'; choose another name"
-            ));
+            return Err(DnsNameError::Foreign { label, owner: other });
         }
     }
     Ok(())

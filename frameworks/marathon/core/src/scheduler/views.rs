@@ -120,7 +120,8 @@ impl Scheduler {
         id: &PathId,
         may_view: impl Fn(&PathId) -> bool,
     ) -> Option<api::AppStatus> {
-        let (app, workload) = (self.catalog.app(id)?, self.workloads.get(id));
+        let app = self.catalog.app(id)?;
+        let workload = self.workloads.get(id);
         let last_failure = self.last_failure(id).cloned();
         Some(api::AppStatus {
             app: App::clone(app),
@@ -160,9 +161,14 @@ impl Scheduler {
             None => obstacle?,
         };
         let rejections = self.queue.rejections(id).into_iter().flat_map(Rejections::iter);
+        let cause = |mismatch: &Mismatch| api::Cause {
+            phrase: mismatch.cause(),
+            remedy: mismatch.remedy().map(str::to_owned),
+        };
         let agents = rejections.map(|(_, rejection)| api::AgentReason {
             host: rejection.hostname.clone(),
             reason: Vec::from_iter(rejection.mismatches.iter().map(Mismatch::to_string)).join("; "),
+            causes: rejection.mismatches.iter().map(cause).collect(),
         });
         Some(api::Explanation { summary, agents: agents.collect() })
     }
@@ -184,11 +190,13 @@ impl Scheduler {
         if let Err(error) = app.check_expansion() {
             return Some(Error::TooLarge(app.id.clone(), error).to_string());
         }
-        let (workload, rejections) = (self.workloads.get(&app.id), self.queue.rejections(&app.id));
+        let workload = self.workloads.get(&app.id);
+        let rejections = self.queue.rejections(&app.id);
         if let Some(deployment) = self.deployments.of(&app.id)
             && workload.is_none_or(|workload| workload.app().version != app.version)
         {
-            let (step, steps) = (deployment.step() + 1, deployment.plan().steps.len());
+            let step = deployment.step() + 1;
+            let steps = deployment.plan().steps.len();
             let other = deployment.pending().first()?;
             let other = if may_view(other) { other.as_str() } else { "another app" };
             return Some(format!("the deployment waits for {other} in step {step} of {steps}"));

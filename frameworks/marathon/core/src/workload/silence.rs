@@ -2,7 +2,8 @@
 
 use mezzo_marathon_model::Timestamp;
 use mezzo_marathon_model::api::SilentAgent;
-use mezzo_types::Now;
+use mezzo_toolkit::mark_gone_advice;
+use mezzo_types::{Now, format_silence};
 
 use super::Workload;
 use crate::Instance;
@@ -25,7 +26,7 @@ impl Workload {
             || self.unknown().chain(self.instances().filter(|instance| instance.is_unreachable()));
         let agents = Vec::from_iter(agents_of(silent()).iter().map(|agent| {
             let seconds = Timestamp::from(now).since(agent.since).as_secs();
-            format!("{} has not answered for {seconds} s", agent.host)
+            format_silence(&agent.host, seconds)
         }));
         let count = silent().count();
         (count > 0).then(|| format!("{count} unknown: {}", agents.join(", ")))
@@ -36,8 +37,8 @@ impl Workload {
         let instance = self.instances().find(|instance| instance.awaits_kill())?;
         let host = &instance.agent.hostname;
         Some(format!(
-            "an instance on {host} cannot stop until that machine answers; if it is lost, run \
-             `mezzo mark-agent-gone {host}`, which gives up its tasks, and the volumes of services on it"
+            "an instance on {host} cannot stop until that machine answers; if it is lost, {}",
+            mark_gone_advice(host)
         ))
     }
 }

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use mezzo_types::Now;
+use mezzo_types::{Now, format_silence};
 
 use super::Service;
 use super::steps::Obstacle;
@@ -50,7 +50,8 @@ impl Service {
             if let Some(drain) = self.committed_drain(&name)
                 && (is_due || drain.state == StepState::Failed)
             {
-                (drain.state, drain.attempt) = (StepState::Running, None);
+                drain.state = StepState::Running;
+                drain.attempt = None;
                 drain.actions = [Action::Stop(Goal::Maintenance)].into();
                 drain.message.clear();
             }
@@ -117,5 +118,5 @@ pub(super) fn describe_silence(node: &Node, now: Now) -> Option<String> {
     };
     let seconds = now.unix_ns.saturating_sub(suspicion.silent_since_unix_ns).max(0) / 1_000_000_000;
     let host = &node.volume.as_ref()?.agent.hostname;
-    Some(format!("{} {problem}: {host} has not answered for {seconds} s", node.name))
+    Some(format!("{} {problem}: {}", node.name, format_silence(host, seconds.unsigned_abs())))
 }

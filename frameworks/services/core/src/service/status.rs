@@ -1,5 +1,6 @@
 //! Describes a service, and explains why it waits.
 
+use mezzo_toolkit::mark_gone_advice;
 use mezzo_types::Now;
 
 use super::conditions::describe_silence;
@@ -81,7 +82,9 @@ impl Service {
         if self.is_held() {
             return self.hold_reasons();
         }
-        if let Some(name) = self.awaited_service(&cx.services).filter(|_| !self.is_deleted()) {
+        if !self.is_deleted()
+            && let Some(name) = self.awaited_service(&cx.services)
+        {
             return vec![format!(
                 "waiting for the service {name}; `mezzo service explain {name}` shows its progress"
             )];
@@ -114,12 +117,13 @@ impl Service {
             && !self.is_deleted()
             && !self.definition.text("placement", None).is_empty()
             && unplaced.map(|node| node.rejections.iter().count()).max() == Some(1);
-        applies.then(|| {
-            format!(
-                "to try the package on one machine, run `mezzo service delete {} --data`, which deletes its data, and create the service with --profile dev",
-                self.name()
-            )
-        })
+        if !applies {
+            return None;
+        }
+        Some(format!(
+            "to try the package on one machine, run `mezzo service delete {} --data`, which deletes its data, and create the service with --profile dev",
+            self.name()
+        ))
     }
 
     fn plan_reasons(&self, plan: &Plan) -> Vec<String> {
@@ -143,7 +147,9 @@ impl Service {
                 "{name} is paused; `mezzo service plan resume {}` continues",
                 self.name()
             ));
-        } else if let Some(other) = blocker(&self.plans, plan).filter(|_| reasons.is_empty()) {
+        } else if reasons.is_empty()
+            && let Some(other) = blocker(&self.plans, plan)
+        {
             reasons.push(format!("{name} waits for the plan {}", other.header.name));
         }
         reasons
@@ -159,7 +165,8 @@ impl Service {
         let reason = match (node.state(), details.iter().find(|text| !text.is_empty())) {
             (NodeState::Lost, _) => "its agent is gone, so the node needs a replacement",
             (NodeState::Unreachable, _) => {
-                "its agent is unreachable; if the agent is lost, use `mezzo mark-agent-gone`, which gives up its tasks and volumes"
+                let advice = mark_gone_advice("AGENT");
+                &format!("its agent is unreachable; if the agent is lost, {advice}")
             }
             (NodeState::Maintenance, _) => "waiting for its agent to return",
             (NodeState::Stopped, _) => return None,

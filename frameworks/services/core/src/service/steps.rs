@@ -1,5 +1,7 @@
 //! Carries out the actions of a step.
 
+use mezzo_toolkit::mark_gone_advice;
+
 use super::Service;
 use super::conditions::obstacle_of_agent;
 use crate::action::{Action, Invocation};
@@ -30,7 +32,8 @@ pub(super) enum Obstacle {
     #[error("the master has not yet reported the state of {0}")]
     Unconfirmed(String),
     #[error(
-        "{0} may still be running on its unreachable agent; if the agent is lost, use `mezzo mark-agent-gone`, which gives up its tasks and volumes"
+        "{0} may still be running on its unreachable agent; if the agent is lost, {advice}",
+        advice = mark_gone_advice("AGENT")
     )]
     Unreachable(String),
     #[error("the agent of {0} does not answer")]
@@ -72,7 +75,9 @@ impl Service {
                 Ok(Progress::Done) if step.is_committed => step.message.clear(),
                 Ok(Progress::Done) => {}
                 Ok(Progress::Becomes(actions)) => {
-                    actions.into_iter().rev().for_each(|action| step.actions.push_front(action))
+                    for action in actions.into_iter().rev() {
+                        step.actions.push_front(action);
+                    }
                 }
                 Ok(Progress::Underway) => return step.actions.push_front(action),
                 Ok(Progress::Blocked(obstacle)) => {
@@ -133,12 +138,16 @@ impl Service {
             Action::ApplyRelease => node.apply(self.releases.newest),
             Action::RetireVolume => node.retire_volume(),
             Action::MarkInitialized => {
-                node.volume.iter_mut().for_each(|volume| volume.stage = Stage::Initialized)
+                if let Some(volume) = &mut node.volume {
+                    volume.stage = Stage::Initialized;
+                }
             }
             Action::Start => {
                 node.goal = Goal::Running;
                 node.forget_failures();
-                node.claim.iter_mut().for_each(|claim| claim.expects_exit = false);
+                if let Some(claim) = &mut node.claim {
+                    claim.expects_exit = false;
+                }
             }
             Action::DeleteRetiredVolumes => self.doomed.append(&mut node.retired),
             Action::DeleteNode => self.delete_node(&step.node),
@@ -253,7 +262,9 @@ fn await_reservation(step: &mut Step, shortage: Shortage, is_missing: bool) -> P
 }
 
 fn commit(node: &mut Node, plan: &Header, step: &mut Step, are_all_reachable: bool) -> Progress {
-    if let Some(claim) = node.claim.filter(|_| step.operation != Some(Operation::Replace)) {
+    if let Some(claim) = node.claim
+        && step.operation != Some(Operation::Replace)
+    {
         return Progress::Blocked(Obstacle::Busy(node.name.clone(), claim.operation));
     }
     node.claim = step.operation.map(|operation| Claim {
@@ -262,7 +273,8 @@ fn commit(node: &mut Node, plan: &Header, step: &mut Step, are_all_reachable: bo
         expects_exit: operation.stops(),
         needs_all_reachable: are_all_reachable,
     });
-    (step.is_committed, step.retry_at_ns) = (true, 0);
+    step.is_committed = true;
+    step.retry_at_ns = 0;
     Progress::Done
 }
 
