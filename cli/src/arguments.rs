@@ -1,10 +1,18 @@
 //! Definition of the command line.
+//!
+//! | module | purpose |
+//! |---|---|
+//! | `help` | the groups of commands in `mezzo --help` |
+//! | `values` | value parsers that several commands share |
+
+mod help;
+pub(crate) mod values;
 
 use std::ffi::OsString;
 use std::sync::Arc;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
-use clap::{Arg, Args, Parser, Subcommand};
+use clap::{Arg, Args, CommandFactory, Parser, Subcommand};
 use mezzo_sdk::{Identity, IdentityFlags, Master};
 
 use crate::app::{AppArguments, DomainArguments, JobArguments};
@@ -43,7 +51,7 @@ pub(crate) const DEFAULT_MASTER: &str = "127.0.0.1:5050";
     bin_name = "mezzo",
     version,
     propagate_version = true,
-    max_term_width = 100
+    max_term_width = help::WIDTH_MAX
 )]
 pub(crate) struct Arguments {
     #[command(flatten)]
@@ -51,6 +59,13 @@ pub(crate) struct Arguments {
 
     #[command(subcommand)]
     pub(crate) command: Command,
+}
+
+/// Returns the definition of [`Arguments`] with the grouped help.
+pub(crate) fn command_line() -> clap::Command {
+    let mezzo = Arguments::command();
+    let template = help::template(&mezzo);
+    mezzo.help_template(template)
 }
 
 /// Options of every command that talks to a master.
@@ -336,8 +351,6 @@ fn shell_quoted(word: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
-
     use super::*;
 
     #[test]

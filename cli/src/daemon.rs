@@ -5,7 +5,7 @@
 //! | `master`, `agent`, `schedulers` | `mezzo master`, `mezzo agent`, `mezzo marathon`, `mezzo service-scheduler` |
 //! | `dev`, `dev_ports`, `rootless` | `mezzo dev`, all daemons in one process |
 //! | `signals`, `variables` | signal handling, and environment variables for flags |
-//! | `repair` | the report of a repaired store |
+//! | `repair` | `mezzo master repair`, `mezzo agent repair` |
 //! | `registry` | `mezzo log`: inspection, backup and restore of the replicated log |
 //! | `certs`, `secret` | `mezzo certs`, `mezzo hash-secret` |
 //! | `doctor` | `mezzo doctor`, the checks of this machine |
@@ -48,7 +48,7 @@ const UMASK: Mode = Mode::S_IWGRP.union(Mode::S_IWOTH);
 /// Prepares this process for `command`. Call it before any thread starts, because existing threads would keep their
 /// privileges.
 pub(crate) fn prepare_process(command: &Command) -> Result<(), Failure> {
-    mezzo_fault_points::arm().map_err(Failure::new)?;
+    mezzo_fault_points::arm().map_err(|error| Failure::of(&error))?;
     set_umask(command);
     lower_oom_score(command);
     give_up_privileges(command)?;

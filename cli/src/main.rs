@@ -50,7 +50,7 @@ fn main() -> ExitCode {
 fn run() -> ExitCode {
     let argv = Vec::from_iter(std::env::args_os());
     // clap's `exit` prints the help or the version and exits with 0, or prints a usage error and exits with 2.
-    let matches = Arguments::command()
+    let matches = arguments::command_line()
         .try_get_matches_from(&argv)
         .unwrap_or_else(|error| arguments::add_tip(error, &argv).exit());
     let mut arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());

@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use mezzo_access::IdentityFlags;
 use mezzo_http_server::{PEER_TIMEOUT_MIN, PageFlags, PageRules};
-use mezzo_master_core::{CallRates, Config, FIRST_FORMAT, NEWEST_FORMAT, RateLimit};
+use mezzo_master_core::{CallRates, Config, FIRST_FORMAT, NEWEST_FORMAT, RateLimit, Refusal};
 use mezzo_proto::v1;
 use mezzo_replicated_log::Campaigns;
-use mezzo_types::{format_domain, format_duration};
+use mezzo_types::{format_domain, format_duration, parse_duration};
 
 use crate::flags::access::AccessFlags;
 use crate::flags::allocation::AllocationFlags;
@@ -82,7 +82,7 @@ pub struct Flags {
 
     /// Time after which ZooKeeper removes the node of an unresponsive master.
     #[arg(long, alias = "zk_session_timeout", default_value = "10secs", value_parser = positive_duration)]
-    #[arg(help_heading = "High availability")]
+    #[arg(value_name = "TIME", help_heading = "High availability")]
     pub zk_session_timeout: Duration,
 
     /// Highest registry format to write. Set it to keep a downgrade possible; the limit holds until it is
@@ -140,12 +140,12 @@ pub struct Flags {
 
     /// Time after which an unanswered offer is rescinded, such as 30secs [default: never]
     #[arg(long, alias = "offer_timeout", value_parser = positive_duration)]
-    #[arg(help_heading = "Allocation")]
+    #[arg(value_name = "TIME", help_heading = "Allocation")]
     pub offer_timeout: Option<Duration>,
 
     /// Time between pings of an agent, such as 15secs.
     #[arg(long, alias = "agent_ping_timeout", default_value = "15secs", value_parser = positive_duration)]
-    #[arg(help_heading = "Agents")]
+    #[arg(value_name = "TIME", help_heading = "Agents")]
     pub agent_ping_timeout: Duration,
 
     /// Number of unanswered pings after which an agent is marked unreachable.
@@ -155,12 +155,12 @@ pub struct Flags {
 
     /// Time after which a connection is closed if the peer does not respond or read; at least 1secs.
     #[arg(long, alias = "peer_timeout", default_value = "2mins", value_parser = peer_timeout)]
-    #[arg(help_heading = "Limits")]
+    #[arg(value_name = "TIME", help_heading = "Limits")]
     pub peer_timeout: Duration,
 
     /// Time after which a disconnected agent is marked unreachable.
-    #[arg(long, alias = "agent_reregister_timeout", default_value = "10mins", value_parser = duration)]
-    #[arg(help_heading = "Agents")]
+    #[arg(long, alias = "agent_reregister_timeout", default_value = "10mins", value_parser = parse_duration)]
+    #[arg(value_name = "TIME", help_heading = "Agents")]
     pub agent_reregister_timeout: Duration,
 
     /// Maximum rate at which agents are marked unreachable, such as 1/10mins. Agents that recover while they
@@ -182,12 +182,12 @@ pub struct Flags {
 
     /// Interval for pruning the lists of unreachable and gone agents.
     #[arg(long, alias = "registry_gc_interval", default_value = "15mins", value_parser = positive_duration)]
-    #[arg(help_heading = "Agents")]
+    #[arg(value_name = "TIME", help_heading = "Agents")]
     pub registry_gc_interval: Duration,
 
     /// Time after which unreachable and gone agents are removed from the registry.
-    #[arg(long, alias = "registry_max_agent_age", default_value = "2weeks", value_parser = duration)]
-    #[arg(help_heading = "Agents")]
+    #[arg(long, alias = "registry_max_agent_age", default_value = "2weeks", value_parser = parse_duration)]
+    #[arg(value_name = "TIME", help_heading = "Agents")]
     pub registry_max_agent_age: Duration,
 
     /// Maximum number of unreachable agents, and of gone agents, in the registry. The oldest are removed first.
@@ -305,29 +305,26 @@ impl Flags {
 /// Parses a master's `host:port`.
 ///
 /// # Errors
-/// Returns a message if the text has another form.
-pub fn master_address(text: &str) -> Result<String, String> {
+/// The text has another form.
+pub fn master_address(text: &str) -> Result<String, Refusal> {
     let text = text.trim();
-    let malformed = || format!("`{text}` is not HOST:PORT, such as m1.example.org:5050");
+    let malformed =
+        || Refusal::invalid(format!("`{text}` is not HOST:PORT, such as m1.example.org:5050"));
     let authority: http::uri::Authority = text.parse().map_err(|_| malformed())?;
     let has_port = authority.port_u16().is_some_and(|port| port > 0);
     let is_plain = !authority.host().is_empty() && !text.contains('@');
     if has_port && is_plain { Ok(text.to_owned()) } else { Err(malformed()) }
 }
 
-pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    mezzo_types::parse_duration(text).map_err(|error| error.to_string())
-}
-
 fn positive_duration(text: &str) -> Result<Duration, String> {
-    match duration(text)? {
+    match parse_duration(text).map_err(|error| error.to_string())? {
         Duration::ZERO => Err("must be greater than zero, such as 15secs".to_owned()),
         time => Ok(time),
     }
 }
 
 fn peer_timeout(text: &str) -> Result<Duration, String> {
-    match duration(text)? {
+    match parse_duration(text).map_err(|error| error.to_string())? {
         time if time < PEER_TIMEOUT_MIN => {
             Err(format!("the timeout must be at least {} s", PEER_TIMEOUT_MIN.as_secs()))
         }

@@ -80,6 +80,7 @@ const ONE_IMPORTER: &[(&str, &str)] = &[
     ("aya", "mezzo-agent-accounting"),
     ("libbpf-rs", "mezzo-agent-accounting"),
     ("tracing-subscriber", "mezzo-telemetry"),
+    ("ts-rs", "mezzo-tests-typescript"),
 ];
 
 /// Exceptions from [`ONE_IMPORTER`]. The benches read the run times of the eBPF programs.

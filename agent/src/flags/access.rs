@@ -2,7 +2,6 @@
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use mezzo_access::{
@@ -10,6 +9,7 @@ use mezzo_access::{
     IdentityFlags, OwnAgentKey, Plaintext, Realm, SecretFileError, Verifiers, acls_flag,
 };
 use mezzo_agent_containerizer::NamespaceKey;
+use mezzo_atomic_file::Draft;
 
 use crate::api::{endpoint, is_under};
 
@@ -201,13 +201,9 @@ pub(crate) fn namespace_key(runtime_dir: &Path) -> Result<NamespaceKey, AccessEr
 fn generate_key(path: &Path) -> io::Result<Vec<u8>> {
     let mut key = vec![0; KEY_BYTES];
     File::open("/dev/urandom")?.read_exact(&mut key)?;
-    let temporary = path.with_extension("new");
-    let mut file =
-        File::options().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
-    file.write_all(&key)?;
-    file.sync_all()?;
-    fs::rename(&temporary, path)?;
-    path.parent().map_or(Ok(()), |directory| File::open(directory)?.sync_all())?;
+    let mut draft = Draft::at(&path.with_extension("new"), 0o600)?;
+    draft.write_all(&key)?;
+    draft.commit(path)?;
     Ok(key)
 }
 

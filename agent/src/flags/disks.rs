@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use mezzo_agent_containerizer::disks::{DiskOptions, Reserve};
-use mezzo_types::format_duration;
+use mezzo_types::{SizeError, format_duration, parse_size};
 
-use super::{parse_bytes, parse_interval};
+use super::DISK_WATCH_MIN;
+use super::parsers::duration_at_least;
 
 /// The part of [`Flags`](super::Flags) that limits the disk space of tasks.
 #[derive(Clone, Debug, clap::Args)]
@@ -19,8 +20,8 @@ pub struct DiskFlags {
     pub enforce_container_disk_quota: bool,
 
     /// Interval between measurements of a task's disk usage. Idle tasks are not measured.
-    #[arg(long, alias = "container_disk_watch_interval", env = "MEZZO_CONTAINER_DISK_WATCH_INTERVAL", default_value = "5secs", value_parser = parse_interval)]
-    #[arg(help_heading = "Isolation")]
+    #[arg(long, alias = "container_disk_watch_interval", env = "MEZZO_CONTAINER_DISK_WATCH_INTERVAL", default_value = "5secs", value_parser = duration_at_least(DISK_WATCH_MIN))]
+    #[arg(value_name = "TIME", help_heading = "Isolation")]
     pub container_disk_watch_interval: Duration,
 
     /// Space to keep free on the work directory's disk, such as 10GB; 0 for no reserve. `auto` is 1GB, but at most a
@@ -58,10 +59,10 @@ impl DiskFlags {
     }
 }
 
-fn parse_reserve(text: &str) -> Result<Reserve, String> {
+fn parse_reserve(text: &str) -> Result<Reserve, SizeError> {
     match text {
         "auto" => Ok(Reserve::Automatic),
         "0" => Ok(Reserve::Bytes(0)),
-        size => parse_bytes(size).map(Reserve::Bytes),
+        size => parse_size(size).map(Reserve::Bytes),
     }
 }

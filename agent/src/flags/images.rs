@@ -8,7 +8,8 @@ use mezzo_agent_containerizer::volumes::AllowedHostPaths;
 use mezzo_agent_images::{ImagesConfig, Reference};
 use mezzo_types::format_duration;
 
-use super::{parse_fraction, parse_interval};
+use super::DISK_WATCH_MIN;
+use super::parsers::{duration_at_least, parse_fraction};
 
 /// The part of [`Flags`](super::Flags) that concerns images and volumes.
 #[derive(Clone, Debug, clap::Args)]
@@ -63,8 +64,8 @@ pub struct ImageFlags {
     pub image_disk_headroom: f64,
 
     /// Time after their last use at which images and cached files are removed, even if the disk has room.
-    #[arg(long, env = "MEZZO_IMAGE_MAX_AGE", default_value = "30days", value_parser = parse_interval)]
-    #[arg(help_heading = "Images and volumes")]
+    #[arg(long, env = "MEZZO_IMAGE_MAX_AGE", default_value = "30days", value_parser = duration_at_least(DISK_WATCH_MIN))]
+    #[arg(value_name = "TIME", help_heading = "Images and volumes")]
     pub image_max_age: Duration,
 
     /// Comma-separated images that are never removed automatically.

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use mezzo_agent_core::{Lend, LendingConfig};
-use mezzo_types::{format_duration, parse_duration};
+use mezzo_types::format_duration;
+
+use super::parsers::duration_at_most;
 
 /// Longest `--eviction-grace`. A launch waits for evictions, and an executor has only a minute to register.
 const EVICTION_GRACE_MAX: Duration = Duration::from_secs(30);
@@ -28,8 +30,8 @@ pub struct LendingFlags {
     pub lend: LendMode,
 
     /// Maximum time between SIGTERM and SIGKILL for an evicted or preempted task; at most 30secs.
-    #[arg(long, env = "MEZZO_EVICTION_GRACE", default_value = "3secs", value_parser = parse_grace)]
-    #[arg(help_heading = "Lending")]
+    #[arg(long, env = "MEZZO_EVICTION_GRACE", default_value = "3secs", value_parser = duration_at_most(EVICTION_GRACE_MAX))]
+    #[arg(value_name = "TIME", help_heading = "Lending")]
     pub eviction_grace: Duration,
 
     /// Seconds that a regular task may wait for a CPU per second of CPU time. Above that, the agent evicts revocable
@@ -58,13 +60,6 @@ impl LendingFlags {
             ("eviction_grace", Some(format_duration(self.eviction_grace))),
             ("qos_max_delay", Some(self.qos_max_delay.to_string())),
         ]
-    }
-}
-
-fn parse_grace(text: &str) -> Result<Duration, String> {
-    match parse_duration(text).map_err(|error| error.to_string())? {
-        grace if grace <= EVICTION_GRACE_MAX => Ok(grace),
-        _ => Err(format!("must be at most {}", format_duration(EVICTION_GRACE_MAX))),
     }
 }
 

@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 
 use super::client::Client;
 use super::{holds, progress, show, volumes};
+use crate::arguments::values::positive_duration;
 use crate::output::failure::{Failure, note};
-use crate::output::quantity::parse_duration;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct WaitFlags {
@@ -20,7 +20,7 @@ pub(super) struct WaitFlags {
     wait: bool,
 
     /// Stop waiting after this time, and exit with 1. The change continues.
-    #[arg(long, value_name = "TIME", requires = "wait", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", requires = "wait", value_parser = positive_duration)]
     wait_timeout: Option<Duration>,
 }
 

@@ -11,7 +11,7 @@ use mezzo_sdk::v1::agent_condition::suspicion;
 use mezzo_sdk::v1::master::response::GetAgents;
 use mezzo_sdk::v1::{AgentCondition, AgentInfo, Task};
 use mezzo_sdk::{Master, is_terminal};
-use mezzo_types::AgentProblems;
+use mezzo_types::{AgentProblems, format_silence};
 
 use crate::output::failure::warn;
 use crate::task::list::{now_seconds, seconds};
@@ -150,8 +150,8 @@ impl<'a> From<&'a SilentAgent> for Silence<'a> {
 impl fmt::Display for Silence<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // This machine's clock may be behind the master's clock.
-        let duration_s = (now_seconds() - self.since).max(0.0).floor();
-        write!(f, "{} has not answered for {duration_s} s", self.host)
+        let duration_s = (now_seconds() - self.since).max(0.0) as u64;
+        f.write_str(&format_silence(self.host, duration_s))
     }
 }
 

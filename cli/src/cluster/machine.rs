@@ -34,10 +34,10 @@ pub(crate) use self::daemon::Daemon;
 use self::foreground::Supervisor;
 use self::node::{Node, NodeFlags};
 use super::tokens::{Expiry, TokenArgument, wrong_command};
+use crate::arguments::values::positive_duration;
 use crate::daemon::Signals;
 use crate::output::failure::Failure;
 use crate::output::print_text;
-use crate::output::quantity::parse_duration;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct InitArguments {
@@ -49,7 +49,7 @@ pub(crate) struct InitArguments {
     expiry: Expiry,
 
     /// Lifetime of the cluster's certificates, which renew themselves [default: 30d]
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", value_parser = positive_duration)]
     certificate_lifetime: Option<Duration>,
 }
 

@@ -7,8 +7,9 @@ use serde::Serialize;
 
 use super::{client, now};
 use crate::arguments::Global;
+use crate::arguments::values::positive_duration;
 use crate::output::failure::{Failure, note};
-use crate::output::quantity::{age, parse_duration};
+use crate::output::quantity::age;
 use crate::output::{self, Format, Row, print_text};
 
 #[derive(Debug, clap::Subcommand)]
@@ -42,7 +43,7 @@ pub(crate) enum MachineKind {
 #[derive(Debug, clap::Args)]
 pub(crate) struct Expiry {
     /// Time after which a new token expires.
-    #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "24h", value_parser = positive_duration)]
     pub(super) ttl: Duration,
 }
 

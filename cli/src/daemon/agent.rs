@@ -9,10 +9,10 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::repair;
 use super::signals::Signals;
+use crate::arguments::values::positive_duration;
 use crate::arguments::{Global, hidden_global_flags};
 use crate::output::failure::{Failure, note};
 use crate::output::print_text;
-use crate::output::quantity::parse_duration;
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -92,7 +92,7 @@ struct ShutdownArguments {
         env = "MEZZO_SHUTDOWN_TIMEOUT",
         value_name = "TIME",
         default_value = "3m",
-        value_parser = parse_duration
+        value_parser = positive_duration
     )]
     timeout: Duration,
 

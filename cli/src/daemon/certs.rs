@@ -1,12 +1,12 @@
 //! `mezzo certs`: creates a certificate authority (CA) for a cluster and issues certificates.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use mezzo_access::{DirectoryError, create_and_check, create_owner_writable};
+use mezzo_atomic_file::Draft;
 use mezzo_enrollment::{CA_LIFETIME, Ca, Certified};
 use mezzo_sdk::IdentityFlags;
 use rcgen::KeyPair;
@@ -152,14 +152,11 @@ fn create_authority(dir: &Path) -> Result<Ca, Failure> {
 /// Writes a file atomically. Key files are readable only by their owner.
 fn write_file(path: &Path, text: &str) -> Result<(), Failure> {
     let is_key = path.to_string_lossy().ends_with("-key.pem");
-    let temporary = path.with_extension("new");
+    let mode = if is_key { 0o600 } else { 0o644 };
     let write_atomically = || {
-        let _ = fs::remove_file(&temporary);
-        let mode = if is_key { 0o600 } else { 0o644 };
-        let mut file = File::options().write(true).create_new(true).mode(mode).open(&temporary)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&temporary, path)
+        let mut draft = Draft::at(&path.with_extension("new"), mode)?;
+        draft.write_all(text.as_bytes())?;
+        draft.commit(path)
     };
     write_atomically().map_err(|error| write_failure(path, &error))
 }

@@ -493,7 +493,7 @@ mod tests {
         assert_eq!((agent.master.as_str(), agent.port), ("127.0.0.1:4711", 5051));
         assert_eq!(agent.work_dir, directory.join("agent"));
         assert_eq!(agent.runtime_dir, directory.join("run"));
-        assert_eq!(agent.resources.as_deref(), Some("cpus:2;mem:512"));
+        assert_eq!(agent.machine.resources.as_deref(), Some("cpus:2;mem:512"));
     }
 
     #[test]

@@ -8,9 +8,9 @@ use mezzo_sdk::v1::{FrameworkId, Task, TaskId};
 use mezzo_sdk::{Master, OperatorError, is_terminal};
 
 use crate::arguments::Global;
+use crate::arguments::values::positive_duration;
 use crate::client::find;
 use crate::output::failure::{Failure, note, warn};
-use crate::output::quantity::parse_duration;
 use crate::task::instances;
 
 #[derive(Debug, clap::Args)]
@@ -23,7 +23,7 @@ pub(crate) struct KillArguments {
     framework: Option<String>,
 
     /// Time between the stop signal and SIGKILL [default: the task's or the agent's setting]
-    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", value_parser = positive_duration)]
     grace: Option<Duration>,
 }
 

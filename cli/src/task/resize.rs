@@ -5,9 +5,10 @@ use mezzo_sdk::{Master, OperatorError, TaskSize, is_terminal};
 use serde::Serialize;
 
 use crate::arguments::Global;
+use crate::arguments::values::positive_amount;
 use crate::client::find;
 use crate::output::failure::Failure;
-use crate::output::quantity::{parse_amount, scalar};
+use crate::output::quantity::scalar;
 use crate::output::{self, Row};
 use crate::task::instances;
 use crate::task::run::parse_memory;
@@ -22,7 +23,7 @@ pub(crate) struct ResizeArguments {
     task: String,
 
     /// New CPU request. It is also the limit, unless the task has a separate limit.
-    #[arg(long, value_name = "N", group = "size", value_parser = parse_amount)]
+    #[arg(long, value_name = "N", group = "size", value_parser = positive_amount)]
     cpus: Option<f64>,
 
     /// New memory request, in megabytes or with a unit, such as 1G. It is also the limit, unless the task has a separate
@@ -31,7 +32,7 @@ pub(crate) struct ResizeArguments {
     mem: Option<f64>,
 
     /// New CPU limit, or "unlimited".
-    #[arg(long, value_name = "N", group = "size", value_parser = |text: &str| parse_limit(text, parse_amount))]
+    #[arg(long, value_name = "N", group = "size", value_parser = |text: &str| parse_limit(text, positive_amount))]
     cpu_limit: Option<f64>,
 
     /// New memory limit, or "unlimited".

@@ -48,7 +48,7 @@ pub(crate) use crate::task::run::arguments::{
 };
 pub(crate) use crate::task::run::container::parse_option as parse_docker_option;
 pub(crate) use crate::task::run::ending::failure_message;
-pub(crate) use crate::task::run::health::{HealthArguments, parse_duration_or_zero};
+pub(crate) use crate::task::run::health::HealthArguments;
 pub(crate) use crate::task::run::network::parse_port as parse_published_port;
 
 /// Failover timeout: tasks keep running this long after `mezzo run` crashes or loses its connection.

@@ -1,17 +1,19 @@
-//! Durations as Mesos writes them: a number and a unit, without a space.
+//! Durations as text: a number and a unit, such as `30s` or Mesos' `30secs`.
 
 use std::time::Duration;
 
-/// Units, ascending, with their length in nanoseconds.
-const UNITS: [(&str, u128); 8] = [
-    ("ns", 1),
-    ("us", 1_000),
-    ("ms", 1_000_000),
-    ("secs", 1_000_000_000),
-    ("mins", 60 * 1_000_000_000),
-    ("hrs", 3_600 * 1_000_000_000),
-    ("days", 86_400 * 1_000_000_000),
-    ("weeks", 604_800 * 1_000_000_000),
+const SECOND_NS: u128 = 1_000_000_000;
+
+/// Units, ascending: the name in Mesos, further names, and the length in nanoseconds.
+const UNITS: [(&str, &[&str], u128); 8] = [
+    ("ns", &[], 1),
+    ("us", &[], 1_000),
+    ("ms", &[], 1_000_000),
+    ("secs", &["s", "sec"], SECOND_NS),
+    ("mins", &["m", "min"], 60 * SECOND_NS),
+    ("hrs", &["h", "hr"], 3_600 * SECOND_NS),
+    ("days", &["d", "day"], 86_400 * SECOND_NS),
+    ("weeks", &["w", "week"], 604_800 * SECOND_NS),
 ];
 
 /// Maximum number of decimals. Further digits are below a nanosecond in every unit and are ignored.
@@ -36,9 +38,13 @@ pub enum DurationError {
     TooLong(String),
 }
 
-/// Parses `5secs`, `1.5mins` or `1weeks` with integer arithmetic, to whole nanoseconds.
+/// Parses `30s`, `30secs` or `1.5h` with integer arithmetic, to whole nanoseconds.
+///
+/// # Errors
+/// The text is not a number with a unit, or the duration is negative or too long.
 pub fn parse_duration(text: &str) -> Result<Duration, DurationError> {
     let trimmed = text.trim();
+    let trimmed = trimmed.strip_prefix('+').unwrap_or(trimmed);
     let owned_text = || trimmed.to_owned();
     if trimmed.starts_with('-') {
         return Err(DurationError::Negative(owned_text()));
@@ -55,7 +61,8 @@ pub fn parse_duration(text: &str) -> Result<Duration, DurationError> {
     if unit.is_empty() {
         return Err(DurationError::NoUnit { text: owned_text() });
     }
-    let Some((_, unit_ns)) = UNITS.iter().find(|(name, _)| *name == unit) else {
+    let known = UNITS.iter().find(|(name, aliases, _)| *name == unit || aliases.contains(&unit));
+    let Some((_, _, unit_ns)) = known else {
         return Err(DurationError::UnknownUnit { text: owned_text(), unit: unit.to_owned() });
     };
     let fraction = &fraction[..fraction.len().min(DECIMALS_MAX)];
@@ -74,10 +81,23 @@ pub fn parse_duration(text: &str) -> Result<Duration, DurationError> {
         .ok_or_else(|| DurationError::TooLong(owned_text()))
 }
 
-/// Formats a duration in the largest unit that needs at most three decimals: `1.5mins`, `1001ms`.
+/// Like [`parse_duration`], but a bare number means seconds, and a duration beyond the maximum means the maximum.
+///
+/// # Errors
+/// The number or the unit is invalid, or the duration is negative.
+pub fn parse_seconds(text: &str) -> Result<Duration, DurationError> {
+    match parse_duration(text) {
+        Err(DurationError::NoUnit { text }) => parse_seconds(&format!("{text}s")),
+        Err(DurationError::TooLong(_)) => Ok(Duration::from_nanos(u64::MAX)),
+        result => result,
+    }
+}
+
+/// Formats a duration in the largest unit that needs at most three decimals: `1.5mins`, `1000.1ms`. Uses only Mesos'
+/// names of the units, because executors and older daemons read the text.
 pub fn format_duration(duration: Duration) -> String {
     let nanos = duration.as_nanos();
-    for (unit, unit_ns) in UNITS.iter().rev() {
+    for (unit, _, unit_ns) in UNITS.iter().rev() {
         let thousandths = nanos * 1000;
         if nanos < *unit_ns || !thousandths.is_multiple_of(*unit_ns) {
             continue;
@@ -90,6 +110,11 @@ pub fn format_duration(duration: Duration) -> String {
         return format!("{whole}.{}{unit}", digits.trim_end_matches('0'));
     }
     "0ns".to_owned()
+}
+
+/// Returns a phrase such as `node7 has not answered for 4 s`.
+pub fn format_silence(host: &str, seconds: u64) -> String {
+    format!("{host} has not answered for {seconds} s")
 }
 
 #[cfg(test)]
@@ -114,6 +139,29 @@ mod tests {
     }
 
     #[test]
+    fn short_units_equal_mesos_units() {
+        for (short, long) in [
+            ("+30s", "30secs"),
+            ("1.5m", "1.5mins"),
+            ("2h", "2hrs"),
+            ("1d", "1days"),
+            ("1w", "1weeks"),
+        ] {
+            assert_eq!(parse_duration(short).expect(short), parse_duration(long).expect(long));
+        }
+    }
+
+    #[test]
+    fn seconds_need_no_unit() {
+        assert_eq!(parse_seconds("1.5"), Ok(Duration::from_millis(1500)));
+        assert_eq!(parse_seconds("5m"), Ok(Duration::from_secs(300)));
+        assert_eq!(parse_seconds("99999999999"), Ok(Duration::from_nanos(u64::MAX)));
+        for text in ["", ".", "s", "-1", "5y"] {
+            parse_seconds(text).expect_err(text);
+        }
+    }
+
+    #[test]
     fn parse_errors_give_reason() {
         let error_text = |text: &str| parse_duration(text).unwrap_err().to_string();
         assert_eq!(
@@ -121,8 +169,8 @@ mod tests {
             "`5` has no unit; write e.g. 5secs (units: ns, us, ms, secs, mins, hrs, days, weeks)"
         );
         assert_eq!(
-            error_text("5s"),
-            "`5s` has the unknown unit `s`; units are ns, us, ms, secs, mins, hrs, days and weeks"
+            error_text("5M"),
+            "`5M` has the unknown unit `M`; units are ns, us, ms, secs, mins, hrs, days and weeks"
         );
         assert_eq!(error_text(""), "`` does not begin with a number; write e.g. 5secs or 1.5mins");
         assert_eq!(

@@ -1,4 +1,4 @@
-//! Shared value types without I/O: ids ([`FrameworkId`], [`IdSource`]), time ([`Now`]), durability
+//! Shared value types without I/O: ids ([`FrameworkId`], [`IdSource`]), time ([`Now`], [`Backoff`]), durability
 //! positions ([`Position`]), roles ([`validate_role`]) and resources.
 //!
 //! [`Resources`] is a canonical list of [`Resource`]s. Each has a name, a [`Value`] ([`Scalar`],
@@ -9,6 +9,7 @@
 mod agent_problems;
 mod attribute_sizes;
 mod attributes;
+mod backoff;
 mod container;
 pub mod deliberate_bug;
 mod dns_label;
@@ -18,6 +19,7 @@ mod id_map;
 mod id_source;
 mod ids;
 mod item_set;
+mod mesos_phrase;
 mod message;
 mod now;
 mod operation;
@@ -33,6 +35,7 @@ mod role;
 mod scalar;
 mod secrets;
 mod shortened;
+mod size;
 mod syntax;
 mod task_digest;
 mod task_size;
@@ -47,6 +50,7 @@ pub use attribute_sizes::{AttributeSizeError, check_attribute_sizes};
 pub use attributes::{
     Attribute, AttributeError, AttributeFault, AttributeValue, Attributes, ParseAttributesError,
 };
+pub use backoff::{Backoff, Pauses};
 pub use container::{
     BRIDGE_NETWORK, CapabilityRequest, CommandOverrides, ContainerError, ContainerRequest,
     DnsRequest, HOST_NETWORK, ImageRequest, IoLimits, LogRequest, NO_NETWORK, NetworkMode,
@@ -54,7 +58,7 @@ pub use container::{
     VolumeSource, capability_bit, parse_stop_signal,
 };
 pub use dns_label::dns_label;
-pub use duration::{DurationError, format_duration, parse_duration};
+pub use duration::{DurationError, format_duration, format_silence, parse_duration, parse_seconds};
 pub use fault_domain::{DomainError, format_domain, parse_domain};
 pub use id_map::IdMap;
 pub use id_source::{IdSource, Uuid16};
@@ -63,10 +67,12 @@ pub use ids::{
     validate_id,
 };
 pub use item_set::{ItemSet, RepeatedItem};
+pub use mesos_phrase::MesosPhrase;
 pub use message::{ResourceError, ResourceFault};
 pub use now::Now;
 pub use operation::{
-    Conversion, ConversionError, OperationFault, ResourceOperation, validate_container_path,
+    ContainerPathError, Conversion, ConversionError, OperationFault, ResourceOperation,
+    validate_container_path,
 };
 pub use pod::{is_in_pod, is_pod};
 pub use position::Position;
@@ -85,6 +91,7 @@ pub use role::{
 };
 pub use scalar::{Scalar, ScalarError};
 pub use secrets::HasSecrets;
+pub use size::{SizeError, format_size, parse_megabytes, parse_size};
 pub use syntax::SyntaxError;
 pub use task_digest::TaskDigest;
 pub use task_size::{apply_size, is_resizable};

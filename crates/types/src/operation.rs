@@ -13,6 +13,7 @@
 //! `src/common/resources_utils.cpp`). This module checks the rules that need no context; the master
 //! checks those that depend on the caller or the agent.
 
+mod container_path;
 mod fault;
 mod read;
 #[cfg(test)]
@@ -22,8 +23,8 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::offer::operation as wire;
 use mezzo_proto::v1::offer::operation::Type;
 
+pub use self::container_path::{ContainerPathError, validate_container_path};
 pub use self::fault::{ConversionError, OperationFault};
-pub use self::read::validate_container_path;
 use crate::resource::{DiskInfo, ReservationKind, Reservations, Resource};
 use crate::resources::Resources;
 use crate::scalar::Scalar;

@@ -8,7 +8,8 @@
 //! ```
 //!
 //! Whitespace around any part is ignored. A role creates a static reservation. Disks and volumes
-//! need the JSON form, an array of `Resource` messages.
+//! need the JSON form, an array of `Resource` messages. The numbers of `mem` and `disk` are megabytes,
+//! or have a unit: `mem:2G`.
 
 use mezzo_proto::json::{self, JsonError};
 use mezzo_proto::v1;
@@ -17,7 +18,8 @@ use crate::message::ResourceError;
 use crate::resource::{Reservations, Resource, ResourceName};
 use crate::resources::Resources;
 use crate::role::validate_role_syntax;
-use crate::syntax::{Literal, Span, SyntaxError, parse_literal};
+use crate::size::parse_megabytes;
+use crate::syntax::{Literal, Span, SyntaxError, checked_scalar, parse_literal};
 use crate::value::Value;
 
 /// A hint to print after a parse error.
@@ -151,6 +153,11 @@ fn parse_value(name: &str, span: Span<'_>) -> Result<Value, SyntaxError> {
         Literal::Ranges(ranges) => Value::Ranges(ranges),
         Literal::Set(set) => Value::Set(set),
         Literal::Text(text) => {
+            if matches!(name, "mem" | "disk")
+                && let Ok(megabytes) = parse_megabytes(text.text())
+            {
+                return checked_scalar(text, megabytes).map(Value::Scalar);
+            }
             let hint = match text.text().contains(':') {
                 true => " (are two resources missing a `;` between them?)",
                 false => "",
@@ -196,6 +203,10 @@ mod tests {
             "cpus:4; disk:10; mem:2048; ports:[31000-32000]"
         );
         assert_eq!(read(" cpus : 0.5 ; ; mem:1e2; "), "cpus:0.5; mem:100");
+        assert_eq!(read("mem:1.5G;disk:10MB"), "disk:10; mem:1536");
+        for text in ["cpus:500m", "mem:1B"] {
+            text.parse::<Resources>().expect_err(text);
+        }
         assert_eq!(read("cpus:1;cpus:2"), "cpus:3");
         assert_eq!(read("cpus(eng/web):8; cpus:1; cpus(*):1"), "cpus:2; cpus(eng/web):8");
         assert_eq!(read("ports:[ 5-6 , 1 - 2,3-4, 3-9 ];x:[]"), "ports:[1-9]");

@@ -142,6 +142,11 @@ fn parse_scalar(span: Span<'_>) -> Result<Option<Scalar>, SyntaxError> {
     let Ok(value) = text.parse::<f64>() else {
         return Ok(None);
     };
+    checked_scalar(span, value).map(Some)
+}
+
+/// Converts the `value` that was read from `span`.
+pub(crate) fn checked_scalar(span: Span<'_>, value: f64) -> Result<Scalar, SyntaxError> {
     let scalar =
         Scalar::from_f64(value).map_err(|_| span.expected("an amount of at most 10^12"))?;
     if value < 0.0 {
@@ -150,7 +155,7 @@ fn parse_scalar(span: Span<'_>) -> Result<Option<Scalar>, SyntaxError> {
     if value != 0.0 && scalar.is_zero() {
         return Err(span.expected("0 or at least 0.001 (amounts have three decimals)"));
     }
-    Ok(Some(scalar))
+    Ok(scalar)
 }
 
 const EXPECTED_RANGE: &str = "a range `BEGIN-END` of whole numbers";

@@ -32,12 +32,12 @@ pub struct Flags {
     pub hostname: Option<String>,
 
     /// Time after which a standby replaces a leader that does not respond, from 1secs to 1hrs.
-    #[arg(long, value_name = "DURATION", default_value = "5secs", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "5secs", value_parser = parse_duration)]
     #[arg(help_heading = "Availability")]
     pub lease_timeout: Duration,
 
     /// Time for which tasks keep running while no copy of the scheduler runs.
-    #[arg(long, value_name = "DURATION", default_value = "52weeks", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "52weeks", value_parser = parse_duration)]
     #[arg(help_heading = "Availability")]
     pub failover_timeout: Duration,
 

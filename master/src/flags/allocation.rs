@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use mezzo_master_allocator::{AllocatorConfig, Sorter};
 use mezzo_proto::v1;
-use mezzo_types::{Quantities, Resources, format_duration};
+use mezzo_types::{Quantities, Resources, format_duration, parse_duration};
 
 /// Order in which sibling roles or frameworks get offers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, clap::ValueEnum)]
@@ -67,22 +67,22 @@ pub struct AllocationFlags {
 
     /// Time over which events are batched into one allocation. The first event after an idle period is handled
     /// immediately.
-    #[arg(long, alias = "allocation_interval", default_value = "5ms", value_parser = crate::flags::duration)]
+    #[arg(long, alias = "allocation_interval", default_value = "5ms", value_name = "TIME", value_parser = parse_duration)]
     pub allocation_interval: Duration,
 
     /// Time after which the master makes room for a large waiting task that may preempt: it stops
     /// offering one agent until enough resources are free there. 0secs disables this.
-    #[arg(long, alias = "hold_back", default_value = "30secs", value_parser = crate::flags::duration)]
+    #[arg(long, alias = "hold_back", default_value = "30secs", value_name = "TIME", value_parser = parse_duration)]
     pub hold_back: Duration,
 
     /// Time that a framework waits for an offer that fits its task before it may preempt tasks of preemptible roles.
     /// Its role must be below its guarantee or have priority. 0secs disables preemption.
-    #[arg(long, default_value = "0secs", value_parser = crate::flags::duration)]
+    #[arg(long, default_value = "0secs", value_name = "TIME", value_parser = parse_duration)]
     pub preempt_after: Duration,
 
     /// Time after which the master rescinds an unanswered offer if it fits a task for which another framework waits.
     /// 0secs disables this.
-    #[arg(long, default_value = "5secs", value_parser = crate::flags::duration)]
+    #[arg(long, default_value = "5secs", value_name = "TIME", value_parser = parse_duration)]
     pub rescind_after: Duration,
 }
 

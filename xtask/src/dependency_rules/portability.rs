@@ -11,12 +11,14 @@ use crate::client::{MACOS, SELECTION, WINDOWS};
 /// The crates of the workspace that the client may use. Run the suite `client` after adding a crate.
 const PORTABLE: &[&str] = &[
     "mezzo-access",
+    "mezzo-atomic-file",
     "mezzo-authorization",
     "mezzo-discovery",
     "mezzo-enrollment",
     "mezzo-legacy-json",
     "mezzo-limits",
     "mezzo-marathon-model",
+    "mezzo-net",
     "mezzo-proto",
     "mezzo-sdk",
     "mezzo-services-core",

@@ -7,6 +7,7 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 
 use super::read_source;
+use super::reference::subcommands;
 
 /// Checks the commands on `pages` against `reference`, the text that [`super::reference::commands`] generates.
 ///
@@ -56,7 +57,7 @@ fn check_arguments(reference: &str, arguments: &[&str]) -> Result<()> {
         } else if let Some(found) = help_of(reference, &subcommand) {
             (command, help) = (subcommand, found);
         } else if !may_be_value && word.starts_with(|c: char| c.is_ascii_lowercase()) {
-            ensure!(!help.contains("\nCommands:\n"), "`{command}` has no subcommand `{word}`");
+            ensure!(subcommands(help).is_empty(), "`{command}` has no subcommand `{word}`");
         }
         may_be_value = word.starts_with('-') && !word.contains('=');
     }
@@ -79,7 +80,7 @@ fn has_flag(help: &str, flag: &str) -> bool {
 mod tests {
     use super::*;
 
-    const REFERENCE: &str = "\n## mezzo\n\nCommands:\n  logs\n      --output <FORMAT>\n\
+    const REFERENCE: &str = "\n## mezzo\nUsage\n\nCommands:\n  logs\n      --output <FORMAT>\n\
                              \n## mezzo logs\n  -f, --follow\n          --other is similar\n";
 
     #[test]

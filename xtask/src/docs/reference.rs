@@ -25,16 +25,22 @@ pub fn commands(mezzo: &Path, path: &[&str]) -> Result<String> {
     let title = [&["mezzo"], path].concat().join(" ");
     let mut text = format!("\n## {title}\n```text\n{help}```\n");
     let names = subcommands(&help);
-    ensure!(!path.is_empty() || !names.is_empty(), "`mezzo --help` has no section 'Commands:'");
+    ensure!(!path.is_empty() || !names.is_empty(), "`mezzo --help` lists no commands");
     for name in names {
         text += &commands(mezzo, &[path, &[name]].concat())?;
     }
     Ok(text)
 }
 
-fn subcommands(help: &str) -> Vec<&str> {
-    let lines = help.lines().skip_while(|line| *line != "Commands:");
-    let lines = lines.take_while(|line| !line.is_empty());
+/// Returns the names in the section `Commands:`, or in groups such as `Task commands:`.
+pub(super) fn subcommands(help: &str) -> Vec<&str> {
+    let lines = help
+        .split("\n\n")
+        .filter_map(|section| section.split_once(":\n"))
+        .filter(|(heading, _)| {
+            matches!(heading.split_once(' '), Some((_, "commands"))) || *heading == "Commands"
+        })
+        .flat_map(|(_, list)| list.lines());
     // Take the first word of each line as a subcommand name. A wrapped description line is indented further, so it
     // yields an empty name, which is filtered out below.
     let names = lines.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
@@ -102,6 +108,12 @@ mod tests {
     #[test]
     fn finds_subcommands_with_wrapped_descriptions() {
         let help = "Commands:\n  run   Run a\n        task\n  ps\n  help  Help\n\nOptions:\n  -h\n";
+        assert_eq!(subcommands(help), ["run", "ps"]);
+    }
+
+    #[test]
+    fn finds_subcommands_of_all_groups() {
+        let help = "Basic commands:\n  run\n\nTask commands:\n  ps\n\nExamples:\n  mezzo ps\n";
         assert_eq!(subcommands(help), ["run", "ps"]);
     }
 

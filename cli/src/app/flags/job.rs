@@ -7,7 +7,7 @@ use mezzo_sdk::Port;
 use serde_json::json;
 
 use super::{Draft, ports};
-use crate::output::quantity::parse_duration;
+use crate::arguments::values::positive_duration;
 use crate::task::run::parse_published_port;
 
 #[derive(Debug, clap::Args)]
@@ -26,7 +26,7 @@ pub(crate) struct JobFlags {
     retries: Option<u32>,
 
     /// Kill each task after this time, such as 30s or 5m.
-    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", value_parser = positive_duration)]
     timeout: Option<Duration>,
 
     /// Make a port of each task reachable on its machine, as in `mezzo run`; may be repeated.

@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use mezzo_marathon_model::{HealthCheck, HealthCommand, HealthProtocol, Seconds};
 use mezzo_sdk::{CheckPort, Port};
+use mezzo_types::parse_seconds;
 use serde_json::{Value, json};
 
 use super::{Draft, ports, whole_seconds};
+use crate::arguments::values::{positive_duration, positive_megabytes};
 use crate::output::failure::warn;
-use crate::output::quantity::{parse_duration, parse_megabytes};
-use crate::task::run::{HealthArguments, parse_duration_or_zero, parse_published_port};
+use crate::task::run::{HealthArguments, parse_published_port};
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Service")]
@@ -52,7 +53,7 @@ pub(crate) struct ServiceFlags {
     pre_stop: Option<String>,
 
     /// Time in which a stopping instance gets no new requests but keeps running [default: 2s with --route]
-    #[arg(long, value_name = "TIME", value_parser = parse_duration_or_zero)]
+    #[arg(long, value_name = "TIME", value_parser = parse_seconds)]
     pre_stop_wait: Option<Duration>,
 
     #[command(flatten)]
@@ -82,7 +83,7 @@ struct UpdateFlags {
     promote: Option<String>,
 
     /// Time for which a new instance must stay ready before it replaces an old instance [default: 10s]
-    #[arg(long, value_name = "TIME", value_parser = parse_duration_or_zero)]
+    #[arg(long, value_name = "TIME", value_parser = parse_seconds)]
     min_healthy_time: Option<Duration>,
 
     /// Share of the instances that stay healthy during an update, from 0 to 1 [default: 1]
@@ -94,7 +95,7 @@ struct UpdateFlags {
     max_surge: Option<f64>,
 
     /// Time without a further ready instance after which an update fails [default: 10m]
-    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", value_parser = positive_duration)]
     progress_deadline: Option<Duration>,
 
     /// Reaction to a failed update [default: rollback]
@@ -234,7 +235,7 @@ fn persistent_volume(target: &str, size: u64) -> Vec<Value> {
 
 fn parse_persistent_volume(text: &str) -> Result<(String, u64), String> {
     let (target, size) = text.rsplit_once(':').ok_or("use TARGET:SIZE, for example /data:10G")?;
-    Ok((target.to_owned(), parse_megabytes(size)?.ceil() as u64))
+    Ok((target.to_owned(), positive_megabytes(size)?.ceil() as u64))
 }
 
 fn parse_instances(text: &str) -> Result<Instances, &'static str> {

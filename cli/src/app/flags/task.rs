@@ -8,14 +8,14 @@ use serde_json::{Value, json};
 use super::container::ContainerFlags;
 use super::{Draft, whole_seconds};
 use crate::arguments::Global;
+use crate::arguments::values::{positive_amount, positive_duration, positive_megabytes};
 use crate::output::failure::Failure;
-use crate::output::quantity::{parse_amount, parse_duration, parse_megabytes};
 use crate::task::run::{DEFAULT_CPUS, parse_memory, parse_variable};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct TaskFlags {
     /// CPU request and limit per instance. By default an instance requests 0.1 CPUs and may use more while they are idle.
-    #[arg(long, value_name = "N", value_parser = parse_amount)]
+    #[arg(long, value_name = "N", value_parser = positive_amount)]
     cpus: Option<f64>,
 
     /// Memory per instance, in megabytes or with a unit, such as 1G [default: 128]
@@ -23,7 +23,7 @@ pub(crate) struct TaskFlags {
     mem: Option<f64>,
 
     /// Disk space per instance, in megabytes or with a unit, such as 10G.
-    #[arg(long, value_name = "SIZE", value_parser = parse_megabytes)]
+    #[arg(long, value_name = "SIZE", value_parser = positive_megabytes)]
     disk: Option<f64>,
 
     /// Number of dedicated GPUs per instance.
@@ -59,7 +59,7 @@ pub(crate) struct TaskFlags {
     constraint: Vec<String>,
 
     /// Time between the stop signal and SIGKILL; the agent's default is 3s.
-    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", value_parser = positive_duration)]
     grace: Option<Duration>,
 
     /// Remove a field of the definition, such as env.DEBUG, constraints or mezzo.routes; may be repeated.

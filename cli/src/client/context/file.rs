@@ -6,8 +6,8 @@ use std::fs::{self, DirBuilder, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use mezzo_atomic_file::Draft;
 use serde::{Deserialize, Serialize};
-use tempfile::NamedTempFile;
 
 use super::{Context, ContextName};
 use crate::output::failure::Failure;
@@ -124,10 +124,9 @@ impl ContextsFile {
             return Err(io::Error::other("it is not a regular file"));
         }
         let text = serde_norway::to_string(contexts).map_err(io::Error::other)?;
-        let mut file = NamedTempFile::new_in(self.directory())?;
-        file.write_all(text.as_bytes())?;
-        file.as_file().sync_all()?;
-        Ok(file.into_temp_path().persist(&self.path)?)
+        let mut draft = Draft::beside(&self.path)?;
+        draft.write_all(text.as_bytes())?;
+        draft.commit(&self.path)
     }
 
     fn directory(&self) -> &Path {

@@ -4,8 +4,8 @@ use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
+use mezzo_atomic_file::Draft;
 use mezzo_sdk::LeaderMemory;
-use tempfile::NamedTempFile;
 
 use super::file::ContextsFile;
 
@@ -42,9 +42,9 @@ impl LeaderMemory for LeadersFile {
 }
 
 fn replace(path: &Path, leaders: &[String]) -> io::Result<()> {
-    let mut file = NamedTempFile::new_in(path.parent().unwrap_or(path))?;
-    writeln!(file, "{}", leaders.join("\n"))?;
-    Ok(file.into_temp_path().persist(path)?)
+    let mut draft = Draft::beside(path)?;
+    writeln!(draft, "{}", leaders.join("\n"))?;
+    draft.commit_without_sync(path)
 }
 
 #[cfg(test)]

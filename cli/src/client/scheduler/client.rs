@@ -9,7 +9,6 @@ use std::time::Duration;
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
 use hyper::{Method, Request, Response, StatusCode, Uri, header};
-use hyper_util::rt::TokioIo;
 use mezzo_access::{SchedulerKind, dial};
 use mezzo_discovery::DIAL_DELAY;
 use mezzo_marathon_model::Detail;
@@ -50,6 +49,19 @@ pub(crate) struct Client {
 pub(crate) enum RequestError {
     Lost { kind: &'static SchedulerKind, address: String, cause: Cause },
     Refused(StatusCode, Refusal),
+}
+
+/// The reason why the client gives up an exchange although the connection reports no error.
+#[derive(Debug, thiserror::Error)]
+enum ExchangeError {
+    #[error("no answer within {} s", .0.as_secs())]
+    NoAnswer(Duration),
+    #[error("another copy has become the leader")]
+    Replaced,
+    #[error("the event stream ended")]
+    StreamEnded,
+    #[error("an event is too large")]
+    EventTooLarge,
 }
 
 /// The body of an error response.
@@ -140,7 +152,7 @@ impl Client {
 
     /// Connects to the scheduler. If its machine does not answer, connects to the next leader that the masters announce.
     async fn connect(&self) -> Result<(Location, TcpStream), Cause> {
-        let mut failure = no_answer(CONNECT_TIMEOUT);
+        let mut failure = Cause::from(ExchangeError::NoAnswer(CONNECT_TIMEOUT));
         let connecting = async {
             loop {
                 let location = self.location.borrow().clone();
@@ -190,10 +202,7 @@ impl Client {
         tls_name: &str,
         request: Request<String>,
     ) -> Result<Response<Incoming>, Cause> {
-        let stream = self.identity.secure(self.kind.server, tls_name, stream).await?;
-        let (mut sender, connection) =
-            hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-        tokio::spawn(connection);
+        let mut sender = self.identity.http1(self.kind.server, tls_name, stream).await?;
         Ok(sender.send_request(request).await?)
     }
 
@@ -204,8 +213,10 @@ impl Client {
         step: impl Future<Output = Result<T, Cause>>,
     ) -> Result<T, RequestError> {
         let outcome = tokio::select! {
-            outcome = timeout(TIMEOUT, step) => outcome.unwrap_or_else(|_| Err(no_answer(TIMEOUT))),
-            () = self.replaced(address) => Err("another copy has become the leader".into()),
+            outcome = timeout(TIMEOUT, step) => {
+                outcome.unwrap_or_else(|_| Err(ExchangeError::NoAnswer(TIMEOUT).into()))
+            }
+            () = self.replaced(address) => Err(ExchangeError::Replaced.into()),
         };
         outcome.map_err(|cause| self.lost(address, cause))
     }
@@ -213,10 +224,6 @@ impl Client {
     fn lost(&self, address: &str, cause: Cause) -> RequestError {
         RequestError::Lost { kind: self.kind, address: address.to_owned(), cause }
     }
-}
-
-fn no_answer(timeout: Duration) -> Cause {
-    format!("no answer within {} s", timeout.as_secs()).into()
 }
 
 async fn read_text(body: Incoming) -> Result<String, Cause> {
@@ -237,10 +244,10 @@ impl Events<'_> {
     pub(crate) async fn next(&mut self) -> Result<Vec<String>, RequestError> {
         let Events { client, address, body, rest } = self;
         let receive = async {
-            let frame = body.frame().await.ok_or("the event stream ended")??;
+            let frame = body.frame().await.ok_or(ExchangeError::StreamEnded)??;
             rest.extend(frame.into_data().unwrap_or_default());
             if rest.len() > BYTES_MAX {
-                return Err("an event is too large".into());
+                return Err(ExchangeError::EventTooLarge.into());
             }
             let complete = rest.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);
             Ok(String::from_utf8(rest.drain(..complete).collect())?)

@@ -8,9 +8,9 @@ use super::call_of;
 use super::pinned::Pinned;
 use crate::app::warn_about_quota_limits;
 use crate::arguments::Global;
+use crate::arguments::values::positive_duration;
 use crate::client::find;
 use crate::output::failure::{Failure, note};
-use crate::output::quantity::parse_duration;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct DrainArguments {
@@ -22,11 +22,11 @@ pub(crate) struct DrainArguments {
     graceful: bool,
 
     /// Maximum time that --graceful waits for frameworks.
-    #[arg(long, value_name = "TIME", default_value = "10m", requires = "graceful", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "10m", requires = "graceful", value_parser = positive_duration)]
     deadline: Duration,
 
     /// Maximum time between the stop signal and SIGKILL; overrides longer grace periods of tasks.
-    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", value_parser = positive_duration)]
     max_grace: Option<Duration>,
 
     /// Mark the agent as permanently gone once all its tasks have ended.

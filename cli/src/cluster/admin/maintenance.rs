@@ -12,8 +12,9 @@ use serde::Serialize;
 
 use super::{call_of, invoke};
 use crate::arguments::Global;
+use crate::arguments::values::positive_duration;
 use crate::output::failure::{Failure, note};
-use crate::output::quantity::{self, parse_duration};
+use crate::output::quantity;
 use crate::output::{self, Row};
 
 #[derive(Debug, Subcommand)]
@@ -41,11 +42,11 @@ pub(crate) struct ScheduleArguments {
     machines: Vec<v1::MachineId>,
 
     /// Time until the maintenance window starts [default: now]
-    #[arg(long = "in", value_name = "TIME", value_parser = parse_duration)]
+    #[arg(long = "in", value_name = "TIME", value_parser = positive_duration)]
     start_in: Option<Duration>,
 
     /// Length of the maintenance window [default: unlimited]
-    #[arg(long = "for", value_name = "TIME", value_parser = parse_duration)]
+    #[arg(long = "for", value_name = "TIME", value_parser = positive_duration)]
     lasts: Option<Duration>,
 
     /// Remove the machines from the schedule.

@@ -123,7 +123,13 @@ fn parse_amounts(text: &str) -> Result<Amounts, String> {
     for part in text.split(';').map(str::trim).filter(|part| !part.is_empty()) {
         let malformed = || format!("`{part}` is not RESOURCE:AMOUNT, such as cpus:8");
         let (name, amount) = part.split_once(':').ok_or_else(malformed)?;
-        let amount: f64 = amount.trim().parse().map_err(|_| malformed())?;
+        let amount: f64 = match amount.trim().parse() {
+            Ok(number) => number,
+            Err(_) if matches!(name.trim(), "mem" | "disk") => {
+                mezzo_types::parse_megabytes(amount).map_err(|_| malformed())?
+            }
+            Err(_) => return Err(malformed()),
+        };
         if name.trim().is_empty() || !(amount >= 0.0 && amount.is_finite()) {
             return Err(malformed());
         }
@@ -142,8 +148,9 @@ mod tests {
     fn parses_amounts() {
         let amounts = parse_amounts("cpus:8; mem:0.5;").expect("valid").0;
         assert_eq!(amounts, BTreeMap::from([("cpus".into(), 8.0), ("mem".into(), 0.5)]));
+        assert_eq!(parse_amounts("cpus:8;mem:512K"), Ok(Amounts(amounts)));
         assert_eq!(parse_amounts(""), Ok(Amounts::default()));
-        for bad in ["cpus", "cpus:", ":1", "cpus:-1", "cpus:NaN", "cpus:1;cpus:2"] {
+        for bad in ["cpus", "cpus:", ":1", "cpus:-1", "cpus:NaN", "cpus:5m", "cpus:1;cpus:2"] {
             assert!(parse_amounts(bad).is_err(), "{bad}");
         }
     }

@@ -8,16 +8,16 @@
 //! | `DAEMON.env` | a daemon's [`Settings`], one `NAME=value` per line |
 //! | `DAEMON/`, `admin/` | the key and certificate of a daemon, or of root's commands |
 
-use std::fs::{self, DirBuilder, File, Permissions, TryLockError};
+use std::fs::{self, DirBuilder, Permissions, TryLockError};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use mezzo_access::{Fingerprint, create_and_check, create_owner_writable};
+use mezzo_atomic_file::Draft;
 use mezzo_enrollment::{Directory, Holder};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use tempfile::NamedTempFile;
 
 use super::daemon::{Daemon, Settings};
 use super::environment::Inherited;
@@ -222,12 +222,10 @@ impl ConfigDir {
 
     fn write_with_mode(&self, path: &Path, text: &str, mode: u32) -> Result<(), Failure> {
         let replace = || {
-            let mut file = NamedTempFile::new_in(&self.path)?;
-            file.write_all(text.as_bytes())?;
-            file.as_file().set_permissions(Permissions::from_mode(mode))?;
-            file.as_file().sync_all()?;
-            file.persist(path)?;
-            File::open(&self.path)?.sync_all()
+            let mut draft = Draft::beside(path)?;
+            draft.write_all(text.as_bytes())?;
+            draft.set_permissions(Permissions::from_mode(mode))?;
+            draft.commit(path)
         };
         replace().map_err(|error| file_failure("write", path, &error))
     }

@@ -9,10 +9,10 @@ use mezzo_agent::{Reset, ResetError};
 use mezzo_telemetry::init_logging;
 
 use super::config_dir::file_failure;
+use crate::arguments::values::positive_duration;
 use crate::arguments::{Arguments, Command};
 use crate::output::failure::{Failure, note, warn};
 use crate::output::print_text;
-use crate::output::quantity::parse_duration;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct ResetFlags {
@@ -26,7 +26,7 @@ pub(super) struct ResetFlags {
     pub(super) force: bool,
 
     /// Upper limit for the grace period of each task.
-    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "10m", value_parser = positive_duration)]
     max_grace: Duration,
 }
 

@@ -8,8 +8,9 @@ use serde::Serialize;
 
 use super::milliseconds;
 use crate::arguments::Global;
+use crate::arguments::values::positive_duration;
 use crate::output::failure::Failure;
-use crate::output::{self, Row, quantity};
+use crate::output::{self, Row};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct CheckArguments {
@@ -18,7 +19,7 @@ pub(crate) struct CheckArguments {
     socket: PathBuf,
 
     /// Time limit of each call.
-    #[arg(long, default_value = "2s", value_name = "DURATION", value_parser = quantity::parse_duration)]
+    #[arg(long, default_value = "2s", value_name = "TIME", value_parser = positive_duration)]
     call_timeout: Duration,
 
     /// Also call Synchronize. The plugin then removes the state of all containers, so no agent may be using it.

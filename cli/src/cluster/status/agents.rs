@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use mezzo_sdk::v1::master::response::GetAgents;
+use mezzo_toolkit::mark_gone_advice;
 
 use super::problems;
 use super::tally::Tally;
@@ -45,11 +46,11 @@ fn states(list: &GetAgents, conditions: &Conditions<'_>) -> Finding {
     if tally.has("active") {
         return tally.finding(check, &remedies.join("; "));
     }
-    remedies.push("add or reactivate an agent");
+    remedies.push("add or reactivate an agent".to_owned());
     check.error(format!("{tally}, so no task can start"), remedies.join("; "))
 }
 
-fn remedies(tally: &Tally, conditions: &Conditions<'_>) -> Vec<&'static str> {
+fn remedies(tally: &Tally, conditions: &Conditions<'_>) -> Vec<String> {
     let mut causes = BTreeSet::from_iter(conditions.suspects().map(|suspect| suspect.cause));
     if tally.has("shutting down") {
         causes.insert(Cause::Shutdown);
@@ -57,13 +58,14 @@ fn remedies(tally: &Tally, conditions: &Conditions<'_>) -> Vec<&'static str> {
     if MISSING_STATES.iter().any(|state| tally.has(state)) {
         causes.insert(Cause::Daemon);
     }
-    let mut remedies = Vec::from_iter(causes.iter().map(|cause| match cause {
+    let remedies = causes.iter().map(|cause| match cause {
         Cause::Machine => "check the power and the network of the silent machines",
         Cause::Daemon => MISSING_REMEDY,
         Cause::Shutdown => SHUTDOWN_REMEDY,
-    }));
+    });
+    let mut remedies = Vec::from_iter(remedies.map(str::to_owned));
     if causes.contains(&Cause::Machine) || tally.has("unreachable") {
-        remedies.push("if a machine and its data are lost, run `mezzo mark-agent-gone AGENT`, which gives up its tasks, and the volumes of services on it");
+        remedies.push(format!("if a machine and its data are lost, {}", mark_gone_advice("AGENT")));
     }
     remedies
 }

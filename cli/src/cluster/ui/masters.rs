@@ -5,11 +5,9 @@ use std::time::Duration;
 
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Incoming;
-use hyper::client::conn::http1;
 use hyper::header::{AUTHORIZATION, COOKIE, HOST, SET_COOKIE};
 use hyper::http::request::Builder;
 use hyper::{Method, Request, Response, StatusCode};
-use hyper_util::rt::TokioIo;
 use mezzo_discovery::{Detector, LocatorError};
 use mezzo_sdk::{Identity, ServerKind};
 use serde::Deserialize;
@@ -170,12 +168,9 @@ async fn exchange(
     mut request: Request<String>,
 ) -> Result<Response<Incoming>, Cause> {
     let connecting = async {
-        identity.secure(ServerKind::Master, address, mezzo_access::dial(address).await?).await
+        identity.http1(ServerKind::Master, address, mezzo_access::dial(address).await?).await
     };
-    let stream = timeout(CONNECT_TIMEOUT, connecting).await??;
-    let (mut client, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    // The task ends with the response, which also reports the connection's errors.
-    tokio::spawn(connection.with_upgrades());
+    let mut client = timeout(CONNECT_TIMEOUT, connecting).await??;
     request.headers_mut().insert(HOST, address.parse()?);
     Ok(timeout(RESPONSE_TIMEOUT, client.send_request(request)).await??)
 }

@@ -43,7 +43,7 @@ pub(super) fn check(flags: &Flags) -> Vec<Finding> {
 }
 
 fn cgroups(flags: &Flags) -> Result<Finding, Failure> {
-    let isolators = Isolators::parse(&flags.isolation, &IsolationOptions::default())
+    let isolators = Isolators::parse(&flags.isolation.isolators, &IsolationOptions::default())
         .map_err(|error| Failure::of(&error))?;
     let mounts = CgroupMounts::probe().map_err(|error| Failure::of(&error))?;
     let needed = mounts.require(&isolators.controllers()).map_err(|error| Failure::of(&error))?;
@@ -70,12 +70,15 @@ fn cgroups(flags: &Flags) -> Result<Finding, Failure> {
 }
 
 fn ebpf(flags: &Flags) -> Vec<Finding> {
-    if !flags.ebpf {
+    if !flags.ebpf.enabled {
         return vec![FEATURES.skipped("disabled with --ebpf=off")];
     }
     // Unless it enforces ports, the agent runs tasks without eBPF too.
-    let level =
-        if flags.ports_policy == PortPolicy::Enforce { Level::Error } else { Level::Warning };
+    let level = if flags.isolation.ports_policy == PortPolicy::Enforce {
+        Level::Error
+    } else {
+        Level::Warning
+    };
     let mounts = CgroupMounts::probe().ok();
     let Some(tree) = mounts.as_ref().and_then(CgroupMounts::unified) else {
         let failure = Failure::new("eBPF needs a cgroup v2 hierarchy");
@@ -107,9 +110,9 @@ fn features(state: &State) -> Finding {
 }
 
 fn programs(flags: &Flags, tree: &Path, supported: &State) -> Finding {
-    let root = tree.join(flags.cgroups_root.trim_matches('/'));
-    let pins = AccountsOptions { bpffs: flags.bpffs.clone(), ..AccountsOptions::default() }
-        .pins(&flags.cgroups_root);
+    let root = tree.join(flags.isolation.cgroups_root.trim_matches('/'));
+    let pins = AccountsOptions { bpffs: flags.ebpf.bpffs.clone(), ..AccountsOptions::default() }
+        .pins(&flags.isolation.cgroups_root);
     match Programs::inspect(&root, &pins, supported) {
         Err(_) => PROGRAMS.skipped(format!("no agent has created the cgroup {}", root.display())),
         Ok(Programs { attached, missing }) if missing.is_empty() => PROGRAMS.ok(format!(
@@ -127,8 +130,11 @@ fn programs(flags: &Flags, tree: &Path, supported: &State) -> Finding {
 fn disks(flags: &Flags) -> Vec<Finding> {
     // The agent will create a missing work directory on the file system of its parent.
     let directory = flags.work_dir.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."));
-    let resources =
-        flags.resources.as_ref().and_then(|text| Resources::parse(text, &flags.default_role).ok());
+    let resources = flags
+        .machine
+        .resources
+        .as_ref()
+        .and_then(|text| Resources::parse(text, &flags.machine.default_role).ok());
     let volume_roots = VolumeRoot::all(&flags.work_dir, &resources.unwrap_or_default());
     let file_systems = match FileSystems::probe(directory, &volume_roots) {
         Ok(file_systems) => file_systems,

@@ -5,7 +5,6 @@ use std::time::{Duration, SystemTime};
 
 use futures::future::join_all;
 use hyper::{Request, StatusCode, header};
-use hyper_util::rt::TokioIo;
 use mezzo_discovery::Detector;
 use mezzo_sdk::{Identity, ServerKind};
 use tokio::net::TcpStream;
@@ -79,6 +78,15 @@ async fn probe(address: &str, identity: &Identity) -> Result<Skew, Finding> {
         .map_err(|failure| MASTERS.failed(Level::Error, &failure, remedy))
 }
 
+/// The reason why a response does not show the master's time.
+#[derive(Debug, thiserror::Error)]
+enum ResponseError {
+    #[error("the master refused the request")]
+    Refused,
+    #[error("the response has no date")]
+    NoDate,
+}
+
 /// Requests `/health`, which followers serve too, and reads the header `Date`.
 async fn measure_skew(
     address: &str,
@@ -86,16 +94,13 @@ async fn measure_skew(
     stream: TcpStream,
 ) -> Result<Skew, Box<dyn Error>> {
     let sent = SystemTime::now();
-    let stream = identity.secure(ServerKind::Master, address, stream).await?;
-    let (mut client, connection) =
-        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    tokio::spawn(connection);
+    let mut client = identity.http1(ServerKind::Master, address, stream).await?;
     let request = Request::get("/health").header(header::HOST, address).body(String::new())?;
     let response = client.send_request(request).await?;
     if response.status() == StatusCode::BAD_REQUEST {
-        return Err("the master refused the request".into());
+        return Err(ResponseError::Refused.into());
     }
-    let date = response.headers().get(header::DATE).ok_or("the response has no date")?;
+    let date = response.headers().get(header::DATE).ok_or(ResponseError::NoDate)?;
     let date = httpdate::parse_http_date(date.to_str()?)?;
     // A slow response must not look like a wrong clock, so every date during the exchange counts as exact.
     let (amount, direction) = match sent.duration_since(date) {

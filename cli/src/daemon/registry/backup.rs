@@ -1,10 +1,9 @@
 //! `mezzo log backup` and `mezzo log restore`.
 
-use std::fs::{self, File};
 use std::io::{BufWriter, Write};
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use mezzo_atomic_file::Draft;
 use mezzo_master::{Backup, BackupHeader};
 
 use crate::arguments::Global;
@@ -15,7 +14,7 @@ use crate::output::print_text;
 struct TemporaryFile {
     path: PathBuf,
     temporary: PathBuf,
-    out: BufWriter<File>,
+    out: BufWriter<Draft>,
 }
 
 impl TemporaryFile {
@@ -23,34 +22,19 @@ impl TemporaryFile {
         let mut name = path.file_name().unwrap_or_default().to_owned();
         name.push(".unfinished");
         let temporary = path.with_file_name(name);
-        // A backup contains secrets that allow impersonating the master, so only its owner may read it. Mode 0600
-        // applies only to a newly created file, so first remove any leftover file of the same name.
-        let _ = fs::remove_file(&temporary);
-        let file = File::options().write(true).create_new(true).mode(0o600).open(&temporary);
-        let file = file.map_err(|error| write_failure(&temporary, &error))?;
-        Ok(Self { path: path.to_owned(), temporary, out: BufWriter::new(file) })
+        // A backup contains secrets that allow impersonating the master, so only its owner may read it.
+        let draft =
+            Draft::at(&temporary, 0o600).map_err(|error| write_failure(&temporary, &error))?;
+        Ok(Self { path: path.to_owned(), temporary, out: BufWriter::new(draft) })
     }
 
-    /// Syncs the file, verifies it by reading it back, and renames it.
-    fn finish(mut self) -> Result<BackupHeader, Failure> {
-        let synced = self.out.flush().and_then(|()| self.out.get_ref().sync_all());
-        synced.map_err(|error| write_failure(&self.temporary, &error))?;
+    /// Verifies the file by reading it back, and commits it.
+    fn finish(self) -> Result<BackupHeader, Failure> {
+        let draft =
+            self.out.into_inner().map_err(|error| write_failure(&self.temporary, error.error()))?;
         let backup = Backup::read(&self.temporary).map_err(|error| Failure::of(&error))?;
-        fs::rename(&self.temporary, &self.path)
-            .map_err(|error| write_failure(&self.path, &error))?;
-        let parent = self.path.parent().filter(|parent| !parent.as_os_str().is_empty());
-        let parent = parent.unwrap_or(Path::new("."));
-        File::open(parent)
-            .and_then(|parent| parent.sync_all())
-            .map_err(|error| write_failure(parent, &error))?;
+        draft.commit(&self.path).map_err(|error| write_failure(&self.path, &error))?;
         Ok(backup.header)
-    }
-}
-
-impl Drop for TemporaryFile {
-    fn drop(&mut self) {
-        // Ignore the error: if `finish` succeeded, the file has been renamed.
-        let _ = fs::remove_file(&self.temporary);
     }
 }
 

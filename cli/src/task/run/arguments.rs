@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use mezzo_sdk::v1::command_info::Uri;
 use mezzo_sdk::{Secret, Task};
-use mezzo_types::{ResourceName, Scalar};
+use mezzo_types::{ResourceName, Scalar, parse_megabytes};
 
 use crate::arguments::Global;
+use crate::arguments::values::{positive_amount, positive_duration, positive_megabytes};
 use crate::output::failure::Failure;
-use crate::output::quantity::{parse_amount, parse_duration, parse_megabytes};
 use crate::task::run::container::ContainerArguments;
-use crate::task::run::disk::{IoArguments, parse_disk};
+use crate::task::run::disk::IoArguments;
 use crate::task::run::health::HealthArguments;
 use crate::task::run::input::InputArguments;
 use crate::task::run::network::NetworkArguments;
@@ -41,7 +41,7 @@ is not restarted when it ends.")]
 pub(crate) struct RunArguments {
     /// CPU request and limit per instance. Without this flag an instance requests 0.1 CPUs and may use more
     /// while they are idle.
-    #[arg(long, value_name = "N", value_parser = parse_amount)]
+    #[arg(long, value_name = "N", value_parser = positive_amount)]
     pub(crate) cpus: Option<f64>,
 
     /// Memory per instance, in megabytes or with a unit, such as 1G; at least 32M. An instance that uses more is killed.
@@ -50,7 +50,7 @@ pub(crate) struct RunArguments {
 
     /// Disk space per instance, in megabytes or with a unit, such as 10G. An instance that writes more gets an error
     /// or is killed [default: no limit]
-    #[arg(long, value_name = "SIZE", value_parser = parse_disk)]
+    #[arg(long, value_name = "SIZE", value_parser = parse_megabytes)]
     pub(crate) disk: Option<f64>,
 
     /// Number of ports per instance, passed in the variables PORT0, PORT1 and so on.
@@ -115,15 +115,15 @@ pub(crate) struct RunArguments {
     pub(crate) gang: bool,
 
     /// Kill the tasks after this time, such as 30s or 5m.
-    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", value_parser = positive_duration)]
     pub(crate) timeout: Option<Duration>,
 
     /// Time between the stop signal and SIGKILL when a task is killed; the agent's default is 3s.
-    #[arg(long, value_name = "TIME", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", value_parser = positive_duration)]
     pub(crate) grace: Option<Duration>,
 
     /// Time to wait for a suitable offer before reporting which resources are missing. The task keeps waiting.
-    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = positive_duration)]
     pub(crate) patience: Duration,
 
     /// Print the task ids once the tasks are running, and leave them running in the background.
@@ -250,7 +250,7 @@ impl RunArguments {
 }
 
 pub(crate) fn parse_memory(text: &str) -> Result<f64, String> {
-    match parse_megabytes(text)? {
+    match positive_megabytes(text)? {
         amount if amount < MEMORY_MIN => {
             Err(format!("a task needs at least {MEMORY_MIN} MB of memory"))
         }
@@ -273,7 +273,7 @@ fn parse_custom_resource(text: &str) -> Result<(ResourceName, Scalar), String> {
             Err(format!("'{name}' is not a custom resource; use --{name}"))
         }
         Some((name, amount)) => {
-            Ok((name.into(), Scalar::from_f64(parse_amount(amount)?).unwrap_or(Scalar::MAX)))
+            Ok((name.into(), Scalar::from_f64(positive_amount(amount)?).unwrap_or(Scalar::MAX)))
         }
     }
 }

@@ -1,8 +1,7 @@
 //! Arguments of `mezzo run` that limit disk space and disk I/O.
 
 use mezzo_sdk::IoLimits;
-
-use crate::output::quantity::parse_megabytes;
+use mezzo_types::{SizeError, parse_size};
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Disk I/O")]
@@ -35,16 +34,13 @@ impl IoArguments {
     }
 }
 
-/// Parses the value of `--disk` into megabytes. Unlike other sizes, it may be 0.
-pub(crate) fn parse_disk(text: &str) -> Result<f64, String> {
-    if text == "0" { Ok(0.0) } else { parse_megabytes(text) }
-}
-
 /// Parses a size into bytes. Requires a unit, because a bare number means bytes to Docker and megabytes to Mesos.
 fn parse_speed(text: &str) -> Result<u64, String> {
-    let megabytes = parse_megabytes(text)?;
-    if megabytes < 1.0 || text.ends_with(|c: char| c.is_ascii_digit()) {
-        return Err("must have a unit and be at least 1M, as in 50M".to_owned());
+    match parse_size(text) {
+        Ok(bytes) if bytes >= 1 << 20 => Ok(bytes),
+        Ok(_) | Err(SizeError::NoUnit) => {
+            Err("must have a unit and be at least 1M, as in 50M".to_owned())
+        }
+        Err(error) => Err(error.to_string()),
     }
-    Ok((megabytes * f64::from(1 << 20)) as u64)
 }

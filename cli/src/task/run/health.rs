@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use mezzo_sdk::{CheckPort, HealthCheck};
+use mezzo_types::parse_seconds;
 
-use crate::output::quantity::parse_duration;
+use crate::arguments::values::positive_duration;
 
 /// Health check flags: at most one of the four check types, and its timing.
 #[derive(Debug, clap::Args)]
@@ -27,19 +28,19 @@ pub(crate) struct HealthArguments {
     pub(crate) health_tcp: Option<CheckPort>,
 
     /// Time before the first check [default: 15s]
-    #[arg(long, value_name = "TIME", requires = "health", value_parser = parse_duration_or_zero)]
+    #[arg(long, value_name = "TIME", requires = "health", value_parser = parse_seconds)]
     pub(crate) health_delay: Option<Duration>,
 
     /// Time between checks [default: 10s]
-    #[arg(long, value_name = "TIME", requires = "health", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", requires = "health", value_parser = positive_duration)]
     pub(crate) health_interval: Option<Duration>,
 
     /// Timeout of each check [default: 20s]
-    #[arg(long, value_name = "TIME", requires = "health", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", requires = "health", value_parser = positive_duration)]
     pub(crate) health_timeout: Option<Duration>,
 
     /// Time after the start in which failures are ignored, until the first success [default: 10s]
-    #[arg(long, value_name = "TIME", requires = "health", value_parser = parse_duration_or_zero)]
+    #[arg(long, value_name = "TIME", requires = "health", value_parser = parse_seconds)]
     pub(crate) health_start_period: Option<Duration>,
 
     /// Number of consecutive failures after which the task is killed [default: 3]
@@ -87,14 +88,6 @@ impl HealthArguments {
         });
         needed.max().unwrap_or(0)
     }
-}
-
-/// Parses a duration that may be zero.
-pub(crate) fn parse_duration_or_zero(text: &str) -> Result<Duration, String> {
-    if text.trim_end_matches("ms").trim_end_matches('s') == "0" {
-        return Ok(Duration::ZERO);
-    }
-    parse_duration(text)
 }
 
 /// Parses the port and path of an HTTP check: `8080/health`, `PORT1/health` or `/health`.

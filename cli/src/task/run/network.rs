@@ -7,8 +7,9 @@ use mezzo_sdk::{Port, Task, v1};
 use mezzo_types::PortMapping;
 
 use crate::arguments::Global;
+use crate::arguments::values::positive_amount;
 use crate::output::failure::Failure;
-use crate::output::quantity::{self, parse_amount};
+use crate::output::quantity;
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Network")]
@@ -134,7 +135,7 @@ fn parse_rate(text: &str) -> Result<u64, String> {
         "gbit" => 1e9,
         _ => return Err("use the unit kbit, Mbit or Gbit, as in 100Mbit".to_owned()),
     };
-    Ok((parse_amount(number.trim())? * factor).round() as u64)
+    Ok((positive_amount(number.trim())? * factor).round() as u64)
 }
 
 #[cfg(test)]

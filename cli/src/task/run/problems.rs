@@ -71,8 +71,12 @@ fn network_of(task: &Task) -> NetworkMode {
     let mut container = task.on(v1::AgentId::default(), Vec::new()).container;
     // The mappings are not valid until the task has its host ports.
     if let Some(container) = &mut container {
-        container.network_infos.iter_mut().for_each(|network| network.port_mappings.clear());
-        container.docker.iter_mut().for_each(|docker| docker.port_mappings.clear());
+        for network in &mut container.network_infos {
+            network.port_mappings.clear();
+        }
+        if let Some(docker) = &mut container.docker {
+            docker.port_mappings.clear();
+        }
     }
     // The master reports an invalid container at the launch.
     ContainerRequest::parse(container.as_ref()).map(|request| request.network).unwrap_or_default()

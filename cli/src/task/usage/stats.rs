@@ -7,9 +7,9 @@ use mezzo_sdk::v1::agent::{FeatureOff, StatisticsResponse, TaskStatistics};
 use serde::Serialize;
 
 use crate::arguments::Global;
+use crate::arguments::values::positive_duration;
 use crate::client::find;
 use crate::output::failure::Failure;
-use crate::output::quantity::parse_duration;
 use crate::output::{self, Format};
 use crate::task::usage::denial::DenialJson;
 use crate::task::usage::figures::{AgentRef, Figure, Figures};
@@ -20,7 +20,7 @@ pub(crate) struct StatsArguments {
     task: String,
 
     /// Time over which rates are measured.
-    #[arg(long, value_name = "TIME", default_value = "1s", value_parser = parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "1s", value_parser = positive_duration)]
     interval: Duration,
 
     /// Id or name of the task's framework; needed if tasks of several frameworks or roles match.

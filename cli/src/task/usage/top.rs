@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use crate::arguments::Global;
+use crate::arguments::values::positive_duration;
 use crate::output::failure::Failure;
-use crate::output::quantity::parse_duration;
 use crate::output::{self, Format};
 use crate::platform::interrupt::Interrupts;
 use crate::task::usage::figures::Figures;
@@ -29,7 +29,7 @@ enum Sort {
 #[derive(Debug, clap::Args)]
 pub(crate) struct TopArguments {
     /// Refresh interval, over which rates are measured.
-    #[arg(short, long, value_name = "TIME", default_value = "2s", value_parser = parse_duration)]
+    #[arg(short, long, value_name = "TIME", default_value = "2s", value_parser = positive_duration)]
     interval: Duration,
 
     /// Exit after N refreshes [default: run until Ctrl-C]

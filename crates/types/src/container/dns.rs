@@ -2,6 +2,8 @@
 
 use std::net::IpAddr;
 
+use super::ContainerError;
+
 /// Changes to a container's `/etc/resolv.conf` and `/etc/hosts`. An empty list keeps the host's setting. No string
 /// contains white space.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -16,14 +18,21 @@ pub struct DnsRequest {
 }
 
 impl DnsRequest {
-    pub(super) fn read_parameter(&mut self, key: &str, value: &str) -> Result<(), &'static str> {
+    pub(super) fn read_parameter(
+        &mut self,
+        key: &str,
+        value: &str,
+        invalid: impl Fn(&str) -> ContainerError,
+    ) -> Result<(), ContainerError> {
         if value.is_empty() || value.contains(|c: char| !c.is_ascii_graphic()) {
-            return Err("use one value of ASCII characters without spaces");
+            return Err(invalid("use one value of ASCII characters without spaces"));
         }
         match key {
-            "dns" => self.servers.push(value.parse().map_err(|_| "use an IP address")?),
+            "dns" => self.servers.push(value.parse().map_err(|_| invalid("use an IP address"))?),
             "dns-search" => self.search.push(value.to_owned()),
-            "add-host" => self.hosts.push(parse_host(value).ok_or("use NAME:IP_ADDRESS")?),
+            "add-host" => {
+                self.hosts.push(parse_host(value).ok_or_else(|| invalid("use NAME:IP_ADDRESS"))?)
+            }
             _ => self.options.push(value.to_owned()),
         }
         Ok(())

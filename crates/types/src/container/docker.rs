@@ -82,10 +82,10 @@ impl ContainerRequest {
             // `NetworkMode` reads this parameter.
             ("net" | "network", _) => {}
             ("dns" | "dns-search" | "dns-option" | "dns-opt" | "add-host", _) => {
-                self.dns.read_parameter(key, value).map_err(invalid)?
+                self.dns.read_parameter(key, value, invalid)?
             }
             ("log-driver", _) => self.logs.read_driver(value),
-            ("log-opt", _) => self.logs.read_option(value).map_err(invalid)?,
+            ("log-opt", _) => self.logs.read_option(value, invalid)?,
             ("pid", "host" | "private" | "") => self.host_pid_namespace = value == "host",
             ("ipc", "host" | "private" | "shareable" | "") => {
                 self.host_ipc_namespace = value == "host"
@@ -101,13 +101,9 @@ impl ContainerRequest {
                 let rule = "use NAME=SOFT[:HARD], for example nofile=1024:4096";
                 self.add_rlimit(Rlimit::parse_ulimit(value).ok_or_else(|| invalid(rule))?)?;
             }
-            ("cap-add", _) => {
-                self.capabilities.added |= parse_capability(value).map_err(invalid)?
-            }
-            ("cap-drop", _) => {
-                self.capabilities.dropped |= parse_capability(value).map_err(invalid)?
-            }
-            ("security-opt", _) => self.read_security_option(value).map_err(invalid)?,
+            ("cap-add", _) => self.capabilities.added |= parse_capability(value, invalid)?,
+            ("cap-drop", _) => self.capabilities.dropped |= parse_capability(value, invalid)?,
+            ("security-opt", _) => self.read_security_option(value, invalid)?,
             ("volume", _) => self.add_volume(parse_volume(value, invalid)?)?,
             ("mount", _) => self.add_volume(parse_mount(value, invalid)?)?,
             ("tmpfs", _) => self.add_volume(parse_tmpfs(value, invalid)?)?,
@@ -130,16 +126,25 @@ impl ContainerRequest {
         Ok(())
     }
 
-    fn read_security_option(&mut self, option: &str) -> Result<(), &'static str> {
+    fn read_security_option(
+        &mut self,
+        option: &str,
+        invalid: impl Fn(&str) -> ContainerError,
+    ) -> Result<(), ContainerError> {
         match option.split_once(['=', ':']).unwrap_or((option, "")) {
             ("no-new-privileges", value) => {
-                self.no_new_privileges = parse_boolean(value).ok_or("use true or false")?;
+                self.no_new_privileges =
+                    parse_boolean(value).ok_or_else(|| invalid("use true or false"))?;
             }
             ("seccomp", "unconfined") => self.seccomp = SeccompRequest::Unconfined,
             ("seccomp", name) => self.seccomp = SeccompRequest::Profile(name.to_owned()),
             // Accept options that turn AppArmor or SELinux off, because Mezzo applies neither.
             ("apparmor", "unconfined") | ("label", "disable") => {}
-            _ => return Err("use no-new-privileges, seccomp=PROFILE or seccomp=unconfined"),
+            _ => {
+                return Err(invalid(
+                    "use no-new-privileges, seccomp=PROFILE or seccomp=unconfined",
+                ));
+            }
         }
         Ok(())
     }
@@ -147,9 +152,13 @@ impl ContainerRequest {
 
 const LOCAL_DRIVER_RULE: &str = "only the volume driver 'local' is supported";
 
-fn parse_capability(name: &str) -> Result<u64, &'static str> {
+fn parse_capability(
+    name: &str,
+    invalid: impl Fn(&str) -> ContainerError,
+) -> Result<u64, ContainerError> {
     match name.to_ascii_uppercase().as_str() {
         "ALL" => Ok(u64::MAX),
-        name => capability_bit(name).ok_or("use a capability such as NET_ADMIN, or ALL"),
+        name => capability_bit(name)
+            .ok_or_else(|| invalid("use a capability such as NET_ADMIN, or ALL")),
     }
 }

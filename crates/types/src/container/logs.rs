@@ -1,5 +1,6 @@
 //! The Docker parameters `log-driver` and `log-opt`.
 
+use super::ContainerError;
 use super::docker_values::{SIZE_RULE, parse_size};
 
 /// Settings for the files `stdout` and `stderr` of a container.
@@ -20,13 +21,19 @@ impl LogRequest {
         }
     }
 
-    pub(super) fn read_option(&mut self, option: &str) -> Result<(), &'static str> {
+    pub(super) fn read_option(
+        &mut self,
+        option: &str,
+        invalid: impl Fn(&str) -> ContainerError,
+    ) -> Result<(), ContainerError> {
         match option.split_once('=').unwrap_or((option, "")) {
             ("max-size", "-1") => self.max_bytes = Some(u64::MAX),
-            ("max-size", size) => self.max_bytes = Some(parse_size(size).ok_or(SIZE_RULE)?),
+            ("max-size", size) => {
+                self.max_bytes = Some(parse_size(size).ok_or_else(|| invalid(SIZE_RULE))?)
+            }
             ("max-file", count) => {
                 let count = count.parse().ok().filter(|count| *count > 0);
-                self.max_files = Some(count.ok_or("use a positive number")?);
+                self.max_files = Some(count.ok_or_else(|| invalid("use a positive number"))?);
             }
             (name, _) => self.ignored.push(format!("log-opt={name}")),
         }

@@ -225,6 +225,6 @@ pub(super) fn normalized(field: &str, path: &str) -> Result<String, ContainerErr
         ));
     }
     let relative = parts.join("/");
-    validate_container_path(&relative).map_err(invalid)?;
+    validate_container_path(&relative).map_err(|error| invalid(&error.to_string()))?;
     Ok(if path.starts_with('/') { format!("/{relative}") } else { relative })
 }

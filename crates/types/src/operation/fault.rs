@@ -1,5 +1,6 @@
 //! Errors of resource operations.
 
+use super::ContainerPathError;
 use crate::message::ResourceError;
 use crate::resources::{RESOURCES_MAX, Resources};
 use crate::scalar::Scalar;
@@ -84,7 +85,7 @@ pub enum OperationFault {
     #[error(
         "'{field}' has {resource} whose 'disk.volume.container_path' is '{path}', which {rule}"
     )]
-    ContainerPath { field: &'static str, resource: String, path: String, rule: &'static str },
+    ContainerPath { field: &'static str, resource: String, path: String, rule: ContainerPathError },
     #[error(
         "'{field}' has {resource} on a {kind} disk: a volume needs the agent's default disk, a \
          PATH disk or a MOUNT disk"

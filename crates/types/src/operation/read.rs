@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use mezzo_proto::v1;
 use mezzo_proto::v1::offer::operation::Type;
 
-use super::{OperationFault, ResourceOperation, without_volume};
+use super::{OperationFault, ResourceOperation, validate_container_path, without_volume};
 use crate::resource::{DiskKind, Reservation, ReservationKind, Resource};
 use crate::resources::{RESOURCES_MAX, Resources};
 use crate::scalar::Scalar;
@@ -196,31 +196,6 @@ fn parse_volumes(field: &'static str, messages: &[v1::Resource]) -> Result<Resou
         }
     }
     Ok(volumes)
-}
-
-/// Maximum number of components in a volume's path. The agent creates a directory for each component, so a very deep
-/// path would delay the launches of other tasks.
-const PATH_COMPONENTS_MAX: usize = 32;
-
-/// Checks that a volume's path is relative and stays inside the sandbox. The error is a phrase that
-/// completes "the path …".
-pub fn validate_container_path(path: &str) -> Result<(), &'static str> {
-    if path.is_empty() {
-        return Err("is empty: use a path relative to the sandbox");
-    }
-    if path.starts_with('/') {
-        return Err("is absolute: use a path relative to the sandbox");
-    }
-    if path.chars().any(char::is_control) {
-        return Err("has control characters");
-    }
-    if path.split('/').any(|part| matches!(part, "" | "." | "..")) {
-        return Err("has an empty, '.' or '..' component");
-    }
-    if path.split('/').count() > PATH_COMPONENTS_MAX {
-        return Err("has more than 32 components");
-    }
-    Ok(())
 }
 
 /// Converts a list that must be non-empty and must not come from a resource provider.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use mezzo_types::Scalar;
+use mezzo_types::{Scalar, parse_megabytes};
 use serde::Serialize;
 
 use super::Definition;
@@ -52,11 +52,12 @@ impl Setup {
 
 impl Definition {
     pub fn sizes(&self, node: &Node, scope: &Scope) -> Result<Sizes, PackageError> {
-        let (package, kind) = (&self.package, self.type_of(node));
+        let package = &self.package;
+        let kind = self.type_of(node);
         let amount = |section, key: &str, source: &str| {
             let path = ["nodes", &node.kind, section, key];
             let text = package.render(&path, source, scope)?;
-            parse_amount(&text)
+            parse_amount((section, key) == ("resources", "cpus"), &text)
                 .ok_or_else(|| package.error(&path, format!("'{text}' is not a positive amount")))
         };
         let port = |(name, text): (String, String)| match text.parse() {
@@ -87,7 +88,8 @@ impl Definition {
     }
 
     pub fn setup(&self, node: &Node, scope: &Scope) -> Result<Setup, PackageError> {
-        let (package, kind) = (&self.package, self.type_of(node));
+        let package = &self.package;
+        let kind = self.type_of(node);
         let mut env = self.variables("NODE", node);
         env.insert("SERVICE".to_owned(), self.name.clone());
         env.insert("PATH_PREFIX".to_owned(), self.text("path", Some(node)).to_owned());
@@ -102,7 +104,8 @@ impl Definition {
     }
 
     pub fn software(&self, node: Option<&Node>, scope: &Scope) -> Result<Software, PackageError> {
-        let (package, parameter) = (&self.package, |name| self.text(name, node));
+        let package = &self.package;
+        let parameter = |name| self.text(name, node);
         let file = package.render(
             &["software"],
             package.spec.software.as_deref().unwrap_or("software.lock"),
@@ -149,16 +152,8 @@ impl Definition {
     }
 }
 
-/// Parses a number, and converts it to MiB if it has a unit.
-fn parse_amount(text: &str) -> Option<Scalar> {
-    let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
-    let factor = match unit.trim() {
-        "" | "MB" | "MiB" => 1.0,
-        "GB" | "GiB" => 1024.0,
-        "TB" | "TiB" => 1024.0 * 1024.0,
-        _ => return None,
-    };
-    Scalar::from_f64(number.trim().parse::<f64>().ok()? * factor)
-        .ok()
-        .filter(|amount| *amount > Scalar::ZERO)
+/// Parses a number of CPUs, or any other resource as a size in MiB.
+fn parse_amount(is_cpus: bool, text: &str) -> Option<Scalar> {
+    let amount = if is_cpus { text.trim().parse().ok()? } else { parse_megabytes(text).ok()? };
+    Scalar::from_f64(amount).ok().filter(|amount| *amount > Scalar::ZERO)
 }

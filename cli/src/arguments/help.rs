@@ -1,0 +1,102 @@
+//! The top-level help, which groups the commands by purpose.
+//!
+//! clap has only one heading for subcommands, so a template replaces its list. The commands are not hidden, and stay
+//! available to completions and suggestions.
+
+use clap::Command;
+
+/// Title and commands of each group, in the order of the help. Commands that a build lacks are skipped.
+const GROUPS: &[(&str, &[&str])] = &[
+    ("Basic", &["dev", "app", "run", "job", "service", "ui"]),
+    ("Task", &["ps", "logs", "top", "stats", "resize", "kill"]),
+    ("Debugging", &["explain", "exec", "debug", "attach", "port-forward", "fs", "cp"]),
+    ("Cluster", &["cluster", "status", "doctor", "agents", "masters", "frameworks", "plugins"]),
+    ("Resource", &["images", "volumes", "domain", "quota", "weights"]),
+    (
+        "Maintenance",
+        &["drain", "deactivate", "reactivate", "maintenance", "mark-agent-gone", "log"],
+    ),
+    ("Access", &["login", "context", "users", "can-i", "certs", "hash-secret"]),
+    ("Daemon", &["master", "agent", "marathon", "service-scheduler"]),
+    ("Other", &["completion", "version", "help"]),
+];
+
+/// Maximum width of the help, in columns.
+pub(super) const WIDTH_MAX: usize = 100;
+
+/// Returns the help template for the top-level command `mezzo`.
+pub(super) fn template(mezzo: &Command) -> String {
+    let mut template = String::from("{about}\n\n{usage-heading} {usage}\n\n");
+    for (title, names) in GROUPS {
+        template += &format!("{}\n", group(mezzo, title, names).render_help().ansi());
+    }
+    let style = mezzo.get_styles().get_header();
+    format!("{template}{style}Options:{style:#}\n{{options}}")
+}
+
+/// Returns a command whose help is the section of one group, so that clap wraps and styles the section.
+fn group(mezzo: &Command, title: &str, names: &[&str]) -> Command {
+    // Names of equal length align the descriptions of all groups.
+    let width = mezzo.get_subcommands().map(|command| command.get_name().len()).max().unwrap_or(0);
+    let entries = names.iter().filter_map(|&name| {
+        let about = match name {
+            // clap adds this command only when it parses.
+            "help" => "Print this message or the help of a command".to_owned(),
+            _ => mezzo.find_subcommand(name)?.get_about()?.to_string(),
+        };
+        Some(Command::new(format!("{name:width$}")).about(about))
+    });
+    Command::new("group")
+        .subcommand_help_heading(format!("{title} commands"))
+        .subcommands(entries)
+        .help_template("{all-args}")
+        .max_term_width(WIDTH_MAX)
+        .disable_help_flag(true)
+        .disable_help_subcommand(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::arguments::command_line;
+
+    fn message(line: &str) -> String {
+        command_line().try_get_matches_from(line.split(' ')).expect_err(line).to_string()
+    }
+
+    fn grouped_names() -> Vec<&'static str> {
+        GROUPS.iter().flat_map(|(_, names)| names.iter().copied()).collect()
+    }
+
+    #[test]
+    fn every_command_is_in_exactly_one_group() {
+        let mezzo = command_line();
+        let mut defined = Vec::from_iter(mezzo.get_subcommands().map(Command::get_name));
+        defined.push("help");
+        defined.sort_unstable();
+        let mut grouped = grouped_names();
+        grouped.sort_unstable();
+        assert_eq!(grouped, defined);
+    }
+
+    #[test]
+    fn every_form_of_help_lists_groups_and_options() {
+        for line in ["mezzo", "mezzo -h", "mezzo --help", "mezzo help"] {
+            let help = message(line);
+            let (commands, options) = help.split_once("\n\nOptions:\n").expect(line);
+            let names =
+                commands.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+            let names = Vec::from_iter(names.filter(|name| !name.is_empty()));
+            assert_eq!(names[..3], ["dev", "app", "run"], "{help}");
+            assert_eq!(names, grouped_names(), "{help}");
+            assert!(commands.contains("\n\nTask commands:\n  ps"), "{help}");
+            assert!(options.contains("--master <MASTERS>"), "{help}");
+        }
+    }
+
+    #[test]
+    fn subcommands_keep_their_help_and_suggestions() {
+        assert!(message("mezzo app -h").contains("\nCommands:\n"));
+        assert!(message("mezzo volums").contains("'volumes'"));
+    }
+}

@@ -1,0 +1,115 @@
+//! Value parsers for flags that must be greater than zero. `mezzo-types` defines the syntax of durations and sizes.
+
+use std::time::Duration;
+
+use mezzo_types::{parse_megabytes, parse_seconds};
+
+/// Parses a finite number.
+pub(crate) fn positive_amount(text: &str) -> Result<f64, String> {
+    match text.parse::<f64>() {
+        Ok(amount) if amount.is_finite() && amount > 0.0 => Ok(amount),
+        Ok(_) => Err("the amount must be greater than zero".to_owned()),
+        Err(_) => Err("expected a number, such as 0.5".to_owned()),
+    }
+}
+
+/// Parses a size into megabytes; a bare number means megabytes.
+pub(crate) fn positive_megabytes(text: &str) -> Result<f64, String> {
+    match parse_megabytes(text).map_err(|error| error.to_string())? {
+        0.0 => Err("the size must be greater than zero".to_owned()),
+        megabytes => Ok(megabytes),
+    }
+}
+
+/// Parses a duration; a bare number means seconds.
+pub(crate) fn positive_duration(text: &str) -> Result<Duration, String> {
+    match parse_seconds(text).map_err(|error| error.to_string())? {
+        Duration::ZERO => Err("the duration must be greater than zero".to_owned()),
+        duration => Ok(duration),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::any::TypeId;
+
+    use clap::{Arg, ArgMatches, Command};
+
+    use super::*;
+    use crate::arguments::command_line;
+
+    /// Returns the flags that take a value, of `command` and of all commands below it.
+    fn all_flags(command: &Command) -> Vec<Arg> {
+        let own = command.get_arguments().filter(|flag| flag.get_action().takes_values());
+        own.cloned().chain(command.get_subcommands().flat_map(all_flags)).collect()
+    }
+
+    fn value_name(flag: &Arg) -> &str {
+        flag.get_value_names().map_or("", |names| names[0].as_str())
+    }
+
+    /// Runs only the flag's value parser, so that the other arguments of its command are not needed.
+    fn parse(flag: &Arg, text: &str) -> ArgMatches {
+        let value = Arg::new("value").value_parser(flag.get_value_parser().clone());
+        let matches = Command::new("test").arg(value).try_get_matches_from(["test", text]);
+        matches.unwrap_or_else(|error| panic!("{}: {error}", flag.get_id()))
+    }
+
+    #[test]
+    fn every_duration_flag_accepts_short_and_long_units() {
+        let mut flags = all_flags(&command_line());
+        flags.retain(|flag| {
+            flag.get_value_parser().type_id() == TypeId::of::<Duration>()
+                || value_name(flag) == "TIME"
+                || flag.get_id().as_str().ends_with("timeout")
+        });
+        assert!(!flags.is_empty());
+        for flag in &flags {
+            let id = flag.get_id().as_str();
+            assert_eq!(value_name(flag), "TIME", "{id}");
+            // This flag has a maximum of 15 seconds.
+            let seconds = if id == "executor_reregistration_timeout" { 3 } else { 30 };
+            for unit in ["s", "secs"] {
+                let parsed =
+                    parse(flag, &format!("{seconds}{unit}")).remove_one::<Duration>("value");
+                assert_eq!(parsed, Some(Duration::from_secs(seconds)), "{id}");
+            }
+        }
+    }
+
+    #[test]
+    fn every_size_flag_accepts_short_and_long_units() {
+        let mut flags = all_flags(&command_line());
+        flags.retain(|flag| {
+            value_name(flag).contains("SIZE") || flag.get_id().as_str().ends_with("size")
+        });
+        assert!(!flags.is_empty());
+        for flag in &flags {
+            let id = flag.get_id().as_str();
+            // Memory has a minimum of 32 MB.
+            let megabytes: u32 = if id.starts_with("mem") { 64 } else { 10 };
+            let prefix = if value_name(flag) == "TARGET:SIZE" { "/data:" } else { "" };
+            for unit in ["M", "MB"] {
+                let matches = parse(flag, &format!("{prefix}{megabytes}{unit}"));
+                if let Ok(parsed) = matches.try_get_one::<f64>("value") {
+                    assert_eq!(parsed, Some(&f64::from(megabytes)), "{id}");
+                }
+                if let Ok(bytes) = matches.try_get_one::<u64>("value") {
+                    assert_eq!(bytes, Some(&(u64::from(megabytes) << 20)), "{id}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn accepts_only_positive_bare_numbers() {
+        assert_eq!(positive_amount("0.1"), Ok(0.1));
+        assert_eq!(positive_megabytes("30"), Ok(30.0));
+        assert_eq!(positive_duration("30"), Ok(Duration::from_secs(30)));
+        for text in ["0", "-1", "NaN", "inf", "1 cpu"] {
+            positive_amount(text).expect_err(text);
+            positive_megabytes(text).expect_err(text);
+            positive_duration(text).expect_err(text);
+        }
+    }
+}
