@@ -19,16 +19,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_agent_container::{ContainerSpec, ObservedState, subcontainer_id};
-use mezzo_agent_containerizer::{Containerizer, StartError};
+use mezzo_agent_containerizer::Containerizer;
 use mezzo_limits::Budget;
 use mezzo_proto::storage::v1::ContainerRecord;
 use mezzo_types::{ContainerId, IdSource, Principal};
 use parking_lot::Mutex;
 
 pub(crate) use self::entry::{Entry, Termination, exited, killed};
+pub use self::record::ReadRecordsError;
 use self::record::Records;
 pub(crate) use self::record::{Owner, Record};
 use self::supervisor::Supervisor;
+use crate::AgentError;
 
 /// Maximum number of containers of all callers and of one principal, including ended containers that were not removed.
 const CONTAINERS_MAX: usize = 4096;
@@ -79,18 +81,20 @@ impl NestedContainers {
     pub(crate) async fn recover(
         self: &Arc<Self>,
         mut records: Vec<ContainerRecord>,
-    ) -> Result<BTreeMap<ContainerId, ObservedState>, StartError> {
+    ) -> Result<BTreeMap<ContainerId, ObservedState>, AgentError> {
         let mut supervisors = Vec::new();
-        for record in self.records.load(self.containerizer.boot_id()) {
-            records.extend(record.termination.is_none().then(|| record.container.clone()));
+        let stored = self.records.load(self.containerizer.boot_id());
+        for record in stored.map_err(AgentError::NestedRecords)? {
+            if record.termination.is_none() {
+                records.push(record.container.clone());
+            }
             let entry = self.table.lock().insert(record);
             supervisors.push((Supervisor::new(self, &entry), entry));
         }
-        let mut observed = self.containerizer.recover(records).await?;
+        let mut observed =
+            self.containerizer.recover(records).await.map_err(AgentError::Containers)?;
         for (supervisor, entry) in supervisors {
-            tokio::spawn(
-                supervisor.run(observed.remove(&entry.id()).unwrap_or(ObservedState::NotStarted)),
-            );
+            supervisor.spawn(observed.remove(&entry.id()).unwrap_or(ObservedState::NotStarted));
             if entry.record.is_session {
                 self.close_session(entry);
             }
@@ -152,9 +156,10 @@ impl NestedContainers {
         };
         let entry = self.add(record)?;
         self.records.put(&entry.record).inspect_err(|_| self.forget(&entry))?;
+        mezzo_fault_points::hit!("agent.nested.recorded");
         let supervisor = Supervisor::new(self, &entry);
         self.containerizer.launch_with_output(spec, output);
-        tokio::spawn(supervisor.run(ObservedState::Launching));
+        supervisor.spawn(ObservedState::Launching);
         Ok(entry)
     }
 
@@ -187,6 +192,7 @@ impl NestedContainers {
 
     fn remove_files(&self, entry: &Entry) {
         self.records.delete(&entry.record);
+        mezzo_fault_points::hit!("agent.nested.removed");
         self.containerizer.remove_sandbox(&entry.id(), Path::new(&entry.record.container.sandbox));
     }
 

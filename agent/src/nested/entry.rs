@@ -35,6 +35,8 @@ pub(crate) fn killed() -> Termination {
 pub(crate) struct Entry {
     pub(crate) record: Record,
     pub(super) kill_requested: CancellationToken,
+    /// Cancelled once not even a restart of the agent keeps the container from ending.
+    pub(super) ending: CancellationToken,
     /// Cancelled when the entry leaves the table.
     pub(super) forgotten: CancellationToken,
     stage: watch::Sender<TaskStage>,
@@ -45,10 +47,12 @@ pub(crate) struct Entry {
 
 impl Entry {
     pub(super) fn new(record: Record) -> Entry {
+        let forgotten = CancellationToken::new();
         Entry {
             record,
             kill_requested: CancellationToken::new(),
-            forgotten: CancellationToken::new(),
+            ending: forgotten.child_token(),
+            forgotten,
             stage: watch::Sender::new(TaskStage::Launching),
             termination: OnceLock::new(),
             input: watch::Sender::new(None),
@@ -80,6 +84,7 @@ impl Entry {
     /// Records the end, unless an end is recorded already.
     pub(crate) fn end(&self, termination: Termination) {
         self.termination.get_or_init(|| termination);
+        self.ending.cancel();
         self.input.send_replace(None);
         self.stage.send_replace(TaskStage::Ended);
     }
@@ -92,6 +97,11 @@ impl Entry {
     /// Waits until the command has started, or the container has ended.
     pub(crate) async fn launched(&self) {
         self.stage().wait_for(|stage| *stage != TaskStage::Launching).await.ok();
+    }
+
+    /// Waits until the end of the container is certain, but not for its processes, which may be stuck in the kernel.
+    pub(crate) async fn ending(&self) {
+        self.ending.cancelled().await;
     }
 
     /// Waits until the container has ended.

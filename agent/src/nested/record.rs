@@ -1,9 +1,11 @@
 //! Records of the containers that API callers launch. No such container survives a reboot, so the records are files in
 //! the runtime directory, and need no sync. Later releases read them: never change or reuse a protobuf tag.
 
+use std::fs;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::{fs, io};
 
+use mezzo_atomic_file::Draft;
 use mezzo_authorization::Object;
 use mezzo_proto::storage::v1::ContainerRecord;
 use mezzo_types::Principal;
@@ -54,8 +56,12 @@ pub(crate) struct Record {
     pub(crate) is_session: bool,
     #[prost(message, required, tag = "5")]
     pub(crate) container: ContainerRecord,
+    /// Set once the container is destroyed.
     #[prost(message, optional, tag = "6")]
     pub(crate) termination: Option<Termination>,
+    /// Set before the container is destroyed, because that erases the evidence of how it ended.
+    #[prost(message, optional, tag = "7")]
+    pub(crate) pending_termination: Option<Termination>,
 }
 
 impl Record {
@@ -67,6 +73,16 @@ impl Record {
     pub(super) fn creator(&self) -> Option<Principal> {
         Principal::non_empty(&self.caller)
     }
+}
+
+/// Failure to read the records of nested and standalone containers.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "could not read {path}; fix the cause, or delete it to give up the containers that it describes"
+)]
+pub struct ReadRecordsError {
+    path: PathBuf,
+    source: io::Error,
 }
 
 /// The directory of the records. All methods block briefly.
@@ -82,8 +98,9 @@ impl Records {
     pub(super) fn put(&self, record: &Record) -> io::Result<()> {
         let temporary = self.0.join(format!(".{}", record.container.container_id));
         fs::create_dir_all(&self.0)?;
-        fs::write(&temporary, record.encode_to_vec())?;
-        fs::rename(temporary, self.path(record))
+        let mut draft = Draft::at(&temporary, 0o666)?;
+        draft.write_all(&record.encode_to_vec())?;
+        draft.commit_without_sync(&self.path(record))
     }
 
     pub(super) fn delete(&self, record: &Record) {
@@ -93,19 +110,31 @@ impl Records {
     }
 
     /// Returns the records of this boot, and deletes all other files.
-    pub(super) fn load(&self, boot_id: &str) -> Vec<Record> {
+    ///
+    /// Fails if a file cannot be read. Without the record, the agent would destroy a running container as an orphan.
+    pub(super) fn load(&self, boot_id: &str) -> Result<Vec<Record>, ReadRecordsError> {
+        let failed = |path: &Path, source| ReadRecordsError { path: path.to_owned(), source };
+        let entries = match self.0.read_dir() {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+            entries => entries.map_err(|error| failed(&self.0, error))?,
+        };
         let mut records = Vec::new();
-        for path in self.0.read_dir().into_iter().flatten().flatten().map(|entry| entry.path()) {
-            match fs::read(&path).map(|bytes| Record::decode(bytes.as_slice())) {
-                Ok(Ok(record))
-                    if record.container.boot_id == boot_id && self.path(&record) == path =>
-                {
-                    records.push(record)
+        for entry in entries {
+            let path = entry.map_err(|error| failed(&self.0, error))?.path();
+            let bytes = fs::read(&path).map_err(|error| failed(&path, error))?;
+            match Record::decode(bytes.as_slice()) {
+                Ok(record) if record.container.boot_id == boot_id && self.path(&record) == path => {
+                    records.push(record);
                 }
-                _ => delete(&path),
+                Ok(_) => delete(&path),
+                // A power loss can leave such a file, and must not keep the agent from starting.
+                Err(error) => {
+                    tracing::warn!(?path, %error, "deleting a corrupt record of a nested container");
+                    delete(&path);
+                }
             }
         }
-        records
+        Ok(records)
     }
 
     fn path(&self, record: &Record) -> PathBuf {
@@ -149,12 +178,33 @@ mod tests {
             is_session: true,
             container,
             termination: Some(exited(0)),
+            pending_termination: None,
         };
 
         let directory = tempfile::tempdir().unwrap();
         let records = Records(directory.path().to_owned());
         fs::write(directory.path().join("i"), bytes).unwrap();
-        assert_eq!(records.load("b"), [record]);
-        assert!(records.load("another").is_empty() && records.load("b").is_empty());
+        assert_eq!(records.load("b").unwrap(), [record]);
+        assert_eq!(records.load("another").unwrap(), []);
+        assert_eq!(records.load("b").unwrap(), []);
+    }
+
+    #[test]
+    fn keeps_unreadable_record_and_deletes_corrupt_record() {
+        let directory = tempfile::tempdir().unwrap();
+        let records = Records::new(directory.path());
+        assert_eq!(records.load("b").unwrap(), []);
+
+        // Not even root can read a link whose target is missing.
+        let link = records.0.join("i");
+        let target = directory.path().join("target");
+        fs::create_dir(&records.0).unwrap();
+        std::os::unix::fs::symlink(&target, &link).unwrap();
+        assert_eq!(records.load("b").unwrap_err().path, link);
+        assert!(link.is_symlink());
+
+        fs::write(target, b"\xff").unwrap();
+        assert_eq!(records.load("b").unwrap(), []);
+        assert!(!link.is_symlink());
     }
 }

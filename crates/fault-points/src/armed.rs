@@ -44,21 +44,43 @@ struct FaultConfig {
     seen_file: Option<PathBuf>,
 }
 
+/// An invalid environment variable.
+#[derive(Debug, thiserror::Error)]
+pub enum ArmError {
+    #[error("could not open {SEEN_VAR}={path:?}: {cause}")]
+    SeenFile { path: PathBuf, cause: io::Error },
+    #[error("{ACTIONS_VAR}={text:?}: {cause}")]
+    Triggers { text: String, cause: TriggerError },
+}
+
+/// An invalid part of `MEZZO_FAULT_POINTS`.
+#[derive(Debug, thiserror::Error)]
+pub enum TriggerError {
+    #[error("'{0}' has no '='; use POINT=ACTION or POINT=ACTION@COUNT")]
+    Syntax(String),
+    #[error("unknown fault point '{0}'")]
+    UnknownPoint(String),
+    #[error("'{0}': the count must be at least 1")]
+    Count(String),
+    #[error("invalid fault point setting '{0}': the action must be kill or sleep(MILLISECONDS)")]
+    Action(String),
+}
+
 /// Reads the environment variables. Call this once at startup.
 ///
 /// # Errors
 /// A variable is invalid.
-pub fn arm() -> Result<(), String> {
+pub fn arm() -> Result<(), ArmError> {
     let text = std::env::var(ACTIONS_VAR).unwrap_or_default();
     let seen_file = std::env::var_os(SEEN_VAR).map(PathBuf::from);
     if text.is_empty() && seen_file.is_none() {
         return Ok(());
     }
     if let Some(path) = &seen_file {
-        append(path, "").map_err(|error| format!("could not open {SEEN_VAR}={path:?}: {error}"))?;
+        append(path, "").map_err(|cause| ArmError::SeenFile { path: path.clone(), cause })?;
     }
     let config = FaultConfig {
-        triggers: parse(&text).map_err(|problem| format!("{ACTIONS_VAR}={text:?}: {problem}"))?,
+        triggers: parse(&text).map_err(|cause| ArmError::Triggers { text, cause })?,
         hits: POINTS.iter().map(|_| AtomicU32::new(0)).collect(),
         once_file: std::env::var_os(ONCE_VAR).map(PathBuf::from),
         seen_file,
@@ -122,22 +144,18 @@ fn append(path: &Path, line: &str) -> io::Result<()> {
     File::options().create(true).append(true).open(path)?.write_all(line.as_bytes())
 }
 
-fn parse(text: &str) -> Result<Vec<Vec<Trigger>>, String> {
+fn parse(text: &str) -> Result<Vec<Vec<Trigger>>, TriggerError> {
     let mut triggers = vec![Vec::new(); POINTS.len()];
     for part in text.split(';').map(str::trim).filter(|part| !part.is_empty()) {
-        let (name, trigger) = part.split_once('=').ok_or_else(|| {
-            format!("'{part}' has no '='; use POINT=ACTION or POINT=ACTION@COUNT")
-        })?;
+        let (name, trigger) =
+            part.split_once('=').ok_or_else(|| TriggerError::Syntax(part.to_owned()))?;
         let found = POINTS.iter().position(|point| point.name == name);
         let found = found.and_then(|found| triggers.get_mut(found));
-        let triggers = found.ok_or_else(|| format!("unknown fault point '{name}'"))?;
+        let triggers = found.ok_or_else(|| TriggerError::UnknownPoint(name.to_owned()))?;
         let (action, nth_hit) = match trigger.split_once('@') {
             Some((action, count)) => {
                 let count = count.parse().ok().filter(|count| *count > 0);
-                (
-                    action,
-                    Some(count.ok_or_else(|| format!("'{part}': the count must be at least 1"))?),
-                )
+                (action, Some(count.ok_or_else(|| TriggerError::Count(part.to_owned()))?))
             }
             None => (trigger, None),
         };
@@ -145,11 +163,7 @@ fn parse(text: &str) -> Result<Vec<Vec<Trigger>>, String> {
         let action = match (action, sleep.map(str::parse)) {
             ("kill", _) => Action::Kill,
             (_, Some(Ok(ms))) => Action::Sleep(Duration::from_millis(ms)),
-            _ => {
-                return Err(format!(
-                    "invalid fault point setting '{part}': the action must be kill or sleep(MILLISECONDS)"
-                ));
-            }
+            _ => return Err(TriggerError::Action(part.to_owned())),
         };
         triggers.push(Trigger { action, nth_hit });
     }

@@ -22,14 +22,14 @@ mod armed;
 pub use points::{POINTS, Point, index};
 
 #[cfg(feature = "armed")]
-pub use armed::{arm, reached, variables};
+pub use armed::{ArmError, TriggerError, arm, reached, variables};
 
 /// Does nothing without the `armed` feature.
 ///
 /// # Errors
 /// Never fails without that feature.
 #[cfg(not(feature = "armed"))]
-pub fn arm() -> Result<(), String> {
+pub fn arm() -> Result<(), std::convert::Infallible> {
     Ok(())
 }
 

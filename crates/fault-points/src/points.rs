@@ -115,6 +115,18 @@ pub const POINTS: &[Point] = &[
         "agent.forget.launcher",
         "the agent is about to tell the launcher to drop the container from its list",
     ),
+    // The agent: nested and standalone containers.
+    point(
+        "agent.nested.recorded",
+        "a nested or standalone container has its record; nothing is created yet",
+    ),
+    point("agent.nested.started", "its command runs; the process is not in the record yet"),
+    point(
+        "agent.nested.ending",
+        "the cause of its end is in the record; the container is not destroyed yet",
+    ),
+    point("agent.nested.destroyed", "the container is destroyed; the record does not say so yet"),
+    point("agent.nested.removed", "its record is deleted; the sandbox remains"),
     // The agent: lending.
     point("agent.revocable.throttled", "the revocable containers are throttled"),
     point("agent.revocable.boosted", "the revocable containers have a normal priority for a kill"),

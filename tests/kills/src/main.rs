@@ -1,11 +1,13 @@
 //! Kills the processes of a cluster under load and checks that no task or update is lost. Processes get `kill -9` alone
 //! and together, at random times and at every fault point.
 //!
+//! - `nested`: launches nested and standalone containers, and checks them.
 //! - `schedule`: generates the kills from a seed.
 //! - `testbed`: runs the cluster and executes the kills.
 //!
-//! The load and its checks come from `mezzo-tests-load`. Its framework process is killed and restarted too.
+//! The load of tasks and its checks come from `mezzo-tests-load`. Its framework process is killed and restarted too.
 
+mod nested;
 mod schedule;
 mod testbed;
 
@@ -16,6 +18,7 @@ use anyhow::{Context, Result, ensure};
 use clap::Parser;
 use mezzo_tests_load::Harness;
 
+use crate::nested::NestedTally;
 use crate::schedule::Schedule;
 use crate::testbed::Testbed;
 
@@ -69,11 +72,18 @@ fn inject_faults(testbed: &mut Testbed, seed: u64, kills: u32, verbose: bool) ->
     for (ending, count) in &tally.endings {
         println!("  {count:>6}  {ending}");
     }
+    let NestedTally { launched, completed, completed_in_task, survivors } =
+        testbed.nested.ledger().tally;
+    println!(
+        "{launched} nested and standalone containers launched, {completed} ended as planned \
+         ({completed_in_task} in a task, {survivors} across a kill of the agent)"
+    );
+    ensure!(survivors > 0, "no nested container outlived a kill of the agent; raise --kills");
     let unreached = testbed.unreached_fault_points();
     ensure!(unreached.is_empty(), "fault points that were never reached: {}", unreached.join(", "));
     println!("every fault point was reached");
     println!(
-        "no task was lost or ran twice; no update was lost, reordered or contradicted; \
+        "no task or container was lost or ran twice; no update was lost, reordered or contradicted; \
          nothing leaked"
     );
     Ok(())

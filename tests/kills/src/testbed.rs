@@ -11,11 +11,12 @@ use mezzo_tests_harness::{Cluster, Daemon, Options};
 use mezzo_tests_load::{Load, Random, Tally};
 use tempfile::TempDir;
 
+use crate::nested::{self, NestedLoad};
 use crate::schedule::{Fault, Step, Target, Trap};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(5);
+pub const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Timeout for a task to end after a kill, and for all tasks to end when the test stops.
-const TIMEOUT: Duration = Duration::from_secs(120);
+pub const TIMEOUT: Duration = Duration::from_secs(120);
 /// Time that a daemon gets to reach the enabled fault point, a place in its code where it kills itself. After that
 /// time, the test kills the process.
 const FAULT_POINT_TIMEOUT: Duration = Duration::from_millis(1500);
@@ -25,6 +26,7 @@ pub struct Testbed {
     /// Directory for the file `seen`, in which the daemons list the fault points that they have reached.
     directory: TempDir,
     load: Load,
+    pub nested: NestedLoad,
     cluster: Cluster,
     /// Random number generator that picks the container to kill. The kill schedule cannot pick it in advance, because
     /// it does not know which containers will be running.
@@ -43,12 +45,16 @@ impl mezzo_tests_load::Testbed for Testbed {
         let directory = tempfile::tempdir().context("cannot create a temporary directory")?;
         let seen = directory.path().join("seen");
         let variable = ("MEZZO_FAULT_POINTS_SEEN".to_owned(), seen.display().to_string());
-        let cluster =
-            Cluster::start(Options { environment: vec![variable], ..Options::default() })?;
+        let cluster = Cluster::start(Options {
+            environment: vec![variable],
+            agent_flags: vec!["--allow-standalone-containers".to_owned()],
+            ..Options::default()
+        })?;
         let load = Load::prepare(cluster.directory().join("load"), cluster.address(), seed)?;
         let mut testbed = Testbed {
             directory,
             load,
+            nested: NestedLoad::default(),
             cluster,
             random: Random::new(seed, u64::MAX),
             kills: 0,
@@ -64,6 +70,16 @@ impl mezzo_tests_load::Testbed for Testbed {
             fault_points()
                 .filter(|name| name.contains(".resize."))
                 .all(|name| reached.contains(name))
+        })?;
+        let agent = testbed.cluster.agent_address();
+        testbed.nested.start(
+            agent,
+            Load::long_running_task(),
+            &testbed.load.path("nested"),
+            seed,
+        )?;
+        testbed.wait("the first container in a task", |testbed| {
+            testbed.nested.ledger().tally.completed_in_task > 0
         })?;
         Ok(testbed)
     }
@@ -97,6 +113,7 @@ impl Testbed {
         if step.awaits_recovery {
             self.until_another_task_ends()?;
         }
+        self.nested.check_guarantees()?;
         self.load.check_guarantees(false)
     }
 
@@ -111,6 +128,7 @@ impl Testbed {
                 match self.random.choose(&inits) {
                     Some(init) => {
                         self.load.expect_init_kill(&init.task);
+                        self.nested.ledger().killed_inits.insert(init.task.clone());
                         self.cluster.kill_init(init)?
                     }
                     None => false,
@@ -118,8 +136,19 @@ impl Testbed {
             }
             Target::Framework => self.load.kill()?,
         };
-        self.kills += u32::from(killed);
+        if killed {
+            self.count_kill(target);
+        }
         Ok(())
+    }
+
+    fn count_kill(&mut self, target: Target) {
+        self.kills += 1;
+        match target {
+            Target::Agent => self.nested.ledger().agent_kills += 1,
+            Target::Launcher | Target::Zygote => self.nested.ledger().launcher_kills += 1,
+            Target::Master | Target::Init | Target::Framework => {}
+        }
     }
 
     fn kill_daemon(&mut self, daemon: Daemon) -> Result<bool> {
@@ -173,7 +202,7 @@ impl Testbed {
             std::thread::sleep(POLL_INTERVAL);
         }
         if std::fs::remove_file(&token).is_err() {
-            self.kills += 1;
+            self.count_kill(target);
             self.fault_point_kills += 1;
         } else {
             self.kill(target)?;
@@ -190,14 +219,15 @@ impl Testbed {
     fn until_another_task_ends(&mut self) -> Result<()> {
         self.load.read_journal()?;
         let before = self.load.ended();
-        self.wait("a task to end", |load| load.ended() > before)
+        self.wait("a task to end", |testbed| testbed.load.ended() > before)
     }
 
-    fn wait(&mut self, description: &str, done: impl Fn(&Load) -> bool) -> Result<()> {
+    fn wait(&mut self, description: &str, done: impl Fn(&Self) -> bool) -> Result<()> {
         let deadline = Instant::now() + TIMEOUT;
         loop {
             self.load.read_journal()?;
-            if done(&self.load) {
+            self.nested.check_guarantees()?;
+            if done(self) {
                 return Ok(());
             }
             for daemon in [Daemon::Master, Daemon::Agent] {
@@ -221,29 +251,29 @@ impl Testbed {
 
     /// Stops the load and checks that all tasks are accounted for and nothing has leaked.
     pub fn close(&mut self) -> Result<Tally> {
+        self.nested.ledger().is_stopping = true;
+        self.wait("all nested containers to end", |testbed| testbed.nested.is_settled())?;
+        self.until_no_leaks(nested::leaks)?;
         self.load.stop()?;
-        self.wait("all tasks to end", Load::is_settled)?;
+        self.wait("all tasks to end", |testbed| testbed.load.is_settled())?;
         self.load.check_guarantees(true)?;
-        let deadline = Instant::now() + TIMEOUT;
-        loop {
-            let leaks = self.cluster.leaks();
-            if leaks.is_empty() {
-                break;
-            }
-            if Instant::now() > deadline {
-                bail!("the cleanup left these behind:\n  {}", leaks.join("\n  "));
-            }
-            std::thread::sleep(POLL_INTERVAL);
-        }
+        self.until_no_leaks(Cluster::leaks)?;
+        let containers = self.nested.ledger().tally.launched;
         let tally = self.load.tally();
         let sandboxes = self.cluster.sandboxes().len();
         ensure!(
-            sandboxes <= tally.launched + tally.groups,
-            "found {sandboxes} sandboxes, but only {} tasks and {} groups were launched",
+            sandboxes <= tally.launched + tally.groups + containers,
+            "found {sandboxes} sandboxes, but only {} tasks, {} groups and {containers} other containers were launched",
             tally.launched,
             tally.groups
         );
         Ok(tally)
+    }
+
+    fn until_no_leaks(&mut self, leaks: fn(&Cluster) -> Vec<String>) -> Result<()> {
+        self.wait("the cleanup", |testbed| leaks(&testbed.cluster).is_empty()).with_context(|| {
+            format!("the cleanup left these behind:\n  {}", leaks(&self.cluster).join("\n  "))
+        })
     }
 
     /// Returns the fault points that no daemon has reached.

@@ -7,6 +7,7 @@ use std::process::{Child, Command, Stdio};
 use anyhow::{Context, Result, ensure};
 
 use crate::journal::Reader;
+use crate::task;
 use crate::verdict::{Evidence, Tally, Verdict};
 
 /// Maximum number of unfinished tasks and violations to show in an error message.
@@ -98,6 +99,12 @@ impl Load {
             ensure!(status.success(), "the framework exited unexpectedly with {status}");
         }
         Ok(())
+    }
+
+    /// Returns the id of a task that runs until the load stops, unless the test kills its init.
+    pub fn long_running_task() -> String {
+        // The other long-running tasks share a pod, and end together.
+        task::id(0)
     }
 
     /// Returns the number of tasks that have ended.

@@ -151,6 +151,7 @@ impl ContainerApi {
         }
         if signal == Signal::SIGKILL {
             entry.kill();
+            entry.ending().await;
         }
         Ok(())
     }

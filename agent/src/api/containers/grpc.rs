@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use futures::stream::{self, BoxStream, StreamExt};
 use http::StatusCode;
 use mezzo_access::{AuditGuard, Caller};
-use mezzo_agent_containerizer::{ExecError, Input, Output, chain};
+use mezzo_agent_containerizer::{ExecError, Input, Output};
 use mezzo_agent_core::TaskStage;
 use mezzo_authorization::Action;
 use mezzo_http_server::{Messages, send_messages};
@@ -18,6 +18,7 @@ use mezzo_proto::v1::agent::session_response::{Exited, Message as Outgoing, Star
 use mezzo_proto::v1::agent::sessions_server::Sessions;
 use mezzo_proto::v1::agent::start_session::{Attach, Exec, Kind};
 use mezzo_proto::v1::agent::{SessionRequest, SessionResponse, StartSession};
+use mezzo_telemetry::chain;
 use mezzo_types::{FrameworkId, TaskId};
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Request, Response, Status, Streaming};
@@ -153,7 +154,10 @@ impl ContainerApi {
         let ExecError::Program { source, .. } = &error else { return Err(error.into()) };
         let code =
             if source.kind() == io::ErrorKind::NotFound { NOT_FOUND } else { NOT_EXECUTABLE };
-        let end = Event::Ended(Termination { message: Some(chain(&error)), ..exited(code << 8) });
+        let end = Event::Ended(Termination {
+            message: Some(chain(&error).to_string()),
+            ..exited(code << 8)
+        });
         Ok(Session { input: None, events: stream::iter([Ok(end)]).boxed() })
     }
 
