@@ -24,6 +24,7 @@ mod operator_grpc;
 mod operator_service;
 mod readers;
 mod reads;
+mod refusal;
 mod reservations;
 mod routes;
 mod scheduler_grpc;

@@ -19,11 +19,13 @@ pub(crate) mod policy;
 pub(crate) mod queue;
 pub(crate) mod rate_limits;
 pub(crate) mod settings;
+pub(crate) mod spans;
 
 use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::time::Duration;
 
 use mezzo_access::CurrentAcls;
+use mezzo_clock::Clock;
 use mezzo_master_core::{
     Answer, Effect, Input, LinkId, Master, Refusal, RequestId, Statistics, StreamId,
 };
@@ -38,7 +40,6 @@ use prost::Message as _;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
-use crate::clock::Clock;
 use crate::leader::audit::Audit;
 use crate::leader::confirmations::Confirmations;
 use crate::leader::detection::Detection;
@@ -48,6 +49,7 @@ use crate::leader::inbox::Inbox;
 use crate::leader::link_backlog::Unsent;
 use crate::leader::log_entries::{Entries, TooLarge};
 use crate::leader::outbox::{Destination, Outbox};
+use crate::leader::spans::Spans;
 use crate::metrics::Meters;
 use crate::registry::replica::LogNotification;
 use crate::view::View;
@@ -126,8 +128,8 @@ pub(crate) trait Log {
     /// confirmation.
     fn confirm(&self, token: u64) -> anyhow::Result<bool>;
 
-    /// Returns a message if the disk is too full to accept new state.
-    fn shortage(&self) -> Option<String>;
+    /// Returns the refusal for requests if the disk is too full to accept new state.
+    fn shortage(&self) -> Option<Refusal>;
 }
 
 /// An entry that was appended and is not committed yet.
@@ -175,6 +177,7 @@ pub(crate) struct Leader<L> {
     disk_full: bool,
     confirmations: Confirmations,
     audit: Audit,
+    spans: Spans,
     acls: CurrentAcls,
     meters: Meters,
 }
@@ -219,6 +222,7 @@ impl<L: Log> Leader<L> {
             disk_full: false,
             confirmations: Confirmations::default(),
             audit: Audit::default(),
+            spans: Spans::default(),
             acls: CurrentAcls::default(),
             meters,
         };
@@ -324,11 +328,13 @@ impl<L: Log> Leader<L> {
                 match &input {
                     Input::StreamClosed { stream } => {
                         self.streams.remove(stream);
+                        self.spans.close_stream(*stream);
                         self.frameworks.stream_closed(*stream);
                         self.first_message_sent.remove(&Destination::Stream(*stream));
                     }
                     Input::LinkClosed { link } => {
                         self.links.remove(link);
+                        self.spans.close_link(*link);
                         self.first_message_sent.remove(&Destination::Link(*link));
                     }
                     _ => {}
@@ -341,12 +347,14 @@ impl<L: Log> Leader<L> {
             }
             Message::Stream { stream, events, first, .. } => {
                 self.streams.insert(stream, events);
+                self.spans.open_stream(stream);
                 if !self.pass_fence(&first) {
                     return;
                 }
                 first
             }
-            Message::Link { link, messages } => {
+            Message::Link { link, messages, span } => {
+                self.spans.open_link(link, span);
                 self.links.insert(link, messages);
                 return;
             }
@@ -427,7 +435,8 @@ impl<L: Log> Leader<L> {
     fn apply_effects(&mut self) -> anyhow::Result<()> {
         let mut urgent = false;
         while let Some((effect, unsent)) = self.next_effect() {
-            self.audit.effect(&effect);
+            self.spans.record_id(&effect);
+            self.audit.effect(&effect, &self.spans);
             match effect {
                 Effect::Persist(command) => {
                     self.persisted = self.persisted.next();
@@ -456,7 +465,7 @@ impl<L: Log> Leader<L> {
                     self.send(Destination::Request(request), after, Outgoing::Answer(result));
                 }
                 Effect::View(change) => self.view.apply(*change),
-                Effect::Audit(decision) => audit::log_decision(*decision),
+                Effect::Audit(decision) => audit::log_decision(*decision, &self.spans),
                 Effect::LogUnreachable { agent, hostname } => {
                     tracing::warn!(%agent, ?hostname, "marking an agent unreachable");
                 }
@@ -527,7 +536,7 @@ impl<L: Log> Leader<L> {
                               split it into smaller requests";
         match (to, outgoing) {
             (Destination::Request(_), _) => {
-                self.deliver(to, Outgoing::Answer(Err(Refusal::TooLarge(REASON.to_owned()))));
+                self.deliver(to, Outgoing::Answer(Err(Refusal::too_large(REASON))));
             }
             (Destination::Stream(stream), Outgoing::Event(_)) => {
                 self.end_stream(stream, REASON.to_owned());
@@ -583,16 +592,16 @@ impl<L: Log> Leader<L> {
                 // Drop messages for executors when the queue is long. Otherwise a framework could overflow the
                 // queue, which would close the link and lose the queued launches.
                 if is_for_executor(&message) && messages.has_reached(EXECUTOR_MESSAGE_QUEUE) {
+                    let _span = self.spans.enter_link(link);
                     tracing::debug!(
-                        link = link.0,
                         "dropped a message for an executor: the agent's message queue is too long"
                     );
                     return;
                 }
                 let bytes = queued_bytes(&message);
                 if let Err(full) = messages.send_counted(message, bytes, unsent) {
+                    let _span = self.spans.enter_link(link);
                     tracing::warn!(
-                        link = link.0,
                         waiting = full.messages,
                         bytes = full.bytes,
                         "the agent's message queue is full, because the agent reads too slowly or \

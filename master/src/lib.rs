@@ -17,7 +17,6 @@
 
 mod access;
 mod api;
-mod clock;
 mod cluster;
 mod flags;
 mod leader;

@@ -9,6 +9,7 @@ use mezzo_access::{
     AclsFlag, Caller, DirectoryError, create_owner_writable, protected_directory,
     warn_unless_private,
 };
+use mezzo_clock::Clock;
 use mezzo_discovery::ZooKeeperUrl;
 use mezzo_enrollment::{Directory, Upkeep, register_expiry, with_users};
 use mezzo_http_server::{Budget, ConnectionLimiter, Limits, MEMORY_BYTES, Share};
@@ -23,7 +24,6 @@ use tokio::sync::watch;
 use crate::access::local_callers;
 use crate::api;
 use crate::api::next_leader::NextLeader;
-use crate::clock::Clock;
 use crate::cluster::full_disk;
 use crate::cluster::membership_requests::MembershipRequests;
 use crate::cluster::node_identity::NodeIdentity;

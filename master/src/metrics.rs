@@ -18,6 +18,7 @@ mod registrar;
 #[cfg(test)]
 mod tests;
 
+use mezzo_clock::Clock;
 use mezzo_http_server::ConnectionLimiter;
 use mezzo_master_core::{MessageCounts, Statistics};
 use mezzo_proto::v1::TaskState;
@@ -29,7 +30,6 @@ pub(crate) use allocator::TimedAllocator;
 pub(crate) use cluster::register_view;
 pub(crate) use registrar::{Meters, register_log, register_registry};
 
-use crate::clock::Clock;
 use crate::leader::handle::Queues;
 
 /// Maximum number of principals for which per-principal metrics are reported. Without authentication, each framework

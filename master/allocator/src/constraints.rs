@@ -61,7 +61,12 @@ pub enum ConstraintError {
     )]
     NoPredicate,
     #[error("predicate has the regular expression '{text}', which cannot be used: {reason}")]
-    Expression { text: String, reason: String },
+    Syntax { text: String, reason: String },
+    #[error(
+        "predicate has the regular expression '{text}', which cannot be used: the compiled \
+         expression takes too much memory"
+    )]
+    TooLarge { text: String },
     #[error(
         "predicate has a regular expression that needs too much memory: all expressions in a \
          framework's offer constraints share {} bytes when compiled; use fewer or simpler expressions",

@@ -73,7 +73,9 @@ impl Master {
         }
         match (message.message, agent) {
             (Some(FromAgent::Register(register)), None) => {
-                self.register(now, link, peer, principal, *register);
+                if let Err(refusal) = self.register(now, link, peer, principal, *register) {
+                    self.refuse_link(link, &refusal.message, false);
+                }
             }
             (Some(FromAgent::StatusUpdate(update)), Some(agent)) => {
                 self.status_update(now, link, &agent, *update);
@@ -104,7 +106,7 @@ impl Master {
             (Some(FromAgent::TaskList(mut list)), Some(agent)) => {
                 match crate::size::reported_tasks([&mut list.tasks]) {
                     Ok(()) => self.describe_tasks(now, &agent, list),
-                    Err(message) => self.refuse_link(link, &message, false),
+                    Err(refusal) => self.refuse_link(link, &refusal.message, false),
                 }
             }
             (Some(FromAgent::FrameworkEnded(ended)), Some(agent)) => {

@@ -10,6 +10,7 @@ use mezzo_types::{
 };
 
 use crate::frameworks::Framework;
+use crate::refusal::{Refusal, invalid};
 
 /// Stores the authenticated principal in the `FrameworkInfo`, where agents and executors read it.
 ///
@@ -18,10 +19,10 @@ use crate::frameworks::Framework;
 pub(crate) fn put_principal(
     info: &mut v1::FrameworkInfo,
     principal: Option<&str>,
-) -> Result<(), String> {
+) -> Result<(), Refusal> {
     let Some(actual) = principal else { return Ok(()) };
     if let Some(claimed) = info.principal.as_deref().filter(|claimed| *claimed != actual) {
-        return Err(format!(
+        return Err(invalid!(
             "framework_info.principal is '{claimed}' but the caller is authenticated as '{actual}': both must be equal"
         ));
     }

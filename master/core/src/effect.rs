@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use mezzo_authorization::AccessDenied;
 use mezzo_master_allocator::{ClusterUsage, Explanation};
 use mezzo_proto::internal::v1::MasterToAgent;
 use mezzo_proto::storage::v1::Command;
@@ -14,6 +13,7 @@ use mezzo_types::{AgentId, ExecutorId, FrameworkId, Now, OfferId, Position, Reso
 
 use crate::frameworks::FrameworkOwner;
 use crate::input::{LinkId, RequestId, StreamId};
+use crate::refusal::Refusal;
 
 /// An action for the master's I/O layer to perform. Effects are performed in order. An effect with `after` waits until
 /// that log position is committed, and later effects for the same destination wait behind it.
@@ -63,61 +63,16 @@ pub enum Answer {
     Usage(Box<ClusterUsage>),
 }
 
-/// A rejected call, with an error message for the caller.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
-    /// HTTP 400.
-    #[error("{0}")]
-    BadRequest(String),
-    /// HTTP 403.
-    #[error("{0}")]
-    Forbidden(String),
-    /// HTTP 404.
-    #[error("{0}")]
-    NotFound(String),
-    /// HTTP 409.
-    #[error("{0}")]
-    Conflict(String),
-    /// HTTP 413.
-    #[error("{0}")]
-    TooLarge(String),
-    /// HTTP 501.
-    #[error("{0}")]
-    NotImplemented(String),
-    /// HTTP 503: a retry may succeed.
-    #[error("{0}")]
-    Unavailable(String),
-}
-
-impl From<AccessDenied> for Refusal {
-    fn from(denied: AccessDenied) -> Self {
-        Self::Forbidden(denied.to_string())
-    }
-}
-
-impl Refusal {
-    /// Returns the HTTP status code for this error.
-    pub fn http_code(&self) -> u16 {
-        match self {
-            Self::BadRequest(_) => 400,
-            Self::Forbidden(_) => 403,
-            Self::NotFound(_) => 404,
-            Self::Conflict(_) => 409,
-            Self::TooLarge(_) => 413,
-            Self::NotImplemented(_) => 501,
-            Self::Unavailable(_) => 503,
-        }
-    }
-}
-
 /// An audit record of a framework's request and its outcome.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AuditRecord {
     /// The framework's principal, as used for ACL checks.
     pub principal: Option<String>,
+    /// The subscription on which the request arrived.
+    pub stream: Option<StreamId>,
     /// Human-readable description of the request.
     pub description: String,
-    pub outcome: Result<(), String>,
+    pub outcome: Result<(), Refusal>,
 }
 
 /// The connection state of an agent.

@@ -14,6 +14,7 @@ use mezzo_types::{AgentId, FrameworkId, TaskId};
 
 use crate::agents::Suspicion;
 use crate::operator::OperatorCommand;
+use crate::refusal::Refusal;
 
 /// Identifies a framework's event stream. The master's I/O layer assigns the numbers and never reuses them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -55,9 +56,9 @@ pub enum Input {
     Suspicion { agent: AgentId, suspicion: Option<Suspicion> },
     /// The failure detector found out whether probes reach a connected agent.
     PortChecked { agent: AgentId, blocked: bool },
-    /// The master's disk became full, or has space again. While it is full, `shortage` is the error message for
+    /// The master's disk became full, or has space again. While it is full, `shortage` is the error for
     /// requests that would add state.
-    DiskSpace { shortage: Option<String> },
+    DiskSpace { shortage: Option<Refusal> },
     /// New ACLs (`--acls`). Everything is allowed until the first ACLs arrive.
     Acls(Arc<Acls>),
     /// An operator kills a task. Without `framework`, the task id must be unique. The caller, `principal`, needs

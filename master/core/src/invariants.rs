@@ -218,9 +218,6 @@ impl Master {
                 ));
             }
         }
-        if let Some(detail) = self.inverse_offers.find_inconsistency() {
-            return broken(detail);
-        }
-        Ok(())
+        self.inverse_offers.check()
     }
 }

@@ -14,6 +14,7 @@
 //! | `operations` | reservations, volumes and resizes, from request to acknowledgement |
 //! | `operator` | weights, quotas, maintenance and master membership |
 //! | `output` | the queue of effects, and log positions |
+//! | `refusal` | [`Refusal`], the error of every rejected request |
 //! | `registry` | the replicated state and its commands |
 //! | `standby` | a master that follows the log, ready to lead |
 //! | `ids` | unique ids for frameworks and agents |
@@ -51,6 +52,7 @@ mod operations;
 mod operator;
 mod output;
 mod preemption;
+mod refusal;
 mod registry;
 mod size;
 mod standby;
@@ -64,9 +66,7 @@ mod tests;
 
 pub use agents::{AgentContact, Suspicion};
 pub use config::{Config, RateLimit};
-pub use effect::{
-    AgentState, Answer, AuditRecord, Effect, NewOffer, Refusal, TaskDelta, ViewChange,
-};
+pub use effect::{AgentState, Answer, AuditRecord, Effect, NewOffer, TaskDelta, ViewChange};
 pub use frameworks::{CallRate, CallRates, ClaimedPrincipal, FrameworkOwner, WAITING_MAX};
 pub use input::{Input, LinkId, RequestId, StreamId};
 pub use invariants::Violation;
@@ -74,6 +74,7 @@ pub use master::Master;
 pub use operator::{
     FIRST_FORMAT, MASTERS_MAX, NEWEST_FORMAT, OperatorCommand, TooNew, check_known,
 };
+pub use refusal::{Refusal, RefusalKind};
 pub use registry::{Registry, is_default_weight, is_no_quota};
 pub use size::COMMAND_BYTES_MAX;
 pub use standby::Standby;

@@ -12,7 +12,7 @@ use mezzo_types::{AgentId, FrameworkId, Now, Position, Principal, TaskId};
 
 use crate::agents::{Agents, Conditions, Descriptions, RemovalRate};
 use crate::config::Config;
-use crate::effect::{Answer, AuditRecord, Effect, Refusal, ViewChange};
+use crate::effect::{Answer, AuditRecord, Effect, ViewChange};
 use crate::frameworks::{FULL_DISK_BYTES_MAX, Frameworks, Throttle};
 use crate::ids::Ids;
 use crate::input::{Input, StreamId};
@@ -22,6 +22,7 @@ use crate::operations::{Operations, Resizes};
 use crate::operator::{Maintenance, Masters, Quotas, Weights};
 use crate::output::Output;
 use crate::preemption::Preemptions;
+use crate::refusal::Refusal;
 use crate::statistics::Statistics;
 use crate::timers::{Timer, Timers};
 
@@ -57,8 +58,8 @@ pub struct Master {
     pub(crate) timers: Timers,
     pub(crate) throttle: Throttle,
     pub(crate) statistics: Statistics,
-    /// Set while the master's disk is full: the error message with which launches and new agents are rejected.
-    pub(crate) shortage: Option<String>,
+    /// Set while the master's disk is full: the error with which launches and new agents are rejected.
+    pub(crate) shortage: Option<Refusal>,
     /// The bytes that the subscriptions of each principal have written since the disk became full.
     pub(crate) full_disk_writes: Budget<Option<Principal>>,
     pub(crate) output: Output,
@@ -237,7 +238,7 @@ impl Master {
 
     /// Refuses a call that adds state while the master's disk is full.
     pub(crate) fn check_disk_space(&self) -> Result<(), Refusal> {
-        self.shortage.clone().map_or(Ok(()), |shortage| Err(Refusal::Unavailable(shortage)))
+        self.shortage.clone().map_or(Ok(()), Err)
     }
 
     fn allocate_if_due(&mut self, now: Now) {
@@ -302,12 +303,13 @@ impl Master {
         &mut self,
         framework: &FrameworkId,
         description: String,
-        outcome: Result<(), &str>,
+        outcome: Result<(), &Refusal>,
     ) {
         let Some(framework) = self.frameworks.get(framework) else { return };
         let principal = framework.acl_principal().map(str::to_owned);
-        let outcome = outcome.map_err(crate::size::shortened);
-        self.output.audit(AuditRecord { principal, description, outcome });
+        let outcome = outcome.map_err(Refusal::shortened);
+        let stream = framework.stream();
+        self.output.audit(AuditRecord { principal, stream, description, outcome });
     }
 
     pub(crate) fn view_framework(&mut self, id: &FrameworkId) {

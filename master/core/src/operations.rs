@@ -39,11 +39,11 @@ use mezzo_types::{
 };
 
 pub(crate) use self::operation::{Operation, is_terminal};
-use self::resize::ResizeError;
 pub(crate) use self::resize::{Requester, Resizes};
 pub(crate) use self::table::{Operations, OperationsOfAgent, OperationsOfFramework};
-use crate::effect::{Refusal, ViewChange};
+use crate::effect::ViewChange;
 use crate::master::Master;
+use crate::refusal::{Refusal, conflict};
 
 impl Master {
     /// Applies an operation to the agent's total resources before the agent confirms it, and gives the operation its
@@ -106,7 +106,7 @@ impl Master {
         self.check_disk_space()?;
         let begun = self.try_resize(now, framework, task, size, requester);
         self.statistics.resizes_refused += u64::from(begun.is_err());
-        begun.map_err(|error| error.refusal(task))
+        begun.map_err(|refusal| resize::could_not_resize(task, refusal))
     }
 
     fn try_resize(
@@ -116,22 +116,26 @@ impl Master {
         task_id: &TaskId,
         size: v1::TaskSize,
         requester: Requester<'_>,
-    ) -> Result<Position, ResizeError> {
+    ) -> Result<Position, Refusal> {
         if !self.supports_resize() {
-            return Err(ResizeError::MastersTooOld);
+            return Err(conflict!(
+                "resizing needs registry format 4; upgrade all masters, and start them without \
+                 --cluster-format-max"
+            ));
         }
-        let framework = self.frameworks.get(owner).ok_or(ResizeError::NotRunning)?;
-        let task = framework.tasks().get(task_id).ok_or(ResizeError::NotRunning)?;
-        let agent = self.agents.get(&task.agent).ok_or(ResizeError::AgentDisconnected)?;
+        let framework = self.frameworks.get(owner).ok_or_else(resize::not_running)?;
+        let task = framework.tasks().get(task_id).ok_or_else(resize::not_running)?;
+        let agent = self.agents.get(&task.agent).ok_or_else(resize::disconnected)?;
         let (size, growth) = resize::plan(task, agent, size)?;
         let (caller, principal, id, request) = match requester {
             Requester::Framework(id) => (Some(owner), framework.acl_principal(), id, None),
             Requester::Operator { request, principal } => (None, principal, None, Some(request)),
         };
         if let Some(id) = &id {
-            self.check_operation_id(framework, agent, id).map_err(ResizeError::Invalid)?;
+            // RESIZE reports an exceeded budget like the other limits on operation ids.
+            self.check_operation_id(framework, agent, id).map_err(Refusal::invalid)?;
         }
-        agent.operations().backlog.check(principal, Type::Resize).map_err(ResizeError::Backlog)?;
+        agent.operations().backlog.check(principal, Type::Resize)?;
         let (agent, role, principal) =
             (task.agent.clone(), task.role.clone(), principal.map(str::to_owned));
         if is_on(Bug::MasterShrinksEarly) && growth.is_empty() {
@@ -148,7 +152,7 @@ impl Master {
                 self.allocate_directly(now, owner, &role, &[(&agent, &growth)])
             && let Some((_, conflict)) = conflicts.pop()
         {
-            return Err(ResizeError::DoesNotFit(conflict));
+            return Err(conflict!("{conflict}; request less"));
         }
         let resize =
             Some(Box::new(Resize { framework_id: owner.into(), task_id: task_id.into(), size }));
@@ -160,7 +164,7 @@ impl Master {
         };
         let recorded =
             self.record_operation(caller, principal.as_deref(), &agent, info, Vec::new());
-        let (uuid, placement, message) = recorded.ok_or(ResizeError::AgentDisconnected)?;
+        let (uuid, placement, message) = recorded.ok_or_else(resize::disconnected)?;
         self.hold_for_resize(uuid);
         if let Some(request) = request {
             self.resizes.answer_later(uuid, request);

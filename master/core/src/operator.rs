@@ -27,17 +27,18 @@ pub use self::masters::{FIRST_FORMAT, MASTERS_MAX, NEWEST_FORMAT, TooNew, check_
 pub(crate) use self::quota::Quotas;
 pub(crate) use self::weights::Weights;
 use crate::authorization::may_manage;
-use crate::effect::{Answer, Refusal};
+use crate::effect::Answer;
 use crate::input::RequestId;
 use crate::master::Master;
 use crate::operations::Requester;
+use crate::refusal::{Refusal, conflict, invalid};
 use crate::tasks::Task;
 
 impl Master {
     /// Answers `mezzo explain` without changing state.
     pub(crate) fn explain(&mut self, now: Now, request: RequestId, subject: &Subject) {
         let unknown = || {
-            Refusal::NotFound(match subject {
+            Refusal::not_found(match subject {
                 Subject::Framework(id) => {
                     format!("there is no framework '{id}': `mezzo frameworks` lists the frameworks")
                 }
@@ -124,16 +125,16 @@ impl Master {
         let owner = match owners.as_slice() {
             [owner] => owner,
             [] => {
-                return Err(Refusal::NotFound(format!(
+                return Err(Refusal::not_found(format!(
                     "no live task that you may {verb} has the id '{task}': `mezzo ps` lists the tasks"
                 )));
             }
             candidates => {
-                return Err(Refusal::Conflict(format!(
+                return Err(conflict!(
                     "{} frameworks have a task '{task}': specify the framework, one of {}",
                     candidates.len(),
                     candidates.iter().map(|id| format!("'{id}'")).collect::<Vec<_>>().join(", ")
-                )));
+                ));
             }
         };
         let entry = self.frameworks.get(owner);
@@ -145,7 +146,7 @@ impl Master {
             Err(denied) => return Err(denied.into()),
         };
         let Some(found) = entry.and_then(|entry| entry.tasks().get(task)) else {
-            return Err(Refusal::NotFound(format!(
+            return Err(Refusal::not_found(format!(
                 "framework '{owner}' has no live task '{task}': `mezzo ps` lists the tasks"
             )));
         };
@@ -161,9 +162,8 @@ impl Master {
         framework: &FrameworkId,
     ) {
         let Some(entry) = self.frameworks.get(framework) else {
-            let refusal = Refusal::BadRequest(format!(
-                "No framework found with ID '{framework}': `mezzo frameworks` lists them"
-            ));
+            let refusal =
+                invalid!("No framework found with ID '{framework}': `mezzo frameworks` lists them");
             return self.output.reply(request, Err(refusal));
         };
         if let Err(denied) =

@@ -8,8 +8,9 @@ use mezzo_proto::storage::v1::command::Command as CommandKind;
 use mezzo_proto::v1::scheduler::Event;
 use mezzo_types::{AgentId, Position};
 
-use crate::effect::{Answer, AuditRecord, Effect, Refusal, ViewChange};
+use crate::effect::{Answer, AuditRecord, Effect, ViewChange};
 use crate::input::{LinkId, RequestId, StreamId};
+use crate::refusal::Refusal;
 
 /// Queue of effects (messages, log writes and so on) that the I/O layer has yet to carry out. The n-th `Persist` effect
 /// has log position n. Only this module adds effects, so that `position` always equals the number of `Persist` effects

@@ -14,6 +14,8 @@ mod tasks;
 use mezzo_proto::v1;
 use prost::Message;
 
+use crate::refusal::{Refusal, too_large};
+
 pub(crate) use calls::{
     LISTED_ROLES_MAX, call, check_parsing_cost, is_cheap_to_parse, resource_lists, tasks_of,
 };
@@ -52,21 +54,21 @@ pub(crate) fn shortened(message: &str) -> String {
 }
 
 /// Checks the length of a user name or a principal.
-pub(crate) fn name(field: &str, name: Option<&str>) -> Result<(), String> {
+pub(crate) fn name(field: &str, name: Option<&str>) -> Result<(), Refusal> {
     let bytes = name.map_or(0, str::len);
     if bytes <= NAME_BYTES_MAX {
         return Ok(());
     }
-    Err(format!("{field} has {bytes} bytes: it may have at most {NAME_BYTES_MAX}"))
+    Err(too_large!("{field} has {bytes} bytes: it may have at most {NAME_BYTES_MAX}"))
 }
 
 /// Checks the size of a FrameworkInfo.
-pub(crate) fn framework_info(info: &v1::FrameworkInfo) -> Result<(), String> {
+pub(crate) fn framework_info(info: &v1::FrameworkInfo) -> Result<(), Refusal> {
     let bytes = info.encoded_len();
     if bytes <= FRAMEWORK_INFO_BYTES_MAX {
         return Ok(());
     }
-    Err(format!(
+    Err(too_large!(
         "framework_info has {bytes} bytes: it may have at most {FRAMEWORK_INFO_BYTES_MAX}; shorten its labels, roles or name"
     ))
 }

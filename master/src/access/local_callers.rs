@@ -11,6 +11,7 @@ use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use mezzo_access::{Principal, SocketAddresses, SocketOwner, TrustedUsers, is_grpc};
+use mezzo_master_core::Refusal;
 use tonic::Status;
 
 /// Kind of request that requires a trusted user.
@@ -37,7 +38,7 @@ impl RequestKind {
 
     /// Accepts a trusted local user. Also accepts a caller on another machine, unless it asks for a backup. Refuses all
     /// other callers.
-    fn check(self, caller: SocketOwner, trusted: TrustedUsers) -> Result<(), String> {
+    fn check(self, caller: SocketOwner, trusted: TrustedUsers) -> Result<(), Refusal> {
         let caller_description = match caller {
             SocketOwner::User(user) if trusted.contains(user) => return Ok(()),
             SocketOwner::Remote if self != RequestKind::Backup => return Ok(()),
@@ -49,18 +50,18 @@ impl RequestKind {
             RequestKind::Backup => "take a backup",
             RequestKind::Membership => "change the masters of this cluster",
             RequestKind::Messages => {
-                return Err(format!(
+                return Err(Refusal::denied(format!(
                     "without authentication, all masters on one machine must run as the same \
                      user, but {caller_description}; start the masters as the same user, or give \
                      them TLS certificates"
-                ));
+                )));
             }
         };
-        Err(format!(
+        Err(Refusal::denied(format!(
             "without credentials, only root and the master's own user may {action}, and only on \
              the machine of the leading master, but {caller_description}; use sudo on that \
              machine, or start the masters with --credentials or --tls-ca"
-        ))
+        )))
     }
 }
 
@@ -80,13 +81,15 @@ async fn check_request(trusted: TrustedUsers, request: Request, next: Next) -> R
     let path = request.uri().path().to_owned();
     match check_peer(kind, peer, trusted, &path).await {
         Ok(()) => next.run(request).await,
-        Err(reason) if is_grpc(request.headers()) => Status::permission_denied(reason).into_http(),
-        Err(reason) => (StatusCode::FORBIDDEN, format!("{reason}\n")).into_response(),
+        Err(refusal) if is_grpc(request.headers()) => {
+            Status::permission_denied(refusal.message).into_http()
+        }
+        Err(refusal) => (StatusCode::FORBIDDEN, format!("{refusal}\n")).into_response(),
     }
 }
 
 /// Checks that an unauthenticated user of the web interface may transfer the leadership.
-pub(crate) async fn check_hand_over(peer: Option<SocketAddresses>) -> Result<(), String> {
+pub(crate) async fn check_hand_over(peer: Option<SocketAddresses>) -> Result<(), Refusal> {
     check_peer(
         RequestKind::Membership,
         peer,
@@ -102,16 +105,16 @@ async fn check_peer(
     peer: Option<SocketAddresses>,
     trusted: TrustedUsers,
     path: &str,
-) -> Result<(), String> {
+) -> Result<(), Refusal> {
     let caller = match peer {
         Some(addresses) => addresses.client_owner().await,
         None => Ok(SocketOwner::Unowned),
     };
     let result = match caller {
         Ok(caller) => kind.check(caller, trusted),
-        Err(error) => Err(format!("could not identify the calling user: {error}")),
+        Err(error) => Err(Refusal::denied(format!("could not identify the calling user: {error}"))),
     };
-    result.inspect_err(|reason| {
+    result.inspect_err(|Refusal { message: reason, .. }| {
         if mezzo_access::may_log_refusal(None, path.len() + reason.len()) {
             tracing::warn!(target: "mezzo::audit", path, reason, "request refused");
         }
@@ -156,12 +159,12 @@ mod tests {
         let refused =
             RequestKind::Backup.check(SocketOwner::User(4_000_000), trusted).expect_err("refused");
         assert!(
-            refused.contains("only root and the master's own user may take a backup"),
+            refused.message.contains("only root and the master's own user may take a backup"),
             "{refused}"
         );
         let refused = RequestKind::Messages
             .check(SocketOwner::User(4_000_000), trusted)
             .expect_err("refused");
-        assert!(refused.contains("must run as the same user"), "{refused}");
+        assert!(refused.message.contains("must run as the same user"), "{refused}");
     }
 }

@@ -16,6 +16,7 @@ use mezzo_proto::internal::v1::{AgentToMaster, MasterToAgent, agent_to_master, m
 use prost::Message as _;
 use tokio::sync::oneshot;
 use tonic::{Code, Request, Response, Status, Streaming};
+use tracing::Span;
 
 use super::heartbeats::{HeartbeatTimer, Pace, SilenceMonitor};
 use super::scheduler_grpc::unavailable;
@@ -73,10 +74,18 @@ impl AgentLink for Api {
             principal.clone(),
             self.authority.clone(),
             reject,
+            link.span.clone(),
         )));
         let keys = self.agent_keys.clone();
-        let outgoing =
-            Outgoing { messages: link.messages, heartbeats, rejection, principal, keys, key: None };
+        let outgoing = Outgoing {
+            messages: link.messages,
+            heartbeats,
+            rejection,
+            principal,
+            keys,
+            key: None,
+            span: link.span,
+        };
         let messages = futures::stream::unfold(outgoing, |mut outgoing| async move {
             Some((outgoing.next().await?, outgoing))
         });
@@ -95,6 +104,7 @@ struct Outgoing {
     keys: AgentKeys,
     /// Keeps the key with which the master signs access tokens for this agent. Dropping this stream removes the key.
     key: Option<SharedKey>,
+    span: Span,
 }
 
 impl Outgoing {
@@ -115,6 +125,7 @@ impl Outgoing {
             }
             Some(master_to_agent::Message::Refused(refused)) => {
                 log_refusal(
+                    &self.span,
                     self.principal.as_deref(),
                     &refused.message,
                     "refused the registration of an agent",
@@ -134,13 +145,14 @@ async fn read_messages(
     principal: Option<String>,
     authority: Option<Arc<Authority>>,
     reject: oneshot::Sender<Status>,
+    span: Span,
 ) {
     if let Err(status) =
         forward(&mut messages, &sender, &monitor, principal.as_deref(), authority).await
         && is_unreadable(&status)
     {
         let event = "could not read a message from an agent; closing the agent's connection";
-        log_refusal(principal.as_deref(), status.message(), event);
+        log_refusal(&span, principal.as_deref(), status.message(), event);
         // The receiver is gone if the agent has disconnected.
         let _ = reject.send(status);
     }
@@ -211,9 +223,9 @@ fn is_unreadable(status: &Status) -> bool {
     )
 }
 
-fn log_refusal(principal: Option<&str>, reason: &str, event: &str) {
+fn log_refusal(span: &Span, principal: Option<&str>, reason: &str, event: &str) {
     if may_log_refusal(principal, reason.len()) {
-        tracing::warn!(principal, reason, "{event}");
+        span.in_scope(|| tracing::warn!(reason, "{event}"));
     }
 }
 

@@ -13,7 +13,7 @@ use mezzo_types::{Now, ResourceName, Scalar};
 use tonic::{Request, Response, Status};
 
 use super::Context;
-use super::operator_grpc::status;
+use super::refusal::to_grpc;
 use super::scheduler_grpc::unavailable;
 
 #[derive(Debug, Clone)]
@@ -69,7 +69,7 @@ impl Allocation for Api {
                 "internal error: the master produced a response of the wrong type for the explain \
                  request",
             )),
-            Err(refusal) => Err(status(refusal.http_code(), refusal.to_string())),
+            Err(refusal) => Err(to_grpc(refusal)),
         }
     }
 }

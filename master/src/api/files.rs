@@ -5,11 +5,11 @@ use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use http::request::Parts;
 use mezzo_http_server::query_value;
+use mezzo_master_core::Refusal;
 use mezzo_proto::v1::master::Call;
 use mezzo_proto::v1::master::call::Type;
 
 use super::endpoints::{jsonp_callback, wrap_jsonp};
-use super::operator::CallError;
 
 /// Answers a request for `/files/…`. `path` has been stripped of the `/master` prefix.
 pub(super) fn answer(path: &str, request: &Parts) -> Option<Response> {
@@ -43,15 +43,15 @@ pub(super) fn answer(path: &str, request: &Parts) -> Option<Response> {
 }
 
 /// Returns the error for LIST_FILES and READ_FILE, or `None` for other calls.
-pub(crate) fn refusal(call: &Call) -> Option<CallError> {
+pub(crate) fn refusal(call: &Call) -> Option<Refusal> {
     let (field, path) = match call.r#type() {
         Type::ListFiles => ("list_files", call.list_files.as_ref().map(|request| &request.path)),
         Type::ReadFile => ("read_file", call.read_file.as_ref().map(|request| &request.path)),
         _ => return None,
     };
     Some(match path {
-        Some(path) => CallError { code: 404, message: no_file_message(path) },
-        None => CallError { code: 400, message: format!("Expecting '{field}' to be present") },
+        Some(path) => Refusal::not_found(no_file_message(path)),
+        None => Refusal::missing(field),
     })
 }
 

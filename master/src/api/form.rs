@@ -61,8 +61,8 @@ fn agent_message<M: JsonMessage>(field: &str, body: &Bytes) -> Result<M, Respons
 /// level.
 #[expect(clippy::result_large_err, reason = "the error is the HTTP response, built once")]
 pub(super) fn toggle(query: Option<&str>) -> Result<Option<Call>, Response> {
-    let toggle =
-        parse_log_toggle(query).map_err(|message| refuse(StatusCode::BAD_REQUEST, message))?;
+    let toggle = parse_log_toggle(query)
+        .map_err(|error| refuse(StatusCode::BAD_REQUEST, error.to_string()))?;
     let Some((level, duration)) = toggle else { return Ok(None) };
     let nanoseconds = i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX);
     let duration = v1::DurationInfo { nanoseconds };

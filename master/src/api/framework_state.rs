@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use http::{StatusCode, header};
+use http::header;
 use mezzo_access::{AuditGuard, Caller, may_log_refusal};
 use mezzo_authorization::Action;
 use mezzo_http_server::read_body;
@@ -20,7 +20,7 @@ use prost::Message;
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::server::Grpc;
 
-use super::operator_grpc::status;
+use super::refusal::{to_grpc, to_http};
 use super::scheduler_http::{Encoding, refuse};
 use super::{Context, parse_message};
 use crate::leader::framework_state::StateAnswer;
@@ -69,7 +69,6 @@ async fn invoke_encoded(
 ) -> tonic::Result<tonic::Response<state::Response>> {
     let (_, extensions, message) = request.into_parts();
     let charge = context.budget.charge(message.len())?;
-    let to_grpc = |refusal: Refusal| status(refusal.http_code(), refusal.to_string());
     let call = parse_message(message, charge, |message| decode(Encoding::Protobuf, &message));
     let call = call.await.map_err(to_grpc)?;
     invoke(&context, &Caller::of(&extensions), call)
@@ -80,10 +79,10 @@ async fn invoke_encoded(
 
 fn decode(encoding: Encoding, body: &[u8]) -> Result<Call, Refusal> {
     let call = match encoding {
-        Encoding::Json => json::from_slice(body).map_err(|error| error.to_string()),
-        Encoding::Protobuf => decode_checked(body).map_err(|error| error.to_string()),
+        Encoding::Json => json::from_slice(body).map_err(Refusal::invalid),
+        Encoding::Protobuf => decode_checked(body).map_err(Refusal::invalid),
     };
-    call.map_err(|error| Refusal::BadRequest(format!("could not parse the call: {error}")))
+    call.map_err(|error| error.context("could not parse the call"))
 }
 
 async fn invoke(
@@ -92,7 +91,7 @@ async fn invoke(
     call: Call,
 ) -> Result<state::Response, Refusal> {
     if let namespace @ (SESSIONS_NAMESPACE | ENROLLMENT_NAMESPACE) = call.namespace.as_str() {
-        return Err(Refusal::BadRequest(format!(
+        return Err(Refusal::invalid(format!(
             "the namespace '{namespace}' is reserved; choose another name"
         )));
     }
@@ -102,13 +101,13 @@ async fn invoke(
             .log_outcome(&allowed);
     }
     allowed?;
-    let handle = context.handle_for(&call).map_err(unavailable)?;
+    let handle = context.handle_for(&call).map_err(Refusal::unavailable)?;
     let answer = match call.call {
         Some(call::Call::GetLease(get)) => watch_lease(context, &handle, caller, call, get).await,
         _ => handle.call_state(caller.principal(), call).await,
     };
-    let result = answer.map_err(unavailable)?.result;
-    handle.confirm().await.map_err(unavailable)?;
+    let result = answer.map_err(Refusal::unavailable)?.result;
+    handle.confirm().await.map_err(Refusal::unavailable)?;
     // Clients retry this error silently, and only an operator can resolve it.
     if let Err(error @ StateError::OldFormat) = &result
         && may_log_refusal(caller.name(), 0)
@@ -189,15 +188,6 @@ async fn free_lease(
         );
     }
     handle.call_state(caller.principal(), call).await
-}
-
-fn unavailable(error: impl std::error::Error) -> Refusal {
-    Refusal::Unavailable(error.to_string())
-}
-
-fn to_http(refusal: Refusal) -> Response {
-    let code = StatusCode::from_u16(refusal.http_code()).unwrap_or(StatusCode::BAD_REQUEST);
-    refuse(code, refusal.to_string())
 }
 
 #[cfg(test)]

@@ -18,7 +18,8 @@ use mezzo_proto::v1::quota::QuotaRequest;
 use serde::de::IgnoredAny;
 
 use super::endpoints::json_or_jsonp;
-use super::operator::{CallError, invoke};
+use super::operator::invoke;
+use super::refusal::to_http;
 use super::reservations::is_operation;
 use super::scheduler_http::{receive, refuse, unavailable};
 use super::{Context, form};
@@ -165,9 +166,7 @@ async fn answer(context: Context, path: &str, request: Request) -> Result<Respon
     // The ACLs may have changed while the body arrived.
     match invoke(&context, call, &caller.refreshed()).await {
         Ok(_) => Ok(code.into_response()),
-        Err(CallError { code, message }) => {
-            Err(refuse(StatusCode::from_u16(code).unwrap_or(StatusCode::BAD_REQUEST), message))
-        }
+        Err(refusal) => Err(to_http(refusal)),
     }
 }
 

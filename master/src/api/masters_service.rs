@@ -16,7 +16,7 @@ use tonic::{Request, Response, Status};
 
 use super::Context;
 use super::backups::{BackupPieces, Backups};
-use super::operator_grpc::status;
+use super::refusal::to_grpc;
 use super::scheduler_grpc::unavailable;
 use crate::cluster::addresses::Masters;
 use crate::cluster::membership_requests::MembershipRequests;
@@ -44,7 +44,7 @@ impl Api {
         let result = self.context.handle.execute(command).await.map_err(unavailable)?;
         self.membership.members_changed();
         audit.log_outcome(&result);
-        result.map_err(|refusal| status(refusal.http_code(), refusal.to_string()))
+        result.map_err(to_grpc)
     }
 }
 
@@ -121,7 +121,7 @@ impl MastersApi for Api {
     ) -> Result<Response<AddMasterResponse>, Status> {
         let caller = authorize_manager(&request)?;
         let AddMasterRequest { address, release, format } = request.into_inner();
-        let address = master_address(&address).map_err(Status::invalid_argument)?;
+        let address = master_address(&address).map_err(to_grpc)?;
         let record = MasterRecord { node_id: 0, address, release, format };
         let Answer::Master { node_id } =
             self.execute(&caller, OperatorCommand::AddMaster(record)).await?

@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use mezzo_http_server::HeavyWork;
+use mezzo_master_core::{Refusal, RefusalKind};
 use mezzo_telemetry::Metrics;
-
-use super::operator::CallError;
 
 /// Limits how many requests read the metrics at once. The slots are not shared with reads of the cluster state, so that
 /// monitoring does not wait for the large responses of other principals.
@@ -16,11 +15,10 @@ static SCRAPES: HeavyWork = HeavyWork::new();
 pub(super) async fn scrape<T: Send + 'static>(
     metrics: &Arc<Metrics>,
     render: fn(&Metrics) -> T,
-) -> Result<T, CallError> {
+) -> Result<T, Refusal> {
     let metrics = Arc::clone(metrics);
-    SCRAPES.run(move || render(&metrics)).await.map_err(|_| CallError {
-        code: 500,
-        message: "could not read the metrics; see the master's log".to_owned(),
+    SCRAPES.run(move || render(&metrics)).await.map_err(|_| {
+        Refusal::new(RefusalKind::Internal, "could not read the metrics; see the master's log")
     })
 }
 

@@ -19,6 +19,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use http::{StatusCode, header};
 use mezzo_access::{AuditGuard, Caller};
+use mezzo_master_core::Refusal;
 use mezzo_proto::json;
 use mezzo_proto::v1::master::call::Type;
 use mezzo_proto::v1::master::response;
@@ -27,7 +28,8 @@ use mezzo_types::AgentId;
 use prost::Message;
 use tokio::task::JoinError;
 
-use super::scheduler_http::{Encoding, receive, refuse};
+use super::refusal::to_http;
+use super::scheduler_http::{Encoding, receive};
 use super::{Context, files, reads as state_reads, reservations};
 #[cfg(test)]
 pub(crate) use commands::parse_command;
@@ -49,14 +51,6 @@ pub(crate) fn version_json() -> serde_json::Value {
 /// The Mesos release whose v1 API is served.
 pub(crate) const MESOS_VERSION: &str = "1.11.0";
 
-/// Error of an operator call: an HTTP status and a message.
-#[derive(Debug, thiserror::Error)]
-#[error("{message}")]
-pub(crate) struct CallError {
-    pub(crate) code: u16,
-    pub(crate) message: String,
-}
-
 /// Handles one POST request to the operator API.
 pub(crate) async fn handle(context: Context, request: Request) -> Response {
     match answer(context, request).await {
@@ -68,15 +62,11 @@ async fn answer(context: Context, request: Request) -> Result<Response, Response
     let (parts, body) = request.into_parts();
     let encoding = Encoding::of_body(&parts.headers)?;
     let received = receive(&context, &parts.headers, body).await?;
-    let decoded = received.parse(move |body| decode(encoding, &body)).await;
-    let call = decoded.map_err(|error| {
-        let message = format!("Failed to parse body into Call protobuf: {error}");
-        refuse(StatusCode::BAD_REQUEST, message)
-    })?;
+    let call = received.parse(move |body| decode(encoding, &body)).await.map_err(to_http)?;
     // Reject an unknown call type before checking `Accept`, as Mesos does. Clients probe for newer streaming calls and
     // expect 501, whatever `Accept` they send.
-    if let Some(CallError { message, .. }) = unknown_type_error(&call) {
-        return Err(refuse(StatusCode::NOT_IMPLEMENTED, message));
+    if let Some(refusal) = unknown_type_error(&call) {
+        return Err(to_http(refusal));
     }
     let response_encoding = Encoding::accepted(&parts.headers)?;
     let caller = Caller::of(&parts.extensions);
@@ -97,18 +87,17 @@ async fn answer(context: Context, request: Request) -> Result<Response, Response
             Ok(([(header::CONTENT_TYPE, response_encoding.mime())], body).into_response())
         }
         Ok(None) => Ok(success_status.into_response()),
-        Err(CallError { code, message }) => {
-            Err(refuse(StatusCode::from_u16(code).unwrap_or(StatusCode::BAD_REQUEST), message))
-        }
+        Err(refusal) => Err(to_http(refusal)),
     }
 }
 
-pub(super) fn decode(encoding: Encoding, body: &Bytes) -> Result<Call, String> {
+pub(super) fn decode(encoding: Encoding, body: &Bytes) -> Result<Call, Refusal> {
     let call = match encoding {
-        Encoding::Json => json::from_slice(body).map_err(|error| error.to_string()),
-        Encoding::Protobuf => mezzo_proto::decode_checked(body).map_err(|error| error.to_string()),
+        Encoding::Json => json::from_slice(body).map_err(Refusal::invalid),
+        Encoding::Protobuf => mezzo_proto::decode_checked(body).map_err(Refusal::invalid),
     };
-    call.map(state_reads::without_unused_fields)
+    let call = call.map_err(|error| error.context("Failed to parse body into Call protobuf"))?;
+    Ok(state_reads::without_unused_fields(call))
 }
 
 /// Executes a call; `None` means success without a response body. Calls that change state are audited, even if
@@ -117,7 +106,7 @@ pub(crate) async fn invoke(
     context: &Context,
     call: Call,
     caller: &Caller,
-) -> Result<Option<OperatorResponse>, CallError> {
+) -> Result<Option<OperatorResponse>, Refusal> {
     if !is_command(call.r#type()) {
         return execute(context, call, caller).await;
     }
@@ -165,14 +154,12 @@ async fn execute(
     context: &Context,
     call: Call,
     caller: &Caller,
-) -> Result<Option<OperatorResponse>, CallError> {
-    let allowed = permissions::check(caller, &call);
-    allowed.map_err(|denied| CallError { code: 403, message: denied.to_string() })?;
+) -> Result<Option<OperatorResponse>, Refusal> {
+    permissions::check(caller, &call)?;
     if let Some(refusal) = files::refusal(&call) {
         return Err(refusal);
     }
-    let handle = context.handle_for(&call);
-    let handle = handle.map_err(|error| CallError { code: 503, message: error.to_string() })?;
+    let handle = context.handle_for(&call).map_err(Refusal::unavailable)?;
     let number = call.r#type.unwrap_or_default();
     let kind = Type::try_from(number).unwrap_or(Type::Unknown);
     let mut response = match kind {
@@ -186,7 +173,8 @@ async fn execute(
         | Type::GetFlags => settings::answer(context, caller, kind).await?,
         Type::GetLoggingLevel => logging::level(),
         Type::SetLoggingLevel => {
-            let request = call.set_logging_level.ok_or_else(|| missing("set_logging_level"))?;
+            let request =
+                call.set_logging_level.ok_or_else(|| Refusal::missing("set_logging_level"))?;
             logging::set_level(&request)?;
             return Ok(None);
         }
@@ -217,7 +205,9 @@ async fn execute(
             commands::into_call_result(handle.operate(agent, operation, caller.principal()).await)?;
             return Ok(None);
         }
-        Type::Unknown => return Err(unknown_type_error(&call).unwrap_or_else(|| missing("type"))),
+        Type::Unknown => {
+            return Err(unknown_type_error(&call).unwrap_or_else(|| Refusal::missing("type")));
+        }
         other => return Err(unsupported(other)),
     };
     response.r#type = response::Type::from_str_name(kind.as_str_name()).map(|t| t as i32);
@@ -225,18 +215,14 @@ async fn execute(
 }
 
 /// Returns an error if the call's type number is unknown.
-fn unknown_type_error(call: &Call) -> Option<CallError> {
+fn unknown_type_error(call: &Call) -> Option<Refusal> {
     let number = call.r#type.filter(|number| Type::try_from(*number).is_err())?;
-    Some(CallError { code: 501, message: format!("call type {number} is unknown") })
+    Some(Refusal::unsupported(format!("call type {number} is unknown")))
 }
 
-fn missing(field: &str) -> CallError {
-    CallError { code: 400, message: format!("Expecting '{field}' to be present") }
-}
-
-fn unsupported(kind: Type) -> CallError {
+fn unsupported(kind: Type) -> Refusal {
     let message = format!("call {} is not supported by this version of Mezzo", kind.as_str_name());
-    CallError { code: 501, message }
+    Refusal::unsupported(message)
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ use tonic::{Request, Response, Status};
 
 use super::Context;
 use super::operator::{invoke, uninterrupted};
+use super::refusal::to_grpc;
 use super::scheduler_grpc::unavailable;
 
 #[derive(Debug, Clone)]
@@ -31,9 +32,8 @@ impl Api {
 impl Operator for Api {
     async fn invoke(&self, request: Request<Call>) -> Result<Response<OperatorResponse>, Status> {
         let caller = Caller::of(request.extensions());
-        let response = invoke(&self.context, request.into_inner(), &caller)
-            .await
-            .map_err(|error| status(error.code, error.message))?;
+        let response =
+            invoke(&self.context, request.into_inner(), &caller).await.map_err(to_grpc)?;
         Ok(Response::new(response.unwrap_or_default()))
     }
 
@@ -96,7 +96,7 @@ impl Operator for Api {
                 agent_id: Some((&agent).into()),
             })),
             Ok(_) => Ok(Response::new(KillTaskResponse::default())),
-            Err(refusal) => Err(status(refusal.http_code(), refusal.to_string())),
+            Err(refusal) => Err(to_grpc(refusal)),
         }
     }
 
@@ -124,7 +124,7 @@ impl Operator for Api {
         match uninterrupted(audited).await.map_err(unavailable)? {
             Ok(Answer::Resized(size)) => Ok(Response::new(ResizeTaskResponse { size: Some(size) })),
             Ok(_) => Ok(Response::new(ResizeTaskResponse::default())),
-            Err(refusal) => Err(status(refusal.http_code(), refusal.to_string())),
+            Err(refusal) => Err(to_grpc(refusal)),
         }
     }
 
@@ -150,19 +150,5 @@ impl Operator for Api {
             ))
         })?;
         Ok(Response::new(IssueAgentTokenResponse { token }))
-    }
-}
-
-/// Converts an HTTP status code to a gRPC status.
-pub(crate) fn status(code: u16, message: String) -> Status {
-    match code {
-        400 => Status::invalid_argument(message),
-        403 => Status::permission_denied(message),
-        404 => Status::not_found(message),
-        409 => Status::failed_precondition(message),
-        413 => Status::out_of_range(message),
-        501 => Status::unimplemented(message),
-        503 => Status::unavailable(message),
-        _ => Status::unknown(message),
     }
 }

@@ -21,8 +21,9 @@ use tonic::{Code, Status};
 
 use super::encoded_message::EncodedMessage;
 use super::operator::invoke;
-use super::operator_grpc::{Api, status};
+use super::operator_grpc::Api;
 use super::reads;
+use super::refusal::to_grpc;
 use super::scheduler_grpc::unavailable;
 use super::scheduler_http::Encoding;
 use super::{Context, MAX_MESSAGE_BYTES, parse_message};
@@ -132,10 +133,8 @@ impl UnaryService<Bytes> for Invoke {
                 let body = context.readers.build(build).await.map_err(build_failure_status)?;
                 return Ok(tonic::Response::new(EncodedMessage(body.parts)));
             }
-            let response = invoke(&context, call, &caller)
-                .await
-                .map_err(|error| status(error.code, error.message))?
-                .unwrap_or_default();
+            let response =
+                invoke(&context, call, &caller).await.map_err(to_grpc)?.unwrap_or_default();
             Ok(tonic::Response::new(EncodedMessage(vec![response.encode_to_vec().into()])))
         }
         .boxed()

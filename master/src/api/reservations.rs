@@ -1,12 +1,11 @@
 //! Converts operator calls such as RESERVE_RESOURCES to the offer operations that frameworks use.
 
+use mezzo_master_core::Refusal;
 use mezzo_proto::v1;
 use mezzo_proto::v1::master::Call;
 use mezzo_proto::v1::master::call::Type;
 use mezzo_proto::v1::offer::Operation;
 use mezzo_proto::v1::offer::operation::{self, Type as OperationType};
-
-use super::operator::CallError;
 
 /// Returns whether the call is a resource operation, such as RESERVE_RESOURCES. Such a call gets HTTP 202, because the
 /// agent applies it later.
@@ -26,21 +25,19 @@ pub(super) fn is_operation(call: &Call) -> bool {
 ///
 /// # Errors
 /// A field that the call's type requires is missing.
-pub(crate) fn operation_of(call: Call) -> Result<(v1::AgentId, Operation), CallError> {
-    let missing = |field: &str| CallError {
-        code: 400,
-        message: format!("Expecting '{field}' to be present"),
-    };
+pub(crate) fn operation_of(call: Call) -> Result<(v1::AgentId, Operation), Refusal> {
     let of_type =
         |kind: OperationType| Operation { r#type: Some(kind as i32), ..Operation::default() };
     Ok(match call.r#type() {
         Type::ReserveResources => {
-            let body = call.reserve_resources.ok_or_else(|| missing("reserve_resources"))?;
+            let body =
+                call.reserve_resources.ok_or_else(|| Refusal::missing("reserve_resources"))?;
             let reserve = operation::Reserve { source: body.source, resources: body.resources };
             (body.agent_id, Operation { reserve: Some(reserve), ..of_type(OperationType::Reserve) })
         }
         Type::UnreserveResources => {
-            let body = call.unreserve_resources.ok_or_else(|| missing("unreserve_resources"))?;
+            let body =
+                call.unreserve_resources.ok_or_else(|| Refusal::missing("unreserve_resources"))?;
             let unreserve = operation::Unreserve { resources: body.resources };
             (
                 body.agent_id,
@@ -48,18 +45,18 @@ pub(crate) fn operation_of(call: Call) -> Result<(v1::AgentId, Operation), CallE
             )
         }
         Type::CreateVolumes => {
-            let body = call.create_volumes.ok_or_else(|| missing("create_volumes"))?;
+            let body = call.create_volumes.ok_or_else(|| Refusal::missing("create_volumes"))?;
             let create = operation::Create { volumes: body.volumes };
             (body.agent_id, Operation { create: Some(create), ..of_type(OperationType::Create) })
         }
         Type::DestroyVolumes => {
-            let body = call.destroy_volumes.ok_or_else(|| missing("destroy_volumes"))?;
+            let body = call.destroy_volumes.ok_or_else(|| Refusal::missing("destroy_volumes"))?;
             let destroy = operation::Destroy { volumes: body.volumes };
             (body.agent_id, Operation { destroy: Some(destroy), ..of_type(OperationType::Destroy) })
         }
         Type::GrowVolume => {
-            let body = call.grow_volume.ok_or_else(|| missing("grow_volume"))?;
-            let agent = body.agent_id.ok_or_else(|| missing("grow_volume.agent_id"))?;
+            let body = call.grow_volume.ok_or_else(|| Refusal::missing("grow_volume"))?;
+            let agent = body.agent_id.ok_or_else(|| Refusal::missing("grow_volume.agent_id"))?;
             let grow = operation::GrowVolume { volume: body.volume, addition: body.addition };
             (
                 agent,
@@ -70,8 +67,8 @@ pub(crate) fn operation_of(call: Call) -> Result<(v1::AgentId, Operation), CallE
             )
         }
         Type::ShrinkVolume => {
-            let body = call.shrink_volume.ok_or_else(|| missing("shrink_volume"))?;
-            let agent = body.agent_id.ok_or_else(|| missing("shrink_volume.agent_id"))?;
+            let body = call.shrink_volume.ok_or_else(|| Refusal::missing("shrink_volume"))?;
+            let agent = body.agent_id.ok_or_else(|| Refusal::missing("shrink_volume.agent_id"))?;
             let shrink = operation::ShrinkVolume { volume: body.volume, subtract: body.subtract };
             (
                 agent,
@@ -81,6 +78,6 @@ pub(crate) fn operation_of(call: Call) -> Result<(v1::AgentId, Operation), CallE
                 },
             )
         }
-        _ => return Err(missing("type")),
+        _ => return Err(Refusal::missing("type")),
     })
 }

@@ -19,6 +19,7 @@ use mezzo_telemetry::Metrics;
 use tonic::service::Routes;
 
 use super::metrics::scrape;
+use super::refusal::to_http;
 use super::{
     Context, STATE_GRPC_PATH, STATE_PATH, agent_link, allocation_service, endpoints, enrollment,
     files, framework_state, legacy_operator, masters_service, names_service, operator,
@@ -100,11 +101,11 @@ async fn dispatch(context: Context, request: Request) -> Response {
         "/version" => json(operator::version_json().to_string(), &request),
         "/metrics" => match scrape(&context.metrics, Metrics::render_prometheus).await {
             Ok(text) => open_metrics(text),
-            Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.message).into_response(),
+            Err(refusal) => to_http(refusal),
         },
         "/metrics/snapshot" => match scrape(&context.metrics, Metrics::render_snapshot).await {
             Ok(text) => json(text, &request),
-            Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error.message).into_response(),
+            Err(refusal) => to_http(refusal),
         },
         "/redirect" => redirect(&context),
         // Match the full path: the rules for logins and sessions do not know the prefix `/master`.

@@ -17,6 +17,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Response, Status, Streaming};
 
+use super::refusal::to_grpc;
 use super::scheduler_http::decode_protobuf;
 use super::{Context, MAX_MESSAGE_BYTES, may_subscribe, parse_message};
 use crate::leader::handle::{Handle, LeaderGone, PendingRequest, Subscription};
@@ -64,9 +65,7 @@ impl Api {
         if call.r#type != Some(call::Type::Subscribe as i32) {
             return Err(Status::failed_precondition("the first call must be SUBSCRIBE"));
         }
-        mezzo_master_core::validation::scheduler_call(&call).map_err(|error| {
-            Status::invalid_argument(format!("Failed to validate scheduler::Call: {error}"))
-        })?;
+        mezzo_master_core::validation::scheduler_call(&call).map_err(to_grpc)?;
         let shortage = may_subscribe(&self.context.store, &call);
         shortage.map_err(|shortage| Status::unavailable(shortage.to_string()))?;
         let handle = self.context.handle.charged(charge);
@@ -204,9 +203,8 @@ async fn read_calls(
                 continue;
             }
         };
-        if let Err(error) = mezzo_master_core::validation::scheduler_call(&call) {
-            let message = format!("Failed to validate scheduler::Call: {error}");
-            slot.send(failure(seq, 400, &message));
+        if let Err(refusal) = mezzo_master_core::validation::scheduler_call(&call) {
+            slot.send(to_result(seq, Err(refusal)));
             continue;
         }
         let handle = api.context.handle.charged(charge);
@@ -284,7 +282,7 @@ fn to_result(seq: u64, result: Result<Answer, Refusal>) -> CallResult {
     match result {
         Ok(Answer::Done) => CallResult { seq, code: 200, message: String::new() },
         Ok(_) => CallResult { seq, code: 202, message: String::new() },
-        Err(refusal) => failure(seq, u32::from(refusal.http_code()), &refusal.to_string()),
+        Err(refusal) => failure(seq, u32::from(refusal.http_code()), &refusal.message),
     }
 }
 
@@ -298,7 +296,7 @@ mod tests {
 
     #[test]
     fn truncates_message_of_result() {
-        let result = to_result(1, Err(Refusal::BadRequest("x".repeat(100_000))));
+        let result = to_result(1, Err(Refusal::invalid("x".repeat(100_000))));
         assert_eq!(result.message.len(), MESSAGE_BYTES_MAX);
     }
 }

@@ -19,6 +19,7 @@ use mezzo_proto::{DecodeError, json};
 use prost::Message;
 
 use super::event_records::EventRecords;
+use super::refusal::to_http;
 use super::{Context, MAX_MESSAGE_BYTES, may_subscribe};
 use crate::leader::handle::Subscription;
 
@@ -133,10 +134,7 @@ async fn answer(context: Context, request: Request) -> Result<Response, Response
     match result {
         Ok(Answer::Done) => Ok(StatusCode::OK.into_response()),
         Ok(_) => Ok(StatusCode::ACCEPTED.into_response()),
-        Err(refusal) => {
-            let code = StatusCode::from_u16(refusal.http_code()).unwrap_or(StatusCode::BAD_REQUEST);
-            Err(refuse(code, refusal.to_string()))
-        }
+        Err(refusal) => Err(to_http(refusal)),
     }
 }
 
@@ -179,9 +177,7 @@ fn decode(
             (call, tasks, charge)
         }
     };
-    mezzo_master_core::validation::scheduler_call(&decoded.0).map_err(|error| {
-        refuse(StatusCode::BAD_REQUEST, format!("Failed to validate scheduler::Call: {error}"))
-    })?;
+    mezzo_master_core::validation::scheduler_call(&decoded.0).map_err(to_http)?;
     Ok(decoded)
 }
 

@@ -13,6 +13,7 @@ use mezzo_http_server::query_value;
 use super::Readers;
 use super::operator::decode;
 use super::reads::{read_of, snapshot};
+use super::refusal::to_http;
 use super::routes::endpoint;
 use super::scheduler_http::{Encoding, refuse};
 
@@ -43,9 +44,7 @@ async fn answer_or_refuse(readers: &Readers, request: Request) -> Result<Respons
     let bad_request = |message: String| refuse(StatusCode::BAD_REQUEST, message);
     let body = axum::body::to_bytes(body, BODY_BYTES_MAX).await;
     let body = body.map_err(|error| bad_request(format!("Failed to read the body: {error}")))?;
-    let call = decode(encoding, &body).map_err(|error| {
-        bad_request(format!("Failed to parse body into Call protobuf: {error}"))
-    })?;
+    let call = decode(encoding, &body).map_err(to_http)?;
     let Some(read) = read_of(&call) else {
         return Err(bad_request(format!(
             "call {} needs the leader and cannot be a stale read; omit the query parameter \

@@ -40,7 +40,7 @@ impl StreamNames {
         if entry.principal.as_deref() == principal {
             return Ok(entry.stream);
         }
-        Err(Refusal::BadRequest(format!(
+        Err(Refusal::invalid(format!(
             "the caller is authenticated as '{}', but another principal opened the subscription with this \
              Mesos-Stream-Id; send the call as the principal that subscribed",
             principal.unwrap_or_default()

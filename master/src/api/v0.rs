@@ -7,7 +7,7 @@ use axum::extract::Request;
 use axum::middleware::{Next, from_fn};
 use bytes::Bytes;
 use futures::stream::{BoxStream, StreamExt, unfold};
-use mezzo_master_core::{StreamId, validation};
+use mezzo_master_core::{Refusal, StreamId, validation};
 use mezzo_proto::v1::scheduler::{Call, Event};
 use mezzo_proto::v1::{FrameworkId, OfferId};
 use mezzo_store::Store;
@@ -80,7 +80,7 @@ impl Master for Api {
         DecodedCall { call, charge }: DecodedCall<Call>,
         principal: Option<Principal>,
     ) -> Result<(u64, BoxStream<'static, Box<Event>>), Error> {
-        validate(&call)?;
+        validation::scheduler_call(&call).map_err(refused)?;
         may_subscribe(&self.store, &call)
             .map_err(|shortage| Error::Unavailable(shortage.into()))?;
         let principal = principal.as_ref().map(Principal::to_string);
@@ -98,10 +98,10 @@ impl Master for Api {
         DecodedCall { call, charge }: DecodedCall<Call>,
         task_infos: Vec<Bytes>,
     ) -> Result<(), Error> {
-        validate(&call)?;
+        validation::scheduler_call(&call).map_err(refused)?;
         let answer =
             self.handle.charged(charge).call(Some(StreamId(stream)), call, task_infos).await?;
-        answer.map(drop).map_err(|refusal| Error::Refused(refusal.into()))
+        answer.map(drop).map_err(refused)
     }
 
     fn state(&self, framework: &FrameworkId) -> Option<FrameworkState> {
@@ -113,8 +113,6 @@ impl Master for Api {
     }
 }
 
-fn validate(call: &Call) -> Result<(), Error> {
-    validation::scheduler_call(call).map_err(|error| {
-        Error::Refused(format!("Failed to validate scheduler::Call: {error}").into())
-    })
+fn refused(refusal: Refusal) -> Error {
+    Error::Refused(refusal.into())
 }

@@ -70,13 +70,7 @@ mod tests {
 
     #[test]
     fn candidates_exclude_learners_and_silent_or_lagging_voters() {
-        let voter = |node_id, matched| Peer {
-            node_id,
-            matched,
-            is_voter: true,
-            is_active: true,
-            is_receiving_snapshot: false,
-        };
+        let voter = |node_id, matched| Peer { node_id, matched, is_voter: true, is_active: true };
         let peers = vec![
             voter(2, 9),
             voter(3, 10),

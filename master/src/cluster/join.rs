@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use mezzo_access::{Identity, ServerKind};
+use mezzo_discovery::LEADER_METADATA;
 use mezzo_proto::storage::v1::MasterRecord;
 use mezzo_proto::v1::master::masters_client::MastersClient;
 use mezzo_proto::v1::master::{
@@ -10,8 +11,6 @@ use mezzo_proto::v1::master::{
 };
 use tokio::time::Instant;
 use tonic::Status;
-
-use crate::server::LEADER_METADATA_KEY;
 
 /// Time to keep trying; long enough for an election to finish.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
@@ -109,7 +108,7 @@ async fn ask_leader(
                         last_error = format!("{address}: {}", status.message());
                         let leader = status
                             .metadata()
-                            .get(LEADER_METADATA_KEY)
+                            .get(LEADER_METADATA)
                             .and_then(|leader| leader.to_str().ok());
                         match leader {
                             Some(leader) => address = leader.to_owned(),

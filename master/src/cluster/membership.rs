@@ -96,7 +96,6 @@ mod tests {
             is_voter: voters.contains(&node_id),
             matched: node_id,
             is_active: true,
-            is_receiving_snapshot: false,
         };
         let others = voters.iter().chain(learners).filter(|id| **id != 1);
         let status = Status {

@@ -10,6 +10,8 @@ use mezzo_proto::v1::scheduler::{Call, Event};
 use mezzo_proto::v1::{FrameworkInfo, TaskInfo};
 use prost::Message as _;
 
+use super::spans::Spans;
+
 /// Writes the audit log of frameworks' actions by observing the core's inputs and effects.
 #[derive(Debug, Default)]
 pub(crate) struct Audit {
@@ -41,9 +43,9 @@ impl Audit {
         }
     }
 
-    pub(crate) fn effect(&mut self, effect: &Effect) {
+    pub(crate) fn effect(&mut self, effect: &Effect, spans: &Spans) {
         match effect {
-            Effect::Event { stream, event, .. } => self.log_subscription(*stream, event),
+            Effect::Event { stream, event, .. } => self.log_subscription(*stream, event, spans),
             // Launches are logged at debug level, because there may be tens of thousands per second.
             Effect::Agent { message, .. } if tracing::enabled!(target: "mezzo::audit", tracing::Level::DEBUG) =>
             {
@@ -62,19 +64,21 @@ impl Audit {
     }
 
     /// Logs the outcome of a subscription, which the first event of its stream shows.
-    fn log_subscription(&mut self, stream: StreamId, event: &Event) {
+    fn log_subscription(&mut self, stream: StreamId, event: &Event, spans: &Spans) {
         if self.subscribing.is_empty() {
             return;
         }
         let Some(subscription) = self.subscribing.remove(&stream) else { return };
         let error = event.error.as_ref().map(|error| error.message.as_str());
+        let _span = spans.enter_stream(stream);
         subscription.log_outcome(&error.map_or(Ok(()), Err));
     }
 }
 
 /// Logs the core's decision on a framework's request.
-pub(crate) fn log_decision(decision: AuditRecord) {
-    let AuditRecord { principal, description, outcome } = decision;
+pub(crate) fn log_decision(decision: AuditRecord, spans: &Spans) {
+    let AuditRecord { principal, stream, description, outcome } = decision;
+    let _span = stream.and_then(|stream| spans.enter_stream(stream));
     AuditGuard::for_principal(principal.as_deref(), description).log_outcome(&outcome);
 }
 

@@ -6,13 +6,13 @@
 use std::future::{pending, ready};
 use std::time::Duration;
 
+use mezzo_clock::Clock;
 use mezzo_master_core::{Input, LinkId, Master, Suspicion, ViewChange};
 use mezzo_master_detector::{Detector, Effect, Probe, Verdict};
 use mezzo_types::{AgentId, Now};
 
 use super::handle::Message;
 use super::{Leader, Log};
-use crate::clock::Clock;
 use crate::probe::probe;
 
 /// An input of the detector.

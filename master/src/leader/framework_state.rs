@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use mezzo_http_server::Charge;
-use mezzo_master_core::{AuditRecord, Effect, Input, StreamId};
+use mezzo_master_core::{AuditRecord, Effect, Input, Refusal, StreamId};
 use mezzo_master_state::{Effect as StateEffect, State, StateError};
 use mezzo_proto::internal::v1::{LookupRequest, LookupResponse};
 use mezzo_proto::v1::state::{Call, Response};
@@ -94,11 +94,13 @@ impl<L: Log> Leader<L> {
             self.frameworks.fences.insert(*stream, fence.epoch);
             return true;
         }
-        audit::log_decision(AuditRecord {
+        let record = AuditRecord {
             principal: principal.clone(),
+            stream: Some(*stream),
             description: audit::describe_subscription(call),
-            outcome: Err(LEASE_LOST.to_owned()),
-        });
+            outcome: Err(Refusal::conflict(LEASE_LOST)),
+        };
+        audit::log_decision(record, &self.spans);
         self.end_stream(*stream, LEASE_LOST.to_owned());
         false
     }

@@ -14,12 +14,14 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::scheduler::{Call, Event};
 use mezzo_types::{AgentId, FrameworkId, TaskId};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tracing::Span;
 
 use crate::api::stream_names::StreamNames;
 use crate::leader::detection::Observation;
 use crate::leader::framework_state::{StateAnswer, StateCall};
 use crate::leader::inbox::Inbox;
 use crate::leader::queue::{self, QueueLimits, queue};
+use crate::leader::spans::link_span;
 
 /// Limits of a framework's event queue. A framework that reads so slowly that its queue overflows is disconnected with
 /// an error. The limits are high because a single RECONCILE can queue 100,000 updates.
@@ -55,6 +57,7 @@ pub(crate) enum Message {
     Link {
         link: LinkId,
         messages: queue::Sender<MasterToAgent>,
+        span: Span,
     },
     Request {
         request: RequestId,
@@ -355,10 +358,12 @@ impl Handle {
     ) -> Result<Link, LeaderGone> {
         let link = LinkId(self.next_id());
         let (messages, receiver) = queue(LINK_QUEUE);
-        self.agents.send(Message::Link { link, messages }).await.map_err(|_| LeaderGone)?;
+        let span = link_span(peer, principal);
+        let message = Message::Link { link, messages, span: span.clone() };
+        self.agents.send(message).await.map_err(|_| LeaderGone)?;
         let principal = principal.map(Arc::from);
         let sender = LinkSender { link, peer, principal, handle: self.clone() };
-        Ok(Link { messages: receiver, sender })
+        Ok(Link { messages: receiver, sender, span })
     }
 
     /// Sends an input to the leader loop from a newly spawned task. Used in destructors, which cannot wait for space in
@@ -395,6 +400,7 @@ impl Drop for Subscription {
 pub(crate) struct Link {
     pub(crate) messages: queue::Receiver<MasterToAgent>,
     pub(crate) sender: LinkSender,
+    pub(crate) span: Span,
 }
 
 /// Sends an agent's messages to the loop. Dropping it closes the link.

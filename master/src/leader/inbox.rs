@@ -244,9 +244,9 @@ fn bytes_of(message: &Message) -> usize {
 /// which closes its event stream, so the framework retries.
 fn refuse(message: Message) {
     if let Message::Request { answer, .. } = message {
-        let reason = "too many calls of this principal are waiting; try again".to_owned();
+        let reason = "too many calls of this principal are waiting; try again";
         // The caller may have disconnected.
-        answer.send(Err(Refusal::Unavailable(reason))).ok();
+        answer.send(Err(Refusal::unavailable(reason))).ok();
     }
 }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use mezzo_access::{Credentials, CurrentAcls, Identity};
+use mezzo_clock::Clock;
 use mezzo_enrollment::{Upkeep, register_expiry};
 use mezzo_http_server::{Budget, ConnectionLimiter, Limits};
 use mezzo_master_relay::Relay;
@@ -16,7 +17,6 @@ use tonic::service::Routes;
 
 use crate::access::agent_keys::AgentKeys;
 use crate::api::{self, Context, Readers};
-use crate::clock::Clock;
 use crate::cluster::membership;
 use crate::cluster::node_identity::NodeIdentity;
 use crate::cluster::versions;

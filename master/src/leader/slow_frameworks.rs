@@ -107,14 +107,15 @@ impl<L: Log> Leader<L> {
     pub(super) fn deliver_event(&mut self, stream: StreamId, mut event: Box<Event>) {
         let Some(events) = self.streams.get(&stream) else { return };
         let Some(encoded) = shrink_to_limit(&mut event) else {
+            let _span = self.spans.enter_stream(stream);
             tracing::warn!(
-                stream = stream.0,
                 "dropped an executor message to a framework, because it exceeds the limit of 4 MiB"
             );
             return;
         };
         if may_be_dropped(&event) && events.is_half_full() {
-            tracing::debug!(stream = stream.0, "dropped an event: the framework reads too slowly");
+            let _span = self.spans.enter_stream(stream);
+            tracing::debug!("dropped an event: the framework reads too slowly");
             return;
         }
         let bytes = queued_bytes(&event, encoded);
@@ -142,8 +143,8 @@ impl<L: Log> Leader<L> {
 
     fn end_slow_stream(&mut self, stream: StreamId, waiting: QueueUsage) {
         let QueueUsage { messages, bytes } = waiting;
+        let _span = self.spans.enter_stream(stream);
         tracing::warn!(
-            stream = stream.0,
             waiting = messages,
             bytes,
             "the framework reads its events too slowly; closing its event stream"

@@ -26,7 +26,7 @@ impl Log for SilentLog {
         Ok(false)
     }
 
-    fn shortage(&self) -> Option<String> {
+    fn shortage(&self) -> Option<Refusal> {
         None
     }
 }

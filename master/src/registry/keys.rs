@@ -103,7 +103,7 @@ pub(crate) fn name(family: &str, key: &[u8]) -> String {
     };
     let key = match (family, <[u8; 8]>::try_from(key)) {
         (MASTERS, Ok(number)) => u64::from_be_bytes(number).to_string(),
-        (OPERATIONS, _) => key.iter().map(|byte| format!("{byte:02x}")).collect(),
+        (OPERATIONS, _) => hex::encode(key),
         _ => String::from_utf8_lossy(key).replace('\0', "/").escape_debug().to_string(),
     };
     format!("{kind} '{key}'")

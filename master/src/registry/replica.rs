@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use mezzo_access::{Identity, connect_to_peer};
-use mezzo_master_core::{Registry, TooNew, check_known};
+use mezzo_master_core::{Refusal, Registry, TooNew, check_known};
 use mezzo_proto::storage::v1::command::Command as Kind;
 use mezzo_proto::storage::v1::{
     Command, CommandBatch, Counters, MasterRecord, PutCounters, PutMasters,
@@ -128,8 +128,8 @@ impl leader::Log for ReplicatedLog {
         Ok(true)
     }
 
-    fn shortage(&self) -> Option<String> {
-        self.store.check_disk_space().err().map(|shortage| shortage.to_string())
+    fn shortage(&self) -> Option<Refusal> {
+        self.store.check_disk_space().err().map(Refusal::unavailable)
     }
 }
 
@@ -469,7 +469,7 @@ pub(crate) async fn lead_once_as(store: RegistryStore, node: NodeIdentity) -> Re
         Replica::start(store, &node, Campaigns::Automatic, &Identity::default(), false)
             .expect("starts");
     let new_standby = |registry: &Registry| {
-        Standby::new(&crate::flags::Flags::from_args(&[]), crate::clock::Clock::start(), registry)
+        Standby::new(&crate::flags::Flags::from_args(&[]), mezzo_clock::Clock::start(), registry)
     };
     let mut standby = new_standby(&registry);
     let (role, _) = watch::channel(Role::Following { leader: None });

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use mezzo_clock::Clock;
 use mezzo_master_allocator::HierarchicalAllocator;
 use mezzo_master_core::{Master, Registry};
 use mezzo_master_state::State;
@@ -12,7 +13,6 @@ use mezzo_proto::v1;
 use mezzo_telemetry::Metrics;
 
 use crate::api::Readers;
-use crate::clock::Clock;
 use crate::flags::Flags;
 use crate::leader::handle::Handle;
 use crate::metrics::TimedAllocator;

@@ -1,6 +1,6 @@
 //! The reasons for which a call is refused.
 
-use mezzo_master_core::Refusal;
+use mezzo_master_core::{Refusal, RefusalKind};
 
 /// A refused call. It has changed nothing.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -27,23 +27,23 @@ pub enum StateError {
          upgrade all masters, and start them without --cluster-format-max"
     )]
     OldFormat,
-    #[error("{0}")]
-    DiskFull(String),
+    #[error(transparent)]
+    DiskFull(Refusal),
 }
 
 impl From<StateError> for Refusal {
     fn from(error: StateError) -> Self {
-        let refusal = match error {
-            StateError::Invalid { .. } => Self::BadRequest,
+        let kind = match error {
+            StateError::Invalid { .. } => RefusalKind::Invalid,
             StateError::TooMany { .. } | StateError::Full { .. } | StateError::TooManyLeases(_) => {
-                Self::TooLarge
+                RefusalKind::TooLarge
             }
-            StateError::OutOfOrder { .. } => Self::Conflict,
-            StateError::UnknownFramework => Self::NotFound,
-            StateError::ZoneTaken(_) => Self::Forbidden,
-            StateError::OldFormat | StateError::DiskFull(_) => Self::Unavailable,
+            StateError::OutOfOrder { .. } => RefusalKind::Conflict,
+            StateError::UnknownFramework => RefusalKind::NotFound,
+            StateError::ZoneTaken(_) => RefusalKind::Denied,
+            StateError::OldFormat | StateError::DiskFull(_) => RefusalKind::Unavailable,
         };
-        refusal(error.to_string())
+        Self::new(kind, error)
     }
 }
 

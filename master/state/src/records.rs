@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
 
 use mezzo_limits::Budget;
-use mezzo_master_core::COMMAND_BYTES_MAX;
+use mezzo_master_core::{COMMAND_BYTES_MAX, Refusal};
 use mezzo_proto::storage::v1::state_record::Value;
 use mezzo_proto::storage::v1::{PutState, StateRecord};
 use mezzo_types::Principal;
@@ -53,7 +53,7 @@ pub(crate) enum Allowance {
 
 #[derive(Debug)]
 struct FullDisk {
-    message: String,
+    refusal: Refusal,
     /// The bytes written since the disk became full.
     written: Budget<(Option<Principal>, Allowance)>,
 }
@@ -126,14 +126,14 @@ impl Records {
         self.bytes.total()
     }
 
-    pub(crate) fn set_shortage(&mut self, shortage: Option<String>) {
+    pub(crate) fn set_shortage(&mut self, shortage: Option<Refusal>) {
         let written = self.full_disk.take().map(|full_disk| full_disk.written);
         let written = written.unwrap_or_else(|| Budget::per_holder(FULL_DISK_BYTES_MAX));
-        self.full_disk = shortage.map(|message| FullDisk { message, written });
+        self.full_disk = shortage.map(|refusal| FullDisk { refusal, written });
     }
 
     pub(crate) fn shortage(&self) -> Option<String> {
-        self.full_disk.as_ref().map(|full_disk| full_disk.message.clone())
+        self.full_disk.as_ref().map(|full_disk| full_disk.refusal.to_string())
     }
 
     /// Writes the records of a call atomically, if they are within the limits. Their keys must differ.
@@ -160,10 +160,10 @@ impl Records {
         let bytes = command.encoded_len();
         check_commit_size(bytes)?;
         self.check_growth(&principal, &command.records)?;
-        if let Some(FullDisk { message, written }) = &mut self.full_disk
+        if let Some(FullDisk { refusal, written }) = &mut self.full_disk
             && !allowance.is_some_and(|allowance| written.try_take(&(principal, allowance), bytes))
         {
-            return Err(StateError::DiskFull(message.clone()));
+            return Err(StateError::DiskFull(refusal.clone()));
         }
         self.write(command);
         Ok(())

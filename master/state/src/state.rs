@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use mezzo_master_core::{TaskLocation, ViewChange};
+use mezzo_master_core::{Refusal, TaskLocation, ViewChange};
 use mezzo_proto::internal::v1::{Instance, LookupRequest};
 use mezzo_proto::storage::v1::{Counters, StateRecord};
 use mezzo_proto::v1::state::call::Call as Kind;
@@ -53,8 +53,8 @@ impl State {
         }
     }
 
-    /// Sets the error message with which new data is refused while the disk is full.
-    pub fn set_shortage(&mut self, shortage: Option<String>) {
+    /// Sets the error with which new data is refused while the disk is full.
+    pub fn set_shortage(&mut self, shortage: Option<Refusal>) {
         self.records.set_shortage(shortage);
     }
 

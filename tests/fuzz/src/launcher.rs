@@ -5,7 +5,7 @@ use std::os::fd::OwnedFd;
 pub(super) fn packets(data: &[u8]) {
     let Some((files, packet)) = data.split_first() else { return };
     let files = (0..usize::from(files % 8)).map(|_| dev_null());
-    let _ = mezzo_agent_launcher::inspect_packet(packet, files.collect());
+    mezzo_agent_launcher::inspect_packet(packet, files.collect());
 }
 
 fn dev_null() -> OwnedFd {

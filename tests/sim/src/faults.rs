@@ -291,5 +291,6 @@ pub(crate) fn agent_disk_space(full: bool) -> Input {
 }
 
 pub(crate) fn master_disk_space(full: bool) -> mezzo_master_core::Input {
-    mezzo_master_core::Input::DiskSpace { shortage: full.then(|| SHORTAGE.to_owned()) }
+    let shortage = full.then(|| mezzo_master_core::Refusal::unavailable(SHORTAGE));
+    mezzo_master_core::Input::DiskSpace { shortage }
 }

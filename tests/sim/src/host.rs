@@ -146,6 +146,7 @@ pub(crate) fn limitation() -> mezzo_agent_container::Limitation {
         reason: v1::task_status::Reason::ContainerLimitationMemory,
         message: "memory limit exceeded".to_owned(),
         resources: Vec::new(),
+        memory_limit_bytes: None,
     }
 }
 

@@ -35,11 +35,15 @@ impl World {
         fails: bool,
     ) {
         if self.agents[number].starts == starts {
-            let result = if fails { Err("simulated resize failure".to_owned()) } else { Ok(()) };
-            self.agent_input(
-                number,
-                Input::Container(ContainerEvent::Updated { container, resize_seq: 0, result }),
-            );
+            let event = if fails {
+                ContainerEvent::UpdateFailed {
+                    container,
+                    message: "simulated resize failure".to_owned(),
+                }
+            } else {
+                ContainerEvent::Updated { container, resize_seq: 0 }
+            };
+            self.agent_input(number, Input::Container(event));
         }
     }
 }

@@ -40,7 +40,11 @@ impl World {
         outcome: Result<(), String>,
     ) {
         if self.agents[number].starts == starts {
-            self.agent_input(number, Input::VolumesMade { operation, outcome });
+            let input = match outcome {
+                Ok(()) => Input::VolumesMade { operation },
+                Err(message) => Input::VolumesFailed { operation, message },
+            };
+            self.agent_input(number, input);
         }
     }
 

@@ -89,8 +89,7 @@ impl Expression {
         }
         let remaining = memory.unicode_work.checked_sub(unicode_work(text));
         memory.unicode_work = remaining.ok_or(ConstraintError::UnicodeClasses)?;
-        let (automaton, steps) = build(text)
-            .map_err(|reason| ConstraintError::Expression { text: text.to_owned(), reason })?;
+        let (automaton, steps) = build(text)?;
         let bytes = size_of_val(&automaton) + automaton.memory_usage();
         memory.bytes = memory.bytes.checked_sub(bytes).ok_or(ConstraintError::Memory)?;
         let remaining = memory.compile_steps.checked_sub(steps);
@@ -140,8 +139,8 @@ fn compile_steps(nfa: &thompson::NFA, dfa: &dense::DFA<Vec<u32>>) -> usize {
 }
 
 /// Compiles an expression. Returns its DFA and the [`compile_steps`].
-fn build(text: &str) -> Result<(sparse::DFA<Vec<u8>>, usize), String> {
-    const TOO_LARGE: &str = "the compiled expression takes too much memory";
+fn build(text: &str) -> Result<(sparse::DFA<Vec<u8>>, usize), ConstraintError> {
+    let too_large = || ConstraintError::TooLarge { text: text.to_owned() };
     // If the pattern is all ASCII, turn Unicode mode off, because Unicode classes produce large DFAs. `\w` and `\d`
     // then match only ASCII, as they do in RE2, the regex library of Mesos.
     let unicode = !text.is_ascii();
@@ -151,14 +150,17 @@ fn build(text: &str) -> Result<(sparse::DFA<Vec<u8>>, usize), String> {
         .build(&format!(r"\A(?:{text})\z"))
         .map_err(|error| match error.source() {
             // The parser's error has several lines. Keep only the last line, which states the reason.
-            Some(error) => error.to_string().lines().last().unwrap_or_default().trim().to_owned(),
-            None => TOO_LARGE.to_owned(),
+            Some(error) => ConstraintError::Syntax {
+                text: text.to_owned(),
+                reason: error.to_string().lines().last().unwrap_or_default().trim().to_owned(),
+            },
+            None => too_large(),
         })?;
     let config = dense::Config::new()
         .start_kind(StartKind::Anchored)
         .dfa_size_limit(Some(EXPRESSION_BYTES))
         .determinize_size_limit(Some(EXPRESSION_BYTES));
     let automaton = dense::Builder::new().configure(config).build_from_nfa(&nfa);
-    let automaton = automaton.map_err(|_| TOO_LARGE)?;
-    Ok((automaton.to_sparse().map_err(|_| TOO_LARGE)?, compile_steps(&nfa, &automaton)))
+    let automaton = automaton.map_err(|_| too_large())?;
+    Ok((automaton.to_sparse().map_err(|_| too_large())?, compile_steps(&nfa, &automaton)))
 }

@@ -88,7 +88,7 @@ impl Conditions {
         self.problem_count
     }
 
-    /// Starts the events of a stream, whatever the capabilities of its framework.
+    /// Starts sending agent conditions on a stream. Its framework needs no capability for these events.
     pub(crate) fn watch(&mut self, stream: StreamId, output: &mut Output) {
         self.watchers.insert(stream);
         self.send_all(stream, output);

@@ -11,9 +11,10 @@ use mezzo_proto::v1::{OperationState, TaskState};
 use mezzo_types::{AgentId, FrameworkId, Now, Position, TaskId};
 
 use crate::agents::{Agent, identifying_info};
-use crate::effect::{AgentState, Answer, Refusal, ViewChange};
+use crate::effect::{AgentState, Answer, ViewChange};
 use crate::input::RequestId;
 use crate::master::Master;
+use crate::refusal::Refusal;
 use crate::tasks::lost_or;
 use crate::timers::Timer;
 
@@ -34,8 +35,9 @@ impl Master {
             return self.output.reply(request, Ok(Answer::Done));
         }
         let Some(position) = self.remove_and_ban(now, id) else {
-            let refusal =
-                Refusal::NotFound(format!("no agent has the id '{id}': `mezzo agents` lists them"));
+            let refusal = Refusal::not_found(format!(
+                "no agent has the id '{id}': `mezzo agents` lists them"
+            ));
             return self.output.reply(request, Err(refusal));
         };
         self.output.reply_after(request, Ok(Answer::Done), position);

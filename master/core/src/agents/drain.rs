@@ -25,10 +25,10 @@ use mezzo_proto::v1::DrainState;
 use mezzo_types::{AgentId, FrameworkId, Now, Position, TaskId};
 
 use crate::agents::Agent;
-use crate::effect::Refusal;
 use crate::input::LinkId;
 use crate::master::Master;
 use crate::operator::Outcome;
+use crate::refusal::{Refusal, conflict, invalid};
 
 impl Agent {
     pub(crate) fn is_draining(&self) -> bool {
@@ -55,23 +55,23 @@ impl Master {
             [("max_grace_period", config.max_grace_period), ("move_timeout", config.move_timeout)]
         {
             if let Some(time) = time.filter(|time| time.nanoseconds < 0) {
-                return Err(Refusal::BadRequest(format!(
+                return Err(invalid!(
                     "drain_agent.{field} is {} ns: it must not be negative",
                     time.nanoseconds
-                )));
+                ));
             }
         }
         if config.move_timeout.is_some() && !self.supports_graceful_drains() {
-            return Err(Refusal::Conflict(
+            return Err(conflict!(
                 "not all masters support graceful drains: upgrade them and remove --cluster-format-max, or drain \
-                 without --graceful".to_owned(),
+                 without --graceful"
             ));
         }
         if agent.link().is_some() && self.maintenance.machine_of(agent).is_some() {
-            return Err(Refusal::BadRequest(format!(
+            return Err(invalid!(
                 "agent '{id}' is on a machine in the maintenance schedule: remove the machine from the schedule \
                  before draining the agent"
-            )));
+            ));
         }
         if agent.drain.is_some() && agent.move_deadline_unix_ns().is_none() {
             // It is too late to wait: the agent may already be killing its tasks.
@@ -111,17 +111,15 @@ impl Master {
     pub(crate) fn reactivate_agent(&mut self, now: Now, id: &AgentId) -> Outcome {
         let Some(agent) = self.agents.get(id) else { return Err(unknown_agent(id)) };
         if !agent.deactivated {
-            return Err(Refusal::BadRequest(format!(
-                "agent '{id}' is not deactivated, so it cannot be reactivated"
-            )));
+            return Err(invalid!("agent '{id}' is not deactivated, so it cannot be reactivated"));
         }
         let is_waiting = agent.move_deadline_unix_ns().is_some();
         if agent.is_draining() && !is_waiting {
-            return Err(Refusal::BadRequest(format!(
+            return Err(invalid!(
                 "agent '{id}' is still in the DRAINING state: wait until it is DRAINED before \
                  reactivating it; `mezzo agents` shows the state; if tasks do not end, shorten \
                  the drain with `mezzo drain {id} --max-grace 10s`"
-            )));
+            ));
         }
         let was_drained = agent.drain.is_some() && !is_waiting;
         let position = self.set_drain_state(now, id, false, None);
@@ -243,5 +241,5 @@ impl Master {
 }
 
 fn unknown_agent(id: &AgentId) -> Refusal {
-    Refusal::BadRequest(format!("Unknown agent '{id}': `mezzo agents` lists them"))
+    invalid!("Unknown agent '{id}': `mezzo agents` lists them")
 }

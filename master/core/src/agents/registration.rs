@@ -16,6 +16,7 @@ use crate::agents::Agent;
 use crate::frameworks::roles_of;
 use crate::input::LinkId;
 use crate::master::Master;
+use crate::refusal::{Refusal, conflict, invalid};
 use crate::tasks::LaunchPosition;
 use crate::timers::Timer;
 use crate::{size, validation};
@@ -23,6 +24,10 @@ use crate::{size, validation};
 impl Master {
     /// Handles `Register`: admits the agent, reconciles its tasks, and replies `Registered` once the registry changes
     /// are committed.
+    ///
+    /// # Errors
+    /// The agent may not join now; the caller must tell it and close its link. Gone agents and machines in maintenance
+    /// are answered here instead, because they may have to shut down.
     pub(crate) fn register(
         &mut self,
         now: Now,
@@ -30,68 +35,50 @@ impl Master {
         peer: Option<IpAddr>,
         principal: Option<Principal>,
         mut register: Register,
-    ) {
+    ) -> Result<(), Refusal> {
         let Some(info) = register.agent_info.clone() else {
-            return self.refuse_link(
-                link,
-                "the agent's Register message has no agent_info, which is required",
-                false,
-            );
+            return Err(invalid!(
+                "the agent's Register message has no agent_info, which is required"
+            ));
         };
         // Check the agent's cluster before its raft term, because the terms of different clusters are not comparable.
         let claimed_id = info.id.as_ref().map(AgentId::from);
-        if let Some(message) = self.admission_error(now, claimed_id.as_ref()) {
-            return self.refuse_link(link, &message, false);
-        }
+        self.check_agent_id(now, claimed_id.as_ref())?;
         if register.highest_term > self.term && !is_on(Bug::MasterAdmitsLaterTerms) {
-            let message = format!(
+            return Err(conflict!(
                 "the agent has seen term {} but this master leads in term {} (the term grows with \
                  each leader election): either this master is no longer the leader, or the agent \
                  was connected to another cluster or to a process that impersonated a master; if \
                  this is the right master, stop the agent, run `mezzo agent reset-term` on its \
                  machine and start it again",
-                register.highest_term, self.term
-            );
-            return self.refuse_link(link, &message, false);
+                register.highest_term,
+                self.term
+            ));
         }
-        if let Err(message) =
-            size::reported_tasks([&mut register.tasks, &mut register.ending_tasks])
-        {
-            return self.refuse_link(link, &message, false);
-        }
+        size::reported_tasks([&mut register.tasks, &mut register.ending_tasks])?;
         let is_known = |framework: &str, task: &str| {
             self.frameworks.get(framework).is_some_and(|framework| framework.tasks().contains(task))
         };
-        if let Err(message) = size::registration(&register, is_known) {
-            return self.refuse_link(link, &message, false);
-        }
-        let total = Resources::from_proto(&info.resources)
-            .map_err(|error| format!("agent_info.resources is invalid: {error}"))
-            .and_then(|configured| Self::registered_total(&configured, &register.total_resources));
-        let total = match total {
-            Ok(total) => total,
-            Err(message) => return self.refuse_link(link, &message, false),
-        };
-        if let Some(message) = self.domain_mismatch(&info) {
-            return self.refuse_link(link, &message, false);
-        }
+        size::registration(&register, is_known)?;
+        let configured = Resources::from_proto(&info.resources)
+            .map_err(|error| invalid!("agent_info.resources is invalid: {error}"))?;
+        let total = Self::registered_total(&configured, &register.total_resources)?;
+        self.check_domain(&info)?;
         if let Some(id) = &claimed_id
             && self.agents.is_gone(id)
         {
-            return self.refuse_link(link, &gone_message(id), true);
+            self.refuse_link(link, &gone_message(id), true);
+            return Ok(());
         }
-        if let Some(message) = self.principal_mismatch(claimed_id.as_ref(), principal.as_deref()) {
-            return self.refuse_link(link, &message, false);
-        }
-        if let Some((message, shutdown)) =
-            self.reject_if_machine_down(now, &info, &register.ip, claimed_id.as_ref())
-        {
-            return self.refuse_link_after(link, &message, shutdown, self.output.last_position());
+        self.check_agent_principal(claimed_id.as_ref(), principal.as_deref())?;
+        if self.reject_if_machine_down(now, link, &info, &register.ip, claimed_id.as_ref()) {
+            return Ok(());
         }
         if !register.task_digest.is_empty() && !self.digest_matches(claimed_id.as_ref(), &register)
         {
             let list_tasks = master_to_agent::Message::ListTasks(ListTasks::default());
-            return self.output.send_agent(link, list_tasks, Position(0));
+            self.output.send_agent(link, list_tasks, Position(0));
+            return Ok(());
         }
         let is_reregistration = claimed_id.is_some();
         if !is_reregistration {
@@ -102,19 +89,12 @@ impl Master {
             register.operations.clear();
             register.ending_tasks.clear();
         }
-        if let Err(message) = self.frameworks.check_reported(&register.frameworks) {
-            return self.refuse_link(link, &message, false);
-        }
+        self.frameworks.check_reported(&register.frameworks)?;
         let principal =
             principal.or_else(|| self.agents.get(claimed_id.as_ref()?)?.principal().cloned());
-        if let Err(message) = self.agents.check_resource_names(&principal, &info) {
-            return self.refuse_link(link, &message, false);
-        }
+        self.agents.check_resource_names(&principal, &info)?;
         let bytes = size::of_agent(&info, &register.total_resources);
-        if let Err(message) = self.make_room_for_agent(now, claimed_id.as_ref(), &principal, bytes)
-        {
-            return self.refuse_link(link, &message, false);
-        }
+        self.make_room_for_agent(now, claimed_id.as_ref(), &principal, bytes)?;
         let (id, mut admitted_position) = match claimed_id {
             Some(id) => {
                 self.skip_agent_id(&id);
@@ -222,6 +202,7 @@ impl Master {
             agent.successor = Some(id);
             self.remove_if_replaced(now, &old);
         }
+        Ok(())
     }
 
     /// Returns how long an agent should wait for a ping before it considers the connection dead.
@@ -274,7 +255,7 @@ impl Master {
         claimed_id: Option<&AgentId>,
         principal: &Option<Principal>,
         bytes: usize,
-    ) -> Result<(), String> {
+    ) -> Result<(), Refusal> {
         match claimed_id.and_then(|id| self.agents.get(id)) {
             Some(agent) if !agent.may_be_forgotten() => {
                 return self.agents.check_growth(agent, bytes);

@@ -5,14 +5,15 @@ use mezzo_proto::internal::v1::{KillTask, master_to_agent};
 use mezzo_proto::v1;
 use mezzo_proto::v1::scheduler::Call;
 use mezzo_proto::v1::scheduler::call::{self, Type};
-use mezzo_types::{FrameworkId, Now, Position, TaskId};
+use mezzo_types::{FrameworkId, MesosPhrase, Now, Position, TaskId};
 
 use crate::authorization::put_principal;
-use crate::effect::{Answer, Refusal};
+use crate::effect::Answer;
 use crate::frameworks::{FrameworkBytes, roles_of};
 use crate::input::{RequestId, StreamId};
 use crate::master::Master;
 use crate::operations::Requester;
+use crate::refusal::{Refusal, invalid};
 use crate::size;
 use crate::validation;
 
@@ -43,32 +44,28 @@ impl Master {
         stream: Option<StreamId>,
         call: &Call,
     ) -> Result<FrameworkId, Refusal> {
-        validation::scheduler_call(call).map_err(|error| {
-            Refusal::BadRequest(format!("Failed to validate scheduler::Call: {error}"))
-        })?;
-        let id = FrameworkId::from(call.framework_id.as_ref().ok_or_else(|| {
-            Refusal::BadRequest("Expecting 'framework_id' to be present".to_owned())
-        })?);
+        validation::scheduler_call(call)?;
+        let id = call.framework_id.as_ref().ok_or_else(|| Refusal::missing("framework_id"))?;
+        let id = FrameworkId::from(id);
         let Some(framework) = self.frameworks.get(&id) else {
-            return Err(Refusal::BadRequest(format!(
-                "Framework cannot be found: no framework has the id '{id}'"
-            )));
+            return Err(invalid!("Framework cannot be found: no framework has the id '{id}'"));
         };
         let Some(current_stream) = framework.stream() else {
-            return Err(Refusal::Forbidden(format!(
-                "Framework is not subscribed: '{id}' has no open subscription, SUBSCRIBE first"
+            return Err(Refusal::denied(format!(
+                "{}: '{id}' has no open subscription, SUBSCRIBE first",
+                MesosPhrase::FrameworkNotSubscribed
             )));
         };
         match stream {
             Some(requested) if requested == current_stream => Ok(id),
-            Some(_) => Err(Refusal::BadRequest(format!(
+            Some(_) => Err(invalid!(
                 "The stream ID included in this request didn't match the stream ID of the \
                  framework '{id}'"
-            ))),
-            None => Err(Refusal::BadRequest(format!(
+            )),
+            None => Err(invalid!(
                 "All non-subscribe calls should include the 'Mesos-Stream-Id' header with the \
                  stream ID of the framework '{id}'"
-            ))),
+            )),
         }
     }
 
@@ -79,22 +76,22 @@ impl Master {
         call: Call,
         task_infos: &[Bytes],
     ) -> Result<(Answer, Position), Refusal> {
-        size::call(&call).map_err(Refusal::TooLarge)?;
+        size::call(&call)?;
         let kind = call.r#type.and_then(|number| Type::try_from(number).ok());
         let accepted = (Answer::Accepted, Position(0));
         match kind {
             Some(Type::Accept) => {
                 let accept = call.accept.unwrap_or_default();
-                self.check_work(&accept).map_err(Refusal::TooLarge)?;
+                self.check_work(&accept)?;
                 self.accept(now, id, accept, task_infos);
             }
             Some(Type::Commit) => {
                 self.check_disk_space()?;
-                if let Err(error) =
+                if let Err(refusal) =
                     self.commit(now, id, *call.commit.unwrap_or_default(), task_infos)
                 {
-                    self.audit(id, "COMMIT".to_owned(), Err(&error.to_string()));
-                    return Err(error.into());
+                    self.audit(id, "COMMIT".to_owned(), Err(&refusal));
+                    return Err(refusal.shortened());
                 }
             }
             Some(Type::Resize) => {
@@ -156,12 +153,7 @@ impl Master {
             Some(Type::UpdateFramework) => {
                 let update = call.update_framework.unwrap_or_default();
                 let result = self.update_framework(now, id, *update);
-                let outcome = result.as_ref().map(|_| ()).map_err(ToString::to_string);
-                self.audit(
-                    id,
-                    format!("UPDATE_FRAMEWORK {id}"),
-                    outcome.as_ref().copied().map_err(String::as_str),
-                );
+                self.audit(id, format!("UPDATE_FRAMEWORK {id}"), result.as_ref().map(|_| ()));
                 return Ok((Answer::Done, result?));
             }
             Some(Type::Message) => self.message_to_executor(id, call.message.unwrap_or_default()),
@@ -171,14 +163,13 @@ impl Master {
             // REQUEST is accepted and has no effect, as in Mesos.
             Some(Type::Request) => {}
             Some(Type::Subscribe) => {
-                return Err(Refusal::BadRequest(
+                return Err(invalid!(
                     "SUBSCRIBE cannot be sent on an existing stream: open a new stream to \
                      subscribe again"
-                        .to_owned(),
                 ));
             }
             Some(Type::Unknown) | None => {
-                return Err(Refusal::NotImplemented(format!(
+                return Err(Refusal::unsupported(format!(
                     "call type {} is unknown",
                     call.r#type.unwrap_or_default()
                 )));
@@ -202,33 +193,24 @@ impl Master {
         update: call::UpdateFramework,
     ) -> Result<Position, Refusal> {
         self.check_disk_space()?;
-        self.availability
-            .check_room(&update.framework_info)
-            .map_err(|error| Refusal::Conflict(error.to_string()))?;
+        self.availability.check_room(&update.framework_info)?;
         let mut info = update.framework_info;
         let principal = self.frameworks.get(id).and_then(|framework| framework.principal());
-        put_principal(&mut info, principal.map(|principal| &**principal))
-            .map_err(Refusal::BadRequest)?;
-        size::framework_info(&info).map_err(Refusal::TooLarge)?;
-        validation::framework_info(&info, self.frameworks.get(id)).map_err(Refusal::BadRequest)?;
+        put_principal(&mut info, principal.map(|principal| &**principal))?;
+        validation::framework_info(&info, self.frameworks.get(id))?;
         validation::roles_subset(
             "update_framework.suppressed_roles",
             &update.suppressed_roles,
             &roles_of(&info),
-        )
-        .map_err(Refusal::BadRequest)?;
+        )?;
         let constraints = update.offer_constraints.as_ref();
         let constraints =
-            validation::offer_constraints("update_framework", constraints, &roles_of(&info))
-                .map_err(Refusal::BadRequest)?;
+            validation::offer_constraints("update_framework", constraints, &roles_of(&info))?;
         if let Some(framework) = self.frameworks.get(id) {
-            validation::framework_update(framework.info(), &info, false)
-                .map_err(Refusal::BadRequest)?;
+            validation::framework_update(framework.info(), &info, false)?;
             framework.may_use_roles(&self.acls, &roles_of(&info))?;
             let bytes = FrameworkBytes::new(&info, &constraints);
-            self.frameworks
-                .check_budget(Some(framework), None, bytes)
-                .map_err(Refusal::TooLarge)?;
+            self.frameworks.check_budget(Some(framework), None, bytes)?;
         }
         Ok(self.replace_info(now, id, info, &update.suppressed_roles, constraints))
     }

@@ -4,8 +4,8 @@ use mezzo_proto::v1::scheduler::call;
 use mezzo_types::{FrameworkId, Now};
 
 use super::table::DemandCost;
-use crate::effect::Refusal;
 use crate::master::Master;
+use crate::refusal::Refusal;
 use crate::validation;
 
 impl Master {
@@ -16,13 +16,12 @@ impl Master {
         id: &FrameworkId,
         call: &call::Demands,
     ) -> Result<(), Refusal> {
-        let demands =
-            validation::demands(call).map_err(|error| Refusal::BadRequest(error.to_string()))?;
+        let demands = validation::demands(call)?;
         if !self.is_subscribed_to(id, std::slice::from_ref(&call.role)) {
             return Ok(());
         }
         let cost = DemandCost::new(call, &demands);
-        self.frameworks.charge_demands(id, &call.role, cost).map_err(Refusal::TooLarge)?;
+        self.frameworks.charge_demands(id, &call.role, cost)?;
         self.allocator.set_demands(now, id, &call.role, demands);
         Ok(())
     }

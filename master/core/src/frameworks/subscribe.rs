@@ -12,7 +12,9 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::framework_info::capability::Type as Capability;
 use mezzo_proto::v1::scheduler::{Call, Event, call, event};
 use mezzo_types::deliberate_bug::{Bug, is_on};
-use mezzo_types::{FrameworkId, Now, Position, Principal, Quantities, ResourceName, Scalar};
+use mezzo_types::{
+    FrameworkId, MesosPhrase, Now, Position, Principal, Quantities, ResourceName, Scalar,
+};
 use prost::Message;
 
 use super::generation::Generation;
@@ -21,6 +23,7 @@ use crate::authorization::{may_subscribe, put_principal};
 use crate::frameworks::{Framework, FrameworkBytes, has_capability, roles_of};
 use crate::input::StreamId;
 use crate::master::Master;
+use crate::refusal::{Refusal, invalid};
 use crate::timers::Timer;
 use crate::validation::{self, ConstraintsOfRoles};
 
@@ -54,12 +57,12 @@ impl Master {
         // An empty id counts as unset, as in Mesos.
         subscribe.framework_info.id.take_if(|id| id.value.is_empty());
         self.keep_immutable_fields(&mut subscribe.framework_info);
-        if let Err(message) = put_principal(&mut subscribe.framework_info, principal.as_deref()) {
-            return self.send_error(stream, message);
+        if let Err(refusal) = put_principal(&mut subscribe.framework_info, principal.as_deref()) {
+            return self.send_error(stream, refusal.message);
         }
         let constraints = match self.check_subscription(now, &subscribe, principal.as_deref()) {
             Ok(constraints) => constraints,
-            Err(message) => return self.send_error(stream, message),
+            Err(refusal) => return self.send_error(stream, refusal.message),
         };
         let Some(generation) = self.generation_of(&subscribe) else {
             return self.send_error(stream, FAILED_OVER.to_owned());
@@ -130,7 +133,7 @@ impl Master {
         now: Now,
         subscribe: &call::Subscribe,
         principal: Option<&str>,
-    ) -> Result<ConstraintsOfRoles, String> {
+    ) -> Result<ConstraintsOfRoles, Refusal> {
         let info = &subscribe.framework_info;
         let existing = info.id.as_ref().and_then(|id| self.frameworks.get(id.value.as_str()));
         validation::framework_info(info, existing)?;
@@ -141,37 +144,36 @@ impl Master {
         )?;
         let constraints = subscribe.offer_constraints.as_ref();
         let constraints = validation::offer_constraints("subscribe", constraints, &roles_of(info))?;
-        may_subscribe(&self.acls, info.principal.as_deref(), &roles_of(info))
-            .map_err(|denied| denied.to_string())?;
+        may_subscribe(&self.acls, info.principal.as_deref(), &roles_of(info))?;
         // The ACLs may hide the owner from the caller, so these errors do not name the owner. Check ownership before
         // the budget, because a known framework counts against its owner's budget.
         if let Some(old) = existing {
             if let (Some(owner), Some(caller)) = (old.principal(), principal)
                 && **owner != *caller
             {
-                return Err(format!(
+                return Err(Refusal::denied(format!(
                     "framework '{}' belongs to another principal, and the caller is authenticated as '{caller}': \
                      subscribe as the framework's principal, or without an id",
                     old.id()
-                ));
+                )));
             }
             validation::framework_update(old.info(), info, principal.is_some())?;
         }
         let bytes = FrameworkBytes::new(info, &constraints);
         self.frameworks.check_budget(existing, principal, bytes)?;
-        self.availability.check_room(info).map_err(|error| error.to_string())?;
+        self.availability.check_room(info)?;
         let Some(id) = &info.id else { return Ok(constraints) };
         let id = FrameworkId::from(id);
         if self.ids.is_forged_framework(now, &id) {
-            return Err(format!(
+            return Err(invalid!(
                 "framework_info.id is '{id}', which this cluster never issued: subscribe without an id"
             ));
         }
         if self.frameworks.completed().contains(&id) {
-            return Err(format!(
-                "Framework has been removed: framework '{id}' was torn down or did not resubscribe \
-                 within its failover timeout, and its id cannot be used again; subscribe without \
-                 an id"
+            return Err(invalid!(
+                "{}: framework '{id}' was torn down or did not resubscribe within its failover \
+                 timeout, and its id cannot be used again; subscribe without an id",
+                MesosPhrase::FrameworkRemoved
             ));
         }
         Ok(constraints)

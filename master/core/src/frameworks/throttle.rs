@@ -12,11 +12,11 @@ use mezzo_proto::v1::scheduler::call::Type;
 use mezzo_proto::v1::scheduler::{Call, Event, event};
 use mezzo_types::{FrameworkId, Now, Position};
 
-use crate::effect::Refusal;
 use crate::frameworks::Framework;
 use crate::input::{RequestId, StreamId};
 use crate::invariants::Violation;
 use crate::master::Master;
+use crate::refusal::Refusal;
 use crate::timers::Timer;
 
 /// Default and maximum number of calls queued for one rate limit. Each queued call keeps its message in memory.
@@ -213,7 +213,7 @@ impl Master {
             };
             self.send_event(stream, event, Position(0));
         }
-        self.output.reply(request, Err(Refusal::Unavailable(message)));
+        self.output.reply(request, Err(Refusal::unavailable(message)));
     }
 
     fn principal_of(&self, id: &FrameworkId) -> Option<String> {

@@ -29,9 +29,10 @@ use mezzo_types::{FrameworkId, Now, OfferId, Position, Resources};
 use self::transaction::AcceptTransaction;
 pub(super) use self::work::is_within_launch_work;
 use super::availability::UnusedResources;
-use super::commit::{self, AgentPlan, CommitError};
+use super::commit::{self, AgentPlan};
 use crate::master::Master;
 use crate::offers::{Offer, refuse_duration};
+use crate::refusal::Refusal;
 
 impl Master {
     /// Handles ACCEPT: validates the offers, then each operation against the remaining resources. Records the tasks in
@@ -61,15 +62,15 @@ impl Master {
             .into_iter()
             .filter_map(|id| self.take_offer(now, &id))
             .collect();
-        if let Err(message) = checked {
+        if let Err(refusal) = checked {
             for offer in &offers {
                 self.allocator.recover(now, framework, &offer.agent, &offer.resources, None);
             }
             let reason = Reason::InvalidOffers;
-            self.refuse_operations(now, framework, &accept.operations, reason, &message);
+            self.refuse_operations(now, framework, &accept.operations, reason, &refusal.message);
             return;
         }
-        if let Some(shortage) = self.shortage.clone() {
+        if let Err(refusal) = self.check_disk_space() {
             // The master's disk is full, so all operations fail. Apply the decline filter, to avoid a busy loop of
             // offers and failed launches.
             for offer in &offers {
@@ -77,7 +78,7 @@ impl Master {
                 self.allocator.recover(now, framework, &offer.agent, resources, Some(refuse));
             }
             let reason = Reason::ContainerLaunchFailed;
-            self.refuse_operations(now, framework, &accept.operations, reason, &shortage);
+            self.refuse_operations(now, framework, &accept.operations, reason, &refusal.message);
             return;
         }
         let Some(first) = offers.first() else { return };
@@ -118,7 +119,7 @@ impl Master {
         id: &FrameworkId,
         call: call::Commit,
         task_infos: &[Bytes],
-    ) -> Result<(), CommitError> {
+    ) -> Result<(), Refusal> {
         let Some(framework) = self.frameworks.get(id) else { return Ok(()) };
         let role = commit::check_shape(framework, &call)?;
         let checker = self.launch_checker(framework, &role);

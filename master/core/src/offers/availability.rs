@@ -16,6 +16,7 @@ use super::{EVENT_BYTES, Offers, resources_for_framework};
 use crate::agents::{Agent, Agents};
 use crate::frameworks::{Framework, Frameworks, has_capability};
 use crate::output::Output;
+use crate::refusal::{Refusal, conflict};
 
 /// Maximum number of connected frameworks with the capability. Each change of an agent costs work for each of them.
 const SUBSCRIBERS_MAX: usize = 64;
@@ -23,13 +24,6 @@ const SUBSCRIBERS_MAX: usize = 64;
 const INTERVAL: Duration = Duration::from_millis(50);
 /// Maximum number of (agent, role) pairs in the events of one round, so that a round takes milliseconds.
 const ROUND_WORK_MAX: usize = 4096;
-
-#[derive(Debug, thiserror::Error)]
-#[error(
-    "the master already serves {SUBSCRIBERS_MAX} frameworks with the capability OPTIMISTIC_OFFERS, \
-     which is the limit; omit the capability, or try again later"
-)]
-pub(crate) struct TooManySubscribers;
 
 /// The parts of the master that know the unused resources: those that are free or offered.
 pub(crate) struct UnusedResources<'a> {
@@ -121,11 +115,17 @@ impl Subscriber {
 
 impl Availability {
     /// Checks that a framework may subscribe with `info`, or change to it.
-    pub(crate) fn check_room(&self, info: &v1::FrameworkInfo) -> Result<(), TooManySubscribers> {
+    pub(crate) fn check_room(&self, info: &v1::FrameworkInfo) -> Result<(), Refusal> {
         let has_room = self.subscribers.len() < SUBSCRIBERS_MAX
             || !has_capability(info, Capability::OptimisticOffers)
             || info.id.as_ref().is_some_and(|id| self.subscribers.contains_key(id.value.as_str()));
-        if has_room { Ok(()) } else { Err(TooManySubscribers) }
+        if has_room {
+            return Ok(());
+        }
+        Err(conflict!(
+            "the master already serves {SUBSCRIBERS_MAX} frameworks with the capability \
+             OPTIMISTIC_OFFERS, which is the limit; omit the capability, or try again later"
+        ))
     }
 
     /// Starts, restarts or ends a framework's view after the framework connected, changed or disconnected.

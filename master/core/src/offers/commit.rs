@@ -16,12 +16,10 @@ use prost::Message;
 
 use super::accept::is_within_launch_work;
 use super::availability::UnusedResources;
-use super::launch::{
-    EarlierLaunches, EncodedTasks, Launch, LaunchChecker, LaunchError, ValidLaunch, is_launch,
-};
+use super::launch::{EarlierLaunches, EncodedTasks, Launch, LaunchChecker, ValidLaunch, is_launch};
 use super::{EVENT_BYTES, resources_for_framework};
-use crate::effect::Refusal;
 use crate::frameworks::Framework;
+use crate::refusal::{Refusal, RefusalKind, invalid, too_large};
 use crate::size::{self, COMMAND_BYTES_MAX, tasks_of};
 use crate::validation;
 
@@ -31,45 +29,6 @@ const TASKS_MAX: usize = 1000;
 const PLACEMENT_OVERHEAD_BYTES: usize = 1024;
 /// Upper bound on the bytes that protobuf adds to each element of a list.
 const ELEMENT_OVERHEAD_BYTES: usize = 6;
-
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum CommitError {
-    #[error("COMMIT needs the capability OPTIMISTIC_OFFERS: add it to framework_info.capabilities")]
-    NoCapability,
-    #[error("commit.role is '{0}': it must be one of the framework's roles")]
-    Role(String),
-    #[error("{0}")]
-    Id(String),
-    #[error("the commit has {0} tasks: it must have between 1 and {TASKS_MAX}")]
-    TaskCount(usize),
-    #[error("commit.agents must list agent '{0}' once, with at least one operation")]
-    AgentList(String),
-    #[error(
-        "invalid {0} operation: a commit takes only LAUNCH and LAUNCH_GROUP, with tasks and without an id"
-    )]
-    Operation(&'static str),
-    #[error(
-        "the commit's agents have too many reservations and volumes for this many tasks; use smaller commits"
-    )]
-    TooMuchWork,
-    #[error(
-        "the commit needs a record of {0} bytes, but the limit is {COMMAND_BYTES_MAX}; use smaller commits"
-    )]
-    RecordTooLarge(usize),
-    #[error(transparent)]
-    Launch(#[from] LaunchError),
-}
-
-impl From<CommitError> for Refusal {
-    fn from(error: CommitError) -> Self {
-        let message = size::shortened(&error.to_string());
-        match error {
-            CommitError::Launch(LaunchError::Denied(_)) => Refusal::Forbidden(message),
-            CommitError::TooMuchWork | CommitError::RecordTooLarge(_) => Refusal::TooLarge(message),
-            _ => Refusal::BadRequest(message),
-        }
-    }
-}
 
 /// The valid launches of a commit on one agent.
 pub(super) struct AgentPlan {
@@ -81,30 +40,33 @@ pub(super) struct AgentPlan {
 }
 
 /// Checks everything except the tasks themselves. Returns the commit's role.
-pub(super) fn check_shape(
-    framework: &Framework,
-    commit: &call::Commit,
-) -> Result<String, CommitError> {
+pub(super) fn check_shape(framework: &Framework, commit: &call::Commit) -> Result<String, Refusal> {
     if !framework.has_capability(Capability::OptimisticOffers) {
-        return Err(CommitError::NoCapability);
+        return Err(invalid!(
+            "COMMIT needs the capability OPTIMISTIC_OFFERS: add it to framework_info.capabilities"
+        ));
     }
-    validation::id::check("commit.id", &commit.id).map_err(CommitError::Id)?;
+    validation::id::check("commit.id", &commit.id)?;
     let tasks = operations(&commit.agents).flat_map(tasks_of).count();
     let is_invalid = |operation: &&v1::offer::Operation| {
         !is_launch(operation) || operation.id.is_some() || tasks_of(operation).next().is_none()
     };
     if let Some(operation) = operations(&commit.agents).find(is_invalid) {
-        return Err(CommitError::Operation(operation.r#type().as_str_name()));
+        return Err(invalid_operation(operation));
     }
     if !(1..=TASKS_MAX).contains(&tasks) {
-        return Err(CommitError::TaskCount(tasks));
+        return Err(invalid!(
+            "the commit has {tasks} tasks: it must have between 1 and {TASKS_MAX}"
+        ));
     }
     let mut seen = BTreeSet::new();
     for call::commit::Agent { agent_id, operations } in &commit.agents {
-        validation::id::check("commit.agents.agent_id", &agent_id.value)
-            .map_err(CommitError::Id)?;
+        validation::id::check("commit.agents.agent_id", &agent_id.value)?;
         if operations.is_empty() || !seen.insert(&agent_id.value) {
-            return Err(CommitError::AgentList(agent_id.value.clone()));
+            return Err(invalid!(
+                "commit.agents must list agent '{}' once, with at least one operation",
+                agent_id.value
+            ));
         }
     }
     let roles = framework.roles();
@@ -112,7 +74,25 @@ pub(super) fn check_shape(
         Some(role) => roles.get(role),
         None => roles.first().filter(|_| roles.len() == 1),
     };
-    role.cloned().ok_or_else(|| CommitError::Role(commit.role().to_owned()))
+    role.cloned().ok_or_else(|| {
+        invalid!("commit.role is '{}': it must be one of the framework's roles", commit.role())
+    })
+}
+
+fn invalid_operation(operation: &v1::offer::Operation) -> Refusal {
+    invalid!(
+        "invalid {} operation: a commit takes only LAUNCH and LAUNCH_GROUP, with tasks and without \
+         an id",
+        operation.r#type().as_str_name()
+    )
+}
+
+/// Reports an oversized launch as invalid, as ACCEPT does. For a commit, `TooLarge` means that it should be split.
+fn refuse_launch(refusal: Refusal) -> Refusal {
+    match refusal.kind {
+        RefusalKind::TooLarge => Refusal::invalid(refusal),
+        _ => refusal,
+    }
 }
 
 fn operations(agents: &[call::commit::Agent]) -> impl Iterator<Item = &v1::offer::Operation> {
@@ -125,9 +105,12 @@ pub(super) fn plan(
     unused: &UnusedResources<'_>,
     agents: Vec<call::commit::Agent>,
     task_infos: &[Bytes],
-) -> Result<Vec<AgentPlan>, CommitError> {
+) -> Result<Vec<AgentPlan>, Refusal> {
     if !is_within_launch_work(&agents, checker.agents) {
-        return Err(CommitError::TooMuchWork);
+        return Err(too_large!(
+            "the commit's agents have too many reservations and volumes for this many tasks; use \
+             smaller commits"
+        ));
     }
     let mut encoded = EncodedTasks::new(task_infos, operations(&agents));
     let mut earlier = EarlierLaunches::default();
@@ -137,13 +120,14 @@ pub(super) fn plan(
         for mut operation in operations {
             let taken = encoded.take_launches(&mut operation);
             if taken.is_empty() {
-                return Err(CommitError::Operation(operation.r#type().as_str_name()));
+                return Err(invalid_operation(&operation));
             }
             launches.extend(taken);
         }
         let agent = AgentId::from(&agent_id);
         let usable = unused.usable(checker.framework.id(), &agent).allocate(checker.role);
-        plans.push(plan_agent(checker, agent, &usable, launches, &mut earlier)?);
+        let plan = plan_agent(checker, agent, &usable, launches, &mut earlier);
+        plans.push(plan.map_err(refuse_launch)?);
     }
     check_totals(checker, &plans)?;
     Ok(plans)
@@ -155,14 +139,14 @@ fn plan_agent(
     usable: &Resources,
     launches: Vec<Launch>,
     earlier: &mut EarlierLaunches,
-) -> Result<AgentPlan, LaunchError> {
+) -> Result<AgentPlan, Refusal> {
     let mut plan = AgentPlan { agent, launches: Vec::new(), demand: Resources::new() };
     let mut has_fitted = true;
     for launch in launches {
         let available = usable.without(&plan.demand.non_shared());
         let (required, shortage) = match checker.check(&launch, &plan.agent, &available, earlier) {
             // Tell a shortage from bad input by checking again with ample resources.
-            Err(shortage @ LaunchError::Invalid(_)) => {
+            Err(shortage) if shortage.kind == RefusalKind::Invalid => {
                 let requested = launch.requested();
                 // Each task of a group scans these resources, and the work limit does not count them.
                 if requested.iter().count() > RESOURCES_MAX {
@@ -196,20 +180,23 @@ fn plan_agent(
 
 /// Checks the principal's memory budget, and that the placements fit into one command. The master's shell would split a
 /// larger command, and a failover could then keep a part of the commit.
-fn check_totals(checker: &LaunchChecker<'_>, plans: &[AgentPlan]) -> Result<(), CommitError> {
+fn check_totals(checker: &LaunchChecker<'_>, plans: &[AgentPlan]) -> Result<(), Refusal> {
     let launches = || plans.iter().flat_map(|plan| &plan.launches);
     let tasks = launches().flat_map(|valid| &valid.launch.tasks);
     let executors = launches().filter_map(|valid| Some(valid.new_executor()?.0));
     checker
         .frameworks
         .check_task_budget(checker.framework.id(), checker.role, tasks, executors)
-        .map_err(LaunchError::TooLarge)?;
+        .map_err(refuse_launch)?;
     let placement_bytes = |resources: &Resources| {
         PLACEMENT_OVERHEAD_BYTES + checker.role.len() + encoded_bytes(&resources.to_proto())
     };
     match launches().flat_map(|valid| &valid.required.tasks).map(placement_bytes).sum() {
         0..=COMMAND_BYTES_MAX => Ok(()),
-        bytes => Err(CommitError::RecordTooLarge(bytes)),
+        bytes => Err(too_large!(
+            "the commit needs a record of {bytes} bytes, but the limit is {COMMAND_BYTES_MAX}; use \
+             smaller commits"
+        )),
     }
 }
 

@@ -14,6 +14,7 @@ use mezzo_proto::v1::scheduler::{Event, event};
 use mezzo_types::{AgentId, FrameworkId, Now, OfferId, Position};
 
 use crate::effect::ViewChange;
+use crate::invariants::Violation;
 use crate::master::Master;
 use crate::offers::{agent_url, refuse_duration};
 use crate::timers::{Timer, Timers};
@@ -89,18 +90,19 @@ impl InverseOffers {
     }
 
     /// Checks that the two indexes of outstanding inverse offers agree: `by_id` and `states` (by agent and
-    /// framework). Returns an error message if they do not.
-    pub(crate) fn find_inconsistency(&self) -> Option<String> {
+    /// framework).
+    pub(crate) fn check(&self) -> Result<(), Violation> {
         let mismatched = self.by_id.iter().find(|(offer, key)| {
             self.states.get(*key).and_then(|state| state.outstanding.as_ref()) != Some(*offer)
         });
         let outstanding = self.states.values().filter_map(|state| state.outstanding.as_ref());
         let stray = outstanding.into_iter().find(|offer| !self.by_id.contains_key(*offer));
-        let offer = mismatched.map(|(offer, _)| offer).or(stray)?;
-        Some(format!(
+        let Some(offer) = mismatched.map(|(offer, _)| offer).or(stray) else { return Ok(()) };
+        let detail = format!(
             "inverse offer '{offer}' is missing from either the index by offer id or the index by \
              agent and framework"
-        ))
+        );
+        Err(Violation { name: "no-task-lost", detail })
     }
 
     /// Drops the responses of a removed framework.

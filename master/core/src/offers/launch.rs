@@ -8,7 +8,7 @@ use mezzo_proto::v1::offer::operation::Type;
 use mezzo_types::Resources;
 use prost::Message;
 
-pub(super) use self::check::{EarlierLaunches, LaunchChecker, LaunchError};
+pub(super) use self::check::{EarlierLaunches, LaunchChecker};
 use crate::size::tasks_of;
 use crate::validation::RequiredResources;
 

@@ -10,6 +10,7 @@ use mezzo_types::{AgentId, Position, Resources, Uuid16};
 use crate::agents::Agent;
 use crate::master::Master;
 use crate::operations::{Operation, is_terminal};
+use crate::refusal::{Refusal, invalid};
 use crate::registry::Registry;
 use crate::tasks::LaunchPosition;
 
@@ -147,14 +148,14 @@ impl Master {
     pub(crate) fn registered_total(
         configured: &Resources,
         total: &[v1::Resource],
-    ) -> Result<Resources, String> {
+    ) -> Result<Resources, Refusal> {
         if total.is_empty() {
             return Ok(configured.clone());
         }
         let total = Resources::from_proto(total)
-            .map_err(|error| format!("the agent's total_resources is invalid: {error}"))?;
+            .map_err(|error| invalid!("the agent's total_resources is invalid: {error}"))?;
         if total.quantities() != configured.quantities() {
-            return Err(format!(
+            return Err(invalid!(
                 "the amounts in the agent's total_resources ({total}) differ from those in \
                  agent_info.resources ({configured}): reservations and volumes must not change the \
                  amounts"

@@ -12,6 +12,7 @@ use mezzo_proto::v1::offer::operation::Type;
 use mezzo_types::{Principal, Uuid16};
 
 use super::Operation;
+use crate::refusal::{Refusal, conflict};
 
 /// Maximum number of a principal's pending operations on one agent. The value allows a large ACCEPT.
 const PENDING_OPERATIONS_MAX: usize = 3000;
@@ -38,7 +39,7 @@ impl Backlog {
     /// Checks that the principal may send an operation of this kind to the agent now. Only the operations that are
     /// already pending count towards the limits. The new operation does not, so it can succeed even if it exceeds a
     /// limit on its own.
-    pub(crate) fn check(&self, principal: Option<&str>, kind: Type) -> Result<(), String> {
+    pub(crate) fn check(&self, principal: Option<&str>, kind: Type) -> Result<(), Refusal> {
         let principal = principal.and_then(Principal::non_empty);
         let volumes = if creates_or_destroys(kind) { self.volumes.usage(&principal) } else { 0 };
         for (amount, unit, limit) in [
@@ -47,7 +48,7 @@ impl Backlog {
             (volumes, "volumes to create or destroy", PENDING_VOLUMES_MAX),
         ] {
             if amount >= limit {
-                return Err(format!(
+                return Err(conflict!(
                     "this principal has {amount} {unit} pending on the agent: the limit is {limit}; try again after \
                      the agent has caught up"
                 ));
@@ -103,7 +104,7 @@ mod tests {
             backlog.add(Some("alice"), &operation);
         }
         let refused = backlog.check(Some("alice"), Type::Reserve).expect_err("at the limit");
-        assert!(refused.contains("3000 operations"), "{refused}");
+        assert!(refused.message.contains("3000 operations"), "{refused}");
         backlog.check(Some("bob"), Type::Reserve).expect("another principal");
 
         backlog.remove(&uuids[0]);

@@ -11,9 +11,10 @@ use mezzo_types::{
 
 use super::consumes_any;
 use crate::authorization::{may_apply_operation, may_rescind};
-use crate::effect::{Answer, Refusal};
+use crate::effect::Answer;
 use crate::input::RequestId;
 use crate::master::Master;
+use crate::refusal::{Refusal, conflict, invalid};
 use crate::validation;
 
 impl Master {
@@ -41,11 +42,10 @@ impl Master {
         operation: &v1::offer::Operation,
         principal: Option<&str>,
     ) -> Result<mezzo_types::Position, Refusal> {
-        crate::size::check_parsing_cost(std::slice::from_ref(operation))
-            .map_err(Refusal::TooLarge)?;
+        crate::size::check_parsing_cost(std::slice::from_ref(operation))?;
         let operation = ResourceOperation::from_proto(operation).map_err(|error| {
             let name = operation.r#type().as_str_name();
-            Refusal::BadRequest(format!("Invalid {name} operation on agent '{id}': {error}"))
+            invalid!("Invalid {name} operation on agent '{id}': {error}")
         })?;
         let agent = self.agents.get(id).filter(|a| !a.is_unreachable());
         let empty = Resources::default();
@@ -53,9 +53,9 @@ impl Master {
         let operation = operation.with_volumes_of(total);
         may_apply_operation(&self.acls, principal, &operation, total)?;
         let Some(agent) = agent else {
-            return Err(Refusal::BadRequest(format!(
+            return Err(invalid!(
                 "No agent found with specified ID: '{id}' is not registered; `mezzo agents` lists them"
-            )));
+            ));
         };
         let name = operation.kind().as_str_name();
         let context = validation::operation::Context {
@@ -64,37 +64,30 @@ impl Master {
             total: agent.total(),
             used: &self.used_volumes(id, &operation),
         };
-        validation::operation::check(&operation, &context).map_err(|message| {
-            Refusal::BadRequest(format!("Invalid {name} operation on agent '{id}': {message}"))
+        validation::operation::check(&operation, &context).map_err(|refusal| {
+            refusal.context(format_args!("Invalid {name} operation on agent '{id}'"))
         })?;
-        if let Some(shortage) = &self.shortage {
-            return Err(Refusal::Unavailable(shortage.clone()));
-        }
+        self.check_disk_space()?;
         let Some(link) = agent.link() else {
-            return Err(Refusal::Conflict(format!(
+            return Err(conflict!(
                 "agent '{id}' is disconnected: try again after the agent has reconnected"
-            )));
+            ));
         };
         let steps = operation.conversions();
-        agent.total_after(&steps).map_err(|error| {
-            Refusal::Conflict(format!("{name} cannot be applied to agent '{id}': {error}"))
-        })?;
-        agent.operations().backlog.check(principal, operation.kind()).map_err(|message| {
-            Refusal::Conflict(format!("{name} cannot be applied to agent '{id}': {message}"))
-        })?;
+        let not_applied = |refusal: Refusal| {
+            refusal.context(format_args!("{name} cannot be applied to agent '{id}'"))
+        };
+        agent.total_after(&steps).map_err(not_applied)?;
+        agent.operations().backlog.check(principal, operation.kind()).map_err(not_applied)?;
         let acls = Arc::clone(&self.acls);
         let rescindable = |role: &str| may_rescind(&acls, principal, &operation, role);
         self.check_quotas(principal, &operation, &rescindable)?;
-        self.convert_or_rescind(now, id, &steps, &rescindable).map_err(|message| {
-            Refusal::Conflict(format!("{name} cannot be applied to agent '{id}': {message}"))
-        })?;
+        self.convert_or_rescind(now, id, &steps, &rescindable).map_err(not_applied)?;
         self.rescind_for_reservation(now, principal, &operation, &rescindable);
         let Some((placement, message)) =
             self.begin_operation(None, principal, id, None, &operation)
         else {
-            return Err(Refusal::Conflict(format!(
-                "cannot apply the operation: agent '{id}' has been removed"
-            )));
+            return Err(conflict!("cannot apply the operation: agent '{id}' has been removed"));
         };
         let operations = vec![placement];
         let position =
@@ -114,10 +107,10 @@ impl Master {
         id: &AgentId,
         steps: &[Conversion],
         rescindable: &dyn Fn(&str) -> bool,
-    ) -> Result<(), String> {
+    ) -> Result<(), Refusal> {
         let mut offers = self.offers_to_rescind(id, steps, rescindable)?.into_iter();
         while let Err(error) = self.allocator.convert_available(now, id, steps) {
-            let offer = offers.next().ok_or_else(|| in_use_message(&error))?;
+            let offer = offers.next().ok_or_else(|| in_use(&error))?;
             self.rescind_offer(now, &offer);
         }
         Ok(())
@@ -130,7 +123,7 @@ impl Master {
         id: &AgentId,
         steps: &[Conversion],
         rescindable: &dyn Fn(&str) -> bool,
-    ) -> Result<Vec<OfferId>, String> {
+    ) -> Result<Vec<OfferId>, Refusal> {
         let (Some(agent), Some(mut obtainable)) =
             (self.agents.get(id), self.allocator.available(id))
         else {
@@ -152,16 +145,17 @@ impl Master {
         if obtainable.convert(&steps).is_ok() {
             return Ok(offers);
         }
-        (obtainable + protected).convert(&steps).map_err(|error| in_use_message(&error))?;
-        Err("the resources are offered to a role whose offers the caller may not rescind: try again \
+        (obtainable + protected).convert(&steps).map_err(|error| in_use(&error))?;
+        Err(conflict!(
+            "the resources are offered to a role whose offers the caller may not rescind: try again \
              later, or let a framework apply the operation to an offer"
-            .to_owned())
+        ))
     }
 }
 
-/// Returns the error message for an operation that would fail even if all offers of the agent were rescinded.
-fn in_use_message(error: &ConversionError) -> String {
-    format!(
+/// Returns the refusal of an operation that would fail even if all offers of the agent were rescinded.
+fn in_use(error: &ConversionError) -> Refusal {
+    conflict!(
         "{error}; an operator's call cannot change resources that are in use by tasks or \
          executors: stop those tasks and executors, or request less"
     )

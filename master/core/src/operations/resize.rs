@@ -14,12 +14,13 @@ use mezzo_proto::v1::OperationState;
 use mezzo_types::deliberate_bug::{Bug, is_on};
 use mezzo_types::{Resources, TaskId, Uuid16, is_resizable};
 
-pub(crate) use self::plan::{ResizeError, plan};
+pub(crate) use self::plan::{could_not_resize, disconnected, not_running, plan};
 use super::Operation;
-use crate::effect::{Answer, Refusal, ViewChange};
+use crate::effect::{Answer, ViewChange};
 use crate::frameworks::Frameworks;
 use crate::input::RequestId;
 use crate::output::Output;
+use crate::refusal::Refusal;
 use crate::tasks::{Task, TaskMut};
 
 /// The origin of a resize, which decides how the result is reported.
@@ -95,8 +96,8 @@ impl Resizes {
             let result = if has_finished {
                 Ok(Answer::Resized(resize.size.clone()))
             } else {
-                Err(ResizeError::Failed(status.message().to_owned())
-                    .refusal(&(&resize.task_id).into()))
+                let failure = Refusal::conflict(status.message());
+                Err(could_not_resize(&(&resize.task_id).into(), failure))
             };
             output.reply_after(request, result, position);
         }
@@ -111,7 +112,7 @@ impl Resizes {
     ) {
         for request in uuids.filter_map(|uuid| self.requests.remove(uuid)) {
             let message = "the agent disconnected during the resize, which may still take effect; run `mezzo ps` after the agent has returned";
-            output.reply(request, Err(Refusal::Conflict(message.to_owned())));
+            output.reply(request, Err(Refusal::conflict(message)));
         }
     }
 

@@ -6,10 +6,11 @@ use mezzo_proto::v1::maintenance::Schedule;
 use mezzo_proto::v1::quota::{QuotaConfig, QuotaRequest};
 use mezzo_types::{AgentId, Now, Position};
 
-use crate::effect::{Answer, Refusal};
+use crate::effect::Answer;
 use crate::input::RequestId;
 use crate::master::Master;
 use crate::operator::Masters;
+use crate::refusal::Refusal;
 use crate::registry::Registry;
 use crate::size;
 
@@ -101,10 +102,10 @@ impl Master {
                 | OperatorCommand::RemoveMaster(_)
                 | OperatorCommand::RecordMasterVersions(_)
         );
-        if !changes_masters && let Some(shortage) = &self.shortage {
-            return Err(Refusal::Unavailable(shortage.clone()));
+        if !changes_masters {
+            self.check_disk_space()?;
         }
-        size::operator_command(command).map_err(Refusal::TooLarge)
+        size::operator_command(command)
     }
 
     /// Loads weights, the maintenance schedule and the list of masters from the registry when this master becomes the

@@ -15,9 +15,11 @@ use mezzo_proto::v1::maintenance::{ClusterStatus, Schedule};
 use mezzo_types::{AgentId, Now, Position};
 
 use crate::agents::{Agent, machine_down_message};
-use crate::effect::{Refusal, ViewChange};
+use crate::effect::ViewChange;
+use crate::input::LinkId;
 use crate::master::Master;
 use crate::operator::Outcome;
+use crate::refusal::{Refusal, invalid};
 use crate::registry::Registry;
 use crate::validation::{self, MachineKey};
 
@@ -91,7 +93,7 @@ impl Master {
     /// Handles UPDATE_MAINTENANCE_SCHEDULE. Added machines start draining and removed machines are up. A machine that
     /// is down cannot be removed.
     pub(crate) fn update_schedule(&mut self, now: Now, schedule: Schedule) -> Outcome {
-        let schedule = validation::schedule(schedule).map_err(Refusal::BadRequest)?;
+        let schedule = validation::schedule(schedule)?;
         let mut machines = BTreeMap::new();
         for window in &schedule.windows {
             for id in &window.machine_ids {
@@ -102,10 +104,10 @@ impl Master {
         }
         let mut current = self.maintenance.machines.iter();
         if let Some((key, _)) = current.find(|(key, m)| m.down && !machines.contains_key(*key)) {
-            return Err(Refusal::BadRequest(format!(
+            return Err(invalid!(
                 "machine '{key}' is down and cannot be removed from the schedule: bring it up \
                  first with `mezzo maintenance stop` (STOP_MAINTENANCE)"
-            )));
+            ));
         }
         let before = std::mem::replace(&mut self.maintenance, Maintenance { schedule, machines });
         let position = self.put_maintenance();
@@ -119,9 +121,9 @@ impl Master {
         let is_down =
             |key: &&MachineKey| self.maintenance.machines.get(*key).is_some_and(|m| m.down);
         if let Some(key) = keys.iter().find(is_down) {
-            return Err(Refusal::BadRequest(format!(
+            return Err(invalid!(
                 "machine '{key}' is not in DRAINING mode and cannot be brought down: it is down already"
-            )));
+            ));
         }
         for key in &keys {
             if let Some(machine) = self.maintenance.machines.get_mut(key) {
@@ -146,10 +148,10 @@ impl Master {
         let keys = self.scheduled_keys(ids)?;
         let is_up = |key: &&MachineKey| self.maintenance.machines.get(*key).is_none_or(|m| !m.down);
         if let Some(key) = keys.iter().find(is_up) {
-            return Err(Refusal::BadRequest(format!(
+            return Err(invalid!(
                 "machine '{key}' is not in DOWN mode and cannot be brought up: it is still draining; to cancel \
                  its maintenance, remove it from the schedule"
-            )));
+            ));
         }
         for key in &keys {
             self.maintenance.machines.remove(key);
@@ -166,13 +168,13 @@ impl Master {
 
     /// Validates the machine ids and checks that all are in the schedule.
     fn scheduled_keys(&self, ids: &[v1::MachineId]) -> Result<Vec<MachineKey>, Refusal> {
-        let keys = validation::machines(ids).map_err(Refusal::BadRequest)?;
+        let keys = validation::machines(ids)?;
         match keys.iter().find(|key| !self.maintenance.machines.contains_key(*key)) {
             None => Ok(keys),
-            Some(key) => Err(Refusal::BadRequest(format!(
+            Some(key) => Err(invalid!(
                 "machine '{key}' is not part of a maintenance schedule: add it with `mezzo maintenance schedule` \
                  (UPDATE_MAINTENANCE_SCHEDULE), using the same hostname and IP"
-            ))),
+            )),
         }
     }
 
@@ -212,27 +214,30 @@ impl Master {
         self.maintenance.unavailability(self.agents.get(agent)?)
     }
 
-    /// Checks whether a registering agent's machine is down for maintenance. If so, removes the agent if it is known,
-    /// and returns the rejection message and whether the agent must shut down.
+    /// Returns whether a registering agent's machine is down for maintenance. If so, removes the agent if it is known,
+    /// and refuses its link.
     pub(crate) fn reject_if_machine_down(
         &mut self,
         now: Now,
+        link: LinkId,
         info: &v1::AgentInfo,
         ip: &str,
         known_id: Option<&AgentId>,
-    ) -> Option<(String, bool)> {
+    ) -> bool {
         if !self.maintenance.is_down(&info.hostname, ip) {
-            return None;
+            return false;
         }
         let Some(id) = known_id else {
             // A new agent has no tasks to kill, so it is not told to shut down. It keeps retrying until the maintenance
             // is over.
             let message = "the machine is down for maintenance: an agent may join once it is up \
                            (`mezzo maintenance stop`)";
-            return Some((message.to_owned(), false));
+            self.refuse_link_after(link, message, false, self.output.last_position());
+            return true;
         };
         self.remove_for_maintenance(now, id);
-        Some((machine_down_message(id), true))
+        self.refuse_link_after(link, &machine_down_message(id), true, self.output.last_position());
+        true
     }
 
     pub(crate) fn recover_maintenance(&mut self, registry: &Registry) {

@@ -12,9 +12,9 @@ use mezzo_types::Position;
 
 use self::format::Feature;
 pub use self::format::{FIRST_FORMAT, NEWEST_FORMAT, TooNew, check_known};
-use crate::effect::Refusal;
 use crate::master::Master;
 use crate::operator::Outcome;
+use crate::refusal::{Refusal, conflict};
 use crate::registry::Registry;
 
 /// Maximum number of masters. Five tolerate two failures; more would be slower and barely safer.
@@ -58,10 +58,10 @@ impl Master {
             .map(|master| master.node_id)
             .collect();
         if self.masters.by_node.len() - replaced.len() >= MASTERS_MAX {
-            return Err(Refusal::Conflict(format!(
+            return Err(conflict!(
                 "the cluster has {MASTERS_MAX} masters, which is the maximum; remove a master first with `mezzo \
                  master leave`"
-            )));
+            ));
         }
         for node_id in replaced {
             self.masters.by_node.remove(&node_id);
@@ -81,14 +81,13 @@ impl Master {
 
     pub(crate) fn remove_master(&mut self, node_id: u64) -> Outcome {
         if !self.masters.by_node.contains_key(&node_id) {
-            return Err(Refusal::NotFound(format!(
+            return Err(Refusal::not_found(format!(
                 "no master has the number {node_id}: `mezzo masters` lists them"
             )));
         }
         if self.masters.by_node.len() == 1 {
-            return Err(Refusal::Conflict(
+            return Err(conflict!(
                 "cannot remove the only master; stop its process to shut down the cluster"
-                    .to_owned(),
             ));
         }
         self.masters.by_node.remove(&node_id);

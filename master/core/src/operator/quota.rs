@@ -16,9 +16,10 @@ use mezzo_types::{
 use prost::Message;
 
 use self::hierarchy::NestedSums;
-use crate::effect::{Refusal, ViewChange};
+use crate::effect::ViewChange;
 use crate::master::Master;
 use crate::operator::Outcome;
+use crate::refusal::{Refusal, conflict, invalid, too_large};
 use crate::registry::is_no_quota;
 use crate::validation;
 
@@ -58,7 +59,7 @@ impl Quotas {
 
     /// Checks that all quotas together stay within their size limits after an update. A size that already exceeds its
     /// limit is accepted as long as it does not grow.
-    fn check_size_limits(&self, changed: &[QuotaConfig]) -> Result<(), String> {
+    fn check_size_limits(&self, changed: &[QuotaConfig]) -> Result<(), Refusal> {
         let (before, after) = (sizes(&self.after_update(&[])), sizes(&self.after_update(changed)));
         let limits = [
             ("roles", QUOTAS_MAX),
@@ -67,7 +68,7 @@ impl Quotas {
         ];
         for (((unit, limit), before), after) in limits.into_iter().zip(before).zip(after) {
             if after > limit.max(before) {
-                return Err(format!(
+                return Err(invalid!(
                     "after this update all quotas together would have {after} {unit}, but the \
                      limit is {limit}: remove unused quotas"
                 ));
@@ -91,7 +92,7 @@ impl Master {
         force: bool,
     ) -> Outcome {
         for quota in &mut quotas {
-            validation::quota_config(quota).map_err(Refusal::BadRequest)?;
+            validation::quota_config(quota)?;
             // Older registry formats lack the field, so never store its default value.
             quota.preemptible.take_if(|preemptible| !*preemptible);
         }
@@ -101,51 +102,44 @@ impl Master {
         quotas.reverse();
         quotas.retain(|quota| seen.insert(quota.role.clone()));
         quotas.reverse();
-        self.check_quota_work(quotas.len()).map_err(Refusal::TooLarge)?;
-        self.quotas.check_size_limits(&quotas).map_err(Refusal::BadRequest)?;
+        self.check_quota_work(quotas.len())?;
+        self.quotas.check_size_limits(&quotas)?;
         self.check_quota_hierarchy(&quotas)?;
         if !force {
             for quota in &quotas {
                 self.check_consumption(quota)?;
             }
-            self.check_capacity(&quotas).map_err(|error| {
-                Refusal::BadRequest(format!(
-                    "quota_configs: {error}: use 'force' to set the quota anyway"
-                ))
-            })?;
+            // As in Mesos, insufficient capacity is HTTP 409 for SET_QUOTA, but 400 for UPDATE_QUOTA.
+            self.check_capacity(&quotas).map_err(|error| invalid!("quota_configs: {error}"))?;
         }
         Ok(self.put_quotas(now, quotas))
     }
 
     /// Handles SET_QUOTA. The role must not have a quota yet.
     pub(crate) fn set_quota(&mut self, now: Now, request: QuotaRequest) -> Outcome {
-        let quota = validation::quota_request(&request).map_err(Refusal::BadRequest)?;
+        let quota = validation::quota_request(&request)?;
         if self.quotas.by_role.contains_key(&quota.role) {
-            return Err(Refusal::BadRequest(format!(
+            return Err(invalid!(
                 "role '{}' has a quota already: change it with UPDATE_QUOTA, or remove it first",
                 quota.role
-            )));
+            ));
         }
-        self.quotas.check_size_limits(std::slice::from_ref(&quota)).map_err(Refusal::BadRequest)?;
+        self.quotas.check_size_limits(std::slice::from_ref(&quota))?;
         self.check_quota_hierarchy(std::slice::from_ref(&quota))?;
         if !request.force.unwrap_or(false) {
-            // As in Mesos, insufficient capacity is HTTP 409 for SET_QUOTA, but 400 for UPDATE_QUOTA.
-            self.check_capacity(std::slice::from_ref(&quota)).map_err(|error| {
-                Refusal::Conflict(format!("{error}: use 'force' to set the quota anyway"))
-            })?;
+            self.check_capacity(std::slice::from_ref(&quota))?;
         }
         Ok(self.put_quotas(now, vec![quota]))
     }
 
     /// Handles REMOVE_QUOTA.
     pub(crate) fn remove_quota(&mut self, now: Now, role: &str) -> Outcome {
-        mezzo_types::validate_role(role).map_err(|error| {
-            Refusal::BadRequest(format!("remove_quota.role '{role}' is invalid: {error}"))
-        })?;
+        mezzo_types::validate_role(role)
+            .map_err(|error| invalid!("remove_quota.role '{role}' is invalid: {error}"))?;
         if !self.quotas.by_role.contains_key(role) {
-            return Err(Refusal::BadRequest(format!(
+            return Err(invalid!(
                 "role '{role}' has no quota to remove: GET_QUOTA lists the roles with a quota"
-            )));
+            ));
         }
         let empty = QuotaConfig { role: role.to_owned(), ..QuotaConfig::default() };
         Ok(self.put_quotas(now, vec![empty]))
@@ -157,19 +151,18 @@ impl Master {
             changed.iter().find(|quota| quota.role.contains('/') || quota.preemptible())
             && !self.supports_nested_quotas()
         {
-            return Err(Refusal::Conflict(format!(
+            return Err(conflict!(
                 "could not set the quota of role '{}': not all masters support nested or \
                  preemptible quotas; finish the upgrade first",
                 quota.role
-            )));
+            ));
         }
-        hierarchy::check(&self.quotas.after_update(changed))
-            .map_err(|error| Refusal::BadRequest(error.to_string()))
+        hierarchy::check(&self.quotas.after_update(changed)).map_err(Refusal::invalid)
     }
 
     /// Checks that changing the quotas of `roles` roles in one call would not block the master for too long: each role
     /// costs a scan of the whole cluster. A single role is always allowed.
-    fn check_quota_work(&self, roles: usize) -> Result<(), String> {
+    fn check_quota_work(&self, roles: usize) -> Result<(), Refusal> {
         let on_agents: usize = self
             .agents
             .iter()
@@ -182,7 +175,7 @@ impl Master {
         if roles <= limit {
             return Ok(());
         }
-        Err(format!(
+        Err(too_large!(
             "quota_configs names {roles} roles: in a cluster of this size, one call may name at most \
              {limit}; use several calls"
         ))
@@ -197,11 +190,11 @@ impl Master {
         for (name, limit) in &allocator_quota(quota).limits {
             let consumed = consumed.get(name);
             if consumed > *limit {
-                return Err(Refusal::BadRequest(format!(
+                return Err(invalid!(
                     "quota_configs: role '{}' consumes {name}:{consumed} already, more than its limit \
                      {name}:{limit}: use 'force' to set the quota anyway",
                     quota.role
-                )));
+                ));
             }
         }
         Ok(())
@@ -233,7 +226,7 @@ impl Master {
     }
 
     /// Checks that the sum of all guarantees, with the `changed` quotas applied, fits into the cluster's capacity.
-    fn check_capacity(&self, changed: &[QuotaConfig]) -> Result<(), String> {
+    fn check_capacity(&self, changed: &[QuotaConfig]) -> Result<(), Refusal> {
         let guaranteed = NestedSums::of_guarantees(&self.quotas.after_update(changed)).total();
         let mut capacity = Quantities::new();
         // Disconnected agents count towards the cluster's capacity; unreachable agents do not.
@@ -242,9 +235,9 @@ impl Master {
         }
         for (name, amount) in guaranteed.iter() {
             if amount > capacity.get(name) {
-                return Err(format!(
+                return Err(conflict!(
                     "the quota guarantees of all roles add up to {name}:{amount}, but the cluster \
-                     has only {name}:{}",
+                     has only {name}:{}: use 'force' to set the quota anyway",
                     capacity.get(name)
                 ));
             }

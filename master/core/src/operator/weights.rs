@@ -7,9 +7,10 @@ use mezzo_proto::storage::v1::command::Command as CommandKind;
 use mezzo_proto::v1::WeightInfo;
 use mezzo_types::{Now, OfferId, role_and_ancestors};
 
-use crate::effect::{Refusal, ViewChange};
+use crate::effect::ViewChange;
 use crate::master::Master;
 use crate::operator::Outcome;
+use crate::refusal::{Refusal, invalid};
 use crate::registry::{Registry, is_default_weight};
 
 /// Maximum number of roles with a weight other than 1. The limit exists because each update copies all weights.
@@ -25,13 +26,13 @@ impl Weights {
     /// Checks that the number of stored weights stays within the limit after an update. `changed` maps each updated
     /// role to `true` if its new weight is stored, and to `false` if the new weight is the default, which is not
     /// stored.
-    fn check_size_limit(&self, changed: &BTreeMap<&str, bool>) -> Result<(), String> {
+    fn check_size_limit(&self, changed: &BTreeMap<&str, bool>) -> Result<(), Refusal> {
         let kept = self.by_role.keys().filter(|role| !changed.contains_key(role.as_str())).count();
         let count = kept + changed.values().filter(|has_entry| **has_entry).count();
         if count <= WEIGHTS_MAX.max(self.by_role.len()) {
             return Ok(());
         }
-        Err(format!(
+        Err(invalid!(
             "weight_infos: {count} roles would have a weight, but the limit is {WEIGHTS_MAX}: set \
              the weights of unused roles to 1"
         ))
@@ -47,12 +48,12 @@ impl Master {
     /// Handles UPDATE_WEIGHTS as Mesos does (`src/master/weights_handler.cpp`). If a listed role or a descendant has a
     /// framework, all offers are rescinded and reallocated with the new weights.
     pub(crate) fn update_weights(&mut self, now: Now, weights: Vec<WeightInfo>) -> Outcome {
-        let weights = validate_weights(weights).map_err(Refusal::BadRequest)?;
+        let weights = validate_weights(weights)?;
         let mut changed = BTreeMap::new();
         for weight in &weights {
             changed.insert(weight.role.as_deref().unwrap_or_default(), !is_default_weight(weight));
         }
-        self.weights.check_size_limit(&changed).map_err(Refusal::BadRequest)?;
+        self.weights.check_size_limit(&changed)?;
         let position =
             self.output.persist(CommandKind::PutWeights(PutWeights { weights: weights.clone() }));
         for weight in &weights {
@@ -89,14 +90,14 @@ impl Master {
 }
 
 /// Validates the weights and trims their role names.
-fn validate_weights(weights: Vec<WeightInfo>) -> Result<Vec<WeightInfo>, String> {
+fn validate_weights(weights: Vec<WeightInfo>) -> Result<Vec<WeightInfo>, Refusal> {
     let clean = |weight: WeightInfo| {
         let role = weight.role.as_deref().unwrap_or_default().trim().to_owned();
         mezzo_types::validate_role(&role)
-            .map_err(|error| format!("weight_infos: role '{role}' is invalid: {error}"))?;
+            .map_err(|error| invalid!("weight_infos: role '{role}' is invalid: {error}"))?;
         let value = weight.weight;
         if !(value > 0.0 && value.is_finite()) {
-            return Err(format!(
+            return Err(invalid!(
                 "weight_infos: the weight of role '{role}' is {value}: weights must be positive numbers, such as \
                  2.5"
             ));

@@ -3,6 +3,8 @@
 use mezzo_proto::v1;
 use mezzo_proto::v1::scheduler::Call;
 
+use crate::refusal::{Refusal, too_large};
+
 /// Maximum size of the data in a MESSAGE call. The master drops such messages once its send queue to the agent is half
 /// full. A message queued just before that point must fit into the other half, because the master closes the agent's
 /// connection if the queue overflows.
@@ -30,7 +32,7 @@ pub(crate) const LISTED_ROLES_MAX: usize = 10_000;
 const VALUES_MAX: usize = 1_000_000;
 
 /// Checks the number of entries in a scheduler call, and the size of a message for an executor.
-pub(crate) fn call(call: &Call) -> Result<(), String> {
+pub(crate) fn call(call: &Call) -> Result<(), Refusal> {
     let accept_operations = call.accept.iter().flat_map(|accept| &accept.operations);
     let launches = accept_operations.clone().filter_map(|operation| operation.launch.as_ref());
     let launch_tasks = launches.map(|launch| launch.task_infos.len()).sum();
@@ -50,14 +52,14 @@ pub(crate) fn call(call: &Call) -> Result<(), String> {
         ("reconcile_operations.operations", operations, RECONCILED_MAX),
     ] {
         if count > limit {
-            return Err(format!(
+            return Err(too_large!(
                 "{field} has {count} entries: it may have at most {limit}; use several calls"
             ));
         }
     }
     let data = call.message.as_ref().map_or(0, |message| message.data.len());
     if data > EXECUTOR_MESSAGE_BYTES_MAX {
-        return Err(format!(
+        return Err(too_large!(
             "message.data has {data} bytes: it may have at most {EXECUTOR_MESSAGE_BYTES_MAX}"
         ));
     }
@@ -111,7 +113,7 @@ pub(crate) fn is_cheap_to_parse(list: &[v1::Resource]) -> bool {
 /// resource scans all earlier values of its list.
 pub(crate) fn check_parsing_cost<'a>(
     operations: impl IntoIterator<Item = &'a v1::offer::Operation>,
-) -> Result<(), String> {
+) -> Result<(), Refusal> {
     let mut steps = 0;
     for operation in operations {
         let executors = tasks_of(operation).filter_map(|task| task.executor.as_ref());
@@ -124,7 +126,7 @@ pub(crate) fn check_parsing_cost<'a>(
     if steps <= VALUES_MAX {
         return Ok(());
     }
-    Err(format!(
+    Err(too_large!(
         "the resources of this call have too many ranges and set items: parsing them would take \
          {steps} steps, but the limit is {VALUES_MAX}; list all ranges or items of a resource in \
          one entry, or use several calls"

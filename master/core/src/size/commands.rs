@@ -3,18 +3,19 @@
 use prost::Message;
 
 use crate::operator::OperatorCommand;
+use crate::refusal::{Refusal, too_large};
 
 /// Maximum size of a command in the replicated log, in bytes. Each kind of registry record has a lower limit of its
 /// own, so a single record always fits.
 pub const COMMAND_BYTES_MAX: usize = 8 << 20;
 
 /// Checks that an operator command is small enough for the replicated log.
-pub(crate) fn operator_command(command: &OperatorCommand) -> Result<(), String> {
+pub(crate) fn operator_command(command: &OperatorCommand) -> Result<(), Refusal> {
     let bytes = log_bytes(command);
     if bytes <= COMMAND_BYTES_MAX {
         return Ok(());
     }
-    Err(format!(
+    Err(too_large!(
         "the request would take {bytes} bytes in the replicated log: the limit is \
          {COMMAND_BYTES_MAX}; send fewer entries at a time"
     ))

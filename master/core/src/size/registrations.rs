@@ -6,6 +6,7 @@ use mezzo_types::check_attribute_sizes;
 use prost::Message;
 
 use super::resources::check_agent_resources;
+use crate::refusal::{Refusal, too_large};
 
 /// Maximum size of an AgentInfo, including the configured resources and attributes. Every API response that lists
 /// agents contains the AgentInfo.
@@ -55,7 +56,7 @@ fn used_ranges(register: &Register, is_known: impl Fn(&str, &str) -> bool) -> us
 /// the enclosing message does not cover them.
 pub(crate) fn reported_tasks<'a>(
     lists: impl IntoIterator<Item = &'a mut Vec<AgentTask>>,
-) -> Result<(), String> {
+) -> Result<(), Refusal> {
     let mut total = 0;
     for list in lists {
         list.retain(|task| {
@@ -67,7 +68,7 @@ pub(crate) fn reported_tasks<'a>(
     if total <= REPORTED_TASKS_BYTES_MAX {
         return Ok(());
     }
-    Err(format!(
+    Err(too_large!(
         "the tasks that the agent reports take {total} bytes of memory: the limit is \
          {REPORTED_TASKS_BYTES_MAX}; kill some of the tasks"
     ))
@@ -78,17 +79,17 @@ pub(crate) fn reported_tasks<'a>(
 pub(crate) fn registration(
     register: &Register,
     is_known: impl Fn(&str, &str) -> bool,
-) -> Result<(), String> {
+) -> Result<(), Refusal> {
     let count = register.tasks.len() + register.ending_tasks.len() + register.executors.len();
     if count > REPORTED_MAX {
-        return Err(format!(
+        return Err(too_large!(
             "the agent reports {count} tasks and executors: a registration may report at most \
              {REPORTED_MAX}; kill some of the tasks"
         ));
     }
     let ranges = used_ranges(register, is_known);
     if ranges > USED_RANGES_MAX {
-        return Err(format!(
+        return Err(too_large!(
             "the tasks that the agent reports use {ranges} ranges of ports: a registration may \
              report at most {USED_RANGES_MAX}; kill some of the tasks"
         ));
@@ -99,7 +100,7 @@ pub(crate) fn registration(
     // limit existed.
     let largest = register.frameworks.iter().map(Message::encoded_len).max().unwrap_or_default();
     if largest > REPORTED_FRAMEWORK_BYTES_MAX {
-        return Err(format!(
+        return Err(too_large!(
             "the agent reports a framework whose framework_info has {largest} bytes: the limit is \
              {REPORTED_FRAMEWORK_BYTES_MAX}; stop the tasks of that framework on the agent"
         ));
@@ -115,20 +116,20 @@ pub(crate) fn registration(
     ] {
         let bytes = text.len();
         if bytes > AGENT_NAME_BYTES_MAX {
-            return Err(format!(
+            return Err(too_large!(
                 "the agent's {field} has {bytes} bytes: it may have at most {AGENT_NAME_BYTES_MAX}"
             ));
         }
     }
     let attributes = info.map_or(&[][..], |info| &info.attributes);
     check_attribute_sizes(attributes)
-        .map_err(|error| format!("{error}; shorten the agent's --attributes"))?;
+        .map_err(|error| too_large!("{error}; shorten the agent's --attributes"))?;
     let info = info.map_or(0, Message::encoded_len);
     let bytes = info + register.version.len() + register.boot_id.len() + register.ip.len();
     if bytes <= AGENT_INFO_BYTES_MAX {
         return Ok(());
     }
-    Err(format!(
+    Err(too_large!(
         "the agent's description has {bytes} bytes: it may have at most {AGENT_INFO_BYTES_MAX}; shorten --attributes or \
          --resources"
     ))

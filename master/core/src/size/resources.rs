@@ -6,6 +6,8 @@ use mezzo_proto::v1;
 use mezzo_types::{Resources, Value, top_level_role};
 use prost::Message;
 
+use crate::refusal::{Refusal, too_large};
+
 /// Maximum size of an agent's resources, including reservations and volumes.
 ///
 /// A resource counts as its encoded size, plus 48 bytes for each reservation label.
@@ -57,10 +59,10 @@ pub(crate) fn count_ranges(resources: &Resources) -> usize {
 pub(crate) fn check_converted_resources(
     before: &Resources,
     after: &Resources,
-) -> Result<(), String> {
+) -> Result<(), Refusal> {
     let ranges = count_ranges(after);
     if ranges > count_ranges(before).max(RANGES_MAX) {
-        return Err(format!(
+        return Err(too_large!(
             "the operation would split the agent's ports into {ranges} ranges: at most \
              {RANGES_MAX} are allowed; use consecutive ports"
         ));
@@ -83,9 +85,9 @@ pub(crate) fn check_converted_resources(
 pub(super) fn check_agent_resources(
     resources: &[v1::Resource],
     measure: Measure,
-) -> Result<(), String> {
+) -> Result<(), Refusal> {
     if resources.len() > AGENT_RESOURCES_MAX {
-        return Err(format!(
+        return Err(too_large!(
             "the agent would have {} reservations and volumes: it may have at most {AGENT_RESOURCES_MAX}",
             resources.len()
         ));
@@ -94,14 +96,14 @@ pub(super) fn check_agent_resources(
     if bytes <= AGENT_RESOURCES_BYTES_MAX {
         return Ok(());
     }
-    Err(format!(
+    Err(too_large!(
         "the description of the agent's resources, reservations and volumes would take {bytes} bytes: the limit is \
          {AGENT_RESOURCES_BYTES_MAX}; shorten the reservations' labels, or use fewer reservations"
     ))
 }
 
 /// Checks the number and the size of the reservations and volumes that each top-level role has on one agent.
-fn check_role_resources(resources: &[v1::Resource], measure: Measure) -> Result<(), String> {
+fn check_role_resources(resources: &[v1::Resource], measure: Measure) -> Result<(), Refusal> {
     let mut by_role = BTreeMap::<&str, (usize, usize)>::new();
     for resource in resources {
         let Some(role) = resource.reservations.last().map(|last| last.role()) else { continue };
@@ -111,13 +113,13 @@ fn check_role_resources(resources: &[v1::Resource], measure: Measure) -> Result<
     }
     for (role, (count, bytes)) in by_role {
         if count > ROLE_RESOURCES_MAX {
-            return Err(format!(
+            return Err(too_large!(
                 "the role '{role}' and its subroles would have {count} reservations and volumes on \
                  the agent: they may have at most {ROLE_RESOURCES_MAX}"
             ));
         }
         if bytes > ROLE_RESOURCES_BYTES_MAX {
-            return Err(format!(
+            return Err(too_large!(
                 "the description of the agent's reservations and volumes for the role '{role}' and \
                  its subroles would take {bytes} bytes: the limit is {ROLE_RESOURCES_BYTES_MAX}; \
                  shorten the reservations' labels, or use fewer reservations"

@@ -6,6 +6,7 @@ use prost::Message;
 
 use super::name;
 use super::resources::resource_bytes;
+use crate::refusal::{Refusal, too_large};
 
 /// Maximum size of a task, including its executor. The agent must checkpoint it.
 pub(crate) const TASK_BYTES_MAX: usize = 4 << 20;
@@ -26,21 +27,21 @@ fn check_resource_count(
     task_or_executor: &str,
     id: &str,
     resources: &[v1::Resource],
-) -> Result<(), String> {
+) -> Result<(), Refusal> {
     let count = resources.len();
     if count <= RESOURCES_MAX {
         return Ok(());
     }
-    Err(format!(
+    Err(too_large!(
         "{task_or_executor} '{id}' names {count} resources: it may name at most {RESOURCES_MAX}"
     ))
 }
 
 /// Checks the size of a task. `bytes` is its encoded length as sent to the agent, including unknown fields.
-pub(crate) fn task(task: &v1::TaskInfo, bytes: usize) -> Result<(), String> {
+pub(crate) fn task(task: &v1::TaskInfo, bytes: usize) -> Result<(), Refusal> {
     let id = &task.task_id.value;
     if bytes > TASK_BYTES_MAX {
-        return Err(format!(
+        return Err(too_large!(
             "task '{id}' has {bytes} bytes: it may have at most {TASK_BYTES_MAX}; pass large data as a file in \
              command.uris"
         ));
@@ -57,7 +58,7 @@ pub(crate) fn task(task: &v1::TaskInfo, bytes: usize) -> Result<(), String> {
     if description_size <= TASK_DESCRIPTION_BYTES_MAX {
         return Ok(());
     }
-    Err(format!(
+    Err(too_large!(
         "task '{id}' has {description_size} bytes of name, labels, discovery, container and checks: it \
          may have at most {TASK_DESCRIPTION_BYTES_MAX}; put large values into 'data' or 'command', \
          which do not count towards this limit"
@@ -65,7 +66,7 @@ pub(crate) fn task(task: &v1::TaskInfo, bytes: usize) -> Result<(), String> {
 }
 
 /// Checks the size of an executor.
-pub(crate) fn executor(executor: &v1::ExecutorInfo) -> Result<(), String> {
+pub(crate) fn executor(executor: &v1::ExecutorInfo) -> Result<(), Refusal> {
     check_resource_count("executor", &executor.executor_id.value, &executor.resources)?;
     name(
         "executor.command.user",
@@ -75,7 +76,7 @@ pub(crate) fn executor(executor: &v1::ExecutorInfo) -> Result<(), String> {
     if bytes <= EXECUTOR_BYTES_MAX {
         return Ok(());
     }
-    Err(format!(
+    Err(too_large!(
         "executor '{}' has {bytes} bytes: it may have at most {EXECUTOR_BYTES_MAX}; pass large data as a file in \
          command.uris",
         executor.executor_id.value

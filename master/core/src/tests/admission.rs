@@ -20,7 +20,7 @@ const SHORTAGE: &str = "the file system of /data is full";
 const PAST_DECLINE_FILTER: Duration = Duration::from_secs(6);
 
 fn set_disk_shortage(cluster: &mut Cluster, shortage: Option<&str>) {
-    cluster.input(Input::DiskSpace { shortage: shortage.map(str::to_owned) });
+    cluster.input(Input::DiskSpace { shortage: shortage.map(Refusal::unavailable) });
 }
 
 /// Takes the messages sent to the agent and returns the number of launches among them.
@@ -140,7 +140,7 @@ fn full_disk_rejects_framework_updates() {
     };
     set_disk_shortage(&mut cluster, Some(SHORTAGE));
     let log_len = cluster.log.len();
-    assert_eq!(update(&mut cluster), Err(Refusal::Unavailable(SHORTAGE.to_owned())));
+    assert_eq!(update(&mut cluster), Err(Refusal::unavailable(SHORTAGE)));
     assert_eq!(cluster.log.len(), log_len, "nothing is persisted");
     set_disk_shortage(&mut cluster, None);
     update(&mut cluster).expect("accepted");

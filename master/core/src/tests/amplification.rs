@@ -46,7 +46,8 @@ fn errors_do_not_repeat_a_long_value_for_each_task() {
     let large = events.iter().filter(|event| event.encoded_len() > 5000);
     assert_eq!(large.count(), 1, "only the status of the task with the long id is large");
     let audited = cluster.decisions.iter().filter_map(|decision| decision.outcome.as_ref().err());
-    assert!(audited.map(String::len).max().is_some_and(|longest| longest <= 4096));
+    let longest = audited.map(|refusal| refusal.message.len()).max();
+    assert!(longest.is_some_and(|longest| longest <= 4096));
 }
 
 #[test]

@@ -10,7 +10,7 @@ use mezzo_types::{ResourceOperation, Resources, TaskId};
 
 use super::cluster::{Cluster, framework_info, resources, task};
 use crate::authorization::may_apply_operation;
-use crate::{Input, Refusal, RequestId, StreamId};
+use crate::{Input, Refusal, RefusalKind, RequestId, StreamId};
 
 const ACLS: &str = r#"{
     "permissive": false,
@@ -73,7 +73,7 @@ fn framework_without_roles_needs_permission_for_some_role() {
             call::UpdateFramework { framework_info: renamed.clone(), ..Default::default() };
         call.update_framework = Some(Box::new(update));
     });
-    assert!(matches!(updated, Err(Refusal::Forbidden(_))), "{updated:?}");
+    assert_eq!(updated.unwrap_err().kind, RefusalKind::Denied);
     for info in [info, renamed] {
         let stream = cluster.subscribe_as(Some("ann"), info);
         let refused = cluster.take_events(stream).remove(0).error.expect("ERROR").message;
@@ -243,7 +243,7 @@ fn kill_and_teardown_require_teardown_permission() {
     cluster.advance(Duration::from_secs(1));
     let offer = cluster.take_offers(stream).remove(0);
     cluster.launch(stream, &id, &[&offer], vec![task("t", &agent, "cpus:1;mem:64")]);
-    let forbidden = |answer| matches!(answer, Err(Refusal::Forbidden(_)));
+    let forbidden = |answer| matches!(answer, Err(Refusal { kind: RefusalKind::Denied, .. }));
     for (index, (principal, is_forbidden)) in
         [(None, true), (Some("ann"), true), (Some("ops"), false)].into_iter().enumerate()
     {
@@ -282,7 +282,10 @@ fn kill_without_framework_id_does_not_reveal_forbidden_task() {
         cluster.replies.remove(&request).expect("answered").map(drop)
     };
     let before_launch = kill(&mut cluster, RequestId(0), "bob");
-    assert!(matches!(before_launch, Err(Refusal::NotFound(_))), "{before_launch:?}");
+    assert!(
+        matches!(before_launch, Err(Refusal { kind: RefusalKind::NotFound, .. })),
+        "{before_launch:?}"
+    );
     cluster.launch(stream, &id, &[&offer], vec![task("t", &agent, "cpus:1;mem:64")]);
     assert_eq!(kill(&mut cluster, RequestId(1), "bob"), before_launch);
     assert_eq!(kill(&mut cluster, RequestId(2), "ops"), Ok(()));

@@ -9,7 +9,7 @@ use mezzo_proto::v1::scheduler::{Call, call, event};
 use mezzo_proto::v1::task_status::Reason;
 
 use super::cluster::{Cluster, framework_info, task};
-use crate::{Answer, Input, Refusal, RequestId, StreamId};
+use crate::{Answer, Input, Refusal, RefusalKind, RequestId, StreamId};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -30,26 +30,28 @@ fn calls_are_refused_in_mesos_order() {
     };
     assert_eq!(
         refusal(Some(stream), None),
-        Refusal::BadRequest(
-            "Failed to validate scheduler::Call: Expecting 'framework_id' to be present".into()
+        Refusal::invalid(
+            "Failed to validate scheduler::Call: Expecting 'framework_id' to be present"
         )
     );
     assert_eq!(
         refusal(Some(stream), Some("nobody")),
-        Refusal::BadRequest("Framework cannot be found: no framework has the id 'nobody'".into())
+        Refusal::invalid("Framework cannot be found: no framework has the id 'nobody'")
     );
     let missing = refusal(None, Some(&id.value));
-    assert!(matches!(&missing, Refusal::BadRequest(text) if text.contains("Mesos-Stream-Id")));
+    assert_eq!(missing.kind, RefusalKind::Invalid);
+    assert!(missing.message.contains("Mesos-Stream-Id"), "{missing}");
     let wrong = refusal(Some(StreamId(0)), Some(&id.value));
-    assert!(matches!(&wrong, Refusal::BadRequest(text) if text.contains("didn't match")));
+    assert_eq!(wrong.kind, RefusalKind::Invalid);
+    assert!(wrong.message.contains("didn't match"), "{wrong}");
     cluster.input(Input::StreamClosed { stream });
     let mut revive_refusal = |stream| {
         let result = cluster.call(stream, &id, call::Type::Revive, |_| {});
         result.expect_err("refused")
     };
-    assert!(
-        matches!(revive_refusal(stream), Refusal::Forbidden(text) if text.contains("not subscribed"))
-    );
+    let refused = revive_refusal(stream);
+    assert_eq!(refused.kind, RefusalKind::Denied);
+    assert!(refused.message.contains("not subscribed"), "{refused}");
 }
 
 #[test]
@@ -89,10 +91,9 @@ fn resubscription_keeps_immutable_fields_and_update_rejects_changes() {
     let refused = cluster.call(stream, &id, call::Type::UpdateFramework, |c| {
         c.update_framework = Some(Box::new(update))
     });
-    assert!(
-        matches!(&refused, Err(Refusal::BadRequest(text)) if text.contains("framework_info.user")),
-        "{refused:?}"
-    );
+    let refused = refused.unwrap_err();
+    assert_eq!(refused.kind, RefusalKind::Invalid);
+    assert!(refused.message.contains("framework_info.user"), "{refused}");
     let (stream, same_id) = cluster.framework(changed(false));
     assert_eq!(same_id, id, "the framework should be accepted, or it would lose its tasks");
     let kept = v1::FrameworkInfo { id: Some(id.clone()), ..framework_info(true) };

@@ -11,7 +11,7 @@ use mezzo_types::{Position, Resources};
 
 use super::cluster::{Cluster, task};
 use super::operator_commands::{NONE, assert_done, in_role, quota};
-use crate::{Input, LinkId, OperatorCommand, Refusal, StreamId};
+use crate::{Input, LinkId, OperatorCommand, Refusal, RefusalKind, StreamId};
 
 const ROUND: Duration = Duration::from_secs(1);
 
@@ -103,17 +103,15 @@ fn failed_commit_changes_nothing() {
     );
     assert_eq!(fixture.commit(&[("a", 0, 1), ("b", 9, 1)]), Ok(vec![Reason::AgentUnavailable]));
     for second in [("a", 1, 1), ("b/c", 1, 1), ("b", 0, 1), ("b", 1, 0)] {
-        assert!(
-            matches!(fixture.commit(&[("a", 0, 1), second]), Err(Refusal::BadRequest(_))),
-            "{second:?}"
-        );
+        let refused = fixture.commit(&[("a", 0, 1), second]).unwrap_err();
+        assert_eq!(refused.kind, RefusalKind::Invalid, "{second:?}");
     }
-    assert!(
-        matches!(fixture.commit(&[("a", 0, 1); 1001]), Err(Refusal::BadRequest(text)) if text.contains("1001 tasks"))
-    );
+    let refused = fixture.commit(&[("a", 0, 1); 1001]).unwrap_err();
+    assert_eq!(refused.kind, RefusalKind::Invalid);
+    assert!(refused.message.contains("1001 tasks"), "{refused}");
     let acls: mezzo_authorization::Acls = r#"{"run_tasks": [{"principals": {"type": "ANY"}, "users": {"type": "NONE"}}]}"#.parse().unwrap();
     fixture.cluster.input(Input::Acls(acls.into()));
-    assert!(matches!(fixture.commit(&[("a", 0, 1)]), Err(Refusal::Forbidden(_))));
+    assert_eq!(fixture.commit(&[("a", 0, 1)]).unwrap_err().kind, RefusalKind::Denied);
     assert!(fixture.cluster.registry.placements.is_empty());
     assert_eq!(fixture.cluster.take_events(classic), []);
 }
@@ -171,4 +169,13 @@ fn at_most_64_frameworks_are_optimistic() {
         let stream = cluster.subscribe(optimistic());
         assert_eq!(cluster.take_events(stream)[0].error.is_some(), number > 64);
     }
+}
+
+#[test]
+fn refuses_oversized_task_as_invalid_with_short_message() {
+    let id = "x".repeat(4 << 20);
+    let refused = Fixture::new(1).commit(&[(&id, 0, 1)]).unwrap_err();
+    assert!(refused.message.len() <= 4096);
+    assert!(refused.message.contains("pass large data as a file"), "{refused}");
+    assert_eq!(refused.http_code(), 400);
 }

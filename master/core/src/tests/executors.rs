@@ -17,7 +17,7 @@ use mezzo_types::Resources;
 use prost::Message;
 
 use super::cluster::{Cluster, framework_info, resources, task};
-use crate::{Answer, LinkId, StreamId};
+use crate::{Answer, LinkId, RefusalKind, StreamId};
 
 const AGENT: &str = "cpus:4;mem:1024;disk:100";
 
@@ -443,7 +443,7 @@ fn does_not_forward_calls_that_could_overflow_the_agents_queue() {
     };
     let result =
         world.cluster.call(stream, &id, call::Type::Message, |c| c.message = Some(message));
-    assert!(matches!(result, Err(crate::Refusal::TooLarge(_))));
+    assert_eq!(result.unwrap_err().kind, RefusalKind::TooLarge);
 
     let executor_id = v1::ExecutorId { value: "unknown".to_owned() };
     let shutdown = Some(call::Shutdown { executor_id, agent_id });

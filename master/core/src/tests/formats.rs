@@ -5,7 +5,7 @@ use mezzo_proto::storage::v1::{Command, CommandBatch, MasterRecord, PutFormat};
 
 use super::cluster::Cluster;
 use super::operator_commands::{assert_done, assert_refused, run_command};
-use crate::{Answer, Input, NEWEST_FORMAT, OperatorCommand, TooNew, check_known};
+use crate::{Answer, Input, NEWEST_FORMAT, OperatorCommand, Refusal, TooNew, check_known};
 
 fn record_version(node_id: u64, release: &str, format: u32) -> OperatorCommand {
     let release = release.to_owned();
@@ -71,7 +71,7 @@ fn format_is_raised_once_all_masters_support_it_and_never_lowered() {
 #[test]
 fn masters_can_change_while_the_disk_is_full() {
     let mut cluster = mixed_cluster();
-    cluster.input(Input::DiskSpace { shortage: Some("the disk is full".to_owned()) });
+    cluster.input(Input::DiskSpace { shortage: Some(Refusal::unavailable("the disk is full")) });
     let joined = run_command(&mut cluster, add_master("m4:1", "new", 2));
     assert_eq!(joined, Ok(Answer::Master { node_id: 4 }));
     assert_done(&mut cluster, record_version(3, "new", 2));

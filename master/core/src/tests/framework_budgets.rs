@@ -13,7 +13,7 @@ use prost::Message;
 use super::cluster::{Cluster, framework_info, resources, task};
 use crate::frameworks::FrameworkBytes;
 use crate::validation::ConstraintsOfRoles;
-use crate::{LinkId, Refusal};
+use crate::{LinkId, RefusalKind};
 
 fn labels(bytes: usize) -> Option<v1::Labels> {
     let label = v1::Label { key: "k".to_owned(), value: Some("v".repeat(bytes)) };
@@ -62,7 +62,7 @@ fn refuses_frameworks_beyond_the_budget_of_their_principal() {
     let refused = cluster.call(stream, &ids[0], call::Type::UpdateFramework, |call| {
         call.update_framework = Some(Box::new(update));
     });
-    assert!(matches!(refused, Err(Refusal::TooLarge(_))), "{refused:?}");
+    assert_eq!(refused.unwrap_err().kind, RefusalKind::TooLarge);
 }
 
 #[test]

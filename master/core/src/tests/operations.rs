@@ -20,7 +20,7 @@ use mezzo_proto::v1::{OperationState, TaskState};
 use mezzo_types::{ResourceOperation, Resources};
 
 use super::cluster::{Cluster, framework_info, task};
-use crate::{Answer, Input, LinkId, Refusal, StreamId};
+use crate::{Answer, Input, LinkId, RefusalKind, StreamId};
 
 const AGENT: &str = "cpus:4;mem:1024;disk:1000";
 
@@ -664,7 +664,8 @@ fn invalid_operator_operations_get_specific_errors() {
     assert_eq!(unknown.http_code(), 400);
     let invalid =
         refused(&mut fixture, &agent, operation_of_type(v1::offer::operation::Type::Reserve));
-    assert!(matches!(&invalid, Refusal::BadRequest(m) if m.contains("Invalid RESERVE operation")));
+    assert_eq!(invalid.kind, RefusalKind::Invalid);
+    assert!(invalid.message.contains("Invalid RESERVE operation"), "{invalid}");
     let too_much = refused(&mut fixture, &agent, reserve("cpus:5"));
     assert_eq!(too_much.http_code(), 409, "{too_much}");
     let events = fixture.take_events();
@@ -719,9 +720,8 @@ fn limits_operations_per_accept_on_agent_with_many_volumes() {
         let (stream, id) = (fixture.stream, fixture.id.clone());
         fixture.cluster.call(stream, &id, call::Type::Accept, |call| call.accept = Some(accept))
     };
-    let refused = reserve_repeatedly(40);
-    assert!(
-        matches!(&refused, Err(Refusal::TooLarge(message)) if message.contains("use several calls"))
-    );
+    let refused = reserve_repeatedly(40).unwrap_err();
+    assert_eq!(refused.kind, RefusalKind::TooLarge);
+    assert!(refused.message.contains("use several calls"), "{refused}");
     assert_eq!(reserve_repeatedly(20), Ok(Answer::Accepted));
 }

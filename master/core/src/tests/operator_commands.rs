@@ -13,7 +13,7 @@ use mezzo_proto::v1::{DrainState, TaskState};
 use mezzo_types::Position;
 
 use super::cluster::{Cluster, framework_info, task};
-use crate::{Answer, Effect, Input, OperatorCommand, Refusal, RequestId};
+use crate::{Answer, Effect, Input, OperatorCommand, Refusal, RefusalKind, RequestId};
 
 pub(super) fn run_command(
     cluster: &mut Cluster,
@@ -31,7 +31,7 @@ pub(super) fn assert_done(cluster: &mut Cluster, command: OperatorCommand) {
 pub(super) fn assert_refused(cluster: &mut Cluster, command: OperatorCommand, expected: &str) {
     let before = cluster.log.len();
     let refusal = run_command(cluster, command).expect_err("refused");
-    assert!(matches!(refusal, Refusal::BadRequest(_) | Refusal::Conflict(_)), "{refusal:?}");
+    assert!(matches!(refusal.kind, RefusalKind::Invalid | RefusalKind::Conflict), "{refusal:?}");
     assert!(refusal.to_string().contains(expected), "{refusal} lacks {expected}");
     assert_eq!(cluster.log.len(), before, "rejected commands are not persisted");
 }
@@ -265,7 +265,7 @@ fn nested_guarantees_need_new_format_and_fit_into_ancestors() {
     let mut cluster = Cluster::new();
     cluster.agent("cpus:8;mem:1024");
     let nested = || quotas(vec![quota("eng", 6.0, NONE), quota("eng/web/shop", 4.0, NONE)]);
-    assert!(matches!(run_command(&mut cluster, nested()), Err(Refusal::Conflict(_))));
+    assert_eq!(run_command(&mut cluster, nested()).unwrap_err().kind, RefusalKind::Conflict);
     super::formats::raise_format(&mut cluster);
     assert_done(&mut cluster, nested());
     let mut cluster = cluster.fail_over();
@@ -307,7 +307,10 @@ fn supports_deprecated_quota_calls() {
     };
     assert_refused(&mut cluster, request("eng", 9.0, false), "add up to cpus:9");
     let result = run_command(&mut cluster, request("eng", 9.0, false));
-    assert!(matches!(result, Err(Refusal::Conflict(_))), "409, as with Mesos: {result:?}");
+    assert!(
+        matches!(result, Err(Refusal { kind: RefusalKind::Conflict, .. })),
+        "409, as with Mesos: {result:?}"
+    );
     assert_done(&mut cluster, request("eng", 9.0, true));
     assert_eq!(cluster.master.quotas.by_role()["eng"], quota("eng", 9.0, 9.0));
     assert_refused(&mut cluster, request("eng", 1.0, true), "has a quota already");
@@ -725,10 +728,10 @@ fn forwards_framework_updates_to_agents() {
 #[test]
 fn full_disk_rejects_operator_commands() {
     let mut cluster = Cluster::new();
-    cluster.input(Input::DiskSpace { shortage: Some("the disk is full".to_owned()) });
+    cluster.input(Input::DiskSpace { shortage: Some(Refusal::unavailable("the disk is full")) });
     let refusal =
         run_command(&mut cluster, OperatorCommand::UpdateWeights(vec![weight("eng", 2.0)]));
-    assert_eq!(refusal, Err(Refusal::Unavailable("the disk is full".to_owned())));
+    assert_eq!(refusal, Err(Refusal::unavailable("the disk is full")));
 }
 
 #[test]
@@ -804,6 +807,6 @@ fn limits_all_quotas_together_and_the_roles_of_one_call() {
     assert_refused(&mut cluster, forced, "1100 different guaranteed resources");
 
     cluster.agent(&Vec::from_iter((0..900).map(|number| format!("r{number}:1"))).join(";"));
-    assert!(matches!(run_command(&mut cluster, limited(6000)), Err(Refusal::TooLarge(_))));
+    assert_eq!(run_command(&mut cluster, limited(6000)).unwrap_err().kind, RefusalKind::TooLarge);
     assert_done(&mut cluster, limited(10));
 }

@@ -13,7 +13,7 @@ use prost::Message;
 
 use super::cluster::{Cluster, framework_info, resources, task};
 use super::operator_commands::run_command;
-use crate::{COMMAND_BYTES_MAX, Input, LinkId, OperatorCommand, Refusal};
+use crate::{COMMAND_BYTES_MAX, Input, LinkId, OperatorCommand, RefusalKind};
 
 /// A size in bytes that exceeds the limit for an entry of the replicated log.
 const HUGE: usize = 17_000_000;
@@ -43,7 +43,7 @@ fn refuses_a_framework_info_that_is_too_large() {
         let kind = call::Type::UpdateFramework;
         let update = Some(Box::new(update));
         let refused = cluster.call(stream, &id, kind, |call| call.update_framework = update);
-        assert!(matches!(refused, Err(Refusal::TooLarge(_))), "413: {refused:?}");
+        assert_eq!(refused.unwrap_err().kind, RefusalKind::TooLarge);
     }
     assert_eq!(cluster.log.len(), log_len, "nothing is written to the log");
     cluster.subscribe(v1::FrameworkInfo { labels: Some(label(60_000)), ..framework_info(true) });
@@ -69,7 +69,7 @@ fn refuses_oversized_operator_commands() {
     let log_len = cluster.log.len();
     for large in commands {
         let refused = run_command(&mut cluster, large);
-        assert!(matches!(refused, Err(Refusal::TooLarge(_))), "413");
+        assert_eq!(refused.unwrap_err().kind, RefusalKind::TooLarge);
     }
     assert_eq!(cluster.log.len(), log_len, "nothing is written to the log");
 
@@ -100,7 +100,7 @@ fn refuses_schedule_that_is_too_large_in_lowercase() {
     let windows = vec![Window { machine_ids: vec![machine], ..Window::default() }];
     let refused =
         run_command(&mut Cluster::new(), OperatorCommand::UpdateSchedule(Schedule { windows }));
-    assert!(matches!(refused, Err(Refusal::TooLarge(_))), "{refused:?}");
+    assert_eq!(refused.unwrap_err().kind, RefusalKind::TooLarge);
 }
 
 /// Regression test: STOP_MAINTENANCE took quadratic time, and blocked the leader meanwhile.
@@ -202,19 +202,19 @@ fn refuses_calls_that_are_too_much_work() {
     let refused = cluster.call(stream, &id, call::Type::Reconcile, |call| {
         call.reconcile = Some(call::Reconcile { tasks });
     });
-    assert!(matches!(refused, Err(Refusal::TooLarge(_))), "{refused:?}");
+    assert_eq!(refused.unwrap_err().kind, RefusalKind::TooLarge);
     let roles = vec!["*".to_owned(); 10_001];
     crate::validation::roles_subset("suppressed_roles", &roles, &["*".to_owned()].into())
         .expect_err("the list should be too long");
     let refused = cluster.call(stream, &id, call::Type::Revive, |call| {
         call.revive = Some(call::Revive { roles });
     });
-    assert!(matches!(refused, Err(Refusal::TooLarge(_))), "{refused:?}");
+    assert_eq!(refused.unwrap_err().kind, RefusalKind::TooLarge);
     let operations = vec![v1::offer::Operation::default(); 10_001];
     let refused = cluster.call(stream, &id, call::Type::Accept, |call| {
         call.accept = Some(call::Accept { operations, ..call::Accept::default() });
     });
-    assert!(matches!(refused, Err(Refusal::TooLarge(_))), "{refused:?}");
+    assert_eq!(refused.unwrap_err().kind, RefusalKind::TooLarge);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::scheduler::{Call, call, event};
 
 use super::cluster::{Cluster, framework_info};
-use crate::{Answer, CallRate, CallRates, Input, Refusal, RequestId, StreamId};
+use crate::{Answer, CallRate, CallRates, Input, Refusal, RefusalKind, RequestId, StreamId};
 
 /// A rate limit: calls per second, and the capacity of the queue.
 type Limit = (f64, Option<u64>);
@@ -132,7 +132,7 @@ fn calls_beyond_the_capacity_are_dropped_with_an_error_event() {
     (0..4).for_each(|request| send(&mut cluster, &slow, request));
     let message = "Call REVIVE dropped: capacity(2) exceeded: too many calls of frameworks of principal \
          'slow' are already queued for their rate limit of 2.5 per second; send fewer calls";
-    let dropped = Some(&Err(Refusal::Unavailable(message.to_owned())));
+    let dropped = Some(&Err(Refusal::unavailable(message)));
     assert_eq!(cluster.replies.get(&RequestId(3)), dropped);
     let events = cluster.take_events(slow.0);
     let [error] = &events[..] else { panic!("one event: {events:?}") };
@@ -152,7 +152,9 @@ fn memory_of_queued_calls_is_limited() {
     let slow = framework(&mut cluster, Some("slow"));
     (0..5).for_each(|request| send_with(&mut cluster, &slow, request, 20 << 20));
     assert_eq!(answered(&cluster, 0..5), [0, 4], "three calls of 20 MiB are queued");
-    let Err(Refusal::Unavailable(reason)) = &cluster.replies[&RequestId(4)] else {
+    let Err(Refusal { kind: RefusalKind::Unavailable, message: reason }) =
+        &cluster.replies[&RequestId(4)]
+    else {
         panic!("the call should be dropped");
     };
     assert!(reason.starts_with("Call REVIVE dropped: more than 64 MiB of calls"), "{reason}");
@@ -168,7 +170,7 @@ fn zero_capacity_queues_no_calls() {
     send(&mut cluster, &slow, 0);
     send(&mut cluster, &slow, 1);
     assert_eq!(cluster.replies[&RequestId(0)], Ok(Answer::Accepted));
-    assert!(matches!(cluster.replies[&RequestId(1)], Err(Refusal::Unavailable(_))));
+    assert_eq!(cluster.replies[&RequestId(1)].clone().unwrap_err().kind, RefusalKind::Unavailable);
 }
 
 #[test]
@@ -179,7 +181,7 @@ fn answers_queued_calls_of_disconnected_framework() {
     cluster.input(Input::StreamClosed { stream: slow.0 });
     cluster.advance(Duration::from_secs(2));
     assert_eq!(answered(&cluster, 0..3), [0, 1, 2]);
-    assert!(matches!(cluster.replies[&RequestId(1)], Err(Refusal::Forbidden(_))));
+    assert_eq!(cluster.replies[&RequestId(1)].clone().unwrap_err().kind, RefusalKind::Denied);
 }
 
 #[test]
@@ -189,7 +191,7 @@ fn calls_on_wrong_stream_do_not_consume_rate() {
     let wrong_stream = (StreamId(77_777), slow.1.clone());
     send(&mut cluster, &wrong_stream, 0);
     send(&mut cluster, &slow, 1);
-    assert!(matches!(cluster.replies[&RequestId(0)], Err(Refusal::BadRequest(_))));
+    assert_eq!(cluster.replies[&RequestId(0)].clone().unwrap_err().kind, RefusalKind::Invalid);
     assert_eq!(cluster.replies[&RequestId(1)], Ok(Answer::Accepted));
     assert_eq!(counts(&cluster, "slow"), Some((1, 1)));
 }

@@ -4,11 +4,19 @@ use mezzo_proto::v1::FrameworkId;
 use mezzo_proto::v1::scheduler::Call;
 use mezzo_proto::v1::scheduler::call::Type;
 
-/// Checks that a call has a type, the body for that type, and a suitable `framework_id`. The caller prefixes the error
-/// text with "Failed to validate scheduler::Call: ".
-pub fn scheduler_call(call: &Call) -> Result<(), String> {
+use crate::refusal::{Refusal, invalid};
+
+/// Checks that a call has a type, the body for that type, and a suitable `framework_id`.
+///
+/// # Errors
+/// Returns the first missing or invalid field.
+pub fn scheduler_call(call: &Call) -> Result<(), Refusal> {
+    check_fields(call).map_err(|refusal| refusal.context("Failed to validate scheduler::Call"))
+}
+
+fn check_fields(call: &Call) -> Result<(), Refusal> {
     let Some(number) = call.r#type else {
-        return Err("Expecting 'type' to be present".to_owned());
+        return Err(Refusal::missing("type"));
     };
     let Ok(kind) = Type::try_from(number) else { return Ok(()) };
     let body = match kind {
@@ -41,24 +49,23 @@ pub fn scheduler_call(call: &Call) -> Result<(), String> {
         Type::Teardown | Type::Revive | Type::Suppress | Type::Unknown => None,
     };
     if let Some((name, false)) = body {
-        return Err(format!("Expecting '{name}' to be present"));
+        return Err(Refusal::missing(name));
     }
     if let (Type::Subscribe, Some(subscribe)) = (kind, &call.subscribe) {
         // An empty id counts as unset, as in Mesos.
         if id_value(subscribe.framework_info.id.as_ref()) != id_value(call.framework_id.as_ref()) {
-            return Err(
+            return Err(invalid!(
                 "'framework_id' differs from 'subscribe.framework_info.id': both must name the \
                  same framework, or both be unset"
-                    .to_owned(),
-            );
+            ));
         }
     } else if call.framework_id.is_none() {
-        return Err("Expecting 'framework_id' to be present".to_owned());
+        return Err(Refusal::missing("framework_id"));
     }
     if let (Type::UpdateFramework, Some(update)) = (kind, &call.update_framework)
         && update.framework_info.id != call.framework_id
     {
-        return Err(format!(
+        return Err(invalid!(
             "'framework_id' is '{}' but 'update_framework.framework_info.id' is '{}': both must name \
              the same framework",
             id_value(call.framework_id.as_ref()),
@@ -73,9 +80,7 @@ pub fn scheduler_call(call: &Call) -> Result<(), String> {
     {
         check_uuid("acknowledge_operation_status.uuid", &acknowledge.uuid)?;
         if acknowledge.agent_id.is_none() {
-            return Err(
-                "Expecting 'acknowledge_operation_status.agent_id' to be present".to_owned()
-            );
+            return Err(Refusal::missing("acknowledge_operation_status.agent_id"));
         }
     }
     Ok(())
@@ -85,11 +90,11 @@ fn id_value(id: Option<&FrameworkId>) -> &str {
     id.map_or("", |id| id.value.as_str())
 }
 
-fn check_uuid(field: &str, bytes: &[u8]) -> Result<(), String> {
+fn check_uuid(field: &str, bytes: &[u8]) -> Result<(), Refusal> {
     if bytes.len() == 16 {
         return Ok(());
     }
-    Err(format!("'{field}' has {} bytes: a UUID must have 16 bytes", bytes.len()))
+    Err(invalid!("'{field}' has {} bytes: a UUID must have 16 bytes", bytes.len()))
 }
 
 #[cfg(test)]
@@ -97,14 +102,14 @@ mod tests {
     use mezzo_proto::v1::scheduler::{Call, call};
     use mezzo_proto::v1::{FrameworkId, FrameworkInfo};
 
-    use super::{Type, scheduler_call};
+    use super::{Type, check_fields, scheduler_call};
 
     fn id(value: &str) -> FrameworkId {
         FrameworkId { value: value.to_owned() }
     }
 
     fn error(call: Call) -> String {
-        scheduler_call(&call).expect_err("the call is invalid")
+        check_fields(&call).expect_err("the call is invalid").message
     }
 
     fn call_of_type(kind: Type) -> Call {

@@ -5,6 +5,8 @@ use mezzo_proto::v1;
 use prost::Message;
 use v1::environment::variable::Type as VariableType;
 
+use crate::refusal::{Refusal, invalid};
+
 /// Maximum size of a check's command. The agent's event loop and the launcher, which serve all tasks, copy every
 /// argument for each probe, up to ten times per second.
 const COMMAND_BYTES_MAX: usize = 64 << 10;
@@ -13,7 +15,7 @@ const COMMAND_BYTES_MAX: usize = 64 << 10;
 const FURTHER_HEALTH_CHECKS_MAX: usize = 7;
 
 /// Validates a task's `health_check`, `check` and `lifecycle`. The error begins with the field name.
-pub(super) fn of_task(task: &v1::TaskInfo) -> Result<(), String> {
+pub(super) fn of_task(task: &v1::TaskInfo) -> Result<(), Refusal> {
     if let Some(check) = &task.health_check {
         validate_health_check("health_check", check)?;
     }
@@ -22,17 +24,17 @@ pub(super) fn of_task(task: &v1::TaskInfo) -> Result<(), String> {
     }
     match &task.lifecycle {
         Some(_) if task.command.is_none() || task.executor.is_some() => {
-            Err("lifecycle is allowed only in a task with a 'command' and no 'executor'".to_owned())
+            Err(invalid!("lifecycle is allowed only in a task with a 'command' and no 'executor'"))
         }
         Some(lifecycle) => validate_lifecycle(lifecycle),
         None => Ok(()),
     }
 }
 
-fn validate_lifecycle(lifecycle: &v1::task_info::Lifecycle) -> Result<(), String> {
+fn validate_lifecycle(lifecycle: &v1::task_info::Lifecycle) -> Result<(), Refusal> {
     let count = lifecycle.health_checks.len();
     if count > FURTHER_HEALTH_CHECKS_MAX {
-        return Err(format!(
+        return Err(invalid!(
             "lifecycle.health_checks has {count} entries: it may have at most {FURTHER_HEALTH_CHECKS_MAX}"
         ));
     }
@@ -45,7 +47,7 @@ fn validate_lifecycle(lifecycle: &v1::task_info::Lifecycle) -> Result<(), String
     lifecycle.pre_stop.iter().try_for_each(|command| check_command("lifecycle.pre_stop", command))
 }
 
-fn validate_health_check(field: &str, check: &v1::HealthCheck) -> Result<(), String> {
+fn validate_health_check(field: &str, check: &v1::HealthCheck) -> Result<(), Refusal> {
     use v1::health_check::Type;
     match parse_type(field, check.r#type)? {
         Type::Command => match &check.command {
@@ -58,7 +60,7 @@ fn validate_health_check(field: &str, check: &v1::HealthCheck) -> Result<(), Str
             };
             if let Some(scheme) = http.scheme.as_deref().filter(|s| !matches!(*s, "http" | "https"))
             {
-                return Err(format!(
+                return Err(invalid!(
                     "{field}.http.scheme is '{scheme}', but it must be 'http' or 'https'"
                 ));
             }
@@ -82,7 +84,7 @@ fn validate_health_check(field: &str, check: &v1::HealthCheck) -> Result<(), Str
     Ok(())
 }
 
-fn validate_check(check: &v1::CheckInfo) -> Result<(), String> {
+fn validate_check(check: &v1::CheckInfo) -> Result<(), Refusal> {
     use v1::check_info::Type;
     let field = "check";
     match parse_type(field, check.r#type)? {
@@ -113,52 +115,52 @@ fn validate_check(check: &v1::CheckInfo) -> Result<(), String> {
     Ok(())
 }
 
-fn parse_type<T: TryFrom<i32>>(field: &str, number: Option<i32>) -> Result<T, String> {
+fn parse_type<T: TryFrom<i32>>(field: &str, number: Option<i32>) -> Result<T, Refusal> {
     let Some(number) = number else {
-        return Err(format!("{field} has no 'type': it must be COMMAND, HTTP or TCP"));
+        return Err(invalid!("{field} has no 'type': it must be COMMAND, HTTP or TCP"));
     };
     T::try_from(number).map_err(|_| {
-        format!("{field}.type is {number}, which does not exist: it must be COMMAND, HTTP or TCP")
+        invalid!("{field}.type is {number}, which does not exist: it must be COMMAND, HTTP or TCP")
     })
 }
 
-fn unknown_type_error(field: &str) -> String {
-    format!("{field}.type is UNKNOWN: it must be COMMAND, HTTP or TCP")
+fn unknown_type_error(field: &str) -> Refusal {
+    invalid!("{field}.type is UNKNOWN: it must be COMMAND, HTTP or TCP")
 }
 
-fn missing_body_error(field: &str, kind: &str, body: &str) -> String {
-    format!("{field}.type is {kind} without '{field}.{body}', which that type requires")
+fn missing_body_error(field: &str, kind: &str, body: &str) -> Refusal {
+    invalid!("{field}.type is {kind} without '{field}.{body}', which that type requires")
 }
 
-fn check_port(field: &str, port: u32) -> Result<(), String> {
+fn check_port(field: &str, port: u32) -> Result<(), Refusal> {
     if (1..=u32::from(u16::MAX)).contains(&port) {
         return Ok(());
     }
-    Err(format!("{field} is {port}, but it must be between 1 and {}", u16::MAX))
+    Err(invalid!("{field} is {port}, but it must be between 1 and {}", u16::MAX))
 }
 
-fn check_path(field: &str, path: Option<&str>) -> Result<(), String> {
+fn check_path(field: &str, path: Option<&str>) -> Result<(), Refusal> {
     match path {
         Some(path) if !path.starts_with('/') => {
-            Err(format!("{field} is '{path}', but it must start with '/'"))
+            Err(invalid!("{field} is '{path}', but it must start with '/'"))
         }
         _ => Ok(()),
     }
 }
 
-fn check_seconds(field: &str, name: &str, value: Option<f64>) -> Result<(), String> {
+fn check_seconds(field: &str, name: &str, value: Option<f64>) -> Result<(), Refusal> {
     match value {
-        Some(value) if !value.is_finite() || value < 0.0 => Err(format!(
+        Some(value) if !value.is_finite() || value < 0.0 => Err(invalid!(
             "{field}.{name} is {value}, but it must be a non-negative number of seconds"
         )),
         _ => Ok(()),
     }
 }
 
-fn check_command(field: &str, command: &v1::CommandInfo) -> Result<(), String> {
+fn check_command(field: &str, command: &v1::CommandInfo) -> Result<(), Refusal> {
     let bytes = command.encoded_len();
     if bytes > COMMAND_BYTES_MAX {
-        return Err(format!(
+        return Err(invalid!(
             "{field} has {bytes} bytes: it may have at most {COMMAND_BYTES_MAX}; put a long script \
              into a file in the sandbox"
         ));
@@ -168,11 +170,11 @@ fn check_command(field: &str, command: &v1::CommandInfo) -> Result<(), String> {
             true => "the shell command to run",
             false => "the path of the program",
         };
-        return Err(format!("{field} has no 'value': set it to {expected}"));
+        return Err(invalid!("{field} has no 'value': set it to {expected}"));
     }
     let texts = command.value.iter().chain(&command.arguments);
     if texts.into_iter().any(|text| text.contains('\0')) {
-        return Err(format!(
+        return Err(invalid!(
             "{field} contains a zero byte, which is not allowed in a command line"
         ));
     }
@@ -183,19 +185,19 @@ fn check_command(field: &str, command: &v1::CommandInfo) -> Result<(), String> {
     for variable in &environment.variables {
         let name = &variable.name;
         if name.is_empty() || name.contains(['=', '\0']) {
-            return Err(format!(
+            return Err(invalid!(
                 "{environment_field} variable '{name}' has an invalid name: it must not be empty or \
                  contain '=' or a zero byte"
             ));
         }
         if variable.r#type() == VariableType::Secret {
-            return Err(format!(
+            return Err(invalid!(
                 "{environment_field} variable '{name}' has type SECRET, which this version of Mezzo \
                  does not support in checks: use type VALUE"
             ));
         }
         if variable.value.as_ref().is_some_and(|value| value.contains('\0')) {
-            return Err(format!(
+            return Err(invalid!(
                 "{environment_field} variable '{name}' has a value with a zero byte, which is not \
                  allowed in an environment variable"
             ));
@@ -249,7 +251,7 @@ mod tests {
         let mut check = health_of(kind);
         assert_eq!(of_task(&with_health(check.clone())), Ok(()));
         make_invalid(&mut check);
-        of_task(&with_health(check)).expect_err("must be refused")
+        of_task(&with_health(check)).expect_err("must be refused").message
     }
 
     fn check_error(
@@ -259,7 +261,7 @@ mod tests {
         let mut check = check_of(kind);
         assert_eq!(of_task(&with_check(check.clone())), Ok(()));
         make_invalid(&mut check);
-        of_task(&with_check(check)).expect_err("must be refused")
+        of_task(&with_check(check)).expect_err("must be refused").message
     }
 
     #[test]
@@ -267,7 +269,7 @@ mod tests {
         let error = |health_checks| {
             let lifecycle = v1::task_info::Lifecycle { health_checks, ..Default::default() };
             let (command, lifecycle) = (Some(Default::default()), Some(Box::new(lifecycle)));
-            of_task(&v1::TaskInfo { command, lifecycle, ..Default::default() }).unwrap_err()
+            of_task(&v1::TaskInfo { command, lifecycle, ..Default::default() }).unwrap_err().message
         };
         assert!(error(vec![Default::default()]).starts_with("lifecycle.health_checks[0] has no"));
         assert!(error(vec![Default::default(); 8]).ends_with("at most 7"));

@@ -5,6 +5,7 @@ use mezzo_types::{ContainerRequest, NetworkMode, VolumeSource};
 
 use super::environment::check_secret;
 use super::task::Context;
+use crate::refusal::{Refusal, invalid};
 
 /// The position of a container, which decides the settings that it may have.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -21,14 +22,14 @@ pub(super) fn check(
     container: Option<&v1::ContainerInfo>,
     nesting: Nesting,
     context: &Context<'_>,
-) -> Result<NetworkMode, String> {
+) -> Result<NetworkMode, Refusal> {
     let request =
-        ContainerRequest::parse(container).map_err(|error| format!("{subject}: {error}"))?;
+        ContainerRequest::parse(container).map_err(|error| invalid!("{subject}: {error}"))?;
     let allowed = match nesting {
         Nesting::TopLevel => request.check_top_level(),
         Nesting::InPod => request.check_in_pod(),
     };
-    allowed.map_err(|error| format!("{subject}: {error}"))?;
+    allowed.map_err(|error| invalid!("{subject}: {error}"))?;
     check_command(subject, command, request.image.is_some())?;
     for volume in &request.volumes {
         if let VolumeSource::Secret(secret) = &volume.source {
@@ -42,22 +43,22 @@ pub(super) fn check(
     Ok(request.network)
 }
 
-fn check_command(subject: &str, command: &v1::CommandInfo, has_image: bool) -> Result<(), String> {
+fn check_command(subject: &str, command: &v1::CommandInfo, has_image: bool) -> Result<(), Refusal> {
     if command.shell() && command.value.is_none() {
-        return Err(format!(
+        return Err(invalid!(
             "{subject} has 'command.shell' true but no 'command.value': set 'command.value' to the \
              shell command to run"
         ));
     }
     // The command may be omitted if there is an image, because the image can define a default command.
     if command.value.is_none() && !has_image {
-        return Err(format!(
+        return Err(invalid!(
             "{subject} has no 'command.value': when 'command.shell' is false, set 'command.value' to \
              the path of the program"
         ));
     }
     if let Some(index) = command.uris.iter().position(|uri| uri.value.is_empty()) {
-        return Err(format!(
+        return Err(invalid!(
             "{subject} has an empty command.uris[{index}].value: set it to the URI to fetch"
         ));
     }
@@ -71,7 +72,7 @@ fn check_user(
     command: &v1::CommandInfo,
     request: &ContainerRequest,
     context: &Context<'_>,
-) -> Result<(), String> {
+) -> Result<(), Refusal> {
     let (field, user) = match &command.user {
         Some(user) => ("command.user", user.as_str()),
         None => ("framework_info.user", context.framework_user),
@@ -84,7 +85,7 @@ fn check_user(
         return Ok(());
     }
     if request.is_root_equivalent() {
-        return Err(format!(
+        return Err(invalid!(
             "{subject} has a setting that is equivalent to root (it is privileged, shares a namespace \
              of the host, allows real-time priorities, or has effective capabilities without an \
              image): this cluster does not run tasks as root; remove the setting, or start the \
@@ -92,7 +93,7 @@ fn check_user(
         ));
     }
     if request.image.is_none() && matches!(user, "root" | "0") {
-        return Err(format!(
+        return Err(invalid!(
             "{field} is '{user}': this cluster does not run tasks as root; choose another user (`mezzo run --user \
              NAME`), or start the master with --root-submissions"
         ));

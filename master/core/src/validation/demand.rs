@@ -8,6 +8,7 @@ use mezzo_types::{AgentId, Labels, Quantities, Ranges, ResourceName, Scalar};
 use prost::Message;
 
 use super::offer_preferences::{CONSTRAINTS_MAX, role_constraints};
+use crate::refusal::{Refusal, invalid};
 
 /// Maximum number of particular ports in a demand.
 const PORTS_MAX: usize = 64;
@@ -22,28 +23,11 @@ const ENTRIES_MAX: usize = 64;
 /// Maximum size of the call, which is enough for the excluded agents of all its demands.
 const BYTES_MAX: usize = 4 << 20;
 
-/// The reason why a DEMAND call is invalid.
-#[derive(Debug, PartialEq, thiserror::Error)]
-pub(crate) enum DemandError {
-    #[error("{field} has {count} {unit}: it may have at most {max}")]
-    TooMany { field: String, count: usize, unit: &'static str, max: usize },
-    #[error("{field} asks for no resources: set a positive amount in 'quantities', or set 'ports'")]
-    Empty { field: String },
-    #[error("invalid amount {value} for resource '{name}' in {field}: must be between 0 and 10^12")]
-    Amount { field: String, name: String, value: f64 },
-    #[error("invalid port {port} in {field}.ports: must be between 1 and 65535")]
-    Port { field: String, port: u32 },
-    #[error("invalid {field}.maintenance_margin_seconds {value}: must be zero or positive")]
-    Margin { field: String, value: f64 },
-    #[error("{0}")]
-    Constraints(String),
-}
-
 /// Parses the demands of one role.
 ///
 /// # Errors
 /// Returns the first invalid field.
-pub(crate) fn demands(call: &call::Demands) -> Result<Vec<Demand>, DemandError> {
+pub(crate) fn demands(call: &call::Demands) -> Result<Vec<Demand>, Refusal> {
     check_count("demand", ".demands", call.demands.len(), "entries", DEMANDS_MAX)?;
     check_count("demand", "", call.encoded_len(), "bytes", BYTES_MAX)?;
     let constraints = call.demands.iter().flat_map(|demand| &demand.constraints);
@@ -63,7 +47,7 @@ fn demand(
     field: String,
     message: &scheduler::Demand,
     memory: &mut ExpressionMemory,
-) -> Result<Demand, DemandError> {
+) -> Result<Demand, Refusal> {
     let labels = message.reservation_labels.as_ref().map(|labels| &labels.labels);
     for (list, count, max) in [
         (".quantities", message.quantities.len(), ENTRIES_MAX),
@@ -78,12 +62,16 @@ fn demand(
     let port_count = quantities.get(&ResourceName::PORTS);
     let ports = ports(&field, &message.ports)?;
     if quantities.is_empty() && ports.is_empty() {
-        return Err(DemandError::Empty { field });
+        return Err(invalid!(
+            "{field} asks for no resources: set a positive amount in 'quantities', or set 'ports'"
+        ));
     }
     quantities.subtract(&ResourceName::PORTS, port_count);
     let maintenance_margin = match message.maintenance_margin_seconds {
         Some(value) if value.is_nan() || value < 0.0 => {
-            return Err(DemandError::Margin { field, value });
+            return Err(invalid!(
+                "invalid {field}.maintenance_margin_seconds {value}: must be zero or positive"
+            ));
         }
         Some(value) => Some(Duration::try_from_secs_f64(value).unwrap_or(Duration::MAX)),
         None => None,
@@ -106,24 +94,29 @@ fn demand(
     })
 }
 
-fn quantities(field: &str, message: &scheduler::Demand) -> Result<Quantities, DemandError> {
+fn quantities(field: &str, message: &scheduler::Demand) -> Result<Quantities, Refusal> {
     let mut quantities = Quantities::new();
     for (name, amount) in &message.quantities {
         let value = amount.value;
         let Some(amount) = Scalar::from_f64(value).ok().filter(|_| value >= 0.0) else {
             let name = crate::size::shortened(name);
-            return Err(DemandError::Amount { field: format!("{field}.quantities"), name, value });
+            return Err(invalid!(
+                "invalid amount {value} for resource '{name}' in {field}.quantities: must be \
+                 between 0 and 10^12"
+            ));
         };
         quantities.add(&ResourceName::from(name.as_str()), amount);
     }
     Ok(quantities)
 }
 
-fn ports(field: &str, numbers: &[u32]) -> Result<Ranges, DemandError> {
+fn ports(field: &str, numbers: &[u32]) -> Result<Ranges, Refusal> {
     let mut ports = Ranges::new();
     for &port in numbers {
         if port == 0 || port > u32::from(u16::MAX) {
-            return Err(DemandError::Port { field: field.to_owned(), port });
+            return Err(invalid!(
+                "invalid port {port} in {field}.ports: must be between 1 and 65535"
+            ));
         }
         ports.add(&Ranges::single(port.into()));
     }
@@ -134,21 +127,20 @@ fn constraints(
     field: &str,
     message: &scheduler::Demand,
     memory: &mut ExpressionMemory,
-) -> Result<Option<Constraints>, DemandError> {
+) -> Result<Option<Constraints>, Refusal> {
     let Some(constraints) = &message.constraints else { return Ok(None) };
-    let parsed = role_constraints(&format!("{field}.constraints"), constraints, memory);
-    parsed.map(Some).map_err(DemandError::Constraints)
+    role_constraints(&format!("{field}.constraints"), constraints, memory).map(Some)
 }
 
 fn check_count(
     message: &str,
     list: &str,
     count: usize,
-    unit: &'static str,
+    unit: &str,
     max: usize,
-) -> Result<(), DemandError> {
+) -> Result<(), Refusal> {
     if count > max {
-        return Err(DemandError::TooMany { field: format!("{message}{list}"), count, unit, max });
+        return Err(invalid!("{message}{list} has {count} {unit}: it may have at most {max}"));
     }
     Ok(())
 }

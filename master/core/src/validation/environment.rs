@@ -5,8 +5,10 @@ use mezzo_proto::v1::environment::Variable;
 use mezzo_proto::v1::environment::variable::Type;
 use mezzo_proto::v1::secret;
 
+use crate::refusal::{Refusal, invalid};
+
 /// Checks an environment. `prefix` starts each error, such as `task 't': command.environment`.
-pub(crate) fn check(prefix: &str, environment: &v1::Environment) -> Result<(), String> {
+pub(crate) fn check(prefix: &str, environment: &v1::Environment) -> Result<(), Refusal> {
     for variable in &environment.variables {
         let variable_label = format!("{prefix} variable '{}'", variable.name.escape_debug());
         check_variable(&variable_label, variable)?;
@@ -14,27 +16,27 @@ pub(crate) fn check(prefix: &str, environment: &v1::Environment) -> Result<(), S
     Ok(())
 }
 
-fn check_variable(variable_label: &str, variable: &Variable) -> Result<(), String> {
+fn check_variable(variable_label: &str, variable: &Variable) -> Result<(), Refusal> {
     match (variable.r#type(), &variable.value, &variable.secret) {
         (Type::Unknown, ..) => {
-            Err(format!("{variable_label} has type UNKNOWN: it must be VALUE or SECRET"))
+            Err(invalid!("{variable_label} has type UNKNOWN: it must be VALUE or SECRET"))
         }
         (Type::Value, None, _) => {
-            Err(format!("{variable_label} has no 'value': a variable of type VALUE must have one"))
+            Err(invalid!("{variable_label} has no 'value': a variable of type VALUE must have one"))
         }
-        (Type::Value, Some(_), Some(_)) => Err(format!(
+        (Type::Value, Some(_), Some(_)) => Err(invalid!(
             "{variable_label} has a 'secret': a variable of type VALUE must not have one"
         )),
-        (Type::Secret, _, None) => Err(format!(
+        (Type::Secret, _, None) => Err(invalid!(
             "{variable_label} has no 'secret': a variable of type SECRET must have one"
         )),
-        (Type::Secret, Some(_), Some(_)) => Err(format!(
+        (Type::Secret, Some(_), Some(_)) => Err(invalid!(
             "{variable_label} has a 'value': a variable of type SECRET must not have one"
         )),
         (Type::Secret, None, Some(secret)) => {
             check_secret(variable_label, secret)?;
             match secret.value.as_ref().is_some_and(|value| value.data.contains(&0)) {
-                true => Err(format!(
+                true => Err(invalid!(
                     "{variable_label} has a 'secret.value' with a zero byte, which is not allowed in an environment variable"
                 )),
                 false => Ok(()),
@@ -45,7 +47,7 @@ fn check_variable(variable_label: &str, variable: &Variable) -> Result<(), Strin
 }
 
 /// Checks that a secret has the fields that its type requires.
-pub(super) fn check_secret(secret_owner: &str, secret: &v1::Secret) -> Result<(), String> {
+pub(super) fn check_secret(secret_owner: &str, secret: &v1::Secret) -> Result<(), Refusal> {
     let (required, forbidden) = match secret.r#type() {
         secret::Type::Unknown => return Ok(()),
         secret::Type::Reference => {
@@ -58,13 +60,13 @@ pub(super) fn check_secret(secret_owner: &str, secret: &v1::Secret) -> Result<()
     let kind = secret.r#type().as_str_name();
     if !required.1 {
         let required_field = required.0;
-        return Err(format!(
+        return Err(invalid!(
             "{secret_owner} has no 'secret.{required_field}': a secret of type {kind} must have it"
         ));
     }
     if forbidden.1 {
         let forbidden_field = forbidden.0;
-        return Err(format!(
+        return Err(invalid!(
             "{secret_owner} has a 'secret.{forbidden_field}': a secret of type {kind} must not have it"
         ));
     }
@@ -77,7 +79,7 @@ mod tests {
 
     fn error(variable: Variable) -> String {
         let environment = v1::Environment { variables: vec![variable] };
-        check("command.environment", &environment).expect_err("the variable is invalid")
+        check("command.environment", &environment).expect_err("the variable is invalid").message
     }
 
     fn variable_of_type(kind: Type, value: Option<&str>, secret: Option<v1::Secret>) -> Variable {

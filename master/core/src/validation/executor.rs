@@ -9,6 +9,7 @@ use mezzo_types::{FrameworkId, NetworkMode, Resources, is_pod};
 
 use super::container::Nesting;
 use super::task::{self, Context};
+use crate::refusal::{Refusal, invalid};
 use crate::tasks::Executor;
 
 /// Minimum resources of a task group's executor (Mesos: `MIN_CPUS`, `MIN_MEM`).
@@ -39,10 +40,10 @@ pub(crate) fn executor_task(
     executor: &v1::ExecutorInfo,
     context: &Context<'_>,
     executor_context: &ExecutorContext<'_>,
-) -> Result<RequiredResources, String> {
+) -> Result<RequiredResources, Refusal> {
     let executor_id = &executor.executor_id.value;
     if is_pod(executor) {
-        return Err(format!(
+        return Err(invalid!(
             "executor '{executor_id}' has type DEFAULT, which runs only task groups: use LAUNCH_GROUP, or set type to \
              CUSTOM and provide the executor's command"
         ));
@@ -65,13 +66,13 @@ pub(crate) fn task_group(
     context: &Context<'_>,
     executor_context: &ExecutorContext<'_>,
     id_taken: impl Fn(&str) -> bool,
-) -> Result<RequiredResources, String> {
+) -> Result<RequiredResources, Refusal> {
     if tasks.is_empty() {
-        return Err("task_group.tasks is empty: a group must have at least one task".to_owned());
+        return Err(invalid!("task_group.tasks is empty: a group must have at least one task"));
     }
     let executor_id = &executor.executor_id.value;
     if executor.r#type.is_none() {
-        return Err(format!(
+        return Err(invalid!(
             "executor '{executor_id}' has no 'type': with LAUNCH_GROUP it must be DEFAULT or CUSTOM"
         ));
     }
@@ -82,14 +83,14 @@ pub(crate) fn task_group(
         ("mem", requested.mem_mb().to_f64(), MIN_MEM_MB),
     ] {
         if amount < minimum {
-            return Err(format!(
+            return Err(invalid!(
                 "executor '{executor_id}' asks for {amount} {name}: a task group's executor must ask for at least \
                  {minimum}"
             ));
         }
     }
     if requested.scalar("disk").is_none() {
-        return Err(format!(
+        return Err(invalid!(
             "executor '{executor_id}' asks for no disk: a task group's executor must ask for disk"
         ));
     }
@@ -107,14 +108,14 @@ pub(crate) fn task_group(
     for info in tasks {
         let id = &info.task_id.value;
         if !seen.insert(id) {
-            return Err(format!(
+            return Err(invalid!(
                 "task_id '{id}' is used twice in the group: task ids must be unique"
             ));
         }
         if let Some(task_executor) = &info.executor
             && normalized(task_executor) != *group_executor
         {
-            return Err(format!(
+            return Err(invalid!(
                 "task '{id}' has a different 'executor' than its group: omit it, or use the group's executor"
             ));
         }
@@ -135,7 +136,7 @@ fn check_uniform_revocability(
     id: &str,
     tasks: &[Resources],
     executor: Option<&Resources>,
-) -> Result<(), String> {
+) -> Result<(), Refusal> {
     let mut all = executor.cloned().unwrap_or_default();
     tasks.iter().for_each(|task| all += task);
     task::check_uniform_revocability(&format!("executor '{id}' with its tasks"), &all)
@@ -145,9 +146,9 @@ fn subtract(
     remaining: &Resources,
     wanted: &Resources,
     error_prefix: impl Fn() -> String,
-) -> Result<Resources, String> {
+) -> Result<Resources, Refusal> {
     remaining.checked_sub(wanted).ok_or_else(|| {
-        format!(
+        invalid!(
             "{} {} but its offers have {} left",
             error_prefix(),
             wanted.unallocated(),
@@ -160,10 +161,10 @@ fn subtract(
 fn check_process(
     executor: &v1::ExecutorInfo,
     context: &Context<'_>,
-) -> Result<NetworkMode, String> {
+) -> Result<NetworkMode, Refusal> {
     let id = &executor.executor_id.value;
     let Some(command) = &executor.command else {
-        return Err(format!(
+        return Err(invalid!(
             "executor '{id}' has no 'command': set it to the program that runs the executor"
         ));
     };
@@ -186,13 +187,13 @@ fn executor_resources(
     group: &[v1::TaskInfo],
     context: &Context<'_>,
     executor_context: &ExecutorContext<'_>,
-) -> Result<Option<Resources>, String> {
+) -> Result<Option<Resources>, Refusal> {
     let id = &executor.executor_id.value;
     super::id::check("executor_id", id)?;
     let network = match executor.r#type() {
         Type::Default => super::pod::check(executor)?,
         Type::Unknown if executor.r#type.is_some() => {
-            return Err(format!(
+            return Err(invalid!(
                 "executor '{id}' has type UNKNOWN: set the type to CUSTOM or DEFAULT (with LAUNCH, the type \
                  may also be omitted)"
             ));
@@ -202,16 +203,17 @@ fn executor_resources(
     if let Some(framework_id) = &executor.framework_id
         && framework_id.value != executor_context.framework.as_str()
     {
-        return Err(format!(
+        return Err(invalid!(
             "executor '{id}' has framework_id '{}' but its framework is '{}': omit the field, or use the \
              framework's id",
-            framework_id.value, executor_context.framework
+            framework_id.value,
+            executor_context.framework
         ));
     }
     if let Some(grace) = &executor.shutdown_grace_period
         && grace.nanoseconds < 0
     {
-        return Err(format!(
+        return Err(invalid!(
             "executor '{id}' has shutdown_grace_period {} ns: it must not be negative",
             grace.nanoseconds
         ));
@@ -219,7 +221,7 @@ fn executor_resources(
     if let Some(container) = &executor.container {
         let linux = container.linux_info.as_ref();
         if linux.and_then(|linux| linux.share_cgroups) == Some(true) {
-            return Err(format!(
+            return Err(invalid!(
                 "executor '{id}' has container.linux_info.share_cgroups true: an executor always has its own \
                  cgroups; omit the field"
             ));
@@ -236,21 +238,23 @@ fn executor_resources(
         let tasks = group.iter().filter(|_| is_pod(executor));
         let of_tasks = tasks.filter_map(|task| Resources::from_proto(&task.resources).ok());
         let ports = of_tasks.chain([wanted.clone()]).sum::<Resources>().ports();
-        network.check_host_ports(&ports).map_err(|error| format!("executor '{id}': {error}"))?;
+        network.check_host_ports(&ports).map_err(|error| invalid!("executor '{id}': {error}"))?;
     }
     if !wanted.shared().is_empty() {
-        return Err(format!("executor '{id}' asks for shared resources: only tasks may have them"));
+        return Err(invalid!(
+            "executor '{id}' asks for shared resources: only tasks may have them"
+        ));
     }
     let normalized = |role: &str| {
         Executor::normalized(executor, executor_context.framework, &wanted.allocate(role))
     };
     match executor_context.existing {
-        Some((existing, role)) if *existing != normalized(role) => Err(format!(
+        Some((existing, role)) if *existing != normalized(role) => Err(invalid!(
             "executor '{id}' already runs on this agent with a different ExecutorInfo: tasks of \
              one executor must all use the same ExecutorInfo; to start a second executor, use a \
              new executor_id"
         )),
-        Some((_, role)) if role != context.role => Err(format!(
+        Some((_, role)) if role != context.role => Err(invalid!(
             "executor '{id}' runs on this agent with resources of role '{role}' but the offers are to role '{}': \
              all tasks of an executor must use the same role",
             context.role

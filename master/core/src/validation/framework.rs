@@ -6,12 +6,13 @@ use mezzo_proto::v1::framework_info::capability::Type as Capability;
 use mezzo_proto::{memory_of, v1};
 
 use crate::frameworks::{Framework, has_capability, roles_of};
+use crate::refusal::{Refusal, invalid};
 
 /// Validates the FrameworkInfo of SUBSCRIBE or UPDATE_FRAMEWORK. `existing` is the known framework, if any.
 pub(crate) fn framework_info(
     info: &v1::FrameworkInfo,
     existing: Option<&Framework>,
-) -> Result<(), String> {
+) -> Result<(), Refusal> {
     // Check the size first. The other checks quote invalid values in their errors, so a huge value would produce a huge
     // error message.
     crate::size::framework_info(info)?;
@@ -34,7 +35,7 @@ pub(crate) fn framework_info(
     if let Some(timeout) = info.failover_timeout
         && !(timeout.is_finite() && (0.0..=MAX_FAILOVER_TIMEOUT_SECS).contains(&timeout))
     {
-        return Err(format!(
+        return Err(invalid!(
             "framework_info.failover_timeout is {timeout}: it must be between 0 and \
              {MAX_FAILOVER_TIMEOUT_SECS} seconds"
         ));
@@ -47,7 +48,7 @@ pub(crate) fn framework_info(
 const COPIES_BYTES_MAX: usize = 256 << 20;
 
 /// Rejects a changed `FrameworkInfo` if sending a copy to each of the framework's agents would take too much memory.
-fn check_copies_size(info: &v1::FrameworkInfo, existing: &Framework) -> Result<(), String> {
+fn check_copies_size(info: &v1::FrameworkInfo, existing: &Framework) -> Result<(), Refusal> {
     if info == existing.info() {
         return Ok(());
     }
@@ -55,7 +56,7 @@ fn check_copies_size(info: &v1::FrameworkInfo, existing: &Framework) -> Result<(
     if bytes * agents <= COPIES_BYTES_MAX {
         return Ok(());
     }
-    Err(format!(
+    Err(invalid!(
         "the changed framework_info has {bytes} bytes and must be sent to each of {agents} agents: \
          the copies may total at most {COPIES_BYTES_MAX} bytes; shorten its labels or roles, or \
          leave it unchanged"
@@ -69,9 +70,9 @@ const MAX_FAILOVER_TIMEOUT_SECS: f64 = 9_223_372_036.0;
 /// Maximum number of roles per framework. Each role adds a node that the allocator must store and visit.
 const ROLES_MAX: usize = 1000;
 
-fn check_roles(info: &v1::FrameworkInfo, existing: Option<&Framework>) -> Result<(), String> {
+fn check_roles(info: &v1::FrameworkInfo, existing: Option<&Framework>) -> Result<(), Refusal> {
     if info.roles.len() > ROLES_MAX {
-        return Err(format!(
+        return Err(invalid!(
             "framework_info.roles names {} roles: a framework may have at most {ROLES_MAX}",
             info.roles.len()
         ));
@@ -80,7 +81,7 @@ fn check_roles(info: &v1::FrameworkInfo, existing: Option<&Framework>) -> Result
     let old_role = info.role.as_deref();
     if has_capability(info, Capability::MultiRole) {
         if let Some(role) = old_role {
-            return Err(format!(
+            return Err(invalid!(
                 "framework_info.role is '{role}' but the framework has the capability MULTI_ROLE: \
                  omit 'role' and list the roles in 'roles'"
             ));
@@ -88,13 +89,13 @@ fn check_roles(info: &v1::FrameworkInfo, existing: Option<&Framework>) -> Result
         let mut seen = BTreeSet::new();
         for role in &info.roles {
             if !seen.insert(role) {
-                return Err(format!(
+                return Err(invalid!(
                     "framework_info.roles names '{role}' twice: each role may appear once"
                 ));
             }
         }
     } else if !info.roles.is_empty() {
-        return Err(format!(
+        return Err(invalid!(
             "framework_info.roles is [{}] but the framework lacks the capability MULTI_ROLE: add \
              the capability, or set a single role in 'role'",
             info.roles.join(", ")
@@ -105,15 +106,15 @@ fn check_roles(info: &v1::FrameworkInfo, existing: Option<&Framework>) -> Result
     let is_new = |role: &String| existing.is_none_or(|existing| !existing.roles().contains(role));
     for role in roles_of(info).into_iter().filter(is_new) {
         mezzo_types::validate_role(&role)
-            .map_err(|error| format!("framework_info role '{role}' is invalid: {error}"))?;
+            .map_err(|error| invalid!("framework_info role '{role}' is invalid: {error}"))?;
     }
     Ok(())
 }
 
 /// Validates a user name. The agent checks whether the user exists.
-pub(super) fn check_user_name(field: &str, user: &str) -> Result<(), String> {
+pub(super) fn check_user_name(field: &str, user: &str) -> Result<(), Refusal> {
     if user.contains(|c: char| c.is_control() || c == '/' || c == ':') {
-        return Err(format!(
+        return Err(invalid!(
             "{field} is '{}': a user name may not contain '/', ':' or control characters",
             user.escape_debug()
         ));
@@ -126,14 +127,14 @@ pub(crate) fn roles_subset(
     field: &str,
     listed: &[String],
     roles: &BTreeSet<String>,
-) -> Result<(), String> {
+) -> Result<(), Refusal> {
     let (count, limit) = (listed.len(), crate::size::LISTED_ROLES_MAX);
     if count > limit {
-        return Err(format!("{field} has {count} entries: it may have at most {limit}"));
+        return Err(invalid!("{field} has {count} entries: it may have at most {limit}"));
     }
     match listed.iter().find(|role| !roles.contains(*role)) {
         None => Ok(()),
-        Some(role) => Err(format!(
+        Some(role) => Err(invalid!(
             "{field} names role '{role}' in which the framework is not subscribed: its roles are \
              [{}]",
             roles.iter().map(String::as_str).collect::<Vec<_>>().join(", ")
@@ -147,15 +148,16 @@ pub(crate) fn framework_update(
     old: &v1::FrameworkInfo,
     new: &v1::FrameworkInfo,
     is_authenticated: bool,
-) -> Result<(), String> {
+) -> Result<(), Refusal> {
     if old.user != new.user {
-        return Err(format!(
+        return Err(invalid!(
             "framework_info.user changed from '{}' to '{}': the user of a framework may not change",
-            old.user, new.user
+            old.user,
+            new.user
         ));
     }
     if old.checkpoint.unwrap_or(false) != new.checkpoint.unwrap_or(false) {
-        return Err(format!(
+        return Err(invalid!(
             "framework_info.checkpoint changed from {} to {}: it may not change",
             old.checkpoint.unwrap_or(false),
             new.checkpoint.unwrap_or(false)
@@ -164,7 +166,7 @@ pub(crate) fn framework_update(
     let gains_principal = is_authenticated && old.principal.is_none();
     if old.principal != new.principal && !gains_principal {
         // Omit the old principal, because the caller of SUBSCRIBE may lack the permission to view the framework.
-        return Err(format!(
+        return Err(invalid!(
             "framework_info.principal changed to '{}': it may not change",
             new.principal.as_deref().unwrap_or("")
         ));
@@ -195,7 +197,7 @@ mod tests {
         match (framework_info(info, None), expected) {
             (Ok(()), Ok(())) => {}
             (Err(error), Err(expected_text)) => {
-                assert!(error.contains(expected_text), "{error} lacks {expected_text}")
+                assert!(error.message.contains(expected_text), "{error} lacks {expected_text}")
             }
             (got, expected) => panic!("got {got:?}, expected {expected:?}"),
         }
@@ -241,7 +243,10 @@ mod tests {
         ] {
             let error = framework_update(&info(), &changed, false)
                 .expect_err("the update should be refused");
-            assert!(error.starts_with(&format!("framework_info.{field} changed")), "{error}");
+            assert!(
+                error.message.starts_with(&format!("framework_info.{field} changed")),
+                "{error}"
+            );
         }
     }
 }

@@ -1,24 +1,26 @@
 //! Validation of the ids that frameworks choose, such as task and executor ids.
 
+use crate::refusal::{Refusal, invalid};
+
 /// Maximum length of an id, in bytes. Ids become directory names, which have this limit.
 const MAX_ID_BYTES: usize = 255;
 
 /// Checks an id that becomes part of a path. `field` is its name in the error.
-pub(crate) fn check(field: &str, value: &str) -> Result<(), String> {
+pub(crate) fn check(field: &str, value: &str) -> Result<(), Refusal> {
     if value.is_empty() {
-        return Err(format!("{field} is empty: an id must have at least one character"));
+        return Err(invalid!("{field} is empty: an id must have at least one character"));
     }
     if value.len() > MAX_ID_BYTES {
-        return Err(format!(
+        return Err(invalid!(
             "{field} has {} bytes: an id may have at most {MAX_ID_BYTES}",
             value.len()
         ));
     }
     if value == "." || value == ".." {
-        return Err(format!("{field} is '{value}': '.' and '..' are not allowed as an id"));
+        return Err(invalid!("{field} is '{value}': '.' and '..' are not allowed as an id"));
     }
     if let Some(bad) = value.chars().find(|c| c.is_control() || *c == '/' || *c == '\\') {
-        return Err(format!(
+        return Err(invalid!(
             "{field} '{}' contains {bad:?}: an id may not contain '/', '\\' or control characters",
             value.escape_debug()
         ));
@@ -28,7 +30,7 @@ pub(crate) fn check(field: &str, value: &str) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
-    use super::check;
+    use super::*;
 
     #[test]
     fn rejects_invalid_ids_with_specific_errors() {
@@ -47,12 +49,12 @@ mod tests {
             ),
         ];
         for (value, message) in cases {
-            assert_eq!(check("task_id", value), Err(message.to_owned()));
+            assert_eq!(check("task_id", value), Err(Refusal::invalid(message)));
         }
         let long = "x".repeat(256);
         assert_eq!(
             check("task_id", &long),
-            Err("task_id has 256 bytes: an id may have at most 255".to_owned())
+            Err(invalid!("task_id has 256 bytes: an id may have at most 255"))
         );
     }
 }

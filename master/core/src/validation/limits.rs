@@ -6,24 +6,26 @@ use std::collections::BTreeMap;
 use mezzo_proto::v1;
 use mezzo_types::{Resources, Scalar};
 
+use crate::refusal::{Refusal, invalid};
+
 /// Validates `TaskInfo.limits`. Only `cpus` and `mem` can have limits, and each limit must be infinity or at least the
 /// requested amount. The caller prefixes the error text with the task id.
 pub(crate) fn check(
     limits: &BTreeMap<String, v1::value::Scalar>,
     requested: &Resources,
-) -> Result<(), String> {
+) -> Result<(), Refusal> {
     for (name, limit) in limits {
         let request = match name.as_str() {
             "cpus" => requested.cpus(),
             "mem" => requested.mem_mb(),
             _ => {
-                return Err(format!(
+                return Err(invalid!(
                     "the task has a limit for '{name}', but only 'cpus' and 'mem' support limits"
                 ));
             }
         };
         if request <= Scalar::ZERO {
-            return Err(format!(
+            return Err(invalid!(
                 "the task has a limit for '{name}' but requests no '{name}': add '{name}' to 'resources'"
             ));
         }
@@ -31,13 +33,13 @@ pub(crate) fn check(
             continue;
         }
         let value = Scalar::from_f64(limit.value).map_err(|_| {
-            format!(
+            invalid!(
                 "the task has a '{name}' limit of {}: the limit must be a number or Infinity",
                 limit.value
             )
         })?;
         if value < request {
-            return Err(format!(
+            return Err(invalid!(
                 "the task has a '{name}' limit of {value}, which is below its request of {request}"
             ));
         }
@@ -57,7 +59,7 @@ mod tests {
         let requested = "cpus:0.5;disk:10".parse::<Resources>().expect("valid");
         assert_eq!(
             super::check(&task.limits, &requested),
-            expected.map_err(str::to_owned),
+            expected.map_err(Refusal::invalid),
             "{limits:?}"
         );
     }

@@ -10,6 +10,8 @@ use mezzo_proto::v1::scheduler::OfferConstraints;
 use mezzo_proto::v1::scheduler::offer_constraints::RoleConstraints;
 use prost::Message;
 
+use crate::refusal::{Refusal, invalid};
+
 /// Maximum number of constraints in one call. Each is stored and evaluated against agents.
 pub(super) const CONSTRAINTS_MAX: usize = 1000;
 
@@ -25,19 +27,19 @@ pub(crate) struct ConstraintsOfRoles {
 }
 
 /// Checks `framework_info.offer_filters`.
-pub(crate) fn offer_filters(info: &v1::FrameworkInfo) -> Result<(), String> {
+pub(crate) fn offer_filters(info: &v1::FrameworkInfo) -> Result<(), Refusal> {
     for (role, filters) in &info.offer_filters {
         let field = format!("framework_info.offer_filters['{role}'].min_allocatable_resources");
         let alternatives = filters.min_allocatable_resources.iter().flat_map(|min| &min.quantities);
         for (index, alternative) in alternatives.enumerate() {
             let field = format!("{field}.quantities[{index}]");
             if alternative.quantities.is_empty() {
-                return Err(format!("{field} is empty: it must name at least one resource"));
+                return Err(invalid!("{field} is empty: it must name at least one resource"));
             }
             for (name, quantity) in &alternative.quantities {
                 let value = quantity.value;
                 if !(value == 0.0 || value.is_normal() && value > 0.0) {
-                    return Err(format!(
+                    return Err(invalid!(
                         "invalid amount {value} for resource '{name}' in {field}: must be zero or a \
                          positive number"
                     ));
@@ -53,18 +55,18 @@ pub(crate) fn offer_constraints(
     call_field: &str,
     constraints: Option<&OfferConstraints>,
     roles: &BTreeSet<String>,
-) -> Result<ConstraintsOfRoles, String> {
+) -> Result<ConstraintsOfRoles, Refusal> {
     let groups = constraints.iter().flat_map(|all| all.role_constraints.values());
     let groups = groups.flat_map(|role_constraints| &role_constraints.groups);
     let count: usize = groups.map(|group| group.attribute_constraints.len()).sum();
     if count > CONSTRAINTS_MAX {
-        return Err(format!(
+        return Err(invalid!(
             "{call_field}.offer_constraints has {count} constraints: it may have at most {CONSTRAINTS_MAX}"
         ));
     }
     let bytes = constraints.map_or(0, Message::encoded_len);
     if bytes > CONSTRAINTS_BYTES_MAX {
-        return Err(format!(
+        return Err(invalid!(
             "{call_field}.offer_constraints has {bytes} bytes: it may have at most {CONSTRAINTS_BYTES_MAX}"
         ));
     }
@@ -73,7 +75,7 @@ pub(crate) fn offer_constraints(
     for (role, role_constraints) in constraints.iter().flat_map(|all| &all.role_constraints) {
         let field = format!("{call_field}.offer_constraints.role_constraints['{role}']");
         if !roles.contains(role) {
-            return Err(format!(
+            return Err(invalid!(
                 "{field} is for a role in which the framework is not subscribed: its roles are [{}]",
                 roles.iter().map(String::as_str).collect::<Vec<_>>().join(", ")
             ));
@@ -90,19 +92,19 @@ pub(super) fn role_constraints(
     field: &str,
     constraints: &RoleConstraints,
     memory: &mut ExpressionMemory,
-) -> Result<Constraints, String> {
+) -> Result<Constraints, Refusal> {
     if constraints.groups.is_empty() {
-        return Err(format!("{field}.groups is empty: it must have at least one group"));
+        return Err(invalid!("{field}.groups is empty: it must have at least one group"));
     }
     if let Some(index) = constraints.groups.iter().position(|g| g.attribute_constraints.is_empty())
     {
-        return Err(format!(
+        return Err(invalid!(
             "{field}.groups[{index}].attribute_constraints is empty: a group must have at least \
              one constraint"
         ));
     }
     Constraints::from_proto(constraints, memory).map_err(|(group, index, error)| {
-        format!("{field}.groups[{group}].attribute_constraints[{index}].{error}")
+        invalid!("{field}.groups[{group}].attribute_constraints[{index}].{error}")
     })
 }
 
@@ -122,7 +124,7 @@ mod tests {
         let roles = BTreeSet::from(["*".to_owned()]);
         let refused = offer_constraints("subscribe", Some(&constraints), &roles).expect_err("many");
         assert_eq!(
-            refused,
+            refused.message,
             "subscribe.offer_constraints has 1001 constraints: it may have at most 1000"
         );
     }

@@ -7,6 +7,7 @@ use mezzo_proto::v1::framework_info::capability::Type as Capability;
 use mezzo_types::{Resource, ResourceOperation, Resources};
 
 use crate::frameworks::Framework;
+use crate::refusal::{Refusal, invalid};
 
 /// Maximum length of a volume's role. The agent uses the whole role as one directory name, which Linux limits to this
 /// length.
@@ -31,7 +32,7 @@ pub(crate) enum Caller<'a> {
 }
 
 /// Validates a resource operation. The caller prefixes the error text with the operation's type and the agent.
-pub(crate) fn check(operation: &ResourceOperation, context: &Context<'_>) -> Result<(), String> {
+pub(crate) fn check(operation: &ResourceOperation, context: &Context<'_>) -> Result<(), Refusal> {
     check_allocation_role(operation, context)?;
     match operation {
         ResourceOperation::Reserve { source, resources } => {
@@ -50,14 +51,14 @@ pub(crate) fn check(operation: &ResourceOperation, context: &Context<'_>) -> Res
 fn check_allocation_role(
     operation: &ResourceOperation,
     context: &Context<'_>,
-) -> Result<(), String> {
+) -> Result<(), Refusal> {
     let consumed = operation.consumed();
     let resources = consumed.iter();
     for resource in resources {
         match (&context.caller, resource.allocation_role.as_deref()) {
             (Caller::Framework(_, role), Some(allocation_role)) if allocation_role == *role => {}
             (Caller::Framework(_, role), allocation_role) => {
-                return Err(format!(
+                return Err(invalid!(
                     "{resource} has allocation_info.role '{}' but the offers are allocated to role \
                      '{role}'",
                     allocation_role.unwrap_or_default()
@@ -65,7 +66,7 @@ fn check_allocation_role(
             }
             (Caller::Operator, None) => {}
             (Caller::Operator, Some(allocation_role)) => {
-                return Err(format!(
+                return Err(invalid!(
                     "{resource} has allocation_info.role '{allocation_role}': an operator call can use only \
                      unallocated resources; omit allocation_info"
                 ));
@@ -75,20 +76,20 @@ fn check_allocation_role(
     Ok(())
 }
 
-fn check_reserve(resource: &Resource, context: &Context<'_>) -> Result<(), String> {
+fn check_reserve(resource: &Resource, context: &Context<'_>) -> Result<(), Refusal> {
     let role = resource.reservation_role().unwrap_or_default();
     mezzo_types::validate_role(role)
-        .map_err(|error| format!("reserve.resources is invalid: {error}"))?;
+        .map_err(|error| invalid!("reserve.resources is invalid: {error}"))?;
     if let Caller::Framework(framework, offered_role) = &context.caller {
         if role != *offered_role {
-            return Err(format!(
+            return Err(invalid!(
                 "{resource} is to be reserved for role '{role}' but was offered to role '{offered_role}': a framework \
                  can only reserve for the role of the offer"
             ));
         }
         if !framework.roles().contains(role) {
             let roles = framework.roles().iter().map(|role| format!("'{role}'"));
-            return Err(format!(
+            return Err(invalid!(
                 "{resource} is to be reserved for role '{role}' but the framework is not subscribed to that \
                  role: its roles are {}",
                 roles.collect::<Vec<_>>().join(", ")
@@ -105,7 +106,7 @@ fn check_added_reservations(
     source: &Resources,
     resources: &Resources,
     context: &Context<'_>,
-) -> Result<(), String> {
+) -> Result<(), Refusal> {
     let existing: BTreeSet<_> =
         source.iter().flat_map(|resource| resource.reservations.iter()).collect();
     for resource in resources.iter() {
@@ -128,19 +129,19 @@ fn check_principal(
     field: &str,
     claimed: Option<&str>,
     context: &Context<'_>,
-) -> Result<(), String> {
+) -> Result<(), Refusal> {
     match (context.principal, claimed) {
-        (Some(principal), None) => Err(format!(
+        (Some(principal), None) => Err(invalid!(
             "{resource} has no {field}: set it to the caller's principal, '{principal}'"
         )),
-        (Some(principal), Some(claimed)) if principal != claimed => Err(format!(
+        (Some(principal), Some(claimed)) if principal != claimed => Err(invalid!(
             "{resource} has {field} '{claimed}' but the caller's principal is '{principal}'"
         )),
         _ => Ok(()),
     }
 }
 
-fn check_create(volumes: &Resources, context: &Context<'_>) -> Result<(), String> {
+fn check_create(volumes: &Resources, context: &Context<'_>) -> Result<(), Refusal> {
     let key = |volume: &Resource| {
         let role = volume.reservation_role().unwrap_or_default().to_owned();
         Some((role, volume.persistence_id()?.to_owned()))
@@ -150,14 +151,14 @@ fn check_create(volumes: &Resources, context: &Context<'_>) -> Result<(), String
         let id = volume.persistence_id().unwrap_or_default();
         let role = volume.reservation_role().unwrap_or_default();
         if role.len() > VOLUME_ROLE_BYTES_MAX {
-            return Err(format!(
+            return Err(invalid!(
                 "the role name of volume '{id}' is {} bytes long: the limit is {VOLUME_ROLE_BYTES_MAX}, because the \
                  agent names a directory after the role; use a role with a shorter name",
                 role.len()
             ));
         }
         if key(volume).is_some_and(|key| taken.contains(&key)) {
-            return Err(format!(
+            return Err(invalid!(
                 "the persistence id '{id}' is in use on the agent by another volume of role '{role}'"
             ));
         }
@@ -165,7 +166,7 @@ fn check_create(volumes: &Resources, context: &Context<'_>) -> Result<(), String
             && volume.shared
             && !framework.has_capability(Capability::SharedResources)
         {
-            return Err(format!(
+            return Err(invalid!(
                 "the volume {volume} is shared, but the framework has no SHARED_RESOURCES capability"
             ));
         }
@@ -176,13 +177,13 @@ fn check_create(volumes: &Resources, context: &Context<'_>) -> Result<(), String
     Ok(())
 }
 
-fn check_destroy(volumes: &Resources, context: &Context<'_>) -> Result<(), String> {
+fn check_destroy(volumes: &Resources, context: &Context<'_>) -> Result<(), Refusal> {
     for volume in volumes.unallocated().iter() {
         if !context.total.contains_resource(volume) {
-            return Err(format!("the agent has no persistent volume {volume}"));
+            return Err(invalid!("the agent has no persistent volume {volume}"));
         }
         if context.used.contains_resource(volume) {
-            return Err(format!("a task uses the persistent volume {volume}: end the task first"));
+            return Err(invalid!("a task uses the persistent volume {volume}: end the task first"));
         }
     }
     Ok(())
@@ -223,7 +224,10 @@ mod tests {
         assert_eq!(refine(&[], "ann"), Ok(()));
         assert_eq!(refine(&[("eng", "ops")], "ops"), Ok(()));
         let error = refine(&[], "ops").expect_err("ann may not reserve as ops");
-        assert!(error.contains("principal 'ops' but the caller's principal is 'ann'"), "{error}");
+        assert!(
+            error.message.contains("principal 'ops' but the caller's principal is 'ann'"),
+            "{error}"
+        );
         refine(&[("eng", "ann")], "ops").expect_err("ann may not assign her reservation to ops");
     }
 }

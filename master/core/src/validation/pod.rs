@@ -3,16 +3,18 @@
 use mezzo_proto::v1;
 use mezzo_types::{ContainerRequest, NetworkMode};
 
+use crate::refusal::{Refusal, invalid};
+
 /// Validates the command and the container of a pod. Returns the pod's network, whose host ports the caller must check.
-pub(super) fn check(executor: &v1::ExecutorInfo) -> Result<NetworkMode, String> {
+pub(super) fn check(executor: &v1::ExecutorInfo) -> Result<NetworkMode, Refusal> {
     let id = &executor.executor_id.value;
     if executor.command.is_some() {
-        return Err(format!(
+        return Err(invalid!(
             "executor '{id}' has type DEFAULT and a 'command': remove the command to run a pod, or set type to CUSTOM"
         ));
     }
     let request = ContainerRequest::parse(executor.container.as_ref())
-        .map_err(|error| format!("pod '{id}': {error}"))?;
+        .map_err(|error| invalid!("pod '{id}': {error}"))?;
     let setting = if request.image.is_some() {
         "an image"
     } else if !request.volumes.is_empty() {
@@ -22,7 +24,7 @@ pub(super) fn check(executor: &v1::ExecutorInfo) -> Result<NetworkMode, String> 
     } else {
         return Ok(request.network);
     };
-    Err(format!(
+    Err(invalid!(
         "pod '{id}' has {setting}, but a pod has no process: set this in the containers of its tasks"
     ))
 }

@@ -4,6 +4,7 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::quota::{QuotaConfig, QuotaRequest};
 use mezzo_types::Scalar;
 
+use crate::refusal::{Refusal, invalid};
 use crate::size::RESOURCE_NAME_BYTES_MAX;
 
 /// Maximum number of resource names in a quota's guarantees, and separately in its limits. Whenever the role's
@@ -11,7 +12,7 @@ use crate::size::RESOURCE_NAME_BYTES_MAX;
 const NAMES_MAX: usize = 100;
 
 /// Validates one quota of an UPDATE_QUOTA call, without regard to other quotas or to the cluster's capacity.
-pub(crate) fn quota_config(quota: &QuotaConfig) -> Result<(), String> {
+pub(crate) fn quota_config(quota: &QuotaConfig) -> Result<(), Refusal> {
     let role = &quota.role;
     check_role("quota_configs", role)?;
     for (part, amounts) in [("guarantees", &quota.guarantees), ("limits", &quota.limits)] {
@@ -23,10 +24,11 @@ pub(crate) fn quota_config(quota: &QuotaConfig) -> Result<(), String> {
     for (name, guarantee) in &quota.guarantees {
         let limit = quota.limits.get(name);
         if let Some(limit) = limit.filter(|limit| guarantee.value > limit.value) {
-            return Err(format!(
+            return Err(invalid!(
                 "quota_configs: role '{role}' is guaranteed {name}:{}, more than its limit {name}:{}: \
                  a guarantee may not exceed its limit",
-                guarantee.value, limit.value
+                guarantee.value,
+                limit.value
             ));
         }
     }
@@ -34,11 +36,11 @@ pub(crate) fn quota_config(quota: &QuotaConfig) -> Result<(), String> {
 }
 
 /// Validates a SET_QUOTA request and converts it to a `QuotaConfig` whose limits equal its guarantees.
-pub(crate) fn quota_request(request: &QuotaRequest) -> Result<QuotaConfig, String> {
+pub(crate) fn quota_request(request: &QuotaRequest) -> Result<QuotaConfig, Refusal> {
     let role = request.role.clone().unwrap_or_default();
     check_role("quota_request.role", &role)?;
     if request.guarantee.is_empty() {
-        return Err(format!(
+        return Err(invalid!(
             "quota_request.guarantee of role '{role}' is empty: name at least one resource"
         ));
     }
@@ -51,49 +53,49 @@ pub(crate) fn quota_request(request: &QuotaRequest) -> Result<QuotaConfig, Strin
             && resource.disk.is_none()
             && resource.revocable.is_none();
         if !plain {
-            return Err(format!(
+            return Err(invalid!(
                 "{field} has a reservation, is revocable, or describes a volume or disk source: \
                  quotas accept only plain scalar quantities"
             ));
         }
         let Some(scalar) = resource.scalar else {
-            return Err(format!(
+            return Err(invalid!(
                 "{field} is not a scalar: quotas accept only plain scalar quantities"
             ));
         };
         check_amount("quota_request.guarantee", name, scalar.value)?;
         if quota.guarantees.insert(name.clone(), scalar).is_some() {
-            return Err(format!("{field} is named twice: each resource may appear once"));
+            return Err(invalid!("{field} is named twice: each resource may appear once"));
         }
         quota.limits.insert(name.clone(), v1::value::Scalar { value: scalar.value });
     }
     Ok(quota)
 }
 
-fn check_count(field: &str, count: usize) -> Result<(), String> {
+fn check_count(field: &str, count: usize) -> Result<(), Refusal> {
     if count <= NAMES_MAX {
         return Ok(());
     }
-    Err(format!("{field}: {count} resources are named, but the limit is {NAMES_MAX}"))
+    Err(invalid!("{field}: {count} resources are named, but the limit is {NAMES_MAX}"))
 }
 
-fn check_role(field: &str, role: &str) -> Result<(), String> {
+fn check_role(field: &str, role: &str) -> Result<(), Refusal> {
     mezzo_types::validate_role(role)
-        .map_err(|error| format!("{field}: role '{role}' is invalid: {error}"))
+        .map_err(|error| invalid!("{field}: role '{role}' is invalid: {error}"))
 }
 
-fn check_amount(field: &str, name: &str, value: f64) -> Result<(), String> {
+fn check_amount(field: &str, name: &str, value: f64) -> Result<(), Refusal> {
     if name.len() > RESOURCE_NAME_BYTES_MAX {
-        return Err(format!(
+        return Err(invalid!(
             "{field}: the name of a resource has {} bytes: it may have at most \
              {RESOURCE_NAME_BYTES_MAX}",
             name.len()
         ));
     }
     if value.is_nan() || value < 0.0 {
-        return Err(format!("{field}: {name} is {value}: amounts must be non-negative"));
+        return Err(invalid!("{field}: {name} is {value}: amounts must be non-negative"));
     }
-    Scalar::from_f64(value).map_err(|error| format!("{field}: {name} is {value}: {error}"))?;
+    Scalar::from_f64(value).map_err(|error| invalid!("{field}: {name} is {value}: {error}"))?;
     Ok(())
 }
 
@@ -118,7 +120,10 @@ mod tests {
         match quota_config(&quota) {
             Ok(()) => assert_eq!(expected, ""),
             Err(error) => {
-                assert!(!expected.is_empty() && error.contains(expected), "{error}: {expected}");
+                assert!(
+                    !expected.is_empty() && error.message.contains(expected),
+                    "{error}: {expected}"
+                );
             }
         }
     }
@@ -151,12 +156,13 @@ mod tests {
         };
         let quota = quota_request(&request(vec![cpus(2.0)])).expect("valid");
         assert_eq!(quota.guarantees, quota.limits);
-        assert!(quota_request(&request(vec![])).is_err_and(|e| e.contains("is empty")));
+        assert!(quota_request(&request(vec![])).is_err_and(|e| e.message.contains("is empty")));
         let twice = request(vec![cpus(2.0), cpus(1.0)]);
-        assert!(quota_request(&twice).is_err_and(|e| e.contains("named twice")));
+        assert!(quota_request(&twice).is_err_and(|e| e.message.contains("named twice")));
         let no_scalar = v1::Resource { scalar: None, ..cpus(1.0) };
         assert!(
-            quota_request(&request(vec![no_scalar])).is_err_and(|e| e.contains("not a scalar"))
+            quota_request(&request(vec![no_scalar]))
+                .is_err_and(|e| e.message.contains("not a scalar"))
         );
     }
 }

@@ -4,6 +4,7 @@ use mezzo_proto::v1;
 use mezzo_types::{AgentId, Resources, Scalar};
 
 use super::container::Nesting;
+use crate::refusal::{Refusal, invalid};
 use crate::size::{RANGES_MAX, count_ranges};
 
 /// Context for validating a task.
@@ -23,18 +24,18 @@ pub(crate) struct Context<'a> {
 }
 
 /// Validates a task that has a command. Returns its resources, with the offers' role as their allocation role.
-pub(crate) fn task_info(task: &v1::TaskInfo, context: &Context<'_>) -> Result<Resources, String> {
+pub(crate) fn task_info(task: &v1::TaskInfo, context: &Context<'_>) -> Result<Resources, Refusal> {
     check_ids(task, context)?;
     check_share_cgroups(task)?;
     with_command(task, task_command(task)?, Nesting::TopLevel, context)
 }
 
 /// Validates a task of a pod. Such a task always has its own cgroups, so `share_cgroups` is ignored.
-pub(super) fn in_pod(task: &v1::TaskInfo, context: &Context<'_>) -> Result<Resources, String> {
+pub(super) fn in_pod(task: &v1::TaskInfo, context: &Context<'_>) -> Result<Resources, Refusal> {
     check_ids(task, context)?;
     let Some(command) = &task.command else {
         let id = &task.task_id.value;
-        return Err(format!(
+        return Err(invalid!(
             "task '{id}' has no 'command': each task of a pod must have a command"
         ));
     };
@@ -46,7 +47,7 @@ fn with_command(
     command: &v1::CommandInfo,
     nesting: Nesting,
     context: &Context<'_>,
-) -> Result<Resources, String> {
+) -> Result<Resources, Refusal> {
     let id = &task.task_id.value;
     let network = super::container::check(
         &format!("task '{id}'"),
@@ -59,11 +60,11 @@ fn with_command(
         super::environment::check(&format!("task '{id}': command.environment"), environment)?;
     }
     check_durations(task)?;
-    super::check::of_task(task).map_err(|error| format!("task '{id}' is invalid: {error}"))?;
+    super::check::of_task(task).map_err(|error| invalid!("task '{id}' is invalid: {error}"))?;
     let wanted = task_resources(task, context)?;
-    network.check_host_ports(&wanted.ports()).map_err(|error| format!("task '{id}': {error}"))?;
+    network.check_host_ports(&wanted.ports()).map_err(|error| invalid!("task '{id}': {error}"))?;
     super::limits::check(&task.limits, &wanted)
-        .map_err(|error| format!("task '{id}' is invalid: {error}"))?;
+        .map_err(|error| invalid!("task '{id}' is invalid: {error}"))?;
     Ok(wanted)
 }
 
@@ -71,7 +72,7 @@ fn with_command(
 pub(super) fn for_executor(
     task: &v1::TaskInfo,
     context: &Context<'_>,
-) -> Result<Resources, String> {
+) -> Result<Resources, Refusal> {
     check_ids(task, context)?;
     if task.command.is_some() && task.executor.is_some() {
         return Err(command_and_executor_error(&task.task_id.value));
@@ -86,56 +87,57 @@ pub(super) fn for_executor(
     }
     check_durations(task)?;
     super::check::of_task(task)
-        .map_err(|error| format!("task '{}' is invalid: {error}", task.task_id.value))?;
+        .map_err(|error| invalid!("task '{}' is invalid: {error}", task.task_id.value))?;
     task_resources(task, context)
 }
 
 /// Checks the task id and the agent id.
-fn check_ids(task: &v1::TaskInfo, context: &Context<'_>) -> Result<(), String> {
+fn check_ids(task: &v1::TaskInfo, context: &Context<'_>) -> Result<(), Refusal> {
     let id = &task.task_id.value;
     super::id::check("task_id", id)?;
     if context.id_taken {
-        return Err(format!(
+        return Err(invalid!(
             "task_id '{id}' is in use: the framework already has a task with this id; the id is \
              free again once that task has ended and its terminal status is acknowledged"
         ));
     }
     if task.agent_id.value != context.agent.as_ref() {
-        return Err(format!(
+        return Err(invalid!(
             "task '{id}' has agent_id '{}' but its offers are for agent '{}'",
-            task.agent_id.value, context.agent
+            task.agent_id.value,
+            context.agent
         ));
     }
     Ok(())
 }
 
-fn command_and_executor_error(id: &str) -> String {
-    format!("task '{id}' has both 'command' and 'executor': exactly one must be set")
+fn command_and_executor_error(id: &str) -> Refusal {
+    invalid!("task '{id}' has both 'command' and 'executor': exactly one must be set")
 }
 
 /// Returns the task's command. Fails if the task has no command, or also has an executor.
-fn task_command(task: &v1::TaskInfo) -> Result<&v1::CommandInfo, String> {
+fn task_command(task: &v1::TaskInfo) -> Result<&v1::CommandInfo, Refusal> {
     let id = &task.task_id.value;
     match (&task.command, &task.executor) {
         (Some(command), None) => Ok(command),
         (Some(_), Some(_)) => Err(command_and_executor_error(id)),
-        (None, _) => Err(format!(
+        (None, _) => Err(invalid!(
             "task '{id}' has neither 'command' nor 'executor': exactly one must be set"
         )),
     }
 }
 
-fn unsupported_error(id: &str, field: &str, advice: &str) -> String {
-    format!("task '{id}' sets '{field}', which this version of Mezzo does not support: {advice}")
+fn unsupported_error(id: &str, field: &str, advice: &str) -> Refusal {
+    invalid!("task '{id}' sets '{field}', which this version of Mezzo does not support: {advice}")
 }
 
-fn check_durations(task: &v1::TaskInfo) -> Result<(), String> {
+fn check_durations(task: &v1::TaskInfo) -> Result<(), Refusal> {
     let id = &task.task_id.value;
     let grace = task.kill_policy.as_ref().and_then(|p| p.grace_period.as_ref());
     if let Some(grace) = grace
         && grace.nanoseconds < 0
     {
-        return Err(format!(
+        return Err(invalid!(
             "task '{id}' has kill_policy.grace_period {} ns: it must not be negative",
             grace.nanoseconds
         ));
@@ -143,7 +145,7 @@ fn check_durations(task: &v1::TaskInfo) -> Result<(), String> {
     if let Some(time) = &task.max_completion_time
         && time.nanoseconds < 0
     {
-        return Err(format!(
+        return Err(invalid!(
             "task '{id}' has max_completion_time {} ns: it must not be negative",
             time.nanoseconds
         ));
@@ -156,13 +158,13 @@ pub(super) fn parse_allocated_resources(
     subject: &str,
     resources: &[v1::Resource],
     role: &str,
-) -> Result<Resources, String> {
+) -> Result<Resources, Refusal> {
     for resource in resources {
         let allocation_role = resource.allocation_info.as_ref().and_then(|a| a.role.as_deref());
         if let Some(allocation_role) = allocation_role
             && allocation_role != role
         {
-            return Err(format!(
+            return Err(invalid!(
                 "{subject} has resource '{}' with allocation_info.role '{allocation_role}' but its offers \
                  are allocated to role '{role}'",
                 resource.name
@@ -173,28 +175,28 @@ pub(super) fn parse_allocated_resources(
         check_volume(subject, resource)?;
     }
     let wanted = Resources::from_proto(resources)
-        .map_err(|error| format!("{subject} has invalid resources: {error}"))?;
+        .map_err(|error| invalid!("{subject} has invalid resources: {error}"))?;
     Ok(wanted.unallocated().allocate(role))
 }
 
-fn task_resources(task: &v1::TaskInfo, context: &Context<'_>) -> Result<Resources, String> {
+fn task_resources(task: &v1::TaskInfo, context: &Context<'_>) -> Result<Resources, Refusal> {
     let id = &task.task_id.value;
     if task.resources.is_empty() {
-        return Err(format!("task '{id}' asks for no resources: it must ask for at least one"));
+        return Err(invalid!("task '{id}' asks for no resources: it must ask for at least one"));
     }
     let wanted = parse_allocated_resources(&format!("task '{id}'"), &task.resources, context.role)?;
     if wanted.is_empty() {
-        return Err(format!("task '{id}' asks for no resources: all its amounts are zero"));
+        return Err(invalid!("task '{id}' asks for no resources: all its amounts are zero"));
     }
     if wanted.gpus().thousandths() % Scalar::ONE.thousandths() != 0 {
-        return Err(format!(
+        return Err(invalid!(
             "task '{id}' asks for {} gpus: the amount must be a whole number",
             wanted.gpus()
         ));
     }
     check_uniform_revocability(&format!("task '{id}'"), &wanted)?;
     if !context.remaining.contains(&wanted) {
-        return Err(format!(
+        return Err(invalid!(
             "task '{id}' asks for {} but its offers have {} left",
             wanted.unallocated(),
             context.remaining.unallocated()
@@ -210,7 +212,7 @@ pub(super) fn check_range_count(
     subject: &str,
     wanted: &Resources,
     remaining: &Resources,
-) -> Result<(), String> {
+) -> Result<(), Refusal> {
     let (requested, before) = (count_ranges(wanted), count_ranges(remaining));
     if requested == 0 || before + requested <= RANGES_MAX {
         return Ok(());
@@ -219,18 +221,18 @@ pub(super) fn check_range_count(
     if after <= before.max(RANGES_MAX) {
         return Ok(());
     }
-    Err(format!(
+    Err(invalid!(
         "{subject} would split the agent's free ports into {after} ranges: at most {RANGES_MAX} are \
          allowed; ask for consecutive ports"
     ))
 }
 
 /// Checks that each resource name is either entirely revocable or entirely non-revocable.
-pub(super) fn check_uniform_revocability(subject: &str, wanted: &Resources) -> Result<(), String> {
+pub(super) fn check_uniform_revocability(subject: &str, wanted: &Resources) -> Result<(), Refusal> {
     // The list is sorted by name, so it is enough to compare neighbours.
     for (current, next) in wanted.iter().zip(wanted.iter().skip(1)) {
         if current.revocable != next.revocable && current.name == next.name {
-            return Err(format!(
+            return Err(invalid!(
                 "{subject} asks for both revocable and non-revocable '{}': they cannot be mixed",
                 current.name
             ));
@@ -240,10 +242,10 @@ pub(super) fn check_uniform_revocability(subject: &str, wanted: &Resources) -> R
 }
 
 /// Rejects `share_cgroups = false`, which only tasks in a task group may set.
-pub(super) fn check_share_cgroups(task: &v1::TaskInfo) -> Result<(), String> {
+pub(super) fn check_share_cgroups(task: &v1::TaskInfo) -> Result<(), Refusal> {
     let linux = task.container.as_ref().and_then(|container| container.linux_info.as_ref());
     if linux.and_then(|linux| linux.share_cgroups) == Some(false) {
-        return Err(format!(
+        return Err(invalid!(
             "task '{}' has container.linux_info.share_cgroups false: this is allowed only for tasks in a task group",
             task.task_id.value
         ));
@@ -252,31 +254,31 @@ pub(super) fn check_share_cgroups(task: &v1::TaskInfo) -> Result<(), String> {
 }
 
 /// Checks that a persistent volume has a valid path in the sandbox.
-fn check_volume(subject: &str, resource: &v1::Resource) -> Result<(), String> {
+fn check_volume(subject: &str, resource: &v1::Resource) -> Result<(), Refusal> {
     let Some(disk) = &resource.disk else { return Ok(()) };
     let persistence = disk.persistence.as_ref().map(|persistence| persistence.id.as_str());
     match (persistence, &disk.volume) {
         (None, None) => Ok(()),
-        (None, Some(_)) => Err(format!(
+        (None, Some(_)) => Err(invalid!(
             "{subject} has a disk with 'disk.volume' but without 'disk.persistence': only persistent volumes can be \
              mounted"
         )),
-        (Some(volume), None) => Err(format!(
+        (Some(volume), None) => Err(invalid!(
             "{subject} uses the persistent volume '{volume}' without 'disk.volume': set it to specify the volume's \
              path in the sandbox"
         )),
-        (Some(volume), Some(mount)) if mount.host_path.is_some() => Err(format!(
+        (Some(volume), Some(mount)) if mount.host_path.is_some() => Err(invalid!(
             "{subject} uses the persistent volume '{volume}' with 'disk.volume.host_path': omit it, because the agent \
              chooses the host path"
         )),
         (Some(volume), Some(mount)) if mount.source.is_some() || mount.image.is_some() => {
-            Err(format!(
+            Err(invalid!(
                 "{subject} uses the persistent volume '{volume}' with 'disk.volume.source' or 'disk.volume.image': omit both"
             ))
         }
         (Some(volume), Some(mount)) => mezzo_types::validate_container_path(&mount.container_path)
             .map_err(|rule| {
-                format!(
+                invalid!(
                     "{subject} uses the persistent volume '{volume}' with 'disk.volume.container_path' \
                      '{}', which {rule}",
                     mount.container_path
@@ -301,7 +303,8 @@ mod tests {
         assert_eq!(check_uniform_revocability("task", &wanted), Ok(()));
         wanted.insert(resource_named("z"));
         assert!(
-            check_uniform_revocability("task", &wanted).is_err_and(|error| error.contains("'z'"))
+            check_uniform_revocability("task", &wanted)
+                .is_err_and(|error| error.message.contains("'z'"))
         );
     }
 }

@@ -7,7 +7,7 @@ use mezzo_proto::v1::master::Call;
 use mezzo_proto::v1::master::call::{DrainAgent, Type};
 use mezzo_types::{AgentId, FrameworkId};
 
-use super::{CallError, missing, unsupported};
+use super::unsupported;
 use crate::leader::handle::{Handle, LeaderGone};
 
 /// Executes a call that changes the cluster.
@@ -16,15 +16,15 @@ pub(super) async fn execute(
     caller: &Caller,
     kind: Type,
     call: Call,
-) -> Result<(), CallError> {
+) -> Result<(), Refusal> {
     match kind {
         Type::Teardown => {
-            let teardown = call.teardown.ok_or_else(|| missing("teardown"))?;
+            let teardown = call.teardown.ok_or_else(|| Refusal::missing("teardown"))?;
             let framework = FrameworkId::from(&teardown.framework_id);
             into_call_result(handle.teardown(caller.principal(), framework).await)
         }
         Type::MarkAgentGone => {
-            let mark = call.mark_agent_gone.ok_or_else(|| missing("mark_agent_gone"))?;
+            let mark = call.mark_agent_gone.ok_or_else(|| Refusal::missing("mark_agent_gone"))?;
             into_call_result(handle.mark_agent_gone(AgentId::from(&mark.agent_id)).await)
         }
         other => into_call_result(handle.execute(parse_command(other, call)?).await),
@@ -32,51 +32,54 @@ pub(super) async fn execute(
 }
 
 /// Converts a call to a command for the core.
-pub(crate) fn parse_command(kind: Type, call: Call) -> Result<OperatorCommand, CallError> {
+pub(crate) fn parse_command(kind: Type, call: Call) -> Result<OperatorCommand, Refusal> {
     Ok(match kind {
         Type::UpdateWeights => {
-            let update = call.update_weights.ok_or_else(|| missing("update_weights"))?;
+            let update = call.update_weights.ok_or_else(|| Refusal::missing("update_weights"))?;
             OperatorCommand::UpdateWeights(update.weight_infos)
         }
         Type::UpdateQuota => {
-            let update = call.update_quota.ok_or_else(|| missing("update_quota"))?;
+            let update = call.update_quota.ok_or_else(|| Refusal::missing("update_quota"))?;
             let force = update.force.unwrap_or(false);
             OperatorCommand::UpdateQuotas { quotas: update.quota_configs, force }
         }
         #[expect(deprecated, reason = "old clients use the deprecated quota calls")]
         Type::SetQuota => {
-            let set = call.set_quota.ok_or_else(|| missing("set_quota"))?;
+            let set = call.set_quota.ok_or_else(|| Refusal::missing("set_quota"))?;
             OperatorCommand::SetQuota(set.quota_request)
         }
         #[expect(deprecated, reason = "old clients use the deprecated quota calls")]
         Type::RemoveQuota => {
-            let remove = call.remove_quota.ok_or_else(|| missing("remove_quota"))?;
+            let remove = call.remove_quota.ok_or_else(|| Refusal::missing("remove_quota"))?;
             OperatorCommand::RemoveQuota { role: remove.role }
         }
         Type::UpdateMaintenanceSchedule => {
             let update = call.update_maintenance_schedule;
-            let update = update.ok_or_else(|| missing("update_maintenance_schedule"))?;
+            let update = update.ok_or_else(|| Refusal::missing("update_maintenance_schedule"))?;
             OperatorCommand::UpdateSchedule(update.schedule)
         }
         Type::StartMaintenance => {
-            let start = call.start_maintenance.ok_or_else(|| missing("start_maintenance"))?;
+            let start =
+                call.start_maintenance.ok_or_else(|| Refusal::missing("start_maintenance"))?;
             OperatorCommand::StartMaintenance(start.machines)
         }
         Type::StopMaintenance => {
-            let stop = call.stop_maintenance.ok_or_else(|| missing("stop_maintenance"))?;
+            let stop = call.stop_maintenance.ok_or_else(|| Refusal::missing("stop_maintenance"))?;
             OperatorCommand::StopMaintenance(stop.machines)
         }
         Type::DrainAgent => {
-            let drain = call.drain_agent.ok_or_else(|| missing("drain_agent"))?;
+            let drain = call.drain_agent.ok_or_else(|| Refusal::missing("drain_agent"))?;
             let config = drain_config(&drain);
             OperatorCommand::Drain { agent: AgentId::from(&drain.agent_id), config }
         }
         Type::DeactivateAgent => {
-            let deactivate = call.deactivate_agent.ok_or_else(|| missing("deactivate_agent"))?;
+            let deactivate =
+                call.deactivate_agent.ok_or_else(|| Refusal::missing("deactivate_agent"))?;
             OperatorCommand::Deactivate(AgentId::from(&deactivate.agent_id))
         }
         Type::ReactivateAgent => {
-            let reactivate = call.reactivate_agent.ok_or_else(|| missing("reactivate_agent"))?;
+            let reactivate =
+                call.reactivate_agent.ok_or_else(|| Refusal::missing("reactivate_agent"))?;
             OperatorCommand::Reactivate(AgentId::from(&reactivate.agent_id))
         }
         other => return Err(unsupported(other)),
@@ -93,16 +96,10 @@ fn drain_config(drain: &DrainAgent) -> v1::DrainConfig {
     v1::DrainConfig { max_grace_period, mark_gone: Some(drain.mark_gone()), move_timeout }
 }
 
-/// Converts the leader loop's reply to a command into success, or into an error with an HTTP status. Use this function
+/// Converts the leader loop's reply to a command into success, or into a refusal. Use this function
 /// for commands whose response has no body.
 pub(super) fn into_call_result(
     result: Result<Result<Answer, Refusal>, LeaderGone>,
-) -> Result<(), CallError> {
-    match result {
-        Ok(Ok(_)) => Ok(()),
-        Ok(Err(refusal)) => {
-            Err(CallError { code: refusal.http_code(), message: refusal.to_string() })
-        }
-        Err(gone) => Err(CallError { code: 503, message: gone.to_string() }),
-    }
+) -> Result<(), Refusal> {
+    result.map_err(Refusal::unavailable)?.map(drop)
 }

@@ -1,17 +1,18 @@
 //! Operator calls that return information about the master process: health, version, metrics and address.
 
+use mezzo_master_core::Refusal;
 use mezzo_proto::v1;
 use mezzo_proto::v1::master::Response;
 use mezzo_proto::v1::master::call::Type;
 use mezzo_proto::v1::master::response::{GetHealth, GetMaster, GetMetrics, GetVersion};
 use mezzo_telemetry::Metrics;
 
-use super::{CallError, MESOS_VERSION, unsupported};
+use super::{MESOS_VERSION, unsupported};
 use crate::api::Context;
 use crate::api::metrics::scrape;
 
 /// Answers GET_HEALTH, GET_VERSION, GET_METRICS or GET_MASTER.
-pub(super) async fn answer(context: &Context, kind: Type) -> Result<Response, CallError> {
+pub(super) async fn answer(context: &Context, kind: Type) -> Result<Response, Refusal> {
     let empty = Response::default();
     let response = match kind {
         Type::GetHealth => {

@@ -1,13 +1,14 @@
 //! Calls that read weights, quotas, maintenance and the master's flags.
 
 use mezzo_access::Caller;
+use mezzo_master_core::Refusal;
 use mezzo_proto::v1::master::Response;
 use mezzo_proto::v1::master::call::Type;
 use mezzo_proto::v1::master::response::{
     GetFlags, GetMaintenanceSchedule, GetMaintenanceStatus, GetQuota, GetWeights,
 };
 
-use super::{CallError, unsupported};
+use super::unsupported;
 use crate::api::Context;
 
 /// Answers a call that reads weights, quotas, maintenance or flags. Responds after a quorum has confirmed that this
@@ -16,7 +17,7 @@ pub(super) async fn answer(
     context: &Context,
     caller: &Caller,
     kind: Type,
-) -> Result<Response, CallError> {
+) -> Result<Response, Refusal> {
     let settings = &context.settings;
     let mut response = Response::default();
     match kind {
@@ -42,7 +43,6 @@ pub(super) async fn answer(
         }
         other => return Err(unsupported(other)),
     }
-    let confirmed = context.handle.confirm().await;
-    confirmed.map_err(|gone| CallError { code: 503, message: gone.to_string() })?;
+    context.handle.confirm().await.map_err(Refusal::unavailable)?;
     Ok(response)
 }

@@ -173,7 +173,7 @@ impl Log for SizeLimitedLog {
         Ok(false)
     }
 
-    fn shortage(&self) -> Option<String> {
+    fn shortage(&self) -> Option<Refusal> {
         None
     }
 }
@@ -222,7 +222,7 @@ impl World {
         };
         world.subscribe(world.stream, events);
         let link = LinkId(1);
-        world.handle_message(Message::Link { link, messages });
+        world.handle_message(Message::Link { link, messages, span: tracing::Span::none() });
         let message = Box::new(register(None, Vec::new(), Vec::new()));
         world.handle_message(Message::Input(Input::AgentMessage {
             link,
@@ -304,7 +304,7 @@ impl World {
     fn send_agent_message(&mut self, message: AgentToMaster) -> bool {
         let link = LinkId(5);
         let (messages, _received) = queue::queue(queue::QueueLimits::messages(100));
-        self.handle_message(Message::Link { link, messages });
+        self.handle_message(Message::Link { link, messages, span: tracing::Span::none() });
         let message = Box::new(message);
         self.handle_message(Message::Input(Input::AgentMessage {
             link,
@@ -563,7 +563,7 @@ fn leader_survives_oversized_operator_calls() {
         if templates.is_empty() {
             let empty = master::Call { r#type: Some(kind as i32), ..master::Call::default() };
             let refused = api::parse_command(kind, empty).expect_err("it has no body");
-            assert_eq!(refused.code, 501, "{name} has no template: add one");
+            assert_eq!(refused.http_code(), 501, "{name} has no template: add one");
         }
         schema.enlarge(".mezzo.v1.master.Call", &templates, &mut |path, bytes| {
             let mut world = World::new();

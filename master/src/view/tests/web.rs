@@ -209,6 +209,9 @@ fn volume_has_name_role_and_size() {
         json!([row["name"], row["role"], row["sizeMib"], row["state"]]),
         json!(["data", "shop", 64.0, "unused"])
     );
+    let mut same_state = window("volumes");
+    same_state["filter"] = json!({"state": row["state"]});
+    assert_eq!(ask(&source(&view), "window", &same_state)["total"], 1);
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Keys and leases.
 
+use mezzo_master_core::Refusal;
 use mezzo_proto::v1::state::{Acquire, Change, Conflict, Lease, List, Release, Renew, Write};
 use prost::bytes::Bytes;
 
@@ -124,7 +125,7 @@ fn renewal_reports_full_disk_and_essential_write_passes() {
     let mut masters = Masters::new();
     let epoch = masters.acquire("holder").epoch;
     for shortage in [Some("full".to_owned()), None] {
-        masters.leader.set_shortage(shortage.clone());
+        masters.leader.set_shortage(shortage.as_ref().map(Refusal::unavailable));
         assert_eq!(masters.call(epoch, Kind::Renew(Default::default())).disk_shortage, shortage);
         let write = Write { changes: vec![put("a", None)], sequence: 0, essential: true };
         assert_ne!(masters.call(epoch, Kind::Write(write)).version, 0);
@@ -134,11 +135,11 @@ fn renewal_reports_full_disk_and_essential_write_passes() {
 #[test]
 fn full_disk_admits_only_a_few_leases_and_deletions() {
     let mut masters = Masters::new();
-    masters.leader.set_shortage(Some("full".to_owned()));
+    masters.leader.set_shortage(Some(Refusal::unavailable("full")));
     let epoch = masters.acquire("holder").epoch;
     assert_eq!(
         masters.call_as("ann", epoch, write([put("a", None)])),
-        Err(StateError::DiskFull("full".to_owned()))
+        Err(StateError::DiskFull(Refusal::unavailable("full")))
     );
     let deletion = write([delete(&"k".repeat(1000))]);
     let admitted =

@@ -14,6 +14,7 @@ use super::Ticket;
 use crate::input::LinkId;
 use crate::offers::OfferIds;
 use crate::operations::OperationsOfAgent;
+use crate::refusal::Refusal;
 use crate::size;
 use crate::tasks::{Executor, ExecutorKey, LaunchPosition};
 
@@ -229,9 +230,10 @@ impl Agent {
 
     /// Returns the total resources that the agent would have after `steps`, the steps of an operation such as RESERVE.
     /// Fails if the agent lacks the resources that the steps consume, or if its record would become too large.
-    pub(crate) fn total_after(&self, steps: &[Conversion]) -> Result<Resources, String> {
-        let total = self.total.convert(steps).map_err(|error| error.to_string())?;
-        size::check_converted_resources(&self.total, &total)?;
+    pub(crate) fn total_after(&self, steps: &[Conversion]) -> Result<Resources, Refusal> {
+        let total = self.total.convert(steps).map_err(Refusal::conflict)?;
+        // These limits depend on the agent's other reservations, not only on the size of the request.
+        size::check_converted_resources(&self.total, &total).map_err(Refusal::conflict)?;
         Ok(total)
     }
 

@@ -15,6 +15,7 @@ use mezzo_types::{AgentId, Now, Principal, ResourceName};
 use super::{Agent, Agents};
 use crate::frameworks::describe_owner;
 use crate::invariants::Violation;
+use crate::refusal::{Refusal, too_large};
 use crate::size::RESOURCE_NAME_BYTES_MAX;
 
 /// Memory that the agents of one principal may use on the master, in bytes. It suffices for 50,000 agents, connected or
@@ -135,15 +136,15 @@ impl Agents {
         now: Now,
         principal: &Option<Principal>,
         bytes: usize,
-    ) -> Result<(), String> {
+    ) -> Result<(), Refusal> {
         let rate = Rate { per_second: NEW_BYTES_PER_SECOND, burst: self.budgets.bytes_max as u64 };
         let budget = self.budgets.by_principal.entry(principal.clone()).or_default();
         if !budget.registrations.try_take(now.mono_ns, rate, bytes as u64) {
-            return Err(format!(
+            return Err(Refusal::unavailable(format!(
                 "new agents of {principal} are registering too fast: this agent will retry until it is \
                  admitted",
                 principal = describe_owner(principal.as_deref())
-            ));
+            )));
         }
         Ok(())
     }
@@ -156,14 +157,14 @@ impl Agents {
         claimed_id: Option<&AgentId>,
         principal: &Option<Principal>,
         bytes: usize,
-    ) -> Result<Option<AgentId>, String> {
+    ) -> Result<Option<AgentId>, Refusal> {
         let existing = claimed_id.and_then(|id| self.by_id.get(id));
         let existing_bytes =
             existing.filter(|agent| agent.principal == *principal).map_or(0, |agent| agent.bytes);
         let Some(budget) = self.budgets.by_principal.get_mut(principal) else { return Ok(None) };
         while budget.bytes.saturating_sub(existing_bytes) + bytes > self.budgets.bytes_max {
             let Some((_, id)) = budget.droppable.pop_first() else {
-                return Err(format!(
+                return Err(too_large!(
                     "the agents of {} take {} bytes of the master's memory, and this agent does \
                      not fit into their per-principal limit of {} bytes: stop some of these agents, or give the \
                      agents separate principals",
@@ -187,14 +188,14 @@ impl Agents {
     /// Checks that a known agent with tasks may reregister with a record that takes `bytes` of memory. Rejecting the
     /// agent would lose its tasks, so its principal may use up to twice the memory budget. A limit is still needed,
     /// because a malicious agent can report tasks that do not exist.
-    pub(crate) fn check_growth(&self, agent: &Agent, bytes: usize) -> Result<(), String> {
+    pub(crate) fn check_growth(&self, agent: &Agent, bytes: usize) -> Result<(), Refusal> {
         let used = self.budgets.by_principal.get(&agent.principal).map_or(0, |budget| budget.bytes);
         let growth = bytes.saturating_sub(agent.bytes);
         let limit = self.budgets.bytes_max.saturating_mul(2);
         if growth == 0 || used + growth <= limit {
             return Ok(());
         }
-        Err(format!(
+        Err(too_large!(
             "the agents of {} would take {} bytes of the master's memory, but the limit is {limit} \
              bytes: stop some of these agents, or give the agents separate principals",
             describe_owner(agent.principal.as_deref()),
@@ -208,7 +209,7 @@ impl Agents {
         &self,
         principal: &Option<Principal>,
         info: &v1::AgentInfo,
-    ) -> Result<(), String> {
+    ) -> Result<(), Refusal> {
         let known_names = self.budgets.by_principal.get(principal).map(|budget| &budget.names);
         let mut new_names = custom_names(info);
         new_names.retain(|name| known_names.is_none_or(|known| known.usage(name) == 0));
@@ -216,7 +217,7 @@ impl Agents {
             return Ok(());
         };
         if longest > RESOURCE_NAME_BYTES_MAX {
-            return Err(format!(
+            return Err(too_large!(
                 "the name of a resource has {longest} bytes: it may have at most \
                  {RESOURCE_NAME_BYTES_MAX}"
             ));
@@ -225,7 +226,7 @@ impl Agents {
         if count <= NAMES_MAX {
             return Ok(());
         }
-        Err(format!(
+        Err(too_large!(
             "the agents of {principal} would have {count} different custom resources, but the limit is \
              {NAMES_MAX}: use the same names on all agents, or use attributes",
             principal = describe_owner(principal.as_deref())

@@ -15,6 +15,7 @@ use mezzo_types::{FrameworkId, Principal, TaskId, top_level_role};
 use super::{DemandCost, Framework, Frameworks, roles_of};
 use crate::invariants::Violation;
 use crate::operations::OperationsOfFramework;
+use crate::refusal::{Refusal, too_large};
 use crate::size;
 use crate::tasks::Task;
 use crate::validation::ConstraintsOfRoles;
@@ -172,12 +173,12 @@ impl FrameworkBudgets {
         &self,
         principal: &Option<Principal>,
         extra: usize,
-    ) -> Result<(), String> {
+    ) -> Result<(), Refusal> {
         if extra == 0 || self.work.fits(principal, extra) {
             return Ok(());
         }
         let total = self.work.usage(principal) + extra;
-        Err(format!(
+        Err(too_large!(
             "the frameworks of {} would have too many roles, offer filters, offer constraints and demands: \
              the allocator would need {total} checks per agent, but the limit is {WORK_MAX}; \
              use fewer roles, filters, constraints or demands, or remove frameworks, which kills their tasks",
@@ -191,12 +192,12 @@ impl FrameworkBudgets {
     }
 
     /// Checks that `extra` bytes fit into the principal's budget.
-    pub(super) fn check(&self, principal: &Option<Principal>, extra: usize) -> Result<(), String> {
+    pub(super) fn check(&self, principal: &Option<Principal>, extra: usize) -> Result<(), Refusal> {
         if self.bytes.fits(principal, extra) {
             return Ok(());
         }
         let total = self.bytes.usage(principal) + extra;
-        Err(format!(
+        Err(too_large!(
             "the frameworks of {}, with their tasks and executors, would take {total} bytes of \
              the master's memory, but the limit is {} bytes: shorten their labels, kill tasks, or \
              remove frameworks, which kills all their tasks",
@@ -227,7 +228,7 @@ impl Frameworks {
         known: Option<&Framework>,
         principal: Option<&str>,
         bytes: FrameworkBytes,
-    ) -> Result<(), String> {
+    ) -> Result<(), Refusal> {
         let extra = bytes.base.saturating_sub(known.map_or(0, |known| known.bytes.base));
         let owner =
             known.and_then(|known| known.principal.clone()).or(principal.map(Principal::new));
@@ -244,7 +245,7 @@ impl Frameworks {
         role: &str,
         tasks: impl IntoIterator<Item = &'a v1::TaskInfo>,
         executors: impl IntoIterator<Item = &'a v1::ExecutorInfo>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Refusal> {
         let Some(framework) = self.by_id.get(framework) else { return Ok(()) };
         let tasks: usize = tasks.into_iter().map(size::of_task).sum();
         let extra = tasks + executors.into_iter().map(memory_of).sum::<usize>();
@@ -256,7 +257,7 @@ impl Frameworks {
         if framework.roles.len() == 1 || fits_share(held, extra, free) {
             return Ok(());
         }
-        Err(format!(
+        Err(too_large!(
             "the framework's tasks and executors in role '{role}' would take {} bytes of the \
              master's memory, which exceeds the role's share of the {} bytes of {}: remove tasks \
              of the role, or shorten their labels",
@@ -267,7 +268,7 @@ impl Frameworks {
     }
 
     /// Checks that the principal's memory budget is not exceeded, so that the master can store another operation.
-    pub(crate) fn check_operation_budget(&self, framework: &Framework) -> Result<(), String> {
+    pub(crate) fn check_operation_budget(&self, framework: &Framework) -> Result<(), Refusal> {
         self.budgets.check(&framework.principal, 0)
     }
 
@@ -319,7 +320,7 @@ impl Frameworks {
     /// Checks the number and size of the unknown frameworks in an agent's registration, before the master adds them.
     /// These frameworks have no authenticated principal, so they count against the memory budget of unauthenticated
     /// callers.
-    pub(crate) fn check_reported(&self, frameworks: &[v1::FrameworkInfo]) -> Result<(), String> {
+    pub(crate) fn check_reported(&self, frameworks: &[v1::FrameworkInfo]) -> Result<(), Refusal> {
         let is_unknown = |info: &&v1::FrameworkInfo| {
             let id = info.id.as_ref().map(|id| id.value.as_str());
             id.is_some_and(|id| !self.by_id.contains_key(id))
@@ -328,7 +329,7 @@ impl Frameworks {
         let count = unknown.clone().count();
         let roles: usize = unknown.clone().map(|info| info.roles.len()).sum();
         if count > REPORTED_FRAMEWORKS_MAX || roles > REPORTED_ROLES_MAX {
-            return Err(format!(
+            return Err(too_large!(
                 "the agent reports {count} frameworks that this cluster does not know, with \
                  {roles} roles in total: a registration may add at most {REPORTED_FRAMEWORKS_MAX} \
                  frameworks and {REPORTED_ROLES_MAX} roles; stop the tasks of some of these \

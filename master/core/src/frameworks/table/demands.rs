@@ -7,6 +7,7 @@ use mezzo_proto::v1::scheduler::call;
 use mezzo_types::{FrameworkId, top_level_role};
 
 use super::{Framework, Frameworks};
+use crate::refusal::{Refusal, too_large};
 
 /// Memory of a demand's history in the allocator, which includes a list of declined agents.
 const HISTORY_BYTES: usize = 8 << 10;
@@ -32,7 +33,7 @@ impl DemandCost {
 
 impl Framework {
     /// Checks that the demands of a top-level role leave a part of the `free` allocator work to the other roles.
-    fn check_work_share(&self, role: &str, extra: usize, free: usize) -> Result<(), String> {
+    fn check_work_share(&self, role: &str, extra: usize, free: usize) -> Result<(), Refusal> {
         if extra == 0 || self.roles.len() == 1 {
             return Ok(());
         }
@@ -42,7 +43,7 @@ impl Framework {
         if fits_share(held, extra, free) {
             return Ok(());
         }
-        Err(format!(
+        Err(too_large!(
             "the framework's demands in role '{role}' and its sub-roles would need {} checks per \
              agent, which exceeds the role's share; state fewer demands, or simpler constraints",
             held + extra
@@ -60,7 +61,7 @@ impl Frameworks {
         id: &FrameworkId,
         role: &str,
         cost: DemandCost,
-    ) -> Result<(), String> {
+    ) -> Result<(), Refusal> {
         let Some(framework) = self.by_id.get_mut(id) else { return Ok(()) };
         let before = framework.demand_costs.get(role).copied().unwrap_or_default();
         let extra = cost.work.saturating_sub(before.work);

@@ -11,7 +11,8 @@ use super::transaction::AcceptTransaction;
 use crate::effect::ViewChange;
 use crate::frameworks::Framework;
 use crate::master::Master;
-use crate::offers::launch::{Launch, LaunchChecker, LaunchError, ValidLaunch};
+use crate::offers::launch::{Launch, LaunchChecker, ValidLaunch};
+use crate::refusal::{Refusal, RefusalKind, invalid};
 use crate::tasks::{Executor, Task, from_master};
 
 impl Master {
@@ -36,23 +37,23 @@ impl Master {
         let Some(framework) = self.frameworks.get(&transaction.framework) else { return };
         let available = transaction.available();
         let checker = self.launch_checker(framework, &transaction.role);
-        let error =
+        let refusal =
             match checker.check(&launch, &transaction.agent, &available, &mut transaction.launches)
             {
                 Ok(required) => {
                     return self.record_launch(transaction, ValidLaunch { launch, required });
                 }
-                Err(error) => error,
+                Err(refusal) => refusal,
             };
-        let (reason, message) = match (&error, launch.group_executor.is_some()) {
-            (LaunchError::Denied(_), false) => (Reason::TaskUnauthorized, error.to_string()),
-            (LaunchError::Denied(_), true) => (Reason::TaskGroupUnauthorized, error.to_string()),
-            (_, false) => (Reason::TaskInvalid, error.to_string()),
-            (_, true) => (Reason::TaskGroupInvalid, format!("Task group is invalid: {error}")),
+        let (reason, refusal) = match (refusal.kind, launch.group_executor.is_some()) {
+            (RefusalKind::Denied, false) => (Reason::TaskUnauthorized, refusal),
+            (RefusalKind::Denied, true) => (Reason::TaskGroupUnauthorized, refusal),
+            (_, false) => (Reason::TaskInvalid, refusal),
+            (_, true) => (Reason::TaskGroupInvalid, refusal.context("Task group is invalid")),
         };
         for task in &launch.tasks {
             let (framework, agent) = (&transaction.framework, &transaction.agent);
-            self.task_error(now, framework, &task.task_id, agent, reason, &message);
+            self.task_error(now, framework, &task.task_id, agent, reason, &refusal);
         }
     }
 
@@ -116,7 +117,7 @@ impl Master {
         operation: &v1::offer::Operation,
     ) {
         let name = operation.r#type().as_str_name();
-        let message = format!(
+        let refusal = invalid!(
             "the operation has an 'id', which {name} cannot have: launches are reported through task status updates"
         );
         let launch = operation.launch.iter().flat_map(|l| &l.task_infos);
@@ -126,7 +127,7 @@ impl Master {
             .chain(group.map(|task| (task, Reason::TaskGroupInvalid)))
         {
             let (framework, agent) = (&transaction.framework, &transaction.agent);
-            self.task_error(now, framework, &task.task_id, agent, reason, &message);
+            self.task_error(now, framework, &task.task_id, agent, reason, &refusal);
         }
     }
 
@@ -138,13 +139,13 @@ impl Master {
         task: &v1::TaskId,
         agent: &AgentId,
         reason: Reason,
-        message: &str,
+        refusal: &Refusal,
     ) {
         let description = format!("LAUNCH task '{}' on {agent}", task.value);
-        self.audit(framework, description, Err(message));
+        self.audit(framework, description, Err(refusal));
         let state = TaskState::TaskError;
-        let status =
-            from_master(now, &TaskId::from(task), Some(agent), state, Some(reason), message);
+        let task = TaskId::from(task);
+        let status = from_master(now, &task, Some(agent), state, Some(reason), &refusal.message);
         self.statistics.task_moved(None, Some(state as i32));
         self.statistics.task_moved(Some(state as i32), None);
         self.statistics.task_ended(framework, &status);

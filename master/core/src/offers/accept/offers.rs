@@ -9,6 +9,7 @@ use mezzo_types::{AgentId, FrameworkId, Now, OfferId, Position, TaskId};
 
 use crate::master::Master;
 use crate::offers::Offer;
+use crate::refusal::{Refusal, invalid};
 use crate::size::{shortened, tasks_of};
 use crate::tasks::{from_master, lost_or};
 
@@ -18,37 +19,39 @@ impl Master {
         &self,
         framework: &FrameworkId,
         ids: &[v1::OfferId],
-    ) -> Result<(), String> {
+    ) -> Result<(), Refusal> {
         if ids.is_empty() {
-            return Err("offer_ids is empty: ACCEPT must name at least one offer".to_owned());
+            return Err(invalid!("offer_ids is empty: ACCEPT must name at least one offer"));
         }
         let mut seen = BTreeSet::new();
         let mut first: Option<&Offer> = None;
         for id in ids {
             let id = OfferId::from(id);
             if !seen.insert(id.clone()) {
-                return Err(format!("offer_ids names '{id}' twice: each offer may appear once"));
+                return Err(invalid!("offer_ids names '{id}' twice: each offer may appear once"));
             }
             let offer = self.offers.get(&id).filter(|offer| offer.framework == *framework);
             let Some(offer) = offer else {
-                return Err(format!(
+                return Err(invalid!(
                     "offer_ids names '{id}', which is no longer valid: it was used, declined or rescinded, or was \
                      never offered to this framework"
                 ));
             };
             let first = *first.get_or_insert(offer);
             if offer.agent != first.agent {
-                return Err(format!(
+                return Err(invalid!(
                     "offer_ids names offers of two agents, '{}' and '{}': all offers in an ACCEPT \
                      must be for the same agent",
-                    first.agent, offer.agent
+                    first.agent,
+                    offer.agent
                 ));
             }
             if offer.role != first.role {
-                return Err(format!(
+                return Err(invalid!(
                     "offer_ids names offers to two roles, '{}' and '{}': all offers in an ACCEPT \
                      must be to the same role",
-                    first.role, offer.role
+                    first.role,
+                    offer.role
                 ));
             }
         }

@@ -10,6 +10,7 @@ use super::transaction::AcceptTransaction;
 use crate::agents::Agent;
 use crate::frameworks::Framework;
 use crate::master::Master;
+use crate::refusal::{Refusal, conflict, invalid};
 use crate::validation;
 
 /// Maximum number of unacknowledged operations per framework. The limit exists because each such operation takes space
@@ -37,7 +38,7 @@ impl Master {
         self.audit(
             &transaction.framework,
             audit_description(&message, &transaction.agent),
-            outcome.as_ref().copied().map_err(String::as_str),
+            outcome.as_ref().copied(),
         );
         if let Err(error) = outcome {
             self.statistics.operations_refused += 1;
@@ -60,17 +61,15 @@ impl Master {
         now: Now,
         transaction: &mut AcceptTransaction,
         message: &v1::offer::Operation,
-    ) -> Result<(), String> {
+    ) -> Result<(), Refusal> {
         let Some(framework) = self.frameworks.get(&transaction.framework) else { return Ok(()) };
         let Some(agent) = self.agents.get(&transaction.agent) else { return Ok(()) };
         if let Some(id) = &message.id {
             self.check_operation_id(framework, agent, id)?;
         }
-        let operation =
-            ResourceOperation::from_proto(message).map_err(|error| error.to_string())?;
+        let operation = ResourceOperation::from_proto(message).map_err(Refusal::invalid)?;
         let operation = operation.with_volumes_of(agent.total());
-        let authorized = framework.may_apply_operation(&self.acls, &operation, agent.total());
-        authorized.map_err(|denied| denied.to_string())?;
+        framework.may_apply_operation(&self.acls, &operation, agent.total())?;
         // Frameworks may omit the allocation role of the resources.
         let operation = operation.map(|resource| {
             resource.allocation_role.get_or_insert_with(|| transaction.role.as_str().into());
@@ -95,7 +94,7 @@ impl Master {
             let remaining =
                 transaction.remaining.checked_sub(&operation.consumed()).ok_or_else(|| {
                     let (needed, available) = (operation.consumed(), &transaction.remaining);
-                    format!(
+                    conflict!(
                         "the operation needs {}, but only {} is available",
                         needed.unallocated(),
                         available.unallocated()
@@ -109,9 +108,8 @@ impl Master {
                 .remaining
                 .unallocated()
                 .convert(&unallocated_steps)
-                .map_err(|error| error.to_string())?;
-            let remaining =
-                transaction.remaining.convert(&steps).map_err(|error| error.to_string())?;
+                .map_err(Refusal::conflict)?;
+            let remaining = transaction.remaining.convert(&steps).map_err(Refusal::conflict)?;
             (remaining, Resources::default())
         };
         if matches!(operation, ResourceOperation::Destroy { .. }) {
@@ -119,7 +117,7 @@ impl Master {
         }
         self.allocator
             .convert_allocated(now, &transaction.framework, &transaction.agent, &steps)
-            .map_err(|error| error.to_string())?;
+            .map_err(Refusal::conflict)?;
         if !resizes {
             transaction.shared = remaining.shared();
         }
@@ -145,10 +143,10 @@ impl Master {
         framework: &Framework,
         agent: &Agent,
         id: &v1::OperationId,
-    ) -> Result<(), String> {
+    ) -> Result<(), Refusal> {
         validation::id::check("operation id", &id.value)?;
         if framework.operations().len() >= OPERATIONS_MAX {
-            return Err(format!(
+            return Err(invalid!(
                 "the framework has reached the limit of {OPERATIONS_MAX} unacknowledged \
                  operations: acknowledge their terminal statuses first"
             ));
@@ -163,7 +161,7 @@ impl Master {
             ("agent", agent.operations().bytes(), AGENT_BYTES_MAX),
         ] {
             if bytes >= limit {
-                return Err(format!(
+                return Err(invalid!(
                     "the {owner_kind} has {bytes} bytes of unacknowledged offer operations: the limit is {limit}; \
                      try again after the terminal statuses of these operations have been acknowledged"
                 ));
@@ -171,7 +169,7 @@ impl Master {
         }
         self.frameworks.check_operation_budget(framework)?;
         if framework.operations().get(&id.value).is_some() {
-            return Err(format!(
+            return Err(invalid!(
                 "operation id '{}' is in use: the framework already has an operation with this \
                  id, and has not acknowledged its terminal status",
                 id.value

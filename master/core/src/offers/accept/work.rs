@@ -10,6 +10,7 @@ use mezzo_types::OfferId;
 use crate::agents::{Agent, Agents};
 use crate::master::Master;
 use crate::offers::Offer;
+use crate::refusal::{Refusal, too_large};
 use crate::size::{resource_bytes, resource_lists, tasks_of};
 
 /// Maximum estimated work per ACCEPT, counted in resources scanned. This much takes about a tenth of a second.
@@ -34,7 +35,7 @@ const FEW_LAUNCHES: usize = 32;
 
 impl Master {
     /// Checks that the launches and the other operations each stay within the work limit.
-    pub(crate) fn check_work(&self, accept: &call::Accept) -> Result<(), String> {
+    pub(crate) fn check_work(&self, accept: &call::Accept) -> Result<(), Refusal> {
         self.check_launch_work(accept)?;
         self.check_operation_work(accept)
     }
@@ -45,7 +46,7 @@ impl Master {
     }
 
     /// Checks the work of the launches. Each launch copies and sorts the offered resources, even if it fails.
-    fn check_launch_work(&self, accept: &call::Accept) -> Result<(), String> {
+    fn check_launch_work(&self, accept: &call::Accept) -> Result<(), Refusal> {
         let operations = &accept.operations;
         let groups = operations.iter().filter(|operation| operation.launch_group.is_some()).count();
         let launches = count_tasks(operations) + groups;
@@ -74,7 +75,7 @@ impl Master {
         if launches * work_per_launch <= WORK_MAX {
             return Ok(());
         }
-        Err(format!(
+        Err(too_large!(
             "accept.operations has {launches} tasks and task groups, but the limit per call is {} \
              because the agent has many reservations and volumes; use several calls",
             FEW_LAUNCHES.max(WORK_MAX / work_per_launch)
@@ -82,7 +83,7 @@ impl Master {
     }
 
     /// Checks the work of operations such as RESERVE. A single operation is always allowed.
-    fn check_operation_work(&self, accept: &call::Accept) -> Result<(), String> {
+    fn check_operation_work(&self, accept: &call::Accept) -> Result<(), Refusal> {
         let changes =
             accept.operations.iter().filter(|operation| resource_lists(operation).next().is_some());
         let operations = changes.clone().count();
@@ -105,7 +106,7 @@ impl Master {
         if work <= WORK_MAX {
             return Ok(());
         }
-        Err(format!(
+        Err(too_large!(
             "accept.operations has {operations} operations on an agent with up to {resources} resources and \
              {tasks} tasks, which is too much for one call: use several calls, or reduce the number of \
              separate reservations and volumes on the agent"

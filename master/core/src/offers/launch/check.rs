@@ -11,19 +11,10 @@ use prost::Message;
 use super::{Launch, ValidLaunch};
 use crate::agents::Agents;
 use crate::frameworks::{Framework, Frameworks};
+use crate::refusal::{Refusal, invalid, too_large};
 use crate::size::{self, ACCEPT_BYTES_MAX};
 use crate::tasks::Executor;
 use crate::validation::{self, Context, ExecutorContext, RequiredResources};
-
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum LaunchError {
-    #[error(transparent)]
-    Denied(#[from] AccessDenied),
-    #[error("{0}")]
-    TooLarge(String),
-    #[error("{0}")]
-    Invalid(String),
-}
 
 /// The valid launches that precede a launch in its call.
 #[derive(Default)]
@@ -54,16 +45,18 @@ impl LaunchChecker<'_> {
         agent: &AgentId,
         available: &Resources,
         earlier: &mut EarlierLaunches,
-    ) -> Result<RequiredResources, LaunchError> {
+    ) -> Result<RequiredResources, Refusal> {
         // Check the sizes first, because authorization parses the executor's container once for each task.
-        let task_bytes = self.measure(launch, earlier).map_err(LaunchError::TooLarge)?;
+        let task_bytes = self.measure(launch, earlier)?;
         self.authorize(launch, agent)?;
-        let required =
-            self.validate(launch, agent, available, earlier).map_err(LaunchError::Invalid)?;
+        let required = self.validate(launch, agent, available, earlier)?;
         let new_executor = launch.executor().filter(|_| required.executor.is_some());
-        self.frameworks
-            .check_task_budget(self.framework.id(), self.role, &launch.tasks, new_executor)
-            .map_err(LaunchError::TooLarge)?;
+        self.frameworks.check_task_budget(
+            self.framework.id(),
+            self.role,
+            &launch.tasks,
+            new_executor,
+        )?;
         earlier.count += 1;
         earlier.task_bytes = task_bytes;
         Ok(required)
@@ -84,11 +77,11 @@ impl LaunchChecker<'_> {
     }
 
     /// Checks the size limits for each task and for the whole call. Returns the size of the call's tasks so far.
-    fn measure(&self, launch: &Launch, earlier: &EarlierLaunches) -> Result<usize, String> {
+    fn measure(&self, launch: &Launch, earlier: &EarlierLaunches) -> Result<usize, Refusal> {
         launch.executor().map_or(Ok(()), size::executor)?;
         let info_bytes = self.framework.info_bytes();
         if earlier.count * info_bytes > ACCEPT_BYTES_MAX {
-            return Err(format!(
+            return Err(too_large!(
                 "this call has too many launches: each launch carries a copy of the \
                  framework_info ({info_bytes} bytes), and the copies may total at most \
                  {ACCEPT_BYTES_MAX} bytes; launch the remaining tasks with another call"
@@ -104,7 +97,7 @@ impl LaunchChecker<'_> {
             total += bytes;
         }
         if total > ACCEPT_BYTES_MAX {
-            return Err(format!(
+            return Err(too_large!(
                 "the tasks of this call have {total} bytes: they may have at most \
                  {ACCEPT_BYTES_MAX} together; launch the remaining tasks with another call"
             ));
@@ -130,7 +123,7 @@ impl LaunchChecker<'_> {
         agent: &AgentId,
         available: &Resources,
         earlier: &EarlierLaunches,
-    ) -> Result<RequiredResources, String> {
+    ) -> Result<RequiredResources, Refusal> {
         let is_taken = |id: &str| self.framework.tasks().contains(id) || earlier.tasks.contains(id);
         let context = Context {
             agent,
@@ -155,7 +148,7 @@ impl LaunchChecker<'_> {
                 is_taken,
             );
         }
-        let task = launch.tasks.first().ok_or("the launch has no task")?;
+        let task = launch.tasks.first().ok_or_else(|| invalid!("the launch has no task"))?;
         let context = Context { id_taken: is_taken(&task.task_id.value), ..context };
         match launch.executor() {
             Some(executor) => {

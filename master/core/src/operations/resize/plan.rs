@@ -1,80 +1,27 @@
 //! Validates a request to resize a task, and computes the task's new size.
 
-use mezzo_master_allocator::Conflict;
 use mezzo_proto::v1;
-use mezzo_types::{
-    Resource, ResourceError, Resources, Scalar, TaskId, Value, is_pod, is_resizable,
-};
+use mezzo_types::{Resource, Resources, Scalar, TaskId, Value, is_pod, is_resizable};
 
 use crate::agents::Agent;
-use crate::effect::Refusal;
+use crate::refusal::{Refusal, conflict, invalid};
 use crate::tasks::Task;
-use crate::{size, validation};
+use crate::validation;
 
 /// Maximum number of entries in a request. Each of the two resources may be split over a few reservations.
 const ENTRIES_MAX: usize = 32;
 
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum ResizeError {
-    #[error("the request has {0} resources and limits: it must have between 1 and {ENTRIES_MAX}")]
-    EntryCount(usize),
-    #[error("'{0}' cannot be changed: only 'cpus' and 'mem' can")]
-    OtherResource(String),
-    #[error("'{0}' must be a number of at least 0.001")]
-    NotPositive(String),
-    #[error(transparent)]
-    InvalidResource(#[from] ResourceError),
-    #[error("the role or the reservation of {0} differs from the task's: give only the amount")]
-    OtherRole(String),
-    #[error("{0}")]
-    Invalid(String),
-    #[error("the task uses revocable resources; launch a new task instead")]
-    Revocable,
-    #[error("the task shares the container of a custom executor; launch a new task instead")]
-    CustomExecutor,
-    #[error("the task is not running")]
-    NotRunning,
-    #[error("another resize of the task is pending; try again when it has ended")]
-    Pending,
-    #[error("the task's agent is disconnected; try again after it has reconnected")]
-    AgentDisconnected,
-    #[error("the task's agent is too old to resize tasks; upgrade the agent")]
-    AgentTooOld,
-    #[error(
-        "resizing needs registry format 4; upgrade all masters, and start them without --cluster-format-max"
-    )]
-    MastersTooOld,
-    #[error("{0}")]
-    Backlog(String),
-    #[error("{0}; request less")]
-    DoesNotFit(Conflict),
-    /// The agent could not apply the new size.
-    #[error("{0}")]
-    Failed(String),
+/// Completes the refusal of a resize for the reply.
+pub(crate) fn could_not_resize(task: &TaskId, refusal: Refusal) -> Refusal {
+    refusal.context(format_args!("could not resize '{task}'")).shortened()
 }
 
-impl ResizeError {
-    pub(crate) fn refusal(self, task: &TaskId) -> Refusal {
-        let message = size::shortened(&format!("could not resize '{task}': {self}"));
-        match self {
-            Self::EntryCount(_)
-            | Self::OtherResource(_)
-            | Self::NotPositive(_)
-            | Self::InvalidResource(_)
-            | Self::OtherRole(_)
-            | Self::Invalid(_)
-            | Self::Revocable
-            | Self::CustomExecutor => Refusal::BadRequest(message),
-            Self::NotRunning
-            | Self::Pending
-            | Self::AgentDisconnected
-            | Self::AgentTooOld
-            | Self::MastersTooOld
-            | Self::Backlog(_)
-            | Self::DoesNotFit(_)
-            | Self::Failed(_) => Refusal::Conflict(message),
-        }
-    }
+pub(crate) fn not_running() -> Refusal {
+    conflict!("the task is not running")
+}
+
+pub(crate) fn disconnected() -> Refusal {
+    conflict!("the task's agent is disconnected; try again after it has reconnected")
 }
 
 /// Returns the task's complete new size, and the resources by which the task grows.
@@ -82,7 +29,7 @@ pub(crate) fn plan(
     task: &Task,
     agent: &Agent,
     request: v1::TaskSize,
-) -> Result<(v1::TaskSize, Resources), ResizeError> {
+) -> Result<(v1::TaskSize, Resources), Refusal> {
     let wanted = parse(task, &request)?;
     check_task(task, agent)?;
     let mut resources = task.resources.filter(|resource| is_resizable(resource.name.as_str()));
@@ -93,27 +40,30 @@ pub(crate) fn plan(
     }
     let mut limits = task.limits.clone();
     limits.extend(request.limits);
-    validation::limits::check(&limits, &resources).map_err(ResizeError::Invalid)?;
+    validation::limits::check(&limits, &resources)?;
     Ok((
         v1::TaskSize { resources: resources.to_proto(), limits },
         resources.without(&task.resources),
     ))
 }
 
-fn parse(task: &Task, request: &v1::TaskSize) -> Result<Resources, ResizeError> {
+fn parse(task: &Task, request: &v1::TaskSize) -> Result<Resources, Refusal> {
     let entries = request.resources.len() + request.limits.len();
     if !(1..=ENTRIES_MAX).contains(&entries) {
-        return Err(ResizeError::EntryCount(entries));
+        return Err(invalid!(
+            "the request has {entries} resources and limits: it must have between 1 and \
+             {ENTRIES_MAX}"
+        ));
     }
     for v1::Resource { name, scalar, .. } in &request.resources {
         if !is_resizable(name) {
-            return Err(ResizeError::OtherResource(name.clone()));
+            return Err(invalid!("'{name}' cannot be changed: only 'cpus' and 'mem' can"));
         }
         if scalar.and_then(|amount| Scalar::from_f64(amount.value).ok()) <= Some(Scalar::ZERO) {
-            return Err(ResizeError::NotPositive(name.clone()));
+            return Err(invalid!("'{name}' must be a number of at least 0.001"));
         }
     }
-    let wanted = Resources::from_proto(&request.resources)?;
+    let wanted = Resources::from_proto(&request.resources).map_err(Refusal::invalid)?;
     let is_foreign = |resource: &&Resource| {
         resource.revocable
             || resource.allocation_role.as_deref().is_some_and(|role| role != task.role)
@@ -122,25 +72,29 @@ fn parse(task: &Task, request: &v1::TaskSize) -> Result<Resources, ResizeError> 
                     held.name == resource.name && held.reservations == resource.reservations
                 }))
     };
-    let foreign = wanted.iter().find(is_foreign).map(Resource::to_string);
-    foreign.map_or(Ok(wanted), |resource| Err(ResizeError::OtherRole(resource)))
+    if let Some(foreign) = wanted.iter().find(is_foreign) {
+        return Err(invalid!(
+            "the role or the reservation of {foreign} differs from the task's: give only the amount"
+        ));
+    }
+    Ok(wanted)
 }
 
-fn check_task(task: &Task, agent: &Agent) -> Result<(), ResizeError> {
+fn check_task(task: &Task, agent: &Agent) -> Result<(), Refusal> {
     let executor =
         task.executor.clone().and_then(|id| agent.executors().get(&(task.framework.clone(), id)));
     Err(if !task.resources.revocable().is_empty() {
-        ResizeError::Revocable
+        invalid!("the task uses revocable resources; launch a new task instead")
     } else if executor.is_some_and(|executor| !is_pod(&executor.info)) {
-        ResizeError::CustomExecutor
+        invalid!("the task shares the container of a custom executor; launch a new task instead")
     } else if agent.link().is_none() {
-        ResizeError::AgentDisconnected
+        disconnected()
     } else if !agent.resizes_tasks() {
-        ResizeError::AgentTooOld
+        conflict!("the task's agent is too old to resize tasks; upgrade the agent")
     } else if task.state != v1::TaskState::TaskRunning || !task.described || !task.holds_resources {
-        ResizeError::NotRunning
+        not_running()
     } else if task.is_resizing {
-        ResizeError::Pending
+        conflict!("another resize of the task is pending; try again when it has ended")
     } else {
         return Ok(());
     })

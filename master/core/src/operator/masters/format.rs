@@ -21,9 +21,9 @@ use mezzo_proto::storage::v1::command::Command as Kind;
 use mezzo_proto::storage::v1::{CommandBatch, MasterRecord, PutFormat, PutMasters};
 use mezzo_types::Position;
 
-use crate::effect::Refusal;
 use crate::master::Master;
 use crate::operator::Outcome;
+use crate::refusal::{Refusal, conflict};
 use crate::registry::Registry;
 
 /// The newest format that this release understands.
@@ -147,12 +147,12 @@ impl Master {
         if format >= self.masters.format {
             return Ok(());
         }
-        Err(Refusal::Conflict(format!(
+        Err(conflict!(
             "the cluster uses registry format {}, but the joining master supports only formats up \
              to {format}: install the same release as on the other masters, and start the joining \
              master without --cluster-format-max",
             self.masters.format
-        )))
+        ))
     }
 
     /// Records the software release of each master in `versions`, and the newest registry format that it

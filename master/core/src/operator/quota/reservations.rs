@@ -14,8 +14,8 @@ use mezzo_types::{
 
 use super::allocator_quota;
 use super::hierarchy::NestedSums;
-use crate::effect::Refusal;
 use crate::master::Master;
+use crate::refusal::{Refusal, conflict};
 
 /// A planned change of the quota consumption, by role. The amounts of a role include those of its sub-roles.
 #[derive(Default)]
@@ -51,12 +51,11 @@ impl Master {
         if self.quotas.is_empty() || self.fits_without_rescinding(principal, operation) {
             return Ok(());
         }
-        self.check_without_offers(principal, operation, &|_| true).map_err(Refusal::Forbidden)?;
+        self.check_without_offers(principal, operation, &|_| true)?;
         self.check_without_offers(principal, operation, rescindable).map_err(|_| {
-            Refusal::Conflict(
+            conflict!(
                 "the quotas leave no room for the reservation because of offers that the caller \
                  may not rescind: try again later, or let a framework reserve from an offer"
-                    .to_owned(),
             )
         })
     }
@@ -141,7 +140,7 @@ impl Master {
         principal: Option<&str>,
         operation: &ResourceOperation,
         ignored: &dyn Fn(&str) -> bool,
-    ) -> Result<(), String> {
+    ) -> Result<(), Refusal> {
         let Some(mut change) = ConsumptionChange::from_reservation(operation) else {
             return Ok(());
         };
@@ -160,7 +159,7 @@ impl Master {
         &self,
         principal: Option<&str>,
         change: &ConsumptionChange<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Refusal> {
         let unmet_before = self.unmet_guarantees(principal, &change.releases_only());
         let unmet = self.unmet_guarantees(principal, change);
         for (role, added) in &change.added {
@@ -169,11 +168,11 @@ impl Master {
             for (name, limit) in &quota.limits {
                 let consumed = consumed.get(name);
                 if consumed > *limit && !added.get(name).is_zero() {
-                    return Err(format!(
+                    return Err(Refusal::denied(format!(
                         "the reservation would raise the consumption of role '{role}' to \
                          {name}:{consumed}, above its quota limit {name}:{limit}: reserve less, or \
                          ask an operator with the permission update_quotas to raise the limit"
-                    ));
+                    )));
                 }
                 let owed = unmet.below(role, name);
                 let is_guaranteed =
@@ -182,11 +181,11 @@ impl Master {
                     && !is_guaranteed
                     && !added.get(name).is_zero()
                 {
-                    return Err(format!(
+                    return Err(Refusal::denied(format!(
                         "the reservation would leave too little of the quota limit {name}:{limit} of \
                          role '{role}' for the guarantees of its sub-roles, which lack {name}:{owed}: \
                          reserve less"
-                    ));
+                    )));
                 }
             }
         }
@@ -199,7 +198,7 @@ impl Master {
         &self,
         principal: Option<&str>,
         change: &ConsumptionChange<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Refusal> {
         let missing = self.missing_headroom(principal, change);
         let releases = change.releases_only();
         for (role, added) in top_level(&change.added) {
@@ -209,11 +208,11 @@ impl Master {
             for (name, amount) in added.iter() {
                 let is_guaranteed = amount <= fulfilled.get(name);
                 if !is_guaranteed && !missing.get(name).is_zero() {
-                    return Err(format!(
+                    return Err(Refusal::denied(format!(
                         "reserving {name}:{amount} for role '{role}' would leave too little free \
                          for the quota guarantees of other roles: reserve less, or ask an operator \
                          with the permission update_quotas to lower the guarantees"
-                    ));
+                    )));
                 }
             }
         }

@@ -1,6 +1,7 @@
 //! The validation, budgets and lifetime of demands.
 
 use super::*;
+use crate::RefusalKind;
 
 #[test]
 fn rejects_invalid_demands() {
@@ -20,7 +21,7 @@ fn rejects_invalid_demands() {
     let web = world.scheduler("web");
     for (demands, expected) in cases {
         let refusal = world.state(web, "web", demands).unwrap_err();
-        assert!(matches!(refusal, Refusal::BadRequest(_)), "{refusal:?}");
+        assert_eq!(refusal.kind, RefusalKind::Invalid);
         assert!(refusal.to_string().contains(expected), "{refusal} lacks {expected}");
     }
     assert_eq!(world.state(web, "other", vec![one()]), Ok(Answer::Accepted));
@@ -35,7 +36,10 @@ fn demands_count_against_the_budget_until_they_end() {
     for _ in 0..2 {
         assert_eq!(world.state(first, "web", demands.clone()), Ok(Answer::Accepted));
     }
-    assert!(matches!(world.state(second, "web", demands.clone()), Err(Refusal::TooLarge(_))));
+    assert_eq!(
+        world.state(second, "web", demands.clone()).unwrap_err().kind,
+        RefusalKind::TooLarge
+    );
     world.cluster.input(Input::StreamClosed { stream: world.schedulers[first].stream });
     assert_eq!(world.state(second, "web", demands), Ok(Answer::Accepted));
 }

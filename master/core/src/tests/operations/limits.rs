@@ -22,7 +22,7 @@ fn is_too_large(mut fixture: Fixture, operations: Vec<Operation>) -> bool {
     let answer = fixture
         .cluster
         .call(fixture.stream, &fixture.id, call::Type::Accept, |c| c.accept = accept);
-    matches!(answer, Err(Refusal::TooLarge(_)))
+    answer.is_err_and(|refusal| refusal.kind == RefusalKind::TooLarge)
 }
 
 #[test]
@@ -40,7 +40,7 @@ fn rejects_many_ranges_before_merging_them() {
     }
     let mut fixture = Fixture::new();
     let answer = fixture.cluster.operate(&fixture.agent, reserve_all(resources));
-    assert!(matches!(answer, Err(Refusal::TooLarge(_))));
+    assert_eq!(answer.unwrap_err().kind, RefusalKind::TooLarge);
 }
 
 #[test]
@@ -156,10 +156,8 @@ fn limits_memory_of_pending_operations_per_principal() {
     }
     let refused =
         fixture.cluster.operate(&fixture.agent, reserve("cpus:1")).expect_err("at the limit");
-    assert!(
-        matches!(&refused, Refusal::Conflict(message) if message.contains("bytes of")),
-        "{refused}"
-    );
+    assert_eq!(refused.kind, RefusalKind::Conflict);
+    assert!(refused.message.contains("bytes of"), "{refused}");
     let pending = fixture.take_sent();
 
     // The framework and the operator both lack a principal, so they share one limit on pending operations.
@@ -212,10 +210,8 @@ fn limits_pending_volumes_of_an_operator_until_the_agent_confirms() {
         .cluster
         .operate(&fixture.agent, destroy(volume("0", 1)))
         .expect_err("the request should exceed the limit");
-    assert!(
-        matches!(&refused, Refusal::Conflict(message) if message.contains("256 volumes")),
-        "{refused}"
-    );
+    assert_eq!(refused.kind, RefusalKind::Conflict);
+    assert!(refused.message.contains("256 volumes"), "{refused}");
 
     let sent = fixture.take_sent();
     fixture.finish(&sent[0], 1);
@@ -235,10 +231,8 @@ fn rejects_volume_whose_role_is_too_long_for_a_directory_name() {
     };
     create_in("r".repeat(255)).expect("created");
     let refused = create_in(format!("eng/{}", "r".repeat(252))).expect_err("too long");
-    assert!(
-        matches!(&refused, Refusal::BadRequest(message) if message.contains("256 bytes")),
-        "{refused}"
-    );
+    assert_eq!(refused.kind, RefusalKind::Invalid);
+    assert!(refused.message.contains("256 bytes"), "{refused}");
 }
 
 #[test]

@@ -245,7 +245,7 @@ fn leader_refuses_command_larger_than_log_entry() {
     let mut world = World::recover(Registry { maintenance, ..Registry::default() });
     let command = Box::new(OperatorCommand::StartMaintenance(vec![id("h".to_owned())]));
     let refusal = world.request(|request| Input::Command { request, command });
-    assert!(matches!(refusal, Some(Refusal::TooLarge(_))), "{refusal:?}");
+    assert_eq!(refusal.as_ref().map(Refusal::http_code), Some(413), "{refusal:?}");
     assert_eq!(std::mem::take(&mut world.leader.unlogged).len(), 1);
     world.check("a command that is larger than a log entry");
 }

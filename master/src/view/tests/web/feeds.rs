@@ -8,7 +8,7 @@ use mezzo_master_web::{Feeds, Replies};
 
 use super::*;
 
-async fn next(replies: &mut Replies<String>) -> Value {
+async fn next(replies: &mut Replies) -> Value {
     serde_json::from_str(&replies.next().await.expect("open").expect("data")).expect("JSON")
 }
 
