@@ -3,7 +3,7 @@
 pub(crate) mod cache_file;
 
 use std::fs;
-use std::net::{self, AddrParseError, IpAddr, SocketAddr};
+use std::net::{self, IpAddr};
 use std::os::fd::AsFd;
 use std::path::Path;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use mezzo_access::AuthChannel;
 use mezzo_agent_containerizer::{LAUNCHER_SOCKET, SocketStore};
-use mezzo_agent_dns::{Directory, Dns, HostSockets, PORT};
+use mezzo_agent_dns::{Directory, Dns, HostSockets};
 use mezzo_proto::internal::v1::names_client::NamesClient;
 use mezzo_proto::internal::v1::{LookupRequest, LookupResponse};
 use nix::sys::socket::{setsockopt, sockopt};
@@ -167,9 +167,4 @@ async fn look_up(channel: AuthChannel, request: LookupRequest) -> Option<LookupR
     let response = NamesClient::new(channel).lookup(request).await;
     let log = |status: &tonic::Status| tracing::debug!(%status, "could not look up a DNS name");
     response.inspect_err(log).ok().map(tonic::Response::into_inner)
-}
-
-/// Parses `IP` or `IP:PORT`.
-pub(crate) fn parse_resolver(text: &str) -> Result<SocketAddr, AddrParseError> {
-    text.parse().or_else(|_| text.parse().map(|address| SocketAddr::new(address, PORT)))
 }

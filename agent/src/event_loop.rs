@@ -21,8 +21,8 @@ use std::time::{Duration, Instant};
 use mezzo_access::OwnAgentKey;
 use mezzo_agent_container::ContainerEvent;
 use mezzo_agent_containerizer::Containerizer;
-use mezzo_agent_containerizer::host::clock::Clock;
 use mezzo_agent_core::{Core, Effect, Input, LinkId, Statistics, ViewChange};
+use mezzo_clock::Clock;
 use mezzo_store::{Batch, WriteError};
 use mezzo_telemetry::Heartbeat;
 use mezzo_types::{AgentProblems, Position, Uuid16};
@@ -35,7 +35,7 @@ use crate::event_loop::executors::{ExecutorMessage, Executors};
 use crate::event_loop::full_disk::FullDisk;
 use crate::event_loop::outbox::Outbox;
 use crate::event_loop::port_load::PortLoad;
-use crate::event_loop::volume_creator::VolumeCreator;
+use crate::event_loop::volume_creator::{CreationError, VolumeCreator};
 use crate::event_loop::volume_queue::VolumeQueue;
 use crate::event_loop::writes::{SyncProgress, UnwrittenChanges};
 use crate::link::{LinkEvent, LinkHandle};
@@ -347,6 +347,7 @@ impl EventLoop {
             | ContainerEvent::Labelled { .. }
             | ContainerEvent::UpdateRefused { .. }
             | ContainerEvent::Updated { .. }
+            | ContainerEvent::UpdateFailed { .. }
             | ContainerEvent::StopRequested { .. }
             | ContainerEvent::Limited { .. }
             | ContainerEvent::Checked { .. } => {}
@@ -354,11 +355,12 @@ impl EventLoop {
         self.handle_input(Input::Container(event));
     }
 
-    fn handle_volumes_made(&mut self, operation: Uuid16, outcome: Result<(), String>) {
-        if let Err(error) = &outcome {
-            tracing::warn!(%operation, %error, "could not create persistent volumes");
-        }
-        self.handle_input(Input::VolumesMade { operation, outcome });
+    fn handle_volumes_made(&mut self, operation: Uuid16, outcome: Result<(), CreationError>) {
+        let Err(error) = outcome else {
+            return self.handle_input(Input::VolumesMade { operation });
+        };
+        tracing::warn!(%operation, %error, "could not create persistent volumes");
+        self.handle_input(Input::VolumesFailed { operation, message: error.to_string() });
     }
 
     /// Persists and carries out the core's effects, until no more follow.

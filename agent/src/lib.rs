@@ -40,6 +40,7 @@ pub use event_loop::Shutdown;
 pub use flags::Flags;
 pub use flags::access::{AccessError, AccessFlags};
 pub use link::MasterAddressError;
+pub use nested::ReadRecordsError;
 pub use offline::repair::repair;
 pub use offline::reset::{Reset, ResetError};
 pub use offline::reset_term::{ResetTermError, reset_term};

@@ -23,6 +23,7 @@ use prost::Message;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tonic::transport::{Channel, Endpoint};
 use tower::service_fn;
+use tracing::{Instrument, Span, field};
 
 use crate::dns::MasterDirectory;
 use crate::link::dial::dial;
@@ -192,6 +193,7 @@ pub(crate) async fn keep_connected(
                         leader = wait_for_announcement(&masters, &local, &leader_search) => leader,
                     }
                 };
+                let span = tracing::error_span!(parent: None, "agent_link", master = %address, agent = field::Empty);
                 let outcome = forward(
                     link,
                     handle,
@@ -201,6 +203,7 @@ pub(crate) async fn keep_connected(
                     &heartbeats,
                     new_leader,
                 )
+                .instrument(span)
                 .await;
                 masters.directory.disconnect();
                 let Ok(leader) = outcome else {
@@ -392,6 +395,8 @@ async fn forward(
     events.send(LinkEvent::Up { link, handle }).await.map_err(|_| LoopGone)?;
     let memory = Arc::new(Semaphore::new(INCOMING_BYTES_MAX));
     let mut leader = None;
+    // The master may confirm a registration repeatedly, and the text log would repeat the field.
+    let mut span_without_agent = Some(Span::current());
     let mut new_leader = std::pin::pin!(new_leader);
     loop {
         let next_message = async {
@@ -411,6 +416,9 @@ async fn forward(
                 Ok(Some(message)) => {
                     heartbeats.message_received();
                     if let Some(master_to_agent::Message::Registered(registered)) = &message.message {
+                        if let Some(span) = span_without_agent.take() {
+                            span.record("agent", field::display(&registered.agent_id));
+                        }
                         heartbeats.expect_in(registered.heartbeat_interval_ms);
                         directory.connect(stream.channel.clone(), registered.agent_id.clone());
                     }

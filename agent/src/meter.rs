@@ -10,7 +10,7 @@ use mezzo_agent_containerizer::Containerizer;
 use mezzo_agent_containerizer::accounts::Totals;
 use mezzo_agent_containerizer::cgroups::Usage;
 use mezzo_agent_containerizer::disks::DiskUsage;
-use mezzo_agent_containerizer::host::clock::Clock;
+use mezzo_clock::Clock;
 use mezzo_proto::v1;
 use mezzo_proto::v1::agent::{Denial, FeatureOff, KernelStatistics};
 use mezzo_types::{ContainerId, FrameworkId, TaskId};

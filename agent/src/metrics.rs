@@ -7,11 +7,11 @@ mod tasks;
 
 use std::time::Duration;
 
-use mezzo_agent_containerizer::host::clock::Clock;
 use mezzo_agent_containerizer::sandbox::Sandboxes;
 use mezzo_agent_containerizer::{Containerizer, DeviceGuard};
 use mezzo_agent_core::Statistics;
 use mezzo_agent_fetcher::Fetches;
+use mezzo_clock::Clock;
 use mezzo_http_server::ConnectionLimiter;
 use mezzo_proto::v1::TaskState;
 use mezzo_store::Store;

@@ -19,9 +19,9 @@ use mezzo_access::{
     Caller, CertificateFault, DirectoryError, Identity, IdentityError, protected_directory,
     warn_unless_private,
 };
+use mezzo_agent_accounting::{Feature, Status};
 use mezzo_agent_container::{ContainerEvent, ObservedState};
 use mezzo_agent_containerizer::gpus::{self, DiscoverError, GpuOptions, Gpus, Inventory};
-use mezzo_agent_containerizer::host::clock::Clock;
 use mezzo_agent_containerizer::host::open_directory::{create_traversable, untraversable_ancestor};
 use mezzo_agent_containerizer::isolators::{AllowedDevicesError, Isolators};
 use mezzo_agent_containerizer::secrets::Secrets;
@@ -30,6 +30,7 @@ use mezzo_agent_containerizer::volumes::{
 };
 use mezzo_agent_containerizer::{Containerizer, ContainerizerConfig, NetworkSettings, StartError};
 use mezzo_agent_core::{Checkpoint, Config, Core, Lend, RecoverError, property_names};
+use mezzo_clock::Clock;
 use mezzo_enrollment::{EnrollmentError, Upkeep, register_expiry, with_users};
 use mezzo_http_server::{
     Budget, ConnectionLimiter, Limits, MEMORY_BYTES, Share, connection_limit_for, raise_open_files,
@@ -65,7 +66,7 @@ use crate::link::{self, MasterAddressError, Masters};
 use crate::meter::Meter;
 use crate::metrics;
 use crate::metrics::launch_times::LaunchTimes;
-use crate::nested::NestedContainers;
+use crate::nested::{NestedContainers, ReadRecordsError};
 use crate::shutdown::server::ShutdownServer;
 use crate::start::machine::ResourcesError;
 use crate::start::offered_ports::OfferedPortsError;
@@ -161,6 +162,8 @@ pub enum AgentError {
     OwnPath(#[source] io::Error),
     #[error("could not start the containerizer")]
     Containers(#[source] StartError),
+    #[error("could not recover the nested and standalone containers")]
+    NestedRecords(#[source] ReadRecordsError),
     #[error("could not read /dev/urandom")]
     Seed(#[source] io::Error),
     #[error("could not recover the agent's previous state")]
@@ -216,7 +219,8 @@ pub async fn run(
     let with_containers = prepared.recover_containers(&flags).await?;
     let recovered = with_containers.recover(&flags)?;
     if flags.lending.config().mode == Lend::Unused
-        && let Some(reason) = recovered.containers.scheduler_failure().await
+        && let Some(Status::Off(reason)) =
+            recovered.containers.feature_status(Feature::Scheduler).await
     {
         recovered.containers.stop().await;
         return Err(AgentError::UseNotMeasurable(reason));
@@ -290,14 +294,14 @@ impl PreparedAgent {
             prepare_directory(&flags.runtime_dir, "runtime directory", "--runtime-dir")?;
         let launcher = launcher_path(flags.launcher.as_deref())?;
         // GPU discovery is slow if the driver has to initialize first.
-        let gpus = Isolators::includes_gpus(&flags.isolation).then(|| {
-            let options = flags.gpu_options();
+        let gpus = Isolators::includes_gpus(&flags.isolation.isolators).then(|| {
+            let options = flags.machine.gpu_options();
             task::spawn_blocking(move || gpus::discover(&options))
         });
-        if gpus.is_none() && flags.gpu_options() != GpuOptions::default() {
-            return Err(AgentError::GpusNotIsolated(flags.isolation.clone()));
+        if gpus.is_none() && flags.machine.gpu_options() != GpuOptions::default() {
+            return Err(AgentError::GpusNotIsolated(flags.isolation.isolators.clone()));
         }
-        let attributes = Attributes::parse(flags.attributes.as_deref().unwrap_or_default())
+        let attributes = Attributes::parse(flags.machine.attributes.as_deref().unwrap_or_default())
             .map_err(AgentError::Attributes)?;
         check_attribute_sizes(&attributes.to_proto()).map_err(AgentError::AttributeSizes)?;
         // The store's lock keeps a second agent out of this work directory.
@@ -317,11 +321,12 @@ impl PreparedAgent {
         };
         let inventory = inventory.transpose().map_err(AgentError::Gpus)?;
         let gpu_count = inventory.as_ref().map(Inventory::len);
-        let resources = machine::explicit(flags.resources.as_deref(), &flags.default_role)
-            .map_err(AgentError::Resources)?;
+        let resources =
+            machine::explicit(flags.machine.resources.as_deref(), &flags.machine.default_role)
+                .map_err(AgentError::Resources)?;
         let explicit = property_names(&resources.to_proto(), &attributes.to_proto());
         let resources =
-            machine::with_detected(resources, &flags.default_role, &work_dir, gpu_count)
+            machine::with_detected(resources, &flags.machine.default_role, &work_dir, gpu_count)
                 .map_err(AgentError::Resources)?;
         check_disks(&work_dir, &resources).map_err(AgentError::Disk)?;
         if let Some(record) = &checkpoint.resources {
@@ -341,7 +346,7 @@ impl PreparedAgent {
             port: Some(i32::from(address.port())),
             resources: resources.to_proto(),
             attributes: attributes.to_proto(),
-            domain: flags.domain.clone(),
+            domain: flags.machine.domain.clone(),
             ..v1::AgentInfo::default()
         };
         match identity.check_certificate(&[&info.hostname]) {
@@ -407,15 +412,16 @@ impl PreparedAgent {
         let directory = self.work_dir.join(PLUGINS);
         let mut plugins = AgentPlugins::new(&flags.plugins, &directory, &self.plugin_monitor)?;
         plugins.describe(is_new).await;
-        plugins.extend(&mut self.info, &flags.default_role)?;
+        plugins.extend(&mut self.info, &flags.machine.default_role)?;
         self.plugins = Arc::new(plugins);
         Ok(())
     }
 
     async fn recover_containers(self, flags: &Flags) -> Result<AgentWithContainers, AgentError> {
         let resources = Resources::from_proto(&self.info.resources).unwrap_or_default();
-        let offered_ports = offered_ports::to_enforce(flags.ports_policy, &resources.ports())
-            .map_err(AgentError::OfferedPorts)?;
+        let offered_ports =
+            offered_ports::to_enforce(flags.isolation.ports_policy, &resources.ports())
+                .map_err(AgentError::OfferedPorts)?;
         let private_files = [store_path(&self.work_dir), self.work_dir.join(EXECUTOR_KEY)];
         let plugin_records = Some(self.work_dir.join(PLUGINS)).filter(|path| path.exists());
         let secret_paths = flags.secret_paths(self.master_password_file.clone());
@@ -423,16 +429,17 @@ impl PreparedAgent {
         let namespaces =
             Arc::new(NamespaceServices::new(self.dns.server.clone(), executor_key.clone()));
         let config = ContainerizerConfig {
-            cgroups_root: flags.cgroups_root.clone(),
+            cgroups_root: flags.isolation.cgroups_root.clone(),
             lends: flags.lending.config().mode != Lend::Off,
             tolerates_broken_networks: flags.networks.tolerate_broken_networks,
-            isolation: flags.isolation.clone(),
+            isolation: flags.isolation.isolators.clone(),
             isolation_options: flags
-                .isolation_options(self.gpus.clone())
+                .isolation
+                .options(self.gpus.clone(), flags.machine.cdi_spec_dirs.clone())
                 .map_err(AgentError::Devices)?,
-            accounts: flags.accounts_options(self.address.port(), offered_ports),
+            accounts: flags.ebpf.options(self.address.port(), offered_ports),
             master_user: flags.master_user.as_ref().map(|user| user.uid),
-            sandboxes: flags.sandbox_options(),
+            sandboxes: flags.sandboxes.options(),
             disks: flags.disks.options(),
             agent_endpoint: SocketAddr::new(
                 advertised::local_ip(self.address.ip()),
@@ -440,7 +447,11 @@ impl PreparedAgent {
             )
             .to_string(),
             port_reservation: Some(Arc::clone(&self.port_reservation)),
-            executors: flags.executor_settings(self.access.tokens.clone()),
+            executors: flags.executors.settings(
+                flags.ip,
+                self.access.tokens.clone(),
+                flags.access.allow_v0,
+            ),
             secrets: Secrets::new(flags.secrets.as_deref(), &self.plugin_monitor),
             plugins: Arc::clone(&self.plugins),
             hidden: private_files.into_iter().chain(plugin_records).chain(secret_paths).collect(),
@@ -467,10 +478,7 @@ impl PreparedAgent {
             containers.clone(),
             random_id_source().map_err(AgentError::Seed)?,
         );
-        let observed = nested
-            .recover(self.checkpoint.containers.clone())
-            .await
-            .map_err(AgentError::Containers)?;
+        let observed = nested.recover(self.checkpoint.containers.clone()).await?;
         self.dns.sockets.close_inherited();
         mezzo_fault_points::hit!("agent.start.containers_listed");
         Ok(AgentWithContainers { prepared: self, containers, nested, namespaces, events, observed })
@@ -524,12 +532,12 @@ impl AgentWithContainers {
 /// Builds the configuration of the core.
 fn core_config(flags: &Flags, info: v1::AgentInfo, boot_id: &str, ip: &str) -> Config {
     Config {
-        reconfiguration_policy: flags.reconfiguration_policy,
+        reconfiguration_policy: flags.machine.reconfiguration_policy,
         any_port: flags.port == 0,
         lending: flags.lending.config(),
-        executor_registration_timeout: flags.executor_registration_timeout,
-        executor_reregistration_timeout: flags.executor_reregistration_timeout,
-        executor_shutdown_grace: flags.executor_shutdown_grace_period,
+        executor_registration_timeout: flags.executors.executor_registration_timeout,
+        executor_reregistration_timeout: flags.executors.executor_reregistration_timeout,
+        executor_shutdown_grace: flags.executors.executor_shutdown_grace_period,
         // Report a Mesos version, because frameworks infer an agent's features from it.
         ..Config::new(info, MESOS_VERSION, boot_id, ip)
     }
@@ -696,7 +704,7 @@ impl RecoveredAgent {
                 Ok(outcome) => outcome.map_err(AgentError::from),
                 Err(error) => Err(AgentError::Loop(Box::new(error))),
             },
-            reason = ports_enforcement_failure(&containers) => Err(AgentError::PortsNotEnforceable(reason)),
+            error = ports_enforcement_failure(&containers) => Err(error),
             never = serving => match never {},
         };
         prepared.dns.stop().await;
@@ -729,11 +737,13 @@ impl RecoveredAgent {
 }
 
 /// Waits for the containerizer to report that `--ports-policy=enforce` is set but cannot be enforced, and returns the
-/// reason. Never resolves otherwise.
-async fn ports_enforcement_failure(containers: &Containerizer) -> String {
-    match containers.port_enforcement_failure().await {
-        Some(reason) => reason,
-        None => std::future::pending().await,
+/// error. Never resolves otherwise.
+async fn ports_enforcement_failure(containers: &Containerizer) -> AgentError {
+    match containers.feature_status(Feature::Ports).await {
+        Some(Status::Off(reason)) if containers.enforces_ports() => {
+            AgentError::PortsNotEnforceable(reason)
+        }
+        _ => std::future::pending().await,
     }
 }
 

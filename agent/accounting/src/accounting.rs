@@ -11,7 +11,7 @@ use mezzo_agent_sys::bpf_link_info;
 use parking_lot::Mutex;
 use zerocopy::{FromBytes, IntoBytes};
 
-use crate::error::{AdmitError, OpenError, ReadError};
+use crate::error::{AdmitError, OpenError, ProgramFailure, ReadError};
 use crate::events::{Events, LostEvents};
 use crate::feature::{AttachPoint, Feature, PROGRAMS, ReuseOutcome, State, Status};
 use crate::grant::{Devices, Grant, SAFE_DEVICES};
@@ -422,10 +422,10 @@ fn is_attached(attach_point: AttachPoint, program: &str, pins: &Pins, root: &Roo
 }
 
 /// Derives the status of each feature from the programs that failed.
-pub(crate) fn statuses(failures: &BTreeMap<&'static str, String>) -> BTreeMap<Feature, Status> {
+pub(crate) fn statuses(failures: &BTreeMap<&str, ProgramFailure>) -> BTreeMap<Feature, Status> {
     let status = |feature: Feature| {
         let reason = feature.programs().iter().find_map(|program| failures.get(program));
-        reason.map_or(Status::On, |reason| Status::Off(reason.clone()))
+        reason.map_or(Status::On, |reason| Status::Off(reason.to_string()))
     };
     Feature::ALL.into_iter().map(|feature| (feature, status(feature))).collect()
 }

@@ -3,6 +3,8 @@
 use std::io;
 use std::path::PathBuf;
 
+use aya::programs::ProgramError;
+
 /// The reason that eBPF accounting is unavailable. The agent continues with cgroup statistics only, and without eBPF
 /// enforcement of ports and devices.
 #[derive(Debug, thiserror::Error)]
@@ -72,4 +74,38 @@ pub struct ReadError {
     pub map: &'static str,
     #[source]
     pub source: io::Error,
+}
+
+/// The reason that one program does not run. The features that need the program are off.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ProgramFailure {
+    #[error("this kernel provides no type information (/sys/kernel/btf/vmlinux)")]
+    NoTypes,
+    #[error("this kernel has no field {0}")]
+    NoField(&'static str),
+    #[error("this kernel's tracepoint {tracepoint} has no {structure} argument")]
+    NoArgument { tracepoint: &'static str, structure: &'static str },
+    #[error("the eBPF object has no program '{0}'")]
+    NotInObject(&'static str),
+    #[error("{}", summarize_load_error(.program, .error))]
+    Load { program: &'static str, error: ProgramError },
+    #[error("program '{program}' cannot be attached: {error}")]
+    Attach { program: &'static str, error: io::Error },
+}
+
+/// Summarizes a load error in one sentence; the verifier log can have thousands of lines.
+fn summarize_load_error(program: &str, error: &ProgramError) -> String {
+    match error {
+        ProgramError::LoadError { io_error, verifier_log } => {
+            let log = verifier_log.to_string();
+            let is_reason = |line: &&str| {
+                let stats_prefixes = ["processed ", "stack depth ", "verification time "];
+                !line.trim().is_empty()
+                    && !stats_prefixes.iter().any(|prefix| line.starts_with(prefix))
+            };
+            let last = log.lines().rev().find(is_reason).unwrap_or("no reason given");
+            format!("the kernel rejected program '{program}': {io_error} ({})", last.trim())
+        }
+        error => format!("could not load program '{program}': {error}"),
+    }
 }

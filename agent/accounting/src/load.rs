@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::path::Path;
 
-use aya::programs::ProgramError;
 use aya::{Btf, Ebpf, EbpfLoader, Endianness};
 use mezzo_agent_sys::{bpf_link_cgroup, bpf_link_tracepoint, bpf_link_update};
 
-use crate::error::OpenError;
+use crate::error::{OpenError, ProgramFailure};
 use crate::feature::{AttachPoint, PROGRAMS, Program};
 use crate::host::Root;
 use crate::kernel_types::KernelTypes;
@@ -60,7 +59,11 @@ impl LoadedObject {
     }
 
     /// Attaches and pins every supported program, replacing earlier versions. Returns the reason for each failure.
-    pub fn attach(&mut self, roots: &[&Root], pins: &Pins) -> BTreeMap<&'static str, String> {
+    pub fn attach(
+        &mut self,
+        roots: &[&Root],
+        pins: &Pins,
+    ) -> BTreeMap<&'static str, ProgramFailure> {
         let mut failures = BTreeMap::new();
         for program in &PROGRAMS {
             if let Err(reason) = self.attach_one(program, roots, pins) {
@@ -80,15 +83,15 @@ impl LoadedObject {
         program: &Program,
         roots: &[&Root],
         pins: &Pins,
-    ) -> Result<(), String> {
+    ) -> Result<(), ProgramFailure> {
         let fd = self.verify(program)?;
         links(program, roots)
             .try_for_each(|(name, root)| attach_link(program, fd, &name, root, pins))
-            .map_err(|error| format!("program '{}' cannot be attached: {error}", program.name))
+            .map_err(|error| ProgramFailure::Attach { program: program.name, error })
     }
 
     /// Loads a program if this kernel supports it.
-    pub fn verify(&mut self, program: &Program) -> Result<BorrowedFd<'_>, String> {
+    pub fn verify(&mut self, program: &Program) -> Result<BorrowedFd<'_>, ProgramFailure> {
         // Check that the tracepoint has the argument that the program reads, before checking the kernel's struct
         // fields. If both checks would fail, the missing argument is the more useful error message.
         if let (AttachPoint::Raw(name, Some((index, structure))), Some(types)) =
@@ -96,23 +99,21 @@ impl LoadedObject {
             && let Ok(name) = name.to_str()
             && !types.has_argument(name, index, structure)
         {
-            return Err(format!("this kernel's tracepoint {name} has no {structure} argument"));
+            return Err(ProgramFailure::NoArgument { tracepoint: name, structure });
         }
         if let Some(field) = self.offsets.missing(program.offsets) {
             return Err(match self.types {
-                Some(_) => format!("this kernel has no field {field}"),
-                None => {
-                    "this kernel provides no type information (/sys/kernel/btf/vmlinux)".to_owned()
-                }
+                Some(_) => ProgramFailure::NoField(field),
+                None => ProgramFailure::NoTypes,
             });
         }
         self.load_program(program)
     }
 
     /// Loads a program, which runs the kernel's verifier.
-    fn load_program(&mut self, program: &Program) -> Result<BorrowedFd<'_>, String> {
+    fn load_program(&mut self, program: &Program) -> Result<BorrowedFd<'_>, ProgramFailure> {
         use aya::programs::Program as Kind;
-        let missing = || format!("the eBPF object has no program '{}'", program.name);
+        let missing = || ProgramFailure::NotInObject(program.name);
         let aya_program = self.ebpf.program_mut(program.name).ok_or_else(missing)?;
         let loaded = match (&mut *aya_program, program.attach_point, &self.btf) {
             (Kind::CgroupSkb(aya_program), ..) => aya_program.load(),
@@ -126,7 +127,8 @@ impl LoadedObject {
             _ => return Err(missing()),
         };
         let fd = loaded.and_then(|()| aya_program.fd());
-        fd.map(|fd| fd.as_fd()).map_err(|error| summarize_load_error(program.name, &error))
+        fd.map(|fd| fd.as_fd())
+            .map_err(|error| ProgramFailure::Load { program: program.name, error })
     }
 }
 
@@ -175,21 +177,4 @@ fn attach_link(
         }
     };
     pins.pin_link(name, &link?)
-}
-
-/// Summarizes a load error in one sentence; the verifier log can have thousands of lines.
-fn summarize_load_error(program: &str, error: &ProgramError) -> String {
-    match error {
-        ProgramError::LoadError { io_error, verifier_log } => {
-            let log = verifier_log.to_string();
-            let is_reason = |line: &&str| {
-                let stats_prefixes = ["processed ", "stack depth ", "verification time "];
-                !line.trim().is_empty()
-                    && !stats_prefixes.iter().any(|prefix| line.starts_with(prefix))
-            };
-            let last = log.lines().rev().find(is_reason).unwrap_or("no reason given");
-            format!("the kernel rejected program '{program}': {io_error} ({})", last.trim())
-        }
-        error => format!("could not load program '{program}': {error}"),
-    }
 }

@@ -43,7 +43,7 @@ impl Object {
 
 impl fmt::Debug for Object {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let start: String = self.digest[..4].iter().map(|byte| format!("{byte:02x}")).collect();
+        let start = hex::encode(&self.digest[..4]);
         write!(f, "Object({start}…, {} bytes)", self.bytes.len())
     }
 }

@@ -104,17 +104,31 @@ pub enum CheckOutcome {
     Unavailable(String),
 }
 
+/// The reason why a check has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CheckFailure<'a> {
+    #[error("the command exited with status {0}")]
+    Exited(i32),
+    #[error("the HTTP response has status {0}")]
+    HttpStatus(u16),
+    #[error("the TCP connection failed")]
+    NotConnected,
+    /// See [`CheckOutcome::Failed`].
+    #[error("{0}")]
+    NoResult(&'a str),
+}
+
 impl CheckOutcome {
     /// Returns `Some(Ok(()))` if the check passed, and `Some(Err(reason))` if it failed. Returns `None` if the agent
     /// could not run the check.
-    pub fn verdict(&self) -> Option<Result<(), String>> {
+    pub fn verdict(&self) -> Option<Result<(), CheckFailure<'_>>> {
         Some(match self {
             CheckOutcome::Exited(0) | CheckOutcome::HttpStatus(200..=399) => Ok(()),
             CheckOutcome::Connected(true) => Ok(()),
-            CheckOutcome::Exited(code) => Err(format!("the command exited with status {code}")),
-            CheckOutcome::HttpStatus(code) => Err(format!("the HTTP response has status {code}")),
-            CheckOutcome::Connected(false) => Err("the TCP connection failed".to_owned()),
-            CheckOutcome::Failed(message) => Err(message.clone()),
+            CheckOutcome::Exited(code) => Err(CheckFailure::Exited(*code)),
+            CheckOutcome::HttpStatus(code) => Err(CheckFailure::HttpStatus(*code)),
+            CheckOutcome::Connected(false) => Err(CheckFailure::NotConnected),
+            CheckOutcome::Failed(message) => Err(CheckFailure::NoResult(message)),
             CheckOutcome::Unavailable(_) => return None,
         })
     }

@@ -36,9 +36,11 @@ pub enum ContainerEvent {
     Started { container: ContainerId, pid: i32, start_time_ticks: u64 },
     /// The launch failed before the command was executed. `message` explains the failure to the framework.
     LaunchFailed { container: ContainerId, stage: LaunchStage, message: String },
-    /// Result of a resource update; `resize_seq` is the sequence number of that update, or 0 for the resize of a task.
-    /// Sent for each update while the container lives.
-    Updated { container: ContainerId, resize_seq: u64, result: Result<(), String> },
+    /// A resource update has succeeded; `resize_seq` is its sequence number, or 0 for the resize of a task. Each update is
+    /// answered while the container lives.
+    Updated { container: ContainerId, resize_seq: u64 },
+    /// Replaces `Updated` if the update has failed. `message` explains the failure to the framework.
+    UpdateFailed { container: ContainerId, message: String },
     /// Replaces `Updated` if the new limits apply, but a plugin has failed. The container can keep running.
     UpdateRefused { container: ContainerId, resize_seq: u64, message: String },
     /// The container uses too much disk space and must end, but may have its grace period. `Limited` ends that period.
@@ -69,6 +71,7 @@ impl ContainerEvent {
             | Self::Started { container, .. }
             | Self::LaunchFailed { container, .. }
             | Self::Updated { container, .. }
+            | Self::UpdateFailed { container, .. }
             | Self::StopRequested { container, .. }
             | Self::Limited { container, .. }
             | Self::Checked { container, .. }
@@ -94,6 +97,8 @@ pub enum LaunchStage {
     Isolate,
     /// Setting up the process in the launcher, up to the execution of the command.
     Launch,
+    /// Finding the program of a container without an image.
+    Program,
 }
 
 impl fmt::Display for LaunchStage {
@@ -106,6 +111,7 @@ impl fmt::Display for LaunchStage {
             LaunchStage::Fetch => "fetch",
             LaunchStage::Isolate => "isolate",
             LaunchStage::Launch => "launch",
+            LaunchStage::Program => "program",
         })
     }
 }

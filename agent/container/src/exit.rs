@@ -34,17 +34,24 @@ pub struct Limitation {
     pub message: String,
     /// Resources whose limit was reached, with the amounts used.
     pub resources: Vec<v1::Resource>,
+    /// The memory limit, if the container ran out of memory and had a limit. Not stored, because it only serves a hint.
+    pub memory_limit_bytes: Option<u64>,
 }
 
 impl From<Limitation> for LimitationRecord {
-    fn from(Limitation { reason, message, resources }: Limitation) -> Self {
+    fn from(Limitation { reason, message, resources, .. }: Limitation) -> Self {
         LimitationRecord { reason: reason.into(), message, resources }
     }
 }
 
 impl From<LimitationRecord> for Limitation {
     fn from(record: LimitationRecord) -> Self {
-        Limitation { reason: record.reason(), message: record.message, resources: record.resources }
+        Limitation {
+            reason: record.reason(),
+            message: record.message,
+            resources: record.resources,
+            memory_limit_bytes: None,
+        }
     }
 }
 

@@ -28,7 +28,7 @@ mod spec;
 mod subcontainer;
 mod tenant;
 
-pub use check::{Check, CheckKind, CheckOutcome, Probe};
+pub use check::{Check, CheckFailure, CheckKind, CheckOutcome, Probe};
 pub use confinement::{Confinement, path_bytes};
 pub use event::{ContainerEvent, LaunchStage};
 pub use exit::{CommandExit, Limitation};

@@ -3,6 +3,8 @@
 //! Most steps of a launch block briefly in a system call, and a few steps await another program. A `spawn_blocking` for
 //! each blocking step would cost two thread wake-ups per step. So the whole future is polled on tokio's blocking thread
 //! pool instead. A launch that is never pending moves to the pool only once, and a pending launch occupies no thread.
+//!
+//! All functions run their work in the caller's tracing span.
 
 use std::io;
 use std::sync::Arc;
@@ -10,7 +12,8 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::thread;
 
 use tokio::sync::{Notify, Semaphore, oneshot};
-use tokio::task::{self, JoinError};
+use tokio::task::{self, JoinError, JoinHandle};
+use tracing::Span;
 
 /// Number of [`run_delayable`] calls that may use tokio's blocking thread pool at the same time. Further calls start a
 /// new thread, which costs more.
@@ -22,6 +25,12 @@ impl Wake for Wakeup {
     fn wake(self: Arc<Self>) {
         self.0.notify_one();
     }
+}
+
+/// Starts `work` on tokio's blocking thread pool.
+pub(crate) fn spawn<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
+    let span = Span::current();
+    task::spawn_blocking(move || span.in_scope(work))
 }
 
 /// Runs `future` on threads that may block. Fails if the future panics or the runtime shuts down.
@@ -43,7 +52,7 @@ pub(crate) async fn run_limited<T: Send + 'static, P: Future>(
         let permit = acquire().await;
         let waker = Waker::from(Arc::clone(&wakeup));
         let poll = move || (future.as_mut().poll(&mut Context::from_waker(&waker)), future);
-        future = match task::spawn_blocking(poll).await? {
+        future = match spawn(poll).await? {
             (Poll::Ready(output), _) => return Ok(output),
             (Poll::Pending, future) => future,
         };
@@ -64,7 +73,7 @@ pub(crate) async fn run_delayable(work: impl FnOnce() + Clone + Send + 'static) 
         let _ = ended.await;
         return;
     }
-    let pool_task = task::spawn_blocking(move || {
+    let pool_task = spawn(move || {
         let _permit = permit;
         work();
     });
@@ -79,9 +88,10 @@ pub(crate) fn spawn_detached(
     work: impl FnOnce() + Send + 'static,
 ) -> io::Result<oneshot::Receiver<()>> {
     let (running, ended) = oneshot::channel();
+    let span = Span::current();
     thread::Builder::new().name(name.to_owned()).spawn(move || {
         let _running = running;
-        work();
+        span.in_scope(work);
     })?;
     Ok(ended)
 }

@@ -3,10 +3,10 @@
 use std::sync::{Arc, OnceLock};
 
 use mezzo_agent_accounting::Devices;
+use mezzo_telemetry::chain;
 
 use crate::accounts::Accounts;
 use crate::cgroups::{CgroupError, Cgroups, ContainerCgroup};
-use crate::report::chain;
 
 /// The mechanism that restricts device access.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,7 +59,7 @@ impl DeviceAccess {
                 }
                 Err(error) => {
                     tracing::warn!(
-                        error = chain(&error),
+                        error = chain(&error).to_string(),
                         "device access of tasks is not restricted: eBPF is unavailable, and the \
                          cgroup v1 devices controller could not be set up"
                     );

@@ -18,11 +18,12 @@ use mezzo_agent_fetcher::Fetches;
 use mezzo_agent_images::Images;
 use mezzo_proto::storage::v1::ContainerRecord;
 use mezzo_proto::v1::NetworkInfo;
-use mezzo_telemetry::Counter;
+use mezzo_telemetry::{Counter, chain};
 use mezzo_types::{AgentId, AgentProblems, ContainerId, ExecutorId, FrameworkId, Resources};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{self, JoinSet};
+use tracing::Instrument;
 
 use crate::accounts::Accounts;
 use crate::cgroups::Usage;
@@ -35,7 +36,7 @@ use crate::networks::network_infos;
 use crate::recover::{RecoveredContainer, recover};
 use crate::sandbox::{SandboxError, SandboxId, Sandboxes, sandbox_path};
 use crate::shared::Shared;
-use crate::{ContainerPaths, ContainerizerConfig, DeviceGuard, StartError, blocking, chain};
+use crate::{ContainerPaths, ContainerizerConfig, DeviceGuard, StartError, blocking, span};
 
 /// Time that the launcher may take to shut down.
 const LAUNCHER_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -152,7 +153,8 @@ impl Containerizer {
             if !recovered.has_launcher && matches!(recovered.state(), State::Running(_)) {
                 self.shared.mailboxes.send(recovered.id.as_str(), Message::LauncherLost);
             }
-            self.spawn(task.resume(recovered.state(), recovered.has_limitation()));
+            let supervise = task.resume(recovered.state(), recovered.has_limitation());
+            self.spawn(supervise.instrument(recovered.span));
         }
         (recovered.id, recovered.observed)
     }
@@ -170,14 +172,15 @@ impl Containerizer {
         };
         let paths = match self.paths(&spec.agent_id, &spec.framework_id, &spec.executor_id, &id) {
             Ok(paths) => paths,
-            Err(error) => return fail(LaunchStage::Sandbox, chain(&error)),
+            Err(error) => return fail(LaunchStage::Sandbox, chain(&error).to_string()),
         };
         match ContainerTask::new(&self.shared, id.clone(), paths.sandbox) {
             Some(task) => {
                 if spec.is_pod() {
                     self.shared.pods.add(id.clone());
                 }
-                self.spawn(task.launch(spec, output));
+                let span = span::of_spec(&spec);
+                self.spawn(task.launch(spec, output).instrument(span));
             }
             None => fail(
                 LaunchStage::Task,
@@ -188,13 +191,14 @@ impl Containerizer {
         }
     }
 
-    /// Resizes a task's running container. Answered by [`ContainerEvent::Updated`] unless the container ends.
+    /// Resizes a task's running container. Answered by [`ContainerEvent::Updated`] or `UpdateFailed`, unless the
+    /// container ends.
     pub fn resize(&self, container: &ContainerId, resize: Box<Resize>) {
         self.shared.mailboxes.send(container.as_str(), Message::Resize(resize));
     }
 
-    /// Updates the resources of an executor's container. Answered by [`ContainerEvent::Updated`] unless the container
-    /// ends.
+    /// Updates the resources of an executor's container. Answered by [`ContainerEvent::Updated`], `UpdateFailed` or
+    /// `UpdateRefused`, unless the container ends.
     pub fn update(
         &self,
         container: &ContainerId,
@@ -274,7 +278,7 @@ impl Containerizer {
                 // This error is expected if the launcher was restarted after the container's launch, because the new
                 // launcher does not know the container.
                 tracing::debug!(
-                    container = %id, error = chain(&e),
+                    container = %id, error = chain(&e).to_string(),
                     "the launcher could not remove a destroyed container from its list"
                 );
             }
@@ -306,14 +310,10 @@ impl Containerizer {
         }
     }
 
-    /// Returns the reason why eBPF cannot measure CPU time and run-queue delays, if it cannot. Waits until the
-    /// initialization of eBPF accounting has finished.
-    pub async fn scheduler_failure(&self) -> Option<String> {
+    /// Waits until the initialization of eBPF accounting has finished, and returns the status of a feature.
+    pub async fn feature_status(&self, feature: Feature) -> Option<Status> {
         self.shared.accounts.opened().await;
-        match self.shared.accounts.features().remove(&Feature::Scheduler)? {
-            Status::Off(reason) => Some(reason),
-            Status::On => None,
-        }
+        self.shared.accounts.features().remove(&feature)
     }
 
     /// Returns whether a launcher is believed to be connected.
@@ -375,16 +375,10 @@ impl Containerizer {
         features
     }
 
-    /// Returns the reason why eBPF cannot restrict the ports that tasks bind, if the agent is configured to enforce
-    /// that restriction. Otherwise returns `None`. Waits until the initialization of eBPF accounting has finished.
-    pub async fn port_enforcement_failure(&self) -> Option<String> {
+    /// Returns whether the agent is configured to restrict the ports that tasks bind.
+    pub fn enforces_ports(&self) -> bool {
         let plan = self.shared.isolators.prepare(&ContainerDemand::default());
-        let is_enforced = plan.is_ok_and(|plan| plan.grant.ports.policy == PortPolicy::Enforce);
-        self.shared.accounts.opened().await;
-        match self.shared.accounts.features().remove(&Feature::Ports) {
-            Some(Status::Off(reason)) if is_enforced => Some(reason),
-            _ => None,
-        }
+        plan.is_ok_and(|plan| plan.grant.ports.policy == PortPolicy::Enforce)
     }
 
     /// Returns the mechanism (eBPF, cgroup v1 or none) that restricts device access. Returns `None` if the agent has
@@ -425,10 +419,6 @@ impl Containerizer {
         &self.shared.config.runtime_dir
     }
 
-    pub fn work_dir(&self) -> &Path {
-        &self.shared.config.work_dir
-    }
-
     /// Stops supervising the containers. The containers and the launcher keep running. The agent's root cgroup stays
     /// locked until the last clone of this `Containerizer` is dropped.
     pub async fn stop(&self) {
@@ -457,7 +447,7 @@ impl Containerizer {
         let result = task::spawn_blocking(move || shared.link.shut_down()).await;
         let is_shut_down = match result {
             Ok(Err(e)) => {
-                tracing::warn!(error = chain(&e), "the launcher refused to shut down");
+                tracing::warn!(error = chain(&e).to_string(), "the launcher refused to shut down");
                 false
             }
             _ => true,

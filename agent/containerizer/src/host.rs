@@ -1,6 +1,5 @@
-//! The host's clock, memory, mounts, device nodes and directories.
+//! The host's memory, mounts, device nodes and directories.
 
-pub mod clock;
 pub(crate) mod device_node;
 pub(crate) mod directory_lock;
 pub mod memory;

@@ -24,7 +24,9 @@ mod selection;
 mod tests;
 
 pub use allowed::{AllowedDevicesError, allowed_devices};
-pub use confinement::{ConfinementIsolator, DEFAULT_CAPABILITIES, parse_capabilities};
+pub use confinement::{
+    CapabilitiesError, ConfinementIsolator, DEFAULT_CAPABILITIES, parse_capabilities,
+};
 pub use cpu::CpuIsolator;
 pub use demand::memory_bytes;
 pub use demand::{ContainerDemand, DemandError, Limit};

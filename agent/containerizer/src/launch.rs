@@ -35,7 +35,6 @@ use std::sync::Arc;
 
 use mezzo_agent_container::{ContainerEvent, ContainerSpec, LaunchStage};
 use mezzo_types::ContainerRequest;
-use tokio::task;
 use tokio_util::sync::CancellationToken;
 
 use crate::blocking;
@@ -124,7 +123,7 @@ pub(crate) async fn launch(
             let (shared, spec, launch, cancellation) = context();
             move || prepare::prepare(&preparing(&shared, &spec), &spec, &launch, &cancellation)
         };
-        prepared = Some(watching_disk(&shared, &spec, task::spawn_blocking(prepare)).await??);
+        prepared = Some(watching_disk(&shared, &spec, blocking::spawn(prepare)).await??);
     }
 
     let has_volumes = !launch.request.volumes.is_empty()
@@ -181,7 +180,7 @@ async fn admit_to_disks(
             .create_directory(&id)
             .map(|path| shared.disks.add_layer_quota(&id, &path))
     };
-    task::spawn_blocking(create).await?.map_err(LaunchError::at_stage(LaunchStage::Image))
+    blocking::spawn(create).await?.map_err(LaunchError::at_stage(LaunchStage::Image))
 }
 
 /// Waits for a step that fills the sandbox, and reports a breach of the disk limit meanwhile. The agent then destroys

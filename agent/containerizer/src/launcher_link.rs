@@ -8,11 +8,12 @@ use std::time::Duration;
 use mezzo_agent_launcher::{
     ClientError, Event, Launcher, LauncherClient, SocketStore, SpawnError, Upgrade,
 };
+use mezzo_telemetry::chain;
 use parking_lot::Mutex;
 
+use crate::ContainerizerConfig;
 use crate::cgroups::ContainerCgroup;
 use crate::mailbox::Mailboxes;
-use crate::{ContainerizerConfig, chain};
 
 /// Name of the launcher's socket in the runtime directory.
 pub const LAUNCHER_SOCKET: &str = "launcher.sock";
@@ -80,14 +81,14 @@ impl LauncherLink {
             && let Err(error) = client.hold_port(socket.as_fd())
         {
             tracing::warn!(
-                error = chain(&error),
+                error = chain(&error).to_string(),
                 "could not reserve the agent's port, so other users could listen on it while \
                  the agent is down"
             );
         }
         if let Err(error) = self.dns_sockets.attach(&client) {
             tracing::warn!(
-                error = chain(&error),
+                error = chain(&error).to_string(),
                 "could not pass the DNS sockets to the launcher, so lookups will fail while the \
                  agent restarts"
             );
@@ -104,7 +105,10 @@ impl LauncherLink {
         for _ in 1..ATTEMPTS {
             match self.connect_once() {
                 Err(e) => {
-                    tracing::warn!(error = chain(&e), "could not reach the launcher; retrying")
+                    tracing::warn!(
+                        error = chain(&e).to_string(),
+                        "could not reach the launcher; retrying"
+                    )
                 }
                 result => return result,
             }
@@ -141,14 +145,14 @@ impl LauncherLink {
             }
             Err(e) if e.is_disconnected() => {
                 tracing::warn!(
-                    error = chain(&e),
+                    error = chain(&e).to_string(),
                     "the launcher exited during its upgrade; its containers keep running"
                 );
                 Some(self.connect())
             }
             Err(e) => {
                 tracing::warn!(
-                    error = chain(&e),
+                    error = chain(&e).to_string(),
                     "the launcher was not upgraded; the old version keeps running"
                 );
                 None

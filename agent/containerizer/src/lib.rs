@@ -25,7 +25,8 @@
 //! | `pods` | Containers without a process, whose tasks have their own containers |
 //! | `exec`, `input` | Interactive commands in containers, and the input of commands |
 //! | `checks` | Health checks |
-//! | [`host`] | Clock, memory and directories of the host |
+//! | [`span`] | The ids of a container in log lines |
+//! | [`host`] | Memory and directories of the host |
 
 pub mod accounts;
 mod blocking;
@@ -57,12 +58,12 @@ mod problems;
 mod process;
 mod provisioner;
 mod recover;
-mod report;
 mod retry;
 pub mod sandbox;
 pub mod seccomp;
 pub mod secrets;
 mod shared;
+pub mod span;
 mod visibility;
 pub mod volumes;
 
@@ -86,5 +87,4 @@ pub use networks::{NamespaceKey, NetworkSettings};
 pub use paths::ContainerPaths;
 pub use process::Process;
 pub use provisioner::IMAGES;
-pub use report::chain;
 pub(crate) use retry::retry;

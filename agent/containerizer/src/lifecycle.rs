@@ -17,10 +17,12 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use mezzo_agent_container::{Check, CheckOutcome, ContainerEvent, LaunchStage, Limitation, Resize};
 use mezzo_plugins::PluginError;
+use mezzo_telemetry::chain;
 use mezzo_types::ContainerId;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
+use tracing::Instrument;
 
 use self::output_saver::OutputSaver;
 use crate::cgroups::RefusedForks;
@@ -29,7 +31,7 @@ use crate::launch::{LaunchError, SentRequest};
 use crate::mailbox::{Message, Update};
 use crate::process::ExitWatch;
 use crate::shared::Shared;
-use crate::{Container, Process, blocking, chain};
+use crate::{Container, Process, blocking};
 
 /// Maximum time by which a resource update delays the kill of its container.
 const UPDATE_GRACE_PERIOD: Duration = Duration::from_secs(1);
@@ -200,7 +202,7 @@ impl ContainerTask {
 
     fn signal(&self, process: Process, signal: i32) {
         if let Err(error) = process.signal(signal) {
-            tracing::warn!(container = %self.id, signal, %error, "could not signal a container");
+            tracing::warn!(signal, %error, "could not signal a container");
         }
     }
 
@@ -213,7 +215,7 @@ impl ContainerTask {
         let refused_forks = Arc::clone(&self.refused_forks);
         let needs_baseline = kind.is_health() && !self.has_probed_health;
         self.has_probed_health |= needs_baseline;
-        self.checks.spawn(async move {
+        let run = async move {
             if needs_baseline {
                 record_baseline(&target, Arc::clone(&refused_forks)).await;
             }
@@ -221,27 +223,34 @@ impl ContainerTask {
                 let shared = Arc::clone(&shared);
                 move || shared.link.client().ok()
             };
-            let mut outcome = shared.checks.run_probe(target.clone(), probe, timeout, launcher).await;
+            let mut outcome =
+                shared.checks.run_probe(target.clone(), probe, timeout, launcher).await;
             if kind.is_health() {
                 outcome = excuse_failure(outcome, &target, refused_forks).await;
             }
             if let CheckOutcome::Unavailable(reason) = &outcome {
-                tracing::warn!(%container, ?kind, reason, "could not run a task's health check or general check");
+                tracing::warn!(
+                    ?kind,
+                    reason,
+                    "could not run a task's health check or general check"
+                );
             }
             shared.emit(ContainerEvent::Checked { container, kind, outcome }).await;
-        });
+        };
+        self.checks.spawn(run.in_current_span());
     }
 
     async fn resize(&mut self, resize: Resize) {
         let resizing =
             blocking::run(resize::resize(Arc::clone(&self.shared), self.id.clone(), resize));
-        let result = resizing
-            .await
-            .unwrap_or_else(|panic| Err(panic.into()))
-            .map_err(|error| chain(&*error));
-        self.shared
-            .emit(ContainerEvent::Updated { container: self.id.clone(), resize_seq: 0, result })
-            .await;
+        let container = self.id.clone();
+        let event = match resizing.await.unwrap_or_else(|panic| Err(panic.into())) {
+            Ok(()) => ContainerEvent::Updated { container, resize_seq: 0 },
+            Err(error) => {
+                ContainerEvent::UpdateFailed { container, message: chain(&*error).to_string() }
+            }
+        };
+        self.shared.emit(event).await;
     }
 
     async fn update(&mut self, update: Update) {
@@ -270,22 +279,20 @@ impl ContainerTask {
             outcome = applying => outcome,
             never = kill_on_request => never,
         };
-        if let Ok(Err(error)) = &outcome
-            && error.is::<PluginError>()
-        {
-            let (container, message) = (self.id.clone(), chain(&**error));
-            return self
-                .shared
-                .emit(ContainerEvent::UpdateRefused { container, resize_seq, message })
-                .await;
-        }
-        let result =
-            outcome.unwrap_or_else(|panic| Err(panic.into())).map_err(|error| chain(&*error));
-        if let Err(error) = &result {
-            tracing::warn!(container = %self.id, error, "could not update the resources of a container");
-        }
-        self.shared
-            .emit(ContainerEvent::Updated { container: self.id.clone(), resize_seq, result })
-            .await;
+        let container = self.id.clone();
+        let event = match outcome.unwrap_or_else(|panic| Err(panic.into())) {
+            Ok(()) => ContainerEvent::Updated { container, resize_seq },
+            Err(error) if error.is::<PluginError>() => ContainerEvent::UpdateRefused {
+                container,
+                resize_seq,
+                message: chain(&*error).to_string(),
+            },
+            Err(error) => {
+                let message = chain(&*error).to_string();
+                tracing::warn!(error = message, "could not update the resources of a container");
+                ContainerEvent::UpdateFailed { container, message }
+            }
+        };
+        self.shared.emit(event).await;
     }
 }

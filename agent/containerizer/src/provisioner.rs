@@ -15,10 +15,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use mezzo_agent_container::{OVERLAY_UPPER, OVERLAY_WORK, Overlay, SANDBOX_IN_IMAGE, path_bytes};
 use mezzo_agent_images::{Image, Images, StoreError};
+use mezzo_telemetry::chain;
 use mezzo_types::ContainerId;
 use parking_lot::Mutex;
 
-use crate::chain;
 use crate::sandbox::{FileOwner, remove_tree};
 
 /// Directory of the image store, in the work directory.
@@ -169,8 +169,7 @@ impl Provisioner {
             && let Err(error) = remove_tree(&self.directory, id.as_str(), &AtomicBool::new(false))
         {
             tracing::warn!(
-                container = %id,
-                error = chain(&error),
+                error = chain(&error).to_string(),
                 "could not remove the writable image layer of a container; the agent tries again \
                  at its next start"
             );
@@ -183,7 +182,7 @@ impl Provisioner {
     pub(crate) fn recover(&self, live: &BTreeSet<String>) -> Vec<ContainerId> {
         // The image store cannot be opened on a full disk, which is when the writable layers most need removing.
         let holders = self.images.recover(live).inspect_err(|error| {
-            tracing::error!(error = chain(error), "could not open the image store");
+            tracing::error!(error = chain(error).to_string(), "could not open the image store");
         });
         let holders = holders.unwrap_or_default().into_keys();
         let entries = fs::read_dir(&self.directory).into_iter().flatten().flatten();

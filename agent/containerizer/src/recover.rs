@@ -12,6 +12,7 @@ use mezzo_agent_launcher::{self as launcher, ClientError, ContainerState};
 use mezzo_proto::plugin;
 use mezzo_proto::storage::v1::ContainerRecord;
 use mezzo_types::{ContainerId, Resources, UNRESERVED_ROLE};
+use tracing::Span;
 
 use crate::accounts::AccountOwner;
 use crate::cgroups::ContainerCgroup;
@@ -20,7 +21,7 @@ use crate::isolators::{BoxError, ContainerDemand};
 use crate::lifecycle::State;
 use crate::process::recorded_exit;
 use crate::shared::Shared;
-use crate::{Container, Process, StartError};
+use crate::{Container, Process, StartError, span};
 
 /// Maximum number of retries if the launcher dies while the recovery asks it for its list of containers.
 const LIST_RETRIES_MAX: u32 = 3;
@@ -33,6 +34,7 @@ pub(crate) struct RecoveredContainer {
     pub(crate) sandbox: PathBuf,
     /// True if the launcher that is running now is the parent of the container's process, and so will report its exit.
     pub(crate) has_launcher: bool,
+    pub(crate) span: Span,
 }
 
 impl RecoveredContainer {
@@ -74,7 +76,9 @@ pub(crate) async fn recover(
     shared.isolators.recover(&containers).await.map_err(StartError::Recover)?;
 
     let live = BTreeSet::from_iter(recovered.iter().map(|container| container.id.to_string()));
-    shared.provisioner.recover(&live).into_iter().for_each(|id| shared.release_images(id));
+    for id in shared.provisioner.recover(&live) {
+        span::of_orphan(&id).in_scope(|| shared.release_images(id));
+    }
 
     let accounts = Vec::from_iter(records.iter().filter_map(|record| account(&shared, record)));
     // eBPF accounting normally starts after recovery. Start it now if a container has ended with an unknown exit
@@ -86,6 +90,7 @@ pub(crate) async fn recover(
     }
     *shared.recovered_accounts.lock() = accounts;
     for entry in &mut recovered {
+        let _span = entry.span.clone().entered();
         add_missed_events(&shared, entry);
         let tenant = shared.containers.get(&entry.id).map(|container| container.tenant.clone());
         shared.sandboxes.adopt(&entry.id, tenant.unwrap_or_default(), &entry.sandbox);
@@ -230,6 +235,7 @@ fn find(
         });
     }
     Ok(RecoveredContainer {
+        span: record.map_or_else(|| span::of_orphan(&id), span::of_record),
         id,
         observed,
         sandbox: sandbox.unwrap_or_default(),

@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::time::Duration;
 
-use crate::chain;
+use mezzo_telemetry::chain;
 
 /// Maximum number of attempts. The pause between attempts doubles each time, and all pauses add up to 2.5 s.
 const ATTEMPTS: u32 = 8;
@@ -17,7 +17,7 @@ pub(crate) async fn retry<E: Error, F: Future<Output = Result<(), E>>>(
     for attempt in 1..ATTEMPTS {
         match step().await {
             Ok(()) => return Ok(()),
-            Err(error) => tracing::debug!(attempt, error = chain(&error), "retrying"),
+            Err(error) => tracing::debug!(attempt, error = chain(&error).to_string(), "retrying"),
         }
         tokio::time::sleep(pause).await;
         pause *= 2;

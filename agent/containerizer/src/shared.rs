@@ -14,6 +14,7 @@ use mezzo_telemetry::Counter;
 use mezzo_types::ContainerId;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc};
+use tracing::Instrument;
 
 use crate::accounts::{AccountOwner, Accounts};
 use crate::cgroups::{CgroupMounts, Cgroups, ContainerCgroup};
@@ -38,7 +39,7 @@ use crate::provisioner::Provisioner;
 use crate::sandbox::{SANDBOXES, Sandboxes};
 use crate::visibility::{create_top_directory, unfetchable_paths};
 use crate::volumes::VolumeRoot;
-use crate::{ContainerizerConfig, StartError};
+use crate::{ContainerizerConfig, StartError, blocking};
 
 /// Subdirectory of the runtime directory with one file per container, in which the container's init records the exit
 /// status.
@@ -201,19 +202,19 @@ impl Shared {
     /// background, because a writable layer may have millions of files.
     pub(crate) fn release_images(self: &Arc<Self>, container: ContainerId) {
         let shared = Arc::clone(self);
-        tokio::spawn(async move {
+        let release = async move {
             let _permit = shared.removal_permits.acquire().await;
             let shared = Arc::clone(&shared);
             // If this fails, the next start of the agent releases the images.
-            let _ =
-                tokio::task::spawn_blocking(move || shared.provisioner.release(&container)).await;
-        });
+            let _ = blocking::spawn(move || shared.provisioner.release(&container)).await;
+        };
+        tokio::spawn(release.in_current_span());
     }
 
     /// Reads the settings that a container was launched with.
     pub(crate) async fn read_context(&self, container: &ContainerId) -> io::Result<CommandContext> {
         let path = self.context_path(container);
-        tokio::task::spawn_blocking(move || read_context_file(&path)).await?
+        blocking::spawn(move || read_context_file(&path)).await?
     }
 
     /// Returns the ports and devices of a container that was launched earlier, including the devices from plugins.

@@ -38,6 +38,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicBool;
 
+use mezzo_telemetry::chain;
 use mezzo_types::{DiskKind, Resource, Resources};
 use nix::errno::Errno;
 use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
@@ -45,16 +46,15 @@ use parking_lot::Mutex;
 
 pub(crate) use self::disks::additional_roots;
 pub use self::disks::{DiskError, check_disks, check_volumes};
-pub use self::host_paths::AllowedHostPaths;
+pub use self::host_paths::{AllowedHostPaths, AllowedHostPathsError};
 pub(crate) use self::host_paths::{HostPath, HostPathError};
-pub(crate) use self::link::{PersistentVolume, claim, link, list, put_link};
+pub(crate) use self::link::{LinkError, PersistentVolume, claim, link, list, put_link};
 pub(crate) use self::live_mount::mount_into_container;
 pub(crate) use self::named::{NAMED, fill_named, list_named, named_path, open_named};
 pub(crate) use self::parent::{share_directory, share_volume};
 use self::remover::Remover;
 pub(crate) use self::visible::Visibility;
 pub use self::visible::VolumeRoot;
-use crate::report::chain;
 use crate::sandbox::remove_tree;
 
 /// Longest name of a directory on Linux's file systems, in bytes.
@@ -329,7 +329,7 @@ fn delete_in_place(path: &Path) -> Result<(), VolumeError> {
         return Err(delete_error(Errno::EINVAL.into()));
     };
     remove_tree(parent, &name.to_string_lossy(), &AtomicBool::new(false))
-        .map_err(|error| delete_error(io::Error::other(chain(&error))))
+        .map_err(|error| delete_error(io::Error::other(chain(&error).to_string())))
 }
 
 /// Atomically moves `path` into `directory`, which must be on the same file system. The new name is the next unused

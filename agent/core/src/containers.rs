@@ -8,18 +8,19 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use mezzo_agent_container::{
-    CommandExit, ContainerEvent, ContainerSpec, Limitation, ObservedState, Workload,
+    CommandExit, ContainerEvent, ContainerSpec, LaunchStage, Limitation, ObservedState, Workload,
     short_principal,
 };
 use mezzo_proto::storage::v1::ContainerRecord;
 use mezzo_proto::v1::task_status::Reason;
-use mezzo_types::{ContainerId, Now, Resource, Resources};
+use mezzo_types::{ContainerId, MesosPhrase, Now, Resource, Resources};
 
 pub(crate) use self::orphans::Orphans;
 pub(crate) use self::table::{ContainerOwner, Containers, Process};
 use crate::core::Core;
 use crate::effect::{Change, Effect};
 use crate::identity::Startup;
+use crate::operations::OperationError;
 use crate::tasks::{Failure, KillCause};
 
 /// Maximum grace period of a container that exceeds a limit. A task chooses its own grace period, and could otherwise
@@ -98,15 +99,24 @@ impl Core {
             ContainerEvent::Started { container, pid, start_time_ticks } => {
                 self.container_started(now, &container, Process { pid, start_time_ticks });
             }
-            ContainerEvent::LaunchFailed { container, stage: _, message } => {
-                self.container_launch_failed(now, &container, &message);
+            ContainerEvent::LaunchFailed { container, stage, message } => {
+                self.container_launch_failed(now, &container, stage, &message);
             }
-            ContainerEvent::Updated { container, resize_seq, result } => {
+            ContainerEvent::Updated { container, resize_seq } => {
+                match self.live_owner(&container) {
+                    Some(ContainerOwner::Executor(key)) => self.executor_resized(&key, resize_seq),
+                    Some(ContainerOwner::Task(key)) => self.task_resized(now, &key, Ok(())),
+                    None => {}
+                }
+            }
+            ContainerEvent::UpdateFailed { container, message } => {
                 match self.live_owner(&container) {
                     Some(ContainerOwner::Executor(key)) => {
-                        self.executor_resized(&key, resize_seq, result)
+                        self.executor_resize_failed(&key, &message)
                     }
-                    Some(ContainerOwner::Task(key)) => self.task_resized(now, &key, result),
+                    Some(ContainerOwner::Task(key)) => {
+                        self.task_resized(now, &key, Err(OperationError::Host { message }))
+                    }
                     None => {}
                 }
             }
@@ -157,10 +167,16 @@ impl Core {
         }
     }
 
-    pub(crate) fn container_launch_failed(&mut self, now: Now, id: &ContainerId, cause: &str) {
+    pub(crate) fn container_launch_failed(
+        &mut self,
+        now: Now,
+        id: &ContainerId,
+        stage: LaunchStage,
+        cause: &str,
+    ) {
         if self.containers.contains(id) {
             self.statistics.container_launch_errors += 1;
-            self.end_unstarted_owner(now, id, cause);
+            self.end_unstarted_owner(now, id, stage, cause);
             self.containers.destroy(id, &mut self.output);
         }
     }
@@ -230,11 +246,8 @@ impl Core {
         if self.containers.pid(id).is_some() {
             self.end_owner(now, id, CommandExit::Unknown);
         } else {
-            self.end_unstarted_owner(
-                now,
-                id,
-                "the container was destroyed before its command started",
-            );
+            let cause = "the container was destroyed before its command started";
+            self.end_unstarted_owner(now, id, LaunchStage::Launch, cause);
         }
         self.containers.remove(id, &mut self.output);
         if let Some(ContainerOwner::Executor(key)) =
@@ -254,17 +267,19 @@ impl Core {
         }
     }
 
-    fn end_unstarted_owner(&mut self, now: Now, id: &ContainerId, cause: &str) {
+    fn end_unstarted_owner(&mut self, now: Now, id: &ContainerId, stage: LaunchStage, cause: &str) {
         self.lending.remove(id);
         let failure = match self.containers.limitation(id) {
             Some(limitation) => Failure::limited(limitation),
             None => Failure::failed(
                 Reason::ContainerLaunchFailed,
-                format!("Failed to launch container: {cause}"),
+                format!("{}: {cause}", MesosPhrase::LaunchFailed),
             ),
         };
         match self.live_owner(id) {
-            Some(ContainerOwner::Task(key)) => self.command_launch_failed(now, &key, &failure),
+            Some(ContainerOwner::Task(key)) => {
+                self.command_launch_failed(now, &key, stage, &failure)
+            }
             Some(ContainerOwner::Executor(key)) => {
                 self.executors.update(&key, |executor| executor.fail(failure));
                 self.executor_exited(now, &key, CommandExit::Unknown);

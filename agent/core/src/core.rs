@@ -15,7 +15,7 @@ use crate::history::History;
 use crate::identity::IdentityState;
 use crate::input::Input;
 use crate::link::Link;
-use crate::operations::{Operations, Resizes};
+use crate::operations::{OperationError, Operations, Resizes};
 use crate::output::Output;
 use crate::problems::Problems;
 use crate::revocable::Lending;
@@ -105,8 +105,9 @@ impl Core {
                 self.executor_call(now, request, stream, container, upid, *call);
             }
             Input::ExecutorGone { stream } => self.executors.stream_closed(stream),
-            Input::VolumesMade { operation, outcome } => {
-                self.volumes_made(now, operation, outcome);
+            Input::VolumesMade { operation } => self.volumes_made(now, operation, Ok(())),
+            Input::VolumesFailed { operation, message } => {
+                self.volumes_made(now, operation, Err(OperationError::Host { message }));
             }
             Input::CpuSampled(samples) => self.cpu_sampled(now, &samples),
             Input::DiskSpace { shortage } => self.disk_shortage = shortage,

@@ -91,7 +91,7 @@ pub enum Effect {
         reason: String,
         after: Position,
     },
-    /// Creates the directories of new volumes. Answered by `VolumesMade`.
+    /// Creates the directories of new volumes. Answered by `VolumesMade` or `VolumesFailed`.
     MakeVolumes {
         operation: Uuid16,
         volumes: Resources,

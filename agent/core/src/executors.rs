@@ -49,7 +49,7 @@ pub use self::executor::ExecutorPhase;
 pub(crate) use self::launch::ExecutorLaunch;
 pub(crate) use self::table::Executors;
 pub use self::update::REPLAYED_UPDATES_MAX;
-pub use self::validation::validate_call;
+pub use self::validation::{InvalidCall, validate_call};
 use crate::core::Core;
 use crate::effect::{Change, ExecutorEvent, ViewChange};
 

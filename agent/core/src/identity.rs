@@ -14,6 +14,15 @@ use crate::config::Config;
 use crate::effect::{Change, ViewChange};
 use crate::output::Output;
 
+/// The reason why the agent rejects a master's `Registered` message.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RegisteredError {
+    #[error("the master's term {term} is stale: the agent has seen term {highest}")]
+    StaleTerm { term: u64, highest: u64 },
+    #[error("the master assigned the agent id '{assigned}', but this agent's id is '{own}'")]
+    OtherId { assigned: String, own: String },
+}
+
 #[derive(Debug)]
 pub(crate) struct IdentityState {
     /// The agent's description; `id` is set once a master has admitted the agent.
@@ -97,18 +106,16 @@ impl IdentityState {
     }
 
     /// Checks that the master's `Registered` message has a current term and names this agent's id.
-    pub(crate) fn verify(&self, message: &Registered) -> Result<(), String> {
+    pub(crate) fn verify(&self, message: &Registered) -> Result<(), RegisteredError> {
         let (term, highest) = (message.term, self.highest_term);
         if term < highest {
-            return Err(format!(
-                "the master's term {term} is stale: the agent has seen term {highest}"
-            ));
+            return Err(RegisteredError::StaleTerm { term, highest });
         }
         match self.id() {
-            Some(own_id) if own_id.value != message.agent_id => Err(format!(
-                "the master assigned the agent id '{}', but this agent's id is '{}'",
-                message.agent_id, own_id.value
-            )),
+            Some(own_id) if own_id.value != message.agent_id => Err(RegisteredError::OtherId {
+                assigned: message.agent_id.clone(),
+                own: own_id.value.clone(),
+            }),
             _ => Ok(()),
         }
     }

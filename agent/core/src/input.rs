@@ -52,10 +52,14 @@ pub enum Input {
     ExecutorGone {
         stream: ExecutorStreamId,
     },
-    /// The result of `MakeVolumes`.
+    /// `MakeVolumes` has succeeded.
     VolumesMade {
         operation: Uuid16,
-        outcome: Result<(), String>,
+    },
+    /// `MakeVolumes` has failed. `message` explains the failure to the framework.
+    VolumesFailed {
+        operation: Uuid16,
+        message: String,
     },
     /// The result of `SampleCpu`. Containers that cannot be measured are missing.
     CpuSampled(BTreeMap<ContainerId, CpuSample>),

@@ -21,10 +21,6 @@ pub enum Violation {
          status updates"
     )]
     NewestUpdate(TaskKey),
-    #[error(
-        "updates-in-order: invariant violated: status updates are queued for unknown task {0:?}"
-    )]
-    StrayUpdates(TaskKey),
     #[error("updates-in-order: invariant violated: {0}")]
     Updates(#[from] mezzo_status_updates::Violation),
     #[error(

@@ -13,6 +13,7 @@
 //! | `identity` | the agent's id, fencing by term, and permitted changes of the configuration |
 //! | `link` | the connection to the master, registration, and dispatch of messages |
 //! | `frameworks` | frameworks, their memory limits and their shutdown |
+//! | `admission` | the reasons for turning down a launch |
 //! | `tasks`, `checks` | launches, kills, checks and terminal statuses |
 //! | `executors` | executors and pods, their calls and their task queues |
 //! | `containers` | containers, their events, and orphans |
@@ -45,6 +46,7 @@
 //! carries its position as `after`, and the shell holds the effect back until that position is durable. A task is therefore
 //! checkpointed before it is launched, and an update before it is sent.
 
+mod admission;
 mod allocation;
 mod checks;
 mod config;
@@ -90,7 +92,9 @@ pub use effect::{
     Change, Effect, ExecutorAnswer, ExecutorEvent, ExecutorView, Persist, TaskForExecutor,
     TaskStage, TaskView, ViewChange,
 };
-pub use executors::{ExecutorPhase, ExecutorRefusal, REPLAYED_UPDATES_MAX, validate_call};
+pub use executors::{
+    ExecutorPhase, ExecutorRefusal, InvalidCall, REPLAYED_UPDATES_MAX, validate_call,
+};
 pub use identity::compatibility::RecoverError;
 pub use identity::explicit::property_names;
 pub use input::{ExecutorStreamId, Input, LinkId, RequestId};

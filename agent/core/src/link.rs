@@ -19,6 +19,7 @@ use crate::core::Core;
 use crate::effect::Effect;
 use crate::identity::launch_order;
 use crate::input::LinkId;
+use crate::operations::OperationError;
 
 impl Core {
     pub(crate) fn link_up(&mut self, now: Now, id: LinkId) {
@@ -96,9 +97,7 @@ impl Core {
         while self.link.deferred_mut().is_some_and(|deferred| deferred.is_over_limit())
             && let Some(operation) = self.operations.creating_uuid()
         {
-            let message = "could not create the volume: too many messages from the master are \
-                 waiting for this operation; try again later";
-            self.volumes_made(now, operation, Err(message.to_owned()));
+            self.volumes_made(now, operation, Err(OperationError::TooManyDeferred));
         }
     }
 

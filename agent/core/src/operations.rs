@@ -10,6 +10,7 @@
 //!    volume with the same name never finds old data.
 //! 5. Send the update until it is acknowledged.
 
+mod error;
 mod resize;
 mod table;
 
@@ -22,6 +23,7 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::OperationState;
 use mezzo_types::{Now, Resource, ResourceOperation, Resources, Uuid16};
 
+pub(crate) use self::error::OperationError;
 pub(crate) use self::resize::Resizes;
 pub(crate) use self::table::Operations;
 use self::table::{Request, ValidatedOperation};
@@ -29,9 +31,6 @@ use crate::core::Core;
 use crate::effect::{Change, Effect};
 use crate::identity::Startup;
 use crate::input::LinkId;
-
-/// The terminal state and the message of an unsuccessful operation.
-type OperationFailure = (OperationState, String);
 
 impl Core {
     /// Applies an operation, unless it is a duplicate.
@@ -69,40 +68,32 @@ impl Core {
     fn validate_operation(
         &self,
         info: &v1::offer::Operation,
-    ) -> Result<ValidatedOperation, OperationFailure> {
+    ) -> Result<ValidatedOperation, OperationError> {
         if self.departure.has_begun() {
-            let message = "the agent is leaving the cluster".to_owned();
-            return Err((OperationState::OperationDropped, message));
+            return Err(OperationError::Leaving);
         }
-        let operation = ResourceOperation::from_proto(info)
-            .map_err(|error| (OperationState::OperationError, error.to_string()))?
-            .unallocated();
+        let operation = ResourceOperation::from_proto(info)?.unallocated();
         // A full disk rejects every operation except DESTROY, which frees disk space.
         if let Some(shortage) = &self.disk_shortage
             && !matches!(operation, ResourceOperation::Destroy { .. })
         {
-            return Err((OperationState::OperationFailed, shortage.clone()));
+            return Err(OperationError::Host { message: shortage.clone() });
         }
-        let total = self.operations.total().convert(&operation.conversions()).map_err(|error| {
-            let message =
-                format!("the operation cannot be applied to the agent's resources: {error}");
-            (OperationState::OperationDropped, message)
-        })?;
+        let total = self.operations.total().convert(&operation.conversions());
+        let total = total.map_err(OperationError::NotApplicable)?;
         // Reject a volume that already exists. The master checks this too, but assumes that its earlier DESTROY
         // operations succeed. Creating the volume again would read its directory, which a task can keep locked for
         // hours.
         if let ResourceOperation::Create { volumes } = &operation
             && let Some((id, role)) = conflicting_volume_key(self.operations.total(), volumes)
         {
-            let message =
-                format!("the persistence id '{id}' is in use by another volume of role '{role}'");
-            return Err((OperationState::OperationFailed, message));
+            return Err(OperationError::VolumeExists { id: id.to_owned(), role: role.to_owned() });
         }
         if let ResourceOperation::Destroy { volumes } = &operation {
             let used = volumes.iter().find_map(|volume| Some((volume, self.volume_user(volume)?)));
             if let Some((volume, task)) = used {
-                let message = format!("task '{task}' uses the persistent volume {volume}");
-                return Err((OperationState::OperationFailed, message));
+                let volume = Box::new(volume.clone());
+                return Err(OperationError::VolumeInUse { task: task.to_owned(), volume });
             }
         }
         Ok(ValidatedOperation { operation, total })
@@ -122,9 +113,13 @@ impl Core {
         })
     }
 
-    pub(crate) fn volumes_made(&mut self, now: Now, uuid: Uuid16, outcome: Result<(), String>) {
+    pub(crate) fn volumes_made(
+        &mut self,
+        now: Now,
+        uuid: Uuid16,
+        outcome: Result<(), OperationError>,
+    ) {
         let Some((request, validated)) = self.operations.finish_creating(uuid) else { return };
-        let outcome = outcome.map_err(|message| (OperationState::OperationFailed, message));
         self.complete_operation(now, request, outcome.map(|()| validated));
         self.register_if_ready();
         self.dispatch_deferred(now);
@@ -134,9 +129,9 @@ impl Core {
         &mut self,
         now: Now,
         request: Request,
-        outcome: Result<ValidatedOperation, OperationFailure>,
+        outcome: Result<ValidatedOperation, OperationError>,
     ) {
-        let status = self.operation_status(&request, outcome.as_ref().err().cloned());
+        let status = self.operation_status(&request, outcome.as_ref().err());
         self.operations.complete(
             now,
             request,
@@ -151,15 +146,14 @@ impl Core {
     fn operation_status(
         &mut self,
         request: &Request,
-        failure: Option<OperationFailure>,
+        error: Option<&OperationError>,
     ) -> v1::OperationStatus {
-        let (state, message) = failure.unzip();
-        let state = state.unwrap_or(OperationState::OperationFinished);
+        let state = error.map_or(OperationState::OperationFinished, OperationError::state);
         *self.statistics.operations_ended.entry(state).or_default() += 1;
         v1::OperationStatus {
             operation_id: request.info.id.clone(),
             state: state as i32,
-            message,
+            message: error.map(ToString::to_string),
             uuid: Some(v1::Uuid { value: Bytes::copy_from_slice(self.ids.next_uuid().as_bytes()) }),
             agent_id: self.identity.id().cloned(),
             ..v1::OperationStatus::default()

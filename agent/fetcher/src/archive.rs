@@ -68,7 +68,7 @@ pub(crate) fn unpack(
     evictor: &mut Evictor<'_>,
     context: &Context<'_>,
 ) -> Result<(), FetchFault> {
-    file.rewind().map_err(|error| FetchFault::BadArchive(error.to_string()))?;
+    file.rewind().map_err(FetchFault::BadArchive)?;
     let input = Input::new(file, context.cancel);
     let result = match kind {
         Kind::Zip => unpack_zip(&input, tree, evictor, context),
@@ -137,7 +137,9 @@ fn unpack_tar(
         }
     }
     if entries == 0 {
-        return Err(FetchFault::BadArchive("the file is empty or not a tar archive".into()));
+        return Err(FetchFault::BadArchive(io::Error::other(
+            "the file is empty or not a tar archive",
+        )));
     }
     Ok(())
 }
@@ -148,7 +150,8 @@ fn unpack_zip(
     evictor: &mut Evictor<'_>,
     context: &Context<'_>,
 ) -> Result<(), FetchFault> {
-    let bad_archive = |error: zip::result::ZipError| FetchFault::BadArchive(error.to_string());
+    let bad_archive =
+        |error: zip::result::ZipError| FetchFault::BadArchive(io::Error::other(error));
     // The buffer is small because every seek discards it.
     let open = |input, limits: DecoderLimits| {
         Ok(zip_list::open(BufReader::new(input), limits.zip_list_bytes)?)
@@ -211,8 +214,10 @@ fn count_entry(entries: &mut u64, context: &Context<'_>) -> Result<(), FetchFaul
 }
 
 fn entry_path(raw: &[u8]) -> Result<PathBuf, FetchFault> {
-    confined_path(raw)
-        .map_err(|rule| FetchFault::Entry { path: String::from_utf8_lossy(raw).into_owned(), rule })
+    confined_path(raw).map_err(|rule| FetchFault::EntryPath {
+        path: String::from_utf8_lossy(raw).into_owned(),
+        rule,
+    })
 }
 
 fn link_target(path: &[u8], target: Vec<u8>) -> Result<Vec<u8>, FetchFault> {
@@ -289,7 +294,7 @@ impl<R: Read> Read for LimitedDecoder<R> {
 fn read_fault(error: io::Error) -> FetchFault {
     match error.downcast::<WrappedFault>() {
         Ok(WrappedFault(fault)) => fault,
-        Err(error) => FetchFault::BadArchive(error.to_string()),
+        Err(error) => FetchFault::BadArchive(error),
     }
 }
 
@@ -297,9 +302,9 @@ fn read_fault(error: io::Error) -> FetchFault {
 fn tar_fault(error: UnpackError) -> FetchFault {
     match error {
         UnpackError::Read(error) => read_fault(error),
-        UnpackError::Damaged(reason) => FetchFault::BadArchive(reason.to_owned()),
+        UnpackError::Damaged(reason) => FetchFault::BadArchive(io::Error::other(reason)),
         UnpackError::Refused { path, rule } => FetchFault::Entry { path, rule },
-        other => FetchFault::BadArchive(other.to_string()),
+        other => FetchFault::BadArchive(io::Error::other(other)),
     }
 }
 

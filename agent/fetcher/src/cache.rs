@@ -5,7 +5,6 @@ use std::fs::File;
 use mezzo_agent_container::Tenant;
 use mezzo_agent_images::{CacheError, Images};
 use mezzo_agent_sys::FileAccess;
-use mezzo_telemetry::chain;
 use sha2::{Digest, Sha256};
 
 use crate::Context;
@@ -36,7 +35,7 @@ pub(crate) fn download(
             |error| match error {
                 CacheError::Fill(fault) => fault,
                 CacheError::Cancelled => FetchFault::Cancelled,
-                other => FetchFault::Cache(chain(&other).to_string()),
+                CacheError::Store(error) => FetchFault::Cache(error),
             },
         )?;
     download::copy_file(&mut cached.open().map_err(FetchFault::ReadSource)?, to, context)?;

@@ -73,7 +73,7 @@ const LARGE_LIMITS: DecoderLimits =
 /// later stream that needs too much memory causes a read error instead.
 pub(crate) fn open(input: Input, context: &Context<'_>) -> Result<Box<dyn Read>, FetchFault> {
     let mut input = BufReader::new(input);
-    let compression = Compression::detect(input.fill_buf().map_err(bad_archive)?);
+    let compression = Compression::detect(input.fill_buf().map_err(FetchFault::BadArchive)?);
     Ok(match compression {
         Compression::None => Box::new(input),
         Compression::Gzip => Box::new(MultiGzDecoder::new(input)),
@@ -99,7 +99,10 @@ pub(crate) fn open_with_limits<T>(
         return Ok(OpenArchive { inner, _permit: None });
     }
     let permit = context.large_archives.acquire(context)?;
-    Ok(OpenArchive { inner: attempt(LARGE_LIMITS).map_err(bad_archive)?, _permit: Some(permit) })
+    Ok(OpenArchive {
+        inner: attempt(LARGE_LIMITS).map_err(FetchFault::BadArchive)?,
+        _permit: Some(permit),
+    })
 }
 
 fn xz(input: Input, limits: DecoderLimits) -> io::Result<impl Read + use<>> {
@@ -119,10 +122,6 @@ fn read_first_block<R: Read>(decoder: R) -> io::Result<BufReader<R>> {
     let mut decoder = BufReader::new(decoder);
     decoder.fill_buf()?;
     Ok(decoder)
-}
-
-fn bad_archive(error: io::Error) -> FetchFault {
-    FetchFault::BadArchive(error.to_string())
 }
 
 /// An open archive. If the archive needed the higher memory limits ([`LARGE_LIMITS`]), this value also holds the

@@ -45,7 +45,7 @@ impl<'a> Destination<'a> {
             Destination::Sandbox { path, .. } => {
                 FetchFault::Sandbox { step: "write", path: path.display().to_string(), source }
             }
-            Destination::Cache(_) => FetchFault::Cache(source.to_string()),
+            Destination::Cache(_) => FetchFault::WriteCache(source),
         }
     }
 }
@@ -148,8 +148,8 @@ impl Hasher {
     fn check(self, checksum: Option<&Checksum>) -> Result<(), FetchFault> {
         let (algorithm, actual) = match self {
             Hasher::None => return Ok(()),
-            Hasher::Sha256(hasher) => ("SHA-256", hex(&hasher.finalize())),
-            Hasher::Sha512(hasher) => ("SHA-512", hex(&hasher.finalize())),
+            Hasher::Sha256(hasher) => ("SHA-256", hex::encode(hasher.finalize())),
+            Hasher::Sha512(hasher) => ("SHA-512", hex::encode(hasher.finalize())),
         };
         match checksum {
             Some(Checksum::Sha256(expected) | Checksum::Sha512(expected))
@@ -160,8 +160,4 @@ impl Hasher {
             _ => Ok(()),
         }
     }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

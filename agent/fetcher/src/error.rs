@@ -2,6 +2,9 @@
 
 use std::io;
 
+use mezzo_agent_images::StoreError;
+use mezzo_telemetry::chain;
+
 /// One URI could not be fetched.
 #[derive(Debug, thiserror::Error)]
 #[error("failed to fetch `{uri}`: {fault}")]
@@ -38,7 +41,7 @@ pub enum FetchFault {
     )]
     Checksum { given: String },
     #[error("`output_file` is `{name}`, which {rule}; give a relative path inside the sandbox")]
-    OutputFile { name: String, rule: &'static str },
+    OutputFile { name: String, rule: PathFault },
 
     #[error("could not open the file: {0}")]
     OpenSource(io::Error),
@@ -63,7 +66,9 @@ pub enum FetchFault {
     #[error("could not read the file: {0}")]
     ReadSource(io::Error),
     #[error("could not use the agent's fetcher cache: {0}")]
-    Cache(String),
+    WriteCache(io::Error),
+    #[error("could not use the agent's fetcher cache: {}", chain(.0))]
+    Cache(StoreError),
 
     #[error("the server answered with status {status}{}", reason(.status))]
     Status { status: u16 },
@@ -97,13 +102,30 @@ pub enum FetchFault {
     EscapesSandbox { path: String },
 
     #[error("the archive cannot be read: {0}")]
-    BadArchive(String),
+    BadArchive(io::Error),
+    #[error("the archive's entry `{path}` {rule}")]
+    EntryPath { path: String, rule: PathFault },
     #[error("the archive's entry `{path}` {rule}")]
     Entry { path: String, rule: &'static str },
     #[error("the archive unpacks to more than the limit of {limit} bytes")]
     UnpacksTooLarge { limit: u64 },
     #[error("the archive has more than the limit of {limit} entries")]
     TooManyEntries { limit: u64 },
+}
+
+/// The reason why a path cannot name a file in the sandbox. The text follows the path in a message.
+#[derive(Debug, thiserror::Error)]
+pub enum PathFault {
+    #[error("is empty")]
+    Empty,
+    #[error("has a NUL character")]
+    Nul,
+    #[error("has `..` in it")]
+    Parent,
+    #[error("is an absolute path")]
+    Absolute,
+    #[error("names no file")]
+    NoFile,
 }
 
 fn reason(status: &u16) -> &'static str {

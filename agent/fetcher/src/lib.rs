@@ -50,7 +50,7 @@ use mezzo_proto::v1::command_info::Uri;
 use mezzo_telemetry::Counter;
 use tokio_util::sync::CancellationToken;
 
-pub use error::{FetchError, FetchFault};
+pub use error::{FetchError, FetchFault, PathFault};
 
 use archive::Kind;
 use decoder::LargeArchives;
@@ -200,7 +200,7 @@ fn fetch_one(
     if name.as_os_str().is_empty() {
         return Err(FetchFault::OutputFile {
             name: uri.output_file.clone().unwrap_or_default(),
-            rule: "names no file",
+            rule: PathFault::NoFile,
         });
     }
     let file = tree.create_file(&name)?;

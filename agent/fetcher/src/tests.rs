@@ -239,9 +239,8 @@ fn output_files_stay_in_the_sandbox() {
 fn verifies_checksums() {
     let fixture = Fixture::new();
     let file = fixture.source("data", b"content");
-    let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
-    let sha256 = hex(&Sha256::digest(b"content"));
-    let sha512 = hex(&Sha512::digest(b"content"));
+    let sha256 = hex::encode(Sha256::digest(b"content"));
+    let sha512 = hex::encode(Sha512::digest(b"content"));
     fixture.fetch(uri(&format!("{file}#sha256={}", sha256.to_uppercase()))).unwrap();
     fixture.fetch(uri(&format!("file://{file}#sha512={sha512}"))).unwrap();
     let wrong = "0".repeat(64);

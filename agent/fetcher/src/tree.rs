@@ -17,7 +17,7 @@ use nix::fcntl::{AtFlags, OFlag, OpenHow, ResolveFlag, open, openat2};
 use nix::sys::stat::{Mode, fchmod, mkdirat};
 use nix::unistd::{Gid, Uid, UnlinkatFlags, fchown, fchownat, linkat, symlinkat, unlinkat};
 
-use crate::error::FetchFault;
+use crate::error::{FetchFault, PathFault};
 
 /// Mask of the mode bits that are kept: the permissions, without setuid, setgid and sticky.
 const PERMISSIONS: u32 = 0o777;
@@ -203,22 +203,21 @@ fn fault(step: &'static str, path: &Path, errno: Errno) -> FetchFault {
     }
 }
 
-/// Checks that a path is relative and has no `..`, and removes `.` components; `.` itself becomes empty. The error is a
-/// phrase, such as "is empty", that follows the path in a message.
-pub(crate) fn confined_path(path: &[u8]) -> Result<PathBuf, &'static str> {
+/// Checks that a path is relative and has no `..`, and removes `.` components; `.` itself becomes empty.
+pub(crate) fn confined_path(path: &[u8]) -> Result<PathBuf, PathFault> {
     if path.is_empty() {
-        return Err("is empty");
+        return Err(PathFault::Empty);
     }
     if path.contains(&0) {
-        return Err("has a NUL character");
+        return Err(PathFault::Nul);
     }
     let mut clean = PathBuf::new();
     for component in Path::new(OsStr::from_bytes(path)).components() {
         match component {
             Component::Normal(name) => clean.push(name),
             Component::CurDir => {}
-            Component::ParentDir => return Err("has `..` in it"),
-            Component::RootDir | Component::Prefix(_) => return Err("is an absolute path"),
+            Component::ParentDir => return Err(PathFault::Parent),
+            Component::RootDir | Component::Prefix(_) => return Err(PathFault::Absolute),
         }
     }
     Ok(clean)

@@ -109,8 +109,8 @@ impl Drop for WebResponse<'_> {
 
 /// Returns the HTTP client, which is shared because building it loads the system's CA certificates.
 fn client() -> Result<&'static Client, FetchFault> {
-    static CLIENT: LazyLock<Result<Client, String>> = LazyLock::new(|| {
-        let tls = https_config(&[], None).map_err(|error| error.to_string())?;
+    static CLIENT: LazyLock<Result<Client, Box<dyn Error + Send + Sync>>> = LazyLock::new(|| {
+        let tls = https_config(&[], None)?;
         Client::builder()
             .tls_backend_preconfigured(tls)
             .dns_resolver(NameResolver)
@@ -122,9 +122,9 @@ fn client() -> Result<&'static Client, FetchFault> {
             .pool_max_idle_per_host(0)
             .user_agent(concat!("mezzo-agent/", env!("CARGO_PKG_VERSION")))
             .build()
-            .map_err(|error| error.to_string())
+            .map_err(Box::from)
     });
-    CLIENT.as_ref().map_err(|error| FetchFault::Request(error.clone()))
+    CLIENT.as_ref().map_err(|error| FetchFault::Request(error.to_string()))
 }
 
 /// Awaits `work` until the stall timeout expires or the fetch is cancelled.

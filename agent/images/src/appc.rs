@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) use name::{AppcName, SCHEME};
 
-use crate::digest::{Digest, hex};
+use crate::digest::Digest;
 use crate::image_config::{ImageConfig, LayerIds};
 use crate::local::LocalFile;
 use crate::manifest::{DOCUMENT_BYTES_MAX, ManifestError};
@@ -88,7 +88,7 @@ fn scan(input: &mut dyn BufRead) -> Result<(String, Option<Vec<u8>>), UnpackErro
     let mut input = Sha512Reader { input, context: Context::new(&SHA512) };
     let manifest = find_manifest(TarReader::new(BufReader::new(&mut input)))?;
     io::copy(&mut input, &mut io::sink()).map_err(UnpackError::Read)?;
-    Ok((format!("sha512-{}", hex(input.context.finish().as_ref())), manifest))
+    Ok((format!("sha512-{}", hex::encode(input.context.finish())), manifest))
 }
 
 fn find_manifest(mut archive: TarReader<impl BufRead>) -> Result<Option<Vec<u8>>, UnpackError> {

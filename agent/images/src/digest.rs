@@ -25,29 +25,17 @@ impl Digest {
         hasher.digest()
     }
 
-    pub(crate) fn from_hex(hex: &str) -> Result<Digest, InvalidDigest> {
-        let nibble = |digit: u8| match digit {
-            b'0'..=b'9' => Ok(digit - b'0'),
-            b'a'..=b'f' => Ok(digit - b'a' + 10),
-            _ => Err(InvalidDigest),
-        };
-        let mut bytes = [0; 32];
-        if hex.len() != 2 * bytes.len() {
+    pub(crate) fn from_hex(digits: &str) -> Result<Digest, InvalidDigest> {
+        // The OCI specification allows only lower case.
+        if digits.bytes().any(|digit| digit.is_ascii_uppercase()) {
             return Err(InvalidDigest);
         }
-        for (byte, pair) in bytes.iter_mut().zip(hex.as_bytes().chunks_exact(2)) {
-            *byte = nibble(pair[0])? << 4 | nibble(pair[1])?;
-        }
-        Ok(Digest(bytes))
+        hex::FromHex::from_hex(digits).map(Digest).map_err(|_| InvalidDigest)
     }
 
     pub(crate) fn hex(&self) -> String {
-        hex(&self.0)
+        hex::encode(self.0)
     }
-}
-
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 impl FromStr for Digest {

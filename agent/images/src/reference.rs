@@ -70,7 +70,35 @@ impl LocalFormat {
 #[error("invalid image reference {text:?}: {rule}")]
 pub struct ReferenceError {
     text: String,
-    rule: &'static str,
+    rule: Rule,
+}
+
+/// The rule that an invalid reference breaks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum Rule {
+    #[error("it must have at most 1024 bytes and no control characters")]
+    Text,
+    #[error("the digest must be 'sha256:' followed by 64 lowercase hexadecimal digits")]
+    Digest,
+    #[error("the path must be absolute")]
+    Path,
+    #[error("the tag must have 1 to 128 letters, digits, '_', '.' and '-'")]
+    Tag,
+    #[error("the registry must be HOST or HOST:PORT, without a scheme")]
+    Registry,
+    #[error(
+        "the name must have at most 255 lowercase letters and digits, separated by '/', '.', '_' or '-'"
+    )]
+    Repository,
+    #[error(
+        "each label and each part of the name must begin with a letter or a digit, \
+         and may also contain '-', '.', '_', '~', '+' and ':'"
+    )]
+    AppcWord,
+    #[error("only version=, os=, arch= and id= may follow the name")]
+    AppcLabel,
+    #[error("the id must be 'sha512-' followed by 128 lowercase hexadecimal digits")]
+    AppcId,
 }
 
 impl Reference {
@@ -84,15 +112,13 @@ impl Reference {
         self
     }
 
-    fn parse(text: &str) -> Result<Reference, &'static str> {
+    fn parse(text: &str) -> Result<Reference, Rule> {
         if text.len() > REFERENCE_MAX || text.contains(char::is_control) {
-            return Err("it must have at most 1024 bytes and no control characters");
+            return Err(Rule::Text);
         }
         let (name, digest) = match text.rsplit_once('@') {
             Some((name, digest)) if !digest.contains('/') => {
-                let rule =
-                    "the digest must be 'sha256:' followed by 64 lowercase hexadecimal digits";
-                (name, Some(digest.parse().map_err(|_| rule)?))
+                (name, Some(digest.parse().map_err(|_| Rule::Digest)?))
             }
             _ => (text, None),
         };
@@ -104,7 +130,7 @@ impl Reference {
             let Some(rest) = name.strip_prefix(format.prefix()) else { continue };
             let (path, tag) = rest.split_once(':').unwrap_or((rest, ""));
             if !path.starts_with('/') {
-                return Err("the path must be absolute");
+                return Err(Rule::Path);
             }
             let location = Location::Local { format, path: path.to_owned() };
             let tag = (!tag.is_empty()).then(|| tag.to_owned());
@@ -116,14 +142,14 @@ impl Reference {
             _ => (name, digest.is_none().then_some(DEFAULT_TAG)),
         };
         if !tag.is_none_or(is_tag) {
-            return Err("the tag must have 1 to 128 letters, digits, '_', '.' and '-'");
+            return Err(Rule::Tag);
         }
         Ok(Reference { location: Location::parse(name)?, tag: tag.map(str::to_owned), digest })
     }
 }
 
 impl Location {
-    fn parse(name: &str) -> Result<Location, &'static str> {
+    fn parse(name: &str) -> Result<Location, Rule> {
         let (host, repository) = match name.split_once('/') {
             Some((host, rest)) if host.contains(['.', ':']) || host == "localhost" => {
                 (Some(host), rest)
@@ -131,12 +157,10 @@ impl Location {
             _ => (None, name),
         };
         if !host.is_none_or(is_host) {
-            return Err("the registry must be HOST or HOST:PORT, without a scheme");
+            return Err(Rule::Registry);
         }
         if repository.len() > REPOSITORY_MAX || !repository.split('/').all(is_component) {
-            return Err(
-                "the name must have at most 255 lowercase letters and digits, separated by '/', '.', '_' or '-'",
-            );
+            return Err(Rule::Repository);
         }
         Ok(match host {
             Some(host) => Location::registry(host, repository),

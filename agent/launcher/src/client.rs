@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use crate::channel::{PACKET_BUFFER, receive_message, send_message};
 use crate::container::{Container, Event, container_of, event_of};
 use crate::enter::EnterSpec;
-use crate::features::{Features, explain_refusal};
+use crate::features::{Features, Unsupported};
 use crate::launch_files::LaunchFiles;
 use crate::socket::connect_to;
 use crate::wire::{
@@ -306,7 +306,11 @@ fn read_messages(socket: &OwnedFd, calls: &Calls, mut on_event: impl FnMut(Event
                 let code = refused.code();
                 if let Some(pending) = take_call(calls, refused.sequence) {
                     let errno = refused.errno;
-                    let message = explain_refusal(refused.message, Features(refused.unsupported));
+                    let message =
+                        match Unsupported::of(&refused.message, Features(refused.unsupported)) {
+                            Some(unsupported) => unsupported.to_string(),
+                            None => refused.message,
+                        };
                     pending.fail(ClientError::Refused { code, errno, message });
                 }
             }

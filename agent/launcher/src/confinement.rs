@@ -13,6 +13,7 @@ use nix::sys::stat::Mode;
 use nix::unistd::{chdir, mkdir};
 
 use crate::launch::c_string;
+use crate::request_error::RequestError;
 use crate::terminals::replace_host_terminals;
 
 /// Host-wide parts of `/proc`, which are made read-only because root could change them without any capability. The list
@@ -43,28 +44,19 @@ pub(crate) struct ConfinementPlan {
 }
 
 impl ConfinementPlan {
-    pub fn new(spec: &Confinement) -> Result<Self, String> {
+    pub fn new(spec: &Confinement) -> Result<Self, RequestError> {
         let path = |bytes: &Vec<u8>| match bytes.first() {
             Some(b'/') => c_string("the confinement path", bytes.clone()),
-            _ => Err(format!(
-                "invalid launch request: the confinement path {:?} is not an absolute path",
-                String::from_utf8_lossy(bytes)
-            )),
+            _ => Err(RequestError::RelativeConfinementPath(String::from_utf8_lossy(bytes).into())),
         };
         if path_below(&spec.sandboxes, &spec.sandbox).is_none_or(<[u8]>::is_empty) {
-            return Err(
-                "the container's sandbox is not below the directory that holds all sandboxes"
-                    .to_owned(),
-            );
+            return Err(RequestError::MisplacedSandbox);
         }
         let is_hidden =
             |volume: &Vec<u8>| spec.hidden.iter().any(|top| path_below(top, volume).is_some());
         if let Some(volume) = spec.volumes.iter().find(|volume| !is_hidden(volume)) {
             let volume = String::from_utf8_lossy(volume);
-            return Err(format!(
-                "invalid launch request: the volume {volume:?} is listed as an exception to the \
-                 hidden directories, but is not below any of them"
-            ));
+            return Err(RequestError::VolumeNotHidden(volume.into_owned()));
         }
         Ok(Self {
             read_only: spec.read_only.iter().map(path).collect::<Result<_, _>>()?,

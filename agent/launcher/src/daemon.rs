@@ -16,7 +16,7 @@ use nix::unistd::{chdir, dup2_stderr, dup2_stdin, dup2_stdout, setsid};
 
 use crate::child::ChildContext;
 use crate::log::{Chain, log_line};
-use crate::server::{Endpoint, Server, roll_back};
+use crate::server::{Endpoint, RestoreError, Server, roll_back};
 use crate::socket::listen_at;
 use crate::state::read_all;
 use crate::{default_limits, protocol};
@@ -139,7 +139,7 @@ pub fn resume(config: ResumeConfig) -> Result<(), ServeError> {
     let state = inherited.remove(&config.state).map(File::from).ok_or_else(missing)?;
     let bytes = read_all(&state).map_err(wrap)?;
     let resumed = init_memfd()
-        .map_err(|error| Chain(&error).to_string())
+        .map_err(RestoreError::Setup)
         .and_then(|init| Server::resume(config.socket.clone(), init, &bytes, &mut inherited));
     match resumed {
         Ok((mut server, requester)) => {
@@ -150,15 +150,16 @@ pub fn resume(config: ResumeConfig) -> Result<(), ServeError> {
         }
         // This binary was started by a rollback and cannot restore the state either. Give up, because rolling back
         // again would loop forever.
-        Err(reason) if config.rollback_reason.is_some() => {
-            let source = io::Error::other(reason);
+        Err(error) if config.rollback_reason.is_some() => {
+            let source = io::Error::other(error);
             Err(ServeError::Resume {
                 reason: "could not restore the launcher's state after rolling back its upgrade"
                     .to_owned(),
                 source,
             })
         }
-        Err(reason) => {
+        Err(error) => {
+            let reason = Chain(&error).to_string();
             log_line(format_args!("rolling back to the previous binary: {reason}"));
             let Err(source) = roll_back(&config.socket, &bytes, state, inherited, &reason);
             Err(ServeError::Resume { reason, source })

@@ -18,6 +18,7 @@ use crate::failure::{Failure, Report, parse_report};
 use crate::features::Features;
 use crate::launch::{c_string, c_strings, check_environment, check_ids};
 use crate::protocol::{self, CHECK_NAME, option};
+use crate::request_error::RequestError;
 use crate::session::SessionOptions;
 use crate::wire::{Call, ENTER_DESCRIPTORS, EnterCall, MAX_CGROUPS};
 
@@ -191,40 +192,31 @@ pub(crate) struct EnterPlan {
 }
 
 impl EnterPlan {
-    /// Validates a request. The error is a message for the client.
-    pub fn new(call: EnterCall, mut descriptors: Vec<OwnedFd>) -> Result<EnterPlan, String> {
+    /// Validates a request.
+    pub fn new(call: EnterCall, mut descriptors: Vec<OwnedFd>) -> Result<EnterPlan, RequestError> {
         if call.arguments.is_empty() {
-            return Err("the argument vector is empty; argv[0] is required".to_owned());
+            return Err(RequestError::NoArguments);
         }
         check_ids(call.uid, call.gid, &call.groups)?;
         check_environment(&call.environment)?;
         if !call.directory.starts_with(b"/") {
             let directory = String::from_utf8_lossy(&call.directory);
-            return Err(format!("the working directory {directory:?} is not absolute"));
+            return Err(RequestError::RelativeDirectory(directory.into_owned()));
         }
         if call.output.contains(&b'/') {
             let output = String::from_utf8_lossy(&call.output);
-            return Err(format!(
-                "the output file {output:?} must be in the working directory; use a name without \
-                 '/'"
-            ));
+            return Err(RequestError::OutputPath(output.into_owned()));
         }
         let executable = descriptors.pop_if(|_| call.executable);
         let count = descriptors.len();
-        let allowed = ENTER_DESCRIPTORS..=ENTER_DESCRIPTORS + MAX_CGROUPS;
-        if !allowed.contains(&count) {
-            return Err(format!(
-                "the request to run a command in a container has {count} file descriptors, but {} \
-                 to {} are needed",
-                allowed.start(),
-                allowed.end()
-            ));
-        }
-        let cgroup_procs = descriptors.split_off(ENTER_DESCRIPTORS);
-        let fixed = <[OwnedFd; ENTER_DESCRIPTORS]>::try_from(descriptors);
-        let [pidfd, stdin, report] = fixed.map_err(|_| {
-            "the request to run a command in a container has too few file descriptors".to_owned()
-        })?;
+        let cgroup_procs = descriptors.split_off(ENTER_DESCRIPTORS.min(count));
+        let [pidfd, stdin, report] = match <[OwnedFd; ENTER_DESCRIPTORS]>::try_from(descriptors) {
+            Ok(fixed) if cgroup_procs.len() <= MAX_CGROUPS => fixed,
+            _ => {
+                let request = "the request to run a command in a container";
+                return Err(RequestError::Descriptors { request, count, min: ENTER_DESCRIPTORS });
+            }
+        };
         let letters = [
             (option::INPUT, call.session),
             (option::OUTPUT_PACKETS, call.session),
@@ -318,7 +310,7 @@ mod tests {
         EnterPlan::new(call.clone(), descriptors(5)).expect("the call should be valid");
         change(&mut call);
         let error = EnterPlan::new(call, descriptors(5)).expect_err("must be refused");
-        assert!(error.contains(fragment), "{error}");
+        assert!(error.to_string().contains(fragment), "{error}");
     }
 
     #[test]
@@ -362,7 +354,7 @@ mod tests {
                 ..EnterCall::default()
             };
             let error = EnterPlan::new(call, descriptors(count)).expect_err("wrong count");
-            assert!(error.contains("3 to 19 are needed"), "{error}");
+            assert!(error.to_string().contains("3 to 19 are needed"), "{error}");
         }
     }
 }

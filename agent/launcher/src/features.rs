@@ -123,19 +123,36 @@ impl fmt::Display for Features {
     }
 }
 
-/// Returns a "launcher is too old" message if the launcher refused a request because it lacks a feature or does not
-/// know the request type. Otherwise returns `message`. This runs in the agent, because an older launcher does not know
-/// the names of the features that it lacks.
-pub(crate) fn explain_refusal(message: String, unsupported: Features) -> String {
-    let missing = match (unsupported.is_empty(), message == UNKNOWN_REQUEST) {
-        (false, _) => unsupported.to_string(),
-        (true, true) => "requests of this agent".to_owned(),
-        (true, false) => return message,
-    };
-    format!(
-        "the running mezzo-launcher is too old: it does not support {missing}; restart the agent to upgrade it, and see \
-         the agent's log if that fails"
-    )
+/// The part of a request that an older launcher does not support. The agent words the error, because that launcher does
+/// not know the names of the features that it lacks.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Unsupported {
+    Features(Features),
+    Request,
+}
+
+impl Unsupported {
+    /// Decodes a refusal. Returns `None` if the refusal has another cause.
+    pub fn of(message: &str, features: Features) -> Option<Self> {
+        if !features.is_empty() {
+            return Some(Self::Features(features));
+        }
+        (message == UNKNOWN_REQUEST).then_some(Self::Request)
+    }
+}
+
+impl fmt::Display for Unsupported {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let missing: &dyn fmt::Display = match self {
+            Self::Features(features) => features,
+            Self::Request => &"requests of this agent",
+        };
+        write!(
+            f,
+            "the running mezzo-launcher is too old: it does not support {missing}; restart the \
+             agent to upgrade it, and see the agent's log if that fails"
+        )
+    }
 }
 
 #[cfg(test)]
@@ -154,8 +171,9 @@ mod tests {
 
     #[test]
     fn explains_refusals_of_old_launchers_only() {
-        let explain = |message: &str, features| explain_refusal(message.to_owned(), features);
-        assert_eq!(explain("no such container", Features::default()), "no such container");
+        let explain =
+            |message: &str, features| Unsupported::of(message, features).unwrap().to_string();
+        assert_eq!(Unsupported::of("no such container", Features::default()), None);
         let old = explain(UNKNOWN_REQUEST, Features::default());
         assert!(old.contains("does not support requests of this agent; restart"), "{old}");
         let missing = explain("", Features::SECRETS);

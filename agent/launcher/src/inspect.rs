@@ -7,19 +7,16 @@ use crate::enter::EnterPlan;
 use crate::launch::ExecPlan;
 use crate::wire::{Call, Request};
 
-/// Decodes and validates a client's packet as the launcher does. Returns `None` for an empty packet, which ends the
-/// connection.
-///
-/// # Errors
-/// Returns the message that the launcher would log or send to the client.
-pub fn inspect_packet(packet: &[u8], descriptors: Vec<OwnedFd>) -> Result<Option<()>, String> {
-    let received = parse_packet::<Request>(packet, descriptors);
-    match received.map_err(|error| error.to_string())? {
-        None => Ok(None),
-        Some((Request { call, .. }, descriptors)) => match call.map(Call::into_current) {
-            Some(Call::Launch(call)) => ExecPlan::new(call, descriptors).map(|_| Some(())),
-            Some(Call::Enter(call)) => EnterPlan::new(call, descriptors).map(|_| Some(())),
-            _ => Ok(Some(())),
+/// Decodes and validates a client's packet as the launcher does. Returns whether the packet is valid.
+pub fn inspect_packet(packet: &[u8], descriptors: Vec<OwnedFd>) -> bool {
+    match parse_packet::<Request>(packet, descriptors) {
+        Ok(Some((Request { call, .. }, descriptors))) => match call.map(Call::into_current) {
+            Some(Call::Launch(call)) => ExecPlan::new(call, descriptors).is_ok(),
+            Some(Call::Enter(call)) => EnterPlan::new(call, descriptors).is_ok(),
+            _ => true,
         },
+        // An empty packet ends the connection.
+        Ok(None) => true,
+        Err(_) => false,
     }
 }

@@ -14,6 +14,7 @@ use crate::credentials::{Credentials, init_needs_kill};
 use crate::launch_files::LaunchFiles;
 use crate::mounts;
 use crate::protocol::{CAP_KILL, EXIT_RECORD_SIZE, INIT_NAME, option};
+use crate::request_error::RequestError;
 
 /// Maximum length of a container id in bytes. The id is also used as a directory name.
 const MAX_ID: usize = 255;
@@ -41,8 +42,8 @@ pub(crate) struct ExecPlan {
 }
 
 impl ExecPlan {
-    /// Validates a request. The error is a message for the client.
-    pub fn new(mut spec: ProcessSpec, descriptors: Vec<OwnedFd>) -> Result<ExecPlan, String> {
+    /// Validates a request.
+    pub fn new(mut spec: ProcessSpec, descriptors: Vec<OwnedFd>) -> Result<ExecPlan, RequestError> {
         check_spec(&spec)?;
         let files = LaunchFiles::from_descriptors(&spec, descriptors)?;
         check_exit_file(&files.exit_file)?;
@@ -98,106 +99,92 @@ fn init_options(spec: &ProcessSpec) -> Vec<u8> {
     options
 }
 
-fn check_spec(spec: &ProcessSpec) -> Result<(), String> {
+fn check_spec(spec: &ProcessSpec) -> Result<(), RequestError> {
     let id = &spec.container;
     if id.is_empty() || id.len() > MAX_ID || id.chars().any(char::is_control) {
-        return Err(format!(
-            "container id {id:?} must have 1 to {MAX_ID} bytes and no control characters"
-        ));
+        return Err(RequestError::ContainerId { id: id.clone(), limit: MAX_ID });
     }
     if spec.arguments.is_empty() {
-        return Err("the argument vector is empty; argv[0] is required".to_owned());
+        return Err(RequestError::NoArguments);
     }
     check_ids(spec.uid, spec.gid, &spec.groups)?;
     if spec.pid_namespace && !spec.mount_namespace {
-        return Err(
-            "a container with a PID namespace also needs a mount namespace, to mount its own /proc"
-                .to_owned(),
-        );
+        return Err(RequestError::ProcNeedsMountNamespace);
     }
     if spec.nested_pid_namespace && !(spec.pid_namespace && spec.rootfs.is_some()) {
-        return Err(
-            "a command can be process 1 only in a container with an image and a PID namespace"
-                .to_owned(),
-        );
+        return Err(RequestError::CannotNestPidNamespace);
     }
     if spec.join_pid_namespace && (spec.pid_namespace || spec.rootfs.is_none()) {
-        return Err(
-            "only a container with an image and no PID namespace can join another".to_owned()
-        );
+        return Err(RequestError::CannotJoinPidNamespace);
     }
     if let Some(name) = &spec.hostname {
         if !spec.uts_namespace {
-            return Err("a container with its own host name needs a UTS namespace".to_owned());
+            return Err(RequestError::HostnameNeedsUtsNamespace);
         }
         if name.is_empty() || name.len() > MAX_HOSTNAME {
-            return Err(format!("host name {name:?} must have 1 to {MAX_HOSTNAME} bytes"));
+            return Err(RequestError::Hostname { name: name.clone(), limit: MAX_HOSTNAME });
         }
     }
     if !spec.mount_namespace && (spec.confinement.is_some() || !spec.secrets.is_empty()) {
-        return Err(
-            "a container with confinement or secret files needs a mount namespace".to_owned()
-        );
+        return Err(RequestError::ConfinementNeedsMountNamespace);
     }
     if !spec.mount_namespace && (spec.rootfs.is_some() || !spec.mounts.is_empty()) {
-        return Err("a container with an image or volumes needs a mount namespace".to_owned());
+        return Err(RequestError::MountsNeedMountNamespace);
     }
     if spec.rootfs.as_ref().is_some_and(|rootfs| !rootfs.working_directory.starts_with(b"/")) {
-        return Err("the working directory in an image must be absolute".to_owned());
+        return Err(RequestError::RelativeDirectoryInImage);
     }
     mounts::check_mounts(&spec.mounts, spec.rootfs.is_some())?;
     check_environment(&spec.environment)
 }
 
-fn check_exit_file(exit_file: &OwnedFd) -> Result<(), String> {
+fn check_exit_file(exit_file: &OwnedFd) -> Result<(), RequestError> {
     let mode = fcntl(exit_file, FcntlArg::F_GETFL).map(OFlag::from_bits_retain);
     if mode.map(|flags| flags & OFlag::O_ACCMODE) != Ok(OFlag::O_RDWR) {
-        return Err("the exit status file must be open for reading and writing".to_owned());
+        return Err(RequestError::ExitFileMode);
     }
     // Require a regular file: the event loop reads it when the container ends, and must not block.
-    let status =
-        fstat(exit_file).map_err(|errno| format!("cannot stat the exit status file: {errno}"))?;
+    let status = fstat(exit_file).map_err(RequestError::ExitFileStat)?;
     if SFlag::from_bits_retain(status.st_mode) & SFlag::S_IFMT != SFlag::S_IFREG {
-        return Err("the exit status file must be a regular file".to_owned());
+        return Err(RequestError::ExitFileType);
     }
     if usize::try_from(status.st_size).unwrap_or(0) < EXIT_RECORD_SIZE {
-        return Err(format!("the exit status file must have {EXIT_RECORD_SIZE} bytes or more"));
+        return Err(RequestError::ExitFileSize);
     }
     Ok(())
 }
 
-pub(crate) fn check_ids(uid: u32, gid: u32, groups: &[u32]) -> Result<(), String> {
+pub(crate) fn check_ids(uid: u32, gid: u32, groups: &[u32]) -> Result<(), RequestError> {
     if uid == u32::MAX || gid == u32::MAX || groups.contains(&u32::MAX) {
-        return Err(format!("{} is not a valid user or group id", u32::MAX));
+        return Err(RequestError::ReservedId);
     }
     if groups.len() > MAX_GROUPS {
-        return Err(format!(
-            "the user has {} supplementary groups, but the limit is {MAX_GROUPS}",
-            groups.len()
-        ));
+        return Err(RequestError::TooManyGroups { count: groups.len(), limit: MAX_GROUPS });
     }
     Ok(())
 }
 
-pub(crate) fn check_environment(environment: &[Vec<u8>]) -> Result<(), String> {
+pub(crate) fn check_environment(environment: &[Vec<u8>]) -> Result<(), RequestError> {
     for variable in environment {
         if !variable.iter().skip(1).any(|&byte| byte == b'=') {
-            let variable = String::from_utf8_lossy(variable);
-            return Err(format!("environment entry {variable:?} is not NAME=value"));
+            return Err(RequestError::Variable(String::from_utf8_lossy(variable).into_owned()));
         }
     }
     Ok(())
 }
 
-pub(crate) fn c_strings(description: &str, values: Vec<Vec<u8>>) -> Result<Vec<CString>, String> {
-    values.into_iter().map(|bytes| c_string(description, bytes)).collect()
+pub(crate) fn c_strings(
+    field: &'static str,
+    values: Vec<Vec<u8>>,
+) -> Result<Vec<CString>, RequestError> {
+    values.into_iter().map(|bytes| c_string(field, bytes)).collect()
 }
 
-pub(crate) fn c_string(description: &str, bytes: Vec<u8>) -> Result<CString, String> {
+pub(crate) fn c_string(field: &'static str, bytes: Vec<u8>) -> Result<CString, RequestError> {
     CString::new(bytes).map_err(|error| {
         let position = error.nul_position();
         let text = String::from_utf8_lossy(&error.into_vec()).into_owned();
-        format!("{description} {text:?} has a zero byte at {position}")
+        RequestError::ZeroByte { field, text, position }
     })
 }
 
@@ -233,7 +220,7 @@ mod tests {
         let mut spec = valid_spec();
         change(&mut spec);
         let error = ExecPlan::new(spec, descriptors(5)).expect_err("must be refused");
-        assert!(error.contains(fragment), "{error}");
+        assert!(error.to_string().contains(fragment), "{error}");
     }
 
     #[test]
@@ -258,21 +245,21 @@ mod tests {
         ExecPlan::new(valid_spec(), descriptors(21)).expect("21 descriptors should be accepted");
         for count in [0, 4, 22] {
             let error = ExecPlan::new(valid_spec(), descriptors(count)).expect_err("wrong count");
-            assert!(error.contains("descriptors"), "{error}");
+            assert!(error.to_string().contains("descriptors"), "{error}");
         }
         let mut wrong = descriptors(4);
         let null = File::options().write(true).open("/dev/null").expect("/dev/null");
         wrong.push(null.into());
         let error = ExecPlan::new(valid_spec(), wrong).expect_err("write only");
-        assert!(error.contains("reading and writing"), "{error}");
+        assert!(error.to_string().contains("reading and writing"), "{error}");
         let mut wrong = descriptors(4);
         let null = File::options().read(true).write(true).open("/dev/null").expect("/dev/null");
         wrong.push(null.into());
         let error = ExecPlan::new(valid_spec(), wrong).expect_err("a device");
-        assert!(error.contains("regular file"), "{error}");
+        assert!(error.to_string().contains("regular file"), "{error}");
         let mut wrong = descriptors(4);
         wrong.push(tempfile::tempfile().expect("file").into());
         let error = ExecPlan::new(valid_spec(), wrong).expect_err("an empty file");
-        assert!(error.contains("8 bytes or more"), "{error}");
+        assert!(error.to_string().contains("8 bytes or more"), "{error}");
     }
 }

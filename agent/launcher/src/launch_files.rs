@@ -4,6 +4,7 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use mezzo_agent_container::ProcessSpec;
 
+use crate::request_error::RequestError;
 use crate::wire::MAX_CGROUPS;
 
 /// Number of descriptors that every launch request carries: the working directory, the three standard streams and the
@@ -49,11 +50,11 @@ impl<F: AsFd> LaunchFiles<F> {
 }
 
 impl LaunchFiles<OwnedFd> {
-    /// Assigns the descriptors that came with `spec` to their fields. The error is a message for the client.
+    /// Assigns the descriptors that came with `spec` to their fields.
     pub(crate) fn from_descriptors(
         spec: &ProcessSpec,
         mut descriptors: Vec<OwnedFd>,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, RequestError> {
         let pid_namespace = descriptors.pop_if(|_| spec.join_pid_namespace);
         let network_namespace = descriptors.pop_if(|_| spec.join_network);
         let user_namespace = descriptors.pop_if(|_| spec.user_namespace);
@@ -75,10 +76,11 @@ impl LaunchFiles<OwnedFd> {
                     pid_namespace,
                 })
             }
-            _ => Err(format!(
-                "the launch request has {count} file descriptors, but {REQUIRED_DESCRIPTORS} to {} are needed",
-                REQUIRED_DESCRIPTORS + MAX_CGROUPS
-            )),
+            _ => Err(RequestError::Descriptors {
+                request: "the launch request",
+                count,
+                min: REQUIRED_DESCRIPTORS,
+            }),
         }
     }
 }

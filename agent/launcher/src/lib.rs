@@ -63,6 +63,7 @@ mod overlay;
 #[path = "../init/protocol.rs"]
 mod protocol;
 mod rate_limited_log;
+mod request_error;
 mod rootfs;
 mod secrets;
 mod server;
@@ -89,6 +90,7 @@ pub use held_sockets::SocketPair;
 pub use inspect::inspect_packet;
 pub use last_output::LastOutput;
 pub use launch_files::LaunchFiles;
+pub use log::Chain;
 pub use protocol::KILL_REQUEST;
 pub use secrets::SECRETS;
 pub use session::{InputPacket, OutputPacket, SessionOptions};

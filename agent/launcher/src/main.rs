@@ -4,7 +4,9 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use mezzo_agent_launcher::{ResumeConfig, ServeError, ServerConfig, formats_line, resume, serve};
+use mezzo_agent_launcher::{
+    Chain, ResumeConfig, ServeError, ServerConfig, formats_line, resume, serve,
+};
 use nix::sys::stat::{Mode, umask};
 
 const USAGE: &str = "\
@@ -42,8 +44,8 @@ fn main() -> ExitCode {
     }
     let command = match parse(arguments) {
         Ok(command) => command,
-        Err(message) => {
-            eprintln!("mezzo-launcher: {message}\n\n{USAGE}");
+        Err(error) => {
+            eprintln!("mezzo-launcher: {error}\n\n{USAGE}");
             return ExitCode::from(EXIT_USAGE);
         }
     };
@@ -52,13 +54,7 @@ fn main() -> ExitCode {
     match command.run() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            let mut line = format!("mezzo-launcher: {error}");
-            let mut cause = std::error::Error::source(&error);
-            while let Some(error) = cause {
-                line.push_str(&format!(": {error}"));
-                cause = error.source();
-            }
-            eprintln!("{line}");
+            eprintln!("mezzo-launcher: {}", Chain(&error));
             ExitCode::FAILURE
         }
     }
@@ -78,15 +74,30 @@ impl Command {
     }
 }
 
-fn parse(arguments: Vec<OsString>) -> Result<Command, String> {
+/// An invalid command line.
+#[derive(Debug, thiserror::Error)]
+enum UsageError {
+    #[error("{option} needs {expected} after it")]
+    NoValue { option: String, expected: &'static str },
+    #[error("--resume needs the number of a descriptor")]
+    Descriptor,
+    #[error("unknown option {0}")]
+    UnknownOption(String),
+    #[error("--socket is required")]
+    NoSocket,
+    #[error("--socket {0:?} must be an absolute path")]
+    RelativeSocket(PathBuf),
+}
+
+fn parse(arguments: Vec<OsString>) -> Result<Command, UsageError> {
     let (mut socket, mut log, mut cgroup_procs, mut foreground) = (None, None, Vec::new(), false);
     let (mut state, mut rollback_reason) = (None, None);
     let mut arguments = arguments.into_iter();
     while let Some(argument) = arguments.next() {
         let name = argument.to_string_lossy().into_owned();
-        let mut value = |expected: &str| {
+        let mut value = |expected| {
             let value = arguments.next().filter(|value| !value.is_empty());
-            value.ok_or_else(|| format!("{name} needs {expected} after it"))
+            value.ok_or_else(|| UsageError::NoValue { option: name.clone(), expected })
         };
         match name.as_str() {
             "--socket" => socket = Some(PathBuf::from(value("a path")?)),
@@ -96,17 +107,17 @@ fn parse(arguments: Vec<OsString>) -> Result<Command, String> {
             "--resume" => {
                 let number = value("a descriptor's number")?;
                 let number = number.to_str().and_then(|number| number.parse().ok());
-                state = Some(number.ok_or("--resume needs the number of a descriptor")?);
+                state = Some(number.ok_or(UsageError::Descriptor)?);
             }
             "--refused" => {
                 rollback_reason = Some(value("a reason")?.to_string_lossy().into_owned())
             }
-            _ => return Err(format!("unknown option {name}")),
+            _ => return Err(UsageError::UnknownOption(name)),
         }
     }
-    let socket = socket.ok_or("--socket is required")?;
+    let socket = socket.ok_or(UsageError::NoSocket)?;
     if !socket.is_absolute() {
-        return Err(format!("--socket {socket:?} must be an absolute path"));
+        return Err(UsageError::RelativeSocket(socket));
     }
     Ok(match state {
         Some(state) => Command::Resume(ResumeConfig { socket, state, rollback_reason }),

@@ -23,6 +23,7 @@ use nix::unistd::{
 };
 
 use crate::overlay::Overlays;
+use crate::request_error::RequestError;
 
 /// Maximum number of mounts of a container. The source of each mount takes a file descriptor until it is mounted.
 const MOUNTS_MAX: usize = 512;
@@ -36,23 +37,18 @@ pub(crate) struct Owners {
     pub root: u32,
 }
 
-/// Validates the mounts of a request. The error is a message for the client.
-pub(crate) fn check_mounts(mounts: &[Mount], has_rootfs: bool) -> Result<(), String> {
+/// Validates the mounts of a request.
+pub(crate) fn check_mounts(mounts: &[Mount], has_rootfs: bool) -> Result<(), RequestError> {
     if mounts.len() > MOUNTS_MAX {
-        return Err(format!(
-            "the container has {} mounts, but the limit is {MOUNTS_MAX}",
-            mounts.len()
-        ));
+        return Err(RequestError::TooManyMounts { count: mounts.len(), limit: MOUNTS_MAX });
     }
     for Mount { target, source, .. } in mounts {
         let target = path(target);
         if source.is_none() {
-            return Err(format!("the mount at {target:?} has no source"));
+            return Err(RequestError::NoMountSource(target.to_owned()));
         }
         if target.is_absolute() && !has_rootfs {
-            return Err(format!(
-                "the mount at the absolute path {target:?} needs a container with an image"
-            ));
+            return Err(RequestError::MountNeedsImage(target.to_owned()));
         }
     }
     Ok(())

@@ -46,7 +46,7 @@ use crate::wire::{
 };
 use crate::zygote::{ZygoteConfinement, ZygoteError, Zygotes};
 
-pub(crate) use upgrade::roll_back;
+pub(crate) use upgrade::{RestoreError, roll_back};
 
 /// Maximum requests read from one connection per loop iteration.
 const REQUESTS_PER_TURN: usize = 16;
@@ -452,7 +452,9 @@ impl Server {
         }
         let plan = match EnterPlan::new(call, descriptors) {
             Ok(plan) => EnterPlan { base_environment, ..plan },
-            Err(message) => return CallReply::from((RefusalCode::Invalid, message)),
+            Err(error) => {
+                return CallReply::from((RefusalCode::Invalid, Chain(&error).to_string()));
+            }
         };
         let mut keep = plan.descriptors();
         keep.push(self.child_context.init.as_fd());
@@ -470,7 +472,9 @@ impl Server {
         let confinement = ZygoteConfinement::of(&spec);
         let mut plan = match ExecPlan::new(spec, descriptors) {
             Ok(plan) => plan,
-            Err(message) => return CallReply::from((RefusalCode::Invalid, message)),
+            Err(error) => {
+                return CallReply::from((RefusalCode::Invalid, Chain(&error).to_string()));
+            }
         };
         if let Err(refusal) = self.table.check_new(&plan.spec.container) {
             return refusal.into();

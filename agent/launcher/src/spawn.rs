@@ -1,7 +1,7 @@
 //! Starting the daemon from the agent.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use mezzo_agent_sys::limit_open_files;
@@ -96,10 +96,5 @@ impl Launcher {
             text => text.strip_prefix("mezzo-launcher: ").unwrap_or(text).to_owned(),
         };
         Err(SpawnError::Start { program: self.program.clone(), message })
-    }
-
-    /// Returns the launcher's path next to `program`, where builds and packages install it.
-    pub fn path_next_to(program: &Path) -> PathBuf {
-        program.with_file_name("mezzo-launcher")
     }
 }

@@ -37,6 +37,7 @@ use std::{fs, io};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
+use tracing::Instrument;
 
 use self::conntrack::Conntrack;
 use self::forwarding::TransitFilter;
@@ -168,12 +169,13 @@ impl Bridge {
         };
         log_failure(self.conntrack.forget_udp_flows(lease));
         let (bridge, number) = (Arc::downgrade(self), lease.number);
-        tokio::spawn(async move {
+        let delete = async move {
             tokio::time::sleep(LINK_GRACE).await;
             let Some(bridge) = bridge.upgrade() else { return };
             let deleted = unblock(move || bridge.delete_links(gateway, number)).await;
             log_failure(deleted.map_err(failed_to("delete the links of a container")));
-        });
+        };
+        tokio::spawn(delete.in_current_span());
     }
 
     pub(crate) fn remove_if_unused(&self) -> Result<(), NetworkError> {

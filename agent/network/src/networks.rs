@@ -94,7 +94,7 @@ impl Networks {
         request.validate()?;
         let container = Arc::new(Container::default());
         let mut resources = container.resources.clone().lock_owned().await;
-        let (shared, span, id) = (self.0.clone(), span(id), id.to_owned());
+        let (shared, id) = (self.0.clone(), id.to_owned());
         match shared.containers.lock().entry(id.clone()) {
             Entry::Occupied(_) => return Err(NetworkError::AlreadyAttached(id)),
             Entry::Vacant(entry) => entry.insert(container.clone()),
@@ -103,7 +103,7 @@ impl Networks {
             let (attachment, namespace) = shared.acquire(&id, request, &mut resources).await?;
             Ok((container.attachment.get_or_init(|| attachment).clone(), namespace.into()))
         };
-        join(tokio::spawn(work.instrument(span))).await
+        join(tokio::spawn(work.in_current_span())).await
     }
 
     /// Returns the result of [`attach`](Self::attach), also after a restart.
@@ -115,12 +115,12 @@ impl Networks {
     /// plugins are retried in the background. The work continues if this future is dropped.
     pub async fn detach(&self, id: &str) {
         let Some(container) = self.0.containers.lock().remove(id) else { return };
-        let (shared, span, id) = (self.0.clone(), span(id), id.to_owned());
+        let (shared, id) = (self.0.clone(), id.to_owned());
         let work = async move {
             let resources = std::mem::take(&mut *container.resources.lock().await);
             shared.release(id, resources).await;
         };
-        join(tokio::spawn(work.instrument(span))).await;
+        join(tokio::spawn(work.in_current_span())).await;
     }
 
     /// Returns the cause and the remedy for as long as the bridge network is broken. The checks begin with the network's
@@ -284,6 +284,7 @@ async fn retry_delete(shared: Weak<Shared>, id: String, mut endpoints: Vec<cni::
     }
 }
 
+/// Names a container in the log lines of the recovery. All other work runs in the caller's span.
 fn span(id: &str) -> Span {
-    tracing::warn_span!("network", container = id)
+    tracing::error_span!("container", container = %id)
 }

@@ -65,9 +65,7 @@ impl Api {
         if call.r#type != Some(call::Type::Subscribe as i32) {
             return Err(Status::failed_precondition("the first call must be SUBSCRIBE"));
         }
-        validate_call(&call).map_err(|error| {
-            Status::invalid_argument(format!("Failed to validate Executor::Call: {error}"))
-        })?;
+        validate_call(&call).map_err(|error| Status::invalid_argument(error.to_string()))?;
         let admitted = executor::check_claims(claims.as_ref(), &call);
         let container = admitted.map_err(|error| Status::permission_denied(error.message))?;
         ConnectionPrincipal::record(&extensions, &call.framework_id.value);
@@ -102,10 +100,10 @@ impl Api {
 
     async fn handle_call(&self, claims: Option<&ExecutorClaims>, call: Call) -> (u32, String) {
         if call.r#type == Some(call::Type::Subscribe as i32) {
-            return (400, "SUBSCRIBE is only valid as the first call of a stream".to_owned());
+            return code_and_message(&ExecutorRefusal::MisplacedSubscribe);
         }
         if let Err(error) = validate_call(&call) {
-            return (400, format!("Failed to validate Executor::Call: {error}"));
+            return (400, error.to_string());
         }
         let container = match executor::check_claims(claims, &call) {
             Ok(container) => container,

@@ -36,9 +36,7 @@ async fn answer(context: Context, request: Request) -> Result<Response, HttpErro
     let encoding = Encoding::of_body(&parts.headers)?;
     let (call, _charge): (Call, _) =
         encoding.read_call(&context, &parts.headers, body, MAX_EXECUTOR_BYTES).await?;
-    validate_call(&call).map_err(|error| {
-        HttpError::bad_request(format!("Failed to validate Executor::Call: {error}"))
-    })?;
+    validate_call(&call).map_err(|error| HttpError::bad_request(error.to_string()))?;
     let container = executor::check_claims(claims.as_ref(), &call)?;
     ConnectionPrincipal::record(&parts.extensions, &call.framework_id.value);
     if call.r#type == Some(call::Type::Subscribe as i32) {

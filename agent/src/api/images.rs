@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use http::StatusCode;
 use mezzo_access::{AuditGuard, Caller};
-use mezzo_agent_containerizer::{chain, describe_pull};
+use mezzo_agent_containerizer::describe_pull;
 use mezzo_agent_images::{ImageSummary, Images, Progress, PullRequest, Reference, RemoveError};
 use mezzo_authorization::Action;
 use mezzo_proto::v1;
 use mezzo_proto::v1::agent::{
     ListImagesResponse, PruneImagesResponse, PullImageProgress, StoredImage,
 };
+use mezzo_telemetry::chain;
 use mezzo_types::ImageRequest;
 use tokio::sync::{mpsc, watch};
 use tokio::task;
@@ -150,7 +151,7 @@ fn internal_error(error: impl Error) -> HttpError {
 }
 
 fn http_error(code: StatusCode, error: &impl Error) -> HttpError {
-    HttpError { code, message: chain(error) }
+    HttpError { code, message: chain(error).to_string() }
 }
 
 #[cfg(test)]

@@ -22,9 +22,9 @@ pub(super) fn toggle(caller: &Caller, query: Option<&str>) -> Response {
 
 /// Parses the level change that the query requests, if any.
 fn parse_query(query: Option<&str>) -> Result<Option<SetLoggingLevel>, HttpError> {
-    let Some((level, duration)) = parse_log_toggle(query).map_err(HttpError::bad_request)? else {
-        return Ok(None);
-    };
+    let toggle =
+        parse_log_toggle(query).map_err(|error| HttpError::bad_request(error.to_string()))?;
+    let Some((level, duration)) = toggle else { return Ok(None) };
     let nanoseconds = i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX);
     Ok(Some(SetLoggingLevel { level, duration: DurationInfo { nanoseconds } }))
 }

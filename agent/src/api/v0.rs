@@ -146,9 +146,7 @@ fn driver_of(executor: ExecutorView) -> Option<Driver> {
 }
 
 fn validate(call: &Call) -> Result<(), Error> {
-    validate_call(call).map_err(|error| {
-        Error::Refused(format!("Failed to validate Executor::Call: {error}").into())
-    })
+    validate_call(call).map_err(|error| Error::Refused(error.to_string().into()))
 }
 
 fn outcome<T>(result: Result<Result<T, ExecutorRefusal>, DispatchError>) -> Result<T, Error> {

@@ -1,10 +1,12 @@
 //! Saves the DNS cache, so that a restarted agent answers known names before it reaches a master.
 
+use std::fs;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use std::{fs, io};
 
 use mezzo_agent_dns::Dns;
+use mezzo_atomic_file::Draft;
 use mezzo_proto::internal::v1::LookupRequest;
 use prost::Message;
 use tokio::task::{self, JoinHandle};
@@ -66,7 +68,7 @@ fn save(dns: &Dns, path: &Path) -> io::Result<()> {
     for name in dns.export_cache() {
         name.encode_length_delimited(&mut bytes)?;
     }
-    let temporary = path.with_extension("new");
-    fs::write(&temporary, bytes)?;
-    fs::rename(temporary, path)
+    let mut draft = Draft::at(&path.with_extension("new"), 0o666)?;
+    draft.write_all(&bytes)?;
+    draft.commit_without_sync(path)
 }

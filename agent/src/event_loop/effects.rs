@@ -116,7 +116,7 @@ impl EventLoop {
             Effect::MakeVolumes { operation, volumes, .. } => {
                 tracing::info!(%operation, %volumes, "creating persistent volumes");
                 let started = self.agent.volumes.allow_creation(&volumes).and_then(|disks| {
-                    let make = move || disks.create(&volumes).map_err(|error| error.to_string());
+                    let make = move || Ok(disks.create(&volumes)?);
                     self.volume_creator.start(operation, CREATION_TIMEOUT, make)
                 });
                 if let Err(error) = started {

@@ -9,18 +9,44 @@
 use std::future::pending;
 use std::time::Duration;
 
+use mezzo_agent_containerizer::volumes::VolumeError;
 use mezzo_types::Uuid16;
-use tokio::task::{JoinHandle, spawn_blocking};
+use tokio::task::{JoinError, JoinHandle, spawn_blocking};
 use tokio::time::{Instant, timeout_at};
 
 /// Maximum time that the core waits for a creation. It is long enough for the syncs of a slow disk. Without a limit, a
 /// task could block a CREATE forever, and the request to kill that task would wait behind the CREATE.
 pub(super) const CREATION_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Failure to create the volumes of an operation. The framework gets the message, which therefore includes the cause.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum CreationError {
+    #[error(
+        "could not create the volume: an earlier creation on this agent is still blocked; try again later"
+    )]
+    Blocked,
+    #[error(
+        "could not create the volume: the agent is still removing a destroyed volume of the same \
+         role; try again later"
+    )]
+    Removing,
+    #[error("could not create the volume: the agent's disk is full or too slow; try again later")]
+    DiskFull,
+    #[error(
+        "could not create the volume in time: a task may be keeping its directory locked, or the \
+         disk is slow; try again later"
+    )]
+    Timeout,
+    #[error("could not create the volume: {0}")]
+    Thread(JoinError),
+    #[error(transparent)]
+    Volume(#[from] VolumeError),
+}
+
 /// Runs one creation at a time on a blocking thread.
 #[derive(Debug, Default)]
 pub(super) struct VolumeCreator {
-    task: Option<JoinHandle<Result<(), String>>>,
+    task: Option<JoinHandle<Result<(), CreationError>>>,
     /// The operation that waits for `task`, and its deadline. `None` after the result has been reported.
     waiting: Option<(Uuid16, Instant)>,
 }
@@ -32,12 +58,10 @@ impl VolumeCreator {
         &mut self,
         operation: Uuid16,
         timeout: Duration,
-        make: impl FnOnce() -> Result<(), String> + Send + 'static,
-    ) -> Result<(), String> {
+        make: impl FnOnce() -> Result<(), CreationError> + Send + 'static,
+    ) -> Result<(), CreationError> {
         if self.task.as_ref().is_some_and(|task| !task.is_finished()) {
-            let message = "could not create the volume: an earlier creation on this agent is \
-                 still blocked; try again later";
-            return Err(message.to_owned());
+            return Err(CreationError::Blocked);
         }
         self.task = Some(spawn_blocking(make));
         self.waiting = Some((operation, Instant::now() + timeout));
@@ -45,20 +69,16 @@ impl VolumeCreator {
     }
 
     /// Waits until the creation ends or times out, and returns its operation and result exactly once. Cancel-safe.
-    pub(super) async fn finished(&mut self) -> (Uuid16, Result<(), String>) {
+    pub(super) async fn finished(&mut self) -> (Uuid16, Result<(), CreationError>) {
         let (Some(task), Some((operation, deadline))) = (&mut self.task, self.waiting) else {
             return pending().await;
         };
         let outcome = match timeout_at(deadline, task).await {
             Ok(joined) => {
                 self.task = None;
-                joined.unwrap_or_else(|error| Err(format!("could not create the volume: {error}")))
+                joined.unwrap_or_else(|error| Err(CreationError::Thread(error)))
             }
-            Err(_) => {
-                let message = "could not create the volume in time: a task may be keeping its \
-                     directory locked, or the disk is slow; try again later";
-                Err(message.to_owned())
-            }
+            Err(_) => Err(CreationError::Timeout),
         };
         self.waiting = None;
         (operation, outcome)
@@ -77,10 +97,11 @@ mod tests {
     #[tokio::test]
     async fn reports_each_result_once() {
         let mut creator = VolumeCreator::default();
-        for (operation, outcome) in [(FIRST, Err("disk full".to_owned())), (SECOND, Ok(()))] {
-            let expected = (operation, outcome.clone());
+        for (operation, outcome) in [(FIRST, Err(CreationError::DiskFull)), (SECOND, Ok(()))] {
+            let expected = (operation, outcome.is_ok());
             creator.start(operation, CREATION_TIMEOUT, move || outcome).unwrap();
-            assert_eq!(creator.finished().await, expected);
+            let (operation, outcome) = creator.finished().await;
+            assert_eq!((operation, outcome.is_ok()), expected);
             assert!(timeout_at(Instant::now(), creator.finished()).await.is_err());
         }
     }
@@ -89,13 +110,13 @@ mod tests {
     async fn blocked_creation_times_out_and_fails_later_creations_until_it_ends() {
         let mut creator = VolumeCreator::default();
         let (unblock, unblocked) = mpsc::channel::<()>();
-        let blocked = move || unblocked.recv().map_err(|error| error.to_string());
+        let blocked = move || unblocked.recv().map_err(|_| CreationError::DiskFull);
         creator.start(FIRST, Duration::ZERO, blocked).unwrap();
         let (operation, outcome) = creator.finished().await;
         assert_eq!(operation, FIRST);
-        assert!(outcome.unwrap_err().contains("in time"));
+        assert!(matches!(outcome, Err(CreationError::Timeout)));
         let error = creator.start(SECOND, CREATION_TIMEOUT, || Ok(())).unwrap_err();
-        assert!(error.contains("still blocked"));
+        assert!(matches!(error, CreationError::Blocked));
         assert!(timeout_at(Instant::now(), creator.finished()).await.is_err());
 
         // The blocked creation now fails, and its late result must be discarded.
@@ -103,6 +124,6 @@ mod tests {
         while creator.start(SECOND, CREATION_TIMEOUT, || Ok(())).is_err() {
             tokio::task::yield_now().await;
         }
-        assert_eq!(creator.finished().await, (SECOND, Ok(())));
+        assert!(matches!(creator.finished().await, (SECOND, Ok(()))));
     }
 }

@@ -16,6 +16,7 @@ use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::{Instant, timeout_at};
 
 use super::Action;
+use super::volume_creator::CreationError;
 
 /// Maximum time that actions wait for one batch of removals. It is long enough for the syncs of a slow disk. Without a
 /// limit, a task could block a removal forever: a CREATE would wait for the removal, and the request to kill the task
@@ -84,12 +85,13 @@ impl VolumeQueue {
     }
 
     /// Returns the [`Volumes`] with which to create `volumes`. Fails if a removal in the same role has not finished.
-    pub(super) fn allow_creation(&self, volumes: &Resources) -> Result<Arc<Volumes>, String> {
+    pub(super) fn allow_creation(
+        &self,
+        volumes: &Resources,
+    ) -> Result<Arc<Volumes>, CreationError> {
         let mut batches = self.running.iter().map(|job| &job.batch).chain([&self.next]);
         if batches.any(|batch| batch.conflicts_with(volumes)) {
-            let message = "could not create the volume: the agent is still removing a destroyed \
-                 volume of the same role; try again later";
-            return Err(message.to_owned());
+            return Err(CreationError::Removing);
         }
         Ok(Arc::clone(&self.volumes))
     }
@@ -178,9 +180,9 @@ mod tests {
         Resources::parse(&json, "*").unwrap()
     }
 
-    fn make_volume(queue: &VolumeQueue, role: &str) -> Result<(), String> {
+    fn make_volume(queue: &VolumeQueue, role: &str) -> Result<(), CreationError> {
         let volume = volume(role);
-        queue.allow_creation(&volume)?.create(&volume).map_err(|error| error.to_string())
+        queue.allow_creation(&volume)?.create(&volume).map_err(CreationError::Volume)
     }
 
     fn create_action(role: &str) -> Action {
@@ -229,7 +231,7 @@ mod tests {
             assert_eq!(queue.wait_for_released_actions().await.len(), 1);
             assert!(path.exists());
             assert!(queue.postpone(operation_update()).is_some());
-            assert!(make_volume(&queue, "web").unwrap_err().contains("still removing"));
+            assert!(matches!(make_volume(&queue, "web"), Err(CreationError::Removing)));
             make_volume(&queue, "db").unwrap();
 
             drop(unblock);

@@ -10,6 +10,7 @@ use tokio::sync::watch;
 use crate::checkpoint;
 use crate::event_loop::effects::Action;
 use crate::event_loop::full_disk::{FullDisk, Verdict};
+use crate::event_loop::volume_creator::CreationError;
 use crate::event_loop::{Agent, EventLoop, LoopError};
 
 /// The position up to which checkpoint writes are on disk, or the write error. The store's sync thread reports it.
@@ -133,8 +134,7 @@ impl EventLoop {
         });
         urgent.into_iter().for_each(|action| self.carry_out(action));
         for operation in failed_creations {
-            let message = "could not create the volume: the agent's disk is full or too slow; try again later";
-            self.handle_volumes_made(operation, Err(message.to_owned()));
+            self.handle_volumes_made(operation, Err(CreationError::DiskFull));
             self.needs_poll = true;
         }
     }

@@ -42,7 +42,8 @@ impl Reset {
     /// # Errors
     /// `--resources` is invalid.
     pub fn new(flags: Flags) -> Result<Self, ResetError> {
-        let resources = machine::explicit(flags.resources.as_deref(), &flags.default_role);
+        let resources =
+            machine::explicit(flags.machine.resources.as_deref(), &flags.machine.default_role);
         let resources = resources.map_err(|error| Box::new(AgentError::Resources(error)))?;
         Ok(Self { flags: Flags { is_resetting: true, ..flags }, resources })
     }
@@ -119,18 +120,19 @@ impl Reset {
 
     /// Returns flags that need no address, key, disk or plugin, any of which may be the cause of the failure.
     fn minimal_flags(&self) -> Flags {
+        let mut flags = self.flags.clone();
+        flags.machine.resources = None;
+        flags.machine.attributes = None;
         Flags {
             master: "127.0.0.1:5050".to_owned(),
             ip: Ipv4Addr::LOCALHOST.into(),
             port: 0,
-            resources: None,
-            attributes: None,
             plugins: Vec::new(),
             identity: IdentityFlags::default(),
             access: AccessFlags::default(),
             // The API has no authentication now, so it must refuse other users.
             single_user: true,
-            ..self.flags.clone()
+            ..flags
         }
     }
 }

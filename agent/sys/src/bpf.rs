@@ -152,11 +152,6 @@ impl BpfMap {
         BpfMap::new(bpf_open(path)?)
     }
 
-    /// Length of a key in bytes.
-    pub fn key_length(&self) -> usize {
-        self.key_length
-    }
-
     /// Length of one value in bytes; for a per-CPU map, of one CPU's value.
     pub fn value_length(&self) -> usize {
         self.value_length

@@ -6,7 +6,7 @@
 //!   of another process;
 //! - [`execute`]: exec of an open file with an exact set of descriptors, all others closed;
 //! - [`inherited_descriptors`]: descriptors inherited across exec;
-//! - [`default_signals`], [`ignore_signal`]: signal dispositions;
+//! - [`default_signals`]: signal dispositions;
 //! - [`reap`]: reaping an exited child and getting its raw wait status;
 //! - [`PidFd`], [`start_time`], [`boot_id`]: identifying a process even if its pid is reused;
 //! - [`monotonic`]: the clock that eBPF programs use for timestamps;
@@ -95,7 +95,7 @@ pub use quota::{
     project_id, project_quota, set_project_id,
 };
 pub use resource_limits::{hard_resource_limit, set_resource_limit};
-pub use signals::{default_signals, ignore_signal};
+pub use signals::default_signals;
 pub use system_calls::{filter_system_calls, filters_system_calls};
 pub use user_namespace::create_user_namespace;
 pub use writeback::{finish_writeback, start_writeback};

@@ -1,7 +1,5 @@
 //! Signal dispositions.
 
-use std::io;
-
 /// The highest signal number of Linux on the supported machines.
 const LAST_SIGNAL: libc::c_int = 64;
 
@@ -30,11 +28,4 @@ pub fn default_signals() {
             )
         };
     }
-}
-
-/// Ignores a signal. Programs that this process executes inherit the setting.
-pub fn ignore_signal(signal: i32) -> io::Result<()> {
-    // SAFETY: SIG_IGN runs no code of ours.
-    let previous_handler = unsafe { libc::signal(signal, libc::SIG_IGN) };
-    if previous_handler == libc::SIG_ERR { Err(io::Error::last_os_error()) } else { Ok(()) }
 }

@@ -1,9 +1,12 @@
 //! The thread that initializes eBPF accounting and then reads the kernel's events.
 
+use std::io;
 use std::os::fd::AsFd;
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
+use mezzo_access::DirectoryError;
 use mezzo_agent_accounting::{
     Accounting, Event, EventKind, Events, OpenError, discard_orphans, is_bpffs,
 };
@@ -17,6 +20,27 @@ use super::handle::{RunningContainers, Shared};
 use super::options::ensure_bpffs;
 use super::pin_directory;
 use super::table::{AccountOwner, NotableEvent};
+
+/// The reason why the agent runs without eBPF accounting.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Unavailable {
+    #[error("eBPF is disabled with --ebpf=off")]
+    Disabled,
+    #[error("the agent has left the cluster and detached its eBPF programs")]
+    Detached,
+    #[error(
+        "this machine has no cgroup v2 hierarchy; mount cgroup2, for example at /sys/fs/cgroup/unified"
+    )]
+    NoCgroupV2,
+    #[error("could not create the eventfd that stops the eBPF event thread")]
+    EventFd(#[source] Errno),
+    #[error("could not start the eBPF event thread")]
+    Thread(#[source] io::Error),
+    #[error("could not create {0}")]
+    PinDirectory(PathBuf, #[source] DirectoryError),
+    #[error(transparent)]
+    Open(#[from] OpenError),
+}
 
 /// The eventfd that tells the event-reading thread to stop, and the stream of eBPF events that this thread reads.
 #[derive(Debug, Default)]
@@ -49,16 +73,13 @@ pub(super) fn start(shared: Arc<Shared>, running: RunningContainers) {
     match EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK) {
         Ok(stop_fd) => drop(shared.thread_control.stop_fd.set(stop_fd)),
         Err(errno) => {
-            return mark_unavailable(
-                &shared,
-                format!("could not create the eventfd that stops the eBPF event thread: {errno}"),
-            );
+            return mark_unavailable(&shared, Unavailable::EventFd(errno));
         }
     }
     let thread = std::thread::Builder::new().name("mezzo-accounts".to_owned());
     let thread_shared = Arc::clone(&shared);
     if let Err(error) = thread.spawn(move || run(&thread_shared, &running)) {
-        mark_unavailable(&shared, format!("could not start the eBPF event thread: {error}"));
+        mark_unavailable(&shared, Unavailable::Thread(error));
     }
 }
 
@@ -82,38 +103,36 @@ fn run(shared: &Shared, running: &RunningContainers) {
     read_events(shared);
 }
 
-fn mark_unavailable(shared: &Shared, reason: String) {
+fn mark_unavailable(shared: &Shared, reason: Unavailable) {
     tracing::warn!(
-        "eBPF accounting and enforcement are off, statistics come from cgroups only: {reason}"
+        "eBPF accounting and enforcement are off, statistics come from cgroups only: {}",
+        chain(&reason)
     );
     shared.clear_offered_ports();
     shared.finish_init(Err(reason));
 }
 
-fn open(shared: &Shared, running: &RunningContainers) -> Result<Accounting, String> {
-    let Some(settings) = &shared.settings else {
-        return Err("this machine has no cgroup v2 hierarchy".to_owned());
-    };
+fn open(shared: &Shared, running: &RunningContainers) -> Result<Accounting, Unavailable> {
+    let settings = shared.settings.as_ref().ok_or(Unavailable::NoCgroupV2)?;
     if let Err(error) = ensure_bpffs(&shared.options.bpffs) {
         // Log the failure only at debug level. The check below then fails too, with an error that explains the fix.
         tracing::debug!(%error, "could not mount the BPF file system (bpffs)");
     }
-    let describe = |error: OpenError| chain(&error).to_string();
     if !is_bpffs(&shared.options.bpffs) {
-        return Err(describe(OpenError::NoBpffs { path: settings.pins.clone() }));
+        return Err(OpenError::NoBpffs { path: settings.pins.clone() }.into());
     }
     let agents = shared.options.agents_dir();
     pin_directory::claim(&shared.options)
-        .map_err(|error| format!("could not create {}: {}", agents.display(), chain(&error)))?;
+        .map_err(|error| Unavailable::PinDirectory(agents.clone(), error))?;
     if let Err(error) = discard_orphans(&agents, &settings.pins) {
         tracing::warn!(
-            error = describe(error),
+            error = %chain(&error),
             "could not detach the eBPF programs that another agent left on this machine; that \
              agent's cgroup no longer exists"
         );
     }
-    let accounting = Accounting::open(settings, running).map_err(describe)?;
-    let events = accounting.events().map_err(describe)?;
+    let accounting = Accounting::open(settings, running)?;
+    let events = accounting.events()?;
     *shared.thread_control.events.lock() = Some(EventStream(events));
     Ok(accounting)
 }

@@ -9,11 +9,12 @@ use mezzo_agent_accounting::{
     Accounting, Admission, AdmitError, Delays, Feature, Grant, LostEvents, Options, PortPolicy,
     ReadError, Status, TaskId as CgroupId, Usage,
 };
+use mezzo_telemetry::chain;
 use mezzo_types::ContainerId;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::sync::watch;
 
-use super::event_thread;
+use super::event_thread::{self, Unavailable};
 use super::pin_directory;
 use super::table::AccountTable;
 use super::{AccountOwner, AccountsOptions, DeniedAccess};
@@ -45,8 +46,7 @@ enum Stage {
     Idle,
     Opening,
     Open(Arc<Accounting>),
-    /// Accounting is unavailable, for the given reason.
-    Unavailable(String),
+    Unavailable(Unavailable),
 }
 
 /// Failure to set up accounting and enforcement for a container.
@@ -89,13 +89,9 @@ impl Accounts {
             ..Options::new(root, pins)
         });
         let stage = if !options.enabled {
-            Stage::Unavailable("eBPF is disabled with --ebpf=off".to_owned())
+            Stage::Unavailable(Unavailable::Disabled)
         } else if settings.is_none() {
-            Stage::Unavailable(
-                "this machine has no cgroup v2 hierarchy; mount cgroup2, for example at \
-                 /sys/fs/cgroup/unified"
-                    .to_owned(),
-            )
+            Stage::Unavailable(Unavailable::NoCgroupV2)
         } else {
             Stage::Idle
         };
@@ -121,7 +117,7 @@ impl Accounts {
         match &*stage {
             Stage::Idle => *stage = Stage::Opening,
             Stage::Unavailable(reason) => {
-                tracing::warn!("eBPF accounting and enforcement are off: {reason}");
+                tracing::warn!("eBPF accounting and enforcement are off: {}", chain(reason));
                 drop(stage);
                 // Detach the eBPF programs of the agent's previous run only if no container exists, so that running
                 // containers keep their restrictions. Otherwise a later start of the agent detaches the programs.
@@ -211,7 +207,7 @@ impl Accounts {
         // If eBPF accounting is still being initialized, only remove the container from the in-memory table.
         // Later, `finish_init` deletes the eBPF map entries of all containers that are not in that table.
         let stage = self.shared.stage.lock();
-        let Some((owner, cgroup_id)) = self.shared.table().remove(container) else { return };
+        let Some(cgroup_id) = self.shared.table().remove(container) else { return };
         let Some(accounting) = stage.open() else { return };
         drop(stage);
         match accounting.remove(cgroup_id) {
@@ -220,9 +216,6 @@ impl Accounts {
                 self.shared.table().add_removed_usage(&usage);
                 let counters = usage.counters;
                 tracing::debug!(
-                    framework = %owner.framework,
-                    task = %owner.task,
-                    container = %owner.container,
                     read_bytes = counters.read_bytes,
                     written_bytes = counters.written_bytes,
                     execs = counters.execs,
@@ -233,8 +226,8 @@ impl Accounts {
             }
             Err(error) => {
                 // Only log the failure. At its next start, the agent deletes the eBPF map entries of ended containers.
-                let error = mezzo_telemetry::chain(&error).to_string();
-                tracing::warn!(container = %owner.container, error, "could not remove container from eBPF accounting");
+                let error = chain(&error).to_string();
+                tracing::warn!(error, "could not remove container from eBPF accounting");
             }
         }
     }
@@ -290,7 +283,7 @@ impl Accounts {
         match &*self.shared.stage.lock() {
             Stage::Idle | Stage::Opening => all_off("eBPF is still being set up"),
             Stage::Open(accounting) => accounting.state().features.clone(),
-            Stage::Unavailable(reason) => all_off(reason),
+            Stage::Unavailable(reason) => all_off(&chain(reason).to_string()),
         }
     }
 
@@ -340,15 +333,13 @@ impl Accounts {
     pub(crate) fn discard(&self) {
         let Some(settings) = &self.shared.settings else { return };
         if self.wait_for_init().is_some() {
-            self.shared.finish_init(Err(
-                "the agent has left the cluster and detached its eBPF programs".to_owned(),
-            ));
+            self.shared.finish_init(Err(Unavailable::Detached));
             self.stop();
         }
         if pin_directory::is_protected(&self.shared.options)
             && let Err(error) = mezzo_agent_accounting::discard(&settings.pins)
         {
-            let error = mezzo_telemetry::chain(&error).to_string();
+            let error = chain(&error).to_string();
             tracing::warn!(error, "could not detach eBPF programs");
         }
     }
@@ -377,7 +368,7 @@ impl Shared {
             && pin_directory::is_protected(&self.options)
             && let Err(error) = mezzo_agent_accounting::clear_offered_ports(&settings.pins)
         {
-            let error = mezzo_telemetry::chain(&error).to_string();
+            let error = chain(&error).to_string();
             tracing::warn!(
                 error,
                 "could not turn off the port enforcement of the agent's previous run; eBPF may \
@@ -388,7 +379,7 @@ impl Shared {
 
     /// Records the outcome of initializing eBPF accounting. Removes the map entries of containers that are not in the
     /// table: those containers ended while the agent was down, or while accounting was being initialized.
-    pub(super) fn finish_init(&self, outcome: Result<Accounting, String>) {
+    pub(super) fn finish_init(&self, outcome: Result<Accounting, Unavailable>) {
         let mut stage = self.stage.lock();
         let mut stale = None;
         *stage = match outcome {
@@ -415,7 +406,7 @@ impl Shared {
             && let Err(error) =
                 stale_ids.and_then(|cgroup_ids| self.remove_stale(&accounting, &cgroup_ids))
         {
-            let error = mezzo_telemetry::chain(&error).to_string();
+            let error = chain(&error).to_string();
             tracing::warn!(error, "could not remove ended containers from eBPF accounting");
         }
     }
@@ -432,7 +423,7 @@ impl Shared {
 
 fn reserve_daemon_ports(accounting: &Accounting, ports: &[u16]) {
     if let Err(error) = accounting.reserve_daemon_ports(ports) {
-        let error = mezzo_telemetry::chain(&error).to_string();
+        let error = chain(&error).to_string();
         tracing::warn!(
             ?ports,
             error,

@@ -65,10 +65,10 @@ impl AccountTable {
         self.entries.insert(container, entry);
     }
 
-    pub(super) fn remove(&mut self, container: &ContainerId) -> Option<(AccountOwner, CgroupId)> {
+    pub(super) fn remove(&mut self, container: &ContainerId) -> Option<CgroupId> {
         let entry = self.entries.remove(container)?;
         self.by_cgroup_id.remove(&entry.cgroup_id);
-        Some((entry.owner, entry.cgroup_id))
+        Some(entry.cgroup_id)
     }
 
     pub(super) fn add_removed_usage(&mut self, usage: &Usage) {
@@ -175,7 +175,7 @@ mod tests {
         assert_eq!(table.exit_status(&"c1".into()), Some(256));
         let oom = EventKind::OomKill { anonymous: 1, file: 0, shared: 0, total: 1 };
         assert_eq!(table.record(&event(1, oom)), Some(NotableEvent::OutOfMemory(owner("c1"))));
-        assert_eq!(table.remove(&"c1".into()), Some((owner("c1"), CgroupId(1))));
+        assert_eq!(table.remove(&"c1".into()), Some(CgroupId(1)));
         assert!(!table.contains(CgroupId(1)));
         assert_eq!(table.record(&event(1, EventKind::FirstExit { status: 0 })), None);
         assert_eq!(table.exit_status(&"c1".into()), None);

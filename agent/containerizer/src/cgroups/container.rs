@@ -246,17 +246,6 @@ impl ContainerCgroup {
             .collect()
     }
 
-    /// Opens the cgroup's directory if the machine uses only cgroup v2. Returns `None` on other machines. With
-    /// `CLONE_INTO_CGROUP`, such a descriptor lets a new process start directly in the cgroup.
-    pub fn unified_directory(&self) -> Result<Option<OwnedFd>, CgroupError> {
-        match &*self.cgroup_dirs {
-            [cgroup_dir] if cgroup_dir.version == Version::V2 => File::open(&cgroup_dir.dir)
-                .map(|file| Some(file.into()))
-                .map_err(|source| CgroupError::OpenProcs { path: cgroup_dir.dir.clone(), source }),
-            _ => Ok(None),
-        }
-    }
-
     /// Reads the usage from all controllers.
     pub fn usage(&self) -> Result<Usage, CgroupError> {
         let mut cgroup_usage = Usage::default();

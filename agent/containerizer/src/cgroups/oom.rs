@@ -11,6 +11,7 @@ use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use mezzo_types::format_size;
 use nix::sys::eventfd::{EfdFlags, EventFd};
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
@@ -158,9 +159,8 @@ pub(super) fn kills(dir: &Path, version: Version) -> Result<u64, CgroupError> {
 /// Details of an out-of-memory kill. The `Display` text becomes the message of the task's final status update.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OomReport {
-    /// `u64::MAX` if the container had no limit and the machine ran out of memory.
-    pub limit_bytes: u64,
-    pub usage_bytes: u64,
+    /// `None` if the container had no limit and the machine ran out of memory.
+    pub limit_bytes: Option<u64>,
     pub peak_bytes: u64,
     pub kills: u64,
     pub victim: Option<OomVictim>,
@@ -190,8 +190,8 @@ impl OomReport {
             })
             .collect();
         Ok(OomReport {
-            limit_bytes,
-            usage_bytes,
+            // cgroup v1 shows a missing limit as a number near 2^63.
+            limit_bytes: (limit_bytes < 1 << 62).then_some(limit_bytes),
             // Before Linux 5.19, cgroup v2 does not record the peak usage. Use the limit as the peak then, because the
             // usage reached the limit when the kill happened.
             peak_bytes: peak.unwrap_or(usage_bytes.max(limit_bytes)),
@@ -204,35 +204,15 @@ impl OomReport {
 
 impl fmt::Display for OomReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Memory limit exceeded: Requested: ")?;
-        if self.limit_bytes >= 1 << 62 {
-            write!(f, "no limit")?;
-        } else {
-            write!(f, "{}", Bytes(self.limit_bytes))?;
-        }
-        write!(f, " Maximum Used: {}", Bytes(self.peak_bytes))?;
+        let limit = self.limit_bytes.map_or("no limit".to_owned(), format_size);
+        let peak = format_size(self.peak_bytes);
+        write!(f, "Memory limit exceeded: Requested: {limit} Maximum Used: {peak}")?;
         if let Some(victim) = &self.victim {
             write!(f, "\nKilled by the kernel: process {} ({})", victim.pid, victim.name)?;
         }
         write!(f, "\n\nMEMORY STATISTICS: \n")?;
         for (key, value) in &self.statistics {
             writeln!(f, "{key} {value}")?;
-        }
-        Ok(())
-    }
-}
-
-/// A size that is displayed in the largest unit that shows it exactly, as Mesos prints sizes: `32MB`, `33KB`, `7B`.
-struct Bytes(u64);
-
-impl fmt::Display for Bytes {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut value = self.0;
-        for unit in ["B", "KB", "MB", "GB"] {
-            if value == 0 || !value.is_multiple_of(1024) || unit == "GB" {
-                return write!(f, "{value}{unit}");
-            }
-            value /= 1024;
         }
         Ok(())
     }

@@ -277,7 +277,7 @@ async fn oom_kill_is_reported_with_memory_statistics() {
     assert!(kills >= 1);
     assert_eq!(child.first_line(), "survived\n");
     let report = group.oom_report().expect("report");
-    assert_eq!(report.limit_bytes, 32 << 20);
+    assert_eq!(report.limit_bytes, Some(32 << 20));
     assert!(report.peak_bytes > 30 << 20 && report.peak_bytes <= 32 << 20, "{report:?}");
     assert!(report.kills >= 1);
     let text = report.to_string();

@@ -10,12 +10,12 @@ use mezzo_agent_launcher::{
     ClientError, EnterSpec, LauncherClient, RefusalCode, RunAs, SessionOptions, check_socket,
 };
 use mezzo_proto::v1;
-use tokio::task;
+use mezzo_telemetry::chain;
 
 use super::report_socket::{Permits, ReportSocket};
 use super::{Checks, Target, context, process};
 use crate::input::resize_packet;
-use crate::{CommandLine, chain, plain_value};
+use crate::{CommandLine, blocking, plain_value};
 
 pub(crate) struct EnterRequest {
     pub(crate) command: v1::CommandInfo,
@@ -59,7 +59,7 @@ impl Checks {
             self.framework_starts.acquire(&target.framework, &target.tenant).await;
         let _start_permit = self.starts.acquire().await;
         let checks = Arc::clone(self);
-        task::spawn_blocking(move || enter(&checks, &target, &request, permits, launcher))
+        blocking::spawn(move || enter(&checks, &target, &request, permits, launcher))
             .await
             .map_err(io::Error::from)?
     }
@@ -74,9 +74,9 @@ fn enter(
     permits: Permits,
     launcher: impl FnOnce() -> Option<Arc<LauncherClient>>,
 ) -> Result<ReportSocket, EnterError> {
-    let agent_error = |error: &dyn std::error::Error| EnterError::Agent(chain(error));
+    let agent_error = |error: &dyn std::error::Error| EnterError::Agent(chain(error).to_string());
     let command_line = CommandLine::from_command_info(Some(command))
-        .map_err(|error| EnterError::Command(chain(&error)))?;
+        .map_err(|error| EnterError::Command(chain(&error).to_string()))?;
     let pidfd = process::open(target.process)?;
     let own_variables = variables(command)?;
     let procs = match &target.cgroup {
@@ -129,8 +129,8 @@ fn variables(command: &v1::CommandInfo) -> Result<Vec<OsString>, EnterError> {
     let variables = command.environment.iter().flat_map(|own| &own.variables);
     variables
         .map(|variable| {
-            let value =
-                plain_value(variable).map_err(|error| EnterError::Command(chain(&error)))?;
+            let value = plain_value(variable)
+                .map_err(|error| EnterError::Command(chain(&error).to_string()))?;
             Ok(OsString::from(format!("{}={value}", variable.name)))
         })
         .collect()

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use mezzo_agent_container::CheckOutcome;
-use tokio::task;
 
 use super::{Target, network};
+use crate::blocking;
 use crate::cgroups::RefusedForks;
 
 /// Reads the counts of refused forks, so that [`excuse_failure`] considers only later refusals.
@@ -35,6 +35,6 @@ pub(crate) async fn excuse_failure(
 /// Returns `false` if the cgroup cannot be read, for example because the agent runs without the `pids` isolator.
 async fn lacks_processes(target: &Target, forks: Arc<RefusedForks>) -> bool {
     let Some(cgroup) = target.cgroup.clone() else { return false };
-    let reading = task::spawn_blocking(move || forks.has_hit_shared_limit(&cgroup));
+    let reading = blocking::spawn(move || forks.has_hit_shared_limit(&cgroup));
     matches!(reading.await, Ok(Ok(true)))
 }

@@ -10,10 +10,10 @@ use std::time::Duration;
 use mezzo_agent_container::CheckOutcome;
 use mezzo_agent_sys::{PidFd, tcp_socket_in_namespace};
 use tokio::net::{TcpSocket, TcpStream};
-use tokio::task;
 use tokio::time::timeout;
 
 use super::{Target, process};
+use crate::blocking;
 
 /// Failure to connect to a task.
 #[derive(Debug)]
@@ -108,7 +108,7 @@ async fn socket(target: &Target, ipv6: bool) -> io::Result<TcpSocket> {
     if shares_network(target, &pidfd)? {
         return if ipv6 { TcpSocket::new_v6() } else { TcpSocket::new_v4() };
     }
-    let socket_task = task::spawn_blocking(move || tcp_socket_in_namespace(pidfd.as_fd(), ipv6));
+    let socket_task = blocking::spawn(move || tcp_socket_in_namespace(pidfd.as_fd(), ipv6));
     let socket = socket_task.await.map_err(io::Error::other)??;
     Ok(TcpSocket::from_std_stream(socket.into()))
 }

@@ -37,13 +37,13 @@ pub(super) struct State {
     pub(super) allocated_bytes: u64,
     /// Usage that ends the grace period, once the container has exceeded its limit.
     pub(super) ceiling: Option<Usage>,
-    /// `None` for an executor, a pod, and a recovered container.
+    /// Hash of the task's command. `None` for an executor, a pod, and a recovered container.
     pub(super) command: Option<CommandHash>,
     pub(super) sandbox: Option<(Tree, Marker)>,
     /// The writable layers of the container's images.
     pub(super) layers: Option<Tree>,
     pub(super) volumes: Vec<Arc<Volume>>,
-    /// `None` for a pod, and while the agent prepares the sandbox, for example by fetching files.
+    /// The container's cgroup. `None` for a pod, and while the agent prepares the sandbox, for example by fetching files.
     pub(super) cgroup: Option<ContainerCgroup>,
     /// True for a container that an earlier run of the agent has started.
     pub(super) is_recovered: bool,

@@ -45,7 +45,7 @@ impl BreachSignal {
         let reason = v1::task_status::Reason::ContainerLimitationDisk;
         self.0.send_modify(|first| {
             first.get_or_insert((
-                Limitation { reason, message, resources: vec![used] },
+                Limitation { reason, message, resources: vec![used], memory_limit_bytes: None },
                 Ending::Stop,
             ));
         });

@@ -115,6 +115,8 @@ impl<'a> Guard<'a> {
             let Some(remaining) = self.shortage() else { return };
             self.refusals.set(&self.file_system.path, Some(remaining));
 
+            // Measure even if nothing was deleted: the cleanup can take seconds, and growth shows only between two
+            // measurements.
             let Some(shortage) = self.measure().await else { return };
             let now = Instant::now();
             growth.observe(now, self.footprints(&shortage, |state| state.latest));

@@ -221,7 +221,7 @@ impl Disks {
         let (id, pace) = (id.clone(), Arc::clone(&self.pace));
         let charge = move || {
             if let Err(error) = owner.charge(&id, &sandbox, &pace) {
-                tracing::warn!(container = %id, %error, "could not measure the sandbox of an ended container");
+                tracing::warn!(%error, "could not measure the sandbox of an ended container");
             }
         };
         run_delayable(charge).await;

@@ -4,10 +4,9 @@ use std::num::NonZeroU64;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use mezzo_clock::Clock;
 use mezzo_limits::{Rate, TokenBucket};
 use parking_lot::Mutex;
-
-use crate::host::clock::Clock;
 
 /// Number of files, descriptors and mappings to visit. A cached file takes a few microseconds.
 const VISITS: Rate =

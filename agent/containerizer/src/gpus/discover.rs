@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use mezzo_telemetry::chain;
+
 use super::nvml::NvmlOutcome;
 use super::{GpuDevicesError, Inventory, named, nvml};
 
@@ -58,7 +60,7 @@ pub fn discover(options: &GpuOptions) -> Result<Inventory, DiscoverError> {
         },
         NvmlOutcome::Failed(error) => {
             tracing::warn!(
-                error = crate::chain(&error),
+                error = chain(&error).to_string(),
                 "no GPUs detected: the NVIDIA Management Library (NVML) failed; check that the \
                  driver is loaded and matches the library's version"
             );

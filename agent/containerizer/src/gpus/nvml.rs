@@ -5,6 +5,7 @@ use std::ffi::OsStr;
 use std::path::Path;
 
 use mezzo_agent_accounting::Access;
+use mezzo_telemetry::chain;
 use nvml_wrapper::Nvml;
 use nvml_wrapper::error::NvmlError;
 
@@ -77,7 +78,7 @@ fn gpu(library: &Nvml, index: u32, nodes: &Path) -> Result<Option<Gpu>, NvmlErro
     match device_at(&path, Access::READ_WRITE) {
         Ok(device) => Ok(Some(Gpu { id, path, device, vendor: Vendor::Nvidia })),
         Err(error) => {
-            let error = crate::chain(&error);
+            let error = chain(&error).to_string();
             tracing::warn!(
                 id,
                 error,

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use mezzo_agent_accounting::{Access, Device};
+use mezzo_telemetry::chain;
 use mezzo_types::ContainerId;
 use nix::sys::stat::{Mode, SFlag, makedev, mknod};
 use proptest::prelude::*;
@@ -98,7 +99,7 @@ fn builds_inventory_from_gpu_devices_flag() {
     let paths = [create_node(directory.path(), "a", 240), create_node(directory.path(), "b", 241)];
     let discover_devices = |paths: &[PathBuf]| {
         let options = GpuOptions { devices: paths.to_vec(), ..GpuOptions::default() };
-        discover(&options).map_err(|error| crate::chain(&error))
+        discover(&options).map_err(|error| chain(&error).to_string())
     };
     let inventory = discover_devices(&paths).expect("the devices should exist");
     let ids: Vec<&str> = inventory.gpus().iter().map(|gpu| gpu.id.as_str()).collect();

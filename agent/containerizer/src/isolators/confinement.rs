@@ -9,29 +9,38 @@ use super::{BoxError, ContainerDemand, IsolationPlan, Isolator};
 pub const DEFAULT_CAPABILITIES: &str = "AUDIT_WRITE,CHOWN,DAC_OVERRIDE,FOWNER,FSETID,KILL,MKNOD,NET_BIND_SERVICE,\
                                         SETFCAP,SETGID,SETPCAP,SETUID,SYS_CHROOT";
 
+/// An invalid list of capabilities. Each message includes its cause, because clap prints no sources.
+#[derive(Debug, thiserror::Error)]
+pub enum CapabilitiesError {
+    #[error(transparent)]
+    Json(#[from] serde_json::Error),
+    #[error("`capabilities`: {0}")]
+    List(serde_json::Error),
+    #[error("unknown capability `{0}`; use a name such as NET_ADMIN, or ALL")]
+    Unknown(String),
+}
+
 /// Parses `NAME,…`, `ALL` or Mesos' JSON format into a set with bit N for capability N.
 ///
 /// # Errors
 /// Fails on an unknown capability name.
-pub fn parse_capabilities(text: &str) -> Result<u64, String> {
+pub fn parse_capabilities(text: &str) -> Result<u64, CapabilitiesError> {
     let text = text.trim();
     if text == "ALL" {
         return Ok(u64::MAX);
     }
     let names: Vec<String> = match text.strip_prefix('{') {
         Some(_) => {
-            let json: serde_json::Value =
-                serde_json::from_str(text).map_err(|error| error.to_string())?;
-            serde_json::from_value(json["capabilities"].clone())
-                .map_err(|error| format!("`capabilities`: {error}"))?
+            let json: serde_json::Value = serde_json::from_str(text)?;
+            serde_json::from_value(json["capabilities"].clone()).map_err(CapabilitiesError::List)?
         }
         None => text.split(',').map(|name| name.trim().to_owned()).collect(),
     };
-    names.iter().filter(|name| !name.is_empty()).try_fold(0, |set, name| {
-        let unknown_error =
-            || format!("unknown capability `{name}`; use a name such as NET_ADMIN, or ALL");
-        capability_bit(name).map(|bit| set | bit).ok_or_else(unknown_error)
-    })
+    let mut set = 0;
+    for name in names.into_iter().filter(|name| !name.is_empty()) {
+        set |= capability_bit(&name).ok_or(CapabilitiesError::Unknown(name))?;
+    }
+    Ok(set)
 }
 
 /// Restricts a container's capabilities and its view of the host's files.
@@ -67,12 +76,12 @@ mod tests {
 
     #[test]
     fn parses_common_capability_spellings() {
-        assert_eq!(parse_capabilities("CHOWN, CAP_KILL"), Ok(1 | 1 << 5));
-        assert_eq!(parse_capabilities(r#"{"capabilities": ["SYS_ADMIN"]}"#), Ok(1 << 21));
-        assert_eq!(parse_capabilities(""), Ok(0));
-        assert_eq!(parse_capabilities("ALL"), Ok(u64::MAX));
-        assert_eq!(parse_capabilities(DEFAULT_CAPABILITIES).map(u64::count_ones), Ok(13));
-        assert!(parse_capabilities("CHOWN,FLY").expect_err("none").contains("`FLY`"));
+        assert_eq!(parse_capabilities("CHOWN, CAP_KILL").unwrap(), 1 | 1 << 5);
+        assert_eq!(parse_capabilities(r#"{"capabilities": ["SYS_ADMIN"]}"#).unwrap(), 1 << 21);
+        assert_eq!(parse_capabilities("").unwrap(), 0);
+        assert_eq!(parse_capabilities("ALL").unwrap(), u64::MAX);
+        assert_eq!(parse_capabilities(DEFAULT_CAPABILITIES).unwrap().count_ones(), 13);
+        assert!(parse_capabilities("CHOWN,FLY").expect_err("none").to_string().contains("`FLY`"));
         parse_capabilities(r#"{"capabilities": 3}"#).expect_err("no list");
     }
 }

@@ -8,11 +8,11 @@ use futures::stream::FuturesUnordered;
 use futures::{StreamExt, TryFutureExt};
 use mezzo_agent_accounting::Devices;
 use mezzo_agent_container::Limitation;
-use mezzo_types::ContainerId;
+use mezzo_telemetry::chain;
 
 use super::{BoxError, ContainerDemand, IsolationPlan, Isolator};
 use crate::cgroups::{Controller, Usage};
-use crate::{Container, chain, retry};
+use crate::{Container, retry};
 
 /// Failure of one step of one isolator.
 #[derive(Debug, thiserror::Error)]
@@ -105,12 +105,11 @@ impl Isolators {
             let breach = isolator.watch(container).transpose()?;
             Some(async { breach?.await }.map_err(isolator_error(isolator.name(), "watch")))
         }));
-        let id = container.id.clone();
         Box::pin(async move {
             while let Some(result) = watches.next().await {
                 match result {
                     Ok(limitation) => return limitation,
-                    Err(error) => log_unchecked_limit(&id, &error),
+                    Err(error) => log_unchecked_limit(&error),
                 }
             }
             future::pending().await
@@ -123,7 +122,7 @@ impl Isolators {
         self.of(container).find_map(|isolator| {
             let breach =
                 isolator.breached(container).map_err(isolator_error(isolator.name(), "watch"));
-            breach.inspect_err(|error| log_unchecked_limit(&container.id, error)).ok()?
+            breach.inspect_err(log_unchecked_limit).ok()?
         })
     }
 
@@ -170,9 +169,9 @@ impl Isolators {
     }
 }
 
-fn log_unchecked_limit(container: &ContainerId, error: &IsolatorError) {
+fn log_unchecked_limit(error: &IsolatorError) {
     tracing::warn!(
-        %container, error = chain(error),
+        error = chain(error).to_string(),
         "could not check whether a container has exceeded a resource limit"
     );
 }

@@ -214,6 +214,7 @@ fn limitation(report: &OomReport) -> Limitation {
         reason: v1::task_status::Reason::ContainerLimitationMemory,
         message: report.to_string(),
         resources: vec![used],
+        memory_limit_bytes: report.limit_bytes,
     }
 }
 

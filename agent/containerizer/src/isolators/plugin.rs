@@ -16,6 +16,17 @@ use mezzo_proto::v1::task_status::Reason;
 use super::{BoxError, Breach, IsolationPlan, Isolator};
 use crate::Container;
 
+/// The reason why plugins cannot isolate a container.
+#[derive(Debug, thiserror::Error)]
+enum IsolateError {
+    #[error("the container has no sandbox")]
+    NoSandbox,
+    #[error(
+        "a plugin adds mounts, but the container has no mount namespace; add namespaces/mount to --isolation"
+    )]
+    NoMountNamespace,
+}
+
 #[async_trait]
 impl Isolator for AgentPlugins {
     fn name(&self) -> &'static str {
@@ -28,13 +39,11 @@ impl Isolator for AgentPlugins {
         plan: &mut IsolationPlan,
     ) -> Result<(), BoxError> {
         let id = container.id.as_str();
-        let sandbox = container.sandbox.as_ref().ok_or("the container has no sandbox")?;
+        let sandbox = container.sandbox.as_ref().ok_or(IsolateError::NoSandbox)?;
         let cgroups = container.cgroup.paths_by_controller();
         let added = AgentPlugins::isolate(self, id, sandbox.display().to_string(), cgroups).await?;
         if !added.mounts.is_empty() && !container.namespaces.mount {
-            return Err("a plugin adds mounts, but the container has no mount namespace; add \
-                        namespaces/mount to --isolation"
-                .into());
+            return Err(IsolateError::NoMountNamespace.into());
         }
         for mount in added.mounts {
             add_mount(&mut plan.process, sandbox, mount);
@@ -102,5 +111,5 @@ fn pid(container: &Container) -> i32 {
 
 fn limitation(reported: mezzo_plugins::Limitation) -> Limitation {
     let (message, resources) = (reported.message, reported.resources.to_proto());
-    Limitation { reason: Reason::ContainerLimitation, message, resources }
+    Limitation { reason: Reason::ContainerLimitation, message, resources, memory_limit_bytes: None }
 }

@@ -1,5 +1,7 @@
 //! Launching, signalling and ending command tasks.
 
+use mezzo_telemetry::chain;
+
 use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -71,7 +73,7 @@ async fn failed_launch_reports_reason() {
             ..Default::default()
         });
     });
-    cases.push((missing_program, LaunchStage::Launch, "No such file or directory"));
+    cases.push((missing_program, LaunchStage::Program, "No such file or directory"));
     let fetch = spec_with_uri("fetch", "/no/such/file");
     cases.push((fetch, LaunchStage::Fetch, "/no/such/file"));
     let docker = with_task(spec("docker", "true"), |task| {
@@ -219,7 +221,7 @@ async fn start_error_names_the_invalid_setting() {
         change(&mut config);
         let (sender, _events) = mpsc::channel(1);
         let error = Containerizer::start(config, sender).await.expect_err("must be refused");
-        chain(&error)
+        chain(&error).to_string()
     };
     let relative_path_error = start(|config| config.work_dir = "here".into()).await;
     assert_eq!(relative_path_error, "work directory 'here' must be an absolute path");

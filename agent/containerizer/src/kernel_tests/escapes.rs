@@ -109,8 +109,7 @@ async fn executor_sees_volumes_when_it_gets_them() {
     // The first update adds the volume. The second update has the same resources, and must leave the volume mounted.
     for resize_seq in [1, 2] {
         f.containers.update(&"e1".into(), &"f".into(), &"e1".into(), resources.clone(), resize_seq);
-        let updated =
-            ContainerEvent::Updated { container: "e1".into(), resize_seq, result: Ok(()) };
+        let updated = ContainerEvent::Updated { container: "e1".into(), resize_seq };
         assert_eq!(f.next_event().await, updated);
     }
     fs::write(f.sandbox("e1").join("go"), "").expect("go");

@@ -35,7 +35,7 @@ async fn an_executors_container_grows_and_shrinks_while_it_runs() {
     while !(started && updated) {
         match f.next_event().await {
             ContainerEvent::Started { .. } => started = true,
-            ContainerEvent::Updated { resize_seq: 1, result: Ok(()), .. } => updated = true,
+            ContainerEvent::Updated { resize_seq: 1, .. } => updated = true,
             other => panic!("expected a start and a change: {other:?}"),
         }
     }
@@ -51,16 +51,10 @@ async fn an_executors_container_grows_and_shrinks_while_it_runs() {
     let has_soft = soft.is_some();
     assert_eq!((soft, hard), (has_soft.then_some(64), 64));
     f.containers.update(&"e1".into(), &"f".into(), &"e1".into(), resources(2.0, 128.0), 2);
-    assert!(matches!(
-        f.next_event().await,
-        ContainerEvent::Updated { resize_seq: 2, result: Ok(()), .. }
-    ));
+    assert!(matches!(f.next_event().await, ContainerEvent::Updated { resize_seq: 2, .. }));
     assert_eq!(limits(&f), (has_soft.then_some(128), 128));
     f.containers.update(&"e1".into(), &"f".into(), &"e1".into(), resources(0.5, 32.0), 3);
-    assert!(matches!(
-        f.next_event().await,
-        ContainerEvent::Updated { resize_seq: 3, result: Ok(()), .. }
-    ));
+    assert!(matches!(f.next_event().await, ContainerEvent::Updated { resize_seq: 3, .. }));
     assert_eq!(limits(&f), (has_soft.then_some(32), 32));
     f.wait_until("the environment", |f| f.output("e1", "stdout").contains("LIBPROCESS_PORT")).await;
     let environment = f.output("e1", "stdout");
@@ -106,7 +100,7 @@ async fn raises_oom_score_of_executor_that_keeps_memory() {
             resources(0.5, mem),
             resize_seq,
         );
-        let ContainerEvent::Updated { result: Ok(()), .. } = f.next_event().await else {
+        let ContainerEvent::Updated { .. } = f.next_event().await else {
             panic!("the change fails")
         };
         let usage = f.containers.usage(&"e1".into()).and_then(|usage| usage.memory);
@@ -137,8 +131,7 @@ async fn reports_failed_update() {
         Resources::from_proto(&[scalar("cpus", 1.0), scalar("mem", 32.0), scalar("gpus", 1.0)]);
     let gpus = gpus.expect("resources");
     f.containers.update(&"e1".into(), &"f".into(), &"e1".into(), gpus, 7);
-    let ContainerEvent::Updated { resize_seq: 7, result: Err(message), .. } = f.next_event().await
-    else {
+    let ContainerEvent::UpdateFailed { message, .. } = f.next_event().await else {
         panic!("there is no GPU")
     };
     assert!(message.contains("asks for 1 GPUs but was assigned 0"), "{message}");

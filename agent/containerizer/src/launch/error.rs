@@ -3,9 +3,8 @@
 use std::error::Error;
 
 use mezzo_agent_container::LaunchStage;
+use mezzo_telemetry::chain;
 use tokio::task::JoinError;
-
-use crate::chain;
 
 /// A failed launch, with a message for the framework.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,7 +15,7 @@ pub(crate) struct LaunchError {
 
 impl LaunchError {
     pub(crate) fn at_stage<E: Error>(stage: LaunchStage) -> impl Fn(E) -> LaunchError {
-        move |error| LaunchError { stage, message: chain(&error) }
+        move |error| LaunchError { stage, message: chain(&error).to_string() }
     }
 
     pub(super) fn cancelled() -> LaunchError {

@@ -35,6 +35,21 @@ pub(super) struct MountError {
     source: BoxError,
 }
 
+/// The reason why a container cannot use the source of a volume.
+#[derive(Debug, thiserror::Error)]
+enum SourceError {
+    #[error("the container has no parent")]
+    NoParent,
+    #[error("the parent has no sandbox")]
+    NoParentSandbox,
+    #[error("{0} is not a device in /dev")]
+    NotADevice(String),
+    #[error("the device {0} is not in the agent's --allowed-devices")]
+    DeviceNotAllowed(String),
+    #[error("the volume's image was not pulled")]
+    NoImage,
+}
+
 /// Everything that the volumes of one container can refer to.
 pub(super) struct Sources<'a> {
     pub(super) config: &'a ContainerizerConfig,
@@ -137,14 +152,14 @@ impl Sources<'_> {
 
     /// Mounts a path of the parent's sandbox, which may be in one of the parent's persistent volumes.
     fn in_parent(&self, path: &str, target: &str, read_only: bool) -> Result<Mount, BoxError> {
-        let parent = self.parent.ok_or("the container has no parent")?;
+        let parent = self.parent.ok_or(SourceError::NoParent)?;
         let mount = |source, read_only| {
             Mount::new(target, MountSource::Path(path_bytes(source)), read_only)
         };
         let volumes = volumes::list(&self.config.work_dir, &parent.demand.resources)?;
         let Some((volume, rest)) = volume_at(&volumes, path) else {
             let sandbox =
-                parent.sandbox.as_ref().ok_or("the parent has no sandbox")?.canonicalize()?;
+                parent.sandbox.as_ref().ok_or(SourceError::NoParentSandbox)?.canonicalize()?;
             volumes::share_directory(&sandbox, Path::new(path), self.owner)?;
             return Ok(mount(sandbox.join(path), read_only));
         };
@@ -231,19 +246,19 @@ impl Sources<'_> {
         // Resolve symbolic links once, and use the resolved path for both the check and the mount. A task could change
         // a link between two lookups.
         let node = real_device_path(Path::new(path));
-        let node = node.ok_or_else(|| format!("{path} is not a device in /dev"))?;
+        let node = node.ok_or_else(|| SourceError::NotADevice(path.to_owned()))?;
         let wanted = device_at(&node, Access::default())?;
         let is_wanted = |device: &Device| Device { access: wanted.access, ..*device } == wanted;
         if let Devices::Only(allowed) = self.devices
             && !SAFE_DEVICES.iter().chain(allowed).any(is_wanted)
         {
-            return Err(format!("the device {path} is not in the agent's --allowed-devices").into());
+            return Err(SourceError::DeviceNotAllowed(path.to_owned()).into());
         }
         Ok(MountSource::Device(path_bytes(node)))
     }
 
     fn image(&self, image: Option<(usize, &Image)>) -> Result<MountSource, BoxError> {
-        let (number, image) = image.ok_or("the volume's image was not pulled")?;
+        let (number, image) = image.ok_or(SourceError::NoImage)?;
         let id = &self.spec.container_id;
         Ok(MountSource::Overlay(self.provisioner.volume_overlay(id, number, image, self.owner)?))
     }

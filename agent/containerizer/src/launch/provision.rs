@@ -11,10 +11,10 @@ use std::sync::Arc;
 use mezzo_agent_container::{HOST_ID_OF_ROOT, LaunchStage};
 use mezzo_types::ContainerId;
 use tokio::sync::oneshot;
-use tokio::task;
 
 use super::LaunchError;
 use super::prepare::ValidatedLaunch;
+use crate::blocking;
 use crate::cgroups::{Cgroups, ContainerCgroup};
 use crate::host::user_namespace::UserNamespaces;
 use crate::provisioner::Provisioner;
@@ -48,7 +48,7 @@ impl ProvisionJob {
         let (namespace_sender, user_namespace) = oneshot::channel();
         let (provisioner, user_namespaces) = (Arc::clone(provisioner), Arc::clone(user_namespaces));
         let (cgroups, id, launch) = (cgroups.cloned(), id.clone(), Arc::clone(launch));
-        task::spawn_blocking(move || {
+        blocking::spawn(move || {
             // Ignore failed sends: if the agent is stopping, the launch no longer waits for the results.
             if let Some((cgroups, cgroup_sender)) = cgroups.zip(cgroup_sender) {
                 let cgroup = cgroups.create_as(id.as_str(), launch.is_revocable);

@@ -9,14 +9,14 @@ use mezzo_agent_container::{ContainerEvent, ContainerSpec, LaunchStage};
 use mezzo_agent_images::{Image, Images, Progress, PullRequest, Reference};
 use mezzo_proto::v1::command_info::Uri;
 use mezzo_proto::v1::container_status::ResolvedImage;
+use mezzo_telemetry::chain;
 use mezzo_types::{ContainerRequest, ImageRequest};
 use tokio::sync::{mpsc, watch};
-use tokio::task;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::LaunchError;
-use crate::chain;
+use crate::blocking;
 use crate::launch_limits::FetchSlots;
 use crate::secrets::{Recipient, Secrets};
 
@@ -101,10 +101,7 @@ async fn credentials(
         let recipient = Recipient { framework: &spec.framework, role: &spec.role() };
         secrets.resolve(&secret, recipient, &cancellation)
     };
-    task::spawn_blocking(resolve)
-        .await?
-        .map(Some)
-        .map_err(LaunchError::at_stage(LaunchStage::Image))
+    blocking::spawn(resolve).await?.map(Some).map_err(LaunchError::at_stage(LaunchStage::Image))
 }
 
 /// Emits an event when the pull has begun, and then whenever it has made progress, at growing intervals.

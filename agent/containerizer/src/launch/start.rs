@@ -68,7 +68,11 @@ impl SentRequest {
             (Step::Exec | Step::Directory, Some(command)) => format!("{failure} ({command})"),
             _ => failure.to_string(),
         };
-        LaunchError { stage: LaunchStage::Launch, message }
+        let stage = match (failure.step, failure.errno, &self.command) {
+            (Step::Exec, nix::libc::ENOENT, None) => LaunchStage::Program,
+            _ => LaunchStage::Launch,
+        };
+        LaunchError { stage, message }
     }
 }
 

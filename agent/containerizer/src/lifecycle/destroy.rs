@@ -5,12 +5,13 @@
 
 use std::sync::{Arc, Once};
 
+use mezzo_telemetry::chain;
 use mezzo_types::ContainerId;
 
 use crate::cgroups::{CgroupError, ContainerCgroup};
 use crate::isolators::BoxError;
 use crate::shared::Shared;
-use crate::{blocking, chain, retry};
+use crate::{blocking, retry};
 
 /// Kills the remaining processes, lets the isolators clean up, and removes the cgroup and the container's eBPF
 /// accounting entries.
@@ -18,7 +19,7 @@ pub(super) async fn destroy(shared: &Arc<Shared>, id: &ContainerId) {
     let steps = remove(Arc::clone(shared), id.clone());
     if let Err(error) = blocking::run_limited(steps, || shared.destroy_permits.acquire()).await {
         tracing::error!(
-            container = %id, %error,
+            %error,
             "could not destroy a container: the cleanup panicked, or the agent is stopping"
         );
     }
@@ -39,8 +40,7 @@ async fn remove(shared: Arc<Shared>, id: ContainerId) {
     if let Err(error) = remove_cgroup(&shared, &id, &count_error).await {
         count_error();
         tracing::error!(
-            container = %id,
-            error = chain(&*error),
+            error = chain(&*error).to_string(),
             "could not destroy a container; the agent tries again at its next start"
         );
     }
@@ -87,7 +87,7 @@ async fn kill_until_empty(
             Err(error @ CgroupError::StillPopulated { .. }) => {
                 count_error();
                 tracing::warn!(
-                    container = cgroup.id(), %error,
+                    %error,
                     "processes of a container are still running after SIGKILL; killing them again"
                 );
             }

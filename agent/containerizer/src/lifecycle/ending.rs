@@ -5,15 +5,15 @@ use std::io::Read;
 use std::sync::Arc;
 
 use mezzo_agent_container::{CommandExit, ContainerEvent};
+use mezzo_telemetry::chain;
 use nix::libc::SIGKILL;
-use tokio::task;
 
 use super::output_saver::OutputSaver;
 use super::{ContainerTask, Message, State, destroy};
 use crate::process::{ExitWatch, recorded_exit};
 use crate::sandbox::beneath::open_beneath;
 use crate::sandbox::dropped;
-use crate::{Process, chain};
+use crate::{Process, blocking};
 
 /// The file in which a task of a pod can leave a message for its framework, and the size limit, as in Kubernetes.
 const TERMINATION_LOG: &str = ".termination-log";
@@ -30,7 +30,7 @@ impl ContainerTask {
             Ok(Some(watch)) => self.exit_watch = watch,
             Ok(None) => self.handle_exit(self.recorded_exit()).await,
             Err(error) => {
-                tracing::error!(container = %self.id, %error, "could not watch for the exit of a container");
+                tracing::error!(%error, "could not watch for the exit of a container");
                 self.handle_exit(CommandExit::Unknown).await;
             }
         }
@@ -46,7 +46,7 @@ impl ContainerTask {
             && let Err(error) = output.finish().await
         {
             tracing::warn!(
-                container = %self.id, %error,
+                %error,
                 "could not write the last output of a killed container to its log files"
             );
         }
@@ -76,13 +76,12 @@ impl ContainerTask {
             let mut data = Vec::new();
             file.take(TERMINATION_LOG_BYTES_MAX).read_to_end(&mut data).ok().map(|_| data)
         };
-        task::spawn_blocking(read).await.ok()?
+        blocking::spawn(read).await.ok()?
     }
 
     async fn exit_seen_by_ebpf(&mut self) -> CommandExit {
         let (shared, id) = (Arc::clone(&self.shared), self.id.clone());
-        let status =
-            task::spawn_blocking(move || shared.accounts.exit_status(&id)).await.ok().flatten();
+        let status = blocking::spawn(move || shared.accounts.exit_status(&id)).await.ok().flatten();
         status.map_or(CommandExit::Unknown, |status| CommandExit::from_wait_status(status, false))
     }
 
@@ -105,7 +104,7 @@ impl ContainerTask {
         if let Err(error) = dropped::preserve(&self.shared.exit_path(&self.id), &self.sandbox).await
         {
             tracing::warn!(
-                container = %self.id, error = chain(&error),
+                error = chain(&error).to_string(),
                 "could not record that the log of a container is incomplete"
             );
         }
@@ -124,7 +123,7 @@ impl ContainerTask {
         while self.may_be_running() {
             if let Some(Err(error)) = self.container().map(|container| container.cgroup.kill()) {
                 tracing::warn!(
-                    container = %self.id, error = chain(&error),
+                    error = chain(&error).to_string(),
                     "could not kill the processes in a container's cgroup"
                 );
             }
@@ -154,10 +153,10 @@ impl ContainerTask {
     async fn kill_through_launcher(&mut self) {
         let (shared, id) = (Arc::clone(&self.shared), self.id.clone());
         let kill = move || shared.link.existing_client().map(|client| client.kill(id.as_str()));
-        if let Ok(Some(Err(error))) = task::spawn_blocking(kill).await {
+        if let Ok(Some(Err(error))) = blocking::spawn(kill).await {
             // The process may have exited meanwhile; in that case the launcher reports the exit next.
             tracing::debug!(
-                container = %self.id, error = chain(&error),
+                error = chain(&error).to_string(),
                 "the request to the launcher to kill a container failed"
             );
         }

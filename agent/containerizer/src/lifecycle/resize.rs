@@ -3,11 +3,13 @@
 use std::sync::Arc;
 
 use mezzo_agent_container::{Resize, Size};
+use mezzo_telemetry::chain;
 use mezzo_types::ContainerId;
 
+use super::update::UpdateError;
+use crate::Container;
 use crate::isolators::{BoxError, ContainerDemand};
 use crate::shared::Shared;
-use crate::{Container, chain};
 
 /// Applies the new size, or restores the old size and fails. Idempotent.
 pub(super) async fn resize(
@@ -15,7 +17,7 @@ pub(super) async fn resize(
     id: ContainerId,
     Resize { from, to }: Resize,
 ) -> Result<(), BoxError> {
-    let container = shared.containers.get(&id).ok_or("the container was removed")?;
+    let container = shared.containers.get(&id).ok_or(UpdateError::Removed)?;
     let (old, new) = (with_size(&container, from)?, with_size(&container, to)?);
     let result = apply(&shared, &new).await;
     if result.is_ok() {
@@ -42,7 +44,10 @@ async fn restore(shared: &Shared, container: &Container) {
     // After a failure, the plugin learns the size from `Synchronize`.
     let _ = shared.config.plugins.update(container.id.as_str(), &container.demand.resources).await;
     if let Err(error) = shrunk.and(updated) {
-        tracing::warn!(container = %container.id, error = chain(&*error), "could not restore the size of a container");
+        tracing::warn!(
+            error = chain(&*error).to_string(),
+            "could not restore the size of a container"
+        );
     }
 }
 

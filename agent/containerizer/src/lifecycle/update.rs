@@ -1,22 +1,45 @@
 //! Changes of the resources of a running container.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use mezzo_types::{ContainerId, Resources};
+use nix::errno::Errno;
 use nix::fcntl::{OFlag, open};
-use nix::sys::stat::Mode;
+use nix::sys::stat::{Mode, fstat};
 
 use crate::accounts::AccountOwner;
 use crate::isolators::{BoxError, ContainerDemand};
 use crate::mailbox::Update;
 use crate::sandbox::FileOwner;
 use crate::shared::Shared;
-use crate::volumes;
-use crate::{Container, Process, chain};
+use crate::volumes::{self, LinkError, VolumeError};
+use crate::{Container, Process};
+
+/// Failure to change the resources of a container, apart from the failures of isolators and plugins.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum UpdateError {
+    #[error("the container's cgroup has not been created, or was already removed")]
+    NoCgroup,
+    #[error("the container was removed")]
+    Removed,
+    #[error("the container has no sandbox")]
+    NoSandbox,
+    #[error(
+        "an executor with an image cannot receive further persistent volumes; start a new executor"
+    )]
+    VolumesWithImage,
+    #[error("could not open {0}")]
+    OpenSandbox(PathBuf, #[source] Errno),
+    #[error(transparent)]
+    Locate(#[from] VolumeError),
+    #[error(transparent)]
+    Link(#[from] LinkError),
+    #[error("could not mount a persistent volume")]
+    Mount(#[source] io::Error),
+}
 
 impl Update {
     pub(super) fn has_volumes(&self) -> bool {
@@ -26,18 +49,15 @@ impl Update {
     /// Mounts new volumes and sets the new limits. Makes short blocking calls, and awaits the `update` step of each
     /// isolator.
     pub(super) async fn apply(self, shared: Arc<Shared>, id: ContainerId) -> Result<(), BoxError> {
-        let container = shared
-            .containers
-            .get(&id)
-            .ok_or("the container's cgroup has not been created, or was already removed")?;
+        let container = shared.containers.get(&id).ok_or(UpdateError::NoCgroup)?;
         if container.has_image() {
             // Refuse new volumes for a container with an image. The task controls all paths in its image, so mounting
             // there after the launch is unsafe.
             if !container.demand.resources.contains(&self.resources.persistent_volumes()) {
-                return Err("an executor with an image cannot receive further persistent volumes; start a new executor".into());
+                return Err(UpdateError::VolumesWithImage.into());
             }
         } else if self.has_volumes() {
-            let sandbox = container.sandbox.as_ref().ok_or("the container has no sandbox")?;
+            let sandbox = container.sandbox.as_ref().ok_or(UpdateError::NoSandbox)?;
             link_volumes(&shared, sandbox, &self.resources)?;
             mount_volumes(&shared, container.process, &self.resources)?;
         }
@@ -63,16 +83,14 @@ impl Update {
 
 /// Links a new task's volumes into the sandbox on behalf of the sandbox's owner, the executor's user. Keeps existing
 /// links.
-fn link_volumes(shared: &Shared, sandbox: &Path, resources: &Resources) -> Result<(), String> {
-    let open_error =
-        |e: &dyn std::error::Error| format!("could not open {}: {e}", sandbox.display());
+fn link_volumes(shared: &Shared, sandbox: &Path, resources: &Resources) -> Result<(), UpdateError> {
+    let open_error = |errno| UpdateError::OpenSandbox(sandbox.to_owned(), errno);
     let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
-    let directory = File::from(open(sandbox, flags, Mode::empty()).map_err(|e| open_error(&e))?);
-    let metadata = directory.metadata().map_err(|e| open_error(&e))?;
-    let owner = FileOwner { uid: metadata.uid(), gid: metadata.gid() };
-    volumes::claim(&shared.config.work_dir, resources, owner)
-        .and_then(|claimed| volumes::link(&directory, &claimed, owner))
-        .map_err(|e| chain(&e))
+    let directory = open(sandbox, flags, Mode::empty()).map_err(open_error)?;
+    let stat = fstat(&directory).map_err(open_error)?;
+    let owner = FileOwner { uid: stat.st_uid, gid: stat.st_gid };
+    let claimed = volumes::claim(&shared.config.work_dir, resources, owner)?;
+    Ok(volumes::link(&directory, &claimed, owner)?)
 }
 
 /// Mounts the persistent volumes of a new task into the running container of its executor. Without these mounts, the
@@ -81,18 +99,14 @@ fn mount_volumes(
     shared: &Shared,
     process: Option<Process>,
     resources: &Resources,
-) -> Result<(), String> {
-    let mount_error =
-        |error: std::io::Error| format!("could not mount a persistent volume: {error}");
+) -> Result<(), UpdateError> {
+    let process = process.map(Process::open).transpose().map_err(UpdateError::Mount)?;
     // If the container has no process, there is nothing to mount. Its exit is reported separately.
-    let Some(process) = process.map(Process::open).transpose().map_err(mount_error)?.flatten()
-    else {
-        return Ok(());
-    };
+    let Some(process) = process.flatten() else { return Ok(()) };
     for volume in resources.persistent_volumes().iter() {
-        let location = volumes::locate(&shared.config.work_dir, volume).map_err(|e| chain(&e))?;
+        let location = volumes::locate(&shared.config.work_dir, volume)?;
         volumes::mount_into_container(&location.path, &shared.config.volume_roots, &process)
-            .map_err(mount_error)?;
+            .map_err(UpdateError::Mount)?;
     }
     Ok(())
 }

@@ -18,6 +18,7 @@ use std::time::{Duration, SystemTime};
 
 use mezzo_agent_disk::Reserve;
 use mezzo_agent_sys::clear_protection;
+use mezzo_clock::Clock;
 use mezzo_store::is_low_on_space;
 use mezzo_types::ContainerId;
 use nix::sys::statvfs::statvfs;
@@ -27,7 +28,6 @@ use tokio::sync::{Notify, Semaphore};
 use super::removal::{RemovalError, remove_tree};
 use super::retention::{Collection, Retention};
 use super::{SandboxId, sandbox_path};
-use crate::host::clock::Clock;
 
 /// Maximum number of concurrent sandbox removals. It is above 1 so that one huge sandbox does not delay all other
 /// removals, and small to leave disk bandwidth to tasks.

@@ -12,6 +12,7 @@ use mezzo_agent_sys::{get_xattr, set_xattr};
 
 use super::OUTPUTS;
 use super::beneath::{SandboxPathError, open_file};
+use crate::blocking;
 use crate::host::path_lookup::Links;
 use crate::host::xattr::xattr_name;
 
@@ -35,6 +36,7 @@ impl DroppedOutput {
 
     /// Returns the number of bytes that the file `log` lacks so far. Blocks.
     pub fn bytes(&self, log: &File) -> io::Result<u64> {
+        // Keeping the exit file open would double the descriptors of a reader, for which the API's limit counts one.
         if let Some(counts) = counts(&self.exit_file)? {
             return Ok(counts[self.stream]);
         }
@@ -57,7 +59,7 @@ pub(crate) async fn preserve(exit_file: &Path, sandbox: &Path) -> Result<(), San
         }
         Ok(())
     };
-    tokio::task::spawn_blocking(store).await.map_err(io::Error::other)?
+    blocking::spawn(store).await.map_err(io::Error::other)?
 }
 
 /// Returns `None` if the exit file does not exist.

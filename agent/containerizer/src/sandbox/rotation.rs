@@ -168,7 +168,7 @@ impl Rotation {
                 Ok(stat) => rotator.add_file(container, owner, sandbox, name, stat.st_ino),
                 Err(error) => {
                     tracing::warn!(
-                        %container, name, %error,
+                        name, %error,
                         "could not inspect a task's log file; the file will not be rotated"
                     );
                 }
@@ -265,7 +265,7 @@ impl Rotator {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => {
                     tracing::warn!(
-                        %container, name, %error,
+                        name, %error,
                         "could not resume the rotation of a task's log file; the file will not be \
                          rotated"
                     );

@@ -222,23 +222,33 @@ fn as_user(
     Ok(with_file_access(user, open)??)
 }
 
+/// An invalid entry of `--allowed-host-paths`.
+#[derive(Debug, thiserror::Error)]
+pub enum AllowedHostPathsError {
+    #[error("unknown option '{option}' in '{entry}'; use ro or idmap")]
+    UnknownOption { option: String, entry: String },
+    #[error("'{0}' must be an absolute path without '..', such as /srv/data:ro")]
+    Path(String),
+}
+
 /// Parses `PATH[:ro][:idmap],…`.
 impl FromStr for AllowedHostPaths {
-    type Err = String;
+    type Err = AllowedHostPathsError;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
         let entry = |text: &str| {
             let mut parts = text.split(':');
             let path = Path::new(parts.next().unwrap_or_default());
             let options = Vec::from_iter(parts);
             if let Some(unknown) = options.iter().find(|option| !matches!(**option, "ro" | "idmap"))
             {
-                return Err(format!("unknown option '{unknown}' in '{text}'; use ro or idmap"));
+                return Err(AllowedHostPathsError::UnknownOption {
+                    option: (*unknown).to_owned(),
+                    entry: text.to_owned(),
+                });
             }
             if path.is_relative() || path.components().any(|part| part == Component::ParentDir) {
-                return Err(format!(
-                    "'{text}' must be an absolute path without '..', such as /srv/data:ro"
-                ));
+                return Err(AllowedHostPathsError::Path(text.to_owned()));
             }
             Ok(Entry {
                 path: path.to_owned(),

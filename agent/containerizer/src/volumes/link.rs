@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use mezzo_agent_container::id_in_container;
 use mezzo_agent_sys::{FileAccess, with_file_access};
 use mezzo_proto::v1;
-use mezzo_types::{Resources, validate_container_path};
+use mezzo_types::{ContainerPathError, Resources, validate_container_path};
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, open, openat2, readlinkat};
 use nix::sys::stat::{Mode, fstat, mkdirat};
@@ -28,7 +28,7 @@ pub(crate) enum LinkError {
     #[error(transparent)]
     VolumeLocation(#[from] VolumeError),
     #[error("the container path '{path}' of a volume {rule}")]
-    Path { path: String, rule: &'static str },
+    Path { path: String, rule: ContainerPathError },
     #[error("could not give the task's user access to the persistent volume {path}")]
     Volume {
         path: PathBuf,

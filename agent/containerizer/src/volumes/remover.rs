@@ -61,15 +61,15 @@ fn remove_contents(directory: &Path, stop: &AtomicBool) {
         let is_directory = entry.file_type().is_ok_and(|kind| kind.is_dir());
         let path = entry.path();
         let result = if is_directory {
-            remove_tree(directory, &name.to_string_lossy(), stop).map_err(|error| error.to_string())
+            remove_tree(directory, &name.to_string_lossy(), stop).map_err(std::io::Error::other)
         } else {
-            std::fs::remove_file(&path).map_err(|error| error.to_string())
+            std::fs::remove_file(&path)
         };
         if stop.load(Ordering::Relaxed) {
             return;
         }
         if let Err(error) = result {
-            tracing::warn!(path = %path.display(), error, "could not remove the data of a destroyed volume");
+            tracing::warn!(path = %path.display(), %error, "could not remove the data of a destroyed volume");
         }
     }
 }

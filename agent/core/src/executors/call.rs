@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use mezzo_proto::internal::v1::{ExecutorMessage, agent_to_master};
 use mezzo_proto::v1::executor::{Call, call, event};
-use mezzo_types::{ContainerId, Now, Position};
+use mezzo_types::{ContainerId, MesosPhrase, Now, Position};
 
 use super::{Executor, ExecutorKey};
 use crate::core::Core;
@@ -13,11 +13,16 @@ use crate::input::{ExecutorStreamId, RequestId};
 /// The reason for refusing a call of an executor.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ExecutorRefusal {
-    /// The call is invalid, or names an unknown framework or executor (HTTP 400).
-    #[error("{0}")]
-    BadRequest(String),
+    #[error("SUBSCRIBE is only valid as the first call of a stream")]
+    MisplacedSubscribe,
+    #[error("Framework cannot be found")]
+    UnknownFramework,
+    #[error("Executor cannot be found")]
+    UnknownExecutor,
+    #[error("another process has registered as this executor")]
+    OtherProcess,
     /// The executor must send SUBSCRIBE before this call (HTTP 403).
-    #[error("Executor is not subscribed")]
+    #[error("{}", MesosPhrase::ExecutorNotSubscribed)]
     NotSubscribed,
     /// The caller's token was issued for an earlier container of this executor (HTTP 403).
     #[error(
@@ -41,7 +46,10 @@ impl ExecutorRefusal {
     /// Returns the status code for the HTTP API.
     pub fn http_code(&self) -> u16 {
         match self {
-            Self::BadRequest(_) => 400,
+            Self::MisplacedSubscribe
+            | Self::UnknownFramework
+            | Self::UnknownExecutor
+            | Self::OtherProcess => 400,
             Self::NotSubscribed | Self::StaleToken(_) => 403,
             Self::Unknown(_) => 501,
             Self::FullBacklog { .. } => 503,
@@ -69,9 +77,7 @@ impl Core {
         match call.r#type() {
             call::Type::Subscribe => {
                 let Some(stream) = stream else {
-                    let refusal =
-                        "SUBSCRIBE is only valid as the first call of a stream".to_owned();
-                    return self.answer(request, Err(ExecutorRefusal::BadRequest(refusal)));
+                    return self.answer(request, Err(ExecutorRefusal::MisplacedSubscribe));
                 };
                 // Answer the call before subscribing the executor, because the answer must precede the first event on
                 // the stream.
@@ -110,14 +116,13 @@ impl Core {
         if kind == call::Type::Heartbeat {
             return Ok(None);
         }
-        let bad_request = |message: &str| Err(ExecutorRefusal::BadRequest(message.to_owned()));
         let key: ExecutorKey = ((&call.framework_id).into(), (&call.executor_id).into());
         if !self.frameworks.contains(&key.0) {
-            return bad_request("Framework cannot be found");
+            return Err(ExecutorRefusal::UnknownFramework);
         }
         // A pod has no process that could call.
         let Some(executor) = self.executors.get(&key).filter(|executor| !executor.is_pod()) else {
-            return bad_request("Executor cannot be found");
+            return Err(ExecutorRefusal::UnknownExecutor);
         };
         // Reject a token that was issued for an earlier container of this executor. Leftover processes of that
         // container still have the token.
@@ -125,7 +130,7 @@ impl Core {
             return Err(ExecutorRefusal::StaleToken(container));
         }
         if upid.is_some_and(|upid| !executor.accepts_upid(upid)) {
-            return bad_request("another process has registered as this executor");
+            return Err(ExecutorRefusal::OtherProcess);
         }
         if executor.must_subscribe() && kind != call::Type::Subscribe {
             return Err(ExecutorRefusal::NotSubscribed);

@@ -67,16 +67,12 @@ impl Core {
         self.lending.submit(&container, &resources, update, &mut self.output);
     }
 
-    pub(crate) fn executor_resized(
-        &mut self,
-        key: &ExecutorKey,
-        resize_seq: u64,
-        result: Result<(), String>,
-    ) {
-        if let Err(cause) = result {
-            let message = format!("Failed to update resources for container: {cause}");
-            return self.fail_executor(key, Failure::gone(Reason::ContainerUpdateFailed, message));
-        }
+    pub(crate) fn executor_resize_failed(&mut self, key: &ExecutorKey, cause: &str) {
+        let message = format!("Failed to update resources for container: {cause}");
+        self.fail_executor(key, Failure::gone(Reason::ContainerUpdateFailed, message));
+    }
+
+    pub(crate) fn executor_resized(&mut self, key: &ExecutorKey, resize_seq: u64) {
         self.executors.update(key, |executor| executor.confirm_resize(resize_seq));
         self.deliver_tasks(key);
         self.run_pending_resize(key);
@@ -100,7 +96,7 @@ impl Core {
         if self.executors.get(key).is_some_and(Executor::is_unneeded) {
             self.shut_down_executor(now, key);
         }
-        self.executor_resized(key, resize_seq, Ok(()));
+        self.executor_resized(key, resize_seq);
     }
 
     /// Removes an ended task from its executor, and shrinks the container.

@@ -12,6 +12,7 @@ use mezzo_types::{ContainerId, FrameworkId, HasSecrets, Now, Resources, TaskId, 
 
 use super::queue::Batch;
 use super::{Executor, ExecutorKey};
+use crate::admission::InvalidLaunch;
 use crate::allocation::{allocate, with_framework};
 use crate::containers::ContainerOwner;
 use crate::core::Core;
@@ -57,18 +58,18 @@ impl ExecutorLaunch {
         (key, Task::new(ReceivedTask { info, raw }, Some(assignment)))
     }
 
-    fn validate_pod(&self, tasks: &[ReceivedTask]) -> Result<(), &'static str> {
+    fn validate_pod(&self, tasks: &[ReceivedTask]) -> Result<(), InvalidLaunch> {
         if !self.group || tasks.is_empty() {
-            return Err("type DEFAULT needs a task group; use LAUNCH_GROUP, or set type to CUSTOM");
+            return Err(InvalidLaunch::PodWithoutGroup);
         }
         for ReceivedTask { info, .. } in tasks {
-            let command = info.command.as_ref().ok_or("each task of a pod must have a command")?;
+            let command = info.command.as_ref().ok_or(InvalidLaunch::NoCommandInPod)?;
             command_user(Some(command), &self.framework)?;
         }
         Ok(())
     }
 
-    fn invalid(&self, rule: &str) -> Failure {
+    fn invalid(&self, rule: InvalidLaunch) -> Failure {
         let reason = if self.group { Reason::TaskGroupInvalid } else { Reason::TaskInvalid };
         Failure::error(reason, format!("executor '{}': {rule}", self.executor.executor_id.value))
     }
@@ -210,8 +211,9 @@ impl Core {
             launch.validate_pod(tasks).map_err(|rule| launch.invalid(rule))?;
         }
         let check = |field: &str, resources: &[v1::Resource]| {
-            let resources = Resources::from_proto(resources)
-                .map_err(|error| launch.invalid(&format!("{field}: {error}")))?;
+            let resources = Resources::from_proto(resources).map_err(|error| {
+                launch.invalid(InvalidLaunch::Resources { field: field.to_owned(), error })
+            })?;
             let Some(unknown) = self.operations.unknown_resources(&resources) else {
                 return Ok(());
             };
@@ -241,7 +243,7 @@ impl Core {
                 dropped("The executor ended before the task reached it: launch the task again")
             }
             None if launch.executor.command.is_none() && !is_pod(&launch.executor) => {
-                Err(launch.invalid("command must be set"))
+                Err(launch.invalid(InvalidLaunch::NoCommand))
             }
             None => {
                 let user = command_user(launch.executor.command.as_ref(), &launch.framework);

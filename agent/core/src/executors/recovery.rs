@@ -15,7 +15,7 @@
 
 use std::collections::BTreeMap;
 
-use mezzo_agent_container::{CommandExit, ObservedState};
+use mezzo_agent_container::{CommandExit, LaunchStage, ObservedState};
 use mezzo_proto::storage::v1::ExecutorRecord;
 use mezzo_proto::v1::task_status::Reason;
 use mezzo_types::{ContainerId, Now};
@@ -121,7 +121,9 @@ impl Core {
                 }
                 self.container_exited(now, id, CommandExit::Unknown);
             }
-            ObservedState::Failed { message } => self.container_launch_failed(now, id, &message),
+            ObservedState::Failed { message } => {
+                self.container_launch_failed(now, id, LaunchStage::Launch, &message)
+            }
             ObservedState::Launching => self.await_executor(now, key),
             ObservedState::Running { pid, start_time_ticks, limitation } => {
                 if !was_started {

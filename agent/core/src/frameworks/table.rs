@@ -8,6 +8,7 @@ use mezzo_proto::v1::framework_info::capability;
 use mezzo_proto::{memory_of, v1};
 use mezzo_types::FrameworkId;
 
+use crate::admission::AdmissionError;
 use crate::descriptions::Descriptions;
 use crate::effect::{Change, ViewChange};
 use crate::executors::Executors;
@@ -99,14 +100,11 @@ impl Frameworks {
         &self,
         id: &FrameworkId,
         info: &v1::FrameworkInfo,
-    ) -> Result<(), String> {
+    ) -> Result<(), AdmissionError> {
         if self.info(id).is_none_or(|existing| existing.user == info.user) {
             return Ok(());
         }
-        Err(format!(
-            "the agent still has tasks or executors of a framework with the id '{id}' and another \
-             user; wait until they have ended, or subscribe without an id"
-        ))
+        Err(AdmissionError::OtherUser(id.clone()))
     }
 
     /// Adds a framework or replaces its description, unless that would change its user. Returns whether anything changed.
@@ -178,22 +176,17 @@ impl Frameworks {
         info: &v1::FrameworkInfo,
         role: &TopLevelRole,
         bytes: usize,
-    ) -> Result<(), String> {
-        let free = FRAMEWORK_BYTES_MAX.saturating_sub(self.memory.usage(id));
-        let (holder, used) = if !self.memory.fits(id, info.principal.as_deref(), bytes) {
-            ("the framework".to_owned(), self.memory.usage(id))
-        } else if !self.memory_by_role.fits(id, role, bytes, free) {
-            (format!("role '{}'", role.as_str()), self.memory_by_role.usage(id, role))
-        } else {
-            return Ok(());
-        };
-        Err(format!(
-            "the task descriptions of {holder} already use {} MiB of the agent's memory, and \
-             another {} KiB would exceed the limit; launch the task again when other tasks have \
-             ended or have been delivered to their executors",
-            used >> 20,
-            bytes.div_ceil(1024)
-        ))
+    ) -> Result<(), AdmissionError> {
+        let used_bytes = self.memory.usage(id);
+        if !self.memory.fits(id, info.principal.as_deref(), bytes) {
+            return Err(AdmissionError::FrameworkMemory { used_bytes, bytes });
+        }
+        let free = FRAMEWORK_BYTES_MAX.saturating_sub(used_bytes);
+        if !self.memory_by_role.fits(id, role, bytes, free) {
+            let used_bytes = self.memory_by_role.usage(id, role);
+            return Err(AdmissionError::RoleMemory { role: role.clone(), used_bytes, bytes });
+        }
+        Ok(())
     }
 
     /// Checks that a framework may add `count` tasks and executors in a role.
@@ -203,7 +196,7 @@ impl Frameworks {
         info: &v1::FrameworkInfo,
         role: &TopLevelRole,
         count: usize,
-    ) -> Result<(), String> {
+    ) -> Result<(), AdmissionError> {
         self.check_principal_count(info, count)?;
         let members = self.by_id.get(id).map_or(0, |framework| framework.members);
         // The framework reaches its limit when it has as many slots as are free.
@@ -211,35 +204,29 @@ impl Frameworks {
         if self.members_by_role.fits(id, role, count, free) {
             return Ok(());
         }
-        Err(format!(
-            "role '{}' already has {} tasks and executors of the framework on this agent, and \
-             {count} more would exceed its share of the agent's task limit; launch the task again \
-             when other tasks have ended and their status updates are acknowledged",
-            role.as_str(),
-            self.members_by_role.usage(id, role)
-        ))
+        let used = self.members_by_role.usage(id, role);
+        Err(AdmissionError::RoleCount { role: role.clone(), used, count })
     }
 
     /// Checks that a principal may add `count` tasks and executors. The agent has `MEMBERS_MAX` slots, and each task or
     /// executor takes one. The slots of the framework's principal, plus `count`, must not exceed the number of free
     /// slots. One principal can therefore take only about half of the slots.
-    fn check_principal_count(&self, info: &v1::FrameworkInfo, count: usize) -> Result<(), String> {
+    fn check_principal_count(
+        &self,
+        info: &v1::FrameworkInfo,
+        count: usize,
+    ) -> Result<(), AdmissionError> {
         let free = MEMBERS_MAX.saturating_sub(self.members);
         if self.members + count <= free {
             return Ok(());
         }
         let principal_frameworks =
             self.by_id.values().filter(|framework| framework.info.principal == info.principal);
-        let principal_members: usize =
-            principal_frameworks.map(|framework| framework.members).sum();
-        if principal_members + count <= free {
+        let used: usize = principal_frameworks.map(|framework| framework.members).sum();
+        if used + count <= free {
             return Ok(());
         }
-        Err(format!(
-            "the framework's principal already has {principal_members} tasks and executors on this agent, and \
-             {count} more would exceed its share of the agent's task limit; launch the task again \
-             when other tasks have ended and their status updates are acknowledged"
-        ))
+        Err(AdmissionError::PrincipalCount { used, count })
     }
 
     pub(super) fn begin_shutdown(&mut self, id: &FrameworkId) {

@@ -4,12 +4,14 @@
 
 use mezzo_proto::storage::v1::ResourcesRecord;
 use mezzo_proto::v1;
-use mezzo_types::{Attribute, AttributeValue, Attributes, Resource, Resources, format_domain};
+use mezzo_types::{
+    Attribute, AttributeValue, Attributes, Resource, ResourceError, Resources, format_domain,
+};
 
 use crate::config::ReconfigurationPolicy;
 
 /// The reason why an agent cannot start with its checkpointed identity.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum RecoverError {
     #[error(
         "the agent's {field} changed from '{old_value}' to '{new_value}' since it joined the cluster; restore the old \
@@ -34,7 +36,7 @@ pub enum RecoverError {
     Reservations { needed: String, available: String, former: String },
     /// The resources record is invalid. The agent does not guess, because volumes may hold data.
     #[error("could not read the checkpoint record of the agent's reservations and volumes: {0}")]
-    Record(String),
+    Record(ResourceError),
 }
 
 /// Applies checkpointed reservations and volumes to the configured resources, like Mesos' `applyCheckpointedResources`.
@@ -42,9 +44,8 @@ pub(crate) fn reapply(
     configured: &[v1::Resource],
     record: Option<&ResourcesRecord>,
 ) -> Result<Resources, RecoverError> {
-    let parse = |resources: &[v1::Resource]| {
-        Resources::from_proto(resources).map_err(|error| RecoverError::Record(error.to_string()))
-    };
+    let parse =
+        |resources: &[v1::Resource]| Resources::from_proto(resources).map_err(RecoverError::Record);
     let configured = parse(configured)?;
     let mut total = configured.clone();
     let Some(record) = record else { return Ok(total) };

@@ -91,8 +91,8 @@ impl Core {
     }
 
     pub(super) fn handle_registered(&mut self, now: Now, id: LinkId, message: Registered) {
-        if let Err(reason) = self.identity.verify(&message) {
-            return self.close_link(id, reason);
+        if let Err(error) = self.identity.verify(&message) {
+            return self.close_link(id, error.to_string());
         }
         let stays_registered = self.departure.stays_registered();
         if stays_registered {

@@ -9,32 +9,15 @@ use std::collections::BTreeMap;
 use mezzo_agent_container::{Resize, Size};
 use mezzo_proto::internal::v1::AgentOperation;
 use mezzo_proto::v1;
-use mezzo_proto::v1::{OperationState, TaskState};
+use mezzo_proto::v1::TaskState;
 use mezzo_types::{Now, Resources, Uuid16, apply_size};
 
+use super::OperationError;
 use super::table::Request;
 use crate::checks::PENDING_UPDATES_MAX;
 use crate::core::Core;
 use crate::effect::{Change, Effect};
 use crate::tasks::{Task, TaskKey};
-
-#[derive(Debug, thiserror::Error)]
-enum ResizeError {
-    #[error("the task is not running")]
-    NotRunning,
-    #[error("another resize of the task is pending")]
-    Pending,
-    #[error(
-        "the task has {PENDING_UPDATES_MAX} unacknowledged status updates; try again when its framework has caught up"
-    )]
-    Backlog,
-    #[error("the agent does not have {0}")]
-    UnknownResources(Resources),
-    #[error("{0}")]
-    DiskFull(String),
-    #[error("{0}")]
-    Container(String),
-}
 
 /// The resizes that have no result yet.
 #[derive(Debug, Default)]
@@ -77,21 +60,21 @@ impl Core {
         self.resizes.insert(request);
     }
 
-    fn check_resize(&self, key: &TaskKey, size: &v1::TaskSize) -> Result<(), ResizeError> {
-        self.resizable_task(key).ok_or(ResizeError::NotRunning)?;
+    fn check_resize(&self, key: &TaskKey, size: &v1::TaskSize) -> Result<(), OperationError> {
+        self.resizable_task(key).ok_or(OperationError::NotRunning)?;
         if self.resizes.by_task.contains_key(key) {
-            return Err(ResizeError::Pending);
+            return Err(OperationError::ResizePending);
         }
         if self.updates.pending(key).count() >= PENDING_UPDATES_MAX {
-            return Err(ResizeError::Backlog);
+            return Err(OperationError::Backlog);
         }
         if let Some(shortage) = &self.disk_shortage {
-            return Err(ResizeError::DiskFull(shortage.clone()));
+            return Err(OperationError::Host { message: shortage.clone() });
         }
         let resources = Resources::from_proto(&size.resources).unwrap_or_default();
         self.operations
             .unknown_resources(&resources)
-            .map(ResizeError::UnknownResources)
+            .map(OperationError::UnknownResources)
             .map_or(Ok(()), Err)
     }
 
@@ -109,7 +92,7 @@ impl Core {
             if self.start_resize(&key).is_none()
                 && let Some(pending) = self.resizes.by_task.remove(&key)
             {
-                self.report_resize(now, pending.request, Err(ResizeError::NotRunning));
+                self.report_resize(now, pending.request, Err(OperationError::NotRunning));
             }
         }
     }
@@ -130,11 +113,14 @@ impl Core {
     }
 
     /// Handles the containerizer's answer.
-    pub(crate) fn task_resized(&mut self, now: Now, key: &TaskKey, result: Result<(), String>) {
+    pub(crate) fn task_resized(
+        &mut self,
+        now: Now,
+        key: &TaskKey,
+        result: Result<(), OperationError>,
+    ) {
         let Some(pending) = self.resizes.by_task.remove(key) else { return };
-        let changes = result
-            .map_err(ResizeError::Container)
-            .map(|()| self.record_size(now, key, pending.size));
+        let changes = result.map(|()| self.record_size(now, key, pending.size));
         if let Some(task) = self.tasks.get(key)
             && let Some(container) = task.container()
         {
@@ -174,11 +160,9 @@ impl Core {
         &mut self,
         now: Now,
         request: Request,
-        result: Result<Vec<Change>, ResizeError>,
+        result: Result<Vec<Change>, OperationError>,
     ) {
-        let failure =
-            result.as_ref().err().map(|error| (OperationState::OperationFailed, error.to_string()));
-        let status = self.operation_status(&request, failure);
+        let status = self.operation_status(&request, result.as_ref().err());
         self.operations.store_result(
             now,
             request,

@@ -111,6 +111,7 @@ impl Core {
                 reason: Reason::ContainerPreempted,
                 message: cause.to_string(),
                 resources: Vec::new(),
+                memory_limit_bytes: None,
             };
             self.containers.set_limitation(id, limitation);
             self.persist_container(id);

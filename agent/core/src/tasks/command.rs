@@ -1,6 +1,6 @@
 //! The start, the checks and the end of a command task. The agent acts as the task's executor.
 
-use mezzo_agent_container::{CheckKind, CheckOutcome, CommandExit};
+use mezzo_agent_container::{CheckKind, CheckOutcome, CommandExit, LaunchStage};
 use mezzo_proto::v1;
 use mezzo_types::Now;
 
@@ -34,12 +34,19 @@ impl Core {
         self.update_task(key, |task| task.supervise(now, Some(now.unix_ns)));
     }
 
-    pub(crate) fn command_launch_failed(&mut self, now: Now, key: &TaskKey, failure: &Failure) {
+    pub(crate) fn command_launch_failed(
+        &mut self,
+        now: Now,
+        key: &TaskKey,
+        stage: LaunchStage,
+        failure: &Failure,
+    ) {
         let status = match self.tasks.get(key).and_then(Task::kill_cause) {
             Some(KillCause::Requested | KillCause::Draining) => self.killed_during_launch(now, key),
-            Some(KillCause::CompletionTime | KillCause::Unhealthy) | None => {
-                self.failure_status(now, key, failure)
-            }
+            Some(KillCause::CompletionTime | KillCause::Unhealthy) | None => v1::TaskStatus {
+                program_not_found: (stage == LaunchStage::Program).then_some(true),
+                ..self.failure_status(now, key, failure)
+            },
         };
         self.end_task(now, key, status);
     }

@@ -10,6 +10,7 @@ use mezzo_types::deliberate_bug::{Bug, is_on};
 use mezzo_types::{FrameworkId, Now, Resources, TaskId};
 
 use super::{Failure, ReceivedTask, Task, TaskKey};
+use crate::admission::InvalidLaunch;
 use crate::allocation::allocate;
 use crate::containers::ContainerOwner;
 use crate::core::Core;
@@ -97,14 +98,16 @@ impl Core {
     ) -> Result<(String, Resources), Failure> {
         self.check_accepting_tasks(framework)?;
         self.problems.check_disk(&info.resources)?;
-        let invalid =
-            |rule: &str| Failure::error(Reason::TaskInvalid, format!("task '{id}': {rule}"));
+        let invalid = |rule: InvalidLaunch| {
+            Failure::error(Reason::TaskInvalid, format!("task '{id}': {rule}"))
+        };
         if info.executor.is_some() {
-            return Err(invalid("both command and executor are set; set one of them"));
+            return Err(invalid(InvalidLaunch::CommandAndExecutor));
         }
-        let command = info.command.as_ref().ok_or_else(|| invalid("command must be set"))?;
-        let resources = Resources::from_proto(&info.resources)
-            .map_err(|error| invalid(&format!("resources: {error}")))?;
+        let command = info.command.as_ref().ok_or_else(|| invalid(InvalidLaunch::NoCommand))?;
+        let resources = Resources::from_proto(&info.resources).map_err(|error| {
+            invalid(InvalidLaunch::Resources { field: "resources".to_owned(), error })
+        })?;
         if let Some(unknown) = self.operations.unknown_resources(&resources) {
             let message = format!(
                 "task '{id}' requires {unknown}, which the agent does not have: the RESERVE or \
@@ -147,12 +150,10 @@ impl Core {
         bytes: usize,
     ) -> Result<(), Failure> {
         let owner = UpdateOwner { principal: info.principal.as_deref(), role };
-        self.frameworks
-            .check_user(framework, info)
-            .and_then(|()| self.updates.check_capacity(framework, owner))
-            .and_then(|()| self.frameworks.check_memory(framework, info, role, bytes))
-            .and_then(|()| self.frameworks.check_count(framework, info, role, count))
-            .map_err(|message| Failure::dropped(Reason::ContainerLaunchFailed, message))
+        self.frameworks.check_user(framework, info)?;
+        self.updates.check_capacity(framework, owner)?;
+        self.frameworks.check_memory(framework, info, role, bytes)?;
+        Ok(self.frameworks.check_count(framework, info, role, count)?)
     }
 
     /// Ends a task that cannot run, and checkpoints `changes` with it.
@@ -187,9 +188,9 @@ impl Core {
 pub(crate) fn command_user(
     command: Option<&v1::CommandInfo>,
     framework: &v1::FrameworkInfo,
-) -> Result<String, &'static str> {
+) -> Result<String, InvalidLaunch> {
     match command.and_then(|command| command.user.as_deref()).unwrap_or(&framework.user) {
-        "" => Err("no user to run as; set command.user or the framework's user"),
+        "" => Err(InvalidLaunch::NoUser),
         user => Ok(user.to_owned()),
     }
 }

@@ -15,7 +15,7 @@
 
 use std::collections::BTreeMap;
 
-use mezzo_agent_container::{CommandExit, ObservedState};
+use mezzo_agent_container::{CommandExit, LaunchStage, ObservedState};
 use mezzo_proto::storage::v1::TaskRecord;
 use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::task_status::{Reason, Source};
@@ -101,7 +101,9 @@ impl Core {
                 );
                 self.containers.destroy(id, &mut self.output);
             }
-            ObservedState::Failed { message } => self.container_launch_failed(now, id, &message),
+            ObservedState::Failed { message } => {
+                self.container_launch_failed(now, id, LaunchStage::Launch, &message)
+            }
             ObservedState::Launching if killed => self.containers.destroy(id, &mut self.output),
             ObservedState::Launching => {}
             ObservedState::Running { pid, start_time_ticks, limitation } => {

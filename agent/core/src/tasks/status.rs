@@ -129,8 +129,12 @@ impl Core {
     ) -> v1::TaskStatus {
         let Limitation { reason, resources, .. } = limitation;
         v1::TaskStatus {
-            limitation: (*reason != Reason::ContainerPreempted)
-                .then(|| v1::TaskResourceLimitation { resources: resources.clone() }),
+            limitation: (*reason != Reason::ContainerPreempted).then(|| {
+                v1::TaskResourceLimitation {
+                    resources: resources.clone(),
+                    memory_limit_bytes: limitation.memory_limit_bytes,
+                }
+            }),
             ..self.failure_status(now, key, &Failure::limited(limitation))
         }
     }

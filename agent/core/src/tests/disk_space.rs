@@ -88,7 +88,12 @@ fn disk_limit_stops_a_task_with_its_grace_period_up_to_a_maximum() {
         let container = world.container_of("t");
         world.started(&container);
         let reason = Reason::ContainerLimitationDisk;
-        let limitation = Limitation { reason, message: "full".into(), resources: Vec::new() };
+        let limitation = Limitation {
+            reason,
+            message: "full".into(),
+            resources: Vec::new(),
+            memory_limit_bytes: None,
+        };
         let stop = ContainerEvent::StopRequested { container: container.clone(), limitation };
         world.handle(Input::Container(stop));
         world.advance(expected_s - 1.0);

@@ -27,7 +27,10 @@ fn check(scenario: ExitScenario, expected: (&str, Source, Option<Reason>, &str, 
     if let Some(reason) = scenario.limitation_reason {
         let message = "Memory limit exceeded: Requested: 32MB Maximum Used: 32MB".to_owned();
         let resources = vec![v1::Resource { name: "mem".into(), ..Default::default() }];
-        world.limited(&container, Limitation { reason, message, resources });
+        world.limited(
+            &container,
+            Limitation { reason, message, resources, memory_limit_bytes: None },
+        );
     }
     let exit = if scenario.exit_unknown {
         CommandExit::Unknown
@@ -118,6 +121,7 @@ fn exceeded_limit_is_checkpointed_before_container_is_destroyed() {
         reason: Reason::ContainerLimitationMemory,
         message: "full".into(),
         resources: Vec::new(),
+        memory_limit_bytes: None,
     };
     world.limited(&container, limitation);
     assert_eq!(world.transcript(), "persist container with pid 42\ndestroy after 4");

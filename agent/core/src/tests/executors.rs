@@ -182,11 +182,7 @@ impl World {
 
     fn confirm_resize(&mut self, container: &ContainerId, resize_seq: u64) {
         let container = container.clone();
-        self.handle(Input::Container(ContainerEvent::Updated {
-            container,
-            resize_seq,
-            result: Ok(()),
-        }));
+        self.handle(Input::Container(ContainerEvent::Updated { container, resize_seq }));
     }
 
     fn shutdown_executor(&mut self) {

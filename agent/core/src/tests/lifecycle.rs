@@ -121,6 +121,7 @@ fn failed_launch_ends_task() {
     assert_eq!(status.reason(), v1::task_status::Reason::ContainerLaunchFailed);
     assert_eq!(status.source(), v1::task_status::Source::Agent);
     assert_eq!(status.message(), "Failed to launch container: no user 'x' on this host");
+    assert_eq!(status.program_not_found, None);
     world.destroyed(&container);
 }
 

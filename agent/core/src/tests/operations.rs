@@ -100,8 +100,11 @@ impl World {
     }
 
     fn volumes_made(&mut self, number: u8, outcome: Result<(), &str>) {
-        let outcome = outcome.map_err(str::to_owned);
-        self.handle(Input::VolumesMade { operation: uuid(number), outcome });
+        let operation = uuid(number);
+        self.handle(match outcome {
+            Ok(()) => Input::VolumesMade { operation },
+            Err(message) => Input::VolumesFailed { operation, message: message.to_owned() },
+        });
     }
 
     fn total(&self) -> String {

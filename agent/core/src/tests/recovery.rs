@@ -20,7 +20,7 @@ fn ended(status: i32) -> ObservedState {
 
 fn out_of_memory() -> Limitation {
     let reason = Reason::ContainerLimitationMemory;
-    Limitation { reason, message: "full".into(), resources: Vec::new() }
+    Limitation { reason, message: "full".into(), resources: Vec::new(), memory_limit_bytes: None }
 }
 
 /// Creates a task with `setup`, then restarts the agent, which finds its container in the state `found`.

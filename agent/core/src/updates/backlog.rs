@@ -18,6 +18,7 @@ use mezzo_types::{FrameworkId, Now, Position, TaskId, Uuid16, is_terminal};
 use prost::Message;
 
 use super::limit_nesting;
+use crate::admission::AdmissionError;
 use crate::effect::Change;
 use crate::input::LinkId;
 use crate::invariants::Violation;
@@ -111,15 +112,11 @@ impl Updates {
         &self,
         framework: &FrameworkId,
         owner: UpdateOwner<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), AdmissionError> {
         if self.has_room(framework, owner, TASK_BYTES) {
             return Ok(());
         }
-        Err(format!(
-            "the agent accepts no new tasks from this framework, because the framework has not \
-             acknowledged {} KiB of status updates; acknowledge them, and launch the task again",
-            self.backlog_bytes(framework) >> 10
-        ))
+        Err(AdmissionError::FullBacklog { bytes: self.backlog_bytes(framework) })
     }
 
     /// Returns the task's unacknowledged updates that are stored inside the task record, not in separate records.

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::reference::Rule;
+
 /// The beginning of a reference to an ACI.
 pub(crate) const SCHEME: &str = "appc://";
 
@@ -18,23 +20,23 @@ pub(crate) struct AppcName {
 }
 
 impl AppcName {
-    /// Parses `NAME[,KEY=VALUE]…`. An error is the rule that the text breaks.
-    pub(crate) fn parse(text: &str) -> Result<AppcName, &'static str> {
+    /// Parses `NAME[,KEY=VALUE]…`.
+    pub(crate) fn parse(text: &str) -> Result<AppcName, Rule> {
         let mut parts = text.split(',');
         let name = parts.next().unwrap_or_default().to_owned();
         if !name.split('/').all(is_word) {
-            return Err(WORD_RULE);
+            return Err(Rule::AppcWord);
         }
         let mut parsed = AppcName { name, version: None, os: None, arch: None, id: None };
         for part in parts {
             let (field, value) = match part.split_once('=') {
-                Some((_, value)) if !is_word(value) => return Err(WORD_RULE),
+                Some((_, value)) if !is_word(value) => return Err(Rule::AppcWord),
                 Some(("version", value)) => (&mut parsed.version, value),
                 Some(("os", value)) => (&mut parsed.os, value),
                 Some(("arch", value)) => (&mut parsed.arch, value),
                 Some(("id", value)) if is_id(value) => (&mut parsed.id, value),
-                Some(("id", _)) => return Err(ID_RULE),
-                _ => return Err("only version=, os=, arch= and id= may follow the name"),
+                Some(("id", _)) => return Err(Rule::AppcId),
+                _ => return Err(Rule::AppcLabel),
             };
             *field = Some(value.to_owned());
         }
@@ -51,15 +53,10 @@ impl AppcName {
     }
 }
 
-const WORD_RULE: &str = "each label and each part of the name must begin with a letter or a digit, \
-     and may also contain '-', '.', '_', '~', '+' and ':'";
-
 fn is_word(text: &str) -> bool {
     text.starts_with(|c: char| c.is_ascii_alphanumeric())
         && text.chars().all(|c| c.is_ascii_alphanumeric() || "-._~+:".contains(c))
 }
-
-const ID_RULE: &str = "the id must be 'sha512-' followed by 128 lowercase hexadecimal digits";
 
 fn is_id(text: &str) -> bool {
     let is_digit = |c| matches!(c, '0'..='9' | 'a'..='f');

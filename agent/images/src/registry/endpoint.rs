@@ -12,9 +12,9 @@ use tokio::sync::Mutex;
 use tokio_rustls::rustls::crypto::ring;
 
 use super::credentials::Keychain;
+use super::error::{HostsError, HostsFault, RegistryFault};
 use super::hosts::{Capability, HostSettings, is_loopback};
 use super::login::Session;
-use super::{HostsError, RegistryFault};
 use crate::https::https_config;
 use crate::lookups::NameResolver;
 
@@ -47,7 +47,7 @@ impl Endpoint {
         let client = with_tls(builder, &settings).and_then(|builder| builder.build().ok());
         let client = client.ok_or_else(|| HostsError {
             host: settings.host.clone(),
-            problem: "could not set up TLS with the configured certificates".to_owned(),
+            fault: HostsFault::Tls.into(),
         })?;
         Ok(Endpoint {
             settings,

@@ -4,6 +4,7 @@
 use std::error::Error;
 use std::io;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use reqwest::StatusCode;
@@ -165,9 +166,31 @@ pub enum CredentialsError {
 }
 
 /// Error for invalid settings of a registry host.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("invalid settings for registry {host}: {problem}; correct the agent's hosts.toml")]
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("invalid settings for registry {host}: {fault}; correct the agent's hosts.toml")]
 pub struct HostsError {
     pub(super) host: String,
-    pub(super) problem: String,
+    pub(super) fault: Arc<HostsFault>,
+}
+
+/// The invalid part of a host's settings. Each message includes its cause.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum HostsFault {
+    #[error("{path}: {error}")]
+    Read { path: PathBuf, error: io::Error },
+    /// Keeps only the parser's message. The full error quotes the line, which may contain a secret header.
+    #[error("{path}: {message}")]
+    Syntax { path: PathBuf, message: String },
+    #[error("{address}: {error}")]
+    Mirror { address: String, error: Box<toml::de::Error> },
+    #[error("{0:?} is not an HTTP or HTTPS address")]
+    Address(String),
+    #[error("{0} has no PEM certificate")]
+    NoCertificate(PathBuf),
+    #[error("`client` must name a PEM certificate and its key")]
+    Identity,
+    #[error("the name or a value of the HTTP header {0:?} is invalid")]
+    Header(String),
+    #[error("could not set up TLS with the configured certificates")]
+    Tls,
 }

@@ -14,7 +14,7 @@ use serde::Deserialize;
 use tokio_rustls::rustls::pki_types::CertificateDer;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 
-use super::HostsError;
+use super::error::{HostsError, HostsFault};
 use crate::config::ImagesConfig;
 use crate::reference::{DOCKER_HUB, normalize_host};
 
@@ -95,15 +95,18 @@ pub(super) fn load(config: &ImagesConfig, host: &str) -> Result<Vec<HostSettings
         let (directory, file) = read_file(config.hosts_dir.as_deref(), host)?;
         let mut hosts = Vec::new();
         for (address, section) in file.host {
-            let section: Section =
-                section.try_into().map_err(|error| format!("{address}: {error}"))?;
+            let section: Section = section.try_into().map_err(|error| HostsFault::Mirror {
+                address: address.clone(),
+                error: Box::new(error),
+            })?;
             hosts.push(section.resolve(&address, host, &directory)?);
         }
         let server = file.server.unwrap_or_else(|| default_server(config, host));
         hosts.push(file.settings.resolve(&server, host, &directory)?);
         Ok(hosts)
     };
-    load_settings().map_err(|problem| HostsError { host: host.to_owned(), problem })
+    load_settings()
+        .map_err(|fault: HostsFault| HostsError { host: host.to_owned(), fault: fault.into() })
 }
 
 fn default_server(config: &ImagesConfig, host: &str) -> String {
@@ -117,7 +120,7 @@ fn default_server(config: &ImagesConfig, host: &str) -> String {
 }
 
 /// Returns the file for `host` and its directory, or the defaults if there is no file.
-fn read_file(hosts_dir: Option<&Path>, host: &str) -> Result<(PathBuf, HostsFile), String> {
+fn read_file(hosts_dir: Option<&Path>, host: &str) -> Result<(PathBuf, HostsFile), HostsFault> {
     // Like containerd, also accept a directory named `HOST_PORT_` instead of `HOST:PORT`, for file systems that do not
     // allow colons in names.
     let portable_name = host.rsplit_once(':').map(|(name, port)| format!("{name}_{port}_"));
@@ -126,11 +129,12 @@ fn read_file(hosts_dir: Option<&Path>, host: &str) -> Result<(PathBuf, HostsFile
         let path = directory.join("hosts.toml");
         match fs::read_to_string(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => {}
-            Err(error) => return Err(format!("{}: {error}", path.display())),
-            // Do not report the parser's full error: it quotes the line, which may contain a secret header.
+            Err(error) => return Err(HostsFault::Read { path, error }),
             Ok(text) => match toml::from_str(&text) {
                 Ok(file) => return Ok((directory, file)),
-                Err(error) => return Err(format!("{}: {}", path.display(), error.message())),
+                Err(error) => {
+                    return Err(HostsFault::Syntax { path, message: error.message().to_owned() });
+                }
             },
         }
     }
@@ -143,7 +147,7 @@ impl Section {
         address: &str,
         registry: &str,
         directory: &Path,
-    ) -> Result<HostSettings, String> {
+    ) -> Result<HostSettings, HostsFault> {
         let has_scheme = address.contains("://");
         let url = if has_scheme {
             Url::parse(address)
@@ -151,7 +155,7 @@ impl Section {
             Url::parse(&format!("https://{address}"))
         };
         let url = url.ok().filter(|url| matches!(url.scheme(), "http" | "https"));
-        let mut url = url.ok_or_else(|| format!("{address:?} is not an HTTP or HTTPS address"))?;
+        let mut url = url.ok_or_else(|| HostsFault::Address(address.to_owned()))?;
         let path = url.path().trim_end_matches('/');
         let suffix = if self.override_path || path.ends_with("/v2") { "" } else { "/v2" };
         url.set_path(&format!("{path}{suffix}"));
@@ -174,38 +178,35 @@ impl Section {
         })
     }
 
-    fn certificates(&self, directory: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+    fn certificates(&self, directory: &Path) -> Result<Vec<CertificateDer<'static>>, HostsFault> {
         let mut certificates = Vec::new();
         for file in self.ca.iter().flat_map(List::items) {
             let pem = read(directory, file)?;
             let bundle = CertificateDer::pem_slice_iter(&pem).collect::<Result<Vec<_>, _>>().ok();
             let bundle = bundle.filter(|bundle| !bundle.is_empty());
-            certificates
-                .extend(bundle.ok_or(format!("{} has no PEM certificate", file.display()))?);
+            certificates.extend(bundle.ok_or_else(|| HostsFault::NoCertificate(file.clone()))?);
         }
         Ok(certificates)
     }
 
-    fn identity_pem(&self, directory: &Path) -> Result<Option<Vec<u8>>, String> {
+    fn identity_pem(&self, directory: &Path) -> Result<Option<Vec<u8>>, HostsFault> {
         let Some(files) = self.client.iter().flat_map(List::items).next() else { return Ok(None) };
         let files = files.items().iter().filter(|file| !file.as_os_str().is_empty());
         let pems = files.map(|file| read(directory, file)).collect::<Result<Vec<_>, _>>()?;
         let pem = pems.join(&b'\n');
         match Identity::from_pem(&pem) {
             Ok(_) => Ok(Some(pem)),
-            Err(_) => Err("`client` must name a PEM certificate and its key".to_owned()),
+            Err(_) => Err(HostsFault::Identity),
         }
     }
 
-    fn headers(&self) -> Result<HeaderMap, String> {
+    fn headers(&self) -> Result<HeaderMap, HostsFault> {
         let mut headers = HeaderMap::new();
         for (name, values) in &self.header {
             for value in values.items() {
                 let (Ok(header_name), Ok(value)) = (name.parse::<HeaderName>(), value.parse())
                 else {
-                    return Err(format!(
-                        "the name or a value of the HTTP header {name:?} is invalid"
-                    ));
+                    return Err(HostsFault::Header(name.clone()));
                 };
                 headers.append(header_name, value);
             }
@@ -214,9 +215,9 @@ impl Section {
     }
 }
 
-fn read(directory: &Path, file: &Path) -> Result<Vec<u8>, String> {
+fn read(directory: &Path, file: &Path) -> Result<Vec<u8>, HostsFault> {
     let path = directory.join(file);
-    fs::read(&path).map_err(|error| format!("{}: {error}", path.display()))
+    fs::read(&path).map_err(|error| HostsFault::Read { path, error })
 }
 
 pub(super) fn is_loopback(url: &Url) -> bool {

@@ -9,6 +9,7 @@ use std::convert::Infallible;
 use std::ffi::{CStr, CString, OsStr};
 use std::fs::File;
 use std::io;
+use std::ops::RangeInclusive;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::UnixListener;
@@ -26,7 +27,7 @@ use super::{
 use crate::channel::PACKET_BUFFER;
 use crate::connection::Connection;
 use crate::container::{Container, ContainerState, container_of, failure_of};
-use crate::daemon::is_oom_protected;
+use crate::daemon::{ServeError, is_oom_protected};
 use crate::default_limits;
 use crate::devices::Devices;
 use crate::held_sockets::HeldSockets;
@@ -45,6 +46,34 @@ type InheritedFds = BTreeMap<RawFd, OwnedFd>;
 pub(crate) struct Requester {
     token: u64,
     sequence: u64,
+}
+
+/// Failure to continue from the state that the previous binary saved.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum RestoreError {
+    #[error(transparent)]
+    Setup(ServeError),
+    #[error(transparent)]
+    Decode(#[from] prost::DecodeError),
+    #[error(
+        "the saved launcher state has format {format}, but this binary supports only formats {} to {}",
+        .supported.start(), .supported.end()
+    )]
+    Format { format: u32, supported: RangeInclusive<u32> },
+    #[error(
+        "the saved launcher state has a running container in a state that this binary does not know"
+    )]
+    UnknownLiveState,
+    #[error(
+        "the saved launcher state has an ended container in a state that this binary does not know"
+    )]
+    UnknownEndedState,
+    #[error("the saved launcher state lists a file descriptor twice")]
+    DuplicateDescriptor,
+    #[error("file descriptor {0}, which the saved launcher state lists, is not open")]
+    ClosedDescriptor(RawFd),
+    #[error("cannot add the inherited file descriptors to epoll")]
+    Epoll(#[source] io::Error),
 }
 
 impl Server {
@@ -156,19 +185,13 @@ impl Server {
         init: OwnedFd,
         state: &[u8],
         inherited: &mut InheritedFds,
-    ) -> Result<(Server, Requester), String> {
-        let envelope = Envelope::decode(state).map_err(|error| error.to_string())?;
+    ) -> Result<(Server, Requester), RestoreError> {
+        let envelope = Envelope::decode(state)?;
         let formats = parse_formats(formats_line()).unwrap_or(FORMAT..=FORMAT);
         if !formats.contains(&envelope.format) {
-            let format = envelope.format;
-            return Err(format!(
-                "the saved launcher state has format {format}, but this binary supports only \
-                 formats {} to {}",
-                formats.start(),
-                formats.end()
-            ));
+            return Err(RestoreError::Format { format: envelope.format, supported: formats });
         }
-        let state = State::decode(state).map_err(|error| error.to_string())?;
+        let state = State::decode(state)?;
         let token = FIRST_SOURCE_TOKEN + u64::from(state.requester);
         let requester = Requester { token, sequence: state.sequence };
         Ok((Server::restore(socket, init, state, inherited)?, requester))
@@ -209,17 +232,11 @@ impl Server {
         init: OwnedFd,
         state: State,
         inherited: &mut InheritedFds,
-    ) -> Result<Server, String> {
+    ) -> Result<Server, RestoreError> {
         let live = state.live.iter().map(|live| container_of(live.record.clone()));
-        let live = live.collect::<Option<Vec<_>>>().ok_or(
-            "the saved launcher state has a running container in a state that this binary does not \
-             know",
-        )?;
+        let live = live.collect::<Option<Vec<_>>>().ok_or(RestoreError::UnknownLiveState)?;
         let ended = state.ended.iter().cloned().map(container_of);
-        let ended = ended.collect::<Option<Vec<_>>>().ok_or(
-            "the saved launcher state has an ended container in a state that this binary does not \
-             know",
-        )?;
+        let ended = ended.collect::<Option<Vec<_>>>().ok_or(RestoreError::UnknownEndedState)?;
 
         let connections = state.connections.iter().map(|peer| peer.socket);
         let pipes = state.live.iter().filter_map(|live| live.status_pipe);
@@ -229,32 +246,25 @@ impl Server {
             watched.iter().copied().chain(others).chain([state.listener, state.lock]).collect();
         listed_fds.sort_unstable();
         if listed_fds.windows(2).any(|pair| pair[0] == pair[1]) {
-            return Err("the saved launcher state lists a file descriptor twice".to_owned());
+            return Err(RestoreError::DuplicateDescriptor);
         }
         if let Some(number) = listed_fds.iter().find(|number| !inherited.contains_key(*number)) {
-            return Err(format!(
-                "file descriptor {number}, which the saved launcher state lists, is not open"
-            ));
+            return Err(RestoreError::ClosedDescriptor(*number));
         }
-        let cannot_watch = |error: io::Error| {
-            format!("cannot add the inherited file descriptors to epoll: {error}")
-        };
-        let poller = Poller::new(inherited[&state.listener].as_fd()).map_err(cannot_watch)?;
+        let poller =
+            Poller::new(inherited[&state.listener].as_fd()).map_err(RestoreError::Epoll)?;
         for (token, number) in (FIRST_SOURCE_TOKEN..).zip(&watched) {
             // Register for input only. If a connection has queued packets, the first attempt to send them adds
             // `EPOLLOUT`.
             let interest = EpollEvent::new(EpollFlags::EPOLLIN, token);
             let added = poller.epoll.add(&inherited[number], interest);
-            added.map_err(|errno| cannot_watch(errno.into()))?;
+            added.map_err(|errno| RestoreError::Epoll(errno.into()))?;
         }
 
         // No step can fail from here on. In particular `take` succeeds, because the checks above have shown that all
         // descriptors were inherited and are distinct.
-        let mut take = |number: RawFd| {
-            inherited.remove(&number).ok_or_else(|| {
-                format!("file descriptor {number} was not inherited from the previous binary")
-            })
-        };
+        let mut take =
+            |number: RawFd| inherited.remove(&number).ok_or(RestoreError::ClosedDescriptor(number));
         let endpoint = Endpoint {
             socket,
             lock: take(state.lock)?.into(),

@@ -3,8 +3,11 @@
 //! A link that forwards does so to all other links. So a filter closes the links that did not forward before. Other programs
 //! may come to rely on forwarding, so both the setting and the filter outlast the bridge network.
 
+use std::fs;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::{fs, io};
+
+use mezzo_atomic_file::Draft;
 
 use super::gateway::PREFIX;
 use super::subnets::Subnets;
@@ -133,9 +136,9 @@ impl TransitFilter {
     fn save(&self, family: Family, is_closed: impl Fn(&Link) -> bool) -> io::Result<String> {
         let closed = Links::open()?.list()?.into_iter().filter(is_closed);
         let names = String::from_iter(closed.map(|link| link.name + "\n"));
-        let draft = self.stem.with_extension("new");
-        fs::write(&draft, header()? + names.as_str())?;
-        fs::rename(draft, self.path(family))?;
+        let mut draft = Draft::at(&self.stem.with_extension("new"), 0o666)?;
+        write!(draft, "{}{names}", header()?)?;
+        draft.commit_without_sync(&self.path(family))?;
         Ok(names)
     }
 

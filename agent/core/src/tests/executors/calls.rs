@@ -66,23 +66,26 @@ fn validation_names_missing_field() {
     let error_after = |change: fn(&mut v1::TaskStatus)| {
         let mut sent = status("t", TaskState::TaskRunning, 1);
         change(&mut sent);
-        validate_call(&update_call(sent)).unwrap_err()
+        validate_call(&update_call(sent)).unwrap_err().to_string()
     };
-    assert_eq!(error_after(|s| s.uuid = None), "Expecting 'uuid' to be present");
+    assert!(error_after(|s| s.uuid = None).ends_with("Expecting 'uuid' to be present"));
     assert!(error_after(|s| s.uuid = Some(vec![1; 15].into())).contains("15 bytes"));
     assert!(error_after(|s| s.source = None).contains("SOURCE_EXECUTOR"));
     assert!(error_after(|s| s.set_state(TaskState::TaskStaging)).contains("TASK_STAGING"));
     let set_other_executor =
         |s: &mut v1::TaskStatus| s.executor_id = Some(v1::ExecutorId { value: "x".into() });
     assert!(error_after(set_other_executor).contains("does not match"));
-    assert!(validate_call(&Call::default()).unwrap_err().contains("'type'"));
+    assert!(validate_call(&Call::default()).unwrap_err().to_string().contains("'type'"));
     for (kind, part) in [
         (call::Type::Subscribe, "subscribe"),
         (call::Type::Update, "update"),
         (call::Type::Message, "message"),
     ] {
-        let error = validate_call(&call(kind)).unwrap_err();
-        assert_eq!(error, format!("Expecting '{part}' to be present"));
+        let error = validate_call(&call(kind)).unwrap_err().to_string();
+        assert_eq!(
+            error,
+            format!("Failed to validate Executor::Call: Expecting '{part}' to be present")
+        );
     }
 }
 
@@ -91,7 +94,7 @@ fn validation_names_missing_field() {
 #[test]
 fn refuses_states_that_hide_a_running_task() {
     for state in [TaskState::TaskUnreachable, TaskState::TaskUnknown] {
-        let error = validate_call(&update_call(status("t", state, 1))).unwrap_err();
+        let error = validate_call(&update_call(status("t", state, 1))).unwrap_err().to_string();
         assert!(error.contains(state.as_str_name()), "{error}");
         let (mut world, _) = World::with_executor();
         let replayed = subscribe_call(&["t"], vec![status("t", state, 1)]);

@@ -83,6 +83,7 @@ fn exceeded_limit_becomes_task_reason() {
         reason: Reason::ContainerLimitationMemory,
         message: "too much".into(),
         resources: vec![scalar("mem", 64.0)],
+        memory_limit_bytes: None,
     };
     world.limited(&container, limitation);
     world.exited(&container, 9);
@@ -96,7 +97,10 @@ fn exceeded_limit_survives_agent_crash() {
     let (mut world, container) = World::with_executor();
     let reason = Reason::ContainerLimitationDisk;
     let resources = vec![scalar("disk", 64.0)];
-    world.limited(&container, Limitation { reason, message: "too much".into(), resources });
+    world.limited(
+        &container,
+        Limitation { reason, message: "too much".into(), resources, memory_limit_bytes: None },
+    );
     let ended = ObservedState::Ended { exit: CommandExit::Status(9), limitation: None };
     world.restart(config(), &[(&container, ended)]);
     let latest = world.latest("t");

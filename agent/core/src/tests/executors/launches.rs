@@ -159,11 +159,9 @@ fn count_launch_events(world: &mut World) -> usize {
 fn failed_resize_destroys_executor() {
     let (mut world, container) = World::with_executor();
     world.run_in_existing_executor("u");
-    let result = Err("no memory".to_owned());
-    world.handle(Input::Container(ContainerEvent::Updated {
+    world.handle(Input::Container(ContainerEvent::UpdateFailed {
         container: container.clone(),
-        resize_seq: 1,
-        result,
+        message: "no memory".to_owned(),
     }));
     assert!(world.transcript().contains("destroy"));
     world.exited(&container, 9);

@@ -167,7 +167,12 @@ fn full_volume_of_a_pod_leaves_its_tasks_their_grace_periods() {
     let patient = v1::TaskInfo { kill_policy: Some(grace(60.0)), ..task("a") };
     let (mut world, container, [a]) = World::with_pod(pod(), [patient]);
     let reason = Reason::ContainerLimitationDisk;
-    let limitation = Limitation { reason, message: "full".into(), resources: Vec::new() };
+    let limitation = Limitation {
+        reason,
+        message: "full".into(),
+        resources: Vec::new(),
+        memory_limit_bytes: None,
+    };
     world.handle(Input::Container(ContainerEvent::StopRequested { container, limitation }));
     world.advance(59.0);
     world.assert_commands(&[("signal", &a)]);

@@ -232,14 +232,10 @@ impl Scenario {
             return;
         }
         let (container, resize_seq) = self.executors.pending_resizes.remove(0);
-        let result = match self.random_below(20) {
-            0 => Err("no room".to_owned()),
-            _ => Ok(()),
+        let event = match self.random_below(20) {
+            0 => ContainerEvent::UpdateFailed { container, message: "no room".to_owned() },
+            _ => ContainerEvent::Updated { container, resize_seq },
         };
-        self.world.handle(Input::Container(ContainerEvent::Updated {
-            container,
-            resize_seq,
-            result,
-        }));
+        self.world.handle(Input::Container(event));
     }
 }

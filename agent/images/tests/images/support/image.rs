@@ -115,8 +115,7 @@ impl TestImage {
 
 pub fn digest(bytes: impl AsRef<[u8]>) -> String {
     let digest = ring::digest::digest(&SHA256, bytes.as_ref());
-    let hex = String::from_iter(digest.as_ref().iter().map(|byte| format!("{byte:02x}")));
-    format!("sha256:{hex}")
+    format!("sha256:{}", hex::encode(digest))
 }
 
 fn compress(layer: &[u8], compression: Compression) -> (&'static str, Vec<u8>) {
