@@ -11,10 +11,12 @@
 //! | `server` | authentication of requests, tokens, ACLs and the audit log; needs the feature `server` |
 //! | `tls` | certificates and keys |
 //! | `local` | the local users that own a socket, a file or a directory |
+//! | `error_code` | causes of errors that a status does not identify |
 //! | `reload` | files that are read again on SIGHUP |
 //! | `roster` | the users and revoked keys that the masters publish |
 
 mod client;
+mod error_code;
 mod local;
 mod reload;
 mod roster;
@@ -29,14 +31,15 @@ pub use client::identity::{
     Identity, IdentityError, IdentityFlags, MASTER_NAME, ServerKind, connect_to_peer,
 };
 pub use client::scheduler_kind::SchedulerKind;
+pub use error_code::ErrorCode;
 #[cfg(target_os = "linux")]
 pub use local::local_address::is_local_address;
-pub use local::local_server::{check as check_local_server, is_untrusted_peer};
+pub use local::local_server::is_untrusted_peer;
 #[cfg(feature = "server")]
 pub use local::protected_directory::{
     DirectoryError, create_and_check, create_owner_writable, protected_directory,
 };
-pub use local::secret_file::{SecretFileError, warn_unless_private};
+pub use local::secret_file::{CredentialError, SecretFileError, warn_unless_private};
 #[cfg(target_os = "linux")]
 pub use local::socket_owner::{SocketAddresses, SocketOwner, TrustedUsers};
 #[cfg(feature = "server")]
@@ -47,6 +50,7 @@ pub use roster::{CurrentRoster, Cutoff, Roster};
 pub use server::{
     acceptor::{
         AcceptedStream, Acceptor, AcceptorError, CertificateIdentity, MasterCertificate, Plaintext,
+        TLS_REQUIRED,
     },
     acls::CurrentAcls,
     agent_tokens::{AgentKey, OwnAgentKey},

@@ -16,6 +16,7 @@
 //! | `single_user` | refusal of the other users of the machine |
 //! | `body` | reading a request body within limits |
 //! | `heavy_work` | CPU-intensive requests |
+//! | `request_span` | the fields that name a request in the log |
 //! | `query` | query string parsing |
 
 mod body;
@@ -28,6 +29,7 @@ mod limits;
 mod log_toggle;
 mod memory;
 mod query;
+mod request_span;
 mod serve;
 mod single_user;
 
@@ -43,7 +45,7 @@ pub use grpc::messages::{Messages, SMALL_MESSAGE_BYTES, detach_messages};
 pub use grpc::outgoing_messages::{attach_messages, send_messages};
 pub use heavy_work::{HeavyWork, for_same_connection};
 pub use limits::{FREE_BYTES, Limits, MEMORY_BYTES, PEER_TIMEOUT_MIN};
-pub use log_toggle::parse_log_toggle;
+pub use log_toggle::{LogToggleError, parse_log_toggle};
 pub use memory::budget::{Budget, BudgetExhausted, Charge};
 pub use memory::leases::Leases;
 pub use memory::unread_responses::{MemoryGuard, QueuedErrors, ResponseMemory};

@@ -18,11 +18,13 @@ use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use mezzo_access::{
-    Acceptor, CertificateIdentity, Lockout, Plaintext, SocketAddresses, discard, is_grpc,
+    Acceptor, CertificateIdentity, ErrorCode, Lockout, Plaintext, SocketAddresses, TLS_REQUIRED,
+    discard, is_grpc,
 };
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
 use tower::ServiceExt;
+use tracing::Instrument;
 
 use crate::browser::web_pages::PageRules;
 use crate::connections::busy_connections::{Priority, share_threads};
@@ -47,6 +49,7 @@ use crate::memory::unread_responses::{
     ConnectionMemory, HANDLER_BYTES, MemoryGauge, MemoryGuard, ResponseMemory, STREAM_BYTES,
     UnreadResponses, UnsentChunk,
 };
+use crate::request_span::request_span;
 use crate::{heavy_work, single_user};
 
 /// Total size of the two buffers that tonic keeps for each open stream of the reflection and health services. The
@@ -57,8 +60,6 @@ const TONIC_BUFFER_BYTES: usize = 2 * 8 * 1024;
 const AT_LIMIT_RESPONSE: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\n\
     Content-Type: text/plain; charset=utf-8\r\nRetry-After: 1\r\nContent-Length: 47\r\n\r\n\
     too many connections are open; try again later\n";
-
-const TLS_REQUIRED: &str = "this port is encrypted: use https://, or --tls-ca FILE\n";
 
 /// Serves connections until the future is dropped, which closes all connections.
 ///
@@ -184,7 +185,10 @@ pub async fn serve(
                 async move {
                     // The request is freed when the handler returns, even if the response is a long-lived stream.
                     let _request_memory = request_memory;
+                    let peer = connection_service.addresses.map(|addresses| addresses.peer);
+                    let span = request_span(&request, peer);
                     Box::pin(ConnectionService::clone(&connection_service).handle(request, guard))
+                        .instrument(span)
                         .await
                 }
             });
@@ -387,7 +391,10 @@ impl ConnectionService {
             && !self.is_encrypted
             && !self.permit.is_one_way();
         let refusal = match self.pages.check(&request, self.is_encrypted) {
-            Ok(()) if lacks_tls => Some((StatusCode::BAD_REQUEST, TLS_REQUIRED).into_response()),
+            Ok(()) if lacks_tls => {
+                let code = [(ErrorCode::HEADER, ErrorCode::TlsRequired.as_str())];
+                Some((StatusCode::BAD_REQUEST, code, TLS_REQUIRED).into_response())
+            }
             Ok(()) => grpc_refusal(&request),
             Err(refusal) => {
                 self.permit.limiter().report_refusal(&refusal);

@@ -3,6 +3,8 @@
 //! An entry can take two bytes on the wire but about a hundred in memory. Raft messages are protobuf: a
 //! sequence of fields, each with a tag (number and wire type) and a value.
 
+use crate::error::MessageError;
+
 /// Field numbers in raft's `Message`.
 const ENTRIES: u64 = 7;
 const SNAPSHOT: u64 = 9;
@@ -11,22 +13,22 @@ const SNAPSHOT: u64 = 9;
 /// entries per message, and each entry takes at least five bytes.
 const MAX_ENTRIES: usize = 1 << 20;
 
-/// Scans an encoded raft message without decoding it. Returns the reason for rejecting the message, or `None` if it may
-/// be decoded.
-pub(crate) fn rejection_reason(message: &[u8]) -> Option<&'static str> {
+/// Checks that an encoded raft message from `sender` may be decoded.
+pub(crate) fn check(sender: Option<u64>, message: &[u8]) -> Result<(), MessageError> {
+    let oversized = |reason| Err(MessageError::Oversized { sender, reason });
     let mut rest = message;
     let mut entries = 0;
     while !rest.is_empty() {
         let Some((field, after)) = take_field(rest) else {
             // The message is malformed. Do not reject it here; the protobuf decoder will report the error.
-            return None;
+            return Ok(());
         };
         rest = after;
         match field {
             ENTRIES => entries += 1,
             // Snapshots use a separate stream.
             SNAPSHOT => {
-                return Some(
+                return oversized(
                     "the message contains a snapshot, but snapshots must be sent on a \
                      separate stream",
                 );
@@ -34,8 +36,10 @@ pub(crate) fn rejection_reason(message: &[u8]) -> Option<&'static str> {
             _ => {}
         }
     }
-    (entries > MAX_ENTRIES)
-        .then_some("the message has more entries than a leader ever sends at once")
+    if entries > MAX_ENTRIES {
+        return oversized("the message has more entries than a leader ever sends at once");
+    }
+    Ok(())
 }
 
 /// Returns the number of the first field and the bytes after that field.
@@ -70,6 +74,10 @@ mod tests {
     use super::*;
     use prost_raft::Message as _;
     use raft::eraftpb::{Entry, Message, Snapshot};
+
+    fn rejection_reason(message: &[u8]) -> Option<String> {
+        check(None, message).err().map(|error| error.to_string())
+    }
 
     #[test]
     fn rejects_excess_entries_and_snapshots_before_decoding() {

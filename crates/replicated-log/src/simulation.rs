@@ -8,6 +8,7 @@ use mezzo_store::Store;
 use prost_raft::Message as _;
 use raft::eraftpb::{ConfState, HardState, Message, MessageType, SnapshotMetadata};
 
+use crate::error::StartError;
 use crate::records::{BASE, CONF_STATE, HARD_STATE, RecordError, entry, load};
 
 pub use crate::effect::{Effect, Emit, Recipient};
@@ -26,17 +27,28 @@ pub fn describe(message: &[u8]) -> String {
     format!("{kind:?}{rejection}, term {term}, index {index}, {entries} entries, commit {commit}")
 }
 
+/// A failure of [`check_promises`].
+#[derive(Debug, thiserror::Error)]
+pub enum PromiseError {
+    #[error(transparent)]
+    Undecodable(#[from] prost_raft::DecodeError),
+    #[error(transparent)]
+    Unreadable(#[from] StartError),
+    #[error("the sender's store lacks the term, vote or entries that it claims in {0:?}")]
+    Broken(Box<Message>),
+}
+
 /// Checks that the sender has persisted the state that a raft message claims: its term, its vote and the entries that
 /// it acknowledges.
 ///
 /// # Errors
 /// The store lacks the term, the vote or the entries, or cannot be read.
-pub fn check_promises(store: &Store, message: &[u8]) -> Result<(), String> {
-    let message = Message::decode(message).map_err(|error| error.to_string())?;
-    let is_persisted = is_persisted(store, &message).map_err(|error| format!("{error:?}"))?;
-    is_persisted.then_some(()).ok_or_else(|| {
-        format!("the sender's store lacks the term, vote or entries that it claims in {message:?}")
-    })
+pub fn check_promises(store: &Store, message: &[u8]) -> Result<(), PromiseError> {
+    let message = Message::decode(message)?;
+    if !is_persisted(store, &message).map_err(StartError::from)? {
+        return Err(PromiseError::Broken(Box::new(message)));
+    }
+    Ok(())
 }
 
 /// Returns whether the sender's `store` contains the term, vote and entries that `message` claims. Reads only the

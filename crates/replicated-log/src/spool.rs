@@ -70,9 +70,7 @@ impl Spool {
         if header.recipient.to != config.node_id {
             return Err(damaged("the snapshot is addressed to another node"));
         }
-        if let Some(reason) = rejection_reason(&header) {
-            return Err(damaged(reason));
-        }
+        validate(&header)?;
         store.check_disk_space().map_err(|shortage| StateError::NoSpace { shortage })?;
         let path = store.dir().join(FILE);
         let file = OpenOptions::new()
@@ -219,35 +217,43 @@ impl Spool {
     }
 }
 
-/// Returns the reason why a snapshot's metadata is invalid, if any. Raft 0.7 does not validate it, and
+/// Checks a snapshot's metadata. Raft 0.7 does not validate it, and
 /// installed metadata persists across restarts.
-fn rejection_reason(header: &Header) -> Option<&'static str> {
+fn validate(header: &Header) -> Result<(), StateError> {
     let Header { recipient, metadata, conf_index, .. } = header;
     let Some(members) = &metadata.conf_state else {
-        return Some("the snapshot does not name the members of the group");
+        return Err(damaged("the snapshot does not name the members of the group"));
     };
     let ids: Vec<u64> = members.voters.iter().chain(&members.learners).copied().collect();
     let distinct: BTreeSet<u64> = ids.iter().copied().collect();
     if members.voters.is_empty() || distinct.contains(&0) || distinct.len() != ids.len() {
-        return Some("the snapshot has invalid members: no voter, an id of 0, or a duplicate id");
+        return Err(damaged(
+            "the snapshot has invalid members: no voter, an id of 0, or a duplicate id",
+        ));
     }
     if ids.len() > MAX_MEMBERS {
-        return Some("the snapshot has more members than a group may have");
+        return Err(damaged("the snapshot has more members than a group may have"));
     }
     if !members.voters_outgoing.is_empty()
         || !members.learners_next.is_empty()
         || members.auto_leave
     {
-        return Some("the snapshot uses raft's joint consensus, which is not supported");
+        return Err(damaged("the snapshot uses raft's joint consensus, which is not supported"));
     }
     if metadata.index < FOUNDING.0 || metadata.term == 0 {
-        return Some("the snapshot covers no entry of the log: its index or term is 0");
+        return Err(damaged("the snapshot covers no entry of the log: its index or term is 0"));
     }
     if metadata.term > recipient.term {
-        return Some("the snapshot has entries of a later term than the sender's current term");
+        return Err(damaged(
+            "the snapshot has entries of a later term than the sender's current term",
+        ));
     }
-    (*conf_index > metadata.index.saturating_add(ENTRIES_AHEAD_MAX))
-        .then_some("the index of the snapshot's membership change is far beyond its last entry")
+    if *conf_index > metadata.index.saturating_add(ENTRIES_AHEAD_MAX) {
+        return Err(damaged(
+            "the index of the snapshot's membership change is far beyond its last entry",
+        ));
+    }
+    Ok(())
 }
 
 /// Removes the file that a crash during [`Spool::begin`] may have left.

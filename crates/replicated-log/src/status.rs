@@ -37,8 +37,6 @@ pub struct Peer {
     pub matched: u64,
     /// True if the member responded within the last election timeout.
     pub is_active: bool,
-    /// True while a snapshot is being sent to the member.
-    pub is_receiving_snapshot: bool,
 }
 
 /// The status of a log.

@@ -5,10 +5,10 @@ use std::fmt;
 
 /// An error that is displayed as `error: source: source of the source`. See [`chain`].
 #[derive(Clone, Copy)]
-pub struct Chain<'a>(&'a (dyn Error + 'static));
+pub struct Chain<'a>(&'a dyn Error);
 
 /// Formats an error with all its sources, for logs and command-line errors.
-pub fn chain<'a>(error: &'a (dyn Error + 'static)) -> Chain<'a> {
+pub fn chain(error: &dyn Error) -> Chain<'_> {
     Chain(error)
 }
 

@@ -3,10 +3,9 @@
 use std::error::Error;
 use std::io::{self, IsTerminal, Write};
 
-use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::{LevelFilter, ParseError};
 use tracing_subscriber::util::TryInitError;
-use tracing_subscriber::{fmt, prelude::*, reload};
+use tracing_subscriber::{EnvFilter, Layer, Registry, fmt, prelude::*, reload};
 
 use crate::verbosity::Verbosity;
 
@@ -45,17 +44,23 @@ pub fn init_logging(level: Option<&str>) -> Result<(), LogError> {
     let filter = choose_filter(level, from_environment.as_deref())?;
     let original = filter.to_string();
     let (filter, handle) = reload::Layer::new(filter);
-    let has_colors = io::stderr().is_terminal();
-    let stderr_layer = fmt::layer()
-        .with_writer(move || SingleLine { output: io::stderr(), has_colors })
-        .with_ansi(has_colors)
-        .with_filter(filter);
+    let stderr_layer = lines(io::stderr, io::stderr().is_terminal()).with_filter(filter);
     tracing_subscriber::registry()
         .with(stderr_layer)
         .try_init()
         .map_err(LogError::AlreadyInstalled)?;
     Verbosity::install(handle, original);
     Ok(())
+}
+
+/// Writes each event as one line, with the fields of the enclosing spans that the filter enables.
+fn lines<W: Write + 'static>(
+    output: impl Fn() -> W + 'static,
+    has_colors: bool,
+) -> impl Layer<Registry> {
+    fmt::layer()
+        .with_writer(move || SingleLine { output: output(), has_colors })
+        .with_ansi(has_colors)
 }
 
 /// Returns whether a terminal would act on `c`: a control character, a line separator, or a mark that changes the writing
@@ -132,6 +137,21 @@ mod tests {
     fn escapes_control_characters_in_an_event() {
         let line = logged("é\r\n\0\u{202e}\x1b[2J\n", false);
         assert_eq!(line, "é\\r\\n\\u{0}\\u{202e}\\u{1b}[2J\n");
+    }
+
+    #[test]
+    fn warning_has_escaped_span_fields_at_level_warn() {
+        let (file, path) = tempfile::NamedTempFile::new().unwrap().into_parts();
+        let filter = choose_filter(Some("warn"), None).unwrap();
+        let layer = lines(move || file.try_clone().unwrap(), false).with_filter(filter);
+        tracing::subscriber::with_default(tracing_subscriber::registry().with(layer), || {
+            let _span = tracing::error_span!("container", task = %"a\nb").entered();
+            tracing::info!("started");
+            tracing::warn!("failed");
+        });
+        let log = std::fs::read_to_string(&path).unwrap();
+        assert_eq!(log.lines().count(), 1, "{log}");
+        assert!(log.contains(r"WARN container{task=a\nb}: "), "{log}");
     }
 
     #[test]

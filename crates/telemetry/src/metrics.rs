@@ -32,7 +32,6 @@ struct Shared {
     sources: Mutex<Vec<Source>>,
     snapshot_sources: Mutex<Vec<Source>>,
     family_sources: Mutex<Vec<FamilySource>>,
-    native: Mutex<Registry>,
 }
 
 type Source = Arc<dyn Fn(&mut Readings) + Send + Sync>;
@@ -157,12 +156,6 @@ impl Metrics {
         self.source(|readings| system::read(Path::new("/proc"), Path::new("/sys"), readings));
     }
 
-    /// Lets `register` add labelled metric families directly to the Prometheus registry. The JSON snapshot omits
-    /// them.
-    pub fn register_native(&self, register: impl FnOnce(&mut Registry)) {
-        register(&mut self.shared.native.lock());
-    }
-
     /// Returns every metric by its Mesos name, omitting non-finite values.
     pub fn snapshot(&self) -> BTreeMap<String, f64> {
         let mut values: BTreeMap<String, f64> = BTreeMap::new();
@@ -206,9 +199,7 @@ impl Metrics {
         registry.register_collector(Box::new(MetricsCollector(self.clone())));
         let mut out = String::new();
         // Writing to a string cannot fail.
-        let _ = text::encode_registry(&mut out, &registry);
-        let _ = text::encode_registry(&mut out, &self.shared.native.lock());
-        let _ = text::encode_eof(&mut out);
+        let _ = text::encode(&mut out, &registry);
         out
     }
 
@@ -400,12 +391,6 @@ mod tests {
         metrics.source(|readings| readings.counter("agent/x", 1));
         metrics.snapshot_source(|readings| readings.counter("of/some-framework/y", 7));
         assert_eq!(metrics.snapshot()["of/some-framework/y"], 7.0);
-        let family = prometheus_client::metrics::family::Family::<
-            Vec<(String, String)>,
-            prometheus_client::metrics::counter::Counter,
-        >::default();
-        metrics.register_native(|registry| registry.register("calls", "Calls", family.clone()));
-        family.get_or_create(&vec![("type".to_owned(), "ACCEPT".to_owned())]).inc();
         metrics.family_source(|families| {
             for (task, seconds) in [("a", 1.5), ("b\"", 2.0)] {
                 let labels = Labels::new([("task", task), ("role", "*")]);
@@ -423,7 +408,6 @@ mod tests {
             "# TYPE mezzo_registrar_state_store_seconds histogram",
             "mezzo_registrar_state_store_seconds_count 1",
             "mezzo_agent_x_total 1.0",
-            "calls_total{type=\"ACCEPT\"} 1",
             "# TYPE mezzo_task_cpu_seconds counter",
             "mezzo_task_cpu_seconds_total{task=\"a\",role=\"*\"} 1.5",
             "mezzo_task_cpu_seconds_total{task=\"b\\\"\",role=\"*\"} 2.0",

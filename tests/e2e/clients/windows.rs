@@ -33,7 +33,7 @@ fn every_command_works_under_wine() {
 
     let help = laptop.run("help");
     let lines =
-        help.split_once("Commands:\n").unwrap().1.lines().map_while(|line| line.strip_prefix("  "));
+        help.split_once("Options:\n").unwrap().0.lines().filter_map(|line| line.strip_prefix("  "));
     let names = lines.filter_map(|line| line.split(' ').next()).filter(|name| !name.is_empty());
     assert_eq!(laptop.used, names.map(str::to_owned).collect(), "test each command here");
 }

@@ -50,7 +50,7 @@ fn reset_stops_tasks_gracefully_and_keeps_volumes() -> Result<()> {
     eventually("the task to start", || read("started"))?;
     assert!(has_bridge_network(&agent)?);
 
-    // The reset must use the agent's directory, whatever its own environment says.
+    // The reset must use the agent's directory, even if its own environment names another.
     agent.set_variable("MEZZO_WORK_DIR", "/nonexistent");
     let mut interrupted = agent.spawn(&RESET)?;
     eventually("the task to get SIGTERM", || read("stopping"))?;

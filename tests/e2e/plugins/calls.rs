@@ -2,7 +2,7 @@
 
 use mezzo_sdk::v1::task_status::Reason;
 use mezzo_sdk::{Image, Pod, Secret};
-use mezzo_tests_harness::Registry;
+use mezzo_tests_harness::{Daemon, Registry};
 use nix::sys::stat::{Mode, SFlag, makedev, mknod};
 
 use super::*;
@@ -171,4 +171,21 @@ fn failed_update_undoes_a_resize() {
     let sizes = Vec::from_iter(updates.iter().map(|update| &update["resources"]["mem"]["scalar"]));
     assert_eq!(json!(sizes), json!([64.0, 128.0, 64.0]));
     assert_eq!(listed_task(&cluster, "t")["state"], "TASK_RUNNING");
+
+    // The failure is logged on a blocking thread. Its line names the container, also after a recovery.
+    let task = listed_task(&cluster, "t");
+    let container = updates[0]["id"].as_str().unwrap();
+    let framework = task["framework_id"].as_str().unwrap();
+    let line = format!(
+        "container{{container={container} framework={framework:?} executor=\"t\"}}: mezzo_plugins"
+    );
+    let logged = |cluster: &Cluster| cluster.count_log_lines(Daemon::Agent, &line);
+    assert!(logged(&cluster) > 0, "{}", cluster.logs());
+    kill_agent(&mut cluster);
+    cluster.start_agent().unwrap();
+    let before = logged(&cluster);
+    wait("the restarted agent to log a failed update", || {
+        cluster.mezzo(&["resize", "t", "--mem=128"]).unwrap();
+        (logged(&cluster) > before).then_some(())
+    });
 }

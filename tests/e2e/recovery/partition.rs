@@ -207,6 +207,8 @@ async fn agent_marked_gone_shuts_down_with_reason() {
     let exit_status = cluster.wait_for_agent_exit().expect("the agent should exit");
     assert!(!exit_status.success());
     assert!(cluster.logs().contains("was marked gone by an operator"), "{}", cluster.logs());
+    let end_of_span = format!(" agent={agent}}}:");
+    assert_ne!(cluster.count_log_lines(Daemon::Master, &end_of_span), 0, "{}", cluster.logs());
     assert!(cluster.container_cgroups().is_empty(), "the agent's tasks should have been killed");
     let output = cluster.mezzo(&["agents"]).expect("mezzo should run");
     let stdout = String::from_utf8_lossy(&output.stdout).into_owned();

@@ -8,7 +8,7 @@ use base64::prelude::BASE64_STANDARD;
 use http::HeaderValue;
 use serde::Deserialize;
 
-use crate::local::secret_file::{self, SecretFileError};
+use crate::local::secret_file::{self, CredentialError, SecretFileError};
 
 const EXAMPLE: &str = r#"{"principal": "ops", "secret": "…"}"#;
 
@@ -42,26 +42,24 @@ impl Credential {
     /// The file cannot be read or is invalid.
     pub fn read(path: &Path) -> Result<Self, SecretFileError> {
         let credential: Self = secret_file::read(path, EXAMPLE)?;
-        match credential.problem() {
-            None => Ok(credential),
-            Some(problem) => {
-                let principal = credential.principal;
-                Err(SecretFileError::Entry { path: path.to_owned(), principal, problem })
-            }
+        if let Err(problem) = credential.validate() {
+            let principal = credential.principal;
+            return Err(SecretFileError::Entry { path: path.to_owned(), principal, problem });
         }
+        Ok(credential)
     }
 
-    pub(crate) fn problem(&self) -> Option<&'static str> {
-        match self {
-            Self { principal, .. } if principal.is_empty() => Some("the principal is empty"),
-            Self { principal, .. } if principal.contains(':') => {
-                Some("the principal must not contain a colon")
-            }
-            Self { secret, .. } if secret.is_empty() => Some("the secret is empty"),
-            Self { principal, secret } if principal.len() + secret.len() > CREDENTIAL_BYTES_MAX => {
-                Some("the principal and the secret together must not exceed 4096 bytes")
-            }
-            _ => None,
+    pub(crate) fn validate(&self) -> Result<(), CredentialError> {
+        if self.principal.is_empty() {
+            Err(CredentialError::EmptyPrincipal)
+        } else if self.principal.contains(':') {
+            Err(CredentialError::Colon)
+        } else if self.secret.is_empty() {
+            Err(CredentialError::EmptySecret)
+        } else if self.principal.len() + self.secret.len() > CREDENTIAL_BYTES_MAX {
+            Err(CredentialError::TooLong { limit: CREDENTIAL_BYTES_MAX })
+        } else {
+            Ok(())
         }
     }
 
@@ -145,9 +143,9 @@ mod tests {
     fn refuses_oversized_credentials() {
         let with_secret = |bytes| Credential::new("ops", "x".repeat(bytes));
         let longest = with_secret(CREDENTIAL_BYTES_MAX - "ops".len());
-        assert_eq!(longest.problem(), None);
+        assert_eq!(longest.validate(), Ok(()));
         assert_eq!(Credential::from_header(&longest.authorization()), Some(longest));
-        assert!(with_secret(CREDENTIAL_BYTES_MAX).problem().is_some());
+        assert!(with_secret(CREDENTIAL_BYTES_MAX).validate().is_err());
         assert_eq!(Credential::from_header(&with_secret(100_000).authorization()), None);
     }
 }

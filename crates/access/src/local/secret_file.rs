@@ -22,7 +22,24 @@ pub enum SecretFileError {
     )]
     Token { path: PathBuf },
     #[error("{path} has an invalid entry for '{principal}': {problem}")]
-    Entry { path: PathBuf, principal: String, problem: &'static str },
+    Entry { path: PathBuf, principal: String, problem: CredentialError },
+}
+
+/// Reason why an entry of a credentials file is invalid.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum CredentialError {
+    #[error("the principal is empty")]
+    EmptyPrincipal,
+    #[error("the principal must not contain a colon")]
+    Colon,
+    #[error("the secret is empty")]
+    EmptySecret,
+    #[error("the principal and the secret together must not exceed {limit} bytes")]
+    TooLong { limit: usize },
+    #[error("the secret begins with $argon2 but is not a valid hash")]
+    InvalidHash,
+    #[error("the principal is listed twice")]
+    Duplicate,
 }
 
 /// Reads a token and returns it as an `Authorization` header.

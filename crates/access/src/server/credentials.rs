@@ -17,7 +17,7 @@ use subtle::ConstantTimeEq;
 use tokio::sync::oneshot;
 
 use crate::client::credential::Credential;
-use crate::local::secret_file::{self, SecretFileError};
+use crate::local::secret_file::{self, CredentialError, SecretFileError};
 use crate::reload::{self, Current};
 use crate::server::verification_queue::{VerificationQueue, digest};
 
@@ -109,20 +109,15 @@ impl Credentials {
         };
         let mut secrets = HashMap::new();
         for credential in credentials {
-            let problem = credential.problem();
+            if let Err(problem) = credential.validate() {
+                return Err(entry_error(credential.principal, problem));
+            }
             let Credential { principal, secret } = credential;
-            let secret = match problem {
-                Some(problem) => return Err(entry_error(principal, problem)),
-                None => StoredSecret::parse(secret),
-            };
-            let Some(secret) = secret else {
-                return Err(entry_error(
-                    principal,
-                    "the secret begins with $argon2 but is not a valid hash",
-                ));
+            let Some(secret) = StoredSecret::parse(secret) else {
+                return Err(entry_error(principal, CredentialError::InvalidHash));
             };
             if secrets.insert(principal.clone(), secret).is_some() {
-                return Err(entry_error(principal, "the principal is listed twice"));
+                return Err(entry_error(principal, CredentialError::Duplicate));
             }
         }
         Ok(Shared { secrets, pool: Mutex::default() })

@@ -1,24 +1,33 @@
 //! Parsers for flags whose value is a JSON document, a file or a plugin socket.
 
-use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::{fmt, fs, io};
 
-use mezzo_authorization::{Acls, AclsError};
+use mezzo_authorization::Acls;
 
 use crate::{CurrentAcls, reload};
+
+/// Failure to load the file that a flag names. The messages include their cause, because clap prints no sources.
+#[derive(Debug, thiserror::Error)]
+enum FileError<E> {
+    #[error("cannot read the file '{path}': {cause}")]
+    Read { path: PathBuf, cause: io::Error },
+    #[error("in the file '{path}': {cause}")]
+    Invalid { path: PathBuf, cause: E },
+}
 
 /// Parses a flag value that is a JSON object or the path of a JSON file, optionally prefixed with `file://`.
 ///
 /// # Errors
 /// The file cannot be read, or `parse` fails. The message names the file.
-pub fn json_or_file<T>(
+pub fn json_or_file<T, E: fmt::Display>(
     text: &str,
-    parse: impl FnOnce(&str) -> Result<T, String>,
+    parse: impl FnOnce(&str) -> Result<T, E>,
 ) -> Result<T, String> {
     match file_path(text) {
-        Some(path) => parse_file(path, parse),
-        None => parse(text),
+        Some(path) => parse_file(path, parse).map_err(|error| error.to_string()),
+        None => parse(text).map_err(|error| error.to_string()),
     }
 }
 
@@ -27,10 +36,13 @@ fn file_path(text: &str) -> Option<&Path> {
     (!is_json).then(|| Path::new(text.strip_prefix("file://").unwrap_or(text)))
 }
 
-fn parse_file<T>(path: &Path, parse: impl FnOnce(&str) -> Result<T, String>) -> Result<T, String> {
-    let (content, path) = (std::fs::read_to_string(path), path.display());
-    let text = content.map_err(|error| format!("cannot read the file '{path}': {error}"))?;
-    parse(&text).map_err(|error| format!("in the file '{path}': {error}"))
+fn parse_file<T, E>(
+    path: &Path,
+    parse: impl FnOnce(&str) -> Result<T, E>,
+) -> Result<T, FileError<E>> {
+    let text = fs::read_to_string(path)
+        .map_err(|cause| FileError::Read { path: path.to_owned(), cause })?;
+    parse(&text).map_err(|cause| FileError::Invalid { path: path.to_owned(), cause })
 }
 
 /// The value of `--acls`: the ACLs themselves, or a plugin that provides them.
@@ -86,16 +98,12 @@ pub fn acls_flag(text: &str) -> Result<AclsFlag, String> {
     if let Some(socket) = plugin_socket(&path_flag(text)?) {
         return Ok(AclsFlag::Authorizer(socket));
     }
-    Ok(match file_path(text) {
-        Some(path) => {
-            AclsFlag::File(reload::read(path, |path| parse_file(path, parse_acls))?.into())
-        }
-        None => AclsFlag::Fixed(Arc::new(parse_acls(text)?)),
-    })
-}
-
-fn parse_acls(text: &str) -> Result<Acls, String> {
-    text.parse().map_err(|error: AclsError| error.to_string())
+    let Some(path) = file_path(text) else {
+        let acls = text.parse::<Acls>().map_err(|error| error.to_string())?;
+        return Ok(AclsFlag::Fixed(Arc::new(acls)));
+    };
+    let acls = reload::read(path, |path| parse_file(path, str::parse::<Acls>));
+    Ok(AclsFlag::File(acls.map_err(|error| error.to_string())?.into()))
 }
 
 #[cfg(test)]
@@ -104,7 +112,7 @@ mod tests {
 
     #[test]
     fn reads_objects_and_files_by_any_path() {
-        let read = |text: &str| json_or_file(text, |text| Ok(text.to_owned()));
+        let read = |text: &str| json_or_file(text, str::parse::<String>);
         assert_eq!(read(" {}"), Ok(" {}".to_owned()));
         // Tests run in the directory of their crate.
         let absolute = std::env::current_dir().expect("a directory").join("Cargo.toml");

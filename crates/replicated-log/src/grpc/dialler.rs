@@ -160,7 +160,7 @@ impl Dialler {
             Ok(Ok((responses, Some(peer_hello)))) => (responses, peer_hello),
         };
         if let Err(reason) = receive_hello(&self.inbox, &peer_hello) {
-            return DialOutcome::Refused(reason);
+            return DialOutcome::Refused(reason.to_string());
         }
         self.send_queued(has_sent_group, peer_hello, responses, sender).await
     }
@@ -185,7 +185,7 @@ impl Dialler {
                 response = responses.message() => match response {
                     Ok(Some(hello)) => {
                         if let Err(reason) = receive_hello(&self.inbox, &hello) {
-                            return DialOutcome::Refused(reason);
+                            return DialOutcome::Refused(reason.to_string());
                         }
                         peer_hello = hello;
                     }
@@ -197,7 +197,7 @@ impl Dialler {
                 () = &mut group_known, if !has_sent_group && next.is_none() => {
                     has_sent_group = true;
                     if let Err(reason) = receive_hello(&self.inbox, &peer_hello) {
-                        return DialOutcome::Refused(reason);
+                        return DialOutcome::Refused(reason.to_string());
                     }
                     next = Some(hello_message(&self.inbox, self.node_id));
                 }

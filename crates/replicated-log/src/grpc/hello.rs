@@ -9,6 +9,53 @@ use crate::transport::Inbox;
 /// Protocol version. Increase it for incompatible changes.
 const PROTOCOL: u32 = 2;
 
+/// Reason why a peer is refused, with the remedy.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum HandshakeError {
+    #[error(
+        "node {from} uses version {protocol} of the replicated log's protocol, but node \
+         {own_id} uses version {PROTOCOL}; run the same release on all nodes"
+    )]
+    Protocol { from: u64, protocol: u32, own_id: u64 },
+    #[error(
+        "node {from} tried to reach node {to}, but this is node {own_id}; check the nodes' ids and addresses"
+    )]
+    Misdirected { from: u64, to: u64, own_id: u64 },
+    #[error(
+        "node {from} sent a group id with an invalid length of {bytes} bytes; run the \
+         same release on all nodes"
+    )]
+    GroupLength { from: u64, bytes: usize },
+    #[error(
+        "node {from} sent a hash of the initial members with an invalid length of {bytes} \
+         bytes; run the same release on all nodes"
+    )]
+    FoundingLength { from: u64, bytes: usize },
+    #[error(
+        "node {from} belongs to raft group {peer_group}, but node {own_id} belongs to group \
+         {own_group}: one of the two nodes has another cluster's data; restart that node with \
+         this cluster's data or with an empty directory"
+    )]
+    OtherGroup { from: u64, peer_group: GroupId, own_id: u64, own_group: GroupId },
+    #[error(
+        "node {from} and node {own_id} were started with different lists of initial members: use the \
+         same list on both; if a node has another cluster's data, start it with its \
+         own data or an empty directory"
+    )]
+    OtherFounders { from: u64, own_id: u64 },
+    #[error(
+        "node {from} was a member of this group but has lost its log and its record of votes; \
+         let the node join again with an empty directory and a new id"
+    )]
+    LostLog { from: u64 },
+    #[error(
+        "two processes run as node {from}, because the node's directory was copied; \
+         stop the process that uses the copy, delete the copy, and let that process \
+         join as a new node"
+    )]
+    Duplicate { from: u64 },
+}
+
 /// Returns this node's handshake message for node `to`.
 pub(super) fn hello(inbox: &Inbox, to: u64) -> Hello {
     let LocalIdentity { node_id, group, founding } = LocalIdentity::from_inbox(inbox);
@@ -37,57 +84,40 @@ impl LocalIdentity {
         Self { node_id: inbox.node_id(), group: inbox.group(), founding: inbox.founding_tag }
     }
 
-    /// Checks that the sender of `hello` is a compatible peer. The error gives the reason and the remedy.
-    fn check(&self, hello: &Hello) -> Result<(), String> {
-        let Hello { protocol, group, from, to, founding, .. } = hello;
+    /// Checks that the sender of `hello` is a compatible peer.
+    fn check(&self, hello: &Hello) -> Result<(), HandshakeError> {
+        let Hello { protocol, from, to, .. } = *hello;
         let own_id = self.node_id;
-        if *protocol != PROTOCOL {
-            return Err(format!(
-                "node {from} uses version {protocol} of the replicated log's protocol, but node \
-                 {own_id} uses version {PROTOCOL}; run the same release on all nodes"
-            ));
+        if protocol != PROTOCOL {
+            return Err(HandshakeError::Protocol { from, protocol, own_id });
         }
-        if *to != own_id || *from == own_id {
-            return Err(format!(
-                "node {from} tried to reach node {to}, but this is node {own_id}; check the nodes' ids and addresses"
-            ));
+        if to != own_id || from == own_id {
+            return Err(HandshakeError::Misdirected { from, to, own_id });
         }
-        let group = optional_array(group).map_err(|bytes| {
-            format!(
-                "node {from} sent a group id with an invalid length of {bytes} bytes; run the \
-                 same release on all nodes"
-            )
-        })?;
-        let founding = optional_array(founding).map_err(|bytes| {
-            format!(
-                "node {from} sent a hash of the initial members with an invalid length of {bytes} \
-                 bytes; run the same release on all nodes"
-            )
-        })?;
+        let group = optional_array(&hello.group)
+            .map_err(|bytes| HandshakeError::GroupLength { from, bytes })?;
+        let founding = optional_array(&hello.founding)
+            .map_err(|bytes| HandshakeError::FoundingLength { from, bytes })?;
         match (group.map(GroupId), self.group) {
-            (Some(peer_group), Some(own_group)) if peer_group != own_group => Err(format!(
-                "node {from} belongs to raft group {peer_group}, but node {own_id} belongs to group \
-                 {own_group}: one of the two nodes has another cluster's data; restart that node with \
-                 this cluster's data or with an empty directory"
-            )),
+            (Some(peer_group), Some(own_group)) if peer_group != own_group => {
+                Err(HandshakeError::OtherGroup { from, peer_group, own_id, own_group })
+            }
             (Some(_), Some(_)) => Ok(()),
             // If either node does not know its group id yet, compare the hashes of their initial members instead. A
             // joining node has no such hash and is accepted, because it has no data that could come from another group.
             _ => match (founding.map(FoundingTag), self.founding) {
-                (Some(peer_tag), Some(own_tag)) if peer_tag != own_tag => Err(format!(
-                    "node {from} and node {own_id} were started with different lists of initial members: use the \
-                     same list on both; if a node has another cluster's data, start it with its \
-                     own data or an empty directory"
-                )),
+                (Some(peer_tag), Some(own_tag)) if peer_tag != own_tag => {
+                    Err(HandshakeError::OtherFounders { from, own_id })
+                }
                 _ => Ok(()),
             },
         }
     }
 }
 
-/// Checks a peer's handshake, and rejects a known member that has lost its log. The error gives the reason and the
-/// remedy. If the peer reports that this node is not a member of the group, forwards that report to `inbox`.
-pub(super) fn receive_hello(inbox: &Inbox, hello: &Hello) -> Result<(), String> {
+/// Checks a peer's handshake, and rejects a known member that has lost its log.
+/// If the peer reports that this node is not a member of the group, forwards that report to `inbox`.
+pub(super) fn receive_hello(inbox: &Inbox, hello: &Hello) -> Result<(), HandshakeError> {
     LocalIdentity::from_inbox(inbox).check(hello)?;
     let from = hello.from;
     let Some(group) = inbox.group() else { return Ok(()) };
@@ -101,10 +131,7 @@ pub(super) fn receive_hello(inbox: &Inbox, hello: &Hello) -> Result<(), String> 
         // The sender is a known member but sends no group id, so it has lost its log. The `is_known_incarnation` check
         // above excludes a process that has already sent the group id on another stream. Such a process has not lost
         // its log: it sent this `Hello` before it learned the id, and the `Hello` arrived late.
-        return Err(format!(
-            "node {from} was a member of this group but has lost its log and its record of votes; \
-             let the node join again with an empty directory and a new id"
-        ));
+        return Err(HandshakeError::LostLog { from });
     }
     Ok(())
 }
@@ -126,7 +153,11 @@ mod tests {
     fn refusal(hello: &Hello, own_group: Option<u8>, own_founding: Option<u8>) -> String {
         let group = own_group.map(|byte| GroupId([byte; 16]));
         let founding = own_founding.map(|byte| FoundingTag([byte; 32]));
-        LocalIdentity { node_id: 2, group, founding }.check(hello).err().unwrap_or_default()
+        LocalIdentity { node_id: 2, group, founding }
+            .check(hello)
+            .err()
+            .map(|error| error.to_string())
+            .unwrap_or_default()
     }
 
     fn hello(group: &[u8], founding: &[u8]) -> Hello {

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use super::hello::HandshakeError;
 use super::proto::Hello;
 
 /// Maximum number of tracked node ids; far more than a group has members. The limit bounds memory use, because a gRPC
@@ -60,8 +61,8 @@ impl StreamPermit {
 
 impl Incarnations {
     /// Accepts a stream from the process that sent `hello`, unless that process is a duplicate of another live process
-    /// with the same node id. The error message gives the reason and the remedy.
-    pub fn admit(&self, hello: &Hello) -> Result<StreamPermit, String> {
+    /// with the same node id.
+    pub fn admit(&self, hello: &Hello) -> Result<StreamPermit, HandshakeError> {
         let Hello { from, life, .. } = hello;
         let incarnation = life.clone();
         if life.is_empty() {
@@ -83,11 +84,7 @@ impl Incarnations {
         if current != *life {
             let is_connected = peer.current.receiver_count() > 0;
             if is_connected && peer.rival.as_ref() == Some(life) {
-                return Err(format!(
-                    "two processes run as node {from}, because the node's directory was copied; \
-                     stop the process that uses the copy, delete the copy, and let that process \
-                     join as a new node"
-                ));
+                return Err(HandshakeError::Duplicate { from: *from });
             }
             peer.rival = (is_connected && peer.previous == *life).then(|| current.clone());
             peer.previous = current;
@@ -121,7 +118,7 @@ mod tests {
         copy.replaced().await;
         drop(copy);
         let error = incarnations.admit(&hello(2, 2)).expect_err("a copy");
-        assert!(error.contains("two processes run as node 2"), "{error}");
+        assert!(matches!(error, HandshakeError::Duplicate { from: 2 }), "{error}");
         // While the copy of node 2 is rejected, node 3 can still connect. The copy is accepted once the original
         // process of node 2 has disconnected.
         incarnations.admit(&hello(3, 2)).expect("another node should be admitted");

@@ -9,7 +9,7 @@ use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::hello::{hello, receive_hello};
+use super::hello::{HandshakeError, hello, receive_hello};
 use super::incarnations::{Incarnations, StreamPermit};
 use super::proto::replicated_log_server::{ReplicatedLog, ReplicatedLogServer};
 use super::proto::{
@@ -76,7 +76,8 @@ fn check(inbox: &Inbox, peer_hello: &Hello) -> Result<(), Status> {
     receive_hello(inbox, peer_hello).map_err(|reason| refuse_connection(peer_hello.from, reason))
 }
 
-fn refuse_connection(from: u64, reason: String) -> Status {
+fn refuse_connection(from: u64, error: HandshakeError) -> Status {
+    let reason = error.to_string();
     tracing::warn!(from, reason, "refused a connection from another node of the replicated log");
     Status::failed_precondition(reason)
 }

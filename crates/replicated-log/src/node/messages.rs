@@ -19,9 +19,7 @@ impl Node {
         message: &[u8],
         emit: Emit<'_>,
     ) -> Result<(), MessageError> {
-        if let Some(reason) = envelope::rejection_reason(message) {
-            return Err(MessageError::Oversized { sender, reason });
-        }
+        envelope::check(sender, message)?;
         let message = Message::decode(message).map_err(MessageError::Undecodable)?;
         let node_id = self.config.node_id;
         if message.to != node_id {
@@ -66,9 +64,7 @@ impl Node {
             ) => {}
             _ => return Err(unexpected("this message type is not accepted from the network")),
         }
-        if let Some(reason) = rejection_reason(&message, &self.raw.raft) {
-            return Err(MessageError::Invalid { from, reason });
-        }
+        validate(&message, &self.raw.raft)?;
         if deliberate_bug!(LogVotesTwice) && message.msg_type == MessageType::MsgRequestVote as i32
         {
             self.raw.raft.vote = raft::INVALID_ID;
@@ -123,12 +119,13 @@ impl Node {
 /// overflow.
 const TERMS_AHEAD_MAX: u64 = 1 << 32;
 
-/// Checks whether `message` would make raft 0.7 panic or would corrupt its state, and returns the reason if so. A real
-/// member sends such a message only if that member or this node has lost its log.
-fn rejection_reason(message: &Message, raft: &raft::Raft<LogStorage>) -> Option<&'static str> {
+/// Rejects a message that would make raft 0.7 panic or would corrupt its state. A real member sends such a message
+/// only if that member or this node has lost its log.
+fn validate(message: &Message, raft: &raft::Raft<LogStorage>) -> Result<(), MessageError> {
+    let invalid = |reason| Err(MessageError::Invalid { from: message.from, reason });
     let last = raft.raft_log.last_index();
     if message.term > raft.term.saturating_add(TERMS_AHEAD_MAX) {
-        return Some("the message's term is implausibly far ahead of this node's term");
+        return invalid("the message's term is implausibly far ahead of this node's term");
     }
     match MessageType::from_i32(message.msg_type) {
         Some(MessageType::MsgAppend) => {
@@ -137,29 +134,35 @@ fn rejection_reason(message: &Message, raft: &raft::Raft<LogStorage>) -> Option<
                 if Some(entry.index) != previous.0.checked_add(1)
                     || !(previous.1..=message.term).contains(&entry.term)
                 {
-                    return Some(
+                    return invalid(
                         "the message's entries have non-consecutive indexes or invalid terms",
                     );
                 }
                 previous = (entry.index, entry.term);
             }
-            (message.log_term == 0 && message.index > 0)
-                .then_some("the message gives the invalid term 0 for the entry before its entries")
+            if message.log_term == 0 && message.index > 0 {
+                return invalid(
+                    "the message gives the invalid term 0 for the entry before its entries",
+                );
+            }
+            Ok(())
         }
-        Some(MessageType::MsgHeartbeat) => (message.term >= raft.term && message.commit > last)
-            .then_some(
+        Some(MessageType::MsgHeartbeat) if message.term >= raft.term && message.commit > last => {
+            invalid(
                 "this node has lost entries that it acknowledged to the leader; remove this node \
                  from the group, and let it join again with an empty store and a new id",
-            ),
-        Some(MessageType::MsgAppendResponse) => {
-            (!message.reject && message.term >= raft.term && message.index > last)
-                .then_some("the message acknowledges entries beyond the end of this node's log")
+            )
+        }
+        Some(MessageType::MsgAppendResponse)
+            if !message.reject && message.term >= raft.term && message.index > last =>
+        {
+            invalid("the message acknowledges entries beyond the end of this node's log")
         }
         // `MsgTimeoutNow` makes raft start an election immediately. Reject the message while entries are unsynced,
         // because raft requires that the winner of an election has persisted its whole log.
-        Some(MessageType::MsgTimeoutNow) => (raft.raft_log.persisted < last).then_some(
-            "the message transfers the leadership before this node has persisted its log",
-        ),
-        _ => None,
+        Some(MessageType::MsgTimeoutNow) if raft.raft_log.persisted < last => {
+            invalid("the message transfers the leadership before this node has persisted its log")
+        }
+        _ => Ok(()),
     }
 }

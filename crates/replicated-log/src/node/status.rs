@@ -1,6 +1,6 @@
 //! The node's status report.
 
-use raft::{ProgressState, StateRole};
+use raft::StateRole;
 
 use super::Node;
 use crate::status::{Peer, Role, Status};
@@ -51,7 +51,6 @@ impl Node {
             is_voter: members.voters.contains(node_id),
             matched: progress.matched,
             is_active: self.is_active(*node_id),
-            is_receiving_snapshot: progress.state == ProgressState::Snapshot,
         };
         let others = self.raw.raft.prs().iter().filter(|(id, _)| **id != self.config.node_id);
         let mut peers: Vec<Peer> = others.map(peer).collect();

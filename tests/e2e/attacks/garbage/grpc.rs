@@ -189,6 +189,7 @@ async fn master_logs_and_returns_reason_for_unreadable_agent_message() {
         cluster.count_log_lines(Daemon::Master, "could not read a message from an agent"),
         1
     );
+    assert_ne!(cluster.count_log_lines(Daemon::Master, "agent_link{peer="), 0);
 }
 
 /// Sends garbage on gRPC streams, including the internal agent service, and sends oversized messages.

@@ -3,7 +3,7 @@
 use std::io::{ErrorKind, Read, Write};
 use std::time::{Duration, Instant};
 
-use mezzo_tests_harness::{Cluster, Options};
+use mezzo_tests_harness::{Cluster, Daemon, Options};
 
 use super::{Baseline, TIMEOUT, check_service, connect, read_to_end};
 use crate::framework::Probe;
@@ -158,8 +158,11 @@ async fn disconnects_slow_event_reader_with_reason() {
             "the remaining {} bytes of the stream do not give the reason for the disconnection",
             rest.len()
         );
+        id
     });
-    slow.await.expect("the slow client should not panic");
+    let id = slow.await.expect("the slow client should not panic");
+    let warning = format!("framework={id:?}}}: mezzo_master::leader::slow_frameworks");
+    assert_ne!(cluster.count_log_lines(Daemon::Master, &warning), 0, "{}", cluster.logs());
     check_service(&mut probe, "after", 3).await;
     baseline.await_files(0);
     // The allowed memory growth covers the framework's event queue in the master, the calls that caused those events,
