@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use mezzo_types::Now;
+use mezzo_types::{Now, parse_duration};
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::Value;
@@ -106,9 +106,11 @@ impl Serialize for Seconds {
 impl<'de> Deserialize<'de> for Seconds {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Seconds, D::Error> {
         let seconds = match Value::deserialize(deserializer)? {
-            Value::String(text) => {
-                text.parse::<jiff::SignedDuration>().ok().map(|time| time.as_secs_f64())
-            }
+            Value::String(text) => match parse_duration(&text) {
+                Ok(duration) => Some(duration.as_secs_f64()),
+                // Definitions have always accepted sums such as `1h30m`, and ISO 8601.
+                Err(_) => text.parse::<jiff::SignedDuration>().ok().map(|time| time.as_secs_f64()),
+            },
             other => other.as_f64(),
         };
         seconds
@@ -117,5 +119,18 @@ impl<'de> Deserialize<'de> for Seconds {
             .ok_or_else(|| {
                 D::Error::custom("must be seconds or a text such as \"5m\", up to ten years")
             })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reads_units_of_flags_and_sums() {
+        for text in ["1.5d", "36hrs", "35h60m", "PT36H"] {
+            let seconds: Seconds = serde_json::from_value(text.into()).expect(text);
+            assert_eq!(seconds, Seconds::new(36 * 3600), "{text}");
+        }
     }
 }
