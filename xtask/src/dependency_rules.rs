@@ -123,7 +123,7 @@ const STANDALONE: &[&str] = &["mezzo-agent-simulated"];
 
 /// Crates that may depend on both master and agent.
 const MAY_USE_MASTER_AND_AGENT: &[&str] =
-    &["mezzo", "mezzo-tests-fuzz", "mezzo-tests-sim", "mezzo-benches"];
+    &["mezzo", "mezzo-tests-fuzz", "mezzo-tests-harness", "mezzo-tests-sim", "mezzo-benches"];
 
 /// Crates with lint tables of their own.
 const OWN_LINTS: &[(&str, &str)] = &[
