@@ -27,6 +27,7 @@ use mezzo_store::{Batch, WriteError};
 use mezzo_telemetry::Heartbeat;
 use mezzo_types::{AgentProblems, Position, Uuid16};
 use tokio::sync::{mpsc, watch};
+use tracing::Span;
 
 use crate::checkpoint::CheckpointStore;
 use crate::event_loop::cpu_sampler::CpuSampler;
@@ -126,6 +127,8 @@ struct EventLoop {
     position: Position,
     unwritten: Option<UnwrittenChanges>,
     link: Option<(LinkId, LinkHandle)>,
+    /// The span of the latest link, which also covers the lines about its end.
+    link_span: Span,
     executors: Executors,
     volume_creator: VolumeCreator,
     cpu_sampler: CpuSampler,
@@ -160,6 +163,7 @@ impl Agent {
             position: Position::NONE,
             unwritten: None,
             link: None,
+            link_span: Span::none(),
             executors: Executors::new(),
             volume_creator: VolumeCreator::default(),
             cpu_sampler: CpuSampler::default(),
@@ -295,9 +299,10 @@ impl EventLoop {
 
     fn handle_link_event(&mut self, event: LinkEvent) {
         match event {
-            LinkEvent::Up { link, handle } => {
+            LinkEvent::Up { link, handle, span } => {
                 mezzo_fault_points::hit!("agent.link.up");
                 self.link = Some((link, handle));
+                self.link_span = span;
                 self.handle_input(Input::LinkUp { link });
             }
             LinkEvent::Message { link, message, memory } => {
@@ -334,8 +339,7 @@ impl EventLoop {
                 mezzo_fault_points::hit!("agent.launch.started");
                 self.agent.launch_times.executed(container);
             }
-            ContainerEvent::LaunchFailed { container, stage, message } => {
-                tracing::warn!(%container, %stage, message, "could not launch a container");
+            ContainerEvent::LaunchFailed { container, .. } => {
                 self.agent.launch_times.forget(container);
             }
             ContainerEvent::Exited { .. } => mezzo_fault_points::hit!("agent.exit.observed"),

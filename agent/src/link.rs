@@ -62,6 +62,7 @@ pub(crate) enum LinkEvent {
     Up {
         link: LinkId,
         handle: LinkHandle,
+        span: Span,
     },
     /// A message from the master. `memory` counts the message's size against `INCOMING_BYTES_MAX` until it is dropped.
     Message {
@@ -392,7 +393,10 @@ async fn forward(
     heartbeats: &Heartbeats,
     new_leader: impl Future<Output = Address>,
 ) -> Result<Option<String>, LoopGone> {
-    events.send(LinkEvent::Up { link, handle }).await.map_err(|_| LoopGone)?;
+    events
+        .send(LinkEvent::Up { link, handle, span: Span::current() })
+        .await
+        .map_err(|_| LoopGone)?;
     let memory = Arc::new(Semaphore::new(INCOMING_BYTES_MAX));
     let mut leader = None;
     // The master may confirm a registration repeatedly, and the text log would repeat the field.
@@ -558,7 +562,7 @@ mod tests {
 
     async fn expect_link_up(inbox: &mut mpsc::Receiver<LinkEvent>) -> (LinkId, LinkHandle) {
         match inbox.recv().await {
-            Some(LinkEvent::Up { link, handle }) => (link, handle),
+            Some(LinkEvent::Up { link, handle, .. }) => (link, handle),
             other => panic!("the link must come up first: {other:?}"),
         }
     }

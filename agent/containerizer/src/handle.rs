@@ -30,6 +30,7 @@ use crate::cgroups::Usage;
 use crate::disks::{self, Disks};
 use crate::gpus::NotEnoughGpus;
 use crate::isolators::ContainerDemand;
+use crate::launch::LaunchError;
 use crate::lifecycle::{ContainerTask, State};
 use crate::mailbox::{Message, Update};
 use crate::networks::network_infos;
@@ -167,8 +168,9 @@ impl Containerizer {
     /// Like [`launch`](Self::launch). A socket from [`output_stream`](Self::output_stream) replaces the log files.
     pub fn launch_with_output(&self, spec: ContainerSpec, output: Option<OwnedFd>) {
         let id = spec.container_id.clone();
+        let span = span::of_spec(&spec);
         let fail = |stage, message| {
-            self.emit(ContainerEvent::LaunchFailed { container: id.clone(), stage, message });
+            self.emit(span.in_scope(|| LaunchError { stage, message }.report(&id)));
         };
         let paths = match self.paths(&spec.agent_id, &spec.framework_id, &spec.executor_id, &id) {
             Ok(paths) => paths,
@@ -179,7 +181,6 @@ impl Containerizer {
                 if spec.is_pod() {
                     self.shared.pods.add(id.clone());
                 }
-                let span = span::of_spec(&spec);
                 self.spawn(task.launch(spec, output).instrument(span));
             }
             None => fail(

@@ -9,7 +9,7 @@ use mezzo_types::ContainerId;
 use tracing::{Span, error_span};
 
 /// Returns the span of a new container.
-pub(crate) fn of_spec(spec: &ContainerSpec) -> Span {
+pub fn of_spec(spec: &ContainerSpec) -> Span {
     new(spec.container_id.as_str(), spec.framework_id.as_str(), spec.executor_id.as_str())
 }
 

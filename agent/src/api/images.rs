@@ -17,6 +17,7 @@ use mezzo_telemetry::chain;
 use mezzo_types::ImageRequest;
 use tokio::sync::{mpsc, watch};
 use tokio::task;
+use tracing::Instrument;
 
 use super::encoding::HttpError;
 
@@ -57,7 +58,7 @@ pub(super) fn pull(
         progress: Some(progress),
     };
     let (images, (reports, receiver)) = (images.clone(), mpsc::channel(1));
-    tokio::spawn(async move {
+    let pull = async move {
         let report = async {
             while updates.changed().await.is_ok() {
                 let message = describe_pull(&reference, &updates.borrow_and_update());
@@ -79,7 +80,8 @@ pub(super) fn pull(
             });
         // Ignore a failed send: the caller may have disconnected.
         let _ = reports.send(audit(audit_guard, final_report)).await;
-    });
+    };
+    tokio::spawn(pull.in_current_span());
     Ok(receiver)
 }
 

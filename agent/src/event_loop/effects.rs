@@ -2,6 +2,7 @@
 
 use mezzo_access::AgentKey;
 use mezzo_agent_container::{CheckOutcome, ContainerEvent, Workload};
+use mezzo_agent_containerizer::span;
 use mezzo_agent_core::{Effect, Input, ViewChange};
 use mezzo_proto::internal::v1::agent_to_master;
 use mezzo_types::ContainerId;
@@ -41,20 +42,19 @@ impl EventLoop {
                 let core = &self.agent.core;
                 if let Err(error) = handle.send(*message, |framework| core.principal_of(framework))
                 {
-                    tracing::warn!(%error, "closing the link to the master");
+                    tracing::warn!(parent: &self.link_span, %error, "closing the link to the master");
                     self.link = None;
                 }
             }
             Effect::CloseLink { link, reason } => {
-                tracing::warn!(reason, "closing the link to the master");
+                tracing::warn!(parent: &self.link_span, reason, "closing the link to the master");
                 self.link.take_if(|(id, _)| *id == link);
             }
             Effect::Launch { spec, .. } => {
                 mezzo_fault_points::hit!("agent.launch.recorded");
+                let span = span::of_spec(&spec);
                 tracing::info!(
-                    framework_id = %spec.framework_id,
-                    executor_id = %spec.executor_id,
-                    container = %spec.container_id,
+                    parent: &span,
                     custom_executor = matches!(spec.workload, Workload::Executor(_)) && !spec.is_pod(),
                     "launching a container"
                 );
@@ -76,7 +76,6 @@ impl EventLoop {
             }
             Effect::Resize { container, resize, .. } => {
                 mezzo_fault_points::hit!("agent.resize.recorded");
-                tracing::info!(%container, resources = %resize.to.resources, "resizing a container");
                 self.agent.containers.resize(&container, resize);
             }
             Effect::ExecutorAnswer { request, result, .. } => {
@@ -139,11 +138,10 @@ impl EventLoop {
         match &change {
             ViewChange::Registered(Some(term)) => {
                 mezzo_fault_points::hit!("agent.registered");
-                let agent_id = self.agent.id();
-                tracing::info!(agent_id, term, "registered with the master");
+                tracing::info!(parent: &self.link_span, term, "registered with the master");
             }
             ViewChange::Registered(None) => {
-                tracing::info!("the agent is no longer registered with the master")
+                tracing::info!(parent: &self.link_span, "the agent is no longer registered with the master")
             }
             ViewChange::TokenKey(secret) => {
                 self.agent.agent_key.replace(AgentKey::new(self.agent.id(), secret));

@@ -43,7 +43,7 @@ pub fn session_end(extensions: &Extensions) -> impl Future<Output = ()> + Send +
 #[derive(Serialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 pub(crate) struct CurrentSession {
-    /// `None` for an anonymous caller.
+    /// The caller's principal, unless the caller is anonymous.
     principal: Option<String>,
     expires: Option<u64>,
     /// The address for login links.

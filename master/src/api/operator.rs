@@ -27,6 +27,7 @@ use mezzo_proto::v1::master::{Call, Response as OperatorResponse};
 use mezzo_types::AgentId;
 use prost::Message;
 use tokio::task::JoinError;
+use tracing::Instrument;
 
 use super::refusal::to_http;
 use super::scheduler_http::{Encoding, receive};
@@ -126,7 +127,7 @@ pub(crate) async fn invoke(
 pub(super) async fn uninterrupted<T: Send + 'static>(
     request: impl Future<Output = T> + Send + 'static,
 ) -> T {
-    match tokio::spawn(request).await.map_err(JoinError::try_into_panic) {
+    match tokio::spawn(request.in_current_span()).await.map_err(JoinError::try_into_panic) {
         Ok(outcome) => outcome,
         Err(Ok(panic)) => std::panic::resume_unwind(panic),
         // The runtime is shutting down, so no response is needed.

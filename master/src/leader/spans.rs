@@ -57,6 +57,7 @@ impl Spans {
                     && let Some(span) = self.links.get(link)
                 {
                     span.record("agent", field::display(&registered.agent_id));
+                    span.in_scope(|| tracing::debug!("an agent has registered"));
                 }
             }
             Effect::Event { stream, event, .. } => {

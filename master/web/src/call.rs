@@ -8,7 +8,7 @@ use serde::Deserialize;
 pub struct Permission {
     /// The name of an ACL, such as `drain_agents`.
     pub action: String,
-    /// `None` means all objects.
+    /// The object of the action, or `None` for all objects.
     pub object: Option<String>,
 }
 
@@ -26,7 +26,7 @@ pub struct KillTask {
 #[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct HandOver {
-    /// With 0, the leader chooses.
+    /// The master's id, or 0 to let the leader choose.
     pub node_id: u64,
 }
 

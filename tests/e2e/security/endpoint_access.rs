@@ -674,7 +674,9 @@ fn endpoint_access_matches_documented_tables() {
     assert_eq!((output.status.code(), &*output.stdout), (Some(1), expected.as_bytes()));
     let log = fixture.masters.logs();
     let is_audit_line = |line: &&str| {
-        line.contains("mezzo::audit") && line.contains("guest") && line.contains("MARK_AGENT_GONE")
+        ["request{id=", "mezzo::audit", "guest", "MARK_AGENT_GONE"]
+            .iter()
+            .all(|part| line.contains(part))
     };
     assert!(log.lines().any(|line| is_audit_line(&line)), "{log}");
 }

@@ -100,6 +100,10 @@ async fn exit_codes_and_signals_are_exact() {
         cluster.count_log_lines(mezzo_tests_harness::Daemon::Agent, "could not launch a container"),
         2
     );
+    // The spans name the task in the lines about its launch and its failure, and the master in the registration.
+    let count = |text| cluster.count_log_lines(mezzo_tests_harness::Daemon::Agent, text);
+    assert!(count(r#" executor="none"}"#) >= 2);
+    assert!(count("INFO agent_link{master=") >= 1);
 }
 
 #[tokio::test]

@@ -2,8 +2,9 @@
 
 use std::error::Error;
 
-use mezzo_agent_container::LaunchStage;
+use mezzo_agent_container::{ContainerEvent, LaunchStage};
 use mezzo_telemetry::chain;
+use mezzo_types::ContainerId;
 use tokio::task::JoinError;
 
 /// A failed launch, with a message for the framework.
@@ -14,6 +15,13 @@ pub(crate) struct LaunchError {
 }
 
 impl LaunchError {
+    /// Logs the failure in the caller's span, and returns its event.
+    pub(crate) fn report(self, container: &ContainerId) -> ContainerEvent {
+        let LaunchError { stage, message } = self;
+        tracing::warn!(%stage, error = message, "could not launch a container");
+        ContainerEvent::LaunchFailed { container: container.clone(), stage, message }
+    }
+
     pub(crate) fn at_stage<E: Error>(stage: LaunchStage) -> impl Fn(E) -> LaunchError {
         move |error| LaunchError { stage, message: chain(&error).to_string() }
     }

@@ -111,9 +111,7 @@ impl ContainerTask {
         self.set_state(State::NotStarted);
         self.shared.networks.detach(&self.id).await;
         let message = shortened(message);
-        self.shared
-            .emit(ContainerEvent::LaunchFailed { container: self.id.clone(), stage, message })
-            .await;
+        self.shared.emit(LaunchError { stage, message }.report(&self.id)).await;
         // The tasks of a pod fail only now, so that the cause is reported first.
         self.shared.pods.remove(&self.id);
     }

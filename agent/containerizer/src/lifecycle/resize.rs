@@ -17,6 +17,7 @@ pub(super) async fn resize(
     id: ContainerId,
     Resize { from, to }: Resize,
 ) -> Result<(), BoxError> {
+    tracing::info!(resources = %to.resources, "resizing a container");
     let container = shared.containers.get(&id).ok_or(UpdateError::Removed)?;
     let (old, new) = (with_size(&container, from)?, with_size(&container, to)?);
     let result = apply(&shared, &new).await;
