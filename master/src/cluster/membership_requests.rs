@@ -67,8 +67,7 @@ impl MembershipRequests {
         self.shared.log.leadership()
     }
 
-    /// Waits for a membership change or a rejected request. Returns immediately if either has happened since the last
-    /// call.
+    /// Waits for a membership change. Returns immediately if there has been a change since the last call.
     pub(crate) async fn changed(&self) {
         self.shared.changed.notified().await;
     }
@@ -82,7 +81,6 @@ impl MembershipRequests {
             // The requester may no longer be waiting.
             waiting.send(reason).ok();
         }
-        self.shared.changed.notify_one();
     }
 
     /// Wakes the task that waits in [`changed`](Self::changed). Call this when raft's members or the masters in the

@@ -81,6 +81,20 @@ impl Node {
         }
     }
 
+    /// Lets a learner that has answered a heartbeat count as caught up, if it has all entries. Raft 0.7 probes a node
+    /// after a snapshot or a lost connection, and only a new entry ends the probe. An idle log would never promote it.
+    pub(super) fn end_probe_of_complete_learner(&mut self, node_id: u64) {
+        let last = self.raw.raft.raft_log.last_index();
+        if self.is_leader()
+            && self.raw.store().members().learners.contains(&node_id)
+            && let Some(progress) = self.raw.raft.mut_prs().get_mut(node_id)
+            && progress.state == ProgressState::Probe
+            && progress.matched == last
+        {
+            progress.become_replicate();
+        }
+    }
+
     /// Applies a committed membership change. Must not be called in the middle of processing a raft `Ready`.
     pub(super) fn change_members(
         &mut self,

@@ -70,8 +70,13 @@ impl Node {
             self.raw.raft.vote = raft::INVALID_ID;
         }
         self.save_ignored_pre_vote(&message);
+        let answers_heartbeat = message.msg_type == MessageType::MsgHeartbeatResponse as i32
+            && message.term == self.raw.raft.term;
         let result = self.raw.step(message);
         self.after_step(from);
+        if answers_heartbeat {
+            self.end_probe_of_complete_learner(from);
+        }
         match result {
             Err(raft::Error::StepPeerNotFound) => Err(MessageError::NotMember { from }),
             // Ignore all other errors from raft: they need no action, so the message counts as handled.

@@ -38,6 +38,27 @@ fn group_grows_from_one_to_three_and_removes_first_member() {
     });
 }
 
+#[test]
+fn probed_learner_is_promoted_although_the_log_is_idle() {
+    let mut world = World::scenario(1, 200, Disks::Healthy);
+    world.add(2, &[]);
+    world.run_until("the new member starts", |world| world.alive().contains(&2));
+    world.propose_change(1, MembershipChange::AddLearner(2));
+    world.settle();
+    world.run_ticks(10);
+    world.act(1, |node, _| {
+        node.unreachable(2);
+        Ok(())
+    });
+    // The learner may be dead, and must not become part of the quorum before it has answered.
+    world.propose_change(1, MembershipChange::Promote(2));
+    world.run_ticks(10);
+    assert_eq!(world.status(1).voters, [1]);
+    world.propose_change(1, MembershipChange::Promote(2));
+    world.run_ticks(10);
+    assert_eq!(world.status(1).voters, [1, 2]);
+}
+
 /// Returns a group and the id of its leader. The leader's log holds an uncommitted entry that removes the leader itself
 /// from the group. Another master proposed that entry while it was briefly the leader.
 fn with_leader_being_removed() -> (World, u64) {
