@@ -38,6 +38,33 @@ pub(crate) enum CopyError {
     Missing(String),
 }
 
+/// The end of a task, after which a silent server has no reason to keep a reader waiting.
+#[derive(Debug)]
+pub(crate) struct TaskEnd {
+    pub(crate) has_ended: watch::Receiver<bool>,
+    /// Time limit of each answer after the end. Writes do not count, so a slow reader gets all output.
+    pub(crate) answer_timeout: Duration,
+}
+
+impl TaskEnd {
+    /// Waits for an answer of the master or the agent.
+    pub(crate) async fn limit<T>(&self, answer: impl Future<Output = T>) -> Result<T, CopyError> {
+        let expired = async {
+            // The sender is dropped only after the end.
+            let _ = self.has_ended.clone().wait_for(|has_ended| *has_ended).await;
+            sleep(self.answer_timeout).await;
+        };
+        tokio::select! {
+            biased;
+            answer = answer => Ok(answer),
+            () = expired => Err(CopyError::Read(format!(
+                "the rest did not arrive within {} s; `mezzo logs` may show it",
+                self.answer_timeout.as_secs()
+            ))),
+        }
+    }
+}
+
 impl From<std::io::Error> for CopyError {
     fn from(error: std::io::Error) -> Self {
         match error.kind() {
@@ -57,20 +84,20 @@ pub(crate) struct Source {
     pub(crate) request: FileRequest,
 }
 
-/// Copies a file until the task has ended and all data is read. `task_ended` becomes true when the task ends.
-/// Warns of each gap.
+/// Copies a file until the task has ended and all data is read. Warns of each gap.
 pub(crate) async fn copy(
     source: Source,
     mut sink: impl AsyncWrite + Unpin,
-    task_ended: watch::Receiver<bool>,
+    end: TaskEnd,
 ) -> Result<(), CopyError> {
     let mut cursor = Cursor::at(u64::try_from(source.request.offset).unwrap_or(0));
     let mut retry = RetryState::default();
     loop {
-        let failure = match source.master.agent(&source.agent).await {
+        let failure = match end.limit(source.master.agent(&source.agent)).await? {
             Err(error) => error,
             Ok(agent) => {
-                match read(&agent, &source.request, &mut cursor, &mut retry, &mut sink).await {
+                match read(&agent, &source.request, &end, &mut cursor, &mut retry, &mut sink).await
+                {
                     Ok(()) => return Ok(()),
                     Err(ReadError::Copy(error)) => return Err(error),
                     Err(ReadError::Operator(error)) if error.is_not_found() => {
@@ -87,7 +114,7 @@ pub(crate) async fn copy(
         let is_transient = failure.is_lost()
             || failure.is_not_found()
             || (1..TOKEN_ATTEMPTS_MAX).contains(&retry.rejected_tokens);
-        let timeout = if *task_ended.borrow() { RETRY_TIMEOUT_AFTER_END } else { RETRY_TIMEOUT };
+        let timeout = if *end.has_ended.borrow() { RETRY_TIMEOUT_AFTER_END } else { RETRY_TIMEOUT };
         let unavailable_for = retry.unavailable_since.get_or_insert_with(Instant::now).elapsed();
         if !is_transient || unavailable_for >= timeout {
             return Err(CopyError::Read(failure.to_string()));
@@ -114,23 +141,30 @@ enum ReadError {
     Copy(CopyError),
 }
 
+impl From<CopyError> for ReadError {
+    fn from(error: CopyError) -> Self {
+        ReadError::Copy(error)
+    }
+}
+
 /// Copies the file from the agent to `sink`. Advances `cursor`, so that a retry resumes where this call stopped.
 async fn read(
     agent: &Agent,
     request: &FileRequest,
+    end: &TaskEnd,
     cursor: &mut Cursor,
     retry: &mut RetryState,
     sink: &mut (impl AsyncWrite + Unpin),
 ) -> Result<(), ReadError> {
     let offset = i64::try_from(cursor.offset()).unwrap_or(i64::MAX);
     let rest = FileRequest { offset, ..request.clone() };
-    let mut reader = agent.read_file(rest).await.map_err(ReadError::Operator)?;
+    let mut reader = end.limit(agent.read_file(rest)).await?.map_err(ReadError::Operator)?;
     *retry = RetryState::default();
-    while let Some(chunk) = reader.next().await.map_err(ReadError::Operator)? {
+    while let Some(chunk) = end.limit(reader.next()).await?.map_err(ReadError::Operator)? {
         for gap in cursor.advance(&chunk) {
             warn(&format!("{} of task {}: {gap}", request.path, request.task_id.value));
         }
-        write(sink, &chunk.data).await.map_err(ReadError::Copy)?;
+        write(sink, &chunk.data).await?;
     }
     Ok(())
 }
@@ -138,4 +172,21 @@ async fn read(
 async fn write(sink: &mut (impl AsyncWrite + Unpin), data: &[u8]) -> Result<(), CopyError> {
     sink.write_all(data).await?;
     Ok(sink.flush().await?)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn limits_each_answer_only_after_the_end() {
+        let (sender, has_ended) = watch::channel(false);
+        let end = TaskEnd { has_ended, answer_timeout: Duration::ZERO };
+        end.limit(sleep(Duration::from_millis(20))).await.unwrap();
+        sender.send_replace(true);
+        end.limit(pending::<()>()).await.unwrap_err();
+        end.limit(ready(())).await.unwrap();
+    }
 }

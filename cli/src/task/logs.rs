@@ -1,6 +1,7 @@
 //! `mezzo logs TASK`.
 
 use std::io;
+use std::time::Duration;
 
 use futures::{StreamExt, stream};
 use mezzo_sdk::v1::master::response::get_agents;
@@ -211,14 +212,16 @@ async fn copy(
     prefix: Option<&str>,
 ) -> Result<(), Failure> {
     let FileRequest { task_id, path, follow, .. } = source.request.clone();
-    let (_ended_sender, ended) = watch::channel(!follow || has_ended);
+    let (_ended_sender, has_ended) = watch::channel(!follow || has_ended);
+    // The files share a connection, so a slow reader of one file can delay the answers for another file.
+    let end = follow::TaskEnd { has_ended, answer_timeout: Duration::MAX };
     let copied = match prefix {
-        None if to_stderr => follow::copy(source, platform::stderr()?, ended).await,
-        None => follow::copy(source, platform::stdout()?, ended).await,
+        None if to_stderr => follow::copy(source, platform::stderr()?, end).await,
+        None => follow::copy(source, platform::stdout()?, end).await,
         Some(prefix) => {
             let (writer, reader) = tokio::io::duplex(LINE_BYTES_MAX);
             let lines = prefix_lines(prefix, reader, to_stderr);
-            tokio::try_join!(follow::copy(source, writer, ended), lines).map(drop)
+            tokio::try_join!(follow::copy(source, writer, end), lines).map(drop)
         }
     };
     match copied {

@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::io::Read;
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::process::{Child, Command, Output, Stdio};
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use mezzo_tests_harness::{Cluster, Options, Registry, binary, output, output_of};
@@ -71,6 +72,18 @@ fn debug_waits_for_a_slow_reader_and_readers_of_the_log_report_the_gap() -> Resu
     assert_warned(&fixture.try_mezzo(&["logs", "box"]), "bytes are missing");
     drop(run.stdin.take());
     assert_warned(&output_of(run)?, "bytes are missing");
+    Ok(())
+}
+
+#[test]
+fn run_waits_for_a_slow_reader_after_the_end_of_its_task() -> Result<()> {
+    let fixture = Fixture::empty();
+    let script = format!("head -c {LOG_BYTES} /dev/zero");
+    let run = fixture.stall(&["run", "--", "sh", "-c", &script])?;
+    // The pause is the input: it is longer than the time for which `mezzo run` waits for a silent agent.
+    std::thread::sleep(Duration::from_secs(18));
+    let run = output_of(run)?;
+    assert_eq!((run.status.code(), 1 + run.stdout.len() as u64), (Some(0), LOG_BYTES));
     Ok(())
 }
 

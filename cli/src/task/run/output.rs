@@ -11,9 +11,9 @@ use crate::arguments::Global;
 use crate::client::find;
 use crate::output::failure::{Failure, warn};
 use crate::platform;
-use crate::task::follow::{self, CopyError, Source};
+use crate::task::follow::{self, CopyError, Source, TaskEnd};
 
-/// Time to wait for the remaining output after the task has ended.
+/// Time to wait for the next output after the task has ended, and for all output if `mezzo run` has stopped the task.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Streams the task's `stdout` and `stderr` from its agent in the background.
@@ -48,9 +48,10 @@ impl Output {
                 with_rotated: true,
             };
             let (global, agent_id) = (global.clone(), agent_id.clone());
-            let (ended, gone_sender) = (ended.clone(), gone_sender.clone());
+            let end = TaskEnd { has_ended: ended.clone(), answer_timeout: DRAIN_TIMEOUT };
+            let gone_sender = gone_sender.clone();
             copies.spawn(async move {
-                let copied = copy(&global, &agent_id, request, ended).await;
+                let copied = copy(&global, &agent_id, request, end).await;
                 // Output that the agent no longer has is only a warning, so that a script does not repeat the task.
                 let is_complete = matches!(copied, Ok(()) | Err(CopyError::Missing(_)));
                 match copied {
@@ -80,10 +81,13 @@ impl Output {
     }
 
     /// Waits for the last of the output of a task that has ended. Returns whether all of it was printed.
-    pub(crate) async fn finish(mut self) -> bool {
+    ///
+    /// Waits for a slow reader, unless the run `is_stopped`: a signal or `--timeout` must also end a stalled pipeline.
+    pub(crate) async fn finish(mut self, is_stopped: bool) -> bool {
         self.ended_sender.send_replace(true);
         let mut is_complete = true;
-        let drained = timeout(DRAIN_TIMEOUT, async {
+        let limit = if is_stopped { DRAIN_TIMEOUT } else { Duration::MAX };
+        let drained = timeout(limit, async {
             while let Some(joined) = self.copies.join_next().await {
                 is_complete &= joined.unwrap_or(false);
             }
@@ -103,15 +107,16 @@ async fn copy(
     global: &Global,
     agent_id: &v1::AgentId,
     request: FileRequest,
-    ended: watch::Receiver<bool>,
+    end: TaskEnd,
 ) -> Result<(), CopyError> {
     let lookup = async {
         let master = global.connect().await?;
         let agent = find::agent(&master, agent_id).await?;
         Ok::<_, Failure>((master, agent))
     };
-    let (master, agent) = lookup.await.map_err(|failure| CopyError::Read(failure.to_string()))?;
+    let (master, agent) =
+        end.limit(lookup).await?.map_err(|failure| CopyError::Read(failure.to_string()))?;
     let sink = if request.path == "stderr" { platform::stderr() } else { platform::stdout() };
     let sink = sink.map_err(CopyError::Write)?;
-    follow::copy(Source { master, agent, request }, sink, ended).await
+    follow::copy(Source { master, agent, request }, sink, end).await
 }

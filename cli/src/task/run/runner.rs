@@ -436,7 +436,10 @@ impl<'r> Runner<'r> {
     async fn report(&mut self) -> Result<u8, Failure> {
         let elapsed = self.first_launch.map_or(Duration::ZERO, |first| first.elapsed());
         let is_complete = match self.output.take() {
-            Some(output) => output.finish().await,
+            Some(output) => tokio::select! {
+                is_complete = output.finish(self.stop_code.is_some()) => is_complete,
+                signal = self.interrupts.next() => return Ok(128 + signal),
+            },
             None => true,
         };
         self.input = Input::default();
