@@ -139,7 +139,12 @@ impl LoadScheduler {
             // Both arms are cancel-safe.
             tokio::select! {
                 event = events.next() => self.handle_event(event.context("the subscription ended")?).await?,
-                _ = interval.tick() => self.reconcile_and_retry(stopping).await?,
+                _ = interval.tick() => {
+                    self.reconcile_and_retry(stopping).await?;
+                    // On a slow machine the next round is already due. Without a pause, the rounds would cause
+                    // answers faster than this loop reads them.
+                    interval.reset();
+                }
             }
         }
     }
