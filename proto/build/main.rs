@@ -39,6 +39,14 @@ const BOXED: &[&str] = &[
     "mezzo.internal.v1.MasterToAgent.message.update_framework",
 ];
 
+/// Messages that hold secret values. `src/redacted.rs` implements their `Debug`.
+const REDACTED: [&str; 4] = [
+    ".mezzo.v1.Secret.Value",
+    ".mezzo.v1.secrets.Set",
+    ".mezzo.v1.state.Change",
+    ".mezzo.v1.state.Entry",
+];
+
 fn main() -> anyhow::Result<()> {
     // Read the variable at run time. `env!` would fix the path at compile time, so a build script cached from another
     // checkout would compile that checkout's files.
@@ -65,6 +73,7 @@ fn main() -> anyhow::Result<()> {
         .codec_path("crate::grpc::CheckedCodec")
         .build_transport(false)
         .bytes(".")
+        .skip_debug(REDACTED)
         // With ordered maps, equal messages encode to equal bytes.
         .btree_map(".")
         .client_mod_attribute(".", "#[cfg(feature = \"grpc\")]")

@@ -19,6 +19,7 @@ pub mod grpc;
 pub mod json;
 pub mod raw;
 pub mod recordio;
+mod redacted;
 mod required;
 mod wire;
 
@@ -79,6 +80,10 @@ pub mod v1 {
     /// Calls and events between a framework and the master.
     pub mod scheduler {
         include!(concat!(env!("OUT_DIR"), "/mezzo.v1.scheduler.rs"));
+    }
+    /// The secrets that the masters store for each role.
+    pub mod secrets {
+        include!(concat!(env!("OUT_DIR"), "/mezzo.v1.secrets.rs"));
     }
     /// The state that the masters keep for frameworks: keys, leases and DNS names.
     pub mod state {

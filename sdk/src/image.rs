@@ -104,6 +104,39 @@ impl Volume {
         Volume(v1::Volume { image: Some(image), ..writable(target) })
     }
 
+    /// Provides `content` as a read-only file that exists only in the task's memory. By default every user of an image
+    /// can read the file; without an image, only the task's user can.
+    pub fn file(content: Secret, target: impl Into<String>) -> Self {
+        Volume::in_memory(v1::volume::source::Type::Secret, content, target.into())
+    }
+
+    /// Like [`file`](Self::file), but the agent replaces each `{{ NAME }}` by the task's environment variable.
+    pub fn template(content: Secret, target: impl Into<String>) -> Self {
+        Volume::in_memory(v1::volume::source::Type::Template, content, target.into())
+    }
+
+    fn in_memory(kind: v1::volume::source::Type, content: Secret, target: String) -> Self {
+        let source = v1::volume::Source {
+            r#type: Some(kind as i32),
+            secret: Some(content.message()),
+            ..Default::default()
+        };
+        Volume(v1::Volume { source: Some(source), ..writable(target) }).read_only()
+    }
+
+    /// Sets the permissions of a [file](Self::file) or [template](Self::template), such as `0o755`.
+    pub fn file_mode(mut self, mode: u32) -> Self {
+        if let Some(source) = &mut self.0.source {
+            source.file_mode = Some(mode);
+        }
+        self
+    }
+
+    /// Returns the source and the target of a volume from [`path`](Self::path).
+    pub fn paths(&self) -> Option<(&str, &str)> {
+        Some((self.0.host_path.as_deref()?, &self.0.container_path))
+    }
+
     /// Stops the agent from copying the image's files into an empty [named](Self::named) volume.
     pub fn no_copy(mut self) -> Self {
         if let Some(volume) =

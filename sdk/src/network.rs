@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use mezzo_types::{BRIDGE_NETWORK, HOST_NETWORK, NO_NETWORK, PortProtocol};
+use mezzo_types::{BRIDGE_NETWORK, CLUSTER_NETWORK, HOST_NETWORK, NO_NETWORK, PortProtocol};
 
 use crate::v1;
 use crate::v1::container_info::docker_info::{self, Network};
@@ -72,9 +72,24 @@ pub(crate) struct NetworkSettings {
     pub(crate) name: Option<String>,
     pub(crate) ports: Vec<Port>,
     pub(crate) bandwidth: Option<v1::BandwidthLimits>,
+    pub(crate) allow_from: Option<v1::network_info::AllowFrom>,
+    pub(crate) search_domains: Vec<String>,
 }
 
 impl NetworkSettings {
+    /// Returns the chosen network, or else the network that the other settings need.
+    pub(crate) fn selected(&self) -> Option<&str> {
+        match &self.name {
+            Some(name) => Some(name),
+            None if self.has_cluster_settings() => Some(CLUSTER_NETWORK),
+            None => (!self.ports.is_empty()).then_some(BRIDGE_NETWORK),
+        }
+    }
+
+    fn has_cluster_settings(&self) -> bool {
+        self.allow_from.is_some() || !self.search_domains.is_empty()
+    }
+
     pub(crate) fn fixed_ports(&self) -> BTreeSet<u16> {
         self.ports.iter().filter_map(|port| port.host).collect()
     }
@@ -105,14 +120,15 @@ impl NetworkSettings {
         container: &mut v1::ContainerInfo,
     ) {
         container.bandwidth = self.bandwidth;
-        let implied = (!self.ports.is_empty()).then_some(BRIDGE_NETWORK);
-        let Some(name) = self.name.as_deref().or(implied) else { return };
+        let Some(name) = self.selected() else { return };
         if let Some(docker) = &mut container.docker {
             let convert = |PortMapping { host_port, container_port, protocol }| {
                 docker_info::PortMapping { host_port, container_port, protocol }
             };
             docker.port_mappings.extend(port_mappings.drain(..).map(convert));
             match name {
+                // Only a `NetworkInfo` carries these settings to the master, which checks that the network has them.
+                _ if self.has_cluster_settings() => docker.set_network(Network::User),
                 HOST_NETWORK => return docker.set_network(Network::Host),
                 NO_NETWORK => return docker.set_network(Network::None),
                 BRIDGE_NETWORK => return docker.set_network(Network::Bridge),
@@ -120,8 +136,13 @@ impl NetworkSettings {
             }
         }
         let name = Some(name.to_owned());
-        container.network_infos =
-            vec![v1::NetworkInfo { name, port_mappings, ..Default::default() }];
+        container.network_infos = vec![v1::NetworkInfo {
+            name,
+            port_mappings,
+            allow_from: self.allow_from.clone(),
+            search_domains: self.search_domains.clone(),
+            ..Default::default()
+        }];
     }
 }
 
@@ -137,6 +158,16 @@ mod tests {
 
     use super::*;
     use crate::{OfferCapacity, Task};
+
+    #[test]
+    fn allowed_roles_select_the_cluster_network() {
+        let task = Task::command("a", "a").allow_from("shop").search_domain("shop.mezzo.internal");
+        let container = task.on(v1::AgentId::default(), Vec::new()).container.unwrap();
+        let network = &container.network_infos[0];
+        assert_eq!(network.name(), CLUSTER_NETWORK);
+        assert_eq!(network.allow_from.as_ref().unwrap().roles, ["shop"]);
+        assert_eq!(network.search_domains, ["shop.mezzo.internal"]);
+    }
 
     #[test]
     fn takes_a_fixed_port_once_and_prefers_high_ports_otherwise() {

@@ -19,6 +19,7 @@ pub struct OfferCapacity {
     remaining: Vec<v1::Resource>,
     /// The remaining resources that a task must request explicitly, such as persistent volumes.
     special: Vec<v1::Resource>,
+    lacks_cluster_network: bool,
 }
 
 impl OfferCapacity {
@@ -27,13 +28,21 @@ impl OfferCapacity {
     /// [`Task::revocable`].
     pub fn of(offer: &v1::Offer) -> Self {
         let (remaining, special) = offer.resources.iter().cloned().partition(is_plain);
-        OfferCapacity { agent_id: offer.agent_id.clone(), remaining, special }
+        OfferCapacity {
+            agent_id: offer.agent_id.clone(),
+            remaining,
+            special,
+            lacks_cluster_network: offer.lacks_cluster_network(),
+        }
     }
 
     /// Places `task` on the offer: subtracts its resources from the remaining capacity, and returns a `TaskInfo` to
     /// launch on the offer's agent. Uses reserved resources first. Returns `None` and changes nothing if the task does
     /// not fit.
     pub fn fit(&mut self, task: &Task) -> Option<v1::TaskInfo> {
+        if self.lacks_cluster_network && task.needs_cluster_network() {
+            return None;
+        }
         let demand = task.demand();
         let (mut remaining, mut special) = (self.remaining.clone(), self.special.clone());
         let mut taken = Vec::new();

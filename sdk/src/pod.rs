@@ -73,6 +73,21 @@ impl Pod {
         Pod { request: self.request.network(name), ..self }
     }
 
+    /// Adds a role whose tasks may connect; see [`Task::allow_from`].
+    pub fn allow_from(self, role: impl Into<String>) -> Self {
+        Pod { request: self.request.allow_from(role), ..self }
+    }
+
+    /// Lets all clients connect; see [`Task::allow_from_all`].
+    pub fn allow_from_all(self) -> Self {
+        Pod { request: self.request.allow_from_all(), ..self }
+    }
+
+    /// Adds a domain for short names; see [`Task::search_domain`].
+    pub fn search_domain(self, domain: impl Into<String>) -> Self {
+        Pod { request: self.request.search_domain(domain), ..self }
+    }
+
     /// Maps a host port to a port of the pod; see [`Task::publish`].
     pub fn publish(self, port: Port) -> Self {
         Pod { request: self.request.publish(port), ..self }

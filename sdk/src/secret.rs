@@ -4,7 +4,7 @@ use std::fmt;
 
 use crate::v1;
 
-/// A secret for a task: either a value, or a reference that the agent resolves.
+/// A secret for a task: either a value, or a reference.
 #[derive(Clone, PartialEq)]
 pub struct Secret(v1::Secret);
 
@@ -19,8 +19,10 @@ impl Secret {
         })
     }
 
-    /// Creates a reference, `name` or `name/key`, that the agent resolves through its `--secrets`.
+    /// Creates a reference, `NAME` or `NAME@VERSION`, to a [stored secret](crate::Master::set_secret) of the task's
+    /// role. The agent looks up other names, as `name` or `name/key`, in its `--secrets`.
     pub fn named(name: &str) -> Self {
+        let name = name.strip_prefix('/').unwrap_or(name);
         let (name, key) = match name.split_once('/') {
             Some((name, key)) => (name, Some(key.to_owned())),
             None => (name, None),

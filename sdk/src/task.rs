@@ -196,9 +196,34 @@ impl Task {
         self
     }
 
-    /// Sets the network: `host` (the default), `none`, `bridge`, or the name of a CNI network.
+    /// Sets the network: `host` (the default), `none`, `bridge`, `cluster`, or the name of a CNI network.
     pub fn network(mut self, name: impl Into<String>) -> Self {
         self.network.name = Some(name.into());
+        self
+    }
+
+    /// Ignores the alias `dcos`, which may name a CNI network.
+    pub(crate) fn needs_cluster_network(&self) -> bool {
+        self.network.selected() == Some(mezzo_types::CLUSTER_NETWORK)
+    }
+
+    /// Adds a role whose tasks may connect. Other roles then cannot, including the task's own role. Without
+    /// [`network`](Self::network), the task joins `cluster`; the master refuses other networks.
+    pub fn allow_from(mut self, role: impl Into<String>) -> Self {
+        self.network.allow_from.get_or_insert_default().roles.push(role.into());
+        self
+    }
+
+    /// Like [`allow_from`](Self::allow_from), but lets all clients connect, whatever the cluster's default is.
+    pub fn allow_from_all(mut self) -> Self {
+        self.network.allow_from.get_or_insert_default().all = Some(true);
+        self
+    }
+
+    /// Adds a domain in which the task looks up short names, such as `shop.mezzo.internal`. Without
+    /// [`network`](Self::network), the task joins `cluster`.
+    pub fn search_domain(mut self, domain: impl Into<String>) -> Self {
+        self.network.search_domains.push(domain.into());
         self
     }
 
@@ -266,18 +291,8 @@ impl Task {
 
     /// Provides a secret as an in-memory file that only the task can read. `path` is relative to
     /// the sandbox. In an image, it may be absolute.
-    pub fn secret_file(mut self, path: impl Into<String>, secret: Secret) -> Self {
-        self.volumes.push(v1::Volume {
-            mode: v1::volume::Mode::Ro as i32,
-            container_path: path.into(),
-            source: Some(v1::volume::Source {
-                r#type: Some(v1::volume::source::Type::Secret as i32),
-                secret: Some(secret.message()),
-                ..Default::default()
-            }),
-            ..Default::default()
-        });
-        self
+    pub fn secret_file(self, path: impl Into<String>, secret: Secret) -> Self {
+        self.volume(Volume::file(secret, path))
     }
 
     /// Sets the operating-system user. The default is the framework's user.

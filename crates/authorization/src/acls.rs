@@ -129,7 +129,7 @@ impl Acls {
         Acls { permissive: false, json, ..Acls::default() }
     }
 
-    /// Returns ACLs that deny only the [container API](Action::is_container_api).
+    /// Returns ACLs that deny only the actions that [need a rule](Action::needs_rule), such as the container API.
     pub fn without_container_api() -> Self {
         let json = serde_json::json!({ "run_tasks": [] });
         Acls { lists: BTreeMap::from([(Action::RunTasks, Vec::new())]), json, ..Acls::default() }
@@ -277,7 +277,7 @@ impl Acls {
         });
         by_grants.max_by_key(|decision| decision.is_allowed).unwrap_or_else(|| {
             let is_open = self.lists.is_empty() && self.grants.is_empty();
-            decision(self.permissive && (is_open || !action.is_container_api()), Reason::Default)
+            decision(self.permissive && (is_open || !action.needs_rule()), Reason::Default)
         })
     }
 

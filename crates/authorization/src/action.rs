@@ -7,7 +7,7 @@ use std::str::FromStr;
 macro_rules! actions {
     ($($action:ident $list:literal $objects:literal,)*) => {
         /// An action that needs authorization. All are named after Mesos' ACLs, except
-        /// those for resizing tasks, for apps, for the state of frameworks and for masters, which Mesos lacks.
+        /// those for resizing tasks, for apps, for the state of frameworks, for secrets and for masters, which Mesos lacks.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
         pub enum Action { $($action,)* }
 
@@ -87,6 +87,7 @@ actions! {
     ForceServices "force_services" "services",
     UploadServicePackages "upload_service_packages" "services",
     StoreState "store_state" "namespaces",
+    ManageSecrets "manage_secrets" "roles",
     ManageMasters "manage_masters" "masters",
 }
 
@@ -99,6 +100,12 @@ impl Action {
     /// Returns the name of the object field in the action's rules, such as `roles` or `users`.
     pub const fn objects(self) -> &'static str {
         self.names().1
+    }
+
+    /// Returns whether `permissive` does not cover the action. ACLs that predate the secret store must not let every
+    /// principal choose the passwords of other roles.
+    pub const fn needs_rule(self) -> bool {
+        self.is_container_api() || matches!(self, Action::ManageSecrets)
     }
 
     /// Returns whether the action belongs to the agent's container API, which `permissive` does not cover. A command

@@ -50,7 +50,7 @@ impl fmt::Display for AclDecision {
                 let verb = if *is_allowed { "covers" } else { "does not cover" };
                 write!(f, "{verdict}: the grant of the permission set {set} {verb} this request")
             }
-            Reason::Default if action.is_container_api() && !*is_allowed => {
+            Reason::Default if action.needs_rule() && !*is_allowed => {
                 write!(f, "{verdict}: no rule of {action} matches, and this action needs a rule")
             }
             Reason::Default => {

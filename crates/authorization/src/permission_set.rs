@@ -139,6 +139,7 @@ fn managing(action: Action) -> Option<Scope> {
         | Action::LaunchNestedContainerSessionsAsUser
         | Action::LaunchNestedContainerSessionsUnderParentWithUser => Scope::Containers,
         Action::ManageApps => Scope::Apps,
+        Action::ManageSecrets => Scope::Roles,
         _ => return None,
     })
 }

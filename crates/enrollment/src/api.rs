@@ -35,6 +35,9 @@ pub struct JoinRequest {
     /// `None` for a user's login.
     pub machine: Option<Machine>,
     pub requests: BTreeMap<Holder, SigningRequest>,
+    /// The destinations of the machine's routes, which must not overlap the cluster network.
+    #[serde(default)]
+    pub routes: Vec<String>,
 }
 
 /// Certificates and keys are in PEM format.

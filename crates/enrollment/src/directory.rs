@@ -118,6 +118,11 @@ impl Directory {
         self.read_json(ENROLLMENT)
     }
 
+    /// Returns the path of the CA's key, from which the masters also derive their secrets key.
+    pub fn ca_key_path(&self) -> PathBuf {
+        self.0.join(CA_KEY)
+    }
+
     /// Reads the CA, which only a master's directory contains.
     #[cfg(feature = "daemon")]
     pub fn ca(&self) -> Result<Ca> {

@@ -26,7 +26,8 @@ pub struct Joined {
     pub user: Option<User>,
 }
 
-/// Redeems a token, and fills the directories. A user passes no machine, and one directory for [`Holder::User`].
+/// Redeems a token, and fills the directories. A user passes no machine, and one directory for [`Holder::User`]. The leader
+/// refuses a machine whose `routes` overlap the cluster network.
 ///
 /// The keys are stored before the request is sent. A join can therefore be repeated at any point, even if its token
 /// works only once or has expired since.
@@ -36,6 +37,7 @@ pub struct Joined {
 pub async fn join(
     token: &Token,
     machine: Option<&Machine>,
+    routes: &[String],
     directories: &[(Holder, Directory)],
 ) -> Result<Joined> {
     let transport = Transport::new(Trust::Pinned(token.ca), &token.masters.join(","))?;
@@ -43,7 +45,12 @@ pub async fn join(
         let requests =
             directories.iter().map(|(holder, directory)| Ok((*holder, sign(directory)?)));
         let requests = requests.collect::<Result<_>>()?;
-        Ok(JoinRequest { secret: token.secret.clone(), machine: machine.cloned(), requests })
+        Ok(JoinRequest {
+            secret: token.secret.clone(),
+            machine: machine.cloned(),
+            requests,
+            routes: routes.to_vec(),
+        })
     };
     let response = match transport.call(JOIN_PATH, &request(Directory::join_request)?).await {
         Err(EnrollmentError::Refused { status: StatusCode::GONE, .. }) => {

@@ -14,6 +14,7 @@
 //! | `grpc` | gRPC requests and messages |
 //! | `browser` | protection against DNS rebinding and cross-site requests |
 //! | `single_user` | refusal of the other users of the machine |
+//! | `confidential` | the connections that may carry secrets |
 //! | `body` | reading a request body within limits |
 //! | `heavy_work` | CPU-intensive requests |
 //! | `request_span` | the fields that name a request in the log |
@@ -21,6 +22,7 @@
 
 mod body;
 mod browser;
+mod confidential;
 mod connections;
 mod grpc;
 mod heavy_work;
@@ -36,6 +38,7 @@ mod single_user;
 pub use body::{BodyError, BufferedBody, read_body};
 pub use browser::page_flags::PageFlags;
 pub use browser::web_pages::{PageError, PageRules};
+pub use confidential::Confidential;
 pub use connections::busy_connections::Priority;
 pub use connections::connection_limiter::ConnectionLimiter;
 pub use connections::connection_permit::KeepOpen;

@@ -27,6 +27,7 @@ use tower::ServiceExt;
 use tracing::Instrument;
 
 use crate::browser::web_pages::PageRules;
+use crate::confidential::{Confidential, stays_on_machine};
 use crate::connections::busy_connections::{Priority, share_threads};
 use crate::connections::connection::{ClientStream, Connection};
 use crate::connections::connection_limiter::ConnectionLimiter;
@@ -370,6 +371,9 @@ impl ConnectionService {
         }
         if let Some(addresses) = self.addresses {
             request.extensions_mut().insert(addresses);
+        }
+        if self.is_encrypted || self.addresses.is_some_and(stays_on_machine) {
+            request.extensions_mut().insert(Confidential);
         }
         if self.permit.is_one_way() {
             request.extensions_mut().insert(Arc::downgrade(&self.permit));

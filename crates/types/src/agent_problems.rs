@@ -7,7 +7,7 @@ use std::sync::Arc;
 use mezzo_proto::v1;
 use mezzo_proto::v1::agent_problem::Kind;
 
-use crate::NetworkMode;
+use crate::{CLUSTER_NETWORK, NetworkMode};
 
 /// Limits on the problems of one agent, which the master keeps in memory and sends to schedulers.
 const PROBLEMS_MAX: usize = 4;
@@ -30,6 +30,7 @@ impl ProblemKind {
     pub fn excludes(&self, network: &NetworkMode) -> bool {
         match self {
             Self::Disk => true,
+            Self::Network(name) if name == CLUSTER_NETWORK => network.joins_cluster(),
             Self::Network(name) => network.networks().iter().any(|joined| joined.name == *name),
             Self::DegradedNetwork(_) => false,
         }

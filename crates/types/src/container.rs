@@ -4,6 +4,7 @@
 //! [`ContainerRequest`] has one form for both. Masters parse it to refuse a task early, and agents parse it to launch the
 //! task. An unsupported setting is refused with an error that names the setting.
 
+mod allow_from;
 mod appc;
 mod capabilities;
 mod dns;
@@ -27,15 +28,19 @@ use mezzo_proto::v1::container_info::Type;
 use mezzo_proto::v1::linux_info::IpcMode;
 use mezzo_proto::v1::r_limit_info::r_limit::Type as RlimitType;
 
+pub use allow_from::AllowFrom;
 pub use capabilities::{CapabilityRequest, capability_bit};
 pub use dns::DnsRequest;
 pub use io_limits::IoLimits;
 pub use logs::LogRequest;
-pub use network::{BRIDGE_NETWORK, HOST_NETWORK, NO_NETWORK, NetworkMode, NetworkRequest};
+pub use network::{
+    BRIDGE_NETWORK, CLUSTER_NETWORK, HOST_NETWORK, NO_NETWORK, NetworkMode, NetworkRequest,
+    is_cluster_network,
+};
 pub use port_mapping::{PortMapping, PortProtocol};
 pub use rlimits::Rlimit;
 pub use stop_signal::parse_stop_signal;
-pub use volumes::{TmpfsRequest, VolumeRequest, VolumeSource};
+pub use volumes::{FileRequest, TmpfsRequest, VolumeRequest, VolumeSource};
 
 /// Maximum length of a value in an error, in bytes.
 const QUOTED_BYTES_MAX: usize = 200;

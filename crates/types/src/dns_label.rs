@@ -1,7 +1,7 @@
 //! The conversion of task and framework names to DNS labels.
 
 /// Maximum length of a label (RFC 1035).
-const LABEL_BYTES_MAX: usize = 63;
+pub(crate) const LABEL_BYTES_MAX: usize = 63;
 
 /// Converts a name to a DNS label by the rules of mesos-dns: letters become lower case, `.` and `_` become `-`, and other
 /// punctuation is dropped. The label has at most 63 bytes, neither starts nor ends with `-`, and may be empty.

@@ -10,6 +10,8 @@ mod agent_problems;
 mod attribute_sizes;
 mod attributes;
 mod backoff;
+mod cluster_names;
+mod cluster_range;
 mod container;
 pub mod deliberate_bug;
 mod dns_label;
@@ -28,11 +30,13 @@ mod position;
 mod principal;
 mod quantities;
 mod ranges;
+mod registry_host;
 mod resource;
 mod resources;
 mod resources_text;
 mod role;
 mod scalar;
+mod secret_name;
 mod secrets;
 mod shortened;
 mod size;
@@ -41,6 +45,7 @@ mod task_digest;
 mod task_size;
 mod task_state;
 mod task_status;
+mod template;
 mod unattended;
 mod user;
 mod value;
@@ -51,11 +56,20 @@ pub use attributes::{
     Attribute, AttributeError, AttributeFault, AttributeValue, Attributes, ParseAttributesError,
 };
 pub use backoff::{Backoff, Pauses};
+pub use cluster_names::{
+    CLUSTER_DOMAIN, PRIMARY_ZONE, STABLE_BACKENDS_MAX, STABLE_PORTS_MAX, VIP_DOMAIN,
+    cluster_domain, cluster_name_zone,
+};
+pub use cluster_range::{
+    AddressRangeError, ClusterRange, DEFAULT_TUNNEL_PORT, FOLLOWED_ROLES_MAX, MIN_ROUTE_PREFIX_LEN,
+    REPORTED_ROUTES_MAX, TUNNEL_PORTS, parse_address_range, ranges_overlap, route_conflicts,
+};
 pub use container::{
-    BRIDGE_NETWORK, CapabilityRequest, CommandOverrides, ContainerError, ContainerRequest,
-    DnsRequest, HOST_NETWORK, ImageRequest, IoLimits, LogRequest, NO_NETWORK, NetworkMode,
-    NetworkRequest, PortMapping, PortProtocol, Rlimit, SeccompRequest, TmpfsRequest, VolumeRequest,
-    VolumeSource, capability_bit, parse_stop_signal,
+    AllowFrom, BRIDGE_NETWORK, CLUSTER_NETWORK, CapabilityRequest, CommandOverrides,
+    ContainerError, ContainerRequest, DnsRequest, FileRequest, HOST_NETWORK, ImageRequest,
+    IoLimits, LogRequest, NO_NETWORK, NetworkMode, NetworkRequest, PortMapping, PortProtocol,
+    Rlimit, SeccompRequest, TmpfsRequest, VolumeRequest, VolumeSource, capability_bit,
+    is_cluster_network, parse_stop_signal,
 };
 pub use dns_label::dns_label;
 pub use duration::{DurationError, format_duration, format_silence, parse_duration, parse_seconds};
@@ -79,6 +93,7 @@ pub use position::Position;
 pub use principal::Principal;
 pub use quantities::Quantities;
 pub use ranges::{RangeError, Ranges};
+pub use registry_host::{DOCKER_HUB, normalize_registry_host, split_registry_host};
 pub use resource::{
     DiskInfo, DiskKind, DiskSource, Labels, Persistence, Reservation, ReservationKind,
     Reservations, Resource, ResourceName,
@@ -90,7 +105,8 @@ pub use role::{
     role_and_ancestors, top_level_role, validate_role,
 };
 pub use scalar::{Scalar, ScalarError};
-pub use secrets::HasSecrets;
+pub use secret_name::{SECRET_BYTES_MAX, SecretName, SecretNameError};
+pub use secrets::{ATTACHED_LOGIN_KEY, HasSecrets, pull_secrets, restore_references};
 pub use size::{SizeError, format_size, parse_megabytes, parse_size};
 pub use syntax::SyntaxError;
 pub use task_digest::TaskDigest;
@@ -99,6 +115,7 @@ pub use task_state::is_terminal;
 pub use task_status::{
     EARLIER_STATUSES_BYTES_MAX, STATUSES_MAX, essential_status, push_status, status_bytes,
 };
+pub use template::{TemplateError, check_template, render_template};
 pub use unattended::UNATTENDED;
 pub use user::user_of;
 pub use value::Value;

@@ -1,8 +1,13 @@
 //! Redaction of inline secrets. Only the task receives their values. In persisted or displayed messages a secret is
 //! *withheld*: it has type VALUE but no value. This form always means that Mezzo removed the value, because frameworks
 //! are not allowed to send such a secret.
+//!
+//! A value from the masters' store has type VALUE and keeps its reference. Frameworks cannot send that form either.
 
 use mezzo_proto::v1;
+
+/// The `key` in the reference of a registry login that the master has added. No stored name contains it.
+pub const ATTACHED_LOGIN_KEY: &str = "(login)";
 
 /// A message that may contain secrets.
 pub trait HasSecrets: Clone {
@@ -33,6 +38,33 @@ pub trait HasSecrets: Clone {
     }
 }
 
+/// Returns the name and the pull secret of each Docker image of a container.
+pub fn pull_secrets(
+    container: &mut v1::ContainerInfo,
+) -> impl Iterator<Item = (&str, &mut Option<v1::Secret>)> {
+    let root = container.mesos.iter_mut().map(|mesos| &mut mesos.image);
+    let volumes = container.volumes.iter_mut().map(|volume| &mut volume.image);
+    let images = root.chain(volumes).filter_map(|image| image.as_mut()?.docker.as_mut());
+    let docker = container.docker.iter_mut().map(|docker| (&*docker.image, &mut docker.config));
+    images.map(|image| (&*image.name, &mut image.config)).chain(docker)
+}
+
+/// Undoes the insertion of stored values and logins, so that an agent's report equals the framework's `executor`.
+pub fn restore_references(executor: &mut v1::ExecutorInfo) {
+    for (_, config) in executor.container.iter_mut().flat_map(pull_secrets) {
+        let reference = config.as_ref().and_then(|secret| secret.reference.as_ref());
+        if reference.is_some_and(|reference| reference.key() == ATTACHED_LOGIN_KEY) {
+            *config = None;
+        }
+    }
+    executor.each_secret(&mut |secret| {
+        if secret.r#type() == v1::secret::Type::Value && secret.reference.is_some() {
+            secret.set_type(v1::secret::Type::Reference);
+            secret.value = None;
+        }
+    });
+}
+
 /// Returns whether the secret's value was removed.
 fn is_withheld(secret: &v1::Secret) -> bool {
     secret.r#type() == v1::secret::Type::Value && secret.value.is_none()
@@ -48,15 +80,9 @@ impl HasSecrets for v1::CommandInfo {
 
 impl HasSecrets for v1::ContainerInfo {
     fn each_secret(&mut self, visit: &mut dyn FnMut(&mut v1::Secret)) {
-        let mut visit_image = |image: &mut Option<v1::Image>| {
-            let docker = image.as_mut().and_then(|image| image.docker.as_mut());
-            docker.and_then(|docker| docker.config.as_mut()).into_iter().for_each(&mut *visit);
-        };
-        if let Some(mesos) = &mut self.mesos {
-            visit_image(&mut mesos.image);
+        for secret in pull_secrets(self).filter_map(|(_, config)| config.as_mut()) {
+            visit(secret);
         }
-        self.volumes.iter_mut().for_each(|volume| visit_image(&mut volume.image));
-        self.docker.iter_mut().filter_map(|docker| docker.config.as_mut()).for_each(&mut *visit);
         for source in self.volumes.iter_mut().filter_map(|volume| volume.source.as_mut()) {
             source.secret.iter_mut().for_each(&mut *visit);
             let csi = source.csi_volume.as_mut().and_then(|csi| csi.static_provisioning.as_mut());

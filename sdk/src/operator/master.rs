@@ -2,6 +2,7 @@
 
 mod agents;
 mod allocation;
+mod cluster_network;
 mod commands;
 mod leader;
 mod leader_connection;
@@ -10,6 +11,7 @@ mod masters;
 mod plugins;
 mod queries;
 mod roles;
+mod secrets;
 mod state;
 
 use std::sync::Arc;

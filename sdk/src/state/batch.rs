@@ -39,6 +39,13 @@ impl Batch {
         self.change(key.into(), Some(value.into()), None)
     }
 
+    /// Sets a key, and asks the masters to store the value encrypted. A cluster that never had a secrets key stores
+    /// the plain value, as [`Entry::encrypted`](super::Entry::encrypted) shows.
+    pub fn put_encrypted(self, key: impl Into<String>, value: impl Into<Bytes>) -> Self {
+        let value = Some(value.into());
+        self.insert(Change { key: key.into(), value, expected_version: None, encrypt: true })
+    }
+
     /// Sets a key, and makes the batch fail unless the key has `version`. A missing key has version 0.
     pub fn put_if(self, key: impl Into<String>, value: impl Into<Bytes>, version: u64) -> Self {
         self.change(key.into(), Some(value.into()), Some(version))
@@ -64,12 +71,15 @@ impl Batch {
         self.changes.is_empty()
     }
 
-    fn change(mut self, key: String, value: Option<Bytes>, expected_version: Option<u64>) -> Self {
+    fn change(self, key: String, value: Option<Bytes>, expected_version: Option<u64>) -> Self {
+        self.insert(Change { key, value, expected_version, encrypt: false })
+    }
+
+    fn insert(mut self, change: Change) -> Self {
         let size =
             |change: &Change| CHANGE_OVERHEAD_BYTES + change.key.len() + change.value().len();
-        let change = Change { key: key.clone(), value, expected_version };
         self.bytes += size(&change);
-        self.bytes -= self.changes.insert(key, change).as_ref().map_or(0, size);
+        self.bytes -= self.changes.insert(change.key.clone(), change).as_ref().map_or(0, size);
         self
     }
 

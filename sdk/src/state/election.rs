@@ -8,7 +8,7 @@ use super::lease::RENEWALS_PER_TTL;
 use super::namespace::CALL_TIMEOUT;
 use super::{Lease, Namespace, StateError};
 use crate::v1::state::call::Call as Kind;
-use crate::v1::state::{Acquire, GetLease, Response};
+use crate::v1::state::{Acquire, GetLease};
 
 /// Time by which a renewal must be late before the master probes the holder's machine.
 const RENEWAL_GRACE_MS: u64 = 250;
@@ -60,9 +60,10 @@ impl Election {
         let ttl = Duration::from_millis(self.candidate.ttl_ms);
         loop {
             let acquire = Kind::Acquire(self.candidate.clone());
-            let Response { lease, disk_shortage, .. } =
-                self.namespace.call_until_answered(acquire, CALL_TIMEOUT).await?;
-            if let Some(lease) = lease.filter(|lease| lease.epoch != self.known_epoch) {
+            let mut response = self.namespace.call_until_answered(acquire, CALL_TIMEOUT).await?;
+            if let Some(lease) =
+                response.lease.take().filter(|lease| lease.epoch != self.known_epoch)
+            {
                 self.known_epoch = lease.epoch;
                 if lease.holder != self.candidate.holder {
                     return Ok(Role::Standby { leader: lease.address });
@@ -74,7 +75,7 @@ impl Election {
                     namespace,
                     ttl,
                     lease.restored_version,
-                    disk_shortage,
+                    response,
                 )));
             }
             // The master answers as soon as the lease changes. The limit on the wait only detects a hung master.

@@ -23,6 +23,9 @@ pub enum StateError {
     /// The call exceeds a size limit, and has changed nothing.
     #[error("the master refused to store the state: {0}")]
     TooLarge(String),
+    /// The leading master lacks the key for an encrypted value. The call has changed nothing.
+    #[error("{0}")]
+    Key(String),
     /// The master refused the call for another reason, or did not answer.
     #[error(transparent)]
     Call(#[from] OperatorError),

@@ -7,8 +7,9 @@ use tokio::sync::watch;
 
 use super::namespace::CALL_TIMEOUT;
 use super::{Entry, Namespace, StateError};
+use crate::v1::master::NetworkSettings;
 use crate::v1::state::call::Call as Kind;
-use crate::v1::state::{Fence, Release, Renew};
+use crate::v1::state::{Fence, Release, Renew, Response};
 
 /// Number of renewals per lifetime. Each also times out after this fraction, which leaves time to find another master.
 pub(super) const RENEWALS_PER_TTL: u32 = 4;
@@ -20,8 +21,8 @@ pub(super) const RENEWALS_PER_TTL: u32 = 4;
 #[derive(Debug, Clone)]
 pub struct Lease {
     namespace: Namespace,
-    /// Gets the master's disk shortage with each renewal. Closes when the renewals end.
-    renewals: watch::Receiver<Option<String>>,
+    /// Gets the response to each renewal. Closes when the renewals end.
+    renewals: watch::Receiver<Response>,
     restored_version: u64,
 }
 
@@ -30,9 +31,9 @@ impl Lease {
         namespace: Namespace,
         ttl: Duration,
         restored_version: u64,
-        disk_shortage: Option<String>,
+        acquisition: Response,
     ) -> Self {
-        let (holders, renewals) = watch::channel(disk_shortage);
+        let (holders, renewals) = watch::channel(acquisition);
         let renewing =
             renew_until_refused(namespace.clone(), ttl / RENEWALS_PER_TTL, holders.clone());
         tokio::spawn(async move {
@@ -70,7 +71,12 @@ impl Lease {
 
     /// Returns the leading master's description of its full disk, as of the latest renewal.
     pub fn disk_shortage(&self) -> Option<String> {
-        self.renewals.borrow().clone()
+        self.renewals.borrow().disk_shortage.clone()
+    }
+
+    /// Returns the settings of the cluster network as of the latest renewal, or `None` if the network is off.
+    pub fn cluster_network(&self) -> Option<NetworkSettings> {
+        self.renewals.borrow().network.clone()
     }
 
     /// Frees the lease, so that a standby takes over at once.
@@ -100,12 +106,12 @@ impl Deref for Lease {
 async fn renew_until_refused(
     namespace: Namespace,
     interval: Duration,
-    holders: watch::Sender<Option<String>>,
+    holders: watch::Sender<Response>,
 ) {
     loop {
         tokio::time::sleep(interval).await;
         let renewal = namespace.call_until_answered(Kind::Renew(Renew {}), interval).await;
         let Ok(renewal) = renewal else { return };
-        holders.send_replace(renewal.disk_shortage);
+        holders.send_replace(renewal);
     }
 }

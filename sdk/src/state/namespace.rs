@@ -68,10 +68,20 @@ impl Namespace {
     /// Reads all keys that start with `prefix`, in order. A long list is read in pages, so it is not a snapshot if other
     /// calls write meanwhile.
     pub async fn list(&self, prefix: &str) -> Result<Vec<Entry>, StateError> {
+        self.list_pages(List { prefix: prefix.to_owned(), ..List::default() }).await
+    }
+
+    /// Like [`list`](Self::list), but sets [`Entry::unreadable`] instead of failing with [`StateError::Key`].
+    pub async fn list_including_unreadable(&self, prefix: &str) -> Result<Vec<Entry>, StateError> {
+        let prefix = prefix.to_owned();
+        self.list_pages(List { prefix, include_unreadable: true, ..List::default() }).await
+    }
+
+    async fn list_pages(&self, list: List) -> Result<Vec<Entry>, StateError> {
         let mut entries = Vec::<Entry>::new();
         loop {
             let after = entries.last().map(|entry| entry.key.clone()).unwrap_or_default();
-            let page = self.call(Kind::List(List { prefix: prefix.to_owned(), after })).await?;
+            let page = self.call(Kind::List(List { after, ..list.clone() })).await?;
             entries.extend(page.entries);
             if !page.more {
                 return Ok(entries);

@@ -25,10 +25,11 @@ pub const SMALL_MESSAGE_BYTES: usize = 4096;
 #[derive(Clone)]
 struct DetachedBody(Arc<Mutex<Body>>);
 
-/// Middleware that hides the bodies of gRPC methods named `Connect` from tonic. Their handlers read them with
-/// [`Messages`].
+/// Middleware that hides the bodies of gRPC methods named `Connect`, and of `Names.Watch`, from tonic. Their handlers
+/// read them with [`Messages`].
 pub async fn detach_messages(mut request: Request) -> Request {
-    if request.uri().path().ends_with("/Connect") {
+    let path = request.uri().path();
+    if path.ends_with("/Connect") || path.ends_with(".Names/Watch") {
         let body = take(request.body_mut());
         request.extensions_mut().insert(DetachedBody(Arc::new(Mutex::new(body))));
     }

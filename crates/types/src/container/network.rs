@@ -6,17 +6,21 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::container_info::DockerInfo;
 use mezzo_proto::v1::container_info::docker_info::Network;
 
-use super::{ContainerError, PortMapping};
+use super::{AllowFrom, ContainerError, PortMapping};
 use crate::Ranges;
 
 /// Name of the built-in bridge. Its addresses are valid on one agent only.
 pub const BRIDGE_NETWORK: &str = "bridge";
+/// Name of the built-in network that connects the tasks of all machines.
+pub const CLUSTER_NETWORK: &str = "cluster";
 /// Name that selects the network of the agent's machine.
 pub const HOST_NETWORK: &str = "host";
 /// Name that selects a network with only a loopback interface.
 pub const NO_NETWORK: &str = "none";
 /// Marathon's name for the bridge.
 const MARATHON_BRIDGE: &str = "mesos-bridge";
+/// DC/OS' name for the cluster network.
+const DCOS_NETWORK: &str = "dcos";
 
 /// Maximum number of networks of a container. Each network costs an interface and a run of its plugins.
 const NETWORKS_MAX: usize = 8;
@@ -27,6 +31,13 @@ const NAME_BYTES_MAX: usize = 255;
 const LABELS_BYTES_MAX: usize = 16 << 10;
 /// Lowest bandwidth limit. At this rate a full Ethernet frame already takes more than a second.
 const BITS_PER_SECOND_MIN: u64 = 8000;
+/// Maximum number of search domains of one network. Each domain adds a query to most lookups.
+const SEARCH_DOMAINS_MAX: usize = 3;
+
+/// Returns whether `name` selects the cluster network. An agent prefers a CNI network that has this name.
+pub fn is_cluster_network(name: &str) -> bool {
+    matches!(name, CLUSTER_NETWORK | DCOS_NETWORK)
+}
 
 /// The network namespace of a container.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -41,13 +52,16 @@ pub enum NetworkMode {
 }
 
 /// A network to join.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct NetworkRequest {
-    /// [`BRIDGE_NETWORK`], or the name of a CNI network.
+    /// [`BRIDGE_NETWORK`], a [name of the cluster network](is_cluster_network), or the name of a CNI network.
     pub name: String,
     pub port_mappings: Vec<PortMapping>,
     /// Labels for CNI plugins.
     pub labels: Vec<v1::Label>,
+    pub allow_from: AllowFrom,
+    /// Domains to search before those of the host.
+    pub search_domains: Vec<String>,
 }
 
 impl NetworkMode {
@@ -57,6 +71,11 @@ impl NetworkMode {
             NetworkMode::Attached(networks) => networks,
             NetworkMode::Host | NetworkMode::None => &[],
         }
+    }
+
+    /// Returns whether the container asks for the cluster network.
+    pub fn joins_cluster(&self) -> bool {
+        self.networks().iter().any(|network| is_cluster_network(&network.name))
     }
 
     /// Checks the port mappings against the container's `ports` resource.
@@ -87,6 +106,12 @@ impl NetworkMode {
             }
         };
         let mode = NetworkMode::of_networks(networks)?;
+        let has_policy = mode.networks().iter().any(|it| it.allow_from != AllowFrom::Default);
+        if !has_policy && info.network_infos.iter().any(|it| it.allow_from.is_some()) {
+            let rule = "the container does not use that entry of network_infos; name the network \
+                        'cluster' there, and with the type DOCKER select the network USER";
+            return Err(ContainerError::new("the list of allowed roles", rule));
+        }
         mode.check_mappings()?;
         mode.check_bandwidth(info.bandwidth.unwrap_or_default())?;
         Ok(mode)
@@ -108,7 +133,10 @@ impl NetworkMode {
                 NO_NETWORK => return Ok(NetworkMode::None),
                 name if !names.insert(name) => "a container can join it only once",
                 // The plugin `portmap` also translates the packets that another machine sends to 127.0.0.1.
-                name if name != BRIDGE_NETWORK && has_loopback_port => {
+                name if name != BRIDGE_NETWORK
+                    && !is_cluster_network(name)
+                    && has_loopback_port =>
+                {
                     "CNI plugins do not keep other machines away from a port on a loopback address; \
                      use the network 'bridge', or another address"
                 }
@@ -167,16 +195,14 @@ impl NetworkRequest {
             name => name,
         };
         // The rule of the CNI specification.
-        let is_valid = name.starts_with(|c: char| c.is_ascii_alphanumeric())
-            && name.chars().all(|c| c.is_ascii_alphanumeric() || "_.-".contains(c));
-        if !is_valid || name.len() > NAME_BYTES_MAX {
+        if !name.starts_with(|c: char| c.is_ascii_alphanumeric()) || !is_plain_name(name) {
             let rule = format!(
                 "use at most {NAME_BYTES_MAX} letters, digits, '_', '.' and '-', and begin with a \
                  letter or a digit"
             );
             return Err(ContainerError::with_value("the network name", name, rule));
         }
-        Ok(NetworkRequest { name: name.to_owned(), port_mappings: Vec::new(), labels: Vec::new() })
+        Ok(NetworkRequest { name: name.to_owned(), ..NetworkRequest::default() })
     }
 
     fn parse(info: &v1::NetworkInfo) -> Result<Self, ContainerError> {
@@ -197,6 +223,8 @@ impl NetworkRequest {
         Ok(NetworkRequest {
             port_mappings: mappings.collect::<Result<_, _>>()?,
             labels: labels.to_vec(),
+            allow_from: AllowFrom::parse(info)?,
+            search_domains: parse_search_domains(&info.search_domains)?,
             ..NetworkRequest::named(info.name())?
         })
     }
@@ -223,4 +251,21 @@ impl NetworkRequest {
         }
         Ok(network)
     }
+}
+
+fn parse_search_domains(domains: &[String]) -> Result<Vec<String>, ContainerError> {
+    if domains.len() > SEARCH_DOMAINS_MAX {
+        let rule = format!("a network can have at most {SEARCH_DOMAINS_MAX} search domains");
+        return Err(ContainerError::new("search_domains", rule));
+    }
+    if let Some(domain) = domains.iter().find(|domain| !is_plain_name(domain)) {
+        let rule = format!("use 1 to {NAME_BYTES_MAX} letters, digits, '_', '.' and '-'");
+        return Err(ContainerError::with_value("the search domain", domain, rule));
+    }
+    Ok(domains.to_vec())
+}
+
+fn is_plain_name(name: &str) -> bool {
+    (1..=NAME_BYTES_MAX).contains(&name.len())
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || "_.-".contains(c))
 }

@@ -196,6 +196,38 @@ fn refuses_contradictory_networks_and_invalid_mappings() {
 }
 
 #[test]
+fn refuses_allowed_roles_that_would_not_apply() {
+    let allowing = |network, roles: &[&str], all| {
+        let mut info = on_networks(&[network], &[]);
+        let roles = roles.iter().map(|&role| role.to_owned()).collect();
+        info.network_infos[0].allow_from = Some(v1::network_info::AllowFrom { roles, all });
+        info
+    };
+    let valid = allowing("dcos", &["shop"], None);
+    assert!(ContainerRequest::parse(Some(&valid)).unwrap().network.joins_cluster());
+    let mut overridden = docker_info(&[("net", "cluster")]);
+    overridden.network_infos = valid.network_infos;
+    for (info, fragment) in [
+        (overridden, "does not use that entry"),
+        (allowing("", &["shop"], None), "does not use that entry"),
+        (allowing("bridge", &["shop"], None), "only the network 'cluster'"),
+        (allowing("cluster", &["shop"], Some(true)), "either name"),
+        (allowing("cluster", &[], None), "either name"),
+        (allowing("cluster", &["shop/"], None), "ends with a slash"),
+        (allowing("cluster", &["shop"; 33], None), "at most 32"),
+    ] {
+        assert_refused(&info, fragment);
+    }
+}
+
+#[test]
+fn search_domain_cannot_add_lines_to_resolv_conf() {
+    let mut info = on_networks(&["cluster"], &[]);
+    info.network_infos[0].search_domains = vec!["shop\nnameserver".to_owned()];
+    assert_refused(&info, "the search domain");
+}
+
+#[test]
 fn capabilities_follow_docker_and_mesos() {
     let [chown, kill, admin] =
         ["CHOWN", "KILL", "CAP_NET_ADMIN"].map(|n| capability_bit(n).unwrap());

@@ -48,7 +48,22 @@ pub enum VolumeSource {
     /// An empty file system in memory. Without a size, only the container's memory limit applies.
     Tmpfs(TmpfsRequest),
     /// An in-memory file that contains the secret's value.
-    Secret(v1::Secret),
+    Secret(FileRequest),
+}
+
+/// The content and the options of an in-memory file.
+#[derive(Clone, Debug, PartialEq)]
+pub struct FileRequest {
+    pub secret: v1::Secret,
+    /// Permission bits; `None` for the agent's default.
+    pub mode: Option<u32>,
+    /// The secret's value is a [template](crate::render_template).
+    pub is_template: bool,
+}
+
+impl FileRequest {
+    /// Highest mode of a file. It excludes the set-user-ID, set-group-ID and sticky bits.
+    pub const MODE_MAX: u32 = 0o777;
 }
 
 /// Options of a tmpfs volume.
@@ -128,8 +143,15 @@ impl VolumeSource {
             invalid(&format!("source.{field} is missing, but this source.type requires it"))
         };
         match source.r#type() {
-            Type::Secret => {
-                source.secret.clone().map(Self::Secret).ok_or_else(|| missing("secret"))
+            Type::Secret | Type::Template => {
+                if source.file_mode() > FileRequest::MODE_MAX {
+                    return Err(invalid("source.file_mode must be at most 0777 (decimal 511)"));
+                }
+                Ok(Self::Secret(FileRequest {
+                    secret: source.secret.clone().ok_or_else(|| missing("secret"))?,
+                    mode: source.file_mode,
+                    is_template: source.r#type() == Type::Template,
+                }))
             }
             Type::HostPath => {
                 let host = source.host_path.as_ref().ok_or_else(|| missing("host_path"))?;
@@ -169,9 +191,9 @@ impl VolumeSource {
                 }
                 Self::named(&docker.name, options().all(|option| option.value == "false"))
             }
-            Type::CsiVolume | Type::Unknown => {
-                Err(invalid("source.type must be HOST_PATH, SANDBOX_PATH, SECRET or DOCKER_VOLUME"))
-            }
+            Type::CsiVolume | Type::Unknown => Err(invalid(
+                "source.type must be HOST_PATH, SANDBOX_PATH, SECRET, TEMPLATE or DOCKER_VOLUME",
+            )),
         }
     }
 }

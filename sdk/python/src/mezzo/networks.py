@@ -46,8 +46,8 @@ def on_network(
 ) -> v1.ContainerInfo:
     """Returns a copy of a container that joins a network.
 
-    `name` is "bridge", "host", "none", or the name of a CNI network. The limits of the
-    traffic to and from the task are in bits per second.
+    `name` is "bridge", "cluster", "host", "none", or the name of a CNI network. The
+    limits of the traffic to and from the task are in bits per second.
     """
     copy = v1.ContainerInfo()
     copy.CopyFrom(container)

@@ -52,8 +52,20 @@ impl Master {
         Box::pin(leader.call(on_failover, send)).await.map(Response::into_inner).map_err(|status| {
             match status.code() {
                 Code::OutOfRange => StateError::TooLarge(status.message().to_owned()),
+                Code::FailedPrecondition if may_need_key(call) => {
+                    StateError::Key(status.message().to_owned())
+                }
                 _ => self.status_error(CALL_NAME, status).into(),
             }
         })
+    }
+}
+
+/// These calls have no other precondition, because a [`Namespace`] numbers its writes in order.
+fn may_need_key(call: &Call) -> bool {
+    match &call.call {
+        Some(state::call::Call::Get(_) | state::call::Call::List(_)) => true,
+        Some(state::call::Call::Write(write)) => write.changes.iter().any(|change| change.encrypt),
+        _ => false,
     }
 }

@@ -1,0 +1,70 @@
+//! The DNS names of the cluster network, and the frameworks that may publish them.
+//!
+//! The owner of a name follows from its domain, so no framework can take a name by publishing it first.
+
+use crate::dns_label::{LABEL_BYTES_MAX, dns_label};
+
+/// The domain of the cluster network.
+pub const CLUSTER_DOMAIN: &str = "mezzo.internal";
+/// The domain of DC/OS' named VIPs. Each framework has the subdomain with its name.
+pub const VIP_DOMAIN: &str = "l4lb.thisdcos.directory";
+/// The framework whose names are directly below [`CLUSTER_DOMAIN`]: the app scheduler.
+pub const PRIMARY_ZONE: &str = "marathon";
+/// Maximum number of ports with their own backends at one stable address.
+pub const STABLE_PORTS_MAX: usize = 32;
+/// Maximum number of backends of one port of a stable address. Every agent receives each change of the list.
+pub const STABLE_BACKENDS_MAX: usize = 1024;
+
+/// The parent of the domains of all other frameworks.
+const FRAMEWORKS_DOMAIN: &str = "_frameworks.mezzo.internal";
+/// Maximum length of a name (RFC 1035).
+const NAME_BYTES_MAX: usize = 253;
+
+/// Returns the domain of a framework's cluster names.
+pub fn cluster_domain(framework_name: &str) -> String {
+    match dns_label(framework_name).as_str() {
+        PRIMARY_ZONE => CLUSTER_DOMAIN.to_owned(),
+        zone => format!("{zone}.{FRAMEWORKS_DOMAIN}"),
+    }
+}
+
+/// Returns the DNS label of the framework that may publish `name`, or `None` if `name` is not a valid cluster name.
+pub fn cluster_name_zone(name: &str) -> Option<&str> {
+    if name.len() > NAME_BYTES_MAX || !name.split('.').all(is_label) {
+        return None;
+    }
+    let below = |domain| name.strip_suffix(domain)?.strip_suffix('.');
+    match below(FRAMEWORKS_DOMAIN).or(below(VIP_DOMAIN)) {
+        Some(labels) => labels.rsplit_once('.').map(|(_, zone)| zone),
+        None => below(CLUSTER_DOMAIN).and(Some(PRIMARY_ZONE)),
+    }
+}
+
+fn is_label(label: &str) -> bool {
+    (1..=LABEL_BYTES_MAX).contains(&label.len())
+        && label.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_'))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn domain_decides_the_owner_of_a_name() {
+        for (name, zone) in [
+            ("db._root.mezzo.internal", Some("marathon")),
+            (&format!("db.{}", cluster_domain("marathon")), Some("marathon")),
+            (&format!("0.db.{}", cluster_domain("Team_A")), Some("team-a")),
+            ("a.b.spark.l4lb.thisdcos.directory", Some("spark")),
+            ("spark.l4lb.thisdcos.directory", None),
+            ("mezzo.internal", None),
+            ("dbmezzo.internal", None),
+            ("DB.mezzo.internal", None),
+            ("a..mezzo.internal", None),
+            (&format!("{}mezzo.internal", "a.".repeat(120)), None),
+            ("example.org", None),
+        ] {
+            assert_eq!(cluster_name_zone(name), zone, "{name}");
+        }
+    }
+}
