@@ -1,0 +1,71 @@
+//! The delivery of values over one agent's connection.
+
+use std::collections::BTreeMap;
+use std::num::NonZeroU64;
+
+use mezzo_limits::{Rate, TokenBucket};
+use mezzo_proto::internal::v1::master_to_agent::Message;
+use mezzo_types::top_level_role;
+use tokio::time::Instant;
+
+use crate::Secrets;
+use crate::launch::Launch;
+
+/// Bytes of values for one top-level role and agent. The limits of the agent's queue count only the references, so
+/// small tasks with large values could otherwise delay the messages of other roles.
+pub(crate) const RATE: Rate =
+    Rate { per_second: NonZeroU64::new(8 << 20).unwrap(), burst: 64 << 20 };
+
+/// Inserts values into the launches for one agent.
+#[derive(Debug)]
+pub struct Delivery {
+    secrets: Secrets,
+    is_confidential: bool,
+    started: Instant,
+    /// The buckets for [`RATE`], by top-level role.
+    buckets: BTreeMap<String, TokenBucket>,
+}
+
+impl Delivery {
+    /// Begins a connection. `is_confidential` says that it uses TLS or loopback.
+    pub fn new(secrets: Secrets, is_confidential: bool) -> Self {
+        Self { secrets, is_confidential, started: Instant::now(), buckets: BTreeMap::new() }
+    }
+
+    /// Replaces the references of a launch by values. A name that the store lacks is left to the agent. After a
+    /// failure, the launch carries the reason and no stored value.
+    pub fn insert_values(&mut self, message: &mut Message) {
+        let now_ns = u64::try_from(self.started.elapsed().as_nanos()).unwrap_or(u64::MAX);
+        self.insert_values_at(now_ns, message);
+    }
+
+    pub(crate) fn insert_values_at(&mut self, now_ns: u64, message: &mut Message) {
+        let role = match &*message {
+            Message::RunTask(run) => &run.role,
+            Message::RunTaskGroup(run) => &run.role,
+            _ => return,
+        };
+        let contents = self.secrets.contents();
+        if !contents.catalog.has_role(role) {
+            return;
+        }
+        self.buckets.retain(|_, bucket| !bucket.is_full(now_ns));
+        let mut launch = Launch {
+            contents: &contents,
+            role: role.clone(),
+            is_confidential: self.is_confidential,
+            bucket: self.buckets.entry(top_level_role(role).to_owned()).or_default(),
+            now_ns,
+            bytes: 0,
+        };
+        let (result, secrets_error) = match message {
+            Message::RunTask(run) => (launch.fill_single(run), &mut run.secrets_error),
+            Message::RunTaskGroup(run) => (launch.fill_group(run), &mut run.secrets_error),
+            _ => return,
+        };
+        if let Err(error) = result {
+            self.secrets.failed_launches.inc();
+            *secrets_error = Some(error.to_string());
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! Inserts values and registry logins into launches. The role is that of the allocation, which the core has checked.
+
+use bytes::Bytes;
+use mezzo_access::may_log_refusal;
+use mezzo_limits::TokenBucket;
+use mezzo_proto::internal::v1::{RunTask, RunTaskGroup};
+use mezzo_proto::v1::secret::{Reference, Type, Value};
+use mezzo_proto::v1::{ContainerInfo, ExecutorInfo, Secret, TaskInfo};
+use mezzo_types::{
+    ATTACHED_LOGIN_KEY, DOCKER_HUB, HasSecrets, SecretName, pull_secrets, split_registry_host,
+};
+use prost::Message as _;
+
+use crate::delivery::RATE;
+use crate::error::SecretError;
+use crate::records::OWNER;
+use crate::store::Contents;
+
+/// Maximum size of the values in one launch. A short reference can expand to a large value.
+pub(crate) const LAUNCH_BYTES_MAX: usize = 2 << 20;
+/// Size that each value adds towards [`LAUNCH_BYTES_MAX`], so that the number of decryptions is limited too.
+const VALUE_OVERHEAD_BYTES: usize = 256;
+
+pub(crate) struct Launch<'a> {
+    pub(crate) contents: &'a Contents,
+    pub(crate) role: String,
+    pub(crate) is_confidential: bool,
+    pub(crate) bucket: &'a mut TokenBucket,
+    pub(crate) now_ns: u64,
+    /// Size of the values so far.
+    pub(crate) bytes: usize,
+}
+
+impl Launch<'_> {
+    pub(crate) fn fill_single(&mut self, run: &mut RunTask) -> Result<(), SecretError> {
+        run.task_info = self.filled_task(&run.task_info, run.launch_executor)?;
+        Ok(())
+    }
+
+    pub(crate) fn fill_group(&mut self, run: &mut RunTaskGroup) -> Result<(), SecretError> {
+        let tasks = run.task_infos.iter().map(|task| self.filled_task(task, false));
+        let tasks = tasks.collect::<Result<_, _>>()?;
+        if run.launch_executor
+            && let Some(executor) = &mut run.executor_info
+        {
+            *executor = self.filled_executor(executor.clone())?;
+        }
+        run.task_infos = tasks;
+        Ok(())
+    }
+
+    /// A running executor has its values, so its next task must not fail if they were removed from the store.
+    fn filled_task(
+        &mut self,
+        encoded: &Bytes,
+        starts_executor: bool,
+    ) -> Result<Bytes, SecretError> {
+        // The agent reports a malformed task.
+        let Ok(mut task) = TaskInfo::decode(encoded.clone()) else { return Ok(encoded.clone()) };
+        let bytes_before = self.bytes;
+        let executor = task.executor.take();
+        self.replace_references(&mut task)?;
+        self.attach_logins(task.container.as_mut())?;
+        task.executor = match executor {
+            Some(executor) if starts_executor => Some(self.filled_executor(executor)?),
+            executor => executor,
+        };
+        Ok(if self.bytes == bytes_before { encoded.clone() } else { task.encode_to_vec().into() })
+    }
+
+    fn filled_executor(&mut self, mut executor: ExecutorInfo) -> Result<ExecutorInfo, SecretError> {
+        self.replace_references(&mut executor)?;
+        self.attach_logins(executor.container.as_mut())?;
+        Ok(executor)
+    }
+
+    fn replace_references(&mut self, message: &mut impl HasSecrets) -> Result<(), SecretError> {
+        let mut result = Ok(());
+        message.each_secret(&mut |secret| {
+            if result.is_ok() {
+                result = self.replace(secret);
+            }
+        });
+        result
+    }
+
+    /// Keeps the reference beside the value; see [`mezzo_types::restore_references`].
+    fn replace(&mut self, secret: &mut Secret) -> Result<(), SecretError> {
+        if secret.r#type() == Type::Reference
+            && let Some(Ok(name)) = secret.reference.as_ref().map(SecretName::from_reference)
+            && let Some(value) = self.value(&name)?
+        {
+            secret.set_type(Type::Value);
+            secret.value = Some(value);
+        }
+        Ok(())
+    }
+
+    fn attach_logins(&mut self, container: Option<&mut ContainerInfo>) -> Result<(), SecretError> {
+        for (image, config) in container.into_iter().flat_map(pull_secrets) {
+            let (host, _) = split_registry_host(image.strip_prefix("docker://").unwrap_or(image));
+            let name = SecretName::of_registry_login(host.unwrap_or(DOCKER_HUB));
+            if config.is_none()
+                && let Some(value) = self.login(&name)?
+            {
+                let key = Some(ATTACHED_LOGIN_KEY.to_owned());
+                *config = Some(Secret {
+                    r#type: Some(Type::Value.into()),
+                    reference: Some(Reference { name: name.name, key }),
+                    value: Some(value),
+                });
+            }
+        }
+        Ok(())
+    }
+
+    /// The task did not ask for the login, and its image may be public. So an unusable login fails at most the pull.
+    fn login(&mut self, name: &SecretName) -> Result<Option<Value>, SecretError> {
+        match self.value(name) {
+            Err(error @ (SecretError::Unreadable { .. } | SecretError::PlaintextLink(_))) => {
+                if may_log_refusal(Some(OWNER), self.role.len() + name.name.len()) {
+                    tracing::warn!(role = self.role, %error, "sent a task without its registry login");
+                }
+                Ok(None)
+            }
+            result => result,
+        }
+    }
+
+    fn value(&mut self, name: &SecretName) -> Result<Option<Value>, SecretError> {
+        let catalog = &self.contents.catalog;
+        let Some(record) = catalog.find(&self.role, name) else {
+            if name.version.is_some() && catalog.knows(&self.role, &name.name) {
+                return Err(SecretError::NotFound { role: self.role.clone(), name: name.clone() });
+            }
+            return Ok(None);
+        };
+        if !self.is_confidential {
+            return Err(SecretError::PlaintextLink(name.clone()));
+        }
+        let bytes = VALUE_OVERHEAD_BYTES + record.ciphertext().len();
+        self.bytes += bytes;
+        if self.bytes > LAUNCH_BYTES_MAX {
+            return Err(SecretError::LargeLaunch);
+        }
+        if !self.bucket.try_take(self.now_ns, RATE, bytes as u64) {
+            return Err(SecretError::FastLaunches);
+        }
+        match self.contents.open(record) {
+            Ok(data) => Ok(Some(Value { data })),
+            Err(cause) => Err(SecretError::Unreadable { name: name.clone(), cause }),
+        }
+    }
+}
