@@ -18,6 +18,8 @@ mod legacy_operator;
 mod masters_service;
 mod metrics;
 mod names_service;
+mod network_service;
+mod network_watch;
 pub(crate) mod next_leader;
 mod operator;
 mod operator_grpc;
@@ -30,8 +32,10 @@ mod routes;
 mod scheduler_grpc;
 mod scheduler_http;
 mod scheduler_service;
+pub(crate) mod secrets;
 pub(crate) mod stale;
 pub(crate) mod stream_names;
+mod unary;
 pub(crate) mod v0;
 pub(crate) mod web;
 
@@ -42,6 +46,7 @@ use mezzo_access::CurrentAcls;
 use mezzo_http_server::{Budget, BudgetExhausted, BufferedBody, Charge, Limits};
 use mezzo_master_authority::Authority;
 use mezzo_master_relay::Relay;
+use mezzo_master_secrets::Secrets;
 use mezzo_master_web::Feeds;
 use mezzo_plugins::Monitor;
 use mezzo_proto::v1::scheduler::Call;
@@ -87,6 +92,7 @@ pub(crate) struct Context {
     pub(crate) relay: Relay,
     /// `None` unless `mezzo cluster init` has created the cluster.
     pub(crate) authority: Option<Arc<Authority>>,
+    pub(crate) secrets: Secrets,
     pub(crate) drivers: v0::Drivers,
     /// The open queries of the web interface.
     pub(crate) feeds: Arc<Feeds>,

@@ -3,6 +3,7 @@
 pub(crate) mod access;
 pub(crate) mod allocation;
 mod dns;
+mod network;
 mod web;
 
 use std::net::IpAddr;
@@ -14,11 +15,12 @@ use mezzo_http_server::{PEER_TIMEOUT_MIN, PageFlags, PageRules};
 use mezzo_master_core::{CallRates, Config, FIRST_FORMAT, NEWEST_FORMAT, RateLimit, Refusal};
 use mezzo_proto::v1;
 use mezzo_replicated_log::Campaigns;
-use mezzo_types::{format_domain, format_duration, parse_duration};
+use mezzo_types::{TUNNEL_PORTS, format_domain, format_duration, parse_duration};
 
 use crate::flags::access::AccessFlags;
 use crate::flags::allocation::AllocationFlags;
 use crate::flags::dns::ZoneOwner;
+use crate::flags::network::InitialNetwork;
 
 /// Mechanism that decides when a master campaigns. Winning always requires a majority.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, clap::ValueEnum)]
@@ -108,6 +110,16 @@ pub struct Flags {
     #[arg(long, alias = "require_agent_domain", num_args = 0..=1, default_value_t = false, default_missing_value = "true")]
     #[arg(help_heading = "Agents")]
     pub require_agent_domain: bool,
+
+    /// Turn the cluster network on with this range, such as 10.192.0.0/12, or with `local` for a single machine. Has no
+    /// effect once the network is on; `mezzo cluster network set` changes it.
+    #[arg(long, value_name = "CIDR", help_heading = "Agents")]
+    pub cluster_network: Option<InitialNetwork>,
+
+    /// Initial UDP port of the cluster network's tunnel [default: 4797]
+    #[arg(long, value_name = "PORT", requires = "cluster_network", help_heading = "Agents")]
+    #[arg(value_parser = clap::value_parser!(u16).range(TUNNEL_PORTS))]
+    pub cluster_network_port: Option<u16>,
 
     /// Principals that own the DNS names below NAME.mesos, separated by commas. Unless listed here, marathon and
     /// services belong to the principals of those names. Use the same value on all masters.
@@ -265,6 +277,8 @@ impl Flags {
             ("cluster", self.cluster.clone()),
             ("domain", self.domain.as_ref().map(format_domain)),
             ("require_agent_domain", Some(self.require_agent_domain.to_string())),
+            ("cluster_network", self.cluster_network.map(|network| network.to_string())),
+            ("cluster_network_port", self.cluster_network_port.map(|port| port.to_string())),
             ("dns_owners", Some(self.format_zone_owners())),
             ("root_submissions", Some(self.root_submissions.to_string())),
             ("insecure", Some(self.insecure.to_string())),

@@ -14,6 +14,7 @@ pub(crate) mod inbox;
 pub(crate) mod leadership;
 pub(crate) mod link_backlog;
 pub(crate) mod log_entries;
+pub(crate) mod network;
 pub(crate) mod outbox;
 pub(crate) mod policy;
 pub(crate) mod queue;
@@ -147,6 +148,7 @@ struct InFlight {
 pub(crate) struct Leader<L> {
     core: Master,
     frameworks: FrameworkState,
+    network_feeds: network::Feeds,
     detection: Detection,
     clock: Clock,
     log: L,
@@ -201,6 +203,7 @@ impl<L: Log> Leader<L> {
             detection: Detection::new(clock.now(), &core),
             core,
             frameworks: FrameworkState::new(state),
+            network_feeds: network::Feeds::default(),
             clock,
             log,
             view,
@@ -365,6 +368,7 @@ impl<L: Log> Leader<L> {
             Message::Observation(observation) => return self.handle_observation(observation),
             Message::Confirm(answer) => return self.confirmations.add_reader(answer),
             Message::State(call) => return self.call_state(call),
+            Message::Network(message) => return self.call_network(*message.call),
             Message::Lookup { request, answer, .. } => {
                 // The agent may have given up.
                 answer.send(self.look_up(request)).ok();
@@ -398,7 +402,15 @@ impl<L: Log> Leader<L> {
     }
 
     fn next_effect(&mut self) -> Option<(Effect, Option<Unsent>)> {
-        self.effects.pop_front().or_else(|| Some((self.poll_core()?, None)))
+        if let Some(effect) = self.effects.pop_front() {
+            return Some(effect);
+        }
+        // The network follows last, so that it does its work once for all inputs of the round.
+        let effect = self.poll_core().or_else(|| {
+            self.refresh_network();
+            self.poll_core()
+        });
+        Some((effect?, None))
     }
 
     /// Tells the core whether the disk is full, before an input that may add persistent state.
@@ -426,6 +438,7 @@ impl<L: Log> Leader<L> {
         self.meters.store.observe(entry.since.elapsed());
         mezzo_fault_points::hit!("master.outbox.released");
         self.confirmations.committed(entry.last_position);
+        self.network_feeds.commit(entry.last_position);
         for (to, outgoing) in self.outbox.committed(entry.last_position) {
             self.deliver(to, outgoing);
         }
@@ -475,6 +488,7 @@ impl<L: Log> Leader<L> {
                 Effect::Halt(reason) => anyhow::bail!(reason),
             }
         }
+        self.network_feeds.end_round(self.confirmations.view_position());
         self.audit.forget_closed();
         if urgent || self.unappended.len() >= REMOVALS_MAX {
             self.append_due = Some(Instant::now());

@@ -15,6 +15,7 @@ use mezzo_enrollment::{Directory, Upkeep, register_expiry, with_users};
 use mezzo_http_server::{Budget, ConnectionLimiter, Limits, MEMORY_BYTES, Share};
 use mezzo_master_core::Registry;
 use mezzo_master_relay::Follower;
+use mezzo_master_secrets::check_key;
 use mezzo_plugins::{Monitor, PolicyPlugin, monitored_acls};
 use mezzo_store::WriteError;
 use mezzo_telemetry::{Heartbeat, Metrics, Timer};
@@ -224,6 +225,10 @@ pub async fn run(
         .map_err(|error| MasterError::Log(error.into()))?;
     let standby = Standby::new(&flags, clock, &registry);
     drop(registry);
+    let secrets_key = flags.access.read_secrets_key(enrolled.as_ref());
+    if let Err(error) = check_key(standby.framework_state(), secrets_key.clone()) {
+        tracing::error!(%error, "this master cannot decrypt the stored secrets");
+    }
 
     let (role, role_receiver) = watch::channel(Role::Following { leader: None });
     let metrics = Arc::new(Metrics::new());
@@ -297,6 +302,7 @@ pub async fn run(
         identity,
         credentials,
         upkeep,
+        secrets_key,
         static_routes: api::static_routes().map_err(MasterError::Api)?,
     };
     let mut ready = Some(ready);

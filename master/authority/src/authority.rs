@@ -118,27 +118,40 @@ impl Authority {
 
     async fn join(
         &self,
-        JoinRequest { secret, machine, requests }: JoinRequest,
+        JoinRequest { secret, machine, requests, routes }: JoinRequest,
     ) -> Result<Response> {
         let keys = requests.iter().map(|(holder, request)| Ok((*holder, verify(request)?)));
         let keys = keys.collect::<Result<BTreeMap<_, _>>>()?;
         let fingerprints = keys.iter().map(|(holder, key)| (*holder, key.fingerprint())).collect();
+        let routes_checked = self.check_routes(routes).await;
         let mut records = self.store.lock().await?;
         let changes = match &machine {
             Some(machine) => match records.join(now(), &secret, machine, &fingerprints) {
-                // Only a request with a valid token gets this error.
+                // Only a request with a valid token gets these results, so strangers do not learn the range.
+                Ok(changes) => routes_checked.map(|()| changes)?,
                 Err(AuthorityError::NameTaken { .. }) => {
+                    routes_checked?;
                     // Registrations of agents need the lock, and must not wait for the scan of all agents.
                     drop(records);
                     records = self.free_names(machine).await?;
                     records.join(now(), &secret, machine, &fingerprints)?
                 }
-                changes => changes?,
+                Err(error) => return Err(error),
             },
             None => records.log_in(now(), &secret, &fingerprints)?,
         };
         let records = self.store.commit(records, changes).await?;
         json(self.join_response(&records, &keys)?)
+    }
+
+    async fn check_routes(&self, routes: Vec<String>) -> Result<()> {
+        let Some(range) = self.leader.network_range().await? else { return Ok(()) };
+        for route in routes {
+            if route.parse().is_ok_and(|destination| range.conflicts_with(destination)) {
+                return Err(AuthorityError::RouteOverlap { range, route });
+            }
+        }
+        Ok(())
     }
 
     fn join_response(

@@ -4,6 +4,7 @@ use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use mezzo_enrollment::{EnrollmentError, NameError, TokenKind};
 use mezzo_telemetry::chain;
+use mezzo_types::ClusterRange;
 
 const NEW_TOKEN: &str = "an administrator can create a new token with `mezzo cluster token create` or `mezzo users add`";
 
@@ -59,6 +60,12 @@ pub enum AuthorityError {
          gives up its persistent volumes"
     )]
     NameTaken { name: String, owner: String },
+    #[error(
+        "the cluster network {range} overlaps this machine's route to {route}; remove the route, \
+         choose another range with `mezzo cluster network set --range CIDR`, or pass \
+         --ignore-routes if the machine needs no host in {range}"
+    )]
+    RouteOverlap { range: ClusterRange, route: String },
     #[error("no {kind} matches '{name}'; `mezzo {command} ls` lists them")]
     NotFound { kind: &'static str, name: String, command: &'static str },
     #[error("the limit of {max} {items} is reached")]
@@ -96,6 +103,7 @@ impl IntoResponse for AuthorityError {
             NotManaged | UnknownEndpoint | NotFound { .. } => StatusCode::NOT_FOUND,
             KeyTaken(_)
             | NameTaken { .. }
+            | RouteOverlap { .. }
             | Limit { .. }
             | IsLeader(_)
             | LastMaster

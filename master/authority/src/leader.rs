@@ -5,6 +5,7 @@ use std::fmt::Debug;
 use mezzo_enrollment::Machine;
 use mezzo_proto::v1::master::MasterStatus;
 use mezzo_proto::v1::state::{Call, Response};
+use mezzo_types::ClusterRange;
 use tokio::sync::watch;
 
 use crate::{Agents, AuthorityError};
@@ -35,6 +36,9 @@ pub trait Leader: Debug + Send + Sync {
 
     /// Removes the masters on `machine`, and waits until they have left the Raft group.
     async fn remove_masters(&self, machine: &Machine) -> Result<(), AuthorityError>;
+
+    /// Returns the range of the cluster network, if it has one.
+    async fn network_range(&self) -> Result<Option<ClusterRange>, AuthorityError>;
 
     /// Returns the JSON of `--acls`, unless a plugin provides the ACLs.
     fn acls(&self) -> Option<String>;

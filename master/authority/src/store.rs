@@ -108,7 +108,10 @@ impl Store {
         for change in &changes {
             let (key, exists) = change.target();
             let value = exists.then(|| serde_json::to_vec(change)).transpose()?.map(Into::into);
-            by_key.insert(key.clone(), state::Change { key, value, expected_version: None });
+            by_key.insert(
+                key.clone(),
+                state::Change { key, value, expected_version: None, encrypt: false },
+            );
         }
         if !by_key.is_empty() {
             let write = Write { changes: by_key.into_values().collect(), ..Write::default() };

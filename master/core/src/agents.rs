@@ -10,6 +10,7 @@
 //! | `description` | agents that return with a digest of their tasks |
 //! | `missed_messages` | messages that an agent missed while it was disconnected |
 //! | `contact` | the facts that the failure detector needs |
+//! | `identity` | the facts that the cluster network needs |
 //! | `conditions` | agents that are suspect, are shutting down or have problems |
 //! | `problems` | limits on the problems that agents report |
 //! | `unreachable` | agents that are marked unreachable |
@@ -24,6 +25,7 @@ mod contact;
 mod departure;
 mod description;
 mod drain;
+mod identity;
 mod missed_messages;
 mod pool;
 mod problems;
@@ -48,6 +50,7 @@ pub use self::conditions::Suspicion;
 pub use self::contact::AgentContact;
 pub(crate) use self::departure::machine_down_message;
 pub(crate) use self::description::Descriptions;
+pub use self::identity::AgentIdentity;
 pub(crate) use self::table::{Agent, Agents, identifying_info};
 pub(crate) use self::unreachable::RemovalRate;
 use crate::input::LinkId;

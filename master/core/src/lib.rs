@@ -64,7 +64,7 @@ pub mod validation;
 #[cfg(test)]
 mod tests;
 
-pub use agents::{AgentContact, Suspicion};
+pub use agents::{AgentContact, AgentIdentity, Suspicion};
 pub use config::{Config, RateLimit};
 pub use effect::{AgentState, Answer, AuditRecord, Effect, NewOffer, TaskDelta, ViewChange};
 pub use frameworks::{CallRate, CallRates, ClaimedPrincipal, FrameworkOwner, WAITING_MAX};
@@ -72,7 +72,7 @@ pub use input::{Input, LinkId, RequestId, StreamId};
 pub use invariants::Violation;
 pub use master::Master;
 pub use operator::{
-    FIRST_FORMAT, MASTERS_MAX, NEWEST_FORMAT, OperatorCommand, TooNew, check_known,
+    FIRST_FORMAT, MASTERS_MAX, NEWEST_FORMAT, OperatorCommand, SECRETS_FORMAT, TooNew, check_known,
 };
 pub use refusal::{Refusal, RefusalKind};
 pub use registry::{Registry, is_default_weight, is_no_quota};

@@ -226,6 +226,7 @@ impl Master {
             agents_connected: count(agents.connected),
             agents_active: count(agents.active),
             agents_disconnected: count(agents.disconnected),
+            agents_may_resolve_secrets: self.agents.may_resolve_secrets(),
             agents_suspect: count(self.conditions.suspect_count()),
             agents_unreachable: count(agents.unreachable),
             agents_with_problems: count(self.conditions.problem_count()),

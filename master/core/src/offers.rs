@@ -93,6 +93,7 @@ impl Master {
                     .map(|(executor, _)| executor.into())
                     .collect(),
                 unavailability,
+                lacks_cluster_network: (!agent.supports_cluster_network()).then_some(true),
             };
             let encoded = offer.encode_to_vec();
             let excess_bytes = encoded.len().saturating_sub(TYPICAL_OFFER_BYTES);

@@ -23,7 +23,9 @@ pub use self::command::OperatorCommand;
 pub(crate) use self::command::Outcome;
 pub(crate) use self::maintenance::Maintenance;
 pub(crate) use self::masters::Masters;
-pub use self::masters::{FIRST_FORMAT, MASTERS_MAX, NEWEST_FORMAT, TooNew, check_known};
+pub use self::masters::{
+    FIRST_FORMAT, MASTERS_MAX, NEWEST_FORMAT, SECRETS_FORMAT, TooNew, check_known,
+};
 pub(crate) use self::quota::Quotas;
 pub(crate) use self::weights::Weights;
 use crate::authorization::may_manage;

@@ -167,6 +167,8 @@ pub struct Statistics {
     /// Number of connected agents that are not deactivated.
     pub agents_active: i64,
     pub agents_disconnected: i64,
+    /// False if no agent is known to have a source of secrets of its own.
+    pub agents_may_resolve_secrets: bool,
     pub agents_suspect: i64,
     pub agents_unreachable: i64,
     pub agents_with_problems: i64,

@@ -13,7 +13,7 @@ use mezzo_access::{
     AuthHeader, ConnectionPrincipal, Identity, MasterCertificate, Principal, ServerKind,
     SocketAddresses, SocketOwner, TrustedUsers, dial,
 };
-use mezzo_http_server::{Upgraded, on_upgrade};
+use mezzo_http_server::{Confidential, Upgraded, on_upgrade};
 
 use crate::error::Cause;
 use crate::slots::{Slot, Slots};
@@ -23,6 +23,8 @@ use crate::{RelayError, upstream};
 const PRINCIPAL_HEADER: &str = "mezzo-certificate-principal";
 /// Header of every forwarded request. It is `false` for an untrusted user of the follower's machine, such as a task.
 const TRUSTED_HEADER: &str = "mezzo-trusted-user";
+/// Header of a request that was [`Confidential`] on its way to the follower.
+const CONFIDENTIAL_HEADER: &str = "mezzo-confidential";
 
 const FORWARDED_HEADERS: [&str; 12] = [
     "accept",
@@ -138,6 +140,9 @@ impl Follower {
         if is_trusted != "true" {
             request.extensions_mut().remove::<SocketAddresses>();
         }
+        if request.headers_mut().remove(CONFIDENTIAL_HEADER).is_none() {
+            request.extensions_mut().remove::<Confidential>();
+        }
         let Some(encoded) = request.headers_mut().remove(PRINCIPAL_HEADER) else { return true };
         let name =
             BASE64_STANDARD.decode(encoded).ok().and_then(|name| String::from_utf8(name).ok());
@@ -156,12 +161,16 @@ impl Follower {
     ) -> Result<Response, Cause> {
         let principal = request.extensions().get::<Principal>().cloned();
         let addresses = request.extensions().get::<SocketAddresses>().copied();
+        let is_confidential = Confidential::marks(request.extensions());
         let mut request = upstream::stripped(request, &FORWARDED_HEADERS);
         let headers = request.headers_mut();
         headers.insert(HOST, leader.parse()?);
         // This master's server has checked `Origin` against the original `Host`.
         headers.insert("sec-fetch-site", HeaderValue::from_static("same-origin"));
         headers.insert(TRUSTED_HEADER, is_remote_or_trusted(addresses).await.to_string().parse()?);
+        if is_confidential {
+            headers.insert(CONFIDENTIAL_HEADER, HeaderValue::from_static("true"));
+        }
         if let Some(principal) = principal {
             headers.insert(PRINCIPAL_HEADER, BASE64_STANDARD.encode(&*principal.0).parse()?);
         }

@@ -102,7 +102,12 @@ impl Sessions {
             table.insert(key.clone(), entry);
             deletions
         };
-        changes.push(Change { key, value: Some(value.into()), expected_version: None });
+        changes.push(Change {
+            key,
+            value: Some(value.into()),
+            expected_version: None,
+            encrypt: false,
+        });
         self.write(changes).await
     }
 

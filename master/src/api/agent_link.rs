@@ -7,8 +7,9 @@ use bytes::Bytes;
 use futures::stream::Stream;
 use mezzo_access::{AuditGuard, Caller, SocketAddresses, may_log_refusal};
 use mezzo_authorization::Action;
-use mezzo_http_server::{Charge, Messages, for_same_connection, send_messages};
+use mezzo_http_server::{Charge, Confidential, Messages, for_same_connection, send_messages};
 use mezzo_master_authority::{Authority, AuthorityError};
+use mezzo_master_secrets::{Delivery, Secrets};
 use mezzo_proto::decoded_size;
 use mezzo_proto::grpc::refusal;
 use mezzo_proto::internal::v1::agent_link_server::AgentLink;
@@ -31,6 +32,7 @@ pub(crate) struct Api {
     agent_keys: AgentKeys,
     authority: Option<Arc<Authority>>,
     pace: Arc<Pace>,
+    secrets: Secrets,
 }
 
 impl Api {
@@ -40,6 +42,7 @@ impl Api {
             agent_keys: context.agent_keys,
             authority: context.authority,
             pace: Pace::new(),
+            secrets: context.secrets,
         }
     }
 }
@@ -84,6 +87,7 @@ impl AgentLink for Api {
             principal,
             keys,
             key: None,
+            secrets: Delivery::new(self.secrets.clone(), Confidential::marks(request.extensions())),
             span: link.span,
         };
         let messages = futures::stream::unfold(outgoing, |mut outgoing| async move {
@@ -104,6 +108,7 @@ struct Outgoing {
     keys: AgentKeys,
     /// Keeps the key with which the master signs access tokens for this agent. Dropping this stream removes the key.
     key: Option<SharedKey>,
+    secrets: Delivery,
     span: Span,
 }
 
@@ -131,7 +136,9 @@ impl Outgoing {
                     "refused the registration of an agent",
                 );
             }
-            _ => {}
+            // Insert values last, so that they neither fill the agent's queue nor occupy the leader loop.
+            Some(message) => self.secrets.insert_values(message),
+            None => {}
         }
         Some(Ok(*message))
     }

@@ -10,8 +10,9 @@ use mezzo_enrollment::Machine;
 use mezzo_http_server::read_body;
 use mezzo_master_authority::{Agents, Authority, AuthorityError, Leader, REQUEST_BYTES_MAX};
 use mezzo_master_core::OperatorCommand;
-use mezzo_proto::v1::master::MasterStatus;
+use mezzo_proto::v1::master::{GetNetworkRequest, MasterStatus};
 use mezzo_proto::v1::state;
+use mezzo_types::ClusterRange;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -22,6 +23,7 @@ use crate::cluster::membership;
 use crate::cluster::membership_requests::MembershipRequests;
 use crate::leader::handle::Handle;
 use crate::leader::leadership::SharedState;
+use crate::leader::network::NetworkCall;
 use crate::view::View;
 
 /// Time to wait for a master to leave the Raft group, which normally takes one commit.
@@ -117,6 +119,12 @@ impl Leader for Term {
             // A leaving leader hands over, and the caller then repeats the request at the next leader.
             () = self.handle.gone() => Err(AuthorityError::NoLeader),
         }
+    }
+
+    async fn network_range(&self) -> Result<Option<ClusterRange>, AuthorityError> {
+        let get = |answer| NetworkCall::Get(GetNetworkRequest::default(), answer);
+        let network = self.handle.call_network(get).await.map_err(|_| AuthorityError::NoLeader)?;
+        Ok(network.settings.and_then(|settings| settings.range.parse().ok()))
     }
 
     fn acls(&self) -> Option<String> {

@@ -2,27 +2,20 @@
 
 use std::time::Duration;
 
-use axum::extract::Request;
-use axum::response::{IntoResponse, Response};
-use bytes::Bytes;
-use http::header;
+use http::Extensions;
 use mezzo_access::{AuditGuard, Caller, may_log_refusal};
 use mezzo_authorization::Action;
-use mezzo_http_server::read_body;
 use mezzo_master_authority::ENROLLMENT_NAMESPACE;
 use mezzo_master_core::{COMMAND_BYTES_MAX, Refusal};
 use mezzo_master_relay::SESSIONS_NAMESPACE;
+use mezzo_master_secrets::{SECRETS_NAMESPACE, StateValues};
 use mezzo_master_state::StateError;
-use mezzo_proto::grpc::CheckedCodec;
 use mezzo_proto::v1::state::{self, Call, GetLease, Lease, Release, call};
 use mezzo_proto::{decode_checked, json};
-use prost::Message;
 use tokio::time::{Instant, sleep, timeout_at};
-use tonic::server::Grpc;
 
-use super::refusal::{to_grpc, to_http};
-use super::scheduler_http::{Encoding, refuse};
-use super::{Context, parse_message};
+use super::unary::UnaryCall;
+use super::{Context, Encoding};
 use crate::leader::framework_state::StateAnswer;
 use crate::leader::handle::{Handle, LeaderGone};
 
@@ -36,61 +29,36 @@ const WAIT_MAX: Duration = Duration::from_secs(30);
 /// Pause after a probe has shown that the machine of a silent holder is running.
 const PROBE_PAUSE: Duration = Duration::from_secs(1);
 
-pub(super) async fn over_http(context: Context, request: Request) -> Response {
-    let answer = async {
-        let (head, body) = request.into_parts();
-        let (encoding, accepted) =
-            (Encoding::of_body(&head.headers)?, Encoding::accepted(&head.headers)?);
-        let body = read_body(&head.headers, body, CALL_BYTES_MAX, &context.limits, &context.budget);
-        let body = body.await.map_err(|error| refuse(error.status(), error.to_string()))?;
-        let call = body.parse(move |body| decode(encoding, &body)).await.map_err(to_http)?;
-        let response =
-            invoke(&context, &Caller::of(&head.extensions), call).await.map_err(to_http)?;
-        let body = match accepted {
-            Encoding::Json => json::to_vec(&response),
-            Encoding::Protobuf => response.encode_to_vec(),
+impl UnaryCall for Call {
+    type Response = state::Response;
+
+    const BYTES_MAX: usize = CALL_BYTES_MAX;
+
+    fn parse(encoding: Encoding, body: &[u8]) -> Result<Self, Refusal> {
+        let call = match encoding {
+            Encoding::Json => json::from_slice(body).map_err(Refusal::invalid),
+            Encoding::Protobuf => decode_checked(body).map_err(Refusal::invalid),
         };
-        Ok::<_, Response>(([(header::CONTENT_TYPE, accepted.mime())], body))
-    };
-    answer.await.into_response()
-}
+        call.map_err(|error| error.context("could not parse the call"))
+    }
 
-/// Serves the gRPC method. tonic's generated server would decode large calls on the threads of the async runtime.
-pub(super) async fn over_grpc(context: Context, request: Request) -> Response {
-    let method = tower::service_fn(move |request| invoke_encoded(context.clone(), request));
-    let codec = CheckedCodec::<state::Response, Bytes>::default();
-    let mut grpc = Grpc::new(codec).max_decoding_message_size(CALL_BYTES_MAX);
-    grpc.unary(method, request).await.into_response()
-}
-
-async fn invoke_encoded(
-    context: Context,
-    request: tonic::Request<Bytes>,
-) -> tonic::Result<tonic::Response<state::Response>> {
-    let (_, extensions, message) = request.into_parts();
-    let charge = context.budget.charge(message.len())?;
-    let call = parse_message(message, charge, |message| decode(Encoding::Protobuf, &message));
-    let call = call.await.map_err(to_grpc)?;
-    invoke(&context, &Caller::of(&extensions), call)
-        .await
-        .map(tonic::Response::new)
-        .map_err(to_grpc)
-}
-
-fn decode(encoding: Encoding, body: &[u8]) -> Result<Call, Refusal> {
-    let call = match encoding {
-        Encoding::Json => json::from_slice(body).map_err(Refusal::invalid),
-        Encoding::Protobuf => decode_checked(body).map_err(Refusal::invalid),
-    };
-    call.map_err(|error| error.context("could not parse the call"))
+    async fn execute(
+        self,
+        context: &Context,
+        extensions: &Extensions,
+    ) -> Result<state::Response, Refusal> {
+        invoke(context, &Caller::of(extensions), self).await
+    }
 }
 
 async fn invoke(
     context: &Context,
     caller: &Caller,
-    call: Call,
+    mut call: Call,
 ) -> Result<state::Response, Refusal> {
-    if let namespace @ (SESSIONS_NAMESPACE | ENROLLMENT_NAMESPACE) = call.namespace.as_str() {
+    if let namespace @ (SESSIONS_NAMESPACE | ENROLLMENT_NAMESPACE | SECRETS_NAMESPACE) =
+        call.namespace.as_str()
+    {
         return Err(Refusal::invalid(format!(
             "the namespace '{namespace}' is reserved; choose another name"
         )));
@@ -102,6 +70,8 @@ async fn invoke(
     }
     allowed?;
     let handle = context.handle_for(&call).map_err(Refusal::unavailable)?;
+    let values = StateValues::new(&context.secrets, caller.name(), &call);
+    values.encrypt(&mut call).await?;
     let answer = match call.call {
         Some(call::Call::GetLease(get)) => watch_lease(context, &handle, caller, call, get).await,
         _ => handle.call_state(caller.principal(), call).await,
@@ -114,7 +84,9 @@ async fn invoke(
     {
         tracing::warn!(%error, "refused a call of a framework");
     }
-    Ok(result?)
+    let mut response = result?;
+    values.decrypt(&mut response)?;
+    Ok(response)
 }
 
 /// Executes a `GetLease`, and repeats it whenever the known lease ends, is due to expire, or its holder is due for a probe.

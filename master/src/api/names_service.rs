@@ -1,21 +1,26 @@
-//! The gRPC service at which the agents' DNS servers look up names.
+//! The gRPC service at which agents look up names and follow the cluster network.
 //!
 //! Lookups do not wait for a quorum: DNS answers are cached, so they are never linearizable.
 
 use std::net::SocketAddr;
 
 use futures::future::join_all;
+use futures::stream::BoxStream;
+use http::Extensions;
 use mezzo_access::{Caller, SocketAddresses};
 use mezzo_authorization::Action;
+use mezzo_http_server::send_messages;
 use mezzo_proto::internal::v1::names_server::Names;
-use mezzo_proto::internal::v1::{Instance, LookupRequest, LookupResponse};
+use mezzo_proto::internal::v1::{
+    Instance, LookupRequest, LookupResponse, WatchRequest, WatchResponse,
+};
 use mezzo_proto::v1::state::Port;
 use tokio::net::lookup_host;
 use tokio::sync::Mutex;
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response, Status, Streaming};
 
-use super::Context;
 use super::scheduler_grpc::unavailable;
+use super::{Context, network_watch};
 
 /// Maximum size of a request; enough to send back the largest response as `cached`.
 pub(super) const REQUEST_BYTES_MAX: usize = 2 << 20;
@@ -48,15 +53,30 @@ impl Api {
     }
 }
 
+fn authorize_agent(extensions: &Extensions) -> Result<(), Status> {
+    let allowed = Caller::of(extensions).check(Action::RegisterAgents, None);
+    allowed.map_err(|denied| Status::permission_denied(denied.to_string()))
+}
+
 #[tonic::async_trait]
 impl Names for Api {
+    type WatchStream = BoxStream<'static, Result<WatchResponse, Status>>;
+
+    async fn watch(
+        &self,
+        request: Request<Streaming<WatchRequest>>,
+    ) -> Result<Response<Self::WatchStream>, Status> {
+        let (_, extensions, _) = request.into_parts();
+        authorize_agent(&extensions)?;
+        Ok(send_messages(network_watch::open(self.context.clone(), extensions).await?))
+    }
+
     async fn lookup(
         &self,
         request: Request<LookupRequest>,
     ) -> Result<Response<LookupResponse>, Status> {
         let (_, extensions, request) = request.into_parts();
-        let allowed = Caller::of(&extensions).check(Action::RegisterAgents, None);
-        allowed.map_err(|denied| Status::permission_denied(denied.to_string()))?;
+        authorize_agent(&extensions)?;
         let local = extensions.get::<SocketAddresses>().map(|socket| socket.local);
         let masters = match (request.name.as_str(), request.framework.as_str()) {
             ("", "leader") => Vec::from_iter(self.leader(local)),

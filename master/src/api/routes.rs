@@ -12,19 +12,22 @@ use mezzo_master_relay::Relay;
 use mezzo_proto::internal::v1::agent_link_server::AgentLinkServer;
 use mezzo_proto::internal::v1::names_server::NamesServer;
 use mezzo_proto::v1::master::allocation_server::AllocationServer;
+use mezzo_proto::v1::master::cluster_network_server::ClusterNetworkServer;
 use mezzo_proto::v1::master::masters_server::MastersServer;
 use mezzo_proto::v1::plugins_server::PluginsServer;
+use mezzo_proto::v1::{secrets, state};
 use mezzo_store::Store;
 use mezzo_telemetry::Metrics;
 use tonic::service::Routes;
 
 use super::metrics::scrape;
 use super::refusal::to_http;
+use super::secrets::{SECRETS_GRPC_PATH, SECRETS_PATH};
 use super::{
     Context, STATE_GRPC_PATH, STATE_PATH, agent_link, allocation_service, endpoints, enrollment,
-    files, framework_state, legacy_operator, masters_service, names_service, operator,
+    files, legacy_operator, masters_service, names_service, network_service, operator,
     operator_service::OperatorService, scheduler_grpc, scheduler_http,
-    scheduler_service::SchedulerService, web,
+    scheduler_service::SchedulerService, unary, web,
 };
 
 /// Endpoints that require the `get_endpoints` permission: those of Mesos, plus the Prometheus metrics.
@@ -69,6 +72,7 @@ pub(crate) async fn router(context: Context, static_routes: Routes) -> axum::Rou
     let operator = OperatorService::new(context.clone());
     let masters = MastersServer::new(masters_service::Api::new(context.clone()));
     let allocation = AllocationServer::new(allocation_service::Api::new(context.clone()));
+    let network = ClusterNetworkServer::new(network_service::Api::new(context.clone()));
     let plugins = PluginsServer::new(context.plugins.clone());
     health.set_serving::<SchedulerService>().await;
     health.set_serving::<OperatorService>().await;
@@ -79,6 +83,7 @@ pub(crate) async fn router(context: Context, static_routes: Routes) -> axum::Rou
         .add_service(operator)
         .add_service(masters.max_decoding_message_size(SMALL_MESSAGE_BYTES))
         .add_service(allocation.max_decoding_message_size(SMALL_MESSAGE_BYTES))
+        .add_service(network.max_decoding_message_size(network_service::REQUEST_BYTES_MAX))
         .add_service(plugins.max_decoding_message_size(SMALL_MESSAGE_BYTES))
         .add_service(health_service.max_decoding_message_size(SMALL_MESSAGE_BYTES));
     let relay = context.relay.clone();
@@ -110,9 +115,17 @@ async fn dispatch(context: Context, request: Request) -> Response {
         "/redirect" => redirect(&context),
         // Match the full path: the rules for logins and sessions do not know the prefix `/master`.
         _ if full_path == mezzo_master_web::SOCKET_PATH => web::socket(context, request),
-        STATE_PATH => post(request, |request| framework_state::over_http(context, request)).await,
+        STATE_PATH => {
+            post(request, |request| unary::over_http::<state::Call>(context, request)).await
+        }
         STATE_GRPC_PATH => {
-            post(request, |request| framework_state::over_grpc(context, request)).await
+            post(request, |request| unary::over_grpc::<state::Call>(context, request)).await
+        }
+        SECRETS_PATH => {
+            post(request, |request| unary::over_http::<secrets::Call>(context, request)).await
+        }
+        SECRETS_GRPC_PATH => {
+            post(request, |request| unary::over_grpc::<secrets::Call>(context, request)).await
         }
         _ if is_under(path, "/api/v1/scheduler") => {
             post(request, |request| scheduler_http::handle(context, request)).await

@@ -9,6 +9,7 @@ use axum::extract::Request;
 use axum::response::Response;
 use futures::{StreamExt, TryStreamExt};
 use mezzo_access::{Caller, SocketAddresses};
+use mezzo_http_server::Confidential;
 use mezzo_master_relay::RelayError;
 use mezzo_master_web::{Failure, FailureCode, Master, Masters, accept, parse, reply};
 use mezzo_proto::v1::master::MasterStatus;
@@ -32,12 +33,14 @@ pub(super) fn socket(context: Context, request: Request) -> Response {
     };
     let feeds = Arc::clone(&context.feeds);
     let peer = request.extensions().get::<SocketAddresses>().copied();
+    let is_confidential = Confidential::marks(request.extensions());
     let connection = Arc::new(request.extensions().clone());
     let methods = move |caller: &Caller, method: &str, params| {
         let (context, caller) = (context.clone(), caller.clone());
         Ok(match method {
             "permission" => reply(std::future::ready(calls::permission(&caller, &parse(params)?))),
             "operator" => reply(calls::operator(context, caller, params)),
+            "secrets" => reply(calls::secrets(context, caller, is_confidential, params)),
             "killTask" => reply(calls::kill_task(context, caller, parse(params)?)),
             "resizeTask" => reply(calls::resize_task(context, caller, params)),
             "handOver" => reply(calls::hand_over(context, caller, peer, parse(params)?)),

@@ -8,11 +8,15 @@ use mezzo_access::{
     acls_flag,
 };
 use mezzo_discovery::NEXT_LEADER_PATH;
+use mezzo_enrollment::Directory;
 use mezzo_enrollment::api::{JOIN_PATH, LEAVE_PATH, RENEW_PATH};
 use mezzo_master_relay::API_PATH;
+use mezzo_master_secrets::MasterKey;
 use mezzo_proto::v1;
+use mezzo_telemetry::chain;
 
 use super::web::WebFlags;
+use crate::api::secrets::{SECRETS_GRPC_PATH, SECRETS_PATH};
 use crate::api::{STATE_GRPC_PATH, STATE_PATH, endpoint, is_under};
 
 /// Error in the authentication flags or the files they name.
@@ -75,6 +79,11 @@ pub struct AccessFlags {
     /// ACLs, every caller that can use the API may do everything.
     #[arg(long, value_name = "JSON", value_parser = acls_flag)]
     pub acls: Option<AclsFlag>,
+
+    /// File with the key that encrypts stored secrets: at least 32 random characters, the same on all masters. A
+    /// cluster from `mezzo cluster init` uses its ca-key.pem by default.
+    #[arg(long, alias = "secrets_key", value_name = "FILE")]
+    pub secrets_key: Option<PathBuf>,
 
     /// Also allow unencrypted connections with callers and masters, while the cluster migrates to TLS. Without
     /// --credentials or --jwt-keys, this also makes client certificates optional.
@@ -204,12 +213,23 @@ impl AccessFlags {
         Ok(Access { authenticator: Some(authenticator), acceptor, identity, credentials })
     }
 
+    /// Reads the key of the secret store. A master without its key must still lead, so a failure is only logged.
+    pub(crate) fn read_secrets_key(&self, enrolled: Option<&Directory>) -> Option<MasterKey> {
+        let path = self.secrets_key.clone().or_else(|| enrolled.map(Directory::ca_key_path))?;
+        let key = MasterKey::read(&path);
+        if let Err(error) = &key {
+            tracing::error!(error = %chain(error), "this master runs without a secrets key");
+        }
+        key.ok()
+    }
+
     /// Returns the flags that are set, for GET_FLAGS.
     pub(crate) fn flag_values(&self) -> impl Iterator<Item = v1::Flag> {
         let format_bool = |flag: Option<bool>| flag.map(|is_on| is_on.to_string());
         let values = [
             ("credentials", self.credentials.as_ref().map(|path| path.display().to_string())),
             ("jwt_keys", self.jwt_keys.as_ref().map(|path| path.display().to_string())),
+            ("secrets_key", self.secrets_key.as_ref().map(|path| path.display().to_string())),
             ("acls", self.acls.as_ref().map(ToString::to_string)),
             ("allow_plaintext", self.allow_plaintext.then(|| "true".to_owned())),
             ("allow_v0", self.allow_v0.then(|| "true".to_owned())),
@@ -282,6 +302,9 @@ impl RequiredAuthentication {
                     ("mesos-master-readonly", self.agents && self.frameworks && self.readwrite)
                 }
                 STATE_PATH | STATE_GRPC_PATH => ("mesos-master-scheduler", self.frameworks),
+                SECRETS_PATH | SECRETS_GRPC_PATH => {
+                    ("mesos-master-readwrite", self.readwrite || self.frameworks)
+                }
                 path if is_under(path, "/api/v1/scheduler") => {
                     ("mesos-master-scheduler", self.frameworks)
                 }

@@ -48,6 +48,10 @@ impl Confirmations {
         self.view_position = position;
     }
 
+    pub(crate) fn view_position(&self) -> Position {
+        self.view_position
+    }
+
     /// Groups all new readers into one leadership confirmation (a round). Returns the token with which to request the
     /// confirmation from the log, or `None` if there are no new readers or too many rounds in progress.
     pub(crate) fn next_round(&mut self) -> Option<u64> {

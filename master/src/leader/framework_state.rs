@@ -18,7 +18,7 @@ const LEASE_LOST: &str =
 /// The state of frameworks, and the connections that depend on its leases.
 #[derive(Debug, Default)]
 pub(super) struct FrameworkState {
-    state: State,
+    pub(super) state: State,
     /// The epoch that fences each subscription.
     fences: HashMap<StreamId, u64>,
     /// A channel for each watched lease, by epoch. It closes when the lease ends.
@@ -76,11 +76,13 @@ impl<L: Log> Leader<L> {
     }
 
     pub(super) fn look_up(&self, request: LookupRequest) -> LookupResponse {
+        // The addresses behind cluster names are replicated.
+        let incomplete = request.cluster_name.is_empty() && self.core.awaits_task_reports();
         let instances = self
             .frameworks
             .state
             .lookup(request, |framework, task| self.core.locate_task(framework, task));
-        LookupResponse { instances, incomplete: self.core.awaits_task_reports() }
+        LookupResponse { instances, incomplete }
     }
 
     /// Returns whether a SUBSCRIBE may reach the core. If it names a lease that has ended, ends its stream instead.
@@ -107,10 +109,23 @@ impl<L: Log> Leader<L> {
 
     /// Runs `change`, and carries out its effects.
     fn change_state<T>(&mut self, change: impl FnOnce(&mut State) -> T) -> T {
+        self.allow_state_writes();
+        let result = change(&mut self.frameworks.state);
+        self.apply_state_effects();
+        result
+    }
+
+    /// Tells the state which records the registry's format includes.
+    pub(super) fn allow_state_writes(&mut self) {
         if self.core.replicates_framework_state() {
             self.frameworks.state.allow_writes();
         }
-        let result = change(&mut self.frameworks.state);
+        if self.core.supports_cluster_network() {
+            self.frameworks.state.allow_network();
+        }
+    }
+
+    pub(super) fn apply_state_effects(&mut self) {
         while let Some(effect) = self.frameworks.state.poll_effect() {
             match effect {
                 StateEffect::Persist(command) => {
@@ -120,7 +135,6 @@ impl<L: Log> Leader<L> {
             }
         }
         self.meters.framework_state.set(self.frameworks.state.bytes() as f64);
-        result
     }
 
     fn end_lease(&mut self, epoch: u64) {

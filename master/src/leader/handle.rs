@@ -20,6 +20,7 @@ use crate::api::stream_names::StreamNames;
 use crate::leader::detection::Observation;
 use crate::leader::framework_state::{StateAnswer, StateCall};
 use crate::leader::inbox::Inbox;
+use crate::leader::network::{NetworkCall, NetworkMessage};
 use crate::leader::queue::{self, QueueLimits, queue};
 use crate::leader::spans::link_span;
 
@@ -69,6 +70,7 @@ pub(crate) enum Message {
     /// confirmed the leadership.
     Confirm(oneshot::Sender<()>),
     State(StateCall),
+    Network(NetworkMessage),
     Observation(Observation),
     /// Looks up a DNS name for an agent.
     Lookup {
@@ -300,6 +302,16 @@ impl Handle {
     ) -> Result<StateAnswer, LeaderGone> {
         let charge = self.charge.clone();
         self.ask(|answer| Message::State(StateCall { principal, call, answer, charge })).await
+    }
+
+    /// Executes a call on the cluster network. `call` gets the channel for the answer.
+    pub(crate) async fn call_network<T>(
+        &self,
+        call: impl FnOnce(oneshot::Sender<T>) -> NetworkCall,
+    ) -> Result<T, LeaderGone> {
+        let charge = self.charge.clone();
+        self.ask(|answer| Message::Network(NetworkMessage { call: Box::new(call(answer)), charge }))
+            .await
     }
 
     /// Looks up a DNS name.

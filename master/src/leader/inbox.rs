@@ -18,6 +18,7 @@ use crate::leader::fair_queue::FairQueue;
 use crate::leader::framework_state::StateCall;
 use crate::leader::handle::Message;
 use crate::leader::link_backlog::{LinkBacklog, Unsent};
+use crate::leader::network::{NetworkCall, NetworkMessage};
 
 /// Maximum memory of one caller's waiting calls. A limit on connections would not bound this memory, because a call
 /// stays queued after its client disconnects. The content of a large call is not counted here, because the global
@@ -40,6 +41,10 @@ enum Caller {
     State(Option<Principal>),
     /// The DNS lookups of all agents.
     Dns,
+    /// The reports of all agents for the cluster network.
+    NetworkReports,
+    /// The calls of users on the cluster network, which must not delay those reports.
+    NetworkUsers,
 }
 
 /// Receiving side of the event loop's channels.
@@ -148,7 +153,7 @@ impl Inbox {
     pub(crate) fn principal_of(&self, stream: StreamId) -> Option<&str> {
         match self.streams.get(&stream)? {
             Caller::Principal(principal) => Some(principal),
-            Caller::Framework(_) | Caller::Unattributed | Caller::State(_) | Caller::Dns => None,
+            _ => None,
         }
     }
 
@@ -191,6 +196,12 @@ impl Inbox {
                 return Caller::State(call.principal.as_deref().map(Principal::new));
             }
             Message::Lookup { .. } => return Caller::Dns,
+            Message::Network(message) => {
+                return match *message.call {
+                    NetworkCall::Watch(..) | NetworkCall::Report(..) => Caller::NetworkReports,
+                    NetworkCall::Get(..) | NetworkCall::Update(..) => Caller::NetworkUsers,
+                };
+            }
             Message::Agent { .. }
             | Message::Link { .. }
             | Message::Observation(_)
@@ -229,6 +240,7 @@ fn bytes_of(message: &Message) -> usize {
         Message::Request { charge, .. }
         | Message::Stream { charge, .. }
         | Message::State(StateCall { charge, .. })
+        | Message::Network(NetworkMessage { charge, .. })
         | Message::Lookup { charge, .. } => {
             CALL_BYTES + charge.as_ref().map_or(0, |charge| charge.uncounted())
         }

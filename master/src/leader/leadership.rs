@@ -7,6 +7,7 @@ use mezzo_clock::Clock;
 use mezzo_enrollment::{Upkeep, register_expiry};
 use mezzo_http_server::{Budget, ConnectionLimiter, Limits};
 use mezzo_master_relay::Relay;
+use mezzo_master_secrets::{MasterKey, Secrets};
 use mezzo_master_web::{Feeds, Source};
 use mezzo_plugins::{Monitor, PolicyPlugin};
 use mezzo_proto::v1;
@@ -59,6 +60,7 @@ pub(crate) struct SharedState {
     pub(crate) identity: Identity,
     /// `None` unless the cluster manages this master's certificate.
     pub(crate) upkeep: Option<Upkeep>,
+    pub(crate) secrets_key: Option<MasterKey>,
     /// The credentials that this master accepts.
     pub(crate) credentials: Option<Credentials>,
     /// API routes that do not depend on the term.
@@ -137,7 +139,13 @@ impl Leadership {
             masters.clone(),
             membership.clone(),
         );
+        let secrets_term = Arc::new(api::secrets::Term {
+            handle: handle.clone(),
+            masters: masters.clone(),
+            statistics: statistics.subscribe(),
+        });
         let context = Context {
+            secrets: Secrets::load(secrets_term, shared.secrets_key.clone(), &state, &metrics),
             handle: handle.clone(),
             limits: shared.limits,
             budget: shared.budget.clone(),

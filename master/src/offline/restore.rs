@@ -8,14 +8,16 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use mezzo_clock::Clock;
-use mezzo_proto::storage::v1::Counters;
+use mezzo_master_secrets::{KeyFileError, MasterKey, check_key};
+use mezzo_master_state::State;
+use mezzo_proto::storage::v1::{Counters, StateRecord};
 use mezzo_replicated_log::{FAMILIES, begin_after};
 use mezzo_store::{Batch, OpenError, Store, WriteError};
 use prost::Message;
 
 use crate::offline::backup::{Backup, BackupFileError, BackupHeader};
 use crate::offline::fresh_ids::FreshIds;
-use crate::registry::store::{COUNTERS_KEY, MASTERS, META, layout, store_path};
+use crate::registry::store::{COUNTERS_KEY, MASTERS, META, STATE, layout, store_path};
 
 /// Temporary name of the store, so that a master cannot start from a partial restore.
 const UNFINISHED_STORE: &str = "store.unfinished";
@@ -30,6 +32,10 @@ pub enum RestoreError {
     Backup(#[source] BackupFileError),
     #[error("the backup has no cluster id; use another backup")]
     NoClusterId,
+    #[error("the backup contains encrypted values, and needs their key")]
+    NoKey(#[source] KeyFileError),
+    #[error("the key in {0} does not match the encrypted values in the backup")]
+    WrongKey(PathBuf),
     #[error(
         "{dir} is not empty (it contains {found}); restore into an empty directory, or move the \
          contents away"
@@ -47,12 +53,21 @@ pub enum RestoreError {
     Write(#[source] WriteError),
 }
 
-/// Creates the work directory of a single master from the backup in `file`.
+/// Creates the work directory of a single master from the backup in `file`. Unless `key_file` is `None`, first checks
+/// that its key decrypts the backup's secrets.
 ///
 /// # Errors
 /// See [`RestoreError`]. A master never starts from a partial restore.
-pub fn restore(file: &Path, work_dir: &Path) -> Result<BackupHeader, RestoreError> {
-    let Backup { header, mut records } = Backup::read(file).map_err(RestoreError::Backup)?;
+pub fn restore(
+    file: &Path,
+    work_dir: &Path,
+    key_file: Option<&Path>,
+) -> Result<BackupHeader, RestoreError> {
+    let backup = Backup::read(file).map_err(RestoreError::Backup)?;
+    if let Some(key_file) = key_file {
+        check_key_file(&backup, key_file)?;
+    }
+    let Backup { header, mut records } = backup;
     let unfinished_dir = work_dir.join(UNFINISHED_STORE);
     let file_error = |path: &Path| {
         let path = path.to_owned();
@@ -101,6 +116,21 @@ pub fn restore(file: &Path, work_dir: &Path) -> Result<BackupHeader, RestoreErro
     fs::rename(&unfinished_dir, &store_dir).map_err(file_error(&store_dir))?;
     File::open(work_dir).and_then(|dir| dir.sync_all()).map_err(file_error(work_dir))?;
     Ok(header)
+}
+
+fn check_key_file(backup: &Backup, key_file: &Path) -> Result<(), RestoreError> {
+    let mut state = State::default();
+    for (_, value) in backup.records.get(STATE).into_iter().flatten() {
+        if let Ok(record) = StateRecord::decode(value.as_slice()) {
+            state.apply(&record);
+        }
+    }
+    match MasterKey::read(key_file) {
+        Ok(key) => {
+            check_key(&state, Some(key)).map_err(|_| RestoreError::WrongKey(key_file.to_owned()))
+        }
+        Err(error) => check_key(&state, None).map_err(|_| RestoreError::NoKey(error)),
+    }
 }
 
 #[cfg(test)]
@@ -159,7 +189,7 @@ mod tests {
 
         let (file, new) = (dir.path().join("backup"), dir.path().join("new"));
         fs::write(&file, fixture).expect("writes");
-        restore(&file, &new).expect("restores");
+        restore(&file, &new, None).expect("restores");
         let restored = RegistryStore::open(&new).expect("opens").load().expect("reads");
         let (registry, applied) = restored;
         assert_eq!((registry.counters.cluster_id.as_str(), applied), ("c", 7));
@@ -176,22 +206,22 @@ mod tests {
         let mut bytes = Vec::new();
         let header = back_up(&old, &mut bytes).expect("the backup should succeed");
         fs::write(&file, &bytes).expect("writes");
-        assert_eq!(restore(&file, &new).expect("restores"), header);
+        assert_eq!(restore(&file, &new, None).expect("restores"), header);
         assert_eq!(StoreContents::read(&new).expect("reads").faults(), Vec::<String>::new());
         let summary = StoreContents::read(&new).expect("reads").summary();
         assert!(summary.term > header.term + 1000 && summary.node_id > 10, "{summary:?}");
 
         let error =
-            restore(&file, &new).expect_err("a second restore should be refused").to_string();
+            restore(&file, &new, None).expect_err("a second restore should be refused").to_string();
         assert!(error.contains("is not empty (it contains store)"), "{error}");
         let other_dir = dir.path().join("elsewhere");
         for offset in [0, bytes.len() / 2, bytes.len() - 1] {
             let mut damaged = bytes.clone();
             damaged[offset] ^= 0x55;
             fs::write(&file, damaged).expect("writes");
-            restore(&file, &other_dir).map(drop).expect_err("damaged");
+            restore(&file, &other_dir, None).map(drop).expect_err("damaged");
             fs::write(&file, &bytes[..offset]).expect("writes");
-            restore(&file, &other_dir).map(drop).expect_err("cut");
+            restore(&file, &other_dir, None).map(drop).expect_err("cut");
         }
         assert!(!other_dir.exists());
         let newer = String::from_utf8_lossy(&bytes).replacen("backup\":1", "backup\":2", 1);

@@ -43,7 +43,7 @@ impl Standby {
             ..HistoryLimits::default()
         };
         let view = View::new(history_limits, flags.max_operator_event_stream_subscribers);
-        let state = State::new(flags.zone_owners());
+        let state = State::new(flags.zone_owners()).with_initial_network(flags.initial_network());
         let mut standby = Self { core, state, clock, view, metrics };
         standby.core.load(clock.now(), registry);
         registry.state.values().for_each(|record| standby.state.apply(record));
@@ -73,6 +73,10 @@ impl Standby {
     /// Returns the registry without its agents, frameworks and tasks.
     pub(crate) fn cluster_state(&self) -> &Registry {
         self.core.cluster_state()
+    }
+
+    pub(crate) fn framework_state(&self) -> &State {
+        &self.state
     }
 
     /// Promotes the standby for `term`. Returns the leader's core, state of frameworks, view and metrics.

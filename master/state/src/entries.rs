@@ -29,6 +29,12 @@ pub(crate) fn list(records: &Records, namespace: &Namespace, list: &List) -> Res
     Response { entries: entries.collect(), more, ..Response::default() }
 }
 
+pub(crate) fn all(records: &Records, namespace: &Namespace) -> Vec<Entry> {
+    let root = namespace.entry("");
+    let found = records.scan(&root, "");
+    found.filter_map(|record| to_entry(record.key.strip_prefix(&root)?, record)).collect()
+}
+
 /// Applies a write. `lease` is the caller's lease; without it, the namespace's lease must be free or expired.
 pub(crate) fn write(
     records: &mut Records,
@@ -62,7 +68,9 @@ pub(crate) fn write(
         let key = namespace.entry(&change.key);
         match change.value {
             Some(value) => {
-                put(key, namespace.principal, Value::Entry(EntryRecord { value, version }))
+                // The shell has encrypted the marked values.
+                let entry = EntryRecord { value, version, encrypted: change.encrypt };
+                put(key, namespace.principal, Value::Entry(entry))
             }
             None => delete(key),
         }
@@ -96,5 +104,11 @@ fn conflict_of(records: &Records, namespace: &Namespace, change: &Change) -> Opt
 
 fn to_entry(key: &str, record: &StateRecord) -> Option<Entry> {
     let Some(Value::Entry(entry)) = &record.value else { return None };
-    Some(Entry { key: key.to_owned(), value: entry.value.clone(), version: entry.version })
+    Some(Entry {
+        key: key.to_owned(),
+        value: entry.value.clone(),
+        version: entry.version,
+        encrypted: entry.encrypted,
+        unreadable: None,
+    })
 }

@@ -1,6 +1,7 @@
 //! The reasons for which a call is refused.
 
 use mezzo_master_core::{Refusal, RefusalKind};
+use mezzo_types::{VIP_DOMAIN, cluster_domain};
 
 /// A refused call. It has changed nothing.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -23,6 +24,12 @@ pub enum StateError {
     )]
     ZoneTaken(String),
     #[error(
+        "invalid cluster name '{name}': must be an IPv4 address, or a DNS name in lower case below \
+         {domain} or {zone}.{VIP_DOMAIN}",
+        domain = cluster_domain(.zone)
+    )]
+    ClusterName { name: String, zone: String },
+    #[error(
         "the masters cannot store the state of frameworks before they use registry format 3; \
          upgrade all masters, and start them without --cluster-format-max"
     )]
@@ -34,7 +41,7 @@ pub enum StateError {
 impl From<StateError> for Refusal {
     fn from(error: StateError) -> Self {
         let kind = match error {
-            StateError::Invalid { .. } => RefusalKind::Invalid,
+            StateError::Invalid { .. } | StateError::ClusterName { .. } => RefusalKind::Invalid,
             StateError::TooMany { .. } | StateError::Full { .. } | StateError::TooManyLeases(_) => {
                 RefusalKind::TooLarge
             }

@@ -7,14 +7,24 @@
 //! | `name/FRAMEWORK_ID/LABEL` | `NameRecord` |
 //! | `zone/LABEL` | `ZoneRecord` |
 //! | `revision` | the highest version or epoch so far |
+//! | `network` | `NetworkSettings` |
+//! | `subnet/ADDRESS` | `SubnetRecord` |
+//! | `stable-address/ADDRESS` | `StableAddressRecord` |
+//! | `task-address/FRAMEWORK_ID/TASK_ID` | `TaskAddressRecord` |
 
-use mezzo_types::FrameworkId;
+use std::net::Ipv4Addr;
+
+use mezzo_types::{FrameworkId, TaskId};
 
 use crate::error::{StateError, at_most, require};
 
 pub(crate) const NAMES: &str = "name/";
 pub(crate) const ZONES: &str = "zone/";
 pub(crate) const REVISION: &str = "revision";
+pub(crate) const NETWORK: &str = "network";
+pub(crate) const SUBNETS: &str = "subnet/";
+pub(crate) const STABLE_ADDRESSES: &str = "stable-address/";
+pub(crate) const TASK_ADDRESSES: &str = "task-address/";
 
 /// Maximum length of a namespace's name, which is part of each key.
 const NAMESPACE_BYTES_MAX: usize = 128;
@@ -52,6 +62,18 @@ pub(crate) fn name(framework: &FrameworkId, label: &str) -> String {
 
 pub(crate) fn zone(label: &str) -> String {
     format!("{ZONES}{label}")
+}
+
+pub(crate) fn subnet(first_address: u32) -> String {
+    format!("{SUBNETS}{}", Ipv4Addr::from_bits(first_address))
+}
+
+pub(crate) fn stable_address(address: u32) -> String {
+    format!("{STABLE_ADDRESSES}{}", Ipv4Addr::from_bits(address))
+}
+
+pub(crate) fn task_address(framework: &FrameworkId, task: &TaskId) -> String {
+    format!("{TASK_ADDRESSES}{}/{task}", escape(framework.as_str()))
 }
 
 /// Escapes the separator, so that the principal `a/b` cannot reach the keys of the principal `a`.

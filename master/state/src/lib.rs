@@ -1,4 +1,5 @@
-//! The state that the masters keep for frameworks: a key-value store, leases and DNS names, without I/O.
+//! The state that the masters keep for frameworks: a key-value store, leases, DNS names and the cluster network,
+//! without I/O.
 //!
 //! Every master has a [`State`] beside its core. A follower feeds it the committed records. The leader also passes it
 //! the calls of frameworks, and carries out the resulting [`Effect`]s. A response may show uncommitted changes, so the
@@ -11,12 +12,14 @@
 //! | `entries` | the key-value store |
 //! | `leases` | election and fencing |
 //! | `names` | DNS names: ownership, the index of tasks, published names and lookups |
+//! | `network` | the cluster network: its settings, subnets and stable addresses |
 
 mod entries;
 mod error;
 mod keys;
 mod leases;
 mod names;
+mod network;
 mod records;
 mod state;
 
@@ -24,5 +27,6 @@ mod state;
 mod tests;
 
 pub use error::StateError;
+pub use network::{Cluster, Cursor, Feed, NetworkChange, NetworkError, Settings, Watcher};
 pub use records::Effect;
 pub use state::State;

@@ -1,17 +1,19 @@
 //! The replicated records in memory, and the limits on their size.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Bound;
 
 use mezzo_limits::Budget;
 use mezzo_master_core::{COMMAND_BYTES_MAX, Refusal};
 use mezzo_proto::storage::v1::state_record::Value;
-use mezzo_proto::storage::v1::{PutState, StateRecord};
+use mezzo_proto::storage::v1::{NameRecord, PutState, StateRecord};
+use mezzo_proto::v1::state::ClusterName;
 use mezzo_types::Principal;
 use prost::Message;
 
 use crate::error::{StateError, at_most};
 use crate::keys;
+use crate::network::claim_bytes;
 
 /// Maximum size of one principal's records: 26 KiB for each of 10,000 apps.
 const PRINCIPAL_BYTES_MAX: usize = 256 << 20;
@@ -62,9 +64,13 @@ struct FullDisk {
 pub(crate) struct Records {
     by_key: BTreeMap<String, StateRecord>,
     bytes: Budget<Option<Principal>>,
+    /// Cluster names have their own budget, so that they never keep a scheduler from storing its keys.
+    cluster_name_bytes: Budget<Option<Principal>>,
     leases: Budget<Option<Principal>>,
     full_disk: Option<FullDisk>,
     effects: VecDeque<Effect>,
+    /// The keys of the published names that this leader has written since the network last read them.
+    changed_names: BTreeSet<String>,
     /// See `Counters.restored_revision`.
     pub(crate) restored_revision: u64,
     /// True if this master leads, and all masters understand the records.
@@ -99,6 +105,15 @@ impl Records {
         records.map(|(_, record)| record).take_while(move |record| record.key.starts_with(prefix))
     }
 
+    /// Returns the values of the records whose keys start with `prefix`.
+    pub(crate) fn copy_values(&self, prefix: &str) -> Vec<Value> {
+        self.scan(prefix, "").filter_map(|record| record.value.clone()).collect()
+    }
+
+    pub(crate) fn take_changed_names(&mut self) -> BTreeSet<String> {
+        std::mem::take(&mut self.changed_names)
+    }
+
     /// Returns the first page of [`scan`](Self::scan), and whether more records follow.
     pub(crate) fn page<'a>(&'a self, prefix: &'a str, after: &str) -> (Vec<&'a StateRecord>, bool) {
         let (mut page, mut bytes) = (Vec::new(), 0);
@@ -106,7 +121,7 @@ impl Records {
             if bytes >= PAGE_BYTES {
                 return (page, true);
             }
-            bytes += charged_bytes(record);
+            bytes += charged_bytes(record) + cluster_name_bytes(record);
             page.push(record);
         }
         (page, false)
@@ -188,22 +203,15 @@ impl Records {
         if self.leases.usage(principal) + growth(lease_count) > LEASES_MAX {
             return Err(StateError::TooManyLeases(LEASES_MAX));
         }
-        let added = growth(charged_bytes);
-        let is_small = self.bytes.usage(principal) + added <= SMALL_PRINCIPAL_BYTES;
-        let reserve = if is_small { 0 } else { RESERVE_BYTES };
-        for (owner, used, max_bytes) in [
-            ("this principal", self.bytes.usage(principal), PRINCIPAL_BYTES_MAX),
-            ("all principals", self.bytes.total(), TOTAL_BYTES_MAX - reserve),
-        ] {
-            if added > 0 && used + added > max_bytes {
-                return Err(StateError::Full { owner, max_bytes });
-            }
-        }
-        Ok(())
+        check_room(&self.bytes, principal, growth(charged_bytes))?;
+        check_room(&self.cluster_name_bytes, principal, growth(cluster_name_bytes))
     }
 
     fn write(&mut self, command: PutState) {
         for record in &command.records {
+            if record.key.starts_with(keys::NAMES) {
+                self.changed_names.insert(record.key.clone());
+            }
             if let Some(epoch) = self.apply(record).as_ref().and_then(epoch_of)
                 && epoch_of(record) != Some(epoch)
             {
@@ -217,6 +225,7 @@ impl Records {
     pub(crate) fn apply(&mut self, record: &StateRecord) -> Option<StateRecord> {
         let owner = Principal::non_empty(&record.principal);
         self.bytes.take(&owner, charged_bytes(record));
+        self.cluster_name_bytes.take(&owner, cluster_name_bytes(record));
         self.leases.take(&owner, lease_count(record));
         let old = match record.value {
             Some(_) => self.by_key.insert(record.key.clone(), record.clone()),
@@ -224,6 +233,7 @@ impl Records {
         }?;
         let owner = Principal::non_empty(&old.principal);
         self.bytes.release(&owner, charged_bytes(&old));
+        self.cluster_name_bytes.release(&owner, cluster_name_bytes(&old));
         self.leases.release(&owner, lease_count(&old));
         Some(old)
     }
@@ -231,6 +241,24 @@ impl Records {
     pub(crate) fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()
     }
+}
+
+fn check_room(
+    bytes: &Budget<Option<Principal>>,
+    principal: &Option<Principal>,
+    added: usize,
+) -> Result<(), StateError> {
+    let is_small = bytes.usage(principal) + added <= SMALL_PRINCIPAL_BYTES;
+    let reserve = if is_small { 0 } else { RESERVE_BYTES };
+    for (owner, used, max_bytes) in [
+        ("this principal", bytes.usage(principal), PRINCIPAL_BYTES_MAX),
+        ("all principals", bytes.total(), TOTAL_BYTES_MAX - reserve),
+    ] {
+        if added > 0 && used + added > max_bytes {
+            return Err(StateError::Full { owner, max_bytes });
+        }
+    }
+    Ok(())
 }
 
 pub(crate) fn check_commit_size(bytes: usize) -> Result<(), StateError> {
@@ -248,7 +276,19 @@ fn charged_bytes(record: &StateRecord) -> usize {
         }),
         _ => return 0,
     };
-    RECORD_OVERHEAD_BYTES + record.key.len() + record.encoded_len() + lists
+    let charged_separately: usize = cluster_names(record).iter().map(Message::encoded_len).sum();
+    RECORD_OVERHEAD_BYTES + record.key.len() + record.encoded_len() + lists - charged_separately
+}
+
+fn cluster_name_bytes(record: &StateRecord) -> usize {
+    cluster_names(record).iter().map(claim_bytes).sum()
+}
+
+fn cluster_names(record: &StateRecord) -> &[ClusterName] {
+    match &record.value {
+        Some(Value::Name(NameRecord { name: Some(name), .. })) => &name.cluster_names,
+        _ => &[],
+    }
 }
 
 fn epoch_of(record: &StateRecord) -> Option<u64> {

@@ -1,6 +1,7 @@
 //! Tests through the public interface, with a follower that applies the leader's log.
 
 mod names;
+mod network;
 mod store;
 
 use std::time::Duration;

@@ -231,12 +231,16 @@ impl Master {
                     if last.term == self.term { last } else { LaunchPosition::default() };
             }
         }
+        if !register.lacks_secret_resolver {
+            self.agents.add_secret_resolver(agent.id.clone());
+        }
         agent.version = register.version.clone();
         agent.boot_id = register.boot_id.clone();
         agent.ip = register.ip.clone();
         agent.supports_preemption = register.supports_preemption;
         agent.reports_ended_frameworks = register.reports_ended_frameworks;
         agent.resizes_tasks = register.resizes_tasks;
+        agent.supports_cluster_network = register.supports_cluster_network;
         agent.owes_completed_tasks &= register.lists_completed_tasks;
         agent.registered_unix_ns = now.unix_ns;
         // The agent owes no answer before its first ping.

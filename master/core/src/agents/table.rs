@@ -55,6 +55,8 @@ pub(crate) struct Agents {
     gone_by_age: BTreeSet<(i64, AgentId)>,
     /// Draining agents on which a task or operation ended, so that the drain may be complete.
     maybe_drained: BTreeSet<AgentId>,
+    /// Agents whose last registration did not rule out a source of secrets of their own.
+    secret_resolvers: BTreeSet<AgentId>,
     budgets: AgentBudgets,
 }
 
@@ -120,6 +122,17 @@ impl Agents {
         AgentCounts { connected, active, disconnected, unreachable }
     }
 
+    /// Records that a registering agent may have secrets of its own. [`remove`](Self::remove) forgets that.
+    pub(crate) fn add_secret_resolver(&mut self, id: AgentId) {
+        self.secret_resolvers.insert(id);
+    }
+
+    /// Returns whether an agent may have secrets of its own. A new leader assumes so only until half of the agents
+    /// have returned, because a dead machine never returns.
+    pub(crate) fn may_resolve_secrets(&self) -> bool {
+        !self.secret_resolvers.is_empty() || self.recovered.len() > self.by_link.len()
+    }
+
     /// Adds an agent that registered on `link`.
     pub(crate) fn insert_connected(&mut self, now: Now, link: LinkId, mut agent: Agent) {
         agent.link = Some(link);
@@ -171,6 +184,7 @@ impl Agents {
             self.unreachable.remove(&(since, id.clone()));
         }
         self.recovered.remove(id);
+        self.secret_resolvers.remove(id);
         Some(*agent)
     }
 

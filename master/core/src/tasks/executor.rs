@@ -10,7 +10,7 @@ use mezzo_proto::internal::v1::{
 };
 use mezzo_proto::v1::scheduler::{Event, call, event};
 use mezzo_proto::{memory_of, v1};
-use mezzo_types::{AgentId, ExecutorId, FrameworkId, Now, Position, Resources};
+use mezzo_types::{AgentId, ExecutorId, FrameworkId, Now, Position, Resources, restore_references};
 
 use crate::agents::Agent;
 use crate::effect::ViewChange;
@@ -46,11 +46,13 @@ impl Executor {
         framework: &FrameworkId,
         resources: &Resources,
     ) -> v1::ExecutorInfo {
-        v1::ExecutorInfo {
+        let mut normalized = v1::ExecutorInfo {
             framework_id: Some(framework.into()),
             resources: resources.to_proto(),
             ..without_secrets(info)
-        }
+        };
+        restore_references(&mut normalized);
+        normalized
     }
 }
 

@@ -22,6 +22,7 @@ pub struct TaskLocation<'a> {
     /// The networks in the task's newest status.
     pub networks: &'a [NetworkInfo],
     pub resources: &'a Resources,
+    pub role: &'a str,
 }
 
 impl Master {
@@ -43,6 +44,7 @@ impl Master {
             agent_address: self.agents.get(&task.agent).and_then(|agent| agent.routable_address()),
             networks: container.map_or(&[], |container| &container.network_infos),
             resources: &task.resources,
+            role: &task.role,
         })
     }
 

@@ -219,3 +219,18 @@ fn limits_port_ranges_across_registrations() {
         cluster.registry.placements.values().map(|placement| placement.resources.len());
     assert_eq!(Vec::from_iter(resource_counts), [2, 2, 1, 1]);
 }
+
+#[test]
+fn absent_agent_does_not_count_as_a_source_of_secrets() {
+    let register = |cluster: &mut Cluster, number, lacks_secret_resolver| {
+        report(cluster, number, Register { lacks_secret_resolver, ..Register::default() });
+        cluster.master.statistics().agents_may_resolve_secrets
+    };
+    let mut cluster = Cluster::new();
+    assert!(register(&mut cluster, 0, false));
+    assert!(register(&mut cluster, 1, true));
+    assert!(!register(&mut cluster, 0, true));
+    let mut cluster = cluster.fail_over();
+    assert!(cluster.master.statistics().agents_may_resolve_secrets);
+    assert!(!register(&mut cluster, 0, true));
+}

@@ -584,3 +584,19 @@ fn rejects_invalid_pods_with_specific_errors() {
         "has an image",
     );
 }
+
+/// After a failover, the leader knows an executor only in the form in which the agent received it.
+#[test]
+fn executor_with_a_stored_secret_equals_the_frameworks_description() {
+    let normalized = |kind: v1::secret::Type, name: &str| {
+        let reference = Some(v1::secret::Reference { name: name.to_owned(), key: None });
+        let secret = Some(v1::Secret { r#type: Some(kind.into()), reference, value: None });
+        let variables = vec![v1::environment::Variable { secret, ..Default::default() }];
+        let mut info = executor("cpus:1");
+        info.command.get_or_insert_default().environment = Some(v1::Environment { variables });
+        crate::tasks::Executor::normalized(&info, &"f".into(), &Resources::default())
+    };
+    let reported = normalized(v1::secret::Type::Value, "db");
+    assert_eq!(reported, normalized(v1::secret::Type::Reference, "db"));
+    assert_ne!(reported, normalized(v1::secret::Type::Reference, "other"));
+}

@@ -32,8 +32,8 @@ pub(super) fn check(
     allowed.map_err(|error| invalid!("{subject}: {error}"))?;
     check_command(subject, command, request.image.is_some())?;
     for volume in &request.volumes {
-        if let VolumeSource::Secret(secret) = &volume.source {
-            check_secret(&format!("{subject}: the volume '{}'", volume.target), secret)?;
+        if let VolumeSource::Secret(file) = &volume.source {
+            check_secret(&format!("{subject}: the volume '{}'", volume.target), &file.secret)?;
         }
     }
     for secret in request.images().filter_map(|image| image.credentials.as_ref()) {

@@ -12,7 +12,10 @@ use mezzo_proto::{json, v1};
 use serde_json::Value;
 
 use crate::access::local_callers;
-use crate::api::{Context, allocation_service, masters_service, operator_grpc, reads};
+use crate::api::refusal::to_grpc;
+use crate::api::{
+    Context, Encoding, allocation_service, masters_service, operator_grpc, reads, secrets,
+};
 
 pub(super) fn permission(
     caller: &Caller,
@@ -35,6 +38,18 @@ pub(super) async fn operator(
     }
     let response = operator_grpc::Api::new(context).invoke(request(caller, call)).await?;
     Ok(to_json(response.get_ref()))
+}
+
+pub(super) async fn secrets(
+    context: Context,
+    caller: Caller,
+    is_confidential: bool,
+    call: Value,
+) -> Result<Value, Failure> {
+    let call = secrets::decode(Encoding::Json, call.to_string().as_bytes()).map_err(to_grpc)?;
+    let response =
+        secrets::invoke(&context, &caller, is_confidential, call).await.map_err(to_grpc)?;
+    Ok(to_json(&response))
 }
 
 pub(super) async fn kill_task(

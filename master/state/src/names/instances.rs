@@ -6,21 +6,23 @@ use mezzo_master_core::TaskLocation;
 use mezzo_proto::internal::v1::{Instance, LookupRequest};
 use mezzo_proto::v1::state::{Name, Port};
 use mezzo_proto::v1::{NetworkInfo, TaskState};
-use mezzo_types::{BRIDGE_NETWORK, FrameworkId, PortMapping, TaskId};
+use mezzo_types::{AgentId, BRIDGE_NETWORK, CLUSTER_NETWORK, FrameworkId, PortMapping, TaskId};
 
 use super::zones::Zones;
 use super::{ADDRESSES_MAX, PORTS_MAX, published};
+use crate::network::Network;
 use crate::records::Records;
 
 /// Maximum number of instances in an answer. Their SRV records fill about a third of the largest DNS message.
-const INSTANCES_MAX: usize = 256;
+pub(crate) const INSTANCES_MAX: usize = 256;
 /// Maximum numbers of frameworks and tasks that one lookup examines, so that it cannot delay the leader.
 const FRAMEWORKS_MAX: usize = 64;
-const CANDIDATES_MAX: usize = 4096;
+pub(crate) const CANDIDATES_MAX: usize = 4096;
 
 pub(crate) fn lookup<'a>(
     records: &Records,
     zones: &Zones,
+    network: &Network,
     request: LookupRequest,
     locate: &dyn Fn(&FrameworkId, &TaskId) -> Option<TaskLocation<'a>>,
 ) -> Vec<Instance> {
@@ -42,11 +44,21 @@ pub(crate) fn lookup<'a>(
     };
     // An unreachable task counts only while its framework publishes it. Otherwise it would keep its name for weeks.
     let state_of = |task: &TaskLocation| published.and(task.doubted_state).unwrap_or(task.state);
+    let asker = AgentId::from(request.agent_id.as_str());
     let running = candidates.take(CANDIDATES_MAX).filter_map(|(framework, id)| {
         let task = locate(framework, &id)
             .filter(|task| task.is_described && state_of(task) == TaskState::TaskRunning)?;
+        let is_reachable = |name: &str, address| match name {
+            _ if *task.agent == asker => true,
+            // Each agent has its own bridge, so other agents reach a bridged task only through its mapped ports.
+            BRIDGE_NETWORK => false,
+            CLUSTER_NETWORK => {
+                !network.is_out_of_reach(&asker, &(framework.clone(), id.clone()), address)
+            }
+            _ => true,
+        };
         let mut instance =
-            of_task(&task, zones.framework(framework)?.tasks.ports(&id), &request.agent_id)?;
+            of_task(&task, zones.framework(framework)?.tasks.ports(&id), is_reachable)?;
         instance.framework_id = framework.to_string();
         instance.task_id = id.to_string();
         Some((instance, task))
@@ -88,9 +100,13 @@ fn of_addresses(name: &Name) -> Option<Instance> {
     (!addresses.is_empty()).then(|| Instance { addresses, ports, ..Instance::default() })
 }
 
-/// Describes a task as the tasks of `asking_agent` see it. `declared` are the ports of its `DiscoveryInfo`. Returns `None`
-/// for a task without a network.
-fn of_task(task: &TaskLocation, declared: &[Port], asking_agent: &str) -> Option<Instance> {
+/// Describes a task as the asking agent sees it. `declared` are the ports of its `DiscoveryInfo`, and `is_reachable` gets
+/// the name of a network and the task's address there. Returns `None` for a task without a network.
+fn of_task(
+    task: &TaskLocation,
+    declared: &[Port],
+    is_reachable: impl Fn(&str, IpAddr) -> bool,
+) -> Option<Instance> {
     let host_address = task.agent_address?.to_string();
     // The host's network has no name.
     let own_networks =
@@ -105,13 +121,13 @@ fn of_task(task: &TaskLocation, declared: &[Port], asking_agent: &str) -> Option
         true => (declared.to_vec(), Vec::new()),
         false => split_ports(&own_networks, declared, task.agent_address?),
     };
-    // Each agent has its own bridge, so other agents reach a bridged task only through its mapped ports.
-    let is_neighbour = task.agent.as_str() == asking_agent;
-    let routed =
-        own_networks.iter().filter(|network| is_neighbour || network.name() != BRIDGE_NETWORK);
-    let addresses = routed.flat_map(|network| &network.ip_addresses).map(|ip| ip.ip_address());
-    let addresses = addresses.take(ADDRESSES_MAX).filter(|ip| ip.parse::<IpAddr>().is_ok());
-    let mut addresses = Vec::from_iter(addresses.map(str::to_owned));
+    let all = own_networks.iter().flat_map(|network| {
+        network.ip_addresses.iter().map(|ip| (network.name(), ip.ip_address()))
+    });
+    let reachable = all
+        .take(ADDRESSES_MAX)
+        .filter(|(network, ip)| ip.parse().is_ok_and(|address| is_reachable(network, address)));
+    let mut addresses = Vec::from_iter(reachable.map(|(_, ip)| ip.to_owned()));
     if addresses.is_empty() {
         addresses.push(host_address.clone());
         ports.clear();

@@ -12,6 +12,7 @@ use super::zones::{Framework, Zones};
 use super::{ADDRESSES_MAX, PORTS_MAX};
 use crate::error::{StateError, at_most, require};
 use crate::keys;
+use crate::network::validate_claims;
 use crate::records::{Allowance, Records, delete, put};
 
 /// Maximum number of names in one call, which limits the time for which it occupies the leader.
@@ -36,6 +37,7 @@ pub(crate) fn publish(
         changes.insert(key.clone(), delete(key));
     }
     for name in names {
+        validate_claims(&name.cluster_names, zone)?;
         let name = normalize(name)?;
         let key = keys::name(&id, &name.name);
         let record = NameRecord { framework_id: framework_id.clone(), name: Some(name) };

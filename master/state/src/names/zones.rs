@@ -32,6 +32,13 @@ pub(crate) struct Zones {
     members: BTreeMap<String, BTreeMap<String, Siblings>>,
 }
 
+/// A zone, and the principal that owns it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ZoneOwner {
+    pub(crate) zone: String,
+    pub(crate) principal: String,
+}
+
 #[derive(Debug)]
 pub(super) struct Framework {
     pub(super) zone: String,
@@ -124,6 +131,17 @@ impl Zones {
 
     pub(super) fn framework(&self, id: &FrameworkId) -> Option<&Framework> {
         self.frameworks.get(id)
+    }
+
+    pub(crate) fn has_framework(&self, id: &FrameworkId) -> bool {
+        self.frameworks.contains_key(id)
+    }
+
+    /// Returns the zone in which a framework may publish names.
+    pub(crate) fn owned_by(&self, records: &Records, id: &FrameworkId) -> Option<ZoneOwner> {
+        let zone = &self.frameworks.get(id)?.zone;
+        let (principal, owned) = self.owner(records, zone)?;
+        owned.contains(id).then(|| ZoneOwner { zone: zone.clone(), principal: principal.clone() })
     }
 
     /// Returns the principal that owns a zone, and its frameworks of that name.

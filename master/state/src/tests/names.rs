@@ -9,7 +9,7 @@ use mezzo_types::{AgentId, Principal, Resources};
 
 use super::*;
 
-fn framework(id: &str, name: &str, principal: &str) -> ViewChange {
+pub(super) fn framework(id: &str, name: &str, principal: &str) -> ViewChange {
     owned_by(FrameworkOwner::Authenticated(Principal::new(principal)), id, name)
 }
 
@@ -72,12 +72,13 @@ impl Masters {
             agent_address: Some([192, 0, 2, 1].into()),
             networks,
             resources: &resources,
+            role: "shop",
         };
         let request = LookupRequest {
             framework: "shop".into(),
             name: "web".into(),
             agent_id: asking_agent.into(),
-            cached: Vec::new(),
+            ..LookupRequest::default()
         };
         self.leader.lookup(request, |_, task| {
             let mut location = location;

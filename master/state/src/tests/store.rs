@@ -7,7 +7,7 @@ use prost::bytes::Bytes;
 use super::*;
 
 fn put(key: &str, expected_version: Option<u64>) -> Change {
-    Change { key: key.to_owned(), value: Some("value".into()), expected_version }
+    Change { key: key.to_owned(), value: Some("value".into()), expected_version, encrypt: false }
 }
 
 fn delete(key: &str) -> Change {

@@ -108,6 +108,11 @@ impl Agent {
         self.resizes_tasks
     }
 
+    /// Returns whether the agent's release has the network `cluster`.
+    pub(crate) fn supports_cluster_network(&self) -> bool {
+        self.supports_cluster_network
+    }
+
     /// Returns whether an operator deactivated the agent.
     pub(crate) fn is_deactivated(&self) -> bool {
         self.deactivated

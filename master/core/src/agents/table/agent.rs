@@ -73,6 +73,7 @@ pub(crate) struct Agent {
     /// True if the agent reports when the tasks of a removed framework have ended. Agents of earlier releases do not.
     pub(in crate::agents) reports_ended_frameworks: bool,
     pub(in crate::agents) resizes_tasks: bool,
+    pub(in crate::agents) supports_cluster_network: bool,
     /// Limits how often the agent reports its problems.
     pub(in crate::agents) problem_reports: TokenBucket,
     /// True if the agent joined under an earlier leader and has not listed its completed tasks yet.
@@ -137,6 +138,7 @@ impl Agent {
             ending_resources: BTreeMap::new(),
             reports_ended_frameworks: false,
             resizes_tasks: false,
+            supports_cluster_network: false,
             problem_reports: TokenBucket::default(),
             owes_completed_tasks: false,
             offers: OfferIds::default(),

@@ -98,11 +98,19 @@ impl Master {
                 task_infos,
                 launch_executor,
                 role,
+                secrets_error: None,
             };
             (OperationType::LaunchGroup, master_to_agent::Message::RunTaskGroup(Box::new(run)))
         } else {
             let task_info = task_infos.pop().unwrap_or_default();
-            let run = RunTask { position, framework_info, task_info, launch_executor, role };
+            let run = RunTask {
+                position,
+                framework_info,
+                task_info,
+                launch_executor,
+                role,
+                secrets_error: None,
+            };
             (OperationType::Launch, master_to_agent::Message::RunTask(Box::new(run)))
         };
         self.statistics.count_operation(&framework, kind);

@@ -12,6 +12,7 @@
 //! | 2 | the format itself ([`PutFormat`]), [`Feature::MasterVersions`], [`Feature::Digests`] |
 //! | 3 | [`Feature::FrameworkState`], [`Feature::GracefulDrains`] |
 //! | 4 | [`Feature::Resize`], [`Feature::NestedQuotas`], [`Feature::AgentContacts`] |
+//! | 5 | [`Feature::ClusterNetwork`], and secrets ([`SECRETS_FORMAT`]) |
 //!
 //! To add a command or field: extend this table, raise [`NEWEST_FORMAT`] (once per release), add a
 //! [`Feature`], and check [`Master::supports`] before writing it. This includes new fields of existing
@@ -27,10 +28,14 @@ use crate::refusal::{Refusal, conflict};
 use crate::registry::Registry;
 
 /// The newest format that this release understands.
-pub const NEWEST_FORMAT: u32 = 4;
+pub const NEWEST_FORMAT: u32 = 5;
 
 /// The format assumed for clusters and masters that do not report a format.
 pub const FIRST_FORMAT: u32 = 1;
+
+/// The first format with secrets and encrypted values. An older leader would hand out their ciphertext. The secret
+/// store is outside the core, and checks the format itself.
+pub const SECRETS_FORMAT: u32 = 5;
 
 /// A feature that older masters do not support.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,6 +56,8 @@ pub(super) enum Feature {
     NestedQuotas,
     /// The registry stores each agent's source address, and whether probes reach the agent.
     AgentContacts,
+    /// The registry stores the cluster network, and published names can have cluster names.
+    ClusterNetwork,
 }
 
 impl Feature {
@@ -59,6 +66,7 @@ impl Feature {
             Self::MasterVersions | Self::Digests => 2,
             Self::FrameworkState | Self::GracefulDrains => 3,
             Self::Resize | Self::NestedQuotas | Self::AgentContacts => 4,
+            Self::ClusterNetwork => 5,
         }
     }
 }
@@ -114,6 +122,11 @@ impl Master {
     /// Returns whether the shell may send [`Input::PutState`](crate::Input::PutState).
     pub fn replicates_framework_state(&self) -> bool {
         self.supports(Feature::FrameworkState)
+    }
+
+    /// Returns whether the shell may store the records of the cluster network.
+    pub fn supports_cluster_network(&self) -> bool {
+        self.supports(Feature::ClusterNetwork)
     }
 
     /// Returns whether a drain may wait for frameworks.

@@ -1,0 +1,44 @@
+//! The facts by which the cluster network (`mezzo-master-state`) recognises an agent and its machine.
+
+use std::net::IpAddr;
+
+use mezzo_types::AgentId;
+
+use super::Agent;
+use crate::master::Master;
+
+/// An agent that is neither gone nor removed.
+#[derive(Debug, Clone, Copy)]
+pub struct AgentIdentity<'a> {
+    pub id: &'a AgentId,
+    /// The principal that registered the agent.
+    pub principal: Option<&'a str>,
+    pub hostname: &'a str,
+    pub port: u16,
+    /// The source address of the agent's last connection.
+    pub peer: Option<IpAddr>,
+    pub is_connected: bool,
+}
+
+impl Master {
+    /// Returns the identity of an agent, which may be unreachable.
+    pub fn agent_identity(&self, id: &AgentId) -> Option<AgentIdentity<'_>> {
+        self.agents.get(id).map(identity)
+    }
+
+    /// Returns the identities of all agents.
+    pub fn agent_identities(&self) -> impl Iterator<Item = AgentIdentity<'_>> {
+        self.agents.iter().map(identity)
+    }
+}
+
+fn identity(agent: &Agent) -> AgentIdentity<'_> {
+    AgentIdentity {
+        id: &agent.id,
+        principal: agent.principal().map(|principal| &**principal),
+        hostname: &agent.info.hostname,
+        port: agent.info.port().try_into().unwrap_or_default(),
+        peer: agent.peer.map(|peer| peer.to_canonical()),
+        is_connected: agent.link().is_some(),
+    }
+}

@@ -1,0 +1,30 @@
+//! The facts about agents and tasks that the network takes from the core.
+
+use mezzo_master_core::{AgentIdentity, Master, TaskLocation};
+use mezzo_types::{AgentId, FrameworkId, TaskId};
+
+/// Read access to the leader's agents and tasks.
+pub trait Cluster {
+    /// Returns an agent that is neither gone nor removed.
+    fn agent(&self, id: &AgentId) -> Option<AgentIdentity<'_>>;
+
+    /// Returns all such agents.
+    fn agents(&self) -> Vec<AgentIdentity<'_>>;
+
+    /// Returns a task that has not completed.
+    fn task(&self, framework: &FrameworkId, id: &TaskId) -> Option<TaskLocation<'_>>;
+}
+
+impl Cluster for Master {
+    fn agent(&self, id: &AgentId) -> Option<AgentIdentity<'_>> {
+        self.agent_identity(id)
+    }
+
+    fn agents(&self) -> Vec<AgentIdentity<'_>> {
+        self.agent_identities().collect()
+    }
+
+    fn task(&self, framework: &FrameworkId, id: &TaskId) -> Option<TaskLocation<'_>> {
+        self.locate_task(framework, id)
+    }
+}

@@ -1,0 +1,214 @@
+//! The addresses and the liveness of the tasks that are on the cluster network or behind a cluster name.
+//!
+//! Each address on the cluster network is a replicated record. A new leader therefore knows all backends and role
+//! addresses before any agent has reported, and drops them by the same rules as the old leader.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::take;
+use std::net::{IpAddr, Ipv4Addr};
+
+use mezzo_limits::Budget;
+use mezzo_master_core::TaskLocation;
+use mezzo_proto::storage::v1::TaskAddressRecord;
+use mezzo_proto::storage::v1::state_record::Value;
+use mezzo_proto::v1::{NetworkInfo, TaskState, TaskStatus};
+use mezzo_types::{AgentId, CLUSTER_NETWORK, FrameworkId, TaskId, is_cluster_network, is_terminal};
+
+use super::claims::Claims;
+use super::subnets::Subnets;
+use super::{Cluster, NetworkChange, TaskKey};
+use crate::keys;
+use crate::records::{Records, delete, put};
+
+/// The place at which a running task accepts connections.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Endpoint {
+    pub(super) address: Ipv4Addr,
+    /// False if `address` belongs to the task's host.
+    pub(super) is_own: bool,
+    /// True if the task's agent is suspect or unreachable.
+    pub(super) is_doubted: bool,
+}
+
+/// A role, and the address of a task of that role.
+type RoleAddress = (String, Ipv4Addr);
+
+#[derive(Debug, Default)]
+pub(super) struct Endpoints {
+    /// The agent of each followed task, and the task's endpoint while it runs.
+    followed: BTreeMap<TaskKey, (AgentId, Option<Endpoint>)>,
+    by_agent: BTreeSet<(AgentId, TaskKey)>,
+    /// The content of the records.
+    addresses: BTreeMap<TaskKey, RoleAddress>,
+    /// The number of tasks at each address. The tasks of a pod share an address.
+    sharers: Budget<RoleAddress>,
+    stale: BTreeSet<TaskKey>,
+}
+
+impl Endpoints {
+    /// Indexes the records, and marks their tasks as stale.
+    pub(super) fn load(records: &Records, changes: &mut Vec<NetworkChange>) -> Self {
+        let mut endpoints = Self::default();
+        for value in records.copy_values(keys::TASK_ADDRESSES) {
+            let Value::TaskAddress(record) = value else { continue };
+            let key = (FrameworkId::from(record.framework_id), TaskId::from(record.task_id));
+            endpoints.index(&key, Some((record.role, record.address.into())), changes);
+            endpoints.mark(key);
+        }
+        endpoints
+    }
+
+    pub(super) fn get(&self, task: &TaskKey) -> Option<Endpoint> {
+        self.followed.get(task)?.1
+    }
+
+    pub(super) fn has_address(&self, task: &TaskKey) -> bool {
+        self.addresses.contains_key(task)
+    }
+
+    /// Returns the number of tasks on the cluster network.
+    pub(super) fn address_count(&self) -> usize {
+        self.addresses.len()
+    }
+
+    pub(super) fn mark(&mut self, task: TaskKey) {
+        self.stale.insert(task);
+    }
+
+    /// Returns whether a change of a task matters, even if no claim lists the task.
+    pub(super) fn concerns(&self, task: &TaskKey, status: Option<&TaskStatus>) -> bool {
+        let container = status.and_then(|status| status.container_status.as_ref());
+        self.followed.contains_key(task)
+            || container
+                .is_some_and(|container| cluster_network(&container.network_infos).is_some())
+    }
+
+    pub(super) fn mark_agent(&mut self, agent: &AgentId) {
+        let tasks = self.by_agent.range((agent.clone(), ("".into(), "".into()))..);
+        self.stale.extend(tasks.map_while(|(found, task)| (found == agent).then(|| task.clone())));
+    }
+
+    pub(super) fn mark_framework(&mut self, framework: &FrameworkId) {
+        let tasks = self.followed.range((framework.clone(), TaskId::from(""))..);
+        self.stale
+            .extend(tasks.map_while(|(task, _)| (task.0 == *framework).then(|| task.clone())));
+    }
+
+    /// Updates the stale tasks. Returns those whose endpoints have changed.
+    pub(super) fn refresh(
+        &mut self,
+        records: &mut Records,
+        cluster: &dyn Cluster,
+        subnets: &Subnets,
+        claims: &Claims,
+        changes: &mut Vec<NetworkChange>,
+    ) -> Vec<TaskKey> {
+        let mut changed = Vec::new();
+        for key in take(&mut self.stale) {
+            let old = self.get(&key);
+            if let Some((agent, _)) = self.followed.remove(&key) {
+                self.by_agent.remove(&(agent, key.clone()));
+            }
+            let mut role_address = None;
+            if let Some(task) = cluster.task(&key.0, &key.1).filter(|task| !is_terminal(task.state))
+            {
+                let claimed = self.claimed_address(&key, &task);
+                let trusted = claimed.filter(|address| subnets.owns(task.agent, *address));
+                role_address = trusted.map(|address| (task.role.to_owned(), address));
+                if claimed.is_some() || claims.listing(&key).next().is_some() {
+                    self.followed
+                        .insert(key.clone(), (task.agent.clone(), endpoint(&task, trusted)));
+                    self.by_agent.insert((task.agent.clone(), key.clone()));
+                }
+            }
+            self.store(records, &key, role_address, changes);
+            if self.get(&key) != old {
+                changed.push(key);
+            }
+        }
+        changed
+    }
+
+    /// Returns the address in a task's newest status, or else the address in its record.
+    fn claimed_address(&self, key: &TaskKey, task: &TaskLocation) -> Option<Ipv4Addr> {
+        if let Some(network) = cluster_network(task.networks) {
+            return network.ip_addresses.iter().find_map(|ip| ip.ip_address().parse().ok());
+        }
+        // A new task may have the id of a task that has just completed.
+        if task.is_described && task.state == TaskState::TaskStaging {
+            return None;
+        }
+        self.addresses.get(key).map(|(_, address)| *address)
+    }
+
+    fn store(
+        &mut self,
+        records: &mut Records,
+        task: &TaskKey,
+        new: Option<RoleAddress>,
+        changes: &mut Vec<NetworkChange>,
+    ) {
+        if self.addresses.get(task) == new.as_ref() {
+            return;
+        }
+        self.index(task, new.clone(), changes);
+        let (framework, id) = task;
+        let key = keys::task_address(framework, id);
+        let Some((role, address)) = new else { return records.maintain(delete(key)) };
+        let record = TaskAddressRecord {
+            framework_id: framework.to_string(),
+            task_id: id.to_string(),
+            role,
+            address: address.to_bits(),
+        };
+        records.maintain(put(key, "", Value::TaskAddress(record)));
+    }
+
+    fn index(
+        &mut self,
+        task: &TaskKey,
+        new: Option<RoleAddress>,
+        changes: &mut Vec<NetworkChange>,
+    ) {
+        let old = self.addresses.remove(task);
+        if let Some(old) = &old {
+            self.sharers.release(old, 1);
+        }
+        if let Some(new) = &new {
+            self.sharers.take(new, 1);
+            self.addresses.insert(task.clone(), new.clone());
+        }
+        for entry in old.into_iter().chain(new) {
+            let exists = self.sharers.usage(&entry) > 0;
+            let (role, address) = entry;
+            changes.push(NetworkChange::RoleAddress { role, address: address.to_bits(), exists });
+        }
+    }
+}
+
+/// Returns the endpoint of a task whose trusted address on the cluster network is `own`.
+fn endpoint(task: &TaskLocation, own: Option<Ipv4Addr>) -> Option<Endpoint> {
+    let is_running = match task.doubted_state.unwrap_or(task.state) {
+        TaskState::TaskRunning => true,
+        // Peers look each other up as soon as they start.
+        TaskState::TaskStarting => own.is_some(),
+        // A new leader gives all tasks this state until their agents report.
+        TaskState::TaskStaging => !task.is_described,
+        _ => false,
+    };
+    // Frameworks publish container ports for these names, even if a CNI network has the name. At the host's address, such
+    // a port belongs to another program.
+    let has_container_ports =
+        task.networks.iter().any(|network| is_cluster_network(network.name()));
+    let address = match (own, task.agent_address) {
+        (Some(own), _) => own,
+        (None, Some(IpAddr::V4(host))) if !has_container_ports => host,
+        _ => return None,
+    };
+    let is_doubted = task.doubted_state.is_some();
+    is_running.then_some(Endpoint { address, is_own: own.is_some(), is_doubted })
+}
+
+fn cluster_network(networks: &[NetworkInfo]) -> Option<&NetworkInfo> {
+    networks.iter().find(|network| network.name() == CLUSTER_NETWORK)
+}

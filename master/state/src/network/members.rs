@@ -1,0 +1,131 @@
+//! The agents that watch the network, and their reports about their machines.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr};
+
+use ipnet::Ipv4Net;
+use mezzo_proto::internal::v1::WatchRequest;
+use mezzo_proto::v1::master::NetworkMachine;
+use mezzo_types::{AgentId, FOLLOWED_ROLES_MAX, REPORTED_ROUTES_MAX, route_conflicts};
+
+use super::{Cluster, NetworkError, Settings};
+use crate::error::at_most;
+
+/// Length to which the master cuts a reported problem.
+const PROBLEM_BYTES_MAX: usize = 512;
+
+/// The caller of `Watch`.
+#[derive(Debug, Clone)]
+pub struct Watcher {
+    /// The agent that the caller claims to be.
+    pub agent: AgentId,
+    /// `None` if agents need not authenticate.
+    pub principal: Option<String>,
+    /// The source address of the connection.
+    pub peer: Option<IpAddr>,
+}
+
+/// An agent's latest [`WatchRequest`].
+#[derive(Debug)]
+pub(super) struct Member {
+    pub(super) address: Ipv4Addr,
+    pub(super) mtu: u32,
+    /// The subnet of the agent's bridge, which may differ from the assigned subnet.
+    pub(super) subnet: Option<Ipv4Net>,
+    pub(super) problem: String,
+    routes: Vec<Ipv4Net>,
+}
+
+impl Member {
+    /// Completes the master's description of the machine.
+    pub(super) fn describe(&self, machine: &mut NetworkMachine) {
+        machine.address = self.address.to_string();
+        machine.mtu = self.mtu;
+        if machine.problem.is_empty() {
+            machine.problem.clone_from(&self.problem);
+        }
+        // On a local network, the agent chooses its subnet.
+        if let Some(subnet) = self.subnet
+            && machine.subnet.is_empty()
+        {
+            machine.subnet = subnet.to_string();
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Members {
+    by_agent: BTreeMap<AgentId, Member>,
+}
+
+impl Members {
+    pub(super) fn get(&self, agent: &AgentId) -> Option<&Member> {
+        self.by_agent.get(agent)
+    }
+
+    pub(super) fn agents(&self) -> impl Iterator<Item = &AgentId> {
+        self.by_agent.keys()
+    }
+
+    pub(super) fn report(
+        &mut self,
+        cluster: &dyn Cluster,
+        watcher: &Watcher,
+        request: &WatchRequest,
+    ) -> Result<(), NetworkError> {
+        // Agents may share a principal, so the source address must match too.
+        let is_own = cluster.agent(&watcher.agent).is_some_and(|agent| {
+            agent.is_connected
+                && watcher.principal.as_deref().is_none_or(|caller| Some(caller) == agent.principal)
+                && agent.peer == watcher.peer.map(|peer| peer.to_canonical())
+        });
+        if !is_own {
+            return Err(NetworkError::NotRegistered);
+        }
+        at_most(FOLLOWED_ROLES_MAX, "roles", request.roles.len())?;
+        let WatchRequest { address, mtu, subnet, routes, problem, .. } = request;
+        let member = Member {
+            address: Ipv4Addr::from_bits(*address),
+            mtu: *mtu,
+            subnet: subnet.parse().ok(),
+            problem: problem[..problem.floor_char_boundary(PROBLEM_BYTES_MAX)].to_owned(),
+            routes: routes
+                .iter()
+                .take(REPORTED_ROUTES_MAX)
+                .filter_map(|route| route.parse().ok())
+                .collect(),
+        };
+        self.by_agent.insert(watcher.agent.clone(), member);
+        Ok(())
+    }
+
+    /// Forgets the report of an agent that is no longer connected. Returns whether there was such a report.
+    pub(super) fn remove_disconnected(&mut self, cluster: &dyn Cluster, id: &AgentId) -> bool {
+        let is_connected = cluster.agent(id).is_some_and(|agent| agent.is_connected);
+        !is_connected && self.by_agent.remove(id).is_some()
+    }
+
+    /// Checks the ranges that the `new` settings add against the routes and the address of each agent.
+    pub(super) fn check_routes(
+        &self,
+        cluster: &dyn Cluster,
+        old: Option<&Settings>,
+        new: &Settings,
+    ) -> Result<(), NetworkError> {
+        let known = Vec::from_iter(old.into_iter().flat_map(Settings::occupied_ranges));
+        let added = Vec::from_iter(new.occupied_ranges().filter(|range| !known.contains(range)));
+        for agent in cluster.agents() {
+            let mut routes = self.get(agent.id).map_or(Vec::new(), |member| member.routes.clone());
+            if let Some(IpAddr::V4(address)) = agent.peer {
+                routes.push(address.into());
+            }
+            for route in routes {
+                if let Some(&range) = added.iter().find(|range| route_conflicts(route, **range)) {
+                    let hostname = agent.hostname.to_owned();
+                    return Err(NetworkError::RouteOverlap { range, route, hostname });
+                }
+            }
+        }
+        Ok(())
+    }
+}

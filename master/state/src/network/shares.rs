@@ -1,0 +1,99 @@
+//! Keeps other frameworks from using up the stable addresses and the agents' maps of backends.
+//!
+//! The app scheduler is exempt, because it divides its part among its own tenants.
+
+use std::collections::BTreeMap;
+
+use mezzo_limits::Budget;
+use mezzo_proto::internal::v1::StableAddress;
+use mezzo_types::PRIMARY_ZONE;
+
+use super::error::AddressProblem;
+use crate::names::ZoneOwner;
+
+/// Number of backends that fit into an agent's map by default.
+const BACKEND_CAPACITY: usize = 1 << 18;
+
+/// The usage of each principal. A principal may have a quarter of a capacity, and all principals together half.
+#[derive(Debug, Default)]
+pub(super) struct Shares {
+    addresses: Budget<String>,
+    backends: Budget<String>,
+    /// The number of backends at each address that counts.
+    by_address: BTreeMap<u32, usize>,
+}
+
+impl Shares {
+    /// Checks that `owner` may have one more of `capacity` addresses.
+    pub(super) fn check(&self, owner: &ZoneOwner, capacity: usize) -> Result<(), AddressProblem> {
+        if owner.zone == PRIMARY_ZONE || room(&self.addresses, owner, capacity) > 0 {
+            return Ok(());
+        }
+        Err(AddressProblem::Share { items: "stable addresses", capacity })
+    }
+
+    pub(super) fn insert(&mut self, owner: &ZoneOwner, address: u32) {
+        if owner.zone != PRIMARY_ZONE {
+            self.addresses.take(&owner.principal, 1);
+            self.by_address.insert(address, 0);
+        }
+    }
+
+    pub(super) fn remove(&mut self, owner: &ZoneOwner, address: u32) {
+        if let Some(backends) = self.by_address.remove(&address) {
+            self.addresses.release(&owner.principal, 1);
+            self.backends.release(&owner.principal, backends);
+        }
+    }
+
+    /// Charges the backends of `entry`, and drops those beyond the share. A port without backends counts as one backend.
+    pub(super) fn fit(
+        &mut self,
+        owner: &ZoneOwner,
+        entry: &mut StableAddress,
+    ) -> Option<AddressProblem> {
+        let charged = self.by_address.get_mut(&entry.address)?;
+        self.backends.release(&owner.principal, *charged);
+        let room = room(&self.backends, owner, BACKEND_CAPACITY);
+        let mut wanted = 0;
+        entry.ports.retain_mut(|port| {
+            let left = room.saturating_sub(wanted);
+            wanted += port.backends.len().max(1);
+            port.backends.truncate(left);
+            left > 0
+        });
+        *charged = wanted.min(room);
+        self.backends.take(&owner.principal, *charged);
+        (wanted > room)
+            .then_some(AddressProblem::Share { items: "backends", capacity: BACKEND_CAPACITY })
+    }
+}
+
+fn room(usage: &Budget<String>, owner: &ZoneOwner, capacity: usize) -> usize {
+    let own = (capacity / 4).saturating_sub(usage.usage(&owner.principal));
+    own.min((capacity / 2).saturating_sub(usage.total()))
+}
+
+#[cfg(test)]
+mod tests {
+    use mezzo_proto::internal::v1::{Backend, PortBackends};
+
+    use super::*;
+
+    #[test]
+    fn drops_the_backends_beyond_a_share_until_there_is_room() {
+        let owner = &ZoneOwner { zone: "spark".to_owned(), principal: "eve".to_owned() };
+        let shares = &mut Shares::default();
+        let fit = |shares: &mut Shares, address, count| {
+            let ports = vec![PortBackends { port: 1, backends: vec![Backend::default(); count] }];
+            let mut entry = StableAddress { address, names: Vec::new(), ports };
+            (shares.fit(owner, &mut entry).is_none(), entry.ports[0].backends.len())
+        };
+        shares.insert(owner, 1);
+        shares.insert(owner, 2);
+        fit(shares, 1, BACKEND_CAPACITY / 4 - 3);
+        assert_eq!([3, 5].map(|count| fit(shares, 2, count)), [(true, 3), (false, 3)]);
+        shares.remove(owner, 1);
+        assert_eq!(fit(shares, 2, 5), (true, 5));
+    }
+}

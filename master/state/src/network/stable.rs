@@ -1,0 +1,189 @@
+//! The stable address of each cluster name that asks for one.
+//!
+//! The record of a released address stays until the address is reused. An app that is removed and created again thus
+//! gets the address that its clients already know. A new address is derived from the name, so this nearly always holds
+//! even if a restore has lost the record.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+
+use ipnet::Ipv4Net;
+use mezzo_proto::internal::v1::StableAddress;
+use mezzo_proto::storage::v1::StableAddressRecord;
+use mezzo_proto::storage::v1::state_record::Value;
+
+use super::claims::{Claim, literal_address};
+use super::endpoints::Endpoints;
+use super::error::AddressProblem;
+use super::pool::{ASSIGNED, Pool};
+use super::shares::Shares;
+use super::{NetworkChange, Settings, backends};
+use crate::keys;
+use crate::names::ZoneOwner;
+use crate::records::{Records, delete, put};
+
+#[derive(Debug)]
+pub(super) struct StableAddresses {
+    pool: Pool,
+    vip_ranges: Vec<Ipv4Net>,
+    assigned: BTreeMap<String, (u32, ZoneOwner)>,
+    /// The released addresses, by their last name and principal.
+    former: BTreeMap<(String, String), u32>,
+    shares: Shares,
+    problems: BTreeMap<String, AddressProblem>,
+}
+
+impl StableAddresses {
+    /// Indexes the records, and deletes those that the settings no longer allow.
+    pub(super) fn load(
+        records: &mut Records,
+        settings: &Settings,
+        changes: &mut Vec<NetworkChange>,
+    ) -> Self {
+        let range = settings.stable_range();
+        let mut stable = Self {
+            // Leave out the first and the last address.
+            pool: Pool::new(range.network().to_bits() + 1, 1, range.hostmask().to_bits() - 1),
+            vip_ranges: settings.vip_ranges.clone(),
+            assigned: BTreeMap::new(),
+            former: BTreeMap::new(),
+            shares: Shares::default(),
+            problems: BTreeMap::new(),
+        };
+        for value in records.copy_values(keys::STABLE_ADDRESSES) {
+            let Value::StableAddress(record) = value else { continue };
+            let is_allowed = match literal_address(&record.name) {
+                Some(address) => stable.allows_literal(address),
+                None => stable.pool.contains(record.address),
+            };
+            if is_allowed {
+                stable.index(record);
+            } else {
+                records.maintain(delete(keys::stable_address(record.address)));
+                changes.push(NetworkChange::Address(record.address, None));
+            }
+        }
+        stable
+    }
+
+    /// Returns the names that have addresses.
+    pub(super) fn names(&self) -> impl Iterator<Item = &String> {
+        self.assigned.keys()
+    }
+
+    /// Returns the names with a problem.
+    pub(super) fn waiting(&self) -> impl Iterator<Item = &String> {
+        self.problems.keys()
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<Ipv4Addr> {
+        self.assigned.get(name).map(|(address, _)| Ipv4Addr::from_bits(*address))
+    }
+
+    pub(super) fn problem(&self, name: &str) -> Option<&AddressProblem> {
+        self.problems.get(name)
+    }
+
+    /// Releases the address of `name` if its owner has no claim left, and returns that address.
+    pub(super) fn release_unclaimed(
+        &mut self,
+        records: &mut Records,
+        name: &str,
+        claims: &[&Claim],
+    ) -> Option<u32> {
+        let (_, owner) = self.assigned.get(name)?;
+        if claims.iter().any(|claim| claim.owner == *owner) {
+            return None;
+        }
+        let (address, owner) = self.assigned.remove(name)?;
+        self.shares.remove(&owner, address);
+        if self.pool.contains(address) {
+            self.store(records, name, owner, address, self.pool.next_release());
+        } else {
+            records.maintain(delete(keys::stable_address(address)));
+        }
+        Some(address)
+    }
+
+    /// Gives a claimed name an address unless it has one, and returns the agents' entry for it.
+    pub(super) fn refresh(
+        &mut self,
+        records: &mut Records,
+        name: &str,
+        claims: Vec<&Claim>,
+        endpoints: &Endpoints,
+    ) -> Option<StableAddress> {
+        self.problems.remove(name);
+        if !self.assigned.contains_key(name) {
+            let owner = &claims.first()?.owner;
+            match self.choose(name, owner) {
+                Ok(address) => self.store(records, name, owner.clone(), address, ASSIGNED),
+                Err(problem) => {
+                    self.problems.insert(name.to_owned(), problem);
+                }
+            }
+        }
+        let (address, owner) = self.assigned.get(name)?;
+        let (own, rivals): (Vec<_>, Vec<_>) =
+            claims.into_iter().partition(|claim| claim.owner == *owner);
+        let mut entry = backends::stable_address(name, *address, &own, endpoints);
+        let contested = (!rivals.is_empty()).then(|| AddressProblem::Contested(owner.zone.clone()));
+        if let Some(problem) = self.shares.fit(owner, &mut entry).or(contested) {
+            self.problems.insert(name.to_owned(), problem);
+        }
+        Some(entry)
+    }
+
+    fn choose(&mut self, name: &str, owner: &ZoneOwner) -> Result<u32, AddressProblem> {
+        let capacity = self.pool.capacity();
+        self.shares.check(owner, capacity)?;
+        // Literal addresses count too, because the agents' maps have a fixed size.
+        let exhausted = AddressProblem::Exhausted(capacity);
+        if self.assigned.len() >= capacity {
+            return Err(exhausted);
+        }
+        match literal_address(name) {
+            Some(address) if self.allows_literal(address) => Ok(address.to_bits()),
+            Some(_) => Err(AddressProblem::NotAllowed),
+            None => {
+                let former = self.former.get(&(name.to_owned(), owner.principal.clone())).copied();
+                let familiar = former.or_else(|| self.pool.unused_for(name));
+                familiar.or_else(|| self.pool.next_free()).ok_or(exhausted)
+            }
+        }
+    }
+
+    fn allows_literal(&self, address: Ipv4Addr) -> bool {
+        self.vip_ranges.iter().any(|range| range.contains(&address))
+    }
+
+    fn store(
+        &mut self,
+        records: &mut Records,
+        name: &str,
+        ZoneOwner { zone, principal }: ZoneOwner,
+        address: u32,
+        released: u64,
+    ) {
+        let key = keys::stable_address(address);
+        if let Some(Value::StableAddress(old)) = records.value(&key) {
+            self.former.remove(&(old.name.clone(), old.principal.clone()));
+        }
+        let record =
+            StableAddressRecord { address, released, name: name.to_owned(), zone, principal };
+        self.index(record.clone());
+        records.maintain(put(key, "", Value::StableAddress(record)));
+    }
+
+    fn index(&mut self, record: StableAddressRecord) {
+        let StableAddressRecord { address, released, name, zone, principal } = record;
+        self.pool.set(address, released);
+        if released != ASSIGNED {
+            self.former.insert((name, principal), address);
+            return;
+        }
+        let owner = ZoneOwner { zone, principal };
+        self.shares.insert(&owner, address);
+        self.assigned.insert(name, (address, owner));
+    }
+}
