@@ -1,6 +1,7 @@
-//! The built-in network. Each container has a veth pair, and the host routes between the pairs
+//! The built-in networks. Each container has a veth pair, and the host routes between the pairs
 //! (`docs/internals/networks.md`). All functions block.
 //!
+//! - `kind`, `cluster`: the two networks, and the additions of the cluster network.
 //! - `subnets`, `pool`: addresses, without I/O.
 //! - `gateway`: the link that holds the host's addresses.
 //! - `veth`, `shaping`: the links of one container, and their rate limits.
@@ -11,6 +12,7 @@
 //! - `monitor`, `upkeep`, `health`: the reaction to changes by other programs.
 //! - `trial`: a temporary network that sends the probe.
 
+mod cluster;
 mod conntrack;
 mod elements;
 mod firewalls;
@@ -18,6 +20,7 @@ mod forwarding;
 mod gateway;
 mod health;
 mod host;
+mod kind;
 mod monitor;
 mod owned_table;
 mod pool;
@@ -35,30 +38,34 @@ use std::time::Duration;
 use std::{fs, io};
 
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument;
 
+use self::cluster::Cluster;
+pub use self::cluster::{ClusterNetwork, TunnelTrial, host_routes};
 use self::conntrack::Conntrack;
 use self::forwarding::TransitFilter;
 pub(crate) use self::gateway::is_gateway;
 use self::gateway::{Gateway, Owner};
 use self::host::{FailedSetup, Host, tear_down};
+pub(crate) use self::kind::Kind;
 pub(crate) use self::pool::Lease;
 use self::pool::Pool;
 pub(crate) use self::shaping::burst_bytes;
 pub use self::trial::Trial;
+pub(crate) use self::veth::ETHERNET_MTU;
 use crate::blocking::unblock;
 use crate::error::{failed_to, log_failure};
 use crate::links::Links;
 use crate::namespace::Namespace;
-use crate::services::DnsClients;
-use crate::{Bandwidth, Config, NetworkError, PortMapping, Services};
+use crate::{Bandwidth, ClusterSettings, Config, Membership, NetworkError, Services};
 
 /// Time for the kernel to remove a veth pair along with its namespace, which is much cheaper than deleting the pair.
 const LINK_GRACE: Duration = Duration::from_secs(1);
 
 pub(crate) struct Bridge {
+    kind: Kind,
     config: Config,
     owner: Owner,
     services: Arc<dyn Services>,
@@ -67,7 +74,10 @@ pub(crate) struct Bridge {
     problem: watch::Sender<Option<String>>,
     /// Keeps the problem across a restart, after which schedulers would otherwise use the broken network.
     problem_file: PathBuf,
-    transit: TransitFilter,
+    /// Makes the monitor probe soon.
+    probe_request: Arc<Notify>,
+    /// Shared by both networks of the agent.
+    transit: Arc<Mutex<TransitFilter>>,
 }
 
 #[derive(Default)]
@@ -77,26 +87,39 @@ struct State {
     host: Option<Host>,
     failed_setup: Option<FailedSetup>,
     monitor: Option<AbortOnDropHandle<()>>,
+    /// `None` for the bridge network, and after the removal of the cluster network.
+    cluster: Option<Cluster>,
+}
+
+impl State {
+    fn settings(&self) -> Option<&ClusterSettings> {
+        self.cluster.as_ref()?.settings.as_ref()
+    }
 }
 
 impl Bridge {
-    /// Changes nothing on the host yet. `store_dir` distinguishes the agents of a machine. Files are kept beside
-    /// `namespace_dir`.
-    pub(crate) fn new(
+    /// Returns the bridge network and the cluster network. Changes nothing on the host yet. `store_dir` distinguishes
+    /// the agents of a machine. Files are kept beside `namespace_dir`.
+    pub(crate) fn pair(
         config: &Config,
         store_dir: &Path,
         namespace_dir: &Path,
-        services: Arc<dyn Services>,
-    ) -> Arc<Self> {
-        Arc::new(Self {
-            config: config.clone(),
-            owner: Owner::new(store_dir),
-            services,
-            state: Mutex::default(),
-            conntrack: Conntrack::default(),
-            problem: watch::Sender::default(),
-            problem_file: namespace_dir.with_extension("problem"),
-            transit: TransitFilter { stem: namespace_dir.to_owned() },
+        services: &Arc<dyn Services>,
+    ) -> [Arc<Self>; 2] {
+        let transit = Arc::new(Mutex::new(TransitFilter { stem: namespace_dir.to_owned() }));
+        [Kind::Bridge, Kind::Cluster].map(|kind| {
+            Arc::new(Self {
+                kind,
+                config: config.clone(),
+                owner: Owner::new(store_dir, kind),
+                services: services.clone(),
+                state: Mutex::default(),
+                conntrack: Conntrack::default(),
+                problem: watch::Sender::default(),
+                problem_file: problem_file(kind, namespace_dir),
+                probe_request: Arc::default(),
+                transit: transit.clone(),
+            })
         })
     }
 
@@ -112,18 +135,25 @@ impl Bridge {
         ended: impl Iterator<Item = Lease>,
     ) {
         log_failure(
-            self.transit.upgrade().map_err(failed_to("convert the filter for IP forwarding")),
+            self.transit
+                .lock()
+                .upgrade()
+                .map_err(failed_to("convert the filter for IP forwarding")),
         );
         let mut state = self.state.lock();
         running.for_each(|lease| state.pool.insert(lease));
         self.problem.send_replace(fs::read_to_string(&self.problem_file).ok());
-        if state.pool.is_empty() {
+        // Tasks on other networks may be using the tunnel.
+        let has_tunnel = state.settings().is_some_and(|settings| settings.tunnel.is_some());
+        if state.pool.is_empty() && !has_tunnel {
             log_failure(tear_down(self.owner));
         }
         // Only a probe can end the problem, and the probe needs the network.
-        if !state.pool.is_empty() || self.problem.borrow().is_some() {
+        let is_needed = !state.pool.is_empty() || self.problem.borrow().is_some();
+        if is_needed && (self.kind == Kind::Bridge || state.settings().is_some()) {
             log_failure(self.set_up(&mut state));
         }
+        log_failure(self.reconcile(&mut state));
         drop(state);
         match monitor::start(self) {
             Ok(monitor) => self.state.lock().monitor = Some(monitor),
@@ -139,19 +169,34 @@ impl Bridge {
     pub(crate) fn attach(
         self: &Arc<Self>,
         namespace: &Namespace,
-        ports: Vec<PortMapping>,
+        network: Membership,
         bandwidth: Bandwidth,
     ) -> Result<Lease, NetworkError> {
         let (lease, gateway, mtu) = {
             let state = &mut *self.state.lock();
-            let &Host { subnets, gateway, mtu, .. } = self.set_up(state)?;
-            (state.pool.allocate(subnets, ports)?, gateway, mtu)
+            if let Some(cluster) = &state.cluster {
+                cluster.check_assignment(&state.pool)?;
+            }
+            let &Host { subnets, gateway, mut mtu, .. } = self.set_up(state)?;
+            if let Some(ClusterSettings { tunnel: Some(tunnel), .. }) = state.settings() {
+                mtu = mtu.min(tunnel.mtu().max(subnets.mtu_min()));
+            }
+            let lease = match state.cluster.as_mut().zip(network.cluster) {
+                Some((cluster, access)) => {
+                    let number =
+                        cluster.allocate(subnets, &access, &state.pool, &self.conntrack)?;
+                    state.pool.lease(subnets, number, network.ports, Some(access))
+                }
+                None => state.pool.allocate(subnets, network.ports)?,
+            };
+            (lease, gateway, mtu)
         };
         let connect = || {
             veth::create(gateway, &lease, namespace, mtu, bandwidth)?;
             if let State { pool, host: Some(host), .. } = &mut *self.state.lock() {
                 host.rules.add(&lease, pool)?;
             }
+            self.reconcile(&mut self.state.lock())?;
             self.conntrack.forget_udp_flows(&lease)
         };
         connect().inspect_err(|_| self.detach(&lease))?;
@@ -161,12 +206,16 @@ impl Bridge {
     /// Removes the mappings and frees the address at once. The links follow after [`LINK_GRACE`] at the latest.
     pub(crate) fn detach(self: &Arc<Self>, lease: &Lease) {
         let gateway = {
-            let State { pool, host, .. } = &mut *self.state.lock();
+            let State { pool, host, cluster, .. } = &mut *self.state.lock();
             pool.remove(lease.number);
+            if let Some(cluster) = cluster {
+                cluster.release(lease);
+            }
             let Some(host) = host else { return };
             log_failure(host.rules.remove(lease, pool));
             host.gateway
         };
+        log_failure(self.reconcile(&mut self.state.lock()));
         log_failure(self.conntrack.forget_udp_flows(lease));
         let (bridge, number) = (Arc::downgrade(self), lease.number);
         let delete = async move {
@@ -181,11 +230,13 @@ impl Bridge {
     pub(crate) fn remove_if_unused(&self) -> Result<(), NetworkError> {
         let mut state = self.state.lock();
         state.monitor = None;
-        if state.pool.is_empty() && state.host.take().is_some() {
-            self.services.close_dns(DnsClients::Bridge);
-            tear_down(self.owner)?;
+        if !state.pool.is_empty() {
+            return Ok(());
         }
-        Ok(())
+        if let Some(cluster) = state.cluster.take() {
+            cluster.forget();
+        }
+        self.remove_host(&mut state)
     }
 
     fn delete_links(&self, gateway: Gateway, number: u32) -> io::Result<()> {
@@ -200,4 +251,11 @@ impl Bridge {
         }
         Ok(())
     }
+}
+
+fn problem_file(kind: Kind, namespace_dir: &Path) -> PathBuf {
+    namespace_dir.with_extension(match kind {
+        Kind::Bridge => "problem",
+        Kind::Cluster => "cluster-problem",
+    })
 }

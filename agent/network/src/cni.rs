@@ -16,7 +16,7 @@ use serde_json::Value;
 use tokio::process::Command;
 use tokio::sync::Semaphore;
 
-use self::definition::Plugin;
+use self::definition::{Definition, Plugin};
 use self::result::AddResult;
 use crate::blocking::unblock;
 use crate::config::search_path;
@@ -63,12 +63,19 @@ impl Cni {
         Self { config, namespace_dir, processes: Arc::new(Semaphore::new(MAX_PROCESSES)) }
     }
 
+    /// Returns whether the operator has defined a network with this name.
+    pub(crate) async fn defines(&self, name: &str) -> bool {
+        definition::find(&self.definitions().await, name).is_ok()
+    }
+
+    async fn definitions(&self) -> Vec<Definition> {
+        let Some(directory) = self.config.cni_config_dir.clone() else { return Vec::new() };
+        unblock(move || definition::read_all(&directory)).await
+    }
+
     /// Reads the current definitions, and returns an endpoint for each network of `request`. Runs no plugin.
     pub(crate) async fn plan(&self, request: &Request) -> Result<Vec<Endpoint>, NetworkError> {
-        let directory = self.config.cni_config_dir.clone();
-        let definitions =
-            unblock(move || directory.as_deref().map(definition::read_all).unwrap_or_default())
-                .await;
+        let definitions = self.definitions().await;
         let mut endpoints = Vec::new();
         for (position, membership) in request.networks.iter().enumerate() {
             let definition = definition::find(&definitions, &membership.name)?;
@@ -92,7 +99,13 @@ impl Cni {
             let result = self.add_endpoint(id, endpoint).await?;
             let (network, ports) = (membership.name.clone(), membership.ports.clone());
             let (addresses, gateway) = (result.addresses(), result.gateway());
-            attachment.interfaces.push(Interface { network, addresses, gateway, ports });
+            attachment.interfaces.push(Interface {
+                network,
+                addresses,
+                gateway,
+                ports,
+                is_cluster: false,
+            });
             if attachment.dns == Dns::default() {
                 attachment.dns = result.dns;
             }

@@ -11,7 +11,7 @@ use ipnet::{Ipv4Net, Ipv6Net};
 pub struct Config {
     /// IPv4 addresses of the bridge network, at least a /30. `None` selects a private /20 that the host does not use.
     pub bridge_subnet: Option<Ipv4Net>,
-    /// IPv6 addresses of the bridge network. `None` disables IPv6.
+    /// IPv6 addresses of the built-in networks. `None` disables IPv6.
     pub bridge_subnet_v6: Option<Ipv6Net>,
     /// Directory of the `.conf`, `.conflist` and `.json` files that define CNI networks. `None` disables CNI.
     pub cni_config_dir: Option<PathBuf>,
@@ -19,6 +19,16 @@ pub struct Config {
     pub cni_plugin_dirs: Vec<PathBuf>,
     /// Time after which one run of a CNI plugin is killed.
     pub cni_timeout: Duration,
+}
+
+impl Config {
+    /// Returns the upper half of the IPv6 subnet, if that is so large that the bridge network never gets there.
+    pub(crate) fn cluster_subnet_v6(&self) -> Option<Ipv6Net> {
+        const PREFIX_LEN_MAX: u8 = 96;
+        let subnet =
+            self.bridge_subnet_v6.filter(|subnet| subnet.prefix_len() <= PREFIX_LEN_MAX)?;
+        subnet.subnets(subnet.prefix_len() + 1).ok()?.nth(1)
+    }
 }
 
 impl Default for Config {

@@ -25,13 +25,58 @@ pub enum NetworkError {
     #[error("invalid port 0 in a port mapping: must be between 1 and 65535")]
     PortZero,
     #[error(
-        "the bridge network cannot be combined with other networks; use only CNI networks instead"
+        "the {0} network cannot be combined with other networks; use only CNI networks instead"
     )]
-    BridgeNotAlone,
+    NotAlone(String),
     #[error(
-        "the bridge network does not assign fixed addresses; omit the address or use a CNI network"
+        "the {0} network does not assign fixed addresses; omit the address or use a CNI network"
     )]
-    FixedAddress,
+    FixedAddress(String),
+    #[error(
+        "on this agent '{0}' is a CNI network, which can neither allow only some roles nor protect a port on a \
+         loopback address; rename the CNI network, or remove that setting"
+    )]
+    ShadowedByCni(String),
+    #[error(
+        "the cluster network is off; run `mezzo cluster network enable`, or use the network 'bridge'"
+    )]
+    ClusterNetworkOff,
+    #[error(
+        "the master has not sent the settings of the cluster network yet; see the agent's log if this lasts"
+    )]
+    NoAssignment,
+    #[error("this agent cannot start tasks on the cluster network: {0}")]
+    NoSubnet(String),
+    #[error(
+        "the master has assigned other addresses of the cluster network than this agent's tasks have; drain and \
+         reactivate the agent"
+    )]
+    SubnetChanged,
+    #[error(
+        "the range {range} of the cluster network overlaps the host's route to {route}; remove the route, or run \
+         `mezzo cluster network set --range CIDR`"
+    )]
+    RangeInUse { range: Ipv4Net, route: Ipv4Net },
+    #[error(
+        "the host's routes leave no private subnet for the cluster network; remove a route, or use another network"
+    )]
+    NoFreeLocalSubnet,
+    #[error(
+        "this agent's subnet {0} of the cluster network has no free address; spread the tasks over more agents"
+    )]
+    ClusterSubnetFull(Ipv4Net),
+    #[error(
+        "the tasks of the role '{team}' would allow {count} different roles on this agent, which exceeds their share \
+         of {limit}; allow fewer roles"
+    )]
+    TooManyRoles { team: String, count: usize, limit: usize },
+    #[error(
+        "UDP port {0}, which the tunnel of the cluster network needs, is in use; stop the process that uses it, or \
+         run `mezzo cluster network set --port PORT`"
+    )]
+    TunnelPortTaken(u16),
+    #[error("the kernel lacks VXLAN, which the cluster network needs; install the module vxlan")]
+    NoVxlan,
     #[error(
         "host port {port}/{protocol} is already in use on this machine; choose another port, publish it on a single free address (-p IP:{port}:PORT), or stop the process that uses it"
     )]

@@ -3,10 +3,12 @@
 use std::io;
 use std::net::IpAddr;
 
-use ipnet::IpNet;
+use ipnet::{IpNet, Ipv4Net};
 use netlink_packet_core::{NLM_F_CREATE, NLM_F_EXCL, NLM_F_REPLACE};
 use netlink_packet_route::address::{AddressAttribute, AddressHeaderFlags, AddressMessage};
-use netlink_packet_route::link::{LinkAttribute, LinkFlags, LinkMessage};
+use netlink_packet_route::link::{
+    InfoData, InfoVxlan, LinkAttribute, LinkFlags, LinkInfo, LinkMessage,
+};
 use netlink_packet_route::route::{
     RouteAddress, RouteAttribute, RouteFlags, RouteHeader, RouteMessage, RouteProtocol, RouteScope,
     RouteType,
@@ -23,6 +25,8 @@ pub(crate) struct Link {
     pub mac: Vec<u8>,
     pub mtu: u32,
     pub is_running: bool,
+    /// Empty for other kinds of links.
+    pub vxlan: Vec<InfoVxlan>,
 }
 
 #[derive(Default)]
@@ -30,6 +34,15 @@ pub(crate) struct Route {
     /// `0.0.0.0/0` for the default routes of both address families.
     pub destination: IpNet,
     pub link_index: u32,
+}
+
+impl Route {
+    pub(crate) fn destination_v4(&self) -> Option<Ipv4Net> {
+        match self.destination {
+            IpNet::V4(destination) => Some(destination),
+            IpNet::V6(_) => None,
+        }
+    }
 }
 
 /// The links of the network namespace in which this value was opened.
@@ -43,6 +56,16 @@ impl Links {
     /// Creates any kind of object. Fails with `AlreadyExists` if the object exists.
     pub(crate) fn create(&mut self, message: Message) -> io::Result<()> {
         self.0.request(message, NLM_F_CREATE | NLM_F_EXCL).map(drop)
+    }
+
+    /// Creates or replaces any kind of object.
+    pub(crate) fn replace(&mut self, message: Message) -> io::Result<()> {
+        self.0.request(message, NLM_F_CREATE | NLM_F_REPLACE).map(drop)
+    }
+
+    /// Deletes a route or a neighbour if it exists.
+    pub(crate) fn remove(&mut self, message: Message) -> io::Result<()> {
+        optional(libc::ESRCH, optional(libc::ENOENT, self.0.request(message, 0))).map(drop)
     }
 
     /// Creates a link that is down, and returns its index.
@@ -73,6 +96,11 @@ impl Links {
         self.0.request(Message::SetLink(message), 0).map(drop)
     }
 
+    pub(crate) fn set_mtu(&mut self, name: &str, mtu: u32) -> io::Result<()> {
+        let message = link_message(name, &[LinkAttribute::Mtu(mtu)]);
+        self.0.request(Message::SetLink(message), 0).map(drop)
+    }
+
     /// Deletes a link if it exists. The kernel needs tens of milliseconds for a deletion.
     pub(crate) fn delete(&mut self, index: u32) -> io::Result<()> {
         let mut message = LinkMessage::default();
@@ -88,7 +116,7 @@ impl Links {
         message.header.flags = AddressHeaderFlags::Nodad;
         message.header.index = index;
         message.attributes.push(AddressAttribute::Local(address.addr()));
-        self.0.request(Message::NewAddress(message), NLM_F_CREATE | NLM_F_REPLACE).map(drop)
+        self.replace(Message::NewAddress(message))
     }
 
     /// Returns the link that has `address`.
@@ -141,7 +169,7 @@ pub(crate) fn link_message(name: &str, attributes: &[LinkAttribute]) -> LinkMess
     message
 }
 
-fn route_message(index: u32, family: AddressFamily) -> RouteMessage {
+pub(crate) fn route_message(index: u32, family: AddressFamily) -> RouteMessage {
     let mut message = RouteMessage::default();
     message.header.address_family = family;
     message.header.table = RouteHeader::RT_TABLE_MAIN;
@@ -164,6 +192,13 @@ fn parse_link(reply: Message) -> Option<Link> {
             LinkAttribute::IfName(name) => link.name = name,
             LinkAttribute::Address(mac) => link.mac = mac,
             LinkAttribute::Mtu(mtu) => link.mtu = mtu,
+            LinkAttribute::LinkInfo(infos) => {
+                for info in infos {
+                    if let LinkInfo::Data(InfoData::Vxlan(options)) = info {
+                        link.vxlan = options;
+                    }
+                }
+            }
             _ => {}
         }
     }

@@ -40,6 +40,19 @@ impl Netlink {
         self.exchange([(message, NLM_F_DUMP)])
     }
 
+    /// Like [`dump`](Self::dump), but keeps only the results of `select` in memory.
+    pub(crate) fn dump_selected<M, T>(
+        &mut self,
+        message: M,
+        select: impl Fn(M) -> Option<T>,
+    ) -> io::Result<Vec<T>>
+    where
+        M: NetlinkSerializable + NetlinkDeserializable,
+    {
+        self.send([(message, NLM_F_DUMP)])?;
+        self.receive(select).inspect_err(|_| drain(&self.socket))
+    }
+
     /// Sends messages with their flags in one datagram. Returns the replies up to the first acknowledgement, or up to
     /// the end of a dump.
     pub(crate) fn exchange<M>(
@@ -49,6 +62,14 @@ impl Netlink {
     where
         M: NetlinkSerializable + NetlinkDeserializable,
     {
+        self.send(messages)?;
+        self.receive(Some).inspect_err(|_| drain(&self.socket))
+    }
+
+    fn send<M: NetlinkSerializable>(
+        &mut self,
+        messages: impl IntoIterator<Item = (M, u16)>,
+    ) -> io::Result<()> {
         self.sequence = self.sequence.wrapping_add(1);
         let mut datagram = Vec::new();
         for (message, flags) in messages {
@@ -65,11 +86,13 @@ impl Netlink {
             // A transaction must fit into the send buffer.
             setsockopt(&self.socket, sockopt::SndBufForce, &datagram.len())?;
         }
-        self.socket.send(&datagram, 0)?;
-        self.receive().inspect_err(|_| drain(&self.socket))
+        self.socket.send(&datagram, 0).map(drop)
     }
 
-    fn receive<M: NetlinkDeserializable>(&self) -> io::Result<Vec<M>> {
+    fn receive<M: NetlinkDeserializable, T>(
+        &self,
+        select: impl Fn(M) -> Option<T>,
+    ) -> io::Result<Vec<T>> {
         let (mut replies, mut datagram) = (Vec::new(), Vec::with_capacity(DATAGRAM_BYTES));
         loop {
             datagram.clear();
@@ -79,7 +102,7 @@ impl Netlink {
                 decode(&datagram).filter(|reply| reply.header.sequence_number == self.sequence)
             {
                 match reply.payload {
-                    NetlinkPayload::InnerMessage(message) => replies.push(message),
+                    NetlinkPayload::InnerMessage(message) => replies.extend(select(message)),
                     NetlinkPayload::Error(error) if error.code.is_some() => {
                         return Err(error.to_io());
                     }

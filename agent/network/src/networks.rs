@@ -1,5 +1,7 @@
 //! The life cycle of a container's network: attach, recover, detach.
 
+mod recovery;
+
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
 use std::os::fd::OwnedFd;
@@ -12,16 +14,19 @@ use parking_lot::Mutex;
 use socket2::Socket;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
-use tracing::{Instrument, Span};
+use tracing::Instrument;
 
 use crate::blocking::{join, unblock};
-use crate::bridge::Bridge;
+use crate::bridge::{Bridge, Kind};
 use crate::cni::{self, Cni};
 use crate::error::{failed_to, log_failure};
 use crate::namespace::{self, Namespace};
 use crate::records::{Record, Records};
 use crate::services::{DnsClients, LOCAL_ADDRESS, serve_inside};
-use crate::{Attachment, BRIDGE, Config, NetworkError, Request, Services, host_ports};
+use crate::{
+    Attachment, BRIDGE, Clients, ClusterNetwork, Config, NetworkError, Request, Services,
+    host_ports,
+};
 
 /// Number of retries of a failed DEL. The pauses double from one second, and add up to more than an hour. A plugin
 /// that rejects its configuration never succeeds.
@@ -33,6 +38,7 @@ pub struct Networks(Arc<Shared>);
 
 struct Shared {
     bridge: Arc<Bridge>,
+    cluster: ClusterNetwork,
     cni: Cni,
     records: Records,
     namespace_dir: PathBuf,
@@ -69,8 +75,10 @@ impl Networks {
         services: Arc<dyn Services>,
         live: &HashSet<String>,
     ) -> Result<Self, NetworkError> {
+        let [bridge, cluster] = Bridge::pair(&config, store.dir(), &namespace_dir, &services);
         let shared = Arc::new(Shared {
-            bridge: Bridge::new(&config, store.dir(), &namespace_dir, services.clone()),
+            bridge,
+            cluster: ClusterNetwork::new(cluster),
             cni: Cni::new(config, namespace_dir.clone()),
             records: Records(store),
             namespace_dir,
@@ -92,6 +100,10 @@ impl Networks {
     ) -> Result<(Attachment, OwnedFd), NetworkError> {
         cni::validate_id(id)?;
         request.validate()?;
+        let kind = self.0.built_in_network(&request).await?;
+        if kind == Some(Kind::Cluster) {
+            self.0.cluster.wait_for_subnet().await;
+        }
         let container = Arc::new(Container::default());
         let mut resources = container.resources.clone().lock_owned().await;
         let (shared, id) = (self.0.clone(), id.to_owned());
@@ -100,7 +112,8 @@ impl Networks {
             Entry::Vacant(entry) => entry.insert(container.clone()),
         };
         let work = async move {
-            let (attachment, namespace) = shared.acquire(&id, request, &mut resources).await?;
+            let (attachment, namespace) =
+                shared.acquire(&id, kind, request, &mut resources).await?;
             Ok((container.attachment.get_or_init(|| attachment).clone(), namespace.into()))
         };
         join(tokio::spawn(work.in_current_span())).await
@@ -129,10 +142,38 @@ impl Networks {
         self.0.bridge.problem()
     }
 
-    /// Removes the bridge network from the host, unless a container uses it.
-    pub async fn shut_down(&self) {
-        let bridge = self.0.bridge.clone();
-        log_failure(unblock(move || bridge.remove_if_unused()).await);
+    /// Returns the cause and the remedy for as long as the cluster network is enabled, but broken on this machine.
+    pub fn cluster_problem(&self) -> watch::Receiver<Option<String>> {
+        self.0.cluster.bridge.problem()
+    }
+
+    /// Returns the receiver of the master's messages about the cluster network.
+    pub fn cluster(&self) -> ClusterNetwork {
+        self.0.cluster.clone()
+    }
+
+    /// Returns the number of denied attempts to connect to container `id`, or `None` if it allows all clients. The
+    /// number restarts at zero with the agent, and may do so when a firewall reloads. Blocks.
+    pub fn denied_connections(&self, id: &str) -> Option<u64> {
+        let attachment = self.attachment(id)?;
+        if !attachment.interfaces.first()?.is_cluster {
+            return None;
+        }
+        let address = attachment.addresses_v4().next()?;
+        self.0.cluster.bridge.denied_connections(address)
+    }
+
+    /// Removes the built-in networks from the host, unless a container uses them. The cluster network stays if the agent
+    /// `has_containers` on any network, because they may be its clients.
+    pub async fn shut_down(&self, has_containers: bool) {
+        let shared = self.0.clone();
+        unblock(move || {
+            log_failure(shared.bridge.remove_if_unused());
+            if !has_containers {
+                log_failure(shared.cluster.bridge.remove_if_unused());
+            }
+        })
+        .await;
     }
 }
 
@@ -143,35 +184,69 @@ impl std::fmt::Debug for Networks {
 }
 
 impl Shared {
+    /// Returns the built-in network that `request` selects, if any, and checks that the networks support the request.
+    async fn built_in_network(&self, request: &Request) -> Result<Option<Kind>, NetworkError> {
+        for network in &request.networks {
+            let name = network.name.clone();
+            let mut host_ips = network.ports.iter().filter_map(|mapping| mapping.host_ip);
+            let has_loopback_port = host_ips.any(|address| address.is_loopback());
+            let kind = match &network.cluster {
+                None if name == BRIDGE => Kind::Bridge,
+                Some(_) if !self.cni.defines(&name).await => Kind::Cluster,
+                Some(access)
+                    if has_loopback_port || matches!(access.clients, Clients::Roles(_)) =>
+                {
+                    return Err(NetworkError::ShadowedByCni(name));
+                }
+                _ => continue,
+            };
+            if request.networks.len() > 1 {
+                return Err(NetworkError::NotAlone(name));
+            }
+            if !network.addresses.is_empty() {
+                return Err(NetworkError::FixedAddress(name));
+            }
+            return Ok(Some(kind));
+        }
+        Ok(None)
+    }
+
     /// Builds a namespace. `resources` lists the completed steps, also after a failure.
     async fn acquire(
         &self,
         id: &str,
+        kind: Option<Kind>,
         request: Request,
         resources: &mut Resources,
     ) -> Result<(Attachment, Namespace), NetworkError> {
         resources.host_ports = host_ports::reserve_all(&request).await?;
         let record = &mut resources.record;
-        let uses_cni = request.networks.iter().any(|network| network.name != BRIDGE);
+        let uses_cni = kind.is_none() && !request.networks.is_empty();
         let needs_pin = request.pin || uses_cni || request.api_port.is_some();
         let namespace = create_namespace(needs_pin.then(|| self.namespace_dir.join(id))).await?;
         let (mut attachment, namespace) = if uses_cni {
             record.cni = self.cni.plan(&request).await?;
             // Plugins keep state on disk, so they need their DEL even after a power loss.
             self.records.put_synced(id, record).await?;
-            (self.cni.add(id, &request, &mut record.cni).await?, namespace)
-        } else if request.networks.is_empty() {
-            (Attachment::default(), namespace)
-        } else {
-            let (bridge, ports) = (self.bridge.clone(), request.ports().copied().collect());
-            let attach = move || (bridge.attach(&namespace, ports, request.bandwidth), namespace);
+            let attachment = self.cni.add(id, &request, &mut record.cni).await?;
+            self.cluster.add_guest(id, attachment.addresses_v4().collect()).await;
+            (attachment, namespace)
+        } else if let Some((kind, network)) = kind.zip(request.networks.into_iter().next()) {
+            let (bridge, stored) = match kind {
+                Kind::Bridge => (self.bridge.clone(), &mut record.lease),
+                Kind::Cluster => (self.cluster.bridge.clone(), &mut record.cluster_lease),
+            };
+            let attach = move || (bridge.attach(&namespace, network, request.bandwidth), namespace);
             let (lease, namespace) = unblock(attach).await;
-            (record.lease.insert(lease?).attachment(), namespace)
+            (stored.insert(lease?).attachment(), namespace)
+        } else {
+            (Attachment::default(), namespace)
         };
         attachment
             .interfaces
             .iter()
             .try_for_each(|interface| interface.check_address_families())?;
+        attachment.dns.search = [request.search_domains, attachment.dns.search].concat();
         attachment.api = request.api_port.map(|port| (LOCAL_ADDRESS, port).into());
         resources.servers = self.serve(id, &attachment)?;
         record.attachment = Some(attachment.clone());
@@ -189,15 +264,24 @@ impl Shared {
     }
 
     async fn release(self: Arc<Self>, id: String, resources: Resources) {
-        let Resources { record: Record { lease, cni: mut endpoints, .. }, host_ports, servers } =
-            resources;
+        let Resources {
+            record: Record { lease, cluster_lease, cni: mut endpoints, .. },
+            host_ports,
+            servers,
+        } = resources;
         drop(servers);
         self.services.close_dns(DnsClients::Container(&id));
+        if !endpoints.is_empty() {
+            self.cluster.remove_guest(&id).await;
+        }
         self.cni.delete(&id, &mut endpoints).await;
-        let (bridge, pin) = (self.bridge.clone(), self.namespace_dir.join(&id));
+        let (shared, pin) = (self.clone(), self.namespace_dir.join(&id));
         unblock(move || {
             if let Some(lease) = lease {
-                bridge.detach(&lease);
+                shared.bridge.detach(&lease);
+            }
+            if let Some(lease) = cluster_lease {
+                shared.cluster.bridge.detach(&lease);
             }
             log_failure(namespace::unpin(&pin).map_err(failed_to("unmount a network namespace")));
         })
@@ -208,48 +292,6 @@ impl Shared {
         } else {
             tokio::spawn(retry_delete(Arc::downgrade(&self), id, endpoints).in_current_span());
         }
-    }
-
-    fn recover(self: &Arc<Self>, live: &HashSet<String>) -> Result<(), NetworkError> {
-        let mut records = self.records.load()?;
-        // A crash can leave a pin without a record.
-        for pin in self.namespace_dir.read_dir().into_iter().flatten().flatten() {
-            records.entry(pin.file_name().to_string_lossy().into_owned()).or_default();
-        }
-        if records.values().any(|record| !record.cni.is_empty()) {
-            self.cni.kill_orphaned_plugins();
-        }
-        let (running, mut ended): (Vec<_>, Vec<_>) = records
-            .into_iter()
-            .partition(|(id, record)| live.contains(id) && record.attachment.is_some());
-        self.bridge.recover(
-            running.iter().filter_map(|(_, record)| record.lease.clone()),
-            ended.iter_mut().filter_map(|(_, record)| record.lease.take()),
-        );
-        for (id, record) in running {
-            span(&id).in_scope(|| self.resume(id, record));
-        }
-        for (id, record) in ended {
-            let (span, resources) = (span(&id), Resources { record, ..Resources::default() });
-            tokio::spawn(self.clone().release(id, resources).instrument(span));
-        }
-        Ok(())
-    }
-
-    /// Opens the sockets of a running container again, and has its CNI plugins check its networks.
-    fn resume(&self, id: String, record: Record) {
-        let attachment = record.attachment.clone().unwrap_or_default();
-        let host_ports =
-            attachment.ports().map(host_ports::reserve).filter_map(log_failure).collect();
-        let servers = log_failure(self.serve(&id, &attachment)).unwrap_or_default();
-        let resources =
-            Arc::new(tokio::sync::Mutex::new(Resources { record, host_ports, servers }));
-        let container = Container { attachment: attachment.into(), resources: resources.clone() };
-        self.containers.lock().insert(id.clone(), Arc::new(container));
-        let cni = self.cni.clone();
-        let check =
-            async move { log_failure(cni.check(&id, &resources.lock().await.record.cni).await) };
-        tokio::spawn(check.in_current_span());
     }
 }
 
@@ -282,9 +324,4 @@ async fn retry_delete(shared: Weak<Shared>, id: String, mut endpoints: Vec<cni::
     if let Some(shared) = shared.upgrade() {
         log_failure(shared.records.delete(&id));
     }
-}
-
-/// Names a container in the log lines of the recovery. All other work runs in the caller's span.
-fn span(id: &str) -> Span {
-    tracing::error_span!("container", container = %id)
 }

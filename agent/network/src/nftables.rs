@@ -66,10 +66,18 @@ impl Nftables {
         Ok(self.tables()?.into_iter().find(|table| table.family == family && table.name == name))
     }
 
+    pub(crate) fn rules(
+        &mut self,
+        family: i32,
+        table: &str,
+        chain: &str,
+    ) -> io::Result<Vec<Message>> {
+        let chain = Attributes::new().with_text(TABLE_NAME, table).with_text(RULE_CHAIN, chain);
+        self.dump(Message::new(libc::NFT_MSG_GETRULE, family, chain))
+    }
+
     pub(crate) fn find_stamp(&mut self, table: &Table, stamp: &str) -> io::Result<Stamp> {
-        let chain =
-            Attributes::new().with_text(TABLE_NAME, &table.name).with_text(RULE_CHAIN, "forward");
-        let rules = self.dump(Message::new(libc::NFT_MSG_GETRULE, table.family, chain))?;
+        let rules = self.rules(table.family, &table.name, "forward")?;
         let has_stamp = |rule: &Message| {
             rule.attributes.text(RULE_USER_DATA).is_some_and(|comment| comment.contains(stamp))
         };

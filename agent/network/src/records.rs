@@ -18,6 +18,9 @@ pub const FAMILY: &str = "networks";
 #[serde(default)]
 pub(crate) struct Record {
     pub lease: Option<Lease>,
+    /// In `lease`, an older agent would take it for a lease of the bridge network.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cluster_lease: Option<Lease>,
     pub cni: Vec<cni::Endpoint>,
     /// `None` until the namespace is complete.
     pub attachment: Option<Attachment>,
@@ -96,5 +99,18 @@ mod tests {
             },
         });
         assert_eq!(json!(Record::deserialize(&stored).unwrap()), stored);
+    }
+
+    #[test]
+    fn reads_first_record_of_cluster_network() {
+        for clients in [json!("default"), json!("all"), json!({"roles": ["web"]})] {
+            let lease = json!({
+                "subnets": {"v4": "10.192.0.0/22", "v6": null}, "number": 2, "ports": [],
+                "access": {"role": "shop", "clients": clients},
+            });
+            let stored =
+                json!({"lease": null, "cluster_lease": lease, "cni": [], "attachment": null});
+            assert_eq!(json!(Record::deserialize(&stored).unwrap()), stored);
+        }
     }
 }

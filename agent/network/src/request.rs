@@ -1,7 +1,7 @@
 //! The networks that a container asks for, and the addresses that it gets.
 
 use std::fmt;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::num::NonZeroU64;
 
 use serde::{Deserialize, Serialize};
@@ -14,13 +14,16 @@ const MAX_NETWORKS: usize = 8;
 /// Maximum number of port mappings of a container. Each mapping needs a file descriptor of the agent.
 const MAX_PORT_MAPPINGS: usize = 256;
 
-/// Name of the built-in network. Every other name refers to a CNI configuration.
+/// Name of the built-in network that stays on one machine.
 pub const BRIDGE: &str = "bridge";
+
+/// Name of the built-in network that spans the machines.
+pub const CLUSTER: &str = "cluster";
 
 /// Description of a network namespace.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Request {
-    /// The networks of `eth0`, `eth1` and so on: either [`BRIDGE`] alone, or CNI networks. Without networks, the
+    /// The networks of `eth0`, `eth1` and so on: one built-in network, or CNI networks. Without networks, the
     /// namespace has only a loopback interface.
     pub networks: Vec<Membership>,
     /// Limits for each interface.
@@ -29,6 +32,8 @@ pub struct Request {
     pub api_port: Option<u16>,
     /// Keeps the namespace alive without a process, as a file that has the container's id as its name.
     pub pin: bool,
+    /// Domains that precede all others in [`Dns::search`].
+    pub search_domains: Vec<String>,
 }
 
 impl Request {
@@ -48,11 +53,7 @@ impl Request {
         if self.ports().any(|mapping| mapping.host_port == 0 || mapping.container_port == 0) {
             return Err(NetworkError::PortZero);
         }
-        match self.networks.iter().find(|network| network.name == BRIDGE) {
-            Some(_) if self.networks.len() > 1 => Err(NetworkError::BridgeNotAlone),
-            Some(bridge) if !bridge.addresses.is_empty() => Err(NetworkError::FixedAddress),
-            _ => Ok(()),
-        }
+        Ok(())
     }
 }
 
@@ -61,10 +62,41 @@ impl Request {
 pub struct Membership {
     pub name: String,
     pub ports: Vec<PortMapping>,
-    /// Fixed addresses to ask the CNI plugins for. The bridge network refuses fixed addresses.
+    /// Fixed addresses to ask the CNI plugins for. The built-in networks refuse fixed addresses.
     pub addresses: Vec<IpAddr>,
     /// Keys and values for the CNI plugins.
     pub labels: Vec<(String, String)>,
+    /// Selects the network [`CLUSTER`], unless a CNI network is called `name`.
+    pub cluster: Option<Access>,
+}
+
+/// The identity and the policy of a container on the cluster network.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Access {
+    pub role: String,
+    pub clients: Clients,
+}
+
+impl Access {
+    /// Returns `None` if all clients may connect.
+    pub(crate) fn allowed_roles(&self, isolate_roles: bool) -> Option<&[String]> {
+        match &self.clients {
+            Clients::Default if isolate_roles => Some(std::slice::from_ref(&self.role)),
+            Clients::Default | Clients::All => None,
+            Clients::Roles(roles) => Some(roles),
+        }
+    }
+}
+
+/// The clients that may connect to a container's address. Mapped ports are open to all clients.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Clients {
+    /// Depends on [`ClusterSettings::isolate_roles`](crate::ClusterSettings::isolate_roles).
+    Default,
+    All,
+    /// The containers on the cluster network that have one of these roles.
+    Roles(Vec<String>),
 }
 
 /// Forwards a port of the host to a container. The JSON form is that of CNI's `portMappings`.
@@ -117,6 +149,14 @@ impl Attachment {
     pub(crate) fn ports(&self) -> impl Iterator<Item = &PortMapping> {
         self.interfaces.iter().flat_map(|interface| &interface.ports)
     }
+
+    pub(crate) fn addresses_v4(&self) -> impl Iterator<Item = Ipv4Addr> {
+        let addresses = self.interfaces.iter().flat_map(|interface| &interface.addresses);
+        addresses.filter_map(|address| match address {
+            IpAddr::V4(address) => Some(*address),
+            IpAddr::V6(_) => None,
+        })
+    }
 }
 
 /// A container's connection to one network.
@@ -124,12 +164,20 @@ impl Attachment {
 pub struct Interface {
     pub network: String,
     pub addresses: Vec<IpAddr>,
-    /// The router for the first address, if known. On the bridge network, this is an address of the host.
+    /// The router for the first address, if known. On a built-in network, this is an address of the host.
     pub gateway: Option<IpAddr>,
     pub ports: Vec<PortMapping>,
+    /// Distinguishes the cluster network from a CNI network with the same name.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_cluster: bool,
 }
 
 impl Interface {
+    /// Returns whether the network is the bridge network or the cluster network.
+    pub fn is_built_in(&self) -> bool {
+        self.is_cluster || self.network == BRIDGE
+    }
+
     /// Checks that each mapping leads to an address of this interface. NAT does not translate between IPv4 and IPv6.
     pub(crate) fn check_address_families(&self) -> Result<(), NetworkError> {
         for address in self.ports.iter().filter_map(|mapping| mapping.host_ip) {

@@ -22,6 +22,8 @@ pub(crate) const DNS_PORT: u16 = 53;
 pub enum DnsClients<'a> {
     /// The whole bridge network.
     Bridge,
+    /// This agent's part of the cluster network.
+    Cluster,
     /// The container with this id, which is on CNI networks.
     Container(&'a str),
 }

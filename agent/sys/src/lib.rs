@@ -18,6 +18,7 @@
 //! - [`create_user_namespace`], [`map_ids`]: user namespaces and idmapped mounts;
 //! - [`set_resource_limit`], [`hard_resource_limit`]: resource limits, identified by their `RLIMIT_…` numbers;
 //! - [`bring_loopback_up`]: activating the loopback interface of a new network namespace;
+//! - [`disable_checksum_offload`]: making the kernel compute the checksums of an interface's packets;
 //! - [`listen_queue`](fn@listen_queue): waiting and dropped connections of a listening socket;
 //! - [`in_mount_namespace`]: running code in the mount namespace of another process;
 //! - [`bound_capabilities`], [`limit_capabilities`], [`filter_system_calls`]: capabilities and seccomp filters;
@@ -83,7 +84,7 @@ pub use mounts::{
     MountRestriction, allow_writing, attach_beneath_root, attach_mount, attach_mount_at,
     copy_mount, create_tmpfs, forbid, forbid_at, in_mount_namespace, map_ids, seal_read_only,
 };
-pub use net::{bring_loopback_up, tcp_socket_in_namespace};
+pub use net::{bring_loopback_up, disable_checksum_offload, tcp_socket_in_namespace};
 pub use nsenter::{fork_into_namespaces, proc_directory};
 pub use open_files::limit_open_files;
 pub use packet::{MAX_DESCRIPTORS, Packet, receive_packet, send_packet};

@@ -1,4 +1,4 @@
-//! Sockets in the network namespace of another process.
+//! Sockets in the network namespace of another process, and settings of interfaces.
 
 use std::io;
 use std::os::fd::{AsRawFd, BorrowedFd, OwnedFd};
@@ -30,6 +30,22 @@ pub fn tcp_socket_in_namespace(pidfd: BorrowedFd<'_>, ipv6: bool) -> io::Result<
             ))
         })
     })
+}
+
+/// Makes the kernel compute the checksums of the packets that `interface` sends, like `ethtool -K INTERFACE tx off`.
+pub fn disable_checksum_offload(interface: &str) -> io::Result<()> {
+    const ETHTOOL_STXCSUM: u32 = 0x17;
+    let socket = std::os::unix::net::UnixDatagram::unbound()?;
+    let mut command_and_value = [ETHTOOL_STXCSUM, 0];
+    let ifru_data = command_and_value.as_mut_ptr().cast();
+    let mut request =
+        libc::ifreq { ifr_name: [0; _], ifr_ifru: libc::__c_anonymous_ifr_ifru { ifru_data } };
+    for (target, byte) in request.ifr_name[..libc::IFNAMSIZ - 1].iter_mut().zip(interface.bytes()) {
+        *target = byte as libc::c_char;
+    }
+    // SAFETY: this request accesses one `ifreq`, whose name ends with a zero byte, and the two numbers that it points to.
+    let result = unsafe { libc::ioctl(socket.as_raw_fd(), libc::SIOCETHTOOL, &raw mut request) };
+    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }
 
 /// Activates the loopback interface of this process' network namespace.

@@ -1,13 +1,14 @@
-//! Removal of outdated UDP flows from the kernel's connection tracking.
+//! Removal of outdated flows from the kernel's connection tracking.
 //!
 //! The kernel applies port mappings only to the first packet of a flow. A UDP client that keeps sending would therefore
-//! never reach the next owner of a host port.
+//! never reach the next owner of a host port. Likewise, the flows of an address would pass the filter of its next owner.
 
+use std::collections::HashSet;
 use std::io;
 use std::net::{IpAddr, UdpSocket};
 
 use netlink_packet_core::{DefaultNla, Emitable, NLA_F_NESTED};
-use netlink_packet_netfilter::conntrack::ConntrackAttribute::CtaTupleOrig;
+use netlink_packet_netfilter::conntrack::ConntrackAttribute::{CtaTupleOrig, CtaTupleReply};
 use netlink_packet_netfilter::conntrack::{
     self, ConntrackMessage, ConntrackMessageType, IPTuple, ProtoTuple, Tuple,
 };
@@ -43,26 +44,41 @@ impl Conntrack {
                 } else {
                     NetfilterProtoFamily::IPv6
                 };
-                self.forget(family, mapping)
+                let select =
+                    |flow| original_tuple(flow).filter(|tuple| is_for_host_port(tuple, mapping));
+                self.forget(family, query(mapping.host_port), select)
                     .map_err(failed_to("delete the UDP flows of a host port"))?;
             }
         }
         Ok(())
     }
 
-    fn forget(&self, family: NetfilterProtoFamily, mapping: &PortMapping) -> io::Result<()> {
+    /// Deletes the flows from and to `addresses`. Reads all flows of the host.
+    pub(super) fn forget_addresses(&self, addresses: &HashSet<IpAddr>) -> Result<(), NetworkError> {
+        let select = |flow: NetfilterMessage| {
+            if has_endpoint(&flow, addresses) { original_tuple(flow) } else { None }
+        };
+        for family in [NetfilterProtoFamily::IPv4, NetfilterProtoFamily::IPv6] {
+            self.forget(family, ConntrackMessage::Get(Vec::new()), select)
+                .map_err(failed_to("delete the flows of ended containers"))?;
+        }
+        Ok(())
+    }
+
+    /// Deletes the results of `query` for which `select` returns the original tuple.
+    fn forget(
+        &self,
+        family: NetfilterProtoFamily,
+        query: ConntrackMessage,
+        select: impl Fn(NetfilterMessage) -> Option<Vec<Tuple>>,
+    ) -> io::Result<()> {
         let socket = &mut *self.0.lock();
         let netlink = match socket {
             Some(netlink) => netlink,
             None => socket.insert(Netlink::open(NETLINK_NETFILTER)?),
         };
         let message = |inner| NetfilterMessage::new(NetfilterHeader::new(family, 0, 0), inner);
-        let flows = netlink.dump(message(query(mapping.host_port)))?;
-        for tuple in flows
-            .into_iter()
-            .filter_map(original_tuple)
-            .filter(|tuple| is_for_host_port(tuple, mapping))
-        {
+        for tuple in netlink.dump_selected(message(query), select)? {
             let deletion = message(ConntrackMessage::Delete(vec![CtaTupleOrig(tuple)]));
             optional(libc::ENOENT, netlink.request(deletion, 0))?;
         }
@@ -97,6 +113,19 @@ fn original_tuple(flow: NetfilterMessage) -> Option<Vec<Tuple>> {
     attributes.into_iter().find_map(|attribute| match attribute {
         CtaTupleOrig(tuple) => Some(tuple),
         _ => None,
+    })
+}
+
+/// The sources of the two directions are the real endpoints, also with NAT.
+fn has_endpoint(flow: &NetfilterMessage, addresses: &HashSet<IpAddr>) -> bool {
+    let NetfilterMessageInner::Conntrack(ConntrackMessage::New(attributes)) = &flow.inner else {
+        return false;
+    };
+    let is_listed =
+        |field: &IPTuple| matches!(field, IPTuple::SourceAddress(ip) if addresses.contains(ip));
+    attributes.iter().any(|attribute| {
+        let (CtaTupleOrig(tuple) | CtaTupleReply(tuple)) = attribute else { return false };
+        tuple.iter().any(|part| matches!(part, Tuple::Ip(fields) if fields.iter().any(is_listed)))
     })
 }
 

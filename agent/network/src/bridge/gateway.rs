@@ -11,6 +11,7 @@ use ipnet::IpNet;
 use netlink_packet_route::link::{InfoKind, LinkAttribute, LinkFlags, LinkInfo};
 use sha2::{Digest, Sha256};
 
+use super::Kind;
 use super::pool::Pool;
 use super::subnets::{GATEWAY, Subnets};
 use crate::error::failed_to;
@@ -21,17 +22,22 @@ use crate::{NetworkError, sysctl};
 pub(super) const SLOTS: usize = 64;
 
 pub(super) const PREFIX: &str = "mezzo";
+const TUNNEL_PREFIX: &str = "mezzovx";
 
 /// The MAC address by which an agent recognises its gateway. The kernel sets it atomically with the link's creation.
 #[derive(Clone, Copy)]
 pub(super) struct Owner([u8; 6]);
 
 impl Owner {
-    pub(super) fn new(store_dir: &Path) -> Self {
-        const LOCALLY_ADMINISTERED: u8 = 2;
+    pub(super) fn new(store_dir: &Path, kind: Kind) -> Self {
+        // Both values mark the address as locally administered.
+        let first = match kind {
+            Kind::Bridge => 2,
+            Kind::Cluster => 6,
+        };
         let path = store_dir.canonicalize().unwrap_or_else(|_| store_dir.to_owned());
         let hash = Sha256::digest(path.as_os_str().as_encoded_bytes());
-        Self([LOCALLY_ADMINISTERED, hash[0], hash[1], hash[2], hash[3], hash[4]])
+        Self([first, hash[0], hash[1], hash[2], hash[3], hash[4]])
     }
 }
 
@@ -56,7 +62,11 @@ impl Gateway {
     }
 
     /// Returns the gateway of `owner`. Creates it in the first free slot if necessary.
-    pub(super) fn claim(links: &mut Links, owner: Owner) -> Result<Self, NetworkError> {
+    pub(super) fn claim(
+        links: &mut Links,
+        owner: Owner,
+        network: Kind,
+    ) -> Result<Self, NetworkError> {
         if let Some(gateway) =
             Self::find(links, owner).map_err(failed_to("list the host's links"))?
         {
@@ -65,7 +75,7 @@ impl Gateway {
         // A bridge without ports serves as a dummy link, whose own driver some kernels lack.
         let kind = LinkAttribute::LinkInfo(vec![LinkInfo::Kind(InfoKind::Bridge)]);
         let attributes = [kind, LinkAttribute::Address(owner.0.into())];
-        for slot in 0..SLOTS {
+        for slot in network.slots() {
             match links.add(&format!("{PREFIX}{slot}"), &attributes) {
                 Ok(index) => return Ok(Self { slot, index }),
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
@@ -80,6 +90,11 @@ impl Gateway {
     /// Returns the name of the link and of the nftables table.
     pub(super) fn name(self) -> String {
         format!("{PREFIX}{}", self.slot)
+    }
+
+    /// Returns the name of the cluster network's VXLAN link.
+    pub(super) fn tunnel_name(self) -> String {
+        format!("{TUNNEL_PREFIX}{}", self.slot)
     }
 
     /// Returns the names of a lease's links on the host: the veth, and the ifb that limits its outbound traffic.
@@ -118,4 +133,11 @@ fn slot_of(link: &str) -> Option<usize> {
 /// Returns whether `link` is the name of any agent's gateway.
 pub(crate) fn is_gateway(link: &str) -> bool {
     slot_of(link).is_some()
+}
+
+/// Returns whether `link` belongs to any agent's cluster network.
+pub(super) fn is_cluster_link(link: &str) -> bool {
+    let slot = link.split('-').next().and_then(slot_of);
+    link.starts_with(TUNNEL_PREFIX)
+        || slot.is_some_and(|slot| Kind::Cluster.slots().contains(&slot))
 }

@@ -8,17 +8,19 @@ use std::time::Instant;
 
 use tokio_util::task::AbortOnDropHandle;
 
+use super::cluster::{Filters, Tunnel};
 use super::forwarding::Family;
 use super::gateway::{Gateway, Owner};
 use super::pool::{Lease, Pool};
 use super::probe::Probe;
 use super::rules::{self, Rules};
 use super::subnets::Subnets;
-use super::{Bridge, State, veth};
+use super::{Bridge, Kind, State, veth};
 use crate::NetworkError;
 use crate::error::{failed_to, log_failure};
 use crate::links::Links;
-use crate::services::{DnsClients, DnsSockets};
+use crate::netlink::optional;
+use crate::services::DnsSockets;
 
 /// Ports for the DNS server, to which the rules redirect port 53. The host may need port 53 itself, and any user could
 /// take an unprivileged port while the agent is down.
@@ -29,6 +31,8 @@ pub(super) struct Host {
     pub subnets: Subnets,
     pub mtu: u32,
     pub rules: Rules,
+    /// Unused on the bridge network.
+    pub tunnel: Tunnel,
     pub probe: Option<Arc<Probe>>,
     _dns: AbortOnDropHandle<()>,
 }
@@ -42,7 +46,7 @@ impl Bridge {
     /// Returns the host's part of the network, which this function builds if necessary.
     pub(super) fn set_up<'a>(&self, state: &'a mut State) -> Result<&'a Host, NetworkError> {
         state.failed_setup = None;
-        match state.host.take().map_or_else(|| self.build_host(&state.pool), Ok) {
+        match state.host.take().map_or_else(|| self.build_host(state), Ok) {
             Ok(host) => Ok(state.host.insert(host)),
             Err(error) => {
                 if state.pool.is_empty() {
@@ -55,17 +59,31 @@ impl Bridge {
         }
     }
 
+    /// Removes the host's part of the network, if it exists.
+    pub(super) fn remove_host(&self, state: &mut State) -> Result<(), NetworkError> {
+        if state.host.take().is_none() {
+            return Ok(());
+        }
+        self.services.close_dns(self.kind.dns_clients());
+        tear_down(self.owner)
+    }
+
     /// Creates the shared part of the network, or takes it over from the agent's previous run.
-    fn build_host(&self, pool: &Pool) -> Result<Host, NetworkError> {
+    fn build_host(&self, state: &State) -> Result<Host, NetworkError> {
+        if self.kind == Kind::Cluster && state.settings().is_none() {
+            return Err(NetworkError::NoAssignment);
+        }
+        let pool = &state.pool;
         let links = &mut Links::open().map_err(failed_to("open a netlink socket"))?;
-        let gateway = Gateway::claim(links, self.owner)?;
+        let gateway = Gateway::claim(links, self.owner, self.kind)?;
         let routes = links.routes().map_err(failed_to("list the host's routes"))?;
         let destinations = Vec::from_iter(routes.iter().map(|route| route.destination));
-        let subnets = match pool.subnets() {
-            Some(subnets) => subnets,
-            None => Subnets::choose(&self.config, gateway.slot, &destinations)?,
+        let subnets = match (pool.subnets(), state.settings()) {
+            (Some(subnets), _) => subnets,
+            (None, Some(settings)) => self.choose_cluster_subnets(links, gateway, settings)?,
+            (None, None) => Subnets::choose(&self.config, gateway.slot, &destinations)?,
         };
-        if !subnets.matches(&self.config) {
+        if self.kind == Kind::Bridge && !subnets.matches(&self.config) {
             tracing::warn!(
                 "the bridge network keeps its subnets until the agent restarts without containers on that network"
             );
@@ -80,27 +98,32 @@ impl Bridge {
         let (dns_address, dns) = self
             .serve_dns(subnets)
             .map_err(failed_to("listen for DNS queries of the bridge network"))?;
-        let mut rules = Rules::install(gateway, dns_address, pool)?;
+        let filters =
+            state.cluster.as_ref().map(|cluster| Filters::new(cluster, pool, gateway, subnets.v4));
+        let mut rules = Rules::install(gateway, dns_address, filters.unwrap_or_default(), pool)?;
         log_failure(rules.protect(pool));
-        Family::all_of(subnets).try_for_each(|family| self.transit.enable_forwarding(family))?;
+        for family in Family::all_of(subnets) {
+            self.transit.lock().enable_forwarding(family)?;
+        }
         let probe = log_failure(Probe::create(gateway, &Lease::for_probe(subnets))).map(Arc::new);
         if let Some(probe) = probe.as_ref().filter(|_| self.services.has_dns()) {
             // The first container may need the detour. The monitor reports a failure if it lasts.
             probe.check_dns(|| rules.add_dns_detour()).ok();
         }
-        tracing::info!(link = gateway.name(), subnet = %subnets.v4, "the bridge network is ready");
-        Ok(Host { gateway, subnets, mtu, rules, probe, _dns: dns })
+        let name = self.kind.name();
+        tracing::info!(link = gateway.name(), subnet = %subnets.v4, "the {name} network is ready");
+        Ok(Host { gateway, subnets, mtu, rules, tunnel: Tunnel::new(gateway), probe, _dns: dns })
     }
 
     fn serve_dns(&self, subnets: Subnets) -> io::Result<(SocketAddrV4, AbortOnDropHandle<()>)> {
         let gateway = subnets.gateway_v4();
-        let sockets = match DnsSockets::inherit(&*self.services, DnsClients::Bridge, gateway.into())
-        {
+        let clients = self.kind.dns_clients();
+        let sockets = match DnsSockets::inherit(&*self.services, clients, gateway.into()) {
             Some(sockets) => sockets,
             None => DnsSockets::bind_any(gateway.into(), DNS_PORTS)?,
         };
         let address = SocketAddrV4::new(gateway, sockets.port()?);
-        Ok((address, sockets.serve(&*self.services, DnsClients::Bridge)?))
+        Ok((address, sockets.serve(&*self.services, clients)?))
     }
 }
 
@@ -109,6 +132,9 @@ pub(super) fn tear_down(owner: Owner) -> Result<(), NetworkError> {
     let remove = || {
         let links = &mut Links::open()?;
         let Some(gateway) = Gateway::find(links, owner)? else { return Ok(()) };
+        if let Some(tunnel) = optional(libc::ENODEV, links.index(&gateway.tunnel_name()))? {
+            links.delete(tunnel)?;
+        }
         gateway.delete_unleased_links(links, &Pool::default())?;
         rules::delete_tables(gateway).and(links.delete(gateway.index))
     };

@@ -1,4 +1,4 @@
-//! Reacts to other programs that change the host's firewall or its IP forwarding.
+//! Reacts to other programs that change the host's firewall, its IP forwarding or its links.
 
 use std::io;
 use std::sync::{Arc, Weak};
@@ -12,8 +12,8 @@ use tokio::sync::Notify;
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::Bridge;
 use super::health::Health;
+use super::{Bridge, Kind};
 use crate::blocking::unblock;
 use crate::netlink::drain;
 use crate::nftables::Nftables;
@@ -27,6 +27,9 @@ const PROBE_PAUSE: Duration = Duration::from_secs(1);
 /// Minimum time between two checks of the tables. It is short, because a stale table acts until the next check.
 const RESTORE_PAUSE: Duration = Duration::from_millis(20);
 
+/// Minimum time between two inspections of the host's links and routes, which every launch changes.
+const INSPECTION_PAUSE: Duration = Duration::from_secs(2);
+
 /// Restores the tables of `bridge`, and starts a task that keeps restoring and probing. Blocks.
 ///
 /// # Errors
@@ -37,15 +40,22 @@ pub(super) fn start(bridge: &Arc<Bridge>) -> io::Result<AbortOnDropHandle<()>> {
         NETLINK_ROUTE,
         &[libc::RTNLGRP_IPV4_NETCONF, libc::RTNLGRP_IPV6_NETCONF],
     )?;
+    let link_events = match bridge.kind {
+        Kind::Bridge => None,
+        Kind::Cluster => {
+            Some(Events::subscribe(NETLINK_ROUTE, &[libc::RTNLGRP_LINK, libc::RTNLGRP_IPV4_ROUTE])?)
+        }
+    };
     let mut nftables = Nftables::open()?;
     bridge.restore_tables(&mut nftables);
     let health = Health::new(bridge.problem.borrow().clone());
+    let probe_request = bridge.probe_request.clone();
     let bridge = Arc::downgrade(bridge);
     Ok(AbortOnDropHandle::new(tokio::spawn(async move {
-        let restored = Notify::new();
         tokio::join!(
-            keep_restoring(&bridge, nftables, &rule_events, &restored),
-            keep_probing(&bridge, health, &setting_events, &restored),
+            keep_restoring(&bridge, nftables, &rule_events, &probe_request),
+            keep_probing(&bridge, health, &setting_events, &probe_request),
+            keep_inspecting(&bridge, link_events),
         );
     })))
 }
@@ -54,7 +64,7 @@ async fn keep_restoring(
     bridge: &Weak<Bridge>,
     mut nftables: Nftables,
     events: &Events,
-    restored: &Notify,
+    probe_request: &Notify,
 ) {
     loop {
         events.next().await;
@@ -64,7 +74,7 @@ async fn keep_restoring(
             nftables
         };
         nftables = unblock(restore).await;
-        restored.notify_one();
+        probe_request.notify_one();
         sleep(RESTORE_PAUSE).await;
     }
 }
@@ -73,7 +83,7 @@ async fn keep_probing(
     bridge: &Weak<Bridge>,
     mut health: Health,
     events: &Events,
-    restored: &Notify,
+    probe_request: &Notify,
 ) {
     while let Some(bridge) = bridge.upgrade() {
         let probe = move || {
@@ -86,10 +96,20 @@ async fn keep_probing(
             // All arms are cancel-safe.
             tokio::select! {
                 () = events.next() => {}
-                () = restored.notified() => {}
+                () = probe_request.notified() => {}
                 () = sleep(PROBE_INTERVAL.saturating_sub(PROBE_PAUSE)) => {}
             }
         }
+    }
+}
+
+async fn keep_inspecting(bridge: &Weak<Bridge>, events: Option<Events>) {
+    let Some(events) = events else { return };
+    loop {
+        events.next().await;
+        let Some(bridge) = bridge.upgrade() else { return };
+        unblock(move || bridge.inspect_underlay()).await;
+        sleep(INSPECTION_PAUSE).await;
     }
 }
 

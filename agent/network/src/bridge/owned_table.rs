@@ -29,12 +29,17 @@ pub(super) struct OwnedTable {
 }
 
 impl OwnedTable {
-    /// Creates a copy of the table `original`, which `script` defines.
-    pub(super) fn create(original: &str, script: &str) -> Result<Self, NetworkError> {
+    /// Creates a copy of the table `original`, which `script` and then `additions` define.
+    pub(super) fn create(
+        original: &str,
+        script: &str,
+        additions: Vec<Change>,
+    ) -> Result<Self, NetworkError> {
         let name = format!("{original}{SUFFIX}");
-        let content = Namespace::create()
+        let mut content = Namespace::create()
             .and_then(|namespace| namespace.enter(|| Ok(rehearse(&name, script))))
             .map_err(failed_to("create a network namespace"))??;
+        content.extend(additions);
         Self::load(name, &content).map_err(failed_to("create an owned nftables table"))
     }
 

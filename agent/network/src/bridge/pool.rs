@@ -5,11 +5,8 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-use super::subnets::{GATEWAY, Subnets};
-use crate::{Attachment, BRIDGE, Dns, Interface, NetworkError, PortMapping};
-
-/// Upper bound of a lease's number, which must fit into the name of a link.
-const NUMBER_LIMIT: u32 = 1 << 24;
+use super::subnets::Subnets;
+use crate::{Access, Attachment, BRIDGE, CLUSTER, Dns, Interface, NetworkError, PortMapping};
 
 /// The addresses and mappings of one container.
 #[derive(Clone, Serialize, Deserialize)]
@@ -20,13 +17,16 @@ pub(crate) struct Lease {
     /// The mappings that have a host address. In `ports`, an older agent would open them on all addresses.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     address_ports: Vec<PortMapping>,
+    /// `None` on the bridge network.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) access: Option<Access>,
 }
 
 impl Lease {
     /// Returns a lease of the subnet's lowest address, which no container gets.
     pub(super) fn for_probe(subnets: Subnets) -> Self {
         let subnets = Subnets { v6: None, ..subnets };
-        Self { subnets, number: 0, ports: Vec::new(), address_ports: Vec::new() }
+        Self { subnets, number: 0, ports: Vec::new(), address_ports: Vec::new(), access: None }
     }
 
     pub(super) fn mappings(&self) -> impl Iterator<Item = &PortMapping> {
@@ -40,12 +40,14 @@ impl Lease {
     pub(crate) fn attachment(&self) -> Attachment {
         let (addresses, ports) = (self.addresses().collect(), self.mappings().copied().collect());
         let gateway = self.subnets.gateway_v4().into();
+        let is_cluster = self.access.is_some();
         Attachment {
             interfaces: vec![Interface {
-                network: BRIDGE.to_owned(),
+                network: if is_cluster { CLUSTER } else { BRIDGE }.to_owned(),
                 addresses,
                 gateway: Some(gateway),
                 ports,
+                is_cluster,
             }],
             dns: Dns { nameservers: vec![gateway], ..Dns::default() },
             api: None,
@@ -68,19 +70,25 @@ impl Pool {
         subnets: Subnets,
         ports: Vec<PortMapping>,
     ) -> Result<Lease, NetworkError> {
-        let (first, end) = (GATEWAY + 1, subnets.v4.hostmask().to_bits().min(NUMBER_LIMIT));
-        let next = (self.latest + 1).max(first);
-        let number = (next..end).chain(first..end).find(|number| !self.contains(*number));
+        let all = subnets.numbers();
+        let next = (self.latest + 1).max(all.start);
+        let number = (next..all.end).chain(all).find(|number| !self.contains(*number));
+        Ok(self.lease(subnets, number.ok_or(NetworkError::PoolExhausted(subnets.v4))?, ports, None))
+    }
+
+    /// Leases `number`, which must be free.
+    pub(super) fn lease(
+        &mut self,
+        subnets: Subnets,
+        number: u32,
+        ports: Vec<PortMapping>,
+        access: Option<Access>,
+    ) -> Lease {
         let (ports, address_ports) =
             ports.into_iter().partition(|mapping| mapping.host_ip.is_none());
-        let lease = Lease {
-            subnets,
-            number: number.ok_or(NetworkError::PoolExhausted(subnets.v4))?,
-            ports,
-            address_ports,
-        };
+        let lease = Lease { subnets, number, ports, address_ports, access };
         self.insert(lease.clone());
-        Ok(lease)
+        lease
     }
 
     pub(super) fn insert(&mut self, lease: Lease) {
@@ -102,6 +110,10 @@ impl Pool {
 
     pub(super) fn leases(&self) -> impl Iterator<Item = &Lease> {
         self.leases.values()
+    }
+
+    pub(super) fn accesses(&self) -> impl Iterator<Item = &Access> {
+        self.leases().filter_map(|lease| lease.access.as_ref())
     }
 
     /// Returns the subnets that the leases are in, or `None` without leases.

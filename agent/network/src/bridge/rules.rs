@@ -7,16 +7,17 @@ use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::net::SocketAddrV4;
 
+use super::cluster::Filters;
 use super::elements::{self, Element};
 use super::gateway::{Gateway, is_gateway};
 use super::owned_table::{self, OwnedTable};
 use super::pool::{Lease, Pool};
 use super::probe::ECHO_PORT;
-use crate::NetworkError;
 use crate::error::{failed_to, log_failure};
 use crate::links::Links;
 use crate::netlink::optional;
-use crate::nftables::{Change, Nftables, Stamp, Table, run_script};
+use crate::nftables::{Change, Nftables, Stamp, Table, expressions, run_script};
+use crate::{NetworkError, RoleUpdate};
 
 const DNS_DETOUR: &str = include_str!("dns_detour.nft");
 const NO_DNS_DETOUR: &str = "add table ip $table\ndelete table ip $table\n";
@@ -27,6 +28,7 @@ pub(super) struct Rules {
     /// Address of the DNS server, on the gateway.
     dns: SocketAddrV4,
     has_dns_detour: bool,
+    filters: Filters,
     /// Differs for each load, so that no ruleset that was saved earlier has it.
     stamp: String,
     /// The table as loaded. `None` if it must be loaded again.
@@ -39,6 +41,7 @@ impl Rules {
     pub(super) fn install(
         gateway: Gateway,
         dns: SocketAddrV4,
+        filters: Filters,
         pool: &Pool,
     ) -> Result<Self, NetworkError> {
         let mut rules = Self {
@@ -46,6 +49,7 @@ impl Rules {
             name: gateway.name(),
             dns,
             has_dns_detour: false,
+            filters,
             stamp: String::new(),
             table: None,
             owned: None,
@@ -58,7 +62,9 @@ impl Rules {
     /// Makes the rules survive `flush ruleset` for as long as this value exists.
     pub(super) fn protect(&mut self, pool: &Pool) -> Result<(), NetworkError> {
         if self.owned.is_none() {
-            self.owned = Some(OwnedTable::create(&self.name, &self.script(pool))?);
+            // The copy is made from a dump, which can skip elements while the kernel still enlarges a big set.
+            let filters = self.filters.changes_since(&Filters::default());
+            self.owned = Some(OwnedTable::create(&self.name, &self.script(pool), filters)?);
         }
         Ok(())
     }
@@ -99,6 +105,47 @@ impl Rules {
         self.change(&Vec::from_iter(elements::of(lease).iter().flat_map(Element::deletions)), pool)
     }
 
+    /// Replaces the part that only the cluster network has.
+    pub(super) fn set_filters(
+        &mut self,
+        filters: Filters,
+        pool: &Pool,
+    ) -> Result<(), NetworkError> {
+        let former = std::mem::replace(&mut self.filters, filters);
+        if self.filters.template == former.template {
+            return self.change(&self.filters.changes_since(&former), pool);
+        }
+        if let Err(error) = self.load(pool) {
+            self.filters = former;
+            return Err(error);
+        }
+        self.owned = None;
+        log_failure(self.protect(pool));
+        Ok(())
+    }
+
+    /// Adds and removes addresses of other agents' containers.
+    pub(super) fn update_role(
+        &mut self,
+        effect: &RoleUpdate,
+        pool: &Pool,
+    ) -> Result<(), NetworkError> {
+        self.change(&self.filters.role_changes(effect), pool)
+    }
+
+    /// Returns the number of packets that the filter of a lease has dropped, if the lease has a filter.
+    pub(super) fn denied_packets(&mut self, number: u32) -> Option<u64> {
+        let chain = self.filters.chain(number)?;
+        let mut packets = 0;
+        // Either table can be the first that sees a packet.
+        for table in [self.name.clone(), self.name.clone() + owned_table::SUFFIX] {
+            for rule in self.nftables.rules(libc::NFPROTO_INET, &table, chain).ok()? {
+                packets += expressions::counted_packets(&rule.attributes).unwrap_or(0);
+            }
+        }
+        Some(packets)
+    }
+
     /// Builds a table from `pool` if it refuses the changes, as it does just after a firewall's reload.
     fn change(&mut self, changes: &[Change], pool: &Pool) -> Result<(), NetworkError> {
         if self.nftables.change(&self.name, changes).is_err() {
@@ -114,13 +161,15 @@ impl Rules {
     fn load(&mut self, pool: &Pool) -> Result<(), NetworkError> {
         self.stamp = format!("load {:016x}", RandomState::new().hash_one(&self.name));
         let detour = if self.has_dns_detour { DNS_DETOUR } else { NO_DNS_DETOUR };
-        run_script(&[self.script(pool), self.substitute(detour)].concat())?;
+        let filters = self.substitute(&self.filters.script());
+        run_script(&[self.script(pool), filters, self.substitute(detour)].concat())?;
         self.table = self.find_table(libc::NFPROTO_INET)?;
         Ok(())
     }
 
     fn script(&self, pool: &Pool) -> String {
         let mut script = self.substitute(include_str!("rules.nft"));
+        script += &self.substitute(&self.filters.template);
         script
             .extend(pool.leases().flat_map(elements::of).map(|element| element.script(&self.name)));
         script

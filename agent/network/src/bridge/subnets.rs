@@ -1,8 +1,10 @@
 //! The address ranges of the bridge network.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::ops::Range;
 
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
+use mezzo_types::MIN_ROUTE_PREFIX_LEN;
 use serde::{Deserialize, Serialize};
 
 use super::gateway::SLOTS;
@@ -18,8 +20,8 @@ const PRIVATE_RANGES: [Ipv4Net; 3] = [
 /// Size of the default subnet: 4093 containers.
 const DEFAULT_PREFIX_LEN: u8 = 20;
 
-/// Shorter routes act as default routes, such as the `0.0.0.0/1` of a VPN. They do not mark addresses as used.
-const MIN_ROUTE_PREFIX_LEN: u8 = 8;
+/// Upper bound of a container's number, which must fit into the name of a link.
+const NUMBER_LIMIT: u32 = 1 << 24;
 
 /// Number of the host's own addresses.
 pub(super) const GATEWAY: u32 = 1;
@@ -39,15 +41,13 @@ impl Subnets {
         slot: usize,
         routes: &[IpNet],
     ) -> Result<Self, NetworkError> {
-        let default = || {
-            let all =
-                PRIVATE_RANGES.iter().flat_map(|range| range.subnets(DEFAULT_PREFIX_LEN)).flatten();
-            all.skip(slot)
-                .step_by(SLOTS)
-                .find(|subnet| check_unused((*subnet).into(), routes).is_ok())
-        };
+        let default = || find_unused(slot, routes);
         let v4 = config.bridge_subnet.or_else(default).ok_or(NetworkError::NoFreeSubnet)?.trunc();
         let subnets = Self { v4, v6: config.bridge_subnet_v6.map(|subnet| subnet.trunc()) };
+        let mut routes = routes.to_vec();
+        if let Some(cluster) = config.cluster_subnet_v6() {
+            routes.retain(|route| !IpNet::V6(cluster).contains(route));
+        }
         // The smallest subnet holds the gateway and one container. IPv6 must have room for every IPv4 number.
         let host_bits = (v4.max_prefix_len() - v4.prefix_len()).max(2);
         for subnet in subnets.iter() {
@@ -55,7 +55,7 @@ impl Subnets {
             if subnet.prefix_len() > max_prefix_len {
                 return Err(NetworkError::SubnetTooSmall { subnet, max_prefix_len });
             }
-            check_unused(subnet, routes)?;
+            check_unused(subnet, &routes)?;
         }
         Ok(subnets)
     }
@@ -78,6 +78,16 @@ impl Subnets {
         })
     }
 
+    /// Returns the numbers that containers can have.
+    pub(super) fn numbers(self) -> Range<u32> {
+        GATEWAY + 1..self.v4.hostmask().to_bits().min(NUMBER_LIMIT)
+    }
+
+    /// Returns the MTU below which the kernel removes an address family from a link.
+    pub(super) fn mtu_min(self) -> u32 {
+        if self.v6.is_some() { 1280 } else { 68 }
+    }
+
     pub(super) fn gateway_v4(self) -> Ipv4Addr {
         self.address_v4(GATEWAY)
     }
@@ -85,6 +95,12 @@ impl Subnets {
     pub(super) fn address_v4(self, number: u32) -> Ipv4Addr {
         self.v4.network() | Ipv4Addr::from_bits(number)
     }
+}
+
+/// Returns the first default subnet of `slot` that overlaps none of the `routes`.
+pub(super) fn find_unused(slot: usize, routes: &[IpNet]) -> Option<Ipv4Net> {
+    let all = PRIVATE_RANGES.iter().flat_map(|range| range.subnets(DEFAULT_PREFIX_LEN)).flatten();
+    all.skip(slot).step_by(SLOTS).find(|subnet| check_unused((*subnet).into(), routes).is_ok())
 }
 
 fn check_unused(subnet: IpNet, routes: &[IpNet]) -> Result<(), NetworkError> {

@@ -3,6 +3,8 @@
 use std::net::SocketAddrV4;
 use std::path::Path;
 
+use super::Kind;
+use super::cluster::Filters;
 use super::forwarding::IPV4;
 use super::gateway::{Gateway, Owner};
 use super::host::{DNS_PORTS, tear_down};
@@ -36,7 +38,7 @@ impl Trial {
     /// # Errors
     /// The network cannot be built or removed.
     pub fn run() -> Result<Self, NetworkError> {
-        let owner = Owner::new(Path::new(OWNER));
+        let owner = Owner::new(Path::new(OWNER), Kind::Bridge);
         tear_down(owner)?;
         let trial = Self::build_and_probe(owner);
         let removal = tear_down(owner);
@@ -49,7 +51,7 @@ impl Trial {
         let has_agent = Gateway::any_exists(links).map_err(failed_to("list the host's links"))?;
         let setting = if has_agent { IPV4.check() } else { Ok(()) };
 
-        let gateway = Gateway::claim(links, owner)?;
+        let gateway = Gateway::claim(links, owner, Kind::Bridge)?;
         let routes = links.routes().map_err(failed_to("list the host's routes"))?;
         let destinations = Vec::from_iter(routes.iter().map(|route| route.destination));
         let subnets = Subnets::choose(&Config::default(), gateway.slot, &destinations)?;
@@ -61,8 +63,8 @@ impl Trial {
         let (dns_port, _sockets) =
             dns.map_err(failed_to("listen for DNS queries of the bridge network"))?;
         let mut pool = Pool::default();
-        let mut rules =
-            Rules::install(gateway, SocketAddrV4::new(subnets.gateway_v4(), dns_port), &pool)?;
+        let dns = SocketAddrV4::new(subnets.gateway_v4(), dns_port);
+        let mut rules = Rules::install(gateway, dns, Filters::default(), &pool)?;
         let lease = pool.allocate(subnets, Vec::new())?;
         let probe = Probe::create(gateway, &lease)?;
         let [link, _] = gateway.link_names(lease.number);

@@ -7,7 +7,7 @@ use mezzo_telemetry::chain;
 
 use super::forwarding::Family;
 use super::health::Health;
-use super::{Bridge, State, rules};
+use super::{Bridge, Kind, State, rules};
 use crate::NetworkError;
 use crate::error::{failed_to, log_failure};
 use crate::nftables::Nftables;
@@ -18,12 +18,13 @@ const SETUP_PAUSE: Duration = Duration::from_secs(30);
 impl Bridge {
     /// Undoes the effects of a firewall's reload on the tables of Mezzo.
     pub(super) fn restore_tables(&self, nftables: &mut Nftables) {
-        log_failure(
-            rules::delete_stale_tables(nftables).map_err(failed_to("delete stale nftables tables")),
-        );
-        let state = &mut *self.state.lock();
-        log_failure(self.restore_rules(state));
-        log_failure(self.transit.restore(nftables));
+        // One of the agent's two networks looks after the tables that belong to neither.
+        if self.kind == Kind::Bridge {
+            let deleted = rules::delete_stale_tables(nftables);
+            log_failure(deleted.map_err(failed_to("delete stale nftables tables")));
+            log_failure(self.transit.lock().restore(nftables));
+        }
+        log_failure(self.restore_rules(&mut self.state.lock()));
     }
 
     /// Probes the network if it is in use, and reports a change of its health.
@@ -48,11 +49,14 @@ impl Bridge {
             tracing::warn!("{problem}");
             fs::write(&self.problem_file, problem)
         } else {
-            tracing::info!("the bridge network works again");
+            tracing::info!("the {} network works again", self.kind.name());
             fs::remove_file(&self.problem_file)
         };
         log_failure(stored.map_err(failed_to("record the health of the bridge network")));
         self.problem.send_replace(problem.map(str::to_owned));
+        if let Some(cluster) = &self.state.lock().cluster {
+            cluster.report.send_modify(|report| report.problem = problem.map(str::to_owned));
+        }
     }
 
     fn restore_rules(&self, State { pool, host, .. }: &mut State) -> Result<(), NetworkError> {
@@ -67,14 +71,22 @@ impl Bridge {
         Ok(())
     }
 
-    /// Repeats a failed setup or a failed restoration of the rules. Returns the error if it remains.
+    /// Repeats a failed setup, restoration or change. Returns the error if it remains.
     fn repeat_failed_steps(&self) -> Option<String> {
         let state = &mut *self.state.lock();
-        if let Err(error) = self.restore_rules(state) {
+        if state.failed_setup.as_ref().is_some_and(|failure| failure.time.elapsed() >= SETUP_PAUSE)
+        {
+            self.set_up(state).ok();
+        }
+        if let Err(error) = self.restore_rules(state).and_then(|()| self.reconcile(state)) {
             return Some(chain(&error).to_string());
         }
-        if state.failed_setup.as_ref()?.time.elapsed() >= SETUP_PAUSE {
-            self.set_up(state).ok();
+        // A network that is off, or whose master has not spoken yet, has no fault.
+        if let Some(cluster) = &state.cluster
+            && let Err(error @ (NetworkError::NoSubnet(_) | NetworkError::SubnetChanged)) =
+                cluster.check_assignment(&state.pool)
+        {
+            return Some(error.to_string());
         }
         state.failed_setup.as_ref().map(|failure| failure.message.clone())
     }

@@ -18,7 +18,7 @@ use crate::netlink::optional;
 use crate::{Bandwidth, NetworkError, sysctl};
 
 const CONTAINER_LINK: &str = "eth0";
-pub(super) const ETHERNET_MTU: u32 = 1500;
+pub(crate) const ETHERNET_MTU: u32 = 1500;
 
 /// Without ARP, a link addresses every frame to its own MAC address. Both ends of a pair share that address, so
 /// neither end asks or believes the other.

@@ -21,6 +21,8 @@ pub(crate) const RULE_EXPRESSIONS: u16 = 4;
 pub(crate) const RULE_USER_DATA: u16 = 7;
 /// The set's name has this number in the messages of sets and of their elements.
 pub(crate) const SET_NAME: u16 = 2;
+pub(crate) const SET_KEY_TYPE: u16 = 4;
+pub(crate) const SET_KEY_BYTES: u16 = 5;
 pub(crate) const SET_ID: u16 = 10;
 pub(crate) const SET_ELEMENTS: u16 = 3;
 
@@ -79,6 +81,12 @@ impl Attributes {
         let attribute = attributes.find(|attribute| attribute.kind() == kind)?;
         let length = usize::from(attribute.length());
         attribute.into_inner().get(NLA_HEADER_SIZE..length)
+    }
+
+    /// Returns the items of a list.
+    pub(crate) fn items(&self) -> impl Iterator<Item = Self> {
+        let items = NlasIterator::new(self.0.as_slice()).map_while(Result::ok);
+        items.map(|item| Self(item.value().to_vec()))
     }
 
     pub(crate) fn text(&self, kind: u16) -> Option<&str> {

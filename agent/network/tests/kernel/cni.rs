@@ -7,6 +7,7 @@ use mezzo_agent_network::Protocol::{Tcp, Udp};
 use mezzo_agent_network::{Config, Request};
 use serde_json::{Value, json};
 
+use crate::cluster::{member, settings};
 use crate::fixture::{Agent, LIMITS, Machine, assert_limited, network, on_address};
 use crate::node::{ip, receive, wait_until};
 
@@ -48,6 +49,31 @@ fn assert_no_leaks(machine: &Machine, agent: &Agent) {
     let state =
         machine.host.sh(&format!("iptables-save; ls -R {}", machine.path("ipam").display()));
     assert!(!state.contains("10.77."), "{state}");
+}
+
+#[test]
+fn network_keeps_its_name_and_reaches_cluster_network() {
+    let machine = Machine::new();
+    define_blue(&machine, &[]);
+    let far = machine.start_on(&machine.remote(), "far", Config::default(), &[]);
+    let near = machine.agent(config(&machine));
+    near.assign(settings(0, |_| {}));
+    far.assign(settings(1, |_| {}));
+    let shadowed = |allowed: &[&str]| {
+        let mut request = member("shop", allowed, &[]);
+        request.networks[0].name = "blue".to_owned();
+        request
+    };
+    near.assert_fails("a", shadowed(&["shop"]), "'blue' is a CNI network");
+    let client = near.attach("b", shadowed(&[]));
+    assert_eq!(client.ip(), ip("10.77.0.2"));
+    let servers = [&near, &far].map(|agent| agent.attach("c", member("shop", &[], &[])));
+
+    drop(near);
+    let _near = machine.start("agent", config(&machine), &["b", "c"]);
+    for server in &servers {
+        client.reach(Tcp, (server.ip(), 80), server);
+    }
 }
 
 #[test]

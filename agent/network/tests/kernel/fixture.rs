@@ -13,7 +13,7 @@ use mezzo_agent_network::{
 };
 use mezzo_store::{Layout, Store};
 use nix::mount::{MntFlags, umount2};
-use nix::sched::{CloneFlags, unshare};
+use nix::sched::{CloneFlags, setns, unshare};
 use tempfile::TempDir;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, UdpSocket};
@@ -67,11 +67,20 @@ impl Machine {
 
     /// Starts or restarts the agent `name`, which logs to the file `log`.
     pub fn start(&self, name: &str, config: Config, live: &[&str]) -> Agent {
+        self.start_on(&self.host, name, config, live)
+    }
+
+    /// Like [`start`](Self::start), but in the network namespace of `host`.
+    pub fn start_on(&self, host: &Node, name: &str, config: Config, live: &[&str]) -> Agent {
+        let namespace = host.namespace.try_clone().unwrap();
         let log = File::options().create(true).append(true).open(self.path("log")).unwrap();
         let log =
             Dispatch::new(tracing_subscriber::fmt().with_ansi(false).with_writer(log).finish());
         let runtime = tokio::runtime::Builder::new_multi_thread()
-            .on_thread_start(move || std::mem::forget(dispatcher::set_default(&log)))
+            .on_thread_start(move || {
+                setns(&namespace, CloneFlags::CLONE_NEWNET).unwrap();
+                std::mem::forget(dispatcher::set_default(&log));
+            })
             .enable_all()
             .build()
             .unwrap();
@@ -125,7 +134,7 @@ impl Agent {
     }
 
     pub fn shut_down(self) {
-        self.runtime.block_on(self.networks.shut_down());
+        self.runtime.block_on(self.networks.shut_down(false));
     }
 
     /// Returns whether the agent has neither records nor pinned namespaces.

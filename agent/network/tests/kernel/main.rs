@@ -3,6 +3,7 @@
 
 mod attacks;
 mod bridge;
+mod cluster;
 mod cni;
 mod firewalls;
 mod fixture;

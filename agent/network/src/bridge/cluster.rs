@@ -1,0 +1,145 @@
+//! The cluster network: a second bridge network, with a subnet from the master, a tunnel and filters by role.
+//!
+//! - `handle`: the interface for the master's messages.
+//! - `state`, `free_list`, `roles`, `journal`: the data that outlasts a restart.
+//! - `filters`: the additions to the nftables table, without I/O.
+//! - `tunnel`: the VXLAN link and its peers.
+//! - `underlay`: the host's own routes and MTU.
+//! - `trial`: test packets to all peers.
+//!
+//! An event changes the state, and [`Bridge::reconcile`] then makes the kernel match the state. Only the addresses of roles
+//! are too many to compare, so their changes go straight to the kernel.
+
+mod filters;
+mod free_list;
+mod handle;
+mod journal;
+mod roles;
+mod state;
+mod trial;
+mod tunnel;
+mod underlay;
+
+use std::net::Ipv4Addr;
+
+use tokio::sync::watch;
+
+pub(super) use self::filters::Filters;
+pub use self::handle::ClusterNetwork;
+pub(super) use self::state::Cluster;
+pub use self::trial::TunnelTrial;
+pub(super) use self::tunnel::Tunnel;
+pub use self::underlay::host_routes;
+use super::gateway::Gateway;
+use super::subnets::Subnets;
+use super::{Bridge, State};
+use crate::error::{failed_to, log_failure};
+use crate::links::Links;
+use crate::{ClusterReport, ClusterSettings, NetworkError, RoleUpdate};
+
+impl Bridge {
+    /// Applies the state of the cluster network to the host. Touches only the parts that differ, so a launch can afford
+    /// the call. Does nothing for the bridge network.
+    pub(super) fn reconcile(&self, state: &mut State) -> Result<(), NetworkError> {
+        self.adopt_assignment(state)?;
+        // Tasks on the host's network need the tunnel too. A local network waits for its first container.
+        let needs_host = state.settings().is_some_and(|settings| settings.tunnel.is_some());
+        if needs_host && state.failed_setup.is_none() {
+            self.set_up(state)?;
+        }
+        let State { pool, host, cluster: Some(cluster), .. } = state else { return Ok(()) };
+        cluster.follow_roles(pool);
+        let subnets = host.as_ref().map(|host| host.subnets);
+        update_report(&cluster.report, |report| {
+            report.roles = cluster.roles.followed();
+            report.subnet = subnets.or(pool.subnets()).map(|subnets| subnets.v4);
+            report.problem.clone_from(&self.problem.borrow());
+        });
+        let (Some(host), Some(settings)) = (host, &cluster.settings) else { return Ok(()) };
+        // The link must never listen on a port that the rules do not protect.
+        host.tunnel.close_if_outdated(settings)?;
+        host.rules.set_filters(Filters::new(cluster, pool, host.gateway, host.subnets.v4), pool)?;
+        host.tunnel.configure(settings, host.subnets.gateway_v4())
+    }
+
+    fn update_role(&self, update: &RoleUpdate) -> Result<(), NetworkError> {
+        let State { pool, host, cluster, .. } = &mut *self.state.lock();
+        let effect = cluster.as_mut().and_then(|cluster| cluster.update_role(update));
+        let (Some(host), Some(effect)) = (host, effect) else { return Ok(()) };
+        host.rules.update_role(&effect, pool)
+    }
+
+    /// Reports a change of the host's links or routes to the master, and repairs the tunnel.
+    pub(super) fn inspect_underlay(&self) {
+        let Some(address) = self.state.lock().cluster.as_ref().map(|cluster| cluster.address)
+        else {
+            return;
+        };
+        let mtu =
+            log_failure(underlay::mtu(address).map_err(failed_to("determine the host's MTU")));
+        let routes = log_failure(host_routes());
+        let state = &mut *self.state.lock();
+        if let (Some(cluster), Some(mtu), Some(routes)) = (&state.cluster, mtu, routes)
+            && cluster.address == address
+        {
+            update_report(&cluster.report, |report| {
+                report.mtu = mtu;
+                report.routes = routes;
+            });
+        }
+        if let Some(host) = &mut state.host {
+            host.tunnel.invalidate();
+        }
+        // The monitor reports a failure if it lasts.
+        self.reconcile(state).ok();
+    }
+
+    /// Returns the number of packets that the filter of the container at `address` has dropped, if it has a filter.
+    pub(crate) fn denied_connections(&self, address: Ipv4Addr) -> Option<u64> {
+        let mut state = self.state.lock();
+        let host = state.host.as_mut()?;
+        host.rules.denied_packets((address & host.subnets.v4.hostmask()).to_bits())
+    }
+
+    /// Puts the assigned settings into effect. Other addresses must wait until the last container has ended.
+    fn adopt_assignment(&self, state: &mut State) -> Result<(), NetworkError> {
+        let Some(cluster) = &mut state.cluster else { return Ok(()) };
+        let needs_other_addresses = cluster.needs_other_addresses(&state.pool);
+        if needs_other_addresses && !state.pool.is_empty() {
+            cluster.adopt_policy();
+            return Ok(());
+        }
+        if cluster.adopt_settings() {
+            state.failed_setup = None;
+            if let Some(host) = &mut state.host {
+                host.tunnel.invalidate();
+            }
+        }
+        if needs_other_addresses { self.remove_host(state) } else { Ok(()) }
+    }
+
+    /// Returns the subnets for a cluster network without containers.
+    pub(super) fn choose_cluster_subnets(
+        &self,
+        links: &mut Links,
+        gateway: Gateway,
+        settings: &ClusterSettings,
+    ) -> Result<Subnets, NetworkError> {
+        let v4 = match &settings.tunnel {
+            Some(tunnel) => {
+                underlay::check_unused(links, gateway, tunnel).map(|()| tunnel.subnet)?
+            }
+            None => underlay::choose_local_subnet(links, gateway)?,
+        };
+        Ok(Subnets { v4, v6: self.config.cluster_subnet_v6() })
+    }
+}
+
+/// Wakes the receivers only if `change` has an effect.
+fn update_report(sender: &watch::Sender<ClusterReport>, change: impl FnOnce(&mut ClusterReport)) {
+    sender.send_if_modified(|report| {
+        let former = report.clone();
+        change(report);
+        *report != former
+    });
+}

@@ -1,0 +1,123 @@
+//! The asynchronous interface of the cluster network.
+
+use std::net::Ipv4Addr;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use super::Cluster;
+use crate::blocking::unblock;
+use crate::bridge::pool::Pool;
+use crate::bridge::{Bridge, Lease};
+use crate::error::log_failure;
+use crate::{Assignment, ClusterReport, RoleUpdate};
+
+/// Time that a launch waits for the first assignment after the agent's start.
+const ASSIGNMENT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Time that a launch waits for a subnet after any other assignment. A launch can overtake the news of a subnet.
+const GRANT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The network [`CLUSTER`](crate::CLUSTER) of one agent. A change that fails is retried, and becomes the network's
+/// [problem](crate::Networks::cluster_problem) if the failure lasts.
+#[derive(Clone)]
+pub struct ClusterNetwork {
+    pub(crate) bridge: Arc<Bridge>,
+    report: watch::Sender<ClusterReport>,
+    /// `None` until the first assignment has been applied.
+    is_granted: watch::Sender<Option<bool>>,
+}
+
+impl ClusterNetwork {
+    pub(crate) fn new(bridge: Arc<Bridge>) -> Self {
+        Self { bridge, report: watch::Sender::default(), is_granted: watch::Sender::default() }
+    }
+
+    /// Begins a conversation with a master, and returns the information for that master. `address` is this machine's end
+    /// of the tunnel.
+    pub async fn report(&self, address: Option<Ipv4Addr>) -> watch::Receiver<ClusterReport> {
+        self.change(move |cluster, pool| {
+            cluster.address = address;
+            cluster.forget_unused_roles(pool);
+        })
+        .await;
+        let bridge = self.bridge.clone();
+        unblock(move || bridge.inspect_underlay()).await;
+        self.report.subscribe()
+    }
+
+    /// Replaces the settings and all peers.
+    pub async fn assign(&self, assignment: Assignment) {
+        let is_granted = matches!(assignment, Assignment::Granted(_));
+        self.change(move |cluster, _| cluster.assignment = Some(assignment)).await;
+        self.is_granted.send_replace(Some(is_granted));
+        self.bridge.probe_request.notify_one();
+    }
+
+    /// Changes the addresses that filters allow. Ignores roles that are not in [`ClusterReport::roles`].
+    pub async fn update_roles(&self, updates: Vec<RoleUpdate>) {
+        let bridge = self.bridge.clone();
+        unblock(move || {
+            for update in &updates {
+                log_failure(bridge.update_role(update));
+            }
+        })
+        .await;
+    }
+
+    /// Resumes the network with the stored settings. `guests` are the running containers on CNI networks. Blocks.
+    pub(crate) fn recover(
+        &self,
+        namespace_dir: &Path,
+        running: impl Iterator<Item = Lease>,
+        ended: Vec<Lease>,
+        guests: impl Iterator<Item = (String, Vec<Ipv4Addr>)>,
+    ) {
+        let mut cluster = Cluster::load(namespace_dir, self.report.clone());
+        cluster.guests.extend(guests);
+        for lease in &ended {
+            cluster.release(lease);
+        }
+        self.bridge.state.lock().cluster = Some(cluster);
+        self.bridge.recover(running, ended.into_iter());
+    }
+
+    /// Waits for a subnet, as long as the master may be about to send it. The launch then names the reason for a lack.
+    pub(crate) async fn wait_for_subnet(&self) {
+        let mut is_granted = self.is_granted.subscribe();
+        timeout(ASSIGNMENT_TIMEOUT, is_granted.wait_for(Option::is_some)).await.ok();
+        timeout(GRANT_TIMEOUT, is_granted.wait_for(|granted| *granted == Some(true))).await.ok();
+    }
+
+    /// Lets a container on CNI networks connect to the cluster network.
+    pub(crate) async fn add_guest(&self, id: &str, addresses: Vec<Ipv4Addr>) {
+        let id = id.to_owned();
+        self.change(move |cluster, _| drop(cluster.guests.insert(id, addresses))).await;
+    }
+
+    pub(crate) async fn remove_guest(&self, id: &str) {
+        let id = id.to_owned();
+        self.change(move |cluster, _| drop(cluster.guests.remove(&id))).await;
+    }
+
+    async fn change(&self, change: impl FnOnce(&mut Cluster, &Pool) + Send + 'static) {
+        let bridge = self.bridge.clone();
+        unblock(move || {
+            let state = &mut *bridge.state.lock();
+            if let Some(cluster) = &mut state.cluster {
+                change(cluster, &state.pool);
+                log_failure(bridge.reconcile(state));
+            }
+        })
+        .await;
+    }
+}
+
+impl std::fmt::Debug for ClusterNetwork {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.debug_struct("ClusterNetwork").finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,216 @@
+//! The state of the cluster network, and the files from which a restarted agent restores it without a master.
+//!
+//! The files are in the runtime directory, so `mezzo doctor` can read them, and a full disk normally does not affect them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::hash::{BuildHasher, RandomState};
+use std::io::{self, Write};
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+
+use mezzo_atomic_file::Draft;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::sync::watch;
+
+use super::free_list::FreeList;
+use super::journal::Journal;
+use super::roles::{Roles, check_share, needed_roles};
+use crate::bridge::conntrack::Conntrack;
+use crate::bridge::pool::{Lease, Pool};
+use crate::bridge::subnets::Subnets;
+use crate::error::{failed_to, log_failure};
+use crate::netlink::optional;
+use crate::{Access, Assignment, ClusterReport, ClusterSettings, NetworkError, RoleUpdate};
+
+// The extensions of the files.
+pub(super) const SETTINGS: &str = "cluster";
+const ROLES: &str = "roles";
+const FREE_LIST: &str = "free";
+
+pub(in crate::bridge) struct Cluster {
+    /// Path of the files, without the extension.
+    stem: PathBuf,
+    /// The master's latest word since the agent's start.
+    pub(super) assignment: Option<Assignment>,
+    /// The settings that are in effect.
+    pub settings: Option<ClusterSettings>,
+    /// This machine's end of the tunnel.
+    pub(super) address: Option<Ipv4Addr>,
+    pub(super) roles: Roles,
+    /// The addresses of the containers on CNI networks, by container id.
+    pub(super) guests: BTreeMap<String, Vec<Ipv4Addr>>,
+    pub report: watch::Sender<ClusterReport>,
+    journal: Journal,
+    free: FreeList,
+}
+
+impl Cluster {
+    pub(super) fn load(stem: &Path, report: watch::Sender<ClusterReport>) -> Self {
+        let journal = Journal::new(stem.with_extension(ROLES));
+        let roles = journal.read().map_err(failed_to("read the addresses of allowed roles"));
+        Self {
+            stem: stem.to_owned(),
+            assignment: None,
+            settings: log_failure(read(stem, SETTINGS)).flatten(),
+            address: None,
+            roles: log_failure(roles).unwrap_or_default(),
+            journal,
+            guests: BTreeMap::new(),
+            report,
+            free: log_failure(read(stem, FREE_LIST)).flatten().unwrap_or_default(),
+        }
+    }
+
+    /// Makes the next start wait for a master. The free list stays, because peers may still know its addresses.
+    pub fn forget(self) {
+        for extension in [SETTINGS, ROLES] {
+            let deleted =
+                optional(libc::ENOENT, fs::remove_file(self.stem.with_extension(extension)));
+            log_failure(deleted.map_err(failed_to("delete the state of the cluster network")));
+        }
+    }
+
+    /// Fails if the assignment allows no new containers.
+    pub fn check_assignment(&self, pool: &Pool) -> Result<(), NetworkError> {
+        match &self.assignment {
+            None => Err(NetworkError::NoAssignment),
+            Some(Assignment::Off) => Err(NetworkError::ClusterNetworkOff),
+            Some(Assignment::Refused(reason)) => Err(NetworkError::NoSubnet(reason.clone())),
+            Some(_) if self.needs_other_addresses(pool) => Err(NetworkError::SubnetChanged),
+            Some(_) => Ok(()),
+        }
+    }
+
+    /// Returns the number for a new container, whose address then has no flows of an earlier container.
+    pub fn allocate(
+        &mut self,
+        subnets: Subnets,
+        access: &Access,
+        pool: &Pool,
+        conntrack: &Conntrack,
+    ) -> Result<u32, NetworkError> {
+        check_share(access, &Vec::from_iter(pool.accesses()))?;
+        if let Some(number) = self.free.take() {
+            return Ok(number);
+        }
+        let unused =
+            BTreeSet::from_iter(subnets.numbers().filter(|number| !pool.contains(*number)));
+        conntrack.forget_addresses(
+            &unused.iter().flat_map(|number| subnets.addresses(*number)).collect(),
+        )?;
+        // A reboot empties the runtime directory, while a peer may still trust the addresses of the last boot.
+        let start =
+            RandomState::new().hash_one(subnets.v4) as u32 & subnets.v4.hostmask().to_bits();
+        self.free.refill(unused, start);
+        self.free.take().ok_or(NetworkError::ClusterSubnetFull(subnets.v4))
+    }
+
+    pub fn release(&mut self, lease: &Lease) {
+        self.free.release(lease.number);
+        self.write(FREE_LIST, &self.free);
+    }
+
+    /// Returns whether the assignment has another subnet or range than the network.
+    pub(super) fn needs_other_addresses(&self, pool: &Pool) -> bool {
+        let Some(Assignment::Granted(assigned)) = &self.assignment else { return false };
+        if let Some((subnet, leased)) = assigned.subnet().zip(pool.subnets())
+            && subnet != leased.v4
+        {
+            return true;
+        }
+        self.settings.as_ref().is_some_and(|current| {
+            current.subnet() != assigned.subnet()
+                || current.routed_range() != assigned.routed_range()
+        })
+    }
+
+    /// Puts the assigned settings into effect. Returns whether that is a change.
+    pub(super) fn adopt_settings(&mut self) -> bool {
+        let Some(Assignment::Granted(assigned)) = &self.assignment else { return false };
+        if self.settings.as_ref() == Some(assigned) {
+            return false;
+        }
+        if self.settings.as_ref().is_some_and(|current| current.subnet() != assigned.subnet()) {
+            self.free = FreeList::default();
+        }
+        self.write(SETTINGS, assigned);
+        self.settings = Some(assigned.clone());
+        true
+    }
+
+    /// Puts only the assigned default policy into effect.
+    pub(super) fn adopt_policy(&mut self) {
+        if let Some(Assignment::Granted(assigned)) = &self.assignment
+            && let Some(current) = &mut self.settings
+            && current.isolate_roles != assigned.isolate_roles
+        {
+            current.isolate_roles = assigned.isolate_roles;
+            self.write(SETTINGS, &self.settings);
+        }
+    }
+
+    pub(super) fn follow_roles(&mut self, pool: &Pool) {
+        self.roles.follow(&needed_roles(pool.accesses(), self.isolates_roles()));
+    }
+
+    pub(super) fn forget_unused_roles(&mut self, pool: &Pool) {
+        self.roles.retain(&needed_roles(pool.accesses(), self.isolates_roles()));
+    }
+
+    /// Returns the result of [`Roles::update`].
+    pub(super) fn update_role(&mut self, update: &RoleUpdate) -> Option<RoleUpdate> {
+        let effect = self.roles.update(update)?;
+        let recorded = self.journal.record(update, &self.roles);
+        log_failure(recorded.map_err(failed_to("save the addresses of allowed roles")));
+        Some(effect)
+    }
+
+    fn isolates_roles(&self) -> bool {
+        self.settings.as_ref().is_some_and(|settings| settings.isolate_roles)
+    }
+
+    /// Only logs a failure, because the running agent does not need the files.
+    fn write(&self, extension: &str, value: &impl Serialize) {
+        let write = || -> io::Result<()> {
+            let mut draft = Draft::at(&self.stem.with_extension("draft"), 0o600)?;
+            draft.write_all(&serde_json::to_vec(value)?)?;
+            draft.commit_without_sync(&self.stem.with_extension(extension))
+        };
+        log_failure(write().map_err(failed_to("save the state of the cluster network")));
+    }
+}
+
+/// Returns `None` if the file does not exist.
+pub(super) fn read<T: DeserializeOwned>(
+    stem: &Path,
+    extension: &str,
+) -> Result<Option<T>, NetworkError> {
+    let value = fs::read(stem.with_extension(extension))
+        .and_then(|json| Ok(serde_json::from_slice(&json)?));
+    optional(libc::ENOENT, value).map_err(failed_to("read the state of the cluster network"))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// An upgraded agent must read these files, so never change the samples.
+    #[test]
+    fn reads_files_of_first_version() {
+        let peer = json!({"subnet": "10.192.4.0/22", "address": "192.0.2.2", "mtu": 1500, "hostname": "b"});
+        let tunnel = json!({
+            "range": "10.192.0.0/12", "subnet": "10.192.0.0/22", "address": "192.0.2.1", "port": 4797,
+            "peers": [peer],
+        });
+        let stored = json!([
+            {"stable_range": "10.207.0.0/16", "isolate_roles": true, "tunnel": tunnel},
+            {"released": [3, 2]},
+        ]);
+        let read: (ClusterSettings, FreeList) = serde_json::from_value(stored.clone()).unwrap();
+        assert_eq!(json!(read), stored);
+    }
+}
