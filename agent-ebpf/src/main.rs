@@ -4,6 +4,7 @@
 //! - `scope`: finds the task of a process, a socket or a packet;
 //! - `scheduler`, `network`, `block`, `processes`, `memory`: accounting;
 //! - `ports`, `devices`: access control;
+//! - `addresses`, `backends`: stable addresses, for every process in the agent's cgroup;
 //! - `report`: sends events to the agent.
 //!
 //! Each program is attached once, to the agent's cgroup or to a tracepoint, and identifies the task by its ancestor
@@ -17,6 +18,8 @@
 // `core` has no atomic addition for this target, so it needs inline assembly.
 #![cfg_attr(target_arch = "bpf", feature(asm_experimental_arch))]
 
+mod addresses;
+mod backends;
 mod block;
 mod devices;
 mod kernel;

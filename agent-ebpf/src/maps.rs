@@ -3,15 +3,20 @@
 //! Only the agent creates the entries for tasks, so that no task can fill a map.
 
 use aya_ebpf::bindings::BPF_F_NO_PREALLOC;
-use aya_ebpf::macros::map;
+use aya_ebpf::btf_maps::SkStorage;
+use aya_ebpf::macros::{btf_map, map};
 use aya_ebpf::maps::{Array, HashMap, PerCpuArray, PerCpuHashMap, RingBuf};
 use mezzo_agent_ebpf_common::{
-    Counters, Delays, DeviceKey, PortSet, Ports, Provenance, Running, Settings, Task,
+    Backend, ClusterNetwork, Counters, Delays, DeviceKey, PortSet, Ports, Provenance, Running,
+    Settings, Slot, Task,
 };
+
+use crate::addresses::Translation;
 
 /// Default capacity; the loader can override it.
 const TASKS_MAX: u32 = 4096;
 const DEVICES_MAX: u32 = 65_536;
+const BACKENDS_MAX: u32 = 65_536;
 /// Size of the ring buffer for denials; a power of two. Events that do not fit are dropped and counted.
 const DENIALS_BYTES: u32 = 256 * 1024;
 /// Size of the ring buffer for exits and OOM kills; a power of two. It is separate so that denials cannot fill it.
@@ -41,6 +46,16 @@ pub static OFFERED_PORTS: Array<PortSet> = Array::pinned(1, 0);
 
 #[map]
 pub static DEVICES: HashMap<DeviceKey, u32> = HashMap::pinned(DEVICES_MAX, BPF_F_NO_PREALLOC);
+
+#[map]
+pub static BACKENDS: HashMap<Slot, Backend> = HashMap::pinned(BACKENDS_MAX, BPF_F_NO_PREALLOC);
+
+#[map]
+pub static CLUSTER_NETWORK: Array<ClusterNetwork> = Array::pinned(1, 0);
+
+/// The kernel stores each entry in its socket, and frees it with the socket.
+#[btf_map]
+pub static TRANSLATIONS: SkStorage<Translation> = SkStorage::new();
 
 /// The name of this map is fixed, because an agent reads the record that an earlier release has pinned.
 #[map]

@@ -3,6 +3,7 @@
 //! - [`Task`], [`Ports`], [`DeviceKey`]: state and permissions of a task;
 //! - [`PortSet`]: ports of daemons, or ports that the agent offers;
 //! - [`Counters`], [`Delays`]: per-CPU statistics of a task;
+//! - [`Slot`], [`Backend`], [`ClusterNetwork`]: stable addresses;
 //! - [`Event`]: an entry of a ring buffer.
 //!
 //! A task is identified by the id of its v2 cgroup one level below the agent's root. Nested cgroups that the task
@@ -12,12 +13,14 @@
 //! record or the meaning of a field.
 #![no_std]
 
+mod addresses;
 mod counters;
 mod device;
 mod event;
 mod ports;
 mod task;
 
+pub use addresses::{ANY_PORT, Backend, ClusterNetwork, Slot};
 pub use counters::{Counters, DELAY_BUCKETS, Delays, Flow, Flows, delay_bucket};
 pub use device::{ANY_MINOR, DeviceKey, EVERY_TASK, access, device_kind};
 pub use event::{Event, denial, kind};
@@ -26,5 +29,6 @@ pub use task::{
     DENIAL_BURST, DENIAL_INTERVAL_NS, Provenance, Running, Settings, Task, UNKNOWN_PROCESS,
 };
 
-/// Version of all records together. Maps of different layouts are never shared.
+/// Version of all records together. Different layouts share only the maps of stable addresses, so rename such a map
+/// when you change its records.
 pub const LAYOUT: u32 = 1;

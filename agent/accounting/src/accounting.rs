@@ -21,6 +21,7 @@ use crate::maps::{Maps, NamedMap};
 use crate::object::Object;
 use crate::pins::Pins;
 use crate::provenance;
+use crate::stable_addresses::{self, StableAddresses};
 use crate::usage::{self, Usage};
 
 /// Default maximum number of tasks. Each task takes about 9 KiB plus 0.5 KiB per CPU; each unused slot takes 16 bytes
@@ -115,6 +116,7 @@ impl Accounting {
             // tasks of that run are gone too, and its pinned maps and links can be deleted.
             pins.clear()?;
         }
+        pins.inherit_maps(&stable_addresses::MAPS)?;
         let load = || {
             let (types, capacity) = (&options.kernel_types, options.capacity);
             LoadedObject::load(&options.object, &root, &pins, types, capacity)
@@ -341,6 +343,14 @@ impl Accounting {
     /// Fails if the ring buffers cannot be mapped.
     pub fn events(&self) -> Result<Events, OpenError> {
         Events::open(&self.pins)
+    }
+
+    /// Opens the maps of stable addresses, which support one writer at a time.
+    ///
+    /// # Errors
+    /// Fails if the maps cannot be read.
+    pub fn stable_addresses(&self) -> Result<StableAddresses, OpenError> {
+        StableAddresses::open(&self.pins)
     }
 
     /// Returns the number of events dropped because a ring buffer was full.

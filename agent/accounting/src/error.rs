@@ -67,6 +67,27 @@ pub enum AdmitError {
     },
 }
 
+/// Failure to update the eBPF maps of stable addresses.
+#[derive(Debug, thiserror::Error)]
+pub enum AddressError {
+    #[error(
+        "the eBPF map of stable addresses is full ({capacity} backends); raise --ebpf-capacity, \
+         which takes effect after a reboot"
+    )]
+    Full { capacity: u32 },
+    #[error("could not update the eBPF maps of stable addresses")]
+    Update(#[source] io::Error),
+}
+
+impl From<AdmitError> for AddressError {
+    fn from(error: AdmitError) -> Self {
+        match error {
+            AdmitError::Full { capacity, .. } => AddressError::Full { capacity },
+            AdmitError::Map { source, .. } => AddressError::Update(source),
+        }
+    }
+}
+
 /// Failure to read counters from an eBPF map.
 #[derive(Debug, thiserror::Error)]
 #[error("could not read the eBPF map '{map}'")]

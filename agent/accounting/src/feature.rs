@@ -23,10 +23,12 @@ pub enum Feature {
     Ports,
     /// Device access control.
     Devices,
+    /// Stable addresses, and the protection of the cluster network's tunnel port.
+    Addresses,
 }
 
 impl Feature {
-    pub const ALL: [Feature; 8] = [
+    pub const ALL: [Feature; 9] = [
         Feature::Network,
         Feature::Retransmits,
         Feature::Scheduler,
@@ -35,6 +37,7 @@ impl Feature {
         Feature::OomKills,
         Feature::Ports,
         Feature::Devices,
+        Feature::Addresses,
     ];
 
     /// Returns the name used in metrics and messages.
@@ -48,6 +51,7 @@ impl Feature {
             Feature::OomKills => "oom_kills",
             Feature::Ports => "ports",
             Feature::Devices => "devices",
+            Feature::Addresses => "addresses",
         }
     }
 
@@ -73,6 +77,9 @@ impl Feature {
             Feature::Devices => {
                 "device access is restricted by the cgroup v1 controller, if available"
             }
+            Feature::Addresses => {
+                "names resolve to instances instead of stable addresses, and literal VIPs do not work"
+            }
         }
     }
 
@@ -89,6 +96,9 @@ impl Feature {
                 &["bind4", "bind6", "post_bind4", "post_bind6", "ingress", "set_state"]
             }
             Feature::Devices => &["device"],
+            Feature::Addresses => {
+                &["connect4", "connect6", "sendmsg4", "sendmsg6", "getpeername4", "getpeername6"]
+            }
         }
     }
 }
@@ -169,12 +179,18 @@ pub(crate) struct Program {
 }
 
 /// All programs in attach order. Access controls come first, so that tasks are restricted as early as possible.
-pub(crate) const PROGRAMS: [Program; 15] = [
+pub(crate) const PROGRAMS: [Program; 21] = [
     Program { name: "device", attach_point: AttachPoint::Cgroup(6), offsets: &[] },
     Program { name: "bind4", attach_point: AttachPoint::Cgroup(8), offsets: &[] },
     Program { name: "bind6", attach_point: AttachPoint::Cgroup(9), offsets: &[] },
     Program { name: "post_bind4", attach_point: AttachPoint::Cgroup(12), offsets: &[] },
     Program { name: "post_bind6", attach_point: AttachPoint::Cgroup(13), offsets: &[] },
+    Program { name: "connect4", attach_point: AttachPoint::Cgroup(10), offsets: &[] },
+    Program { name: "connect6", attach_point: AttachPoint::Cgroup(11), offsets: &[] },
+    Program { name: "sendmsg4", attach_point: AttachPoint::Cgroup(14), offsets: &[] },
+    Program { name: "sendmsg6", attach_point: AttachPoint::Cgroup(15), offsets: &[] },
+    Program { name: "getpeername4", attach_point: AttachPoint::Cgroup(29), offsets: &[] },
+    Program { name: "getpeername6", attach_point: AttachPoint::Cgroup(30), offsets: &[] },
     Program { name: "ingress", attach_point: AttachPoint::Cgroup(0), offsets: &[] },
     Program { name: "egress", attach_point: AttachPoint::Cgroup(1), offsets: &[] },
     Program {

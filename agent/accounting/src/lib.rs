@@ -9,6 +9,7 @@
 //! - [`TaskId`], [`Grant`]: a task and its permissions;
 //! - [`Accounting::snapshot`], [`Accounting::usage`], [`Usage`]: resource usage;
 //! - [`Events`]: denials, out-of-memory kills, and exits of first processes;
+//! - [`StableAddresses`]: the backends to which tasks connect through stable addresses;
 //! - [`probe_features`], [`Programs`]: checks of a host that do not disturb its agent.
 //!
 //! Each [`Feature`] that a host does not support is disabled individually, with a reason and a fallback.
@@ -27,10 +28,11 @@ mod object;
 mod offsets;
 mod pins;
 mod provenance;
+mod stable_addresses;
 mod usage;
 
 pub use accounting::{Accounting, Admission, CAPACITY, Options, discard, discard_orphans};
-pub use error::{AdmitError, OpenError, ReadError};
+pub use error::{AddressError, AdmitError, OpenError, ReadError};
 pub use events::{Denial, Event, EventKind, Events, LostEvents, Transport};
 pub use feature::{Feature, ReuseOutcome, State, Status};
 pub use grant::{Access, Device, DeviceKind, Devices, Grant, PortPolicy, PortRule, SAFE_DEVICES};
@@ -39,4 +41,5 @@ pub use inspection::{Programs, probe_features};
 pub use maps::clear_offered_ports;
 pub use mezzo_agent_ebpf_common::{Counters, DELAY_BUCKETS, Delays, Flow, Flows};
 pub use object::Object;
+pub use stable_addresses::StableAddresses;
 pub use usage::{Usage, delay_bound_ns};

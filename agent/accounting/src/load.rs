@@ -22,6 +22,10 @@ const PER_TASK: [&str; 4] = ["TASKS", "COUNTERS", "DELAYS", "PORTS"];
 /// Average number of devices per task, which sizes the device map.
 const DEVICES_PER_TASK: u32 = 16;
 
+/// Backends of stable addresses for each task that the maps can hold. The default capacity then suffices for the 960
+/// machines of the default cluster network with 270 backends each.
+const BACKENDS_PER_TASK: u32 = 16;
+
 /// A loaded eBPF object file. Its maps are pinned, but the kernel's verifier has not checked its programs yet.
 pub(crate) struct LoadedObject {
     ebpf: Ebpf,
@@ -54,6 +58,9 @@ impl LoadedObject {
             loader.map_max_entries(map, capacity);
         }
         loader.map_max_entries("DEVICES", capacity.saturating_mul(DEVICES_PER_TASK));
+        loader.map_max_entries("BACKENDS", capacity.saturating_mul(BACKENDS_PER_TASK));
+        // The definition of a socket storage cannot ask for pinning.
+        loader.map_pin_path("TRANSLATIONS", pins.map("TRANSLATIONS"));
         let ebpf = loader.load(object.bytes()).map_err(OpenError::Object)?;
         Ok(LoadedObject { ebpf, types, btf, offsets })
     }

@@ -48,15 +48,7 @@ pub(crate) struct Maps {
 
 impl Maps {
     pub fn open(pins: &Pins) -> Result<Self, OpenError> {
-        let open = |name| {
-            let path = pins.map(name);
-            let map = BpfMap::open(&path).map_err(|source| OpenError::Pin {
-                action: "open",
-                path,
-                source,
-            })?;
-            Ok::<_, OpenError>(NamedMap { name, map })
-        };
+        let open = |name| NamedMap::open(pins, name);
         Ok(Maps {
             tasks: open("TASKS")?,
             counters: open("COUNTERS")?,
@@ -142,8 +134,16 @@ pub fn clear_offered_ports(pins: &Path) -> Result<(), OpenError> {
 }
 
 impl NamedMap {
+    pub fn open(pins: &Pins, name: &'static str) -> Result<Self, OpenError> {
+        let path = pins.map(name);
+        match BpfMap::open(&path) {
+            Ok(map) => Ok(NamedMap { name, map }),
+            Err(source) => Err(OpenError::Pin { action: "open", path, source }),
+        }
+    }
+
     /// Inserts or replaces an entry. In a per-CPU map, every CPU gets the same value.
-    fn set(&self, key: &[u8], value: &[u8]) -> Result<(), AdmitError> {
+    pub fn set(&self, key: &[u8], value: &[u8]) -> Result<(), AdmitError> {
         let mut values = Vec::with_capacity(self.map.value_length() * self.map.copies());
         for _ in 0..self.map.copies() {
             values.extend_from_slice(value);

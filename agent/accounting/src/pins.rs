@@ -82,6 +82,19 @@ impl Pins {
         result.map_err(pin_error("make", &self.directory))
     }
 
+    /// Takes over the named maps of another layout, unless this layout has them already.
+    pub fn inherit_maps(&self, names: &[&str]) -> Result<(), OpenError> {
+        for layout in list(&self.parent)? {
+            for name in names {
+                let (old, new) = (layout.join(name), self.map(name));
+                if old.exists() && !new.exists() {
+                    fs::hard_link(&old, new).map_err(pin_error("link", &old))?;
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Removes the pins left by agents that used another layout (format version of the maps). Returns whether there
     /// were any such pins.
     pub fn clear_other_layouts(&self) -> Result<bool, OpenError> {

@@ -10,7 +10,7 @@ use mezzo_proto::internal::v1::Instance;
 use mezzo_proto::v1::state::Port;
 
 use crate::clients::Transport;
-use crate::query::{DOMAIN, Selection, name_of};
+use crate::query::{Selection, name_of, zone_of};
 
 /// Time for which clients may cache an answer. It is short, because tasks move and the agent is near.
 const TTL_S: u32 = 1;
@@ -62,12 +62,18 @@ pub(crate) fn of_instances(
     fastrand::shuffle(&mut response.answers);
     // The SOA record tells caches how long a negative answer is valid (RFC 2308).
     if response.answers.is_empty()
-        && let Ok(zone) = Name::from_labels([DOMAIN])
+        && let Some(zone) = zone_of(&question.name)
+        && let Ok(zone) = Name::from_labels(zone.split('.'))
     {
         let soa = SOA::new(zone.clone(), zone.clone(), 1, 60, 60, 60, TTL_S);
         response.authorities.push(record(&zone, RData::SOA(soa)));
     }
     response
+}
+
+/// Returns an instance that has only an address.
+pub(crate) fn instance_at(address: IpAddr) -> Instance {
+    Instance { addresses: vec![address.to_string()], ..Instance::default() }
 }
 
 /// Returns an instance as a bridged task sees it. Such a task has its own loopback interface, so it reaches the machine of

@@ -32,13 +32,29 @@ pub trait Directory: Debug + Send + Sync {
 
     /// Waits until the agent is registered with a master.
     fn connected(&self) -> BoxFuture<'_, ()>;
+
+    /// Returns whether the agent is registered with a master.
+    fn is_connected(&self) -> bool;
 }
 
-/// The labels of `NAME.FRAMEWORK.mesos`.
+/// A name that the master can look up.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(crate) struct Key {
-    pub(crate) framework: String,
-    pub(crate) name: String,
+pub(crate) enum Key {
+    /// The labels of `NAME.FRAMEWORK.mesos`.
+    Mesos { framework: String, name: String },
+    /// A full name on the cluster network.
+    Cluster(String),
+}
+
+impl Key {
+    fn request(&self) -> LookupRequest {
+        match self.clone() {
+            Key::Mesos { framework, name } => {
+                LookupRequest { framework, name, ..Default::default() }
+            }
+            Key::Cluster(cluster_name) => LookupRequest { cluster_name, ..Default::default() },
+        }
+    }
 }
 
 /// A running or finished lookup, which all queries for its name share.
@@ -78,19 +94,28 @@ impl Cache {
         })
     }
 
+    pub(crate) fn has_master(&self) -> bool {
+        self.directory.is_connected()
+    }
+
     pub(crate) fn contains(&self, key: &Key) -> bool {
         self.answers.contains_key(key)
     }
 
     pub(crate) fn export(&self) -> impl Iterator<Item = LookupRequest> {
-        self.answers.iter().map(|(key, instances)| {
-            let Key { framework, name } = Key::clone(&key);
-            LookupRequest { framework, name, cached: instances.to_vec(), ..Default::default() }
-        })
+        self.answers
+            .iter()
+            .map(|(key, instances)| LookupRequest { cached: instances.to_vec(), ..key.request() })
     }
 
-    pub(crate) fn import(&self, LookupRequest { framework, name, cached, .. }: LookupRequest) {
-        self.answers.insert(Key { framework, name }, cached.into());
+    pub(crate) fn import(&self, request: LookupRequest) {
+        let LookupRequest { framework, name, cluster_name, cached, .. } = request;
+        let key = if cluster_name.is_empty() {
+            Key::Mesos { framework, name }
+        } else {
+            Key::Cluster(cluster_name)
+        };
+        self.answers.insert(key, cached.into());
     }
 
     /// Returns a name's instances, or `None` if they are unknown. Asks the master only if `may_look_up` agrees.
@@ -140,8 +165,7 @@ impl Cache {
             self.directory.connected().await;
         }
         let _permit = self.lookups.acquire().await.ok()?;
-        let Key { framework, name } = key.clone();
-        let request = LookupRequest { framework, name, ..LookupRequest::default() };
+        let request = key.request();
         let response = self.directory.lookup(request.clone()).await?;
         // A new leader may lack some of the cached instances. Let it decide which of them to keep.
         match self.answers.get(key).filter(|_| response.incomplete) {

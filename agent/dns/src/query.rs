@@ -1,19 +1,19 @@
-//! Parses queries, and the names of mesos-dns in them.
+//! Parses queries, and the cluster's names in them.
 
 use std::net::IpAddr;
 
 use hickory_proto::op::{Header, HeaderCounts, Message, MessageType, OpCode, ResponseCode};
 use hickory_proto::rr::{DNSClass, Name, RecordType};
 use hickory_proto::serialize::binary::BinDecodable;
-use mezzo_types::dns_label;
+use mezzo_types::{CLUSTER_DOMAIN, VIP_DOMAIN, cluster_name_zone, dns_label};
 
 use crate::cache::Key;
 
 /// Maximum number of entries in a section of a query. Resolvers send one question and at most two additional records.
 const SECTION_ENTRIES_MAX: u16 = 16;
 
-/// The top-level domain of the cluster.
-pub(crate) const DOMAIN: &str = "mesos";
+/// The top-level domain of mesos-dns.
+const DOMAIN: &str = "mesos";
 
 /// A parsed query.
 #[derive(Debug)]
@@ -24,7 +24,7 @@ pub struct Query {
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Subject {
-    /// A name outside the cluster's domain.
+    /// A name outside the cluster's domains.
     Foreign,
     /// `ip-10-0-0-5.mesos`, the target of an SRV record.
     Address(IpAddr),
@@ -71,6 +71,13 @@ fn subject_of(name: &Name) -> Subject {
     let labels = Vec::from_iter(
         name.iter().map(|label| String::from_utf8_lossy(label).to_ascii_lowercase()),
     );
+    if zone_of(name).is_some_and(|zone| zone != DOMAIN) {
+        let name = labels.join(".");
+        return match cluster_name_zone(&name) {
+            Some(_) => Subject::Instances(Key::Cluster(name), Selection::default()),
+            None => Subject::Error(ResponseCode::NXDomain),
+        };
+    }
     let labels = Vec::from_iter(labels.iter().map(String::as_str));
     let (name, framework, only_hosts) = match &labels[..] {
         // `_leader._tcp.mesos`
@@ -98,7 +105,20 @@ fn subject_of(name: &Name) -> Subject {
         "run" => dns_label(&format!("mezzo run {name}")),
         framework => dns_label(framework),
     };
-    Subject::Instances(Key { framework, name }, Selection { only_hosts, protocol, port_name })
+    Subject::Instances(
+        Key::Mesos { framework, name },
+        Selection { only_hosts, protocol, port_name },
+    )
+}
+
+/// Returns the domain of the cluster that contains `name`.
+pub(crate) fn zone_of(name: &Name) -> Option<&'static str> {
+    [DOMAIN, CLUSTER_DOMAIN, VIP_DOMAIN].into_iter().find(|zone| {
+        let mut labels = name.iter().rev();
+        zone.rsplit('.').all(|expected| {
+            labels.next().is_some_and(|label| label.eq_ignore_ascii_case(expected.as_bytes()))
+        })
+    })
 }
 
 /// Returns a name that contains its own address, so that any agent resolves it without a lookup.

@@ -14,11 +14,12 @@ use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use crate::answer;
-use crate::cache::{Cache, Directory};
+use crate::cache::{Cache, Directory, Key};
 use crate::clients::{Client, Clients, Pool, Slot, Transport};
 use crate::forwarder::Forwarder;
 use crate::query::{Query, Selection, Subject};
+use crate::stable_names::StableNames;
+use crate::{answer, cluster_names};
 
 /// Maximum size of a query, and of a forwarded UDP response: the largest EDNS buffer in common use.
 pub(crate) const DATAGRAM_BYTES_MAX: usize = 4096;
@@ -33,6 +34,7 @@ const STOP_TIMEOUT: Duration = Duration::from_millis(500);
 #[derive(Debug, Clone)]
 pub struct Dns {
     cache: Arc<Cache>,
+    stable_names: StableNames,
     forwarder: Arc<Forwarder>,
     clients: Arc<Clients>,
     /// Each pair of sockets has a receiver while it is served.
@@ -44,10 +46,16 @@ impl Dns {
     pub fn new(directory: Arc<dyn Directory>, resolvers: Vec<SocketAddr>) -> Self {
         Self {
             cache: Cache::new(directory),
+            stable_names: StableNames::default(),
             forwarder: Arc::new(Forwarder::new(resolvers)),
             clients: Clients::new(),
             is_stopping: watch::Sender::new(false),
         }
+    }
+
+    /// Returns the table of stable addresses, which the agent fills.
+    pub fn stable_names(&self) -> &StableNames {
+        &self.stable_names
     }
 
     /// Returns the cached names, each with its instances in `cached`.
@@ -141,7 +149,7 @@ impl Dns {
         let transport = slot.client.transport;
         let pool = match &subject {
             Subject::Foreign => Pool::Forwarded,
-            Subject::Instances(key, _) if !self.cache.contains(key) => Pool::Uncached,
+            Subject::Instances(key, _) if !self.is_known(key) => Pool::Uncached,
             _ => Pool::Prompt,
         };
         slot.move_to(pool)?;
@@ -152,24 +160,37 @@ impl Dns {
                 None => answer::empty(&message, ResponseCode::ServFail),
             },
             Subject::Address(address) => {
-                let instance =
-                    Instance { addresses: vec![address.to_string()], ..Instance::default() };
+                let instance = answer::instance_at(address);
                 answer::of_instances(&message, &[instance], &Selection::default())
             }
-            Subject::Instances(key, selection) => {
-                match self.cache.get(&key, || slot.may_look_up()).await {
-                    Some(mut instances) => {
-                        if let Some(gateway) = slot.client.gateway {
-                            let seen = |instance| answer::seen_from_bridge(instance, gateway);
-                            instances = instances.iter().map(seen).collect();
-                        }
-                        answer::of_instances(&message, &instances, &selection)
+            Subject::Instances(key, selection) => match self.resolve(&key, slot).await {
+                Some(mut instances) => {
+                    if let Some(gateway) = slot.client.gateway {
+                        let seen = |instance| answer::seen_from_bridge(instance, gateway);
+                        instances = instances.iter().map(seen).collect();
                     }
-                    None => answer::empty(&message, ResponseCode::ServFail),
+                    answer::of_instances(&message, &instances, &selection)
                 }
-            }
+                None => answer::empty(&message, ResponseCode::ServFail),
+            },
         };
         answer::encode(&message, response, transport)
+    }
+
+    /// Returns whether the server can answer without the master.
+    fn is_known(&self, key: &Key) -> bool {
+        matches!(key, Key::Cluster(name) if self.stable_names.address_of(name).is_some())
+            || self.cache.contains(key)
+    }
+
+    async fn resolve(&self, key: &Key, slot: &Slot) -> Option<Arc<[Instance]>> {
+        let may_look_up = || slot.may_look_up();
+        match key {
+            Key::Mesos { .. } => self.cache.get(key, may_look_up).await,
+            Key::Cluster(name) => {
+                cluster_names::resolve(name, &self.stable_names, &self.cache, may_look_up).await
+            }
+        }
     }
 }
 

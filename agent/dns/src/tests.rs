@@ -1,5 +1,7 @@
 //! Tests of the server over real sockets, with a fake master.
 
+mod cluster_names;
+
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -19,7 +21,7 @@ use crate::clients::OPEN_PER_CLIENT_MAX;
 use crate::server::{read_message, write_message};
 use crate::{Directory, Dns};
 
-/// Knows `web-prod.f.mesos` with one instance, and `many.f.mesos` with 200.
+/// Knows `web-prod.f.mesos` and the cluster names that begin with `db` with one instance, and `many.f.mesos` with 200.
 #[derive(Debug, Default)]
 struct FakeMaster {
     lookups: AtomicUsize,
@@ -39,6 +41,10 @@ impl Directory for FakeMaster {
         Box::pin(async {
             self.link.subscribe().wait_for(|link| *link != Link::Closed).await.unwrap();
         })
+    }
+
+    fn is_connected(&self) -> bool {
+        *self.link.borrow() != Link::Closed
     }
 
     fn lookup(&self, request: LookupRequest) -> BoxFuture<'_, Option<LookupResponse>> {
@@ -63,6 +69,7 @@ impl Directory for FakeMaster {
         let count = match (&*request.name, &*request.framework) {
             ("web-prod", "f") => 1,
             ("many", "f") => 200,
+            _ if request.cluster_name.starts_with("db") => 1,
             _ => 0,
         };
         let instances = (1..=count).map(instance).collect();
@@ -177,7 +184,7 @@ async fn truncates_long_answer_only_over_udp() {
 async fn concurrent_queries_share_one_lookup_and_throttled_queries_cause_none() {
     let master = Arc::new(FakeMaster::default());
     let cache = Cache::new(master.clone());
-    let key = Key { framework: "f".to_owned(), name: "many".to_owned() };
+    let key = Key::Mesos { framework: "f".to_owned(), name: "many".to_owned() };
     assert_eq!(cache.get(&key, || false).await, None);
     let answers = join_all((0..20).map(|_| cache.get(&key, || true))).await;
     assert!(answers.iter().all(Option::is_some));

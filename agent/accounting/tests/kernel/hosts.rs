@@ -45,7 +45,7 @@ fn enforces_ports_and_devices_without_btf() {
     let accounting = Accounting::open(&options, &[]).expect("opens");
     let state = accounting.state();
     let enabled = Feature::ALL.into_iter().filter(|feature| state.is_on(*feature));
-    assert_eq!(Vec::from_iter(enabled), [Feature::Network, Feature::Devices]);
+    assert_eq!(Vec::from_iter(enabled), [Feature::Network, Feature::Devices, Feature::Addresses]);
     let warnings = state.warnings();
     assert_eq!(warnings.len(), 6);
     assert!(warnings.iter().all(|line| line.contains("no type information")), "{warnings:?}");

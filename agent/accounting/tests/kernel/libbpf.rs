@@ -53,6 +53,12 @@ fn libbpf_sees_expected_programs_links_and_pins() {
         (ProgramAttachType::CgroupInet6Bind, "bind6"),
         (ProgramAttachType::CgroupInet4PostBind, "post_bind4"),
         (ProgramAttachType::CgroupInet6PostBind, "post_bind6"),
+        (ProgramAttachType::CgroupInet4Connect, "connect4"),
+        (ProgramAttachType::CgroupInet6Connect, "connect6"),
+        (ProgramAttachType::CgroupUdp4Sendmsg, "sendmsg4"),
+        (ProgramAttachType::CgroupUdp6Sendmsg, "sendmsg6"),
+        (ProgramAttachType::CgroupInet4Getpeername, "getpeername4"),
+        (ProgramAttachType::CgroupInet6Getpeername, "getpeername6"),
         (ProgramAttachType::CgroupInetIngress, "ingress"),
         (ProgramAttachType::CgroupInetEgress, "egress"),
     ]
@@ -77,7 +83,7 @@ fn libbpf_sees_expected_programs_links_and_pins() {
             assert_eq!(map.name().to_string_lossy(), name);
         }
     }
-    assert_eq!(pinned.len(), 15, "{pinned:?}");
+    assert_eq!(pinned.len(), 21, "{pinned:?}");
 
     accounting.discard().expect("the accounting should be discarded");
     eventually("the kernel to let go", || attached_programs(root).is_empty().then_some(()));

@@ -1,6 +1,7 @@
 //! Tests of accounting and enforcement on the real kernel. They need root, and use private cgroups, network namespaces
 //! and bpffs mounts.
 
+mod addresses;
 mod counting;
 mod devices;
 mod fixture;

@@ -1,0 +1,80 @@
+//! Tests of the names of the cluster network.
+
+use std::net::Ipv4Addr;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use futures::FutureExt;
+use hickory_proto::op::ResponseCode::{NXDomain, NoError};
+use hickory_proto::rr::RecordType::{A, AAAA};
+
+use super::{FakeMaster, Link, Server, query};
+use crate::cache::Cache;
+use crate::cluster_names::resolve;
+use crate::{AddressNames, Dns, StableNames};
+
+const DB: &str = "db.shop.mezzo.internal";
+const VIP: &str = "shopdb.marathon.l4lb.thisdcos.directory";
+
+fn announce(table: &StableNames, is_translated: bool) {
+    let names = vec![DB.to_owned(), VIP.to_owned()];
+    table.insert(Ipv4Addr::new(10, 207, 0, 1), AddressNames { names, is_translated });
+}
+
+#[tokio::test]
+async fn answers_known_names_and_denies_unrelated_names_whatever_the_master_does() {
+    let master = Arc::new(FakeMaster::default());
+    let mut cached = Vec::new();
+    for link in [Link::Working, Link::Silent, Link::Closed] {
+        master.link.send_replace(link);
+        let dns = Dns::new(master.clone(), Vec::new());
+        for name in cached {
+            dns.import_name(name);
+        }
+        announce(dns.stable_names(), true);
+        let server = Server::serve(dns.clone()).await;
+        for (name, kind, code, expected) in [
+            ("DB.shop.Mezzo.internal", A, NoError, "10.207.0.1"),
+            (VIP, A, NoError, "10.207.0.1"),
+            (DB, AAAA, NoError, ""),
+            ("db-0.db.shop.mezzo.internal", A, NoError, "10.0.0.1"),
+            ("db-udp.shop.mezzo.internal", A, NoError, "10.0.0.1"),
+            ("example.org.shop.mezzo.internal", A, NXDomain, ""),
+            ("mezzo.internal", A, NXDomain, ""),
+        ] {
+            let response = server.ask(&query(name, kind)).await;
+            let answers = String::from_iter(response.answers.iter().map(|it| it.data.to_string()));
+            let actual = (response.metadata.response_code, &*answers);
+            assert_eq!(actual, (code, expected), "{name} {link:?}");
+        }
+        cached = dns.export_cache().collect();
+    }
+}
+
+#[tokio::test]
+async fn without_master_only_name_of_instance_waits() {
+    let master = Arc::new(FakeMaster::default());
+    master.link.send_replace(Link::Closed);
+    let (table, cache) = (StableNames::default(), Cache::new(master));
+    announce(&table, true);
+    let at_once = |name| resolve(name, &table, &cache, || true).now_or_never();
+    assert_eq!(at_once("example.org.shop.mezzo.internal"), Some(Some(Arc::default())));
+    assert_eq!(at_once("db-0.db.shop.mezzo.internal"), None);
+}
+
+#[tokio::test]
+async fn name_waits_for_snapshot_and_gives_instances_only_if_not_translated() {
+    let master = Arc::new(FakeMaster::default());
+    let (table, cache) = (StableNames::default(), Cache::new(master.clone()));
+    table.set_syncing(true);
+    let mut early = pin!(resolve(DB, &table, &cache, || true));
+    assert_eq!(early.as_mut().now_or_never(), None);
+    announce(&table, true);
+    table.set_syncing(false);
+    assert_eq!(early.await.unwrap()[0].addresses, ["10.207.0.1"]);
+    assert_eq!(master.lookups.load(Ordering::Relaxed), 0);
+
+    announce(&table, false);
+    assert_eq!(resolve(DB, &table, &cache, || true).await.unwrap()[0].addresses[0], "10.0.0.1");
+}
