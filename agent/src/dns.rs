@@ -1,9 +1,10 @@
 //! Connects the DNS server (`mezzo-agent-dns`) to the host and to the leading master.
 
 pub(crate) mod cache_file;
+pub(crate) mod names_file;
 
 use std::fs;
-use std::net::{self, IpAddr};
+use std::net::{self, IpAddr, Ipv4Addr, SocketAddr};
 use std::os::fd::AsFd;
 use std::path::Path;
 use std::sync::Arc;
@@ -11,7 +12,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use mezzo_access::AuthChannel;
 use mezzo_agent_containerizer::{LAUNCHER_SOCKET, SocketStore};
-use mezzo_agent_dns::{Directory, Dns, HostSockets};
+use mezzo_agent_dns::{Directory, Dns, HostSockets, StableNames};
 use mezzo_proto::internal::v1::names_client::NamesClient;
 use mezzo_proto::internal::v1::{LookupRequest, LookupResponse};
 use nix::sys::socket::{setsockopt, sockopt};
@@ -40,6 +41,9 @@ pub(crate) struct AgentDns {
     pub(crate) sockets: Arc<SocketStore>,
     /// The address for the host's network; `None` if port 53 is taken.
     pub(crate) host_address: Option<IpAddr>,
+    pub(crate) stable_names: StableNames,
+    /// An address of the host that tasks on the built-in networks reach, once the server listens on such a network.
+    pub(crate) gateway: watch::Sender<Option<Ipv4Addr>>,
     /// Serves the host until it is dropped.
     host_task: JoinSet<()>,
     cache_file: Option<CacheFile>,
@@ -52,8 +56,13 @@ impl AgentDns {
         if flags.no_dns {
             return dns;
         }
-        let server =
-            DnsServer { dns: Dns::new(Arc::new(master), flags.dns_resolvers.clone()), sockets };
+        let server = DnsServer {
+            dns: Dns::new(Arc::new(master), flags.dns_resolvers.clone()),
+            sockets,
+            gateway: dns.gateway.clone(),
+        };
+        dns.stable_names = server.dns.stable_names().clone();
+        names_file::load(runtime_dir, &dns.stable_names);
         dns.cache_file = Some(CacheFile::open(runtime_dir, server.dns.clone()));
         let file = runtime_dir.join(ADDRESS_FILE);
         let previous = fs::read_to_string(&file).ok().and_then(|text| text.trim().parse().ok());
@@ -96,6 +105,7 @@ impl AgentDns {
 pub(crate) struct DnsServer {
     dns: Dns,
     sockets: Arc<SocketStore>,
+    gateway: watch::Sender<Option<Ipv4Addr>>,
 }
 
 impl DnsServer {
@@ -115,6 +125,11 @@ impl DnsServer {
         if let Err(error) = self.sockets.insert(name, udp.as_fd(), tcp.as_fd()) {
             tracing::warn!(%error, name, "could not copy DNS sockets, so a restart will close them");
         }
+        if let Ok(SocketAddr::V4(local)) = udp.local_addr()
+            && !local.ip().is_loopback()
+        {
+            self.gateway.send_replace(Some(*local.ip()));
+        }
         Box::pin(self.dns.clone().serve(udp, tcp))
     }
 
@@ -123,16 +138,22 @@ impl DnsServer {
     }
 }
 
+/// The connection to the leading master and the agent's id, while the agent is registered.
+pub(crate) type Registration = Option<(AuthChannel, String)>;
+
 /// Looks names up over the agent's connection to the leading master.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct MasterDirectory {
-    /// The connection and the agent's id, while the agent is registered.
-    registration: watch::Sender<Option<(AuthChannel, String)>>,
+    registration: watch::Sender<Registration>,
 }
 
 impl MasterDirectory {
     pub(crate) fn connect(&self, channel: AuthChannel, agent_id: String) {
         self.registration.send_replace(Some((channel, agent_id)));
+    }
+
+    pub(crate) fn registrations(&self) -> watch::Receiver<Registration> {
+        self.registration.subscribe()
     }
 
     pub(crate) fn disconnect(&self) {
@@ -154,6 +175,10 @@ impl Directory for MasterDirectory {
                 registrations.wait_for(Option::is_some).await.ok()?.clone()?;
             look_up(channel, LookupRequest { agent_id, ..request }).await
         })
+    }
+
+    fn is_connected(&self) -> bool {
+        self.registration.borrow().is_some()
     }
 
     fn connected(&self) -> BoxFuture<'_, ()> {

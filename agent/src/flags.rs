@@ -178,7 +178,7 @@ pub struct Flags {
     #[command(flatten)]
     pub access: AccessFlags,
 
-    /// Source of the secrets that tasks reference: a directory, or unix:///SOCKET of a secret resolver.
+    /// Source of the secrets that the masters do not store: a directory, or unix:///SOCKET of a secret resolver.
     ///
     /// In the directory, `all/` holds the secrets for every task and `roles/ROLE/` the secrets of one role. A secret is
     /// a file, or a directory with one file per key.

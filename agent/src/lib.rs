@@ -11,6 +11,7 @@
 //! | `checkpoint` | Records that survive a restart |
 //! | `link` | The connection to the leading master |
 //! | `dns` | Connects the DNS server to the host and to the master |
+//! | `cluster_network` | Follows the master's peers and stable addresses |
 //! | `api` | HTTP and gRPC for operators and executors |
 //! | `nested` | Nested and standalone containers, which API callers launch |
 //! | `view` | A copy of the state, so that reads never wait for the event loop |
@@ -21,6 +22,7 @@
 
 mod api;
 mod checkpoint;
+mod cluster_network;
 mod dns;
 mod event_loop;
 mod flags;

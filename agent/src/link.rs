@@ -89,7 +89,7 @@ pub(crate) struct Masters {
     detector: Detector,
     identity: Identity,
     keepalive: Duration,
-    /// Lets the DNS server use the connection to the leader.
+    /// Lets the DNS server and the cluster network use the connection to the leader.
     pub(crate) directory: MasterDirectory,
 }
 

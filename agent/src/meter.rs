@@ -194,6 +194,7 @@ impl Meter {
         let usage = containers.usage(&target.container)?;
         let mut statistics = statistics(&target, &usage, self.clock.now().unix_secs_f64());
         fill_disk_statistics(&mut statistics, containers.disks().usage(&target.container));
+        statistics.net_denied_connections = containers.denied_connections(&target.container);
         if let Some(kernel) = &kernel {
             kernel::fill_mesos_statistics(&mut statistics, &kernel.counters, &features.enabled);
         }

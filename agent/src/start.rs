@@ -52,6 +52,7 @@ use tokio::time::timeout;
 use crate::api::{self, Context, Files, MESOS_VERSION, NamespaceServices, OpenFiles, VolumeApi};
 use crate::checkpoint::marker::{self, MarkerError};
 use crate::checkpoint::{CheckpointError, CheckpointStore, store_path};
+use crate::cluster_network;
 use crate::dns::AgentDns;
 use crate::event_loop::executors::ExecutorHandle;
 use crate::event_loop::port_load::PortLoad;
@@ -534,6 +535,7 @@ fn core_config(flags: &Flags, info: v1::AgentInfo, boot_id: &str, ip: &str) -> C
     Config {
         reconfiguration_policy: flags.machine.reconfiguration_policy,
         any_port: flags.port == 0,
+        resolves_secrets: flags.secrets.is_some(),
         lending: flags.lending.config(),
         executor_registration_timeout: flags.executors.executor_registration_timeout,
         executor_reregistration_timeout: flags.executors.executor_reregistration_timeout,
@@ -673,6 +675,12 @@ impl RecoveredAgent {
         let (link_events, links) = mpsc::channel(LINK_EVENTS_MAX);
         let master_user = flags.master_user.as_ref().map(|user| user.uid);
         let local_masters = LocalMasters::new(Some(containers.accounts().clone()), master_user);
+        let follower = cluster_network::start(
+            &containers,
+            &prepared.dns,
+            &masters.directory,
+            prepared.advertised_ip,
+        );
         let link_task = (!flags.is_resetting)
             .then(|| tokio::spawn(link::keep_connected(masters, local_masters, link_events, host)));
         let agent = Agent {
@@ -707,6 +715,7 @@ impl RecoveredAgent {
             error = ports_enforcement_failure(&containers) => Err(error),
             never = serving => match never {},
         };
+        drop(follower);
         prepared.dns.stop().await;
         if let Some(link_task) = link_task {
             link_task.abort();

@@ -123,6 +123,9 @@ pub struct ProcessSpec {
     /// The standard output and error of the request are one socket, to which `mezzo-init` sends output packets.
     #[prost(bool, tag = "35")]
     pub output_packets: bool,
+    /// Permission bits of each entry of `secrets`. A file without an entry is readable only by its owner.
+    #[prost(uint32, repeated, tag = "36")]
+    pub secret_modes: Vec<u32>,
 }
 
 /// Arguments of setrlimit(2).

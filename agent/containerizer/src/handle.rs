@@ -16,6 +16,7 @@ use mezzo_agent_container::{
 };
 use mezzo_agent_fetcher::Fetches;
 use mezzo_agent_images::Images;
+use mezzo_agent_network::ClusterNetwork;
 use mezzo_proto::storage::v1::ContainerRecord;
 use mezzo_proto::v1::NetworkInfo;
 use mezzo_telemetry::{Counter, chain};
@@ -291,6 +292,16 @@ impl Containerizer {
         self.shared.networks.attachment(container).as_ref().map(network_infos)
     }
 
+    /// Returns the number of denied attempts to connect to a container, or `None` if it allows all clients. Blocks.
+    pub fn denied_connections(&self, container: &ContainerId) -> Option<u64> {
+        self.shared.networks.denied_connections(container)
+    }
+
+    /// Returns the cluster network, or `None` if containers cannot have their own networks.
+    pub fn cluster_network(&self) -> Option<ClusterNetwork> {
+        if mezzo_agent_sys::is_rootless() { None } else { self.shared.networks.cluster() }
+    }
+
     /// Returns a container's current usage, or `None` if it has no cgroup. Blocks briefly.
     pub fn usage(&self, container: &ContainerId) -> Option<Usage> {
         let container = self.shared.containers.get(container)?;
@@ -430,7 +441,7 @@ impl Containerizer {
         if let Some(mut supervisors) = supervisors {
             supervisors.shutdown().await;
         }
-        self.shared.networks.shut_down().await;
+        self.shared.networks.shut_down(!self.shared.containers.ids().is_empty()).await;
         let shared = Arc::clone(&self.shared);
         let close_task = task::spawn_blocking(move || shared.link.close());
         let _ = close_task.await;

@@ -83,7 +83,7 @@ pub(crate) use launch::{CommandLine, plain_value};
 pub use launch::{ExecutorSettings, User, UserError, describe_pull};
 pub use launcher_link::LAUNCHER_SOCKET;
 pub use mezzo_agent_launcher::SocketStore;
-pub use networks::{NamespaceKey, NetworkSettings};
+pub use networks::{NETWORK_NAMESPACES, NamespaceKey, NetworkSettings};
 pub use paths::ContainerPaths;
 pub use process::Process;
 pub use provisioner::IMAGES;

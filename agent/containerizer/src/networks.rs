@@ -11,15 +11,15 @@ use std::{fmt, io};
 use mezzo_access::ExecutorTokens;
 use mezzo_agent_container::{ContainerSpec, LaunchStage};
 use mezzo_agent_network::{
-    Attachment, BRIDGE, Bandwidth, Config, Interface, Membership, NetworkError, Networks,
-    PortMapping, Protocol, Request, Services,
+    Access, Attachment, BRIDGE, Bandwidth, CLUSTER, Clients, ClusterNetwork, Config, Interface,
+    Membership, NetworkError, Networks, PortMapping, Protocol, Request, Services,
 };
 use mezzo_proto::v1;
 use mezzo_proto::v1::network_info::{self, IpAddress};
 use mezzo_store::Store;
 use mezzo_types::{
-    ContainerId, ContainerRequest, NO_NETWORK, NetworkMode, NetworkRequest, PortProtocol,
-    ProblemKind,
+    AllowFrom, ContainerId, ContainerRequest, NO_NETWORK, NetworkMode, NetworkRequest,
+    PortProtocol, ProblemKind, is_cluster_network,
 };
 use tokio::sync::watch;
 
@@ -28,7 +28,7 @@ use crate::problems::Problems;
 use crate::{Container, ContainerizerConfig};
 
 /// Subdirectory of the runtime directory for the network namespaces.
-const NAMESPACES: &str = "netns";
+pub const NETWORK_NAMESPACES: &str = "netns";
 
 /// Settings for containers that have their own network namespace.
 #[derive(Clone)]
@@ -76,19 +76,22 @@ impl OwnNetwork {
     fn new(settings: &NetworkSettings, mut attachment: Attachment, namespace: OwnedFd) -> Self {
         if !settings.services.has_dns() {
             // Keep only the servers that a CNI plugin has named.
-            let is_bridged =
-                attachment.interfaces.iter().any(|interface| interface.network == BRIDGE);
+            let is_bridged = attachment.interfaces.iter().any(Interface::is_built_in);
             attachment.dns.nameservers.retain(|server| !is_bridged && !server.is_loopback());
         }
         OwnNetwork { attachment, namespace: Arc::new(namespace) }
+    }
+
+    /// Returns whether a CNI plugin has connected the namespace.
+    pub(crate) fn uses_cni(&self) -> bool {
+        !self.attachment.interfaces.iter().all(Interface::is_built_in)
     }
 
     /// Returns the request that a container with the same networks would make, without port mappings.
     pub(crate) fn mode(&self) -> NetworkMode {
         let request = |interface: &Interface| NetworkRequest {
             name: interface.network.clone(),
-            port_mappings: Vec::new(),
-            labels: Vec::new(),
+            ..NetworkRequest::default()
         };
         match self.attachment.interfaces.as_slice() {
             [] => NetworkMode::None,
@@ -109,10 +112,11 @@ impl ContainerNetworks {
         live: &HashSet<String>,
         problems: &Problems,
     ) -> Result<(), NetworkError> {
-        let directory = config.runtime_dir.join(NAMESPACES);
+        let directory = config.runtime_dir.join(NETWORK_NAMESPACES);
         if let Some(NetworkSettings { config, store, services, .. }) = config.networks.clone() {
             let networks = Networks::recover(config, store, directory, services, live).await?;
-            report_bridge_problem(networks.bridge_problem(), problems.clone());
+            report_problem(BRIDGE, networks.bridge_problem(), problems.clone());
+            report_problem(CLUSTER, networks.cluster_problem(), problems.clone());
             self.0.get_or_init(|| networks);
         }
         Ok(())
@@ -143,8 +147,10 @@ impl ContainerNetworks {
             });
         };
         let bytes = |bits: Option<u64>| NonZeroU64::new(bits? / 8);
+        let joined = request.network.networks();
         let request = Request {
-            networks: request.network.networks().iter().map(membership).collect(),
+            networks: joined.iter().map(|network| membership(network, spec)).collect(),
+            search_domains: joined.iter().flat_map(|it| &it.search_domains).cloned().collect(),
             bandwidth: Bandwidth {
                 inbound_bytes_per_second: bytes(request.bandwidth.ingress_bits_per_second),
                 outbound_bytes_per_second: bytes(request.bandwidth.egress_bits_per_second),
@@ -171,7 +177,8 @@ impl ContainerNetworks {
         let namespace = match parent.process {
             Some(process) => process.open_namespace("net")?,
             None => {
-                File::open(config.runtime_dir.join(NAMESPACES).join(parent.id.as_str()))?.into()
+                File::open(config.runtime_dir.join(NETWORK_NAMESPACES).join(parent.id.as_str()))?
+                    .into()
             }
         };
         Ok(Some(OwnNetwork::new(settings, Attachment { api: None, ..attachment }, namespace)))
@@ -179,8 +186,15 @@ impl ContainerNetworks {
 
     /// Returns the addresses of a container, or `None` if it is on the host's network.
     pub(crate) fn attachment(&self, id: &ContainerId) -> Option<Attachment> {
-        // A nested container uses the network of its outermost ancestor.
-        self.0.get()?.attachment(id.as_str().split('.').next()?)
+        self.0.get()?.attachment(namespace_owner(id)?)
+    }
+
+    pub(crate) fn denied_connections(&self, id: &ContainerId) -> Option<u64> {
+        self.0.get()?.denied_connections(namespace_owner(id)?)
+    }
+
+    pub(crate) fn cluster(&self) -> Option<ClusterNetwork> {
+        self.0.get().map(Networks::cluster)
     }
 
     /// Releases the addresses and host ports of a container, if it has any.
@@ -191,17 +205,26 @@ impl ContainerNetworks {
         }
     }
 
-    /// Removes the bridge unless a container uses it.
-    pub(crate) async fn shut_down(&self) {
+    /// Removes the built-in networks unless a container uses them.
+    pub(crate) async fn shut_down(&self, has_containers: bool) {
         if let Some(networks) = self.0.get() {
-            networks.shut_down().await;
+            networks.shut_down(has_containers).await;
         }
     }
 }
 
-/// Reports the state of the bridge network now, before the agent registers, and then until the networks are dropped.
-fn report_bridge_problem(mut problem: watch::Receiver<Option<String>>, problems: Problems) {
-    let report = move |message| problems.set(ProblemKind::Network(BRIDGE.to_owned()), message);
+/// A nested container uses the network of its outermost ancestor.
+fn namespace_owner(id: &ContainerId) -> Option<&str> {
+    id.as_str().split('.').next()
+}
+
+/// Reports the state of `network` now, before the agent registers, and then until the networks are dropped.
+fn report_problem(
+    network: &'static str,
+    mut problem: watch::Receiver<Option<String>>,
+    problems: Problems,
+) {
+    let report = move |message| problems.set(ProblemKind::Network(network.to_owned()), message);
     report(problem.borrow().clone());
     tokio::spawn(async move {
         while problem.changed().await.is_ok() {
@@ -210,7 +233,7 @@ fn report_bridge_problem(mut problem: watch::Receiver<Option<String>>, problems:
     });
 }
 
-fn membership(network: &NetworkRequest) -> Membership {
+fn membership(network: &NetworkRequest, spec: &ContainerSpec) -> Membership {
     let ports = network.port_mappings.iter().map(|mapping| PortMapping {
         host_ip: mapping.host_ip,
         host_port: mapping.host_port,
@@ -221,10 +244,16 @@ fn membership(network: &NetworkRequest) -> Membership {
         },
     });
     let labels = network.labels.iter().map(|label| (label.key.clone(), label.value().to_owned()));
+    let clients = match &network.allow_from {
+        AllowFrom::Default => Clients::Default,
+        AllowFrom::All => Clients::All,
+        AllowFrom::Roles(roles) => Clients::Roles(roles.iter().cloned().collect()),
+    };
     Membership {
         name: network.name.clone(),
         ports: ports.collect(),
         labels: labels.collect(),
+        cluster: is_cluster_network(&network.name).then(|| Access { role: spec.role(), clients }),
         ..Membership::default()
     }
 }
@@ -237,10 +266,10 @@ pub(crate) fn network_infos(attachment: &Attachment) -> Vec<v1::NetworkInfo> {
     attachment.interfaces.iter().map(network_info).collect()
 }
 
-/// Returns the addresses on the bridge to which TCP port mappings lead.
+/// Returns the addresses on a built-in network to which TCP port mappings lead.
 pub(crate) fn published_addresses(attachment: Attachment) -> Vec<SocketAddr> {
     let mut published = Vec::new();
-    for interface in attachment.interfaces.iter().filter(|it| it.network == BRIDGE) {
+    for interface in attachment.interfaces.iter().filter(|it| it.is_built_in()) {
         for mapping in interface.ports.iter().filter(|it| it.protocol == Protocol::Tcp) {
             let with_port = |ip: &IpAddr| SocketAddr::new(*ip, mapping.container_port);
             published.extend(interface.addresses.iter().map(with_port));

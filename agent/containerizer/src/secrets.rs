@@ -10,12 +10,13 @@ use mezzo_plugins::{Monitor, ResolveError, Resolver};
 use mezzo_proto::plugin::v1::ResolveRequest;
 use mezzo_proto::v1;
 use mezzo_proto::v1::secret::Type;
+use mezzo_types::SECRET_BYTES_MAX;
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2};
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
 /// Maximum size of one secret in bytes.
-const MAX_BYTES: u64 = 128 << 10;
+pub(crate) const MAX_BYTES: u64 = SECRET_BYTES_MAX as u64;
 /// Subdirectory of `--secrets` with the secrets that every task may read. `ROLES_DIR` names the subdirectory
 /// with the secrets of each role.
 const SHARED_DIR: &str = "all";
@@ -30,8 +31,11 @@ pub enum SecretError {
         "the secret's value was lost because the agent restarted before the task started; launch the task again"
     )]
     ValueLost,
-    #[error("secret '{name}' is referenced, but this agent was started without --secrets")]
-    NoStore { name: String },
+    #[error(
+        "role '{role}' has no secret '{name}', and this agent was started without --secrets; store \
+         the secret with `mezzo secret set NAME --role '{role}'`"
+    )]
+    NoStore { name: String, role: String },
     #[error(
         "could not read secret '{name}' from the agent's --secrets directory (the agent looks in the \
          subdirectory for role '{role}' and in the subdirectory all/)"
@@ -131,7 +135,7 @@ impl Secrets {
             None => reference.name.clone(),
         };
         let value = match self {
-            Secrets::Disabled => return Err(SecretError::NoStore { name }),
+            Secrets::Disabled => return Err(SecretError::NoStore { name, role: role.to_owned() }),
             Secrets::Directory(directory) => read(directory, &name, role).map_err(|source| {
                 SecretError::Read { name: name.clone(), role: role.to_owned(), source }
             }),
@@ -151,6 +155,8 @@ impl Secrets {
 }
 
 fn read(directory: &Path, name: &str, role: &str) -> io::Result<Vec<u8>> {
+    // Marathon's users write names with a leading slash.
+    let name = name.strip_prefix('/').unwrap_or(name);
     let role_dir = directory.join(ROLES_DIR).join(role.replace('/', " "));
     match read_beneath(&role_dir, Path::new(name)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -226,7 +232,7 @@ mod tests {
         let shared =
             secrets.resolve(&secret_reference("token", None), recipient("*"), &cancellation);
         assert_eq!(shared.expect("the shared secret should resolve"), b"t");
-        assert_eq!(get("db", Some("password")).expect("the secret should resolve"), b"p");
+        assert_eq!(get("/db", Some("password")).expect("the secret should resolve"), b"p");
         for (name, key) in [
             ("../../other", None),
             ("link", None),
@@ -243,7 +249,7 @@ mod tests {
         let error = Secrets::default()
             .resolve(&secret_reference("token", None), recipient("*"), &cancellation)
             .expect_err("no store");
-        assert!(error.to_string().contains("'token' is referenced"), "{error}");
+        assert!(error.to_string().contains("has no secret 'token'"), "{error}");
         let without_value =
             v1::Secret { r#type: Some(Type::Value as i32), ..v1::Secret::default() };
         let result = secrets.resolve(&without_value, recipient("*"), &cancellation);

@@ -42,6 +42,8 @@ pub struct Config {
     /// True if the agent listens on any free port (`--port=0`). A different port after a restart then does not count as
     /// a configuration change.
     pub any_port: bool,
+    /// True if the agent has a source of secrets of its own (`--secrets`).
+    pub resolves_secrets: bool,
     pub lending: LendingConfig,
 }
 
@@ -100,6 +102,7 @@ impl Config {
             backoff: Backoff::default(),
             reconfiguration_policy: ReconfigurationPolicy::default(),
             any_port: false,
+            resolves_secrets: false,
             lending: LendingConfig::default(),
         }
     }

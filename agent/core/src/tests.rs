@@ -239,6 +239,7 @@ impl World {
             task_info: info.encode_to_vec().into(),
             launch_executor: false,
             role: String::new(),
+            secrets_error: None,
         })));
     }
 

@@ -4,11 +4,10 @@ use std::fmt;
 use std::net::Ipv6Addr;
 use std::str::FromStr;
 
+use mezzo_types::{DOCKER_HUB, normalize_registry_host, split_registry_host};
+
 use crate::appc::{self, AppcName};
 use crate::digest::Digest;
-
-/// The normalized host of Docker Hub.
-pub(crate) const DOCKER_HUB: &str = "docker.io";
 
 pub(crate) const DEFAULT_TAG: &str = "latest";
 
@@ -150,12 +149,7 @@ impl Reference {
 
 impl Location {
     fn parse(name: &str) -> Result<Location, Rule> {
-        let (host, repository) = match name.split_once('/') {
-            Some((host, rest)) if host.contains(['.', ':']) || host == "localhost" => {
-                (Some(host), rest)
-            }
-            _ => (None, name),
-        };
+        let (host, repository) = split_registry_host(name);
         if !host.is_none_or(is_host) {
             return Err(Rule::Registry);
         }
@@ -169,19 +163,10 @@ impl Location {
     }
 
     fn registry(host: &str, repository: &str) -> Location {
-        let host = normalize_host(host);
+        let host = normalize_registry_host(host);
         let is_official = host == DOCKER_HUB && !repository.contains('/');
         let namespace = if is_official { "library/" } else { "" };
         Location::Registry { host, repository: format!("{namespace}{repository}") }
-    }
-}
-
-/// Converts a host to lowercase, and the aliases of Docker Hub to [`DOCKER_HUB`].
-pub(crate) fn normalize_host(host: &str) -> String {
-    let host = host.to_ascii_lowercase();
-    match host.as_str() {
-        "index.docker.io" | "registry-1.docker.io" => DOCKER_HUB.to_owned(),
-        _ => host,
     }
 }
 

@@ -138,7 +138,7 @@ fn prepare(
             .map_err(failed_at(Step::Mounts))?;
     }
     if !spec.secrets.is_empty() {
-        secrets::mount_secrets(&spec.secrets, spec.uid, spec.gid)
+        secrets::mount_secrets(spec)
             .map_err(|error| Failure::new(Step::Secrets, errno_of(&error)))?;
     }
     set_oom_score(child_context, spec.oom_score_adj.min(1000))?;

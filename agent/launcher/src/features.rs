@@ -9,6 +9,8 @@ use std::fmt;
 
 use mezzo_agent_container::{Mount, MountSource, ProcessSpec};
 
+use crate::secrets::{IMAGE_FILE_MODE, PRIVATE_FILE_MODE};
+
 /// Error text for an unknown request type. A launcher that predates [`Features`] returns it for every launch of a newer
 /// agent. Agents compare this text, so it must not change.
 pub(crate) const UNKNOWN_REQUEST: &str = "the request asks for nothing that this launcher knows";
@@ -18,7 +20,7 @@ pub(crate) const UNKNOWN_REQUEST: &str = "the request asks for nothing that this
 pub(crate) struct Features(pub u64);
 
 /// Feature names in the order of their bits. Add new names only at the end.
-const NAMES: [&str; 17] = [
+const NAMES: [&str; 18] = [
     "confinement",
     "secret files",
     "system call filters",
@@ -36,6 +38,7 @@ const NAMES: [&str; 17] = [
     "container networks",
     "interactive commands",
     "streaming the output of a container",
+    "modes of files",
 ];
 
 impl Features {
@@ -57,6 +60,7 @@ impl Features {
     pub const NETWORKS: Features = Features(1 << 14);
     pub const SESSIONS: Features = Features(1 << 15);
     pub const OUTPUT_PACKETS: Features = Features(1 << 16);
+    pub const FILE_MODES: Features = Features(1 << 17);
 
     pub fn required_by(spec: &ProcessSpec) -> Features {
         let has_options = |mount: &Mount| match mount.source {
@@ -66,10 +70,13 @@ impl Features {
             Some(MountSource::RootfsPath(_)) => true,
             _ => false,
         };
+        // An old launcher makes every file private, as the tasks that predate modes expect.
+        let is_default_mode = |mode: &u32| matches!(*mode, PRIVATE_FILE_MODE | IMAGE_FILE_MODE);
         let confinement = spec.confinement.as_ref();
         Features::of([
             (Features::CONFINEMENT, confinement.is_some()),
             (Features::SECRETS, !spec.secrets.is_empty()),
+            (Features::FILE_MODES, !spec.secret_modes.iter().all(is_default_mode)),
             (Features::SYSTEM_CALLS, !spec.system_calls.is_empty()),
             (Features::SHARED_MEMORY, spec.ipc_namespace && spec.mount_namespace),
             (
@@ -167,6 +174,15 @@ mod tests {
         assert_eq!(set.to_string(), format!("secret files, feature {}", NAMES.len()));
         assert_eq!(set.unsupported(), next);
         assert!(Features::SECRETS.unsupported().is_empty());
+    }
+
+    #[test]
+    fn old_launcher_may_start_files_with_default_modes() {
+        let needs_feature = |mode| {
+            let spec = ProcessSpec { secret_modes: vec![mode], ..ProcessSpec::default() };
+            Features::required_by(&spec).0 & Features::FILE_MODES.0 != 0
+        };
+        assert_eq!([0o400, 0o444, 0o555].map(needs_feature), [false, false, true]);
     }
 
     #[test]

@@ -112,7 +112,11 @@ fn mount_shared_memory(spec: &ProcessSpec) -> Result<(), Failure> {
 /// Returns the [`Failure`] for a volume that could not be mounted. Also writes the volume's path and the error to the
 /// command's stderr, because a [`Failure`] cannot hold a path.
 fn volume_failure(plan: &ExecPlan, target: &Path, error: &io::Error) -> Failure {
-    print_error(plan, format_args!("cannot mount the volume at {target:?}: {error}"));
+    let hint = match errno_of(error) {
+        Errno::EINVAL => "; if the volume is a file, its path must not be a directory",
+        _ => "",
+    };
+    print_error(plan, format_args!("cannot mount the volume at {target:?}: {error}{hint}"));
     Failure::new(Step::Volume, errno_of(error))
 }
 

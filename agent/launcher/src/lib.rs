@@ -92,7 +92,7 @@ pub use last_output::LastOutput;
 pub use launch_files::LaunchFiles;
 pub use log::Chain;
 pub use protocol::KILL_REQUEST;
-pub use secrets::SECRETS;
+pub use secrets::{IMAGE_FILE_MODE, PRIVATE_FILE_MODE, SECRETS};
 pub use session::{InputPacket, OutputPacket, SessionOptions};
 pub use socket_store::SocketStore;
 pub use spawn::{Launcher, SpawnError};

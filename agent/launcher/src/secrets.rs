@@ -1,11 +1,12 @@
 //! Secret files that exist only in the memory of one container.
 
-use std::fs::{File, OpenOptions};
+use std::fs::{File, Permissions};
 use std::io::{self, Write};
 use std::os::fd::OwnedFd;
-use std::os::unix::fs::{OpenOptionsExt, fchown};
+use std::os::unix::fs::{PermissionsExt, fchown};
 use std::path::PathBuf;
 
+use mezzo_agent_container::ProcessSpec;
 use nix::fcntl::{OFlag, open};
 use nix::mount::{MsFlags, mount};
 use nix::sys::stat::Mode;
@@ -14,11 +15,18 @@ use crate::mounts::descriptor_path;
 
 /// Directory of the secret files in the sandbox.
 pub const SECRETS: &str = ".secrets";
+/// Mode of a secret file that only the container's user can read.
+pub const PRIVATE_FILE_MODE: u32 = 0o400;
+/// Default mode in an image. Many entrypoints start as root, and read their files after switching to another user.
+pub const IMAGE_FILE_MODE: u32 = 0o444;
 
-/// Mounts a ramfs at `.secrets` in the working directory, and writes the secrets to it so that only the given user can
-/// read them. A ramfs is never swapped to disk, and disappears with the mount namespace.
-pub(crate) fn mount_secrets(secrets: &[Vec<u8>], uid: u32, gid: u32) -> io::Result<()> {
-    let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
+/// Mounts a ramfs at `.secrets` in the working directory, and writes the secrets to it. A ramfs is never swapped to
+/// disk. It exists only in the container's mount namespace, so no mode opens a file to the other users of the host.
+pub(crate) fn mount_secrets(spec: &ProcessSpec) -> io::Result<()> {
+    let any_mode_has = |bits: u32| spec.secret_modes.iter().any(|mode| mode & bits != 0);
+    let mut flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
+    flags.set(MsFlags::MS_NOEXEC, !any_mode_has(0o111));
+    let options = if any_mode_has(0o077) { "mode=0511" } else { "mode=0500" };
     // Name the mount point by its descriptor instead of its path, because the task's user could replace the path with a
     // symbolic link.
     let mount_point = open_secrets_dir()?;
@@ -27,21 +35,18 @@ pub(crate) fn mount_secrets(secrets: &[Vec<u8>], uid: u32, gid: u32) -> io::Resu
         descriptor_path(&mount_point).as_str(),
         Some("ramfs"),
         flags,
-        Some("mode=0500"),
+        Some(options),
     )?;
     let ramfs_root = open_secrets_dir()?;
     let ramfs_path = PathBuf::from(descriptor_path(&ramfs_root));
-    for (number, secret) in secrets.iter().enumerate() {
-        let file = OpenOptions::new()
-            .write(true)
-            .create_new(true)
-            .mode(0o400)
-            .open(ramfs_path.join(number.to_string()));
-        let mut file: File = file?;
+    for (number, secret) in spec.secrets.iter().enumerate() {
+        let mode = spec.secret_modes.get(number).copied().unwrap_or(PRIVATE_FILE_MODE);
+        let mut file = File::create_new(ramfs_path.join(number.to_string()))?;
+        file.set_permissions(Permissions::from_mode(mode))?;
         file.write_all(secret)?;
-        fchown(&file, Some(uid), Some(gid))?;
+        fchown(&file, Some(spec.uid), Some(spec.gid))?;
     }
-    fchown(&ramfs_root, Some(uid), Some(gid))?;
+    fchown(&ramfs_root, Some(spec.uid), Some(spec.gid))?;
     let flags = flags | MsFlags::MS_REMOUNT | MsFlags::MS_BIND | MsFlags::MS_RDONLY;
     Ok(mount(None::<&str>, &ramfs_path, None::<&str>, flags, None::<&str>)?)
 }

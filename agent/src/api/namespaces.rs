@@ -97,6 +97,7 @@ impl Services for NamespaceServices {
 fn socket_name(clients: DnsClients<'_>) -> String {
     match clients {
         DnsClients::Bridge => "bridge".to_owned(),
+        DnsClients::Cluster => "cluster".to_owned(),
         DnsClients::Container(id) => format!("container/{id}"),
     }
 }

@@ -23,6 +23,9 @@ pub(crate) fn register(metrics: &Metrics, meter: Meter) {
             ]);
             add_cgroup_metrics(families, &labels, reading);
             disks::add_task(families, &labels, &reading.statistics);
+            if let Some(count) = reading.statistics.net_denied_connections {
+                families.counter("task_denied_connections", &labels, count as f64);
+            }
             if let Some(usage) = &reading.kernel {
                 kernel::add(families, MetricScope::Task, &labels, usage, enabled);
             }

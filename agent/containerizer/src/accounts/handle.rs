@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use mezzo_agent_accounting::{
     Accounting, Admission, AdmitError, Delays, Feature, Grant, LostEvents, Options, PortPolicy,
-    ReadError, Status, TaskId as CgroupId, Usage,
+    ReadError, StableAddresses, Status, TaskId as CgroupId, Usage,
 };
 use mezzo_telemetry::chain;
 use mezzo_types::ContainerId;
@@ -322,6 +322,22 @@ impl Accounts {
         let mut opened = self.shared.opened.subscribe();
         // This cannot fail, because `self` owns the sender.
         let _ = opened.wait_for(|opened| *opened).await;
+    }
+
+    /// Waits for the initialization, and opens the maps of stable addresses. Returns `None` if the feature is off.
+    pub async fn stable_addresses(&self) -> Option<StableAddresses> {
+        self.opened().await;
+        let accounting = self.if_open()?;
+        if !accounting.state().is_on(Feature::Addresses) {
+            return None;
+        }
+        let opened =
+            tokio::task::spawn_blocking(move || accounting.stable_addresses()).await.ok()?;
+        if let Err(error) = &opened {
+            let error = chain(error).to_string();
+            tracing::warn!(error, "stable addresses are off, so names resolve to instances");
+        }
+        opened.ok()
     }
 
     /// Stops reading events. The eBPF programs stay attached.

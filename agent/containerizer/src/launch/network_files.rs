@@ -4,7 +4,7 @@ use std::fs;
 use std::net::{IpAddr, Ipv4Addr};
 
 use mezzo_agent_network::{Attachment, Interface};
-use mezzo_types::{BRIDGE_NETWORK, DnsRequest};
+use mezzo_types::DnsRequest;
 
 pub(super) const RESOLV_CONF: &str = "/etc/resolv.conf";
 const LOOPBACK: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
@@ -59,9 +59,8 @@ impl NetworkFiles<'_> {
     /// Takes each kind of setting from the task, or else from its network, or else from the host's file.
     fn resolv_conf(&self, host_file: &str) -> String {
         let network = self.attachment.map(|own| own.dns.clone()).unwrap_or_default();
-        let host_search = settings(host_file, &["search", "domain"]).last().unwrap_or_default();
-        let domain = Vec::from_iter(network.domain);
-        let search = first_filled([self.dns.search.clone(), network.search, domain, host_search]);
+        let of_network = first_filled([network.search, Vec::from_iter(network.domain)]);
+        let search = self.search_domains(of_network, host_file);
         // With `rotate`, some queries for the cluster's names would go to the host's servers.
         let host_options = settings(host_file, &["options"]).flatten().filter(|it| it != "rotate");
         let mut options =
@@ -83,6 +82,18 @@ impl NetworkFiles<'_> {
         lines.concat()
     }
 
+    /// Puts the domains of a built-in network first and keeps the other domains, so that the short names of the cluster
+    /// do not displace those of the site.
+    fn search_domains(&self, of_network: Vec<String>, host_file: &str) -> Vec<String> {
+        let of_task = self.dns.search.clone();
+        let of_host = settings(host_file, &["search", "domain"]).last().unwrap_or_default();
+        if of_task != ["."] && self.interfaces().all(Interface::is_built_in) {
+            [of_network, first_filled([of_task, of_host])].concat()
+        } else {
+            first_filled([of_task, of_network, of_host])
+        }
+    }
+
     /// Lists the host's servers after the agent's, so that a task can resolve other names while the agent restarts.
     /// That does not work with musl, which asks all servers at once and believes the first "no such name".
     fn nameservers(&self, host_file: &str) -> Vec<String> {
@@ -94,8 +105,7 @@ impl NetworkFiles<'_> {
             Some(own) => &own.dns.nameservers,
             None => self.host_nameserver.as_slice(),
         });
-        let has_host_routes =
-            self.interfaces().all(|interface| interface.network == BRIDGE_NETWORK);
+        let has_host_routes = self.interfaces().all(Interface::is_built_in);
         if servers.is_empty() || (has_host_routes && !self.uses_musl) {
             let is_reachable = |server: &String| {
                 self.attachment.is_none()
@@ -140,6 +150,20 @@ mod tests {
         let dns = DnsRequest { search: vec![".".into()], ..DnsRequest::default() };
         let base = "nameserver ::1\nsearch a b\noptions edns0";
         assert_eq!(on_host(&dns).resolv_conf(base), "nameserver ::1\noptions edns0\n");
+    }
+
+    #[test]
+    fn searches_domain_of_cluster_before_those_of_task_or_host() {
+        let mut attachment = Attachment::default();
+        attachment.dns.search.push("shop".into());
+        for (of_task, expected) in
+            [(None, "search shop host\n"), (Some("task"), "search shop task\n"), (Some("."), "")]
+        {
+            let search = Vec::from_iter(of_task.map(str::to_owned));
+            let dns = DnsRequest { search, ..DnsRequest::default() };
+            let files = NetworkFiles { attachment: Some(&attachment), ..on_host(&dns) };
+            assert_eq!(files.resolv_conf("search host"), expected);
+        }
     }
 
     #[test]

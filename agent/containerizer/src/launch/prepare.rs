@@ -105,7 +105,11 @@ pub(super) fn prepare(
     let demand = demand(&config.isolation_options.gpus, spec, launch, &user)?;
     let mut plan = services.isolators.prepare(&demand).map_err(invalid_task)?;
     let process = &mut plan.process;
-    let policy = Policy { allow_privileged: config.allow_privileged, is_root: user.is_root() };
+    let policy = Policy {
+        allow_privileged: config.allow_privileged,
+        is_root: user.is_root(),
+        uses_cni: launch.network.as_ref().is_some_and(OwnNetwork::uses_cni),
+    };
     settings::apply(request, policy, process).map_err(invalid_task)?;
     process.stop_signal = settings::stop_signal(request, image).map_err(invalid_task)?;
     process.container = spec.container_id.to_string();
@@ -135,16 +139,7 @@ pub(super) fn prepare(
         add_file_systems(services, spec, launch, &sandbox, owner, &mut plan, cancellation)?;
     }
     let visible_path = if image.is_some() { Path::new(SANDBOX_IN_IMAGE) } else { &sandbox.path };
-    plan.process.secrets = secret_files::set_up(
-        spec,
-        request,
-        &config.secrets,
-        &sandbox,
-        visible_path,
-        owner,
-        cancellation,
-    )
-    .map_err(invalid_task)?;
+    secret_files::link(request, &sandbox, visible_path, owner).map_err(invalid_task)?;
 
     let added = image.into_iter().flat_map(|image| image_variables(image, &plan.process));
     let added = added.chain(std::mem::take(&mut plan.driver.environment));
@@ -159,6 +154,10 @@ pub(super) fn prepare(
     if let Some(directory) = plan.driver.library_directory {
         add_library_directory(&mut variables, directory);
     }
+    plan.process.secrets =
+        secret_files::contents(spec, request, &config.secrets, &variables, cancellation)
+            .map_err(invalid_task)?;
+    plan.process.secret_modes = secret_files::modes(request);
     plan.process.environment = variables
         .iter()
         .map(|(name, value)| [name.as_bytes(), b"=", value.as_bytes()].concat())

@@ -5,20 +5,22 @@ use mezzo_agent_images::Image;
 use mezzo_agent_sys::hard_resource_limit;
 use mezzo_proto::v1::r_limit_info::r_limit::Type;
 use mezzo_types::{
-    BRIDGE_NETWORK, ContainerError, ContainerRequest, NetworkMode, Rlimit, SeccompRequest,
-    capability_bit, parse_stop_signal,
+    ContainerError, ContainerRequest, NetworkMode, Rlimit, SeccompRequest, capability_bit,
+    parse_stop_signal,
 };
 use nix::libc;
 
 const NEEDS_PRIVILEGED: &str = "it needs an agent that was started with --allow-privileged";
 
-/// The agent's settings and the task's user, which together decide what a container may ask for.
+/// The agent's settings, and the task's user and network, which together decide what a container may ask for.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Policy {
     /// The agent was started with `--allow-privileged`.
     pub(super) allow_privileged: bool,
     /// The command runs as root, either on the host or in the container's user namespace.
     pub(super) is_root: bool,
+    /// The container is on a CNI network.
+    pub(super) uses_cni: bool,
 }
 
 /// Applies the container settings in `request`, such as namespaces and capabilities, to `process`, which the isolators
@@ -125,7 +127,7 @@ fn set_capabilities(
         };
     };
     let allowed = confinement.capabilities
-        | ping_capability(request, policy.is_root || !confinement.no_new_privileges);
+        | ping_capability(request, policy, policy.is_root || !confinement.no_new_privileges);
     // When root executes a program, it gains all capabilities of its bounding set. So for root, use the requested
     // effective capabilities as the bounding set.
     let bounding_set = wanted.effective.filter(|_| policy.is_root);
@@ -156,12 +158,10 @@ fn set_capabilities(
 /// Returns `NET_RAW` if the container can do no harm with it, and otherwise the empty set. Many distributions give `ping`
 /// this file capability, and the kernel executes such a file only if the capability is in the bounding set.
 ///
-/// The bridge drops forged packets. A CNI network may not, so there the capability must be without effect.
-fn ping_capability(request: &ContainerRequest, can_gain_capabilities: bool) -> u64 {
-    let is_filtered =
-        request.network.networks().iter().all(|network| network.name == BRIDGE_NETWORK);
+/// The built-in networks drop forged packets. A CNI network may not, so there the capability must be without effect.
+fn ping_capability(request: &ContainerRequest, policy: Policy, can_gain_capabilities: bool) -> u64 {
     let is_harmless = request.network != NetworkMode::Host
-        && (is_filtered || request.has_user_namespace() || !can_gain_capabilities);
+        && (!policy.uses_cni || request.has_user_namespace() || !can_gain_capabilities);
     capability_bit("NET_RAW").filter(|_| is_harmless).unwrap_or(0)
 }
 
@@ -218,7 +218,7 @@ mod tests {
     use super::*;
 
     const DEFAULT: u64 = 0b011;
-    const STRICT: Policy = Policy { allow_privileged: false, is_root: false };
+    const STRICT: Policy = Policy { allow_privileged: false, is_root: false, uses_cni: false };
     const PERMISSIVE: Policy = Policy { allow_privileged: true, ..STRICT };
 
     fn plan(request: &ContainerRequest, policy: Policy) -> Result<ProcessSpec, String> {

@@ -175,7 +175,8 @@ fn open_or_create_directory(
     name: &str,
     owner: FileOwner,
 ) -> io::Result<OwnedFd> {
-    let created = match mkdirat(&directory, name, Mode::from_bits_truncate(0o700)) {
+    // All users of an image must reach the link. The sandbox or its parent keeps the host's users out.
+    let created = match mkdirat(&directory, name, Mode::from_bits_truncate(0o755)) {
         Ok(()) => true,
         Err(Errno::EEXIST) => false,
         Err(errno) => return Err(errno.into()),

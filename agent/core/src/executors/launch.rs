@@ -33,6 +33,8 @@ pub(crate) struct ExecutorLaunch {
     pub(crate) launch_executor: bool,
     /// The role to which the resources of this launch are allocated.
     pub(crate) role: String,
+    /// The reason why the master could not insert the values of stored secrets.
+    pub(crate) secrets_error: Option<String>,
 }
 
 /// The executor that receives the tasks.
@@ -100,6 +102,7 @@ impl Core {
             group: true,
             launch_executor: run.launch_executor,
             role: run.role,
+            secrets_error: run.secrets_error,
         };
         self.run_in_executor(now, launch, tasks);
     }
@@ -205,6 +208,9 @@ impl Core {
         tasks: &[ReceivedTask],
     ) -> Result<(), Failure> {
         self.check_accepting_tasks(&launch.framework)?;
+        if let Some(error) = &launch.secrets_error {
+            return Err(Failure::failed(Reason::ContainerLaunchFailed, error));
+        }
         let of_tasks = tasks.iter().flat_map(|task| &task.info.resources);
         self.problems.check_disk(of_tasks.chain(&launch.executor.resources))?;
         if is_pod(&launch.executor) {

@@ -8,7 +8,9 @@ use mezzo_proto::v1;
 use mezzo_proto::v1::TaskState;
 use mezzo_proto::v1::executor::{call, event};
 use mezzo_proto::v1::task_status::{Reason, Source};
-use mezzo_types::{FrameworkId, Now, TaskId, Uuid16, essential_status, is_terminal};
+use mezzo_types::{
+    FrameworkId, Now, TaskId, Uuid16, essential_status, is_cluster_network, is_terminal,
+};
 
 use super::{ExecutorKey, ExecutorRefusal};
 use crate::core::Core;
@@ -99,7 +101,9 @@ impl Core {
         }
         reported.executor_pid = container.executor_pid;
         reported.image = container.image;
-        if reported.network_infos.is_empty() {
+        // An address on the cluster network carries the rights of its task's role, so only the agent may report it.
+        let mut networks = reported.network_infos.iter().chain(&container.network_infos);
+        if reported.network_infos.is_empty() || networks.any(|it| is_cluster_network(it.name())) {
             reported.network_infos = container.network_infos;
         }
         // An evicted executor sees an ordinary SHUTDOWN, so it cannot know the reason.

@@ -68,6 +68,8 @@ impl Core {
             supports_preemption: true,
             answers_heartbeats: true,
             resizes_tasks: true,
+            lacks_secret_resolver: !self.config.resolves_secrets,
+            supports_cluster_network: true,
             shutting_down: self.shutdown.is_some(),
             problems: self.problems.report(),
             ..self.identity.registration()

@@ -41,11 +41,13 @@ impl Core {
                 group: false,
                 launch_executor: run.launch_executor,
                 role: run.role,
+                secrets_error: run.secrets_error,
             };
             return self.run_in_executor(now, launch, vec![task]);
         }
         allocate(&mut task.info.resources, &run.role);
-        self.run_command(now, (framework_id, TaskId::from(&task.info.task_id)), task, framework);
+        let key = (framework_id, TaskId::from(&task.info.task_id));
+        self.run_command(now, key, task, framework, run.secrets_error.as_deref());
     }
 
     fn run_command(
@@ -54,6 +56,7 @@ impl Core {
         key: TaskKey,
         mut received: ReceivedTask,
         framework: Arc<v1::FrameworkInfo>,
+        secrets_error: Option<&str>,
     ) {
         let mut changes = vec![self.identity.last_launch_record()];
         if self.tasks.contains(&key) {
@@ -62,7 +65,7 @@ impl Core {
         }
         self.statistics.launches += 1;
         let validated = self
-            .validate_command(&key.1, &received.info, &framework)
+            .validate_command(&key.1, &received.info, &framework, secrets_error)
             .and_then(|valid| self.lending.admit(now, &valid.1).map(|()| valid));
         // Only an executor can read `TaskInfo.data`, so a command task does not need it.
         received.drop_data();
@@ -95,8 +98,12 @@ impl Core {
         id: &TaskId,
         info: &v1::TaskInfo,
         framework: &v1::FrameworkInfo,
+        secrets_error: Option<&str>,
     ) -> Result<(String, Resources), Failure> {
         self.check_accepting_tasks(framework)?;
+        if let Some(error) = secrets_error {
+            return Err(Failure::failed(Reason::ContainerLaunchFailed, error));
+        }
         self.problems.check_disk(&info.resources)?;
         let invalid = |rule: InvalidLaunch| {
             Failure::error(Reason::TaskInvalid, format!("task '{id}': {rule}"))

@@ -127,6 +127,7 @@ impl World {
             task_info: info.encode_to_vec().into(),
             launch_executor,
             role: String::new(),
+            secrets_error: None,
         })));
     }
 
@@ -148,6 +149,7 @@ impl World {
             task_infos: ids.iter().map(|id| executor_task(id).encode_to_vec().into()).collect(),
             launch_executor,
             role: String::new(),
+            secrets_error: None,
         })));
     }
 

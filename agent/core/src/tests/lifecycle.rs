@@ -71,6 +71,7 @@ fn task_gets_role_from_master() {
         task_info: task.encode_to_vec().into(),
         launch_executor: false,
         role: "ann".to_owned(),
+        secrets_error: None,
     })));
     let launch = world.effects.iter().find_map(|effect| match effect {
         Effect::Launch { spec, .. } => Some(spec),
@@ -92,6 +93,7 @@ fn ignores_duplicate_launch() {
             task_info: task("t").encode_to_vec().into(),
             launch_executor: false,
             role: String::new(),
+            secrets_error: None,
         }))
     };
     world.send_as_master(launch_at(1));

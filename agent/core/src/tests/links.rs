@@ -115,6 +115,7 @@ fn older_terms_are_refused() {
             task_info: task("t").encode_to_vec().into(),
             launch_executor: false,
             role: String::new(),
+            secrets_error: None,
         })),
     );
     assert_eq!(

@@ -146,6 +146,7 @@ impl Scenario {
                     task_info: prost::Message::encode_to_vec(&info).into(),
                     launch_executor: false,
                     role: String::new(),
+                    secrets_error: None,
                 };
                 let message =
                     mezzo_proto::internal::v1::master_to_agent::Message::RunTask(Box::new(run));

@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use mezzo_types::normalize_registry_host;
 use serde::Deserialize;
 
 use super::{CredentialsError, helper};
-use crate::reference::normalize_host;
 
 /// A secret for one registry. It has no `Debug`, so that it cannot be logged.
 pub(super) enum Credentials {
@@ -132,7 +132,7 @@ fn split_key(key: &str) -> (String, &str) {
     let address = url.unwrap_or(key).trim_end_matches('/');
     let (host, path) = address.split_once('/').unwrap_or((address, ""));
     let is_api_version = url.is_some() && matches!(path, "v1" | "v2");
-    (normalize_host(host), if is_api_version { "" } else { path })
+    (normalize_registry_host(host), if is_api_version { "" } else { path })
 }
 
 impl AuthEntry {

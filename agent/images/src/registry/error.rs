@@ -52,7 +52,7 @@ pub enum RegistryFault {
 
     #[error(
         "the registry denied access to a request without credentials; check the name of the image, \
-         or provide credentials"
+         or store credentials with `mezzo secret login REGISTRY`"
     )]
     LoginRequired,
 

@@ -4,6 +4,7 @@ use std::io;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
+use mezzo_types::DOCKER_HUB;
 use serde::Deserialize;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::Command;
@@ -11,7 +12,6 @@ use tokio::time::timeout;
 
 use super::CredentialsError;
 use super::credentials::Credentials;
-use crate::reference::DOCKER_HUB;
 
 /// Time limit of a helper, which may have to ask a cloud provider.
 const TIMEOUT: Duration = Duration::from_secs(60);

@@ -8,6 +8,7 @@ use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
+use mezzo_types::{DOCKER_HUB, normalize_registry_host};
 use reqwest::header::{HeaderMap, HeaderName};
 use reqwest::{Identity, Url};
 use serde::Deserialize;
@@ -16,7 +17,6 @@ use tokio_rustls::rustls::pki_types::pem::PemObject;
 
 use super::error::{HostsError, HostsFault};
 use crate::config::ImagesConfig;
-use crate::reference::{DOCKER_HUB, normalize_host};
 
 const DOCKER_HUB_SERVER: &str = "https://registry-1.docker.io";
 
@@ -112,7 +112,8 @@ pub(super) fn load(config: &ImagesConfig, host: &str) -> Result<Vec<HostSettings
 fn default_server(config: &ImagesConfig, host: &str) -> String {
     if host == DOCKER_HUB {
         DOCKER_HUB_SERVER.to_owned()
-    } else if config.default_host().is_some_and(|default| normalize_host(default) == host) {
+    } else if config.default_host().is_some_and(|default| normalize_registry_host(default) == host)
+    {
         config.default_registry.clone()
     } else {
         host.to_owned()
@@ -160,7 +161,8 @@ impl Section {
         let suffix = if self.override_path || path.ends_with("/v2") { "" } else { "/v2" };
         url.set_path(&format!("{path}{suffix}"));
         let port = url.port().map(|port| format!(":{port}")).unwrap_or_default();
-        let host = normalize_host(&format!("{}{port}", url.host_str().unwrap_or_default()));
+        let host =
+            normalize_registry_host(&format!("{}{port}", url.host_str().unwrap_or_default()));
         // Decide whether this host is the registry itself or a mirror. Comparing only `host` is not enough: URL parsing
         // removed a default port such as `:443` from it, but `registry` may include that port.
         let is_registry = address == registry || host == registry;

@@ -321,6 +321,19 @@ fn secrets_are_seen_in_the_container_alone() {
 }
 
 #[test]
+fn secret_files_get_their_modes() {
+    let fixture = Fixture::new();
+    fs::create_dir(fixture.path(SECRETS)).expect("directory");
+    let mut setup = fixture.shell("c", "echo $(stat -c %a .secrets .secrets/*) $(.secrets/1)");
+    setup.spec.secrets = vec![b"key".to_vec(), b"#!/bin/sh\necho ran".to_vec()];
+    setup.spec.secret_modes = vec![0o400, 0o775];
+    let (_, mut output) = setup.launch();
+    assert_eq!(next_line(&mut output), "511 400 775 ran");
+    fixture.expect_started("c");
+    fixture.next_event();
+}
+
+#[test]
 fn system_calls_are_filtered() {
     let fixture = Fixture::new();
     let mut setup = fixture.shell("c", "umask 077; umask; grep Seccomp: /proc/self/status");

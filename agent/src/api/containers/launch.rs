@@ -94,7 +94,8 @@ impl Launch {
 
     /// Refuses the data that only the framework may hand out. Access to one task must not open the data of all its tasks.
     fn check_framework_data(&self) -> Result<(), HttpError> {
-        let is_reference = |secret: &v1::Secret| secret.reference.is_some();
+        // An executor may pass on a stored secret of its task, which has both a value and its reference.
+        let is_reference = |secret: &v1::Secret| secret.r#type() == v1::secret::Type::Reference;
         let variables = self
             .task
             .command
@@ -103,7 +104,7 @@ impl Launch {
             .flat_map(|all| &all.variables);
         let credentials = self.request.images().flat_map(|image| &image.credentials);
         let has_volume = self.request.volumes.iter().any(|volume| match &volume.source {
-            VolumeSource::Secret(secret) => is_reference(secret),
+            VolumeSource::Secret(file) => is_reference(&file.secret),
             source => matches!(source, VolumeSource::Named { .. }),
         });
         if has_volume

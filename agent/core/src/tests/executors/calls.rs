@@ -158,6 +158,7 @@ fn unknown_task_fields_reach_executor() {
         task_info: raw.clone().into(),
         launch_executor: true,
         role: String::new(),
+        secrets_error: None,
     })));
     world.subscribe(STREAM);
     let launched = world.effects.iter().find_map(|effect| match effect {

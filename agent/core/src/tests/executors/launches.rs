@@ -108,6 +108,18 @@ fn agent_overwrites_forged_pid_and_foreign_container_id() {
 }
 
 #[test]
+fn executor_cannot_claim_address_on_cluster_network() {
+    let (mut world, _) = World::with_executor();
+    for (uuid, reported, kept) in [(1, "overlay", "overlay"), (2, "cluster", "")] {
+        let mut update = status("t", TaskState::TaskRunning, uuid);
+        update.container_status.get_or_insert_default().network_infos =
+            vec![v1::NetworkInfo { name: Some(reported.into()), ..Default::default() }];
+        world.executor_call(None, update_call(update));
+        assert_eq!(world.latest("t").container_status.unwrap().network_infos[0].name(), kept);
+    }
+}
+
+#[test]
 fn agent_keeps_container_id_nested_in_executor_container() {
     let (mut world, container) = World::with_executor();
     let id = nested("grandchild", nested("child", container.to_proto()));

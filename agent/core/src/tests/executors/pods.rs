@@ -27,6 +27,7 @@ impl World {
             task_infos: tasks.iter().map(|task| task.encode_to_vec().into()).collect(),
             launch_executor: self.records.executors.is_empty(),
             role: String::new(),
+            secrets_error: None,
         })));
     }
 
@@ -178,4 +179,23 @@ fn full_volume_of_a_pod_leaves_its_tasks_their_grace_periods() {
     world.assert_commands(&[("signal", &a)]);
     world.exited(&a, 0);
     assert_eq!(world.latest("a").reason(), reason);
+}
+
+#[test]
+fn group_fails_with_the_masters_reason_if_secrets_are_missing() {
+    let mut world = World::registered();
+    world.send_as_master(master_to_agent::Message::RunTaskGroup(Box::new(RunTaskGroup {
+        position: Some(LaunchPosition { term: TERM, sequence: 1 }),
+        framework_info: Some(framework(&[])),
+        executor_info: Some(pod()),
+        task_infos: vec![task("a").encode_to_vec().into(), task("b").encode_to_vec().into()],
+        launch_executor: true,
+        role: String::new(),
+        secrets_error: Some("wrong key".to_owned()),
+    })));
+    for id in ["a", "b"] {
+        let status = world.latest(id);
+        assert_eq!((status.state(), status.message()), (v1::TaskState::TaskFailed, "wrong key"));
+    }
+    world.assert_commands(&[]);
 }

@@ -24,6 +24,7 @@ impl World {
             task_info: info.encode_to_vec().into(),
             launch_executor,
             role: String::new(),
+            secrets_error: None,
         }));
         let message = Box::new(MasterToAgent { message: Some(run) });
         self.core.handle(self.now, Input::Master { link: LINK, message });

@@ -148,6 +148,7 @@ impl Scenario {
                 task_info: encode_task(id),
                 launch_executor,
                 role: String::new(),
+                secrets_error: None,
             })),
             ids => master_to_agent::Message::RunTaskGroup(Box::new(RunTaskGroup {
                 position,
@@ -156,6 +157,7 @@ impl Scenario {
                 task_infos: ids.iter().map(encode_task).collect(),
                 launch_executor,
                 role: String::new(),
+                secrets_error: None,
             })),
         };
         self.world.send_as_master_on(self.link, message);

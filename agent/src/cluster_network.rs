@@ -1,0 +1,211 @@
+//! Follows the leading master's stream `Names.Watch`, and passes its content to the tunnel, the eBPF maps and DNS.
+//!
+//! The stream uses the connection of the agent's link and ends with the registration, so it needs no failure detector.
+//! Without a stream, everything stays as it is.
+//!
+//! - `topology`: settings and peers;
+//! - `addresses`: stable addresses and their names;
+//! - `failures`: the pauses between failed streams.
+
+mod addresses;
+mod failures;
+mod topology;
+
+use std::hash::{BuildHasher, RandomState};
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+use std::time::Instant;
+
+use futures::StreamExt;
+use mezzo_access::AuthChannel;
+use mezzo_agent_containerizer::Containerizer;
+use mezzo_agent_dns::StableNames;
+use mezzo_agent_network::{Assignment, ClusterNetwork, ClusterReport, RoleUpdate};
+use mezzo_proto::internal::v1::names_client::NamesClient;
+use mezzo_proto::internal::v1::{RoleAddresses, WatchRequest, WatchResponse};
+use mezzo_types::REPORTED_ROUTES_MAX;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::task;
+use tokio::time::timeout;
+use tokio_stream::wrappers::WatchStream;
+use tokio_util::task::AbortOnDropHandle;
+use tonic::{Code, Status};
+
+use self::addresses::Addresses;
+use self::failures::Failures;
+use self::topology::Topology;
+use crate::dns::{AgentDns, MasterDirectory, Registration};
+
+/// Maximum size of a response. The master splits its snapshot into much smaller parts.
+const RESPONSE_BYTES_MAX: usize = 16 << 20;
+const ROOTLESS: &str = "the agent runs without root; start it as root to use the cluster network";
+
+/// Follows the leading master until the result is dropped. `address` is this machine's end of the tunnel.
+pub(crate) fn start(
+    containers: &Containerizer,
+    dns: &AgentDns,
+    master: &MasterDirectory,
+    address: IpAddr,
+) -> AbortOnDropHandle<()> {
+    let containers = containers.clone();
+    let names = dns.stable_names.clone();
+    let gateway = dns.gateway.subscribe();
+    let registrations = master.registrations();
+    let address = match address {
+        IpAddr::V4(address) => Some(address),
+        IpAddr::V6(address) => address.to_ipv4_mapped(),
+    };
+    AbortOnDropHandle::new(tokio::spawn(async move {
+        let maps = containers.accounts().stable_addresses().await;
+        let addresses = Addresses::new(maps, names.clone(), containers.runtime_dir());
+        let addresses = Arc::new(Mutex::new(addresses));
+        let network = containers.cluster_network();
+        Follower { registrations, address, network, addresses, names, gateway }.run().await;
+    }))
+}
+
+struct Follower {
+    registrations: watch::Receiver<Registration>,
+    address: Option<Ipv4Addr>,
+    /// `None` without root.
+    network: Option<ClusterNetwork>,
+    addresses: Arc<Mutex<Addresses>>,
+    names: StableNames,
+    gateway: watch::Receiver<Option<Ipv4Addr>>,
+}
+
+impl Follower {
+    async fn run(mut self) {
+        loop {
+            let registration = self.registrations.borrow_and_update().clone();
+            if let Some((channel, agent_id)) = registration {
+                self.follow_master(&channel, &agent_id).await;
+            }
+            if self.registrations.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Waits until the registration ends or is replaced, and leaves that change for `run` to see.
+    async fn registration_ended(&self) {
+        self.registrations.clone().changed().await.ok();
+    }
+
+    /// Keeps a stream open for the time of one registration.
+    async fn follow_master(&self, channel: &AuthChannel, agent_id: &str) {
+        let mut failures = Failures::new([RandomState::new().hash_one(agent_id), 0]);
+        loop {
+            let opened = Instant::now();
+            self.names.set_syncing(true);
+            let outcome = self.follow_stream(channel.clone(), agent_id.to_owned()).await;
+            self.names.set_syncing(false);
+            let Err(status) = outcome else { return };
+            if status.code() == Code::Unimplemented {
+                tracing::debug!("the master's release has no cluster network");
+                return self.assign(Assignment::Off).await;
+            }
+            let reason = status.message();
+            tracing::debug!(reason, "the stream of the cluster network broke");
+            let pause = failures.add(opened.elapsed());
+            if failures.are_lasting() {
+                // The network reports this as its problem until the next snapshot, and keeps its routes.
+                let problem = format!("the agent gets no updates from the master: {reason}");
+                self.assign(Assignment::Refused(problem)).await;
+            }
+            if timeout(pause, self.registration_ended()).await.is_ok() {
+                return;
+            }
+        }
+    }
+
+    async fn assign(&self, assignment: Assignment) {
+        if let Some(network) = &self.network {
+            network.assign(assignment).await;
+        }
+    }
+
+    /// Applies the responses of one stream. Returns `Ok` when the registration ends.
+    async fn follow_stream(&self, channel: AuthChannel, agent_id: String) -> Result<(), Status> {
+        let address = self.address;
+        let mut reports = self.reports().await;
+        let requests = WatchStream::new(reports.clone())
+            .map(move |report| request(&agent_id, address, report))
+            .chain(futures::stream::pending());
+        let mut client = NamesClient::new(channel).max_decoding_message_size(RESPONSE_BYTES_MAX);
+        let mut responses = tokio::select! {
+            opened = client.watch(requests) => opened?.into_inner(),
+            () = self.registration_ended() => return Ok(()),
+        };
+        self.addresses.lock().begin_snapshot();
+        let mut topology = Topology::default();
+        let mut gateway = self.gateway.clone();
+        loop {
+            // All arms are cancel-safe. A response is applied outside of them, so it is never applied in part.
+            let response = tokio::select! {
+                biased;
+                () = self.registration_ended() => return Ok(()),
+                response = responses.message() => {
+                    response?.ok_or_else(|| Status::unavailable("the master ended the stream"))?
+                }
+                // These changes affect only the conditions under which addresses are translated.
+                Ok(()) = reports.changed() => WatchResponse::default(),
+                Ok(()) = gateway.changed() => WatchResponse::default(),
+            };
+            self.apply(&mut topology, &reports, response).await;
+        }
+    }
+
+    async fn reports(&self) -> watch::Receiver<ClusterReport> {
+        if let Some(network) = &self.network {
+            return network.report(self.address).await;
+        }
+        let problem = Some(ROOTLESS.to_owned());
+        watch::Sender::new(ClusterReport { problem, ..ClusterReport::default() }).subscribe()
+    }
+
+    /// Changes routes and filters first, so that a new backend is reachable when clients get it.
+    async fn apply(
+        &self,
+        topology: &mut Topology,
+        reports: &watch::Receiver<ClusterReport>,
+        response: WatchResponse,
+    ) {
+        if let Some(assignment) = topology.apply(&response, self.address) {
+            self.assign(assignment).await;
+        }
+        if let Some(network) = &self.network {
+            network.update_roles(response.roles.iter().map(role_update).collect()).await;
+        }
+        let ends_snapshot = response.synced;
+        let conditions = topology.conditions(&reports.borrow(), *self.gateway.borrow());
+        let addresses = Arc::clone(&self.addresses);
+        task::spawn_blocking(move || addresses.lock().apply(conditions, response)).await.ok();
+        if ends_snapshot {
+            self.names.set_syncing(false);
+        }
+    }
+}
+
+fn request(agent_id: &str, address: Option<Ipv4Addr>, report: ClusterReport) -> WatchRequest {
+    WatchRequest {
+        agent_id: agent_id.to_owned(),
+        address: address.map_or(0, Ipv4Addr::to_bits),
+        mtu: report.mtu,
+        subnet: report.subnet.map(|subnet| subnet.to_string()).unwrap_or_default(),
+        roles: report.roles.into_iter().collect(),
+        routes: report.routes.iter().take(REPORTED_ROUTES_MAX).map(ToString::to_string).collect(),
+        problem: report.problem.unwrap_or_default(),
+    }
+}
+
+fn role_update(role: &RoleAddresses) -> RoleUpdate {
+    let addresses = |numbers: &[u32]| numbers.iter().copied().map(Ipv4Addr::from_bits).collect();
+    RoleUpdate {
+        role: role.role.clone(),
+        replace: role.replace,
+        added: addresses(&role.added),
+        removed: addresses(&role.removed),
+    }
+}
