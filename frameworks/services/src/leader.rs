@@ -16,6 +16,7 @@ use mezzo_telemetry::chain;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::encryption::Encryption;
 use crate::packages;
 use crate::server::Daemon;
 
@@ -24,6 +25,7 @@ pub(crate) struct State {
     pub(crate) daemon: Arc<Daemon>,
     pub(crate) core: Scheduler,
     pub(crate) clock: Clock,
+    pub(crate) encryption: Encryption,
     /// Signals the end of each round.
     pub(crate) rounds: watch::Sender<()>,
 }
@@ -43,8 +45,15 @@ impl Framework for Services {
         let clock = Clock::start();
         let principal = daemon.replica.principal.as_ref().map(ToString::to_string);
         let no_launches = daemon.replica.flags.no_launches || disk_shortage.is_some();
-        let config =
-            Config { principal, packages: packages::built_in(), no_launches, disk_shortage };
+        let unreadable = entries.iter().filter(|entry| entry.unreadable.is_some());
+        let undecryptable_keys = unreadable.map(|entry| entry.key.clone()).collect();
+        let config = Config {
+            principal,
+            packages: packages::built_in(),
+            no_launches,
+            disk_shortage,
+            undecryptable_keys,
+        };
         let records = entries.into_iter().map(|entry| (entry.key, entry.value.into())).collect();
         let mut core = Scheduler::restore(config, clock.now(), &records)
             .map_err(|error| ShellError::Restore(error.into()))?;
@@ -62,12 +71,14 @@ impl Framework for Services {
             roles: Vec::new(),
             ..framework.into()
         };
-        Ok((State { daemon, core, clock, rounds: watch::Sender::new(()) }, info))
+        let encryption = Encryption::default();
+        Ok((State { daemon, core, clock, encryption, rounds: watch::Sender::new(()) }, info))
     }
 
     fn handle(state: &mut State, event: Event) {
         let input = match event {
             Event::Subscribed { framework_id, master } => {
+                state.encryption.subscribed();
                 let ip: Option<IpAddr> = master.and_then(|master| master.address?.ip?.parse().ok());
                 Input::Subscribed {
                     id: framework_id.into(),
@@ -76,6 +87,7 @@ impl Framework for Services {
             }
             Event::Disconnected { reason } => {
                 tracing::warn!(reason, "the service scheduler lost its connection to the master");
+                state.encryption.disconnected();
                 Input::Disconnected
             }
             Event::Offers(offers) => Input::Offers(offers),
@@ -96,9 +108,10 @@ impl Framework for Services {
 
     async fn finish_round(&mut self, state: &mut State, term: &mut Term) -> Result<(), StateError> {
         state.core.handle_timeout(state.clock.now());
+        state.encryption.check(&mut state.core, term).await?;
         while let Some(effect) = state.core.poll_effect() {
             match effect {
-                Effect::Persist(changes) => term.persist(changes).await?,
+                Effect::Persist(changes) => term.write(state.encryption.batch(changes)).await?,
                 Effect::Call(call) => term.connection.push_call(call),
                 Effect::Roles { roles, suppressed } => {
                     term.connection.push_roles(roles, suppressed)
@@ -115,7 +128,12 @@ impl Framework for Services {
     }
 
     fn deadline(state: &State) -> Option<Instant> {
-        Some(state.clock.instant(state.core.poll_timeout()?))
+        let of_core = state.core.poll_timeout().map(|deadline| state.clock.instant(deadline));
+        of_core.into_iter().chain(state.encryption.deadline()).min()
+    }
+
+    fn abdicates(state: &State) -> bool {
+        state.encryption.must_reload()
     }
 
     /// Keeps a stream open, only to notice when the leader ends.

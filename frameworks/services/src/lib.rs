@@ -6,11 +6,13 @@
 //! |---|---|
 //! | `server` | settings and startup |
 //! | `leader` | the core's inputs and effects |
+//! | `encryption` | encryption of the records that contain passwords |
 //! | `api` | the REST API and its permissions |
 //! | `metrics` | gauges of each service |
 //! | `packages` | the built-in packages |
 
 mod api;
+mod encryption;
 mod leader;
 mod metrics;
 mod packages;

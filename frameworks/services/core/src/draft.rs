@@ -40,8 +40,8 @@ impl Draft {
         command: Command,
         random: &mut dyn FnMut() -> u128,
     ) -> Result<Draft, Error> {
-        if cx.unreadable.contains_key(name) {
-            return Err(Error::Unreadable(name.to_owned()));
+        if let Some(unreadable) = cx.unreadable.get(name) {
+            return Err(unreadable.refusal(name));
         }
         if cx.unmanaged.has(name) && !cx.services.contains_key(name) {
             return Err(Error::Unmanaged(name.to_owned()));

@@ -48,6 +48,11 @@ pub enum Error {
         "the record of the service '{0}' is unreadable; run the version of Mezzo that wrote it"
     )]
     Unreadable(String),
+    #[error(
+        "the masters lack the key that encrypted the service '{0}'; give them that key, or give the service up with \
+         `mezzo service delete {0} --data --force`"
+    )]
+    Undecryptable(String),
     #[error("the service '{0}' uses this service; delete or change it first")]
     InUse(String),
     #[error("{0} accepts clients without a password; pass --insecure if you trust the network")]
@@ -174,10 +179,11 @@ impl PackageError {
     }
 }
 
-/// A stored record that this version cannot read.
+/// A stored record that cannot be read.
 #[derive(Debug, thiserror::Error)]
-#[error("could not read the record '{key}'; a newer version may have written it")]
-pub struct RestoreError {
-    pub(crate) key: String,
-    pub(crate) source: serde_json::Error,
+pub enum RestoreError {
+    #[error("could not read the record '{key}'; a newer version may have written it")]
+    Format { key: String, source: serde_json::Error },
+    #[error("the leading master lacks the key that encrypted the record '{key}'")]
+    Undecryptable { key: String },
 }

@@ -1,6 +1,6 @@
 //! Settings, inputs and effects of the scheduler.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use mezzo_proto::v1;
@@ -20,6 +20,8 @@ pub struct Config {
     pub no_launches: bool,
     /// The master's description of its full disk, if that is the reason for `no_launches`.
     pub disk_shortage: Option<String>,
+    /// The keys of the stored records that the leading master could not decrypt.
+    pub undecryptable_keys: BTreeSet<String>,
 }
 
 /// An event of the subscription. The scheduler acknowledges updates itself.

@@ -231,6 +231,8 @@ fn file(path: &str, text: &str) -> v1::Volume {
     let source = v1::volume::Source {
         r#type: Some(source::Type::Secret as i32),
         secret: Some(secret(text)),
+        // The default in an image is 0444, but Java refuses a JMX password file that other users can read.
+        file_mode: Some(0o400),
         ..Default::default()
     };
     volume(path, v1::volume::Mode::Ro, source)

@@ -45,5 +45,6 @@ pub use error::{AdoptionError, Error, PackageError, RestoreError, ValueError};
 pub use io::{Command, Config, Effect, Input};
 pub use package::{Files, Package, Parameter, ParameterType, Values};
 pub use plan::{Operation, StepState};
+pub use records::SERVICE_PREFIX;
 pub use scheduler::Scheduler;
 pub use service::{Executor, Service};

@@ -1,6 +1,6 @@
 //! The records in the masters' store. `tests/engine/records.jsonl` has samples that every version must read.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::Serialize;
@@ -9,15 +9,15 @@ use serde_json::Value;
 
 use crate::api::{ServiceState, ServiceStatus};
 use crate::unmanaged::UNKNOWN_ROLE;
-use crate::{Package, RestoreError, Service};
+use crate::{Error, Package, RestoreError, Service};
 
 pub(crate) const FRAMEWORK_KEY: &str = "framework";
 
 /// Exists if the masters were ever restored from a backup. Its value is not read.
 pub(crate) const RESTORED_KEY: &str = "restored";
 
-/// The name of a service follows each prefix.
-pub(crate) const SERVICE_PREFIX: &str = "service/";
+/// Prefix of the keys of the records that contain passwords. The name of a service follows each prefix.
+pub const SERVICE_PREFIX: &str = "service/";
 const PACKAGE_PREFIX: &str = "package/";
 
 /// Marks a service that was unreadable at a restore, and that must be held once it is readable. Its value is not read.
@@ -50,6 +50,11 @@ impl ServiceRecords {
         ServiceRecords { service: Some(encode(service)), packages }
     }
 
+    /// Makes the service's own record differ from every state of the service, so that the record is written again.
+    pub fn invalidate(&mut self) {
+        self.service = Some(Vec::new());
+    }
+
     /// Returns the writes that turn the records `old` of the service `name` into these records.
     pub fn changes_since(&self, old: &ServiceRecords, name: &str) -> Batch {
         let mut batch = Batch::new();
@@ -68,14 +73,33 @@ impl ServiceRecords {
     }
 }
 
-/// A service whose records this version cannot read. The scheduler leaves its tasks, volumes and records alone.
+/// A service whose records cannot be read. The scheduler leaves its tasks, volumes and records alone.
 pub(crate) struct Unreadable {
     error: RestoreError,
     /// The parameters, if that part of the record is valid JSON.
     parameters: BTreeMap<String, Value>,
+    /// The keys of all records of the service.
+    keys: Vec<String>,
 }
 
 impl Unreadable {
+    pub fn is_undecryptable(&self) -> bool {
+        matches!(self.error, RestoreError::Undecryptable { .. })
+    }
+
+    /// Returns the answer to a command for this service.
+    pub fn refusal(&self, name: &str) -> Error {
+        match self.error {
+            RestoreError::Format { .. } => Error::Unreadable(name.to_owned()),
+            RestoreError::Undecryptable { .. } => Error::Undecryptable(name.to_owned()),
+        }
+    }
+
+    /// Returns the writes that delete the records.
+    pub fn into_deletions(self) -> Batch {
+        self.keys.into_iter().map(|key| (key, None)).collect()
+    }
+
     /// Returns whether a parameter may name the service `other`.
     pub fn may_use(&self, other: &str) -> bool {
         self.parameters.values().any(|value| value == other)
@@ -100,13 +124,37 @@ impl Unreadable {
     }
 }
 
-pub(crate) fn read_service(records: &Records, name: &str) -> Result<Service, Unreadable> {
+pub(crate) fn read_service(
+    records: &Records,
+    undecryptable_keys: &BTreeSet<String>,
+    name: &str,
+) -> Result<Service, Unreadable> {
     let key = format!("{SERVICE_PREFIX}{name}");
-    parse_service(records, &key, name).map_err(|error| {
+    let service = if undecryptable_keys.contains(&key) {
+        Err(RestoreError::Undecryptable { key: key.clone() })
+    } else {
+        parse_service(records, &key, name)
+    };
+    service.map_err(|error| {
         let record: Value = read(records, &key).unwrap_or_default();
         let parameters = record["definition"]["parameters"].as_object().cloned();
-        Unreadable { error, parameters: parameters.into_iter().flatten().collect() }
+        Unreadable {
+            error,
+            parameters: parameters.into_iter().flatten().collect(),
+            keys: keys_of(records, name),
+        }
     })
+}
+
+/// Includes the marker of a hold, which may be written after the records were read.
+fn keys_of(records: &Records, name: &str) -> Vec<String> {
+    let earlier_packages = format!("{PACKAGE_PREFIX}{name}/");
+    let mut keys =
+        Vec::from_iter(records.keys().filter(|key| key.starts_with(&earlier_packages)).cloned());
+    keys.extend(
+        [SERVICE_PREFIX, PACKAGE_PREFIX, HOLD_PREFIX].map(|prefix| format!("{prefix}{name}")),
+    );
+    keys
 }
 
 fn parse_service(records: &Records, key: &str, name: &str) -> Result<Service, RestoreError> {
@@ -122,7 +170,7 @@ fn parse_service(records: &Records, key: &str, name: &str) -> Result<Service, Re
     service.definition_mut().package = current;
     if service.name() != name || !service.fits_package() {
         let source = serde::de::Error::custom("the record does not match its key or its package");
-        return Err(RestoreError { key: key.to_owned(), source });
+        return Err(RestoreError::Format { key: key.to_owned(), source });
     }
     service.add_first_release();
     Ok(service)
@@ -135,7 +183,7 @@ fn earlier_package_key(service: &str, hash: u64) -> String {
 /// Reads a missing record as `null`.
 pub(crate) fn read<T: DeserializeOwned>(records: &Records, key: &str) -> Result<T, RestoreError> {
     serde_json::from_slice(records.get(key).map_or(b"null", |record| &record[..]))
-        .map_err(|source| RestoreError { key: key.to_owned(), source })
+        .map_err(|source| RestoreError::Format { key: key.to_owned(), source })
 }
 
 pub(crate) fn encode(record: &impl Serialize) -> Vec<u8> {

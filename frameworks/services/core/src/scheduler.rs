@@ -11,8 +11,8 @@ use crate::context::Context;
 use crate::ids::{OperationId, TaskName};
 use crate::ledger::Ledger;
 use crate::records::{
-    FRAMEWORK_KEY, HOLD_PREFIX, RESTORED_KEY, SERVICE_PREFIX, ServiceRecords, encode, read,
-    read_service,
+    Batch, FRAMEWORK_KEY, HOLD_PREFIX, RESTORED_KEY, SERVICE_PREFIX, ServiceRecords, Unreadable,
+    encode, read, read_service,
 };
 use crate::service::{REFUSAL, unlisted};
 use crate::unmanaged::Unmanaged;
@@ -32,6 +32,8 @@ pub struct Scheduler {
     /// The services that may differ from their records.
     changed: BTreeSet<String>,
     stored: BTreeMap<String, ServiceRecords>,
+    /// The records of forgotten services. They are deleted before a new service can store the same keys.
+    deletions: Batch,
     watch: Watch,
 }
 
@@ -62,7 +64,7 @@ impl Scheduler {
         };
         let mut stored = BTreeMap::new();
         for name in records.keys().filter_map(|key| key.strip_prefix(SERVICE_PREFIX)) {
-            match read_service(records, name) {
+            match read_service(records, &cx.config.undecryptable_keys, name) {
                 Ok(mut service) => {
                     stored.insert(name.to_owned(), ServiceRecords::of(&service));
                     let marker = format!("{HOLD_PREFIX}{name}");
@@ -81,6 +83,7 @@ impl Scheduler {
         }
         Ok(Scheduler {
             changed: cx.services.keys().cloned().collect(),
+            deletions: Batch::new(),
             watch: Watch::default(),
             cx,
             is_subscribed: false,
@@ -111,10 +114,32 @@ impl Scheduler {
             && !self.cx.services.contains_key(name)
     }
 
-    /// Kills the tasks of a service for which [`is_unmanaged`](Self::is_unmanaged) is true.
+    /// Kills the tasks of a service that has no readable record.
     pub fn kill_unmanaged(&mut self, name: &str) {
         let kills = self.cx.unmanaged.tasks_of(name).map(|id| calls::kill(&id.as_str().into()));
         self.cx.effects.extend(kills.map(Effect::Call));
+    }
+
+    /// Returns whether `name` is a service whose record the masters could not decrypt.
+    pub fn is_undecryptable(&self, name: &str) -> bool {
+        self.cx.unreadable.get(name).is_some_and(Unreadable::is_undecryptable)
+    }
+
+    /// Deletes the records of the service `name` if they are undecryptable. Its volumes stay on their agents.
+    pub fn forget_undecryptable(&mut self, name: &str) {
+        if self.is_undecryptable(name)
+            && let Some(unreadable) = self.cx.unreadable.remove(name)
+        {
+            self.deletions.extend(unreadable.into_deletions());
+        }
+    }
+
+    /// Writes the record of a readable service even if the service has not changed.
+    pub fn store_again(&mut self, name: &str) {
+        if let Some(records) = self.stored.get_mut(name) {
+            records.invalidate();
+            self.changed.insert(name.to_owned());
+        }
     }
 
     /// Returns the id with which to subscribe.
@@ -262,6 +287,9 @@ impl Scheduler {
 
     /// Returns the next effect. The writes come first.
     pub fn poll_effect(&mut self) -> Option<Effect> {
+        if !self.deletions.is_empty() {
+            return Some(Effect::Persist(std::mem::take(&mut self.deletions)));
+        }
         while let Some(name) = self.changed.pop_first() {
             self.cx.ledger.update(&name, self.cx.services.get(&name));
             let old = self.stored.remove(&name).unwrap_or_default();
@@ -395,7 +423,10 @@ impl Scheduler {
         // The master answers a kill in these states with the same state.
         let is_beyond_kill = is_terminal(status.state())
             || matches!(status.state(), TaskState::TaskUnknown | TaskState::TaskUnreachable);
-        if is_wanted.is_none() && (self.cx.was_restored || self.cx.unreadable.contains_key(name)) {
+        let may_lack_record = self.cx.was_restored
+            || self.cx.unreadable.contains_key(name)
+            || self.cx.unmanaged.has(name);
+        if is_wanted.is_none() && may_lack_record {
             self.cx.unmanaged.update(&status);
         } else if is_wanted != Some(true) && !is_beyond_kill {
             self.cx.call(calls::kill(&(&status.task_id).into()));

@@ -20,6 +20,8 @@ pub(super) enum ApiError {
     Dispatch(#[from] DispatchError),
     #[error("could not list the pods on the master: {0}")]
     Master(#[from] OperatorError),
+    #[error("services cannot be changed, because their passwords cannot be encrypted: {0}")]
+    WrongKey(String),
     #[error("invalid request: {0}")]
     Json(#[from] serde_json::Error),
     #[error("invalid query parameter '{0}': must be true or false")]
@@ -46,9 +48,11 @@ impl IntoResponse for ApiError {
                 | Error::Unmanaged(_)
                 | Error::NoRelease(_)
                 | Error::Unreadable(_)
+                | Error::Undecryptable(_)
                 | Error::PlanExists(_)
                 | Error::NotStopped,
             ) => StatusCode::CONFLICT,
+            Self::WrongKey(_) => StatusCode::CONFLICT,
             Self::Core(_) => StatusCode::UNPROCESSABLE_ENTITY,
             Self::Master(_) => StatusCode::SERVICE_UNAVAILABLE,
             Self::Denied(_) => StatusCode::FORBIDDEN,

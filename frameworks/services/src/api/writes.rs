@@ -98,20 +98,29 @@ fn apply(
     command: Command,
     is_dry_run: bool,
 ) -> Reply {
-    let State { core, daemon, clock, .. } = state;
+    let State { core, daemon, clock, encryption, .. } = state;
     check_command(core, caller, name, &command)?;
     if !core.is_subscribed() {
         return Err(DispatchError::NoMaster.into());
     }
-    if matches!(command, Command::Delete { data: false, .. })
-        && core.is_unmanaged(name)
-        && let Some(mut status) = core.status_of(clock.now(), name)
-    {
+    if let Some(problem) = encryption.key_problem() {
+        return Err(ApiError::WrongKey(problem.to_owned()));
+    }
+    let is_abandoned = match command {
+        Command::Delete { data: false, .. } => core.is_unmanaged(name),
+        // With a working key, a record is undecryptable only after `mezzo secret reset-key`.
+        Command::Delete { force: true, .. } => {
+            core.is_undecryptable(name) && encryption.is_ready() && !encryption.must_reload()
+        }
+        _ => false,
+    };
+    if is_abandoned && let Some(mut status) = core.status_of(clock.now(), name) {
         caller.check_on(Action::ManageServices, Object::new(name, &status.role))?;
         if is_dry_run {
             status.effects.push(format!("kill the tasks of {name}"));
         } else {
             core.kill_unmanaged(name);
+            core.forget_undecryptable(name);
         }
         return json(&status);
     }

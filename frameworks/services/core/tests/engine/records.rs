@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_services_core::api::{Changes, ServiceState};
-use mezzo_services_core::{Command, Config, Scheduler};
+use mezzo_services_core::{Command, Config, Error, Scheduler};
 use mezzo_types::Now;
 use serde_json::Value;
 
@@ -146,4 +146,24 @@ fn unreadable_record_holds_only_its_service() {
         world.fail_over();
         assert_eq!(world.finish(), "");
     }
+}
+
+#[test]
+fn undecryptable_service_is_left_alone_until_it_is_given_up() {
+    let mut world = World::deployed();
+    world.store.insert("service/db".to_owned(), Vec::new());
+    let before = world.store.clone();
+    let config =
+        Config { undecryptable_keys: ["service/db".to_owned()].into(), ..Config::default() };
+    world.scheduler = Scheduler::restore(config, world.now, &world.store).unwrap();
+    world.scheduler.store_again("db");
+    world.cluster.subscribe();
+    world.wait(60);
+    let refusal = world.command(Command::Create(creation(MANIFEST)));
+    assert!(matches!(refusal, Err(Error::Undecryptable(_))));
+    assert_eq!(world.store, before);
+
+    world.scheduler.forget_undecryptable("db");
+    world.tick();
+    assert_eq!(Vec::from_iter(world.store.keys()), ["framework"]);
 }
