@@ -14,30 +14,38 @@ mod groups;
 mod holds;
 mod info;
 mod native;
+mod network;
 mod permissions;
 mod pods;
 pub(crate) mod response;
+mod secrets;
 pub(crate) mod selector;
 mod streams;
 mod table;
 mod tasks;
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use mezzo_access::{AuditGuard, Caller};
 use mezzo_authorization::Action;
+use mezzo_marathon_core::Error;
 use mezzo_scheduler_shell::{Api, DispatchError};
 use mezzo_telemetry::Metrics;
 
 use self::call::Call;
 pub(crate) use self::error::ApiError;
 pub(crate) use self::permissions::Permissions;
+use self::secrets::Lookup;
 use self::table::Handler;
 use crate::leader::{Handle, State};
 use crate::master_hosts;
 use crate::server::Node;
+
+/// Maximum number of times that one request asks for the versions of secrets.
+const LOOKUPS_MAX: usize = 3;
 
 pub(crate) type Reply = Result<Response, ApiError>;
 
@@ -81,6 +89,7 @@ async fn answer(
     match handler {
         Handler::Read(read) => leader.read(move |state| read(state, &call)).await?,
         Handler::Stream(open) => leader.in_round(move |state| open(state, &call)).await?,
+        Handler::Network => network::status(leader, call).await,
         Handler::Explain => explain::explain(leader, call).await,
         Handler::Write(change) => {
             let audit = AuditGuard::new(&call.caller, format!("{} {}", head.method, head.uri));
@@ -89,16 +98,7 @@ async fn answer(
                 call.caller.acls().check_each(call.caller.name(), Action::ManageApps, [])?;
                 let masters = node.master_hosts.get(&leader.master).await;
                 call.read_body(node, &head.headers, body).await?;
-                leader
-                    .write(move |state| {
-                        let Some(leading) = &state.master else {
-                            return Err(DispatchError::NoMaster.into());
-                        };
-                        let hosts = masters.into_iter().chain(master_hosts::host_of(leading));
-                        state.core.set_master_hosts(hosts.collect());
-                        change(state, &mut call)
-                    })
-                    .await?
+                write(leader, call, masters, change).await
             };
             let reply = writing.await;
             // Dropping the guard logs that the outcome is unknown.
@@ -106,6 +106,49 @@ async fn answer(
                 audit.log_outcome(&reply);
             }
             reply
+        }
+    }
+}
+
+/// Runs a handler in the leader's loop, and again after looking up the secrets that the handler asks for. A
+/// definition that newer settings of the cluster network may allow also gets a second attempt.
+async fn write(
+    leader: &Handle,
+    mut call: Call,
+    masters: BTreeSet<String>,
+    change: fn(&mut State, &mut Call) -> Reply,
+) -> Reply {
+    let mut lookups = 0;
+    let mut settings = None;
+    loop {
+        let mut hosts = masters.clone();
+        let newer_settings = settings.clone();
+        let attempt = leader.write(move |state| {
+            let Some(leading) = &state.master else {
+                return (Err(DispatchError::NoMaster.into()), call);
+            };
+            hosts.extend(master_hosts::host_of(leading));
+            state.core.set_master_hosts(hosts);
+            if newer_settings.is_some() {
+                state.core.set_cluster_network(newer_settings);
+            }
+            (change(state, &mut call), call)
+        });
+        match attempt.await? {
+            (Err(ApiError::SecretsNeeded(query)), returned) if lookups < LOOKUPS_MAX => {
+                lookups += 1;
+                call = returned;
+                call.secrets = Some(Lookup::run(&leader.master, query).await);
+            }
+            (reply @ Err(ApiError::Core(Error::Invalid(_))), returned) if settings.is_none() => {
+                let answer = network::ask_master(&leader.master, Vec::new()).await;
+                settings = answer.and_then(|answer| answer.settings);
+                if settings.is_none() {
+                    return reply;
+                }
+                call = returned;
+            }
+            (reply, _) => return reply,
         }
     }
 }

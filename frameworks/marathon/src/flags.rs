@@ -46,7 +46,7 @@ pub struct Flags {
     #[arg(help_heading = "Apps")]
     pub mesos_user: String,
 
-    /// CNI network of apps that use the mode `container` without a name.
+    /// Network of apps that use the mode `container` without a name [default: cluster]
     #[arg(long, alias = "default_network_name", value_name = "NAME", help_heading = "Apps")]
     pub default_network_name: Option<String>,
 

@@ -11,13 +11,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_access::SchedulerLeader;
-use mezzo_marathon_core::{Effect, Input, InstanceId, Scheduler};
+use mezzo_marathon_core::{Effect, Input, InstanceId};
 use mezzo_marathon_model::PathId;
 use mezzo_scheduler_shell::{Framework, ShellError, Term};
 use mezzo_sdk::state::{Entry, StateError};
 use mezzo_sdk::v1::framework_info::capability::Type as Capability;
+use mezzo_sdk::v1::master::NetworkSettings;
 use mezzo_sdk::v1::scheduler::Call;
-use mezzo_sdk::v1::state::Name;
 use mezzo_sdk::{Event, v1};
 use mezzo_telemetry::chain;
 use tokio::time::{Instant, timeout};
@@ -69,6 +69,10 @@ impl Framework for Apps {
 
     fn handle(state: &mut State, event: Event) {
         state.handle(event);
+    }
+
+    fn set_cluster_network(state: &mut State, settings: Option<NetworkSettings>) {
+        state.core.set_cluster_network(settings);
     }
 
     async fn finish_round(&mut self, state: &mut State, term: &mut Term) -> Result<(), StateError> {
@@ -159,7 +163,7 @@ impl Apps {
             ),
             None => self.routes.apply(&Update::of(&state.core, id)),
         }
-        term.names.set(&id.discovery_name(), dns_records(&state.core, id));
+        term.names.set(&id.discovery_name(), state.core.dns_records(id));
         state.subscribers.send_endpoints(id, || Update::of(&state.core, id));
     }
 
@@ -199,18 +203,4 @@ impl Apps {
         self.routes.apply(&update);
         state.subscribers.send_recovery(&update);
     }
-}
-
-fn dns_records(core: &Scheduler, id: &PathId) -> Option<Name> {
-    // Without a published name, DNS lists all running tasks of the app, also those that the core has not found yet.
-    if core.is_held(id) {
-        return None;
-    }
-    // Keep an empty name while a removed app has tasks, because DNS would otherwise list those tasks again.
-    if core.catalog().app(id).is_none() && core.instances(id).next().is_none() {
-        return None;
-    }
-    let routed = core.instances(id).filter(|instance| instance.is_routed());
-    let task_ids = routed.map(|instance| instance.task_id().to_string()).collect();
-    Some(Name { task_ids, ..Name::default() })
 }

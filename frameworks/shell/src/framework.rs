@@ -8,6 +8,7 @@ use axum::extract::Request;
 use axum::response::Response;
 use mezzo_access::{Caller, SchedulerLeader};
 use mezzo_sdk::state::{Entry, StateError};
+use mezzo_sdk::v1::master::NetworkSettings;
 use mezzo_sdk::{Event, v1};
 use mezzo_telemetry::Metrics;
 use tokio::time::Instant;
@@ -20,6 +21,7 @@ pub trait Framework: Send {
     type State: Send + Sync + 'static;
 
     /// Builds the state from the stored entries. Also returns the framework's description, with its stored id.
+    /// An encrypted entry may be `unreadable`, and then has an empty value.
     ///
     /// `is_from_backup` is true if the masters were restored from a backup since a leader last finished its first
     /// round. The entries may then lack running tasks, and the first round must store that fact.
@@ -35,6 +37,9 @@ pub trait Framework: Send {
 
     /// Passes an event of the master to the core.
     fn handle(state: &mut Self::State, event: Event);
+
+    /// Reports new settings of the cluster network, before the events of a round. A term starts with `None`: off.
+    fn set_cluster_network(_state: &mut Self::State, _settings: Option<NetworkSettings>) {}
 
     /// Fires the core's timers, and carries out its effects.
     fn finish_round(

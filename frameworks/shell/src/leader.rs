@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use mezzo_access::SchedulerLeader;
 use mezzo_sdk::state::{Batch, Lease, StateError};
+use mezzo_sdk::v1::master::NetworkSettings;
 use mezzo_sdk::{Event, Master};
 use tokio::sync::{RwLock, mpsc};
 use tokio::time::{Instant, sleep_until, timeout};
@@ -27,7 +28,8 @@ const READ_ONLY_NAMES_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The means to carry out a core's effects. Calls and names are sent at the end of the round.
 pub struct Term {
-    lease: Lease,
+    /// For reading. Changes go through [`write`](Self::write), which respects a read-only term.
+    pub lease: Lease,
     pub master: Master,
     pub connection: Connection,
     pub names: Names,
@@ -44,13 +46,18 @@ impl Term {
         &mut self,
         changes: Vec<(String, Option<Vec<u8>>)>,
     ) -> Result<(), StateError> {
-        if self.is_read_only() {
-            return Ok(());
-        }
         let batch = changes.into_iter().fold(Batch::new(), |batch, (key, value)| match value {
             Some(value) => batch.put(key, value),
             None => batch.delete(key),
         });
+        self.write(batch).await
+    }
+
+    /// Stores a batch, unless this term is read-only.
+    pub async fn write(&mut self, batch: Batch) -> Result<(), StateError> {
+        if self.is_read_only() {
+            return Ok(());
+        }
         self.lease.write(batch).await.map(drop)
     }
 }
@@ -60,6 +67,8 @@ pub(crate) struct Leader<'a, F: Framework> {
     shared: Arc<RwLock<Shared<F::State>>>,
     jobs: mpsc::Receiver<Job<F::State>>,
     term: Term,
+    /// The settings that the framework was last given.
+    network: Option<NetworkSettings>,
 }
 
 impl<'a, F: Framework> Leader<'a, F> {
@@ -74,7 +83,7 @@ impl<'a, F: Framework> Leader<'a, F> {
         let peer = SchedulerLeader::new(replica.address(), uuid::Uuid::new_v4().to_string());
         let peer_entry =
             Batch::new().essential().put(SchedulerLeader::KEY, serde_json::json!(peer).to_string());
-        let entries = lease.list("").await?;
+        let entries = lease.list_including_unreadable("").await?;
         let last_leader = entries.iter().find(|entry| entry.key == SchedulerLeader::KEY);
         let is_from_backup = last_leader.is_some_and(|entry| lease.predates_restore(entry));
         if replica.flags.no_launches {
@@ -101,8 +110,13 @@ impl<'a, F: Framework> Leader<'a, F> {
             lease: lease.clone(),
             read_only_cause: disk_shortage,
         };
-        let mut leader =
-            Leader { framework, shared, jobs, term: Term { lease, master, connection, names } };
+        let mut leader = Leader {
+            framework,
+            shared,
+            jobs,
+            network: None,
+            term: Term { lease, master, connection, names },
+        };
         let subscribed = leader.term.connection.events.next().await?;
         leader.round(Some(subscribed), None).await?;
         // Written last, because its old version is the only sign of a restore until the core has stored the fact.
@@ -119,7 +133,8 @@ impl<'a, F: Framework> Leader<'a, F> {
                 state if F::abdicates(state) => return Ok(()),
                 state => F::deadline(state),
             };
-            let deadline = deadline.into_iter().chain(self.term.connection.deadline()).min();
+            let deadlines = [deadline, self.term.connection.deadline(), self.term.names.deadline()];
+            let deadline = deadlines.into_iter().flatten().min();
             // All arms are cancel-safe.
             let (event, job) = tokio::select! {
                 event = self.term.connection.events.next() => (Some(event?), None),
@@ -127,7 +142,10 @@ impl<'a, F: Framework> Leader<'a, F> {
                 () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => (None, None),
                 () = self.term.lease.renewed() => {
                     self.framework.lease_renewed(&self.shared.read().await.state);
-                    continue;
+                    if self.term.lease.cluster_network() == self.network {
+                        continue;
+                    }
+                    (None, None)
                 }
             };
             self.round(event, job).await?;
@@ -143,6 +161,11 @@ impl<'a, F: Framework> Leader<'a, F> {
         let term = &mut self.term;
         shared.is_stored = false;
         let state = &mut shared.state;
+        let network = term.lease.cluster_network();
+        if network != self.network {
+            self.network.clone_from(&network);
+            F::set_cluster_network(state, network);
+        }
         // The next call of `next` repeats an error.
         let more_events = std::iter::from_fn(|| term.connection.events.next().now_or_never()?.ok());
         for event in event.into_iter().chain(more_events).take(EVENTS_PER_ROUND) {

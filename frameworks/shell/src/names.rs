@@ -1,21 +1,21 @@
 //! Publishes a framework's names in the agents' DNS.
 
-use std::collections::BTreeMap;
+mod outbox;
 
+use mezzo_sdk::OperatorError;
 use mezzo_sdk::state::{Lease, StateError};
 use mezzo_sdk::v1::{self, state::Name};
 use mezzo_telemetry::chain;
 use mezzo_types::dns_label;
+use tokio::time::Instant;
 
+use self::outbox::Outbox;
 use crate::Replica;
 
 /// Collects the changed DNS names of a round.
 pub struct Names {
     framework_id: v1::FrameworkId,
-    /// The names that the masters have, by DNS label.
-    published: BTreeMap<String, Name>,
-    /// Changes of the current round; `None` removes a name.
-    pending: BTreeMap<String, Option<Name>>,
+    outbox: Outbox,
 }
 
 impl Names {
@@ -25,50 +25,60 @@ impl Names {
         lease: &Lease,
         framework_id: &v1::FrameworkId,
     ) -> Result<Self, StateError> {
-        let names = lease.published(framework_id).await?;
-        let published =
-            BTreeMap::from_iter(names.into_iter().map(|name| (name.name.clone(), name)));
-        let mut pending = BTreeMap::from_iter(published.keys().map(|label| (label.clone(), None)));
+        let mut outbox = Outbox::new(lease.published(framework_id).await?);
         // The empty name is `FRAMEWORK.mesos`.
         let ip = replica.flags.host().parse().unwrap_or(replica.flags.ip);
         let own = Name { addresses: vec![ip.to_string()], ..Name::default() };
-        pending.insert(String::new(), (!ip.is_unspecified()).then_some(own));
-        Ok(Self { framework_id: framework_id.clone(), published, pending })
+        outbox.set(String::new(), (!ip.is_unspecified()).then_some(own));
+        Ok(Self { framework_id: framework_id.clone(), outbox })
     }
 
     /// Publishes the records under `name`, or removes the name.
     pub fn set(&mut self, name: &str, records: Option<Name>) {
         let label = dns_label(name);
-        self.pending.insert(label.clone(), records.map(|records| Name { name: label, ..records }));
+        self.outbox.set(label.clone(), records.map(|records| Name { name: label, ..records }));
     }
 
     /// Revokes the removal of the names that end with `.domain`.
     pub fn keep_below(&mut self, domain: &str) {
-        let suffix = dns_label(&format!("x.{domain}")).split_off(1);
-        self.pending.retain(|label, name| name.is_some() || !label.ends_with(&suffix));
+        self.outbox.keep(&dns_label(&format!("x.{domain}")).split_off(1));
     }
 
-    /// Sends the changes. After an error, a name is sent again with its next change.
+    /// Returns the time at which [`flush`](Self::flush) has postponed work.
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        self.outbox.deadline()
+    }
+
+    /// Sends the changes that are due. A change is sent again later if it fails, or if this future is dropped.
     pub(crate) async fn flush(&mut self, lease: &Lease) {
-        let mut changes = std::mem::take(&mut self.pending);
-        changes.retain(|label, name| self.published.get(label) != name.as_ref());
-        if changes.is_empty() {
-            return;
-        }
-        let names = changes.values().flatten().cloned().collect();
-        let removed = changes
-            .iter()
-            .filter(|(_, name)| name.is_none())
-            .map(|(label, _)| label.clone())
-            .collect();
-        if let Err(error) = lease.publish(&self.framework_id, names, removed).await {
-            return tracing::warn!(error = %chain(&error), "could not publish DNS names");
-        }
-        for (label, name) in changes {
-            match name {
-                Some(name) => self.published.insert(label, name),
-                None => self.published.remove(&label),
-            };
+        let changes = self.outbox.start_due(Instant::now());
+        let mut batches = vec![changes.as_slice()];
+        while let Some(batch) = batches.pop() {
+            let names = batch.iter().filter_map(|(_, name)| name.clone()).collect();
+            let removed = batch.iter().filter(|(_, name)| name.is_none());
+            let removed = removed.map(|(label, _)| label.clone()).collect();
+            match lease.publish(&self.framework_id, names, removed).await {
+                Ok(()) => {
+                    for (label, _) in batch {
+                        self.outbox.confirm(label, Instant::now());
+                    }
+                }
+                // One name can fail a whole call, so find that name by halving.
+                Err(error) if batch.len() > 1 && depends_on_content(&error) => {
+                    batches.extend(batch.chunks(batch.len().div_ceil(2)));
+                }
+                Err(error) => {
+                    let first = batch.first().map(|(label, _)| label.as_str());
+                    tracing::warn!(error = %chain(&error), first, "could not publish DNS names");
+                }
+            }
         }
     }
+}
+
+fn depends_on_content(error: &StateError) -> bool {
+    matches!(
+        error,
+        StateError::TooLarge(_) | StateError::Call(OperatorError::Refused { code: 400, .. })
+    )
 }

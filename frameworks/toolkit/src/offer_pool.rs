@@ -25,6 +25,7 @@ pub struct OfferPool {
     agent: Arc<AgentProfile>,
     role: String,
     unavailability: Option<v1::Unavailability>,
+    lacks_cluster_network: bool,
     remaining: Resources,
     operations: Vec<Operation>,
     tasks: Vec<v1::TaskInfo>,
@@ -41,6 +42,7 @@ impl OfferPool {
             agent: Arc::new(AgentProfile::of(offer)),
             role: role.unwrap_or(UNRESERVED_ROLE).to_owned(),
             unavailability: offer.unavailability,
+            lacks_cluster_network: offer.lacks_cluster_network(),
             remaining: offer.resources.iter().flat_map(Resource::from_proto).collect(),
             operations: Vec::new(),
             tasks: Vec::new(),
@@ -54,6 +56,11 @@ impl OfferPool {
 
     pub fn agent(&self) -> &Arc<AgentProfile> {
         &self.agent
+    }
+
+    /// Returns whether the agent is too old for the cluster network.
+    pub fn lacks_cluster_network(&self) -> bool {
+        self.lacks_cluster_network
     }
 
     /// Returns the role that the offer was made to.

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use mezzo_marathon_model::{App, PathId, Timestamp};
 use serde::{Deserialize, Serialize};
 
-pub(crate) use claims::{Claims, dns_name};
+pub(crate) use claims::{Claims, dns_name, stable_addresses};
 pub use domains::DomainError;
 use domains::Domains;
 use history::History;
@@ -165,6 +165,10 @@ impl Catalog {
         for (id, transition) in &plan.apps {
             changed_groups.extend(id.ancestors());
             cx.changed_endpoints.insert(id.clone());
+            // Apps of an earlier release may wait for a VIP that this app gives up.
+            for vip in transition.old.iter().flat_map(|old| old.vips()) {
+                cx.changed_endpoints.extend(self.claims.apps_with_vip(&vip.host).cloned());
+            }
             let record = (id, plan.version, transition.new.as_deref());
             cx.store.put(Table::Versions, version_name(id, plan.version), &record);
             let history = self.set_app(id, plan.version, transition.new.clone());

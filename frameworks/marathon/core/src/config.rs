@@ -6,6 +6,8 @@ use std::time::Duration;
 /// Settings of a [`Scheduler`](crate::Scheduler). The defaults are Marathon's where it has the setting.
 #[derive(Clone, Debug)]
 pub struct Config {
+    /// The scheduler's name, which determines the domains of the apps' DNS names.
+    pub framework_name: String,
     /// Role that the framework has even if no app uses it.
     pub default_role: String,
     /// Value of `enforceRole` for a new top-level group.
@@ -51,6 +53,7 @@ impl Config {
 impl Default for Config {
     fn default() -> Config {
         Config {
+            framework_name: mezzo_types::PRIMARY_ZONE.to_owned(),
             default_role: "*".to_owned(),
             new_group_enforce_role: false,
             principal: None,

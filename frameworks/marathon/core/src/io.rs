@@ -39,8 +39,8 @@ pub enum Change {
     RemoveApp(PathId),
     /// Removes a group with all its content, and destroys the persistent volumes.
     RemoveGroup(PathId),
-    /// Replaces all instances of an app.
-    Restart(PathId),
+    /// Replaces all instances of these apps.
+    Restart(Vec<PathId>),
     /// Multiplies the instances of each app in a group, and rounds up.
     ScaleGroup(PathId, f64),
     /// Returns to the apps of an earlier version of a group. The settings of groups stay as they are.
@@ -94,7 +94,7 @@ pub enum Effect {
     /// Sends UPDATE_FRAMEWORK.
     Roles { roles: Vec<String>, suppressed: Vec<String> },
     /// Updates DNS and the router: the app's definition or its [routed](crate::Instance::is_routed) instances changed, or an
-    /// instance changed its health or its suspicion, began to stop or ended.
+    /// instance changed its health or its suspicion, started on the cluster network, began to stop or ended.
     EndpointsChanged(PathId),
     /// Asks the master for its state, which describes the tasks and volumes that the records lack. The scheduler asks again
     /// if no [`Input::Inventory`] follows.

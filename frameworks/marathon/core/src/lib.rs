@@ -6,7 +6,7 @@
 //! | Part | State |
 //! |---|---|
 //! | `catalog` | Definitions of apps and groups, their versions, service ports, routes and domains |
-//! | `plan` | None; turns a change into the steps of a deployment |
+//! | `plan` | None; turns a change into the steps of a deployment, and chooses the versions of secrets |
 //! | `deployments` | Running plans, and their locks on apps |
 //! | `workload` | The instances of one app; decides which instances to start and to stop |
 //! | `queue` | Apps that wait for offers |
@@ -55,7 +55,9 @@ pub use event::Event;
 pub use instance::{ContainerTask, Goal, Health, Instance, InstanceId, Task};
 pub use io::{Batch, Change, Command, Effect, Input};
 pub use mezzo_toolkit::AgentProfile;
-pub use plan::{Action, ActionKind, DeploymentId, GroupTransition, Plan, Transition};
+pub use plan::{
+    Action, ActionKind, DeploymentId, FoundSecrets, GroupTransition, Plan, SecretQuery, Transition,
+};
 pub use queue::{OfferStatistics, QueueEntry, UnusedOffer};
 pub use quota::{QuotaUsage, Quotas};
 pub use scheduler::Scheduler;

@@ -3,6 +3,7 @@
 mod draft;
 mod order;
 mod ownership;
+mod secrets;
 mod validation;
 
 use std::collections::BTreeMap;
@@ -14,6 +15,8 @@ use mezzo_types::Uuid16;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use draft::Draft;
+use secrets::SecretRule;
+pub use secrets::{FoundSecrets, SecretQuery};
 
 use crate::catalog::VersionCache;
 use crate::{GroupSettings, InstanceId};
@@ -48,6 +51,10 @@ pub struct Plan {
     pub groups: BTreeMap<PathId, GroupTransition>,
     /// The actions of a step run together. A step starts when the previous step is complete.
     pub steps: Vec<Vec<Action>>,
+    /// Sentences for the author of the change. They are not stored.
+    pub warnings: Vec<String>,
+    /// The requested definitions that use secrets, including unchanged definitions.
+    pub(crate) secret_rules: Vec<(Arc<App>, SecretRule)>,
     /// The deployment that this plan rolls back.
     pub(crate) reverts: Option<DeploymentId>,
     /// True if a user has asked to delete the removed apps with their data. Otherwise their volumes are kept.

@@ -7,8 +7,12 @@ mod domains;
 mod effects;
 mod holds;
 mod inventory;
+mod members;
+mod names;
+mod network;
 mod requests;
 mod rollback;
+mod secrets;
 mod views;
 mod volumes;
 

@@ -7,9 +7,13 @@
 //! | `GET /apps/ID` | [`AppStatus`] |
 //! | `GET /page/GROUP` | [`AppPage`] |
 //! | `GET /explain/ID` | [`Explanation`] |
+//! | `GET /network`, `GET /network/ID` | [`NetworkStatus`] |
 //! | `GET /deployments/ID` | [`Deployment`], also if it has recently ended |
 //! | `POST /promote/ID` | [`Deployment`] that continues after its canaries or a pause |
 //! | `POST /rollback/ID` with [`Rollback`] | [`Plan`] |
+//! | `POST /restart` with [`Restart`] | [`Plan`] |
+//! | `GET /secrets?role=ROLE` | List of [`SecretUse`] |
+//! | `GET /defaults` | [`Defaults`] |
 //! | `GET /volumes/GROUP` | List of [`Volume`], of the apps in a group or of one app |
 //! | `DELETE /volumes/ID` | List of the kept [`Volume`]s that are now deleted |
 //! | `GET /pinned/AGENT_ID` | List of [`PinnedInstance`] on an agent |
@@ -23,6 +27,10 @@
 //! | `PUT /domains/NAME?role=ROLE` | [`Domain`] that now belongs to the role |
 //! | `DELETE /domains/NAME` | 204; ends the assignment |
 //! | `GET /changes` | Server-sent events without content. An event follows every change of these responses |
+
+use std::collections::BTreeSet;
+
+use std::net::Ipv4Addr;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -78,6 +86,52 @@ pub struct Rollback {
     pub dry_run: bool,
 }
 
+/// A request to replace the instances of apps in one deployment, with the latest versions of their secrets. A job uses
+/// these versions for its later tasks.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+pub struct Restart {
+    pub apps: BTreeSet<PathId>,
+    /// True to cancel running deployments of the same apps.
+    pub force: bool,
+    /// True to return the plan without changing anything.
+    pub dry_run: bool,
+}
+
+/// A version of a secret that an app or job needs.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub struct SecretUse {
+    pub name: String,
+    /// `None` if the caller may not view the app.
+    pub app: Option<PathId>,
+    /// `None` if each new task gets the latest version, as for a secret that was stored after the deployment.
+    pub version: Option<u64>,
+    pub kind: SecretUseKind,
+}
+
+/// The origin of the version in a [`SecretUse`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "camelCase")]
+pub enum SecretUseKind {
+    /// The scheduler has chosen the version. A [`Restart`] takes the latest version.
+    Pinned,
+    /// The definition names the version.
+    Explicit,
+    /// Only old instances need the version, or the configuration to which a failed update returns.
+    Earlier,
+    /// The secret is the login for the registry of an image. Each pull uses the latest version.
+    Login,
+}
+
+/// The scheduler's values for fields that a definition omits.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Defaults {
+    pub role: String,
+}
+
 /// A request to end the hold of an app.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
@@ -109,6 +163,50 @@ pub struct Domain {
 pub struct ForeignRoute {
     pub host: String,
     pub app: PathId,
+}
+
+/// The state of the cluster network, and the names that one app has there.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct NetworkStatus {
+    pub enabled: bool,
+    /// True if the master has answered that apps without `mezzo.allowFrom` accept only their own role.
+    pub isolate_roles: bool,
+    pub names: Vec<NameStatus>,
+}
+
+/// A DNS name or a literal address under which tasks reach an app.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct NameStatus {
+    pub kind: NameKind,
+    pub name: String,
+    /// The port of a VIP.
+    pub port: Option<u16>,
+    /// The stable address, if the name has one and the master has answered.
+    pub address: Option<Ipv4Addr>,
+    /// The reason why the name lacks its stable address.
+    pub problem: Option<String>,
+}
+
+impl NameStatus {
+    /// Returns a name without details.
+    pub fn new(kind: NameKind, name: String) -> NameStatus {
+        NameStatus { kind, name, port: None, address: None, problem: None }
+    }
+}
+
+/// The target of a [`NameStatus`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum NameKind {
+    /// The ready instances.
+    App,
+    /// The instance with the index 0. The other instances have names of the same form.
+    FirstInstance,
+    /// The running instances, ready or not.
+    AllInstances,
+    /// One port of the ready instances.
+    Vip,
 }
 
 /// The effects of a request.

@@ -16,7 +16,8 @@ use crate::{
 /// Names and values that describe an app, a port or a network.
 pub type Labels = BTreeMap<String, String>;
 
-/// Default of `preStop.wait` for apps with routes. All routers learn of the stop, and short requests end, in this time.
+/// Default of `preStop.wait` for apps with routes, VIPs or a name on the cluster network. All routers and agents learn of
+/// the stop, and short requests end, in this time.
 const ROUTED_DRAIN_TIME: Duration = Duration::from_secs(2);
 
 /// The complete definition of an app, with the fields, defaults and field order of Marathon 1.10.
@@ -97,6 +98,11 @@ pub struct App {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub secrets: BTreeMap<String, Secret>,
+    /// The versions that tasks receive, by the name of the stored secret. Only the scheduler sets this field. It is not
+    /// below `mezzo`, because older clients and schedulers refuse unknown fields there.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub secret_versions: BTreeMap<String, u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub task_kill_grace_period_seconds: Option<u32>,
     pub upgrade_strategy: UpgradeStrategy,
@@ -158,6 +164,7 @@ impl Default for App {
             resource_limits: None,
             require_ports: false,
             secrets: BTreeMap::new(),
+            secret_versions: BTreeMap::new(),
             task_kill_grace_period_seconds: None,
             upgrade_strategy: UpgradeStrategy::default(),
             user: None,
@@ -173,13 +180,14 @@ impl Default for App {
 }
 
 impl App {
-    /// Returns the fields that Marathon would return, and the key `mezzo` only if `with_mezzo` is true.
+    /// Returns the fields that Marathon would return, and `mezzo` and `secretVersions` only if `with_mezzo` is true.
     pub fn to_json(&self, with_mezzo: bool) -> serde_json::Map<String, Value> {
         let Ok(Value::Object(mut fields)) = serde_json::to_value(self) else {
             unreachable!("an app is a struct, and all its maps have texts as keys");
         };
         if !with_mezzo {
             fields.shift_remove("mezzo");
+            fields.shift_remove("secretVersions");
         }
         fields
     }
@@ -211,6 +219,9 @@ impl App {
         let scaled = App { instances: self.instances, mezzo: self.mezzo.clone(), ..old.clone() };
         !self.same_definition(&scaled)
             || self.mezzo.pre_stop_command() != old.mezzo.pre_stop_command()
+            || self.mezzo.allow_from != old.mezzo.allow_from
+            || self.mezzo.files != old.mezzo.files
+            || self.mezzo.secret_file_modes != old.mezzo.secret_file_modes
     }
 
     /// Returns whether a task of `old` may become a task of this definition by a resize.
@@ -264,7 +275,10 @@ impl App {
 
     /// Returns the time between the removal of an instance from routing and its kill.
     pub fn drain_time(&self) -> Duration {
-        let default = if self.mezzo.routes.is_empty() { Duration::ZERO } else { ROUTED_DRAIN_TIME };
+        let has_clients = !self.mezzo.routes.is_empty()
+            || (self.joins_cluster() && self.mezzo.job.is_none())
+            || self.vips().next().is_some();
+        let default = if has_clients { ROUTED_DRAIN_TIME } else { Duration::ZERO };
         self.mezzo.pre_stop.as_ref().and_then(|stop| stop.wait).map_or(default, |wait| wait.0)
     }
 }

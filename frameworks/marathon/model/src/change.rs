@@ -3,7 +3,10 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::{App, PathId};
+use crate::{App, ConfigFile, PathId};
+
+/// Maximum number of characters that a change quotes from each version of a file.
+const EXCERPT_CHARS_MAX: usize = 120;
 
 /// The effect of a new definition on an app.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -50,7 +53,11 @@ impl AppChange {
         let mut fields = Vec::new();
         if let Some(old) = old {
             let old = App { version: new.version, version_info: new.version_info, ..old.clone() };
-            compare("", &old.to_json(true).into(), &new.to_json(true).into(), &mut fields);
+            compare("", &without_contents(&old), &without_contents(new), &mut fields);
+            for file in &new.mezzo.files {
+                let previous = old.mezzo.files.iter().find(|other| other.has_same_target(file));
+                fields.extend(previous.and_then(|previous| changed_lines(previous, file)));
+            }
         }
         let kind = match old {
             None => ChangeKind::Create,
@@ -65,6 +72,47 @@ impl AppChange {
             Some(_) => ChangeKind::Configure,
         };
         AppChange { id: new.id.clone(), kind, fields }
+    }
+}
+
+/// Returns the definition without the contents of its files, which are too long for a list of changes.
+fn without_contents(app: &App) -> Value {
+    let mut json = Value::from(app.to_json(true));
+    if let Some(Value::Array(files)) = json.pointer_mut("/mezzo/files") {
+        for file in files.iter_mut().filter_map(Value::as_object_mut) {
+            file.retain(|key, _| key != "content");
+        }
+    }
+    json
+}
+
+/// Returns the lines from the first difference to the last, with a path such as `mezzo.files[/etc/app.conf]:12`.
+fn changed_lines(old: &ConfigFile, new: &ConfigFile) -> Option<FieldChange> {
+    if old.content == new.content {
+        return None;
+    }
+    let mut removed = Vec::from_iter(old.content.split('\n'));
+    let mut added = Vec::from_iter(new.content.split('\n'));
+    while !removed.is_empty() && removed.last() == added.last() {
+        removed.pop();
+        added.pop();
+    }
+    let first = removed.iter().zip(&added).take_while(|(old, new)| old == new).count();
+    Some(FieldChange {
+        path: format!("mezzo.files[{}]:{}", new.path, first + 1),
+        old: excerpt(&removed[first..]),
+        new: excerpt(&added[first..]),
+    })
+}
+
+fn excerpt(lines: &[&str]) -> Value {
+    if lines.is_empty() {
+        return Value::Null;
+    }
+    let text = lines.join("\n");
+    match text.char_indices().nth(EXCERPT_CHARS_MAX) {
+        Some((end, _)) => format!("{}… ({} bytes)", &text[..end], text.len()).into(),
+        None => text.into(),
     }
 }
 

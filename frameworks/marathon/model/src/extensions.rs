@@ -1,9 +1,11 @@
 //! The settings below the key `mezzo`, which Marathon does not have. Unknown fields are errors here, so that a
 //! misspelled setting is noticed.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
-use crate::{Job, Seconds};
+use crate::{AllowFrom, ConfigFile, FileMode, Job, Seconds};
 
 /// The key `mezzo` of an app. With the default value, the app behaves as in Marathon.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -13,6 +15,17 @@ pub struct Extensions {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub routes: Vec<Route>,
+    /// `None` for the cluster's default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, ts(optional, type = "Array<string> | \"all\""))]
+    pub allow_from: Option<AllowFrom>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub files: Vec<ConfigFile>,
+    /// Permissions of secret volumes by their paths in the container. Marathon's volumes have no field for them.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[cfg_attr(test, ts(as = "Option<BTreeMap<String, String>>", optional))]
+    pub secret_file_modes: BTreeMap<String, FileMode>,
     /// A deployment fails if no further instance becomes ready for this time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub progress_deadline: Option<Seconds>,

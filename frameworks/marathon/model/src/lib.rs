@@ -19,14 +19,17 @@ mod container;
 mod demand;
 mod deployment;
 mod extensions;
+mod file;
 mod host_name;
 mod invalid;
 mod job;
+mod names;
 mod network;
 mod parser;
 mod path_id;
 mod pod;
 mod process;
+mod secrets;
 mod spare;
 mod strategy;
 mod task;
@@ -34,6 +37,7 @@ mod time;
 #[cfg(test)]
 mod typescript;
 mod validation;
+mod vip;
 
 pub use app::{App, Labels, VersionInfo};
 pub use change::{AppChange, ChangeKind, FieldChange};
@@ -51,10 +55,12 @@ pub use deployment::{
 pub use extensions::{
     Extensions, GiveUp, Instances, OnFailure, PreStop, Promote, RestartPolicy, Route,
 };
+pub use file::{ConfigFile, FileMode, FileModeError};
 pub use host_name::is_host_name;
 pub use invalid::{Detail, Invalid};
 pub use job::{Job, Overlap, Schedule};
-pub use network::{Network, NetworkMode, Port, PortDefinition, PortMapping, Protocol};
+pub use names::AppNames;
+pub use network::{AllowFrom, Network, NetworkMode, Port, PortDefinition, PortMapping, Protocol};
 pub use parser::{
     Definitions, GroupDefinition, GroupUpdate, Parser, Settings, Stored, requested_version,
 };
@@ -66,9 +72,11 @@ pub use pod::{
 pub use process::{
     Artifact, EnvValue, ExecutorResources, Limit, ResourceLimits, Secret, SecretRef,
 };
+pub use secrets::{MissingSecret, role_flag};
 pub use spare::NoSpares;
 pub use strategy::{
     KillSelection, Residency, TaskLostBehavior, UnreachableStrategy, UpgradeStrategy,
 };
 pub use task::Launch;
 pub use time::{Seconds, Timestamp, TimestampError};
+pub use vip::{Vip, VipError, VipHost, VipLabel};

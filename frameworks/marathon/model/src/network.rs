@@ -1,7 +1,9 @@
 //! Networks and ports.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use mezzo_types::is_cluster_network;
 use serde::{Deserialize, Serialize};
 
 use crate::{App, Endpoint, Labels};
@@ -20,12 +22,29 @@ pub struct Network {
     pub labels: Labels,
 }
 
+impl Network {
+    pub(crate) fn is_cluster(&self) -> bool {
+        self.name.as_deref().is_some_and(is_cluster_network)
+    }
+}
+
+/// The clients that may connect to an app on the cluster network: `"all"`, or a list of roles.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", expecting = "must be a list of roles, or \"all\"")]
+pub enum AllowFrom {
+    /// All clients, whatever the cluster's default is.
+    All,
+    /// The tasks of exactly these roles.
+    #[serde(untagged)]
+    Roles(BTreeSet<String>),
+}
+
 /// The kind of a network.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub enum NetworkMode {
-    /// A named CNI network.
+    /// The cluster network, or a named CNI network.
     #[default]
     Container,
     /// The agent's bridge.
@@ -115,6 +134,32 @@ impl App {
     /// Returns whether the tasks share the network namespace of their agent.
     pub fn uses_host_network(&self) -> bool {
         self.networks.iter().all(|network| network.mode == NetworkMode::Host)
+    }
+
+    /// Returns whether the tasks are on the cluster network.
+    pub fn joins_cluster(&self) -> bool {
+        self.networks.iter().any(Network::is_cluster)
+    }
+
+    /// Returns whether the app's name resolves to a stable address. Such an address forwards only TCP.
+    pub fn has_stable_address(&self) -> bool {
+        self.joins_cluster()
+            && self.mezzo.job.is_none()
+            && self.ports().all(|port| port.protocol == Protocol::Tcp)
+    }
+
+    /// Returns the field of the definition that has the port at `index` of [`ports`](Self::ports).
+    pub fn port_path(&self, mut index: usize) -> String {
+        for (position, container) in self.containers.iter().enumerate() {
+            match index.checked_sub(container.endpoints.len()) {
+                Some(rest) => index = rest,
+                None => return format!("/containers({position})/endpoints({index})"),
+            }
+        }
+        match self.uses_host_network() {
+            true => format!("/portDefinitions({index})"),
+            false => format!("/container/portMappings({index})"),
+        }
     }
 
     /// Returns `container.portMappings`.

@@ -26,7 +26,7 @@ const DEPENDENCIES_MAX: usize = 256;
 pub struct Settings {
     /// Role of an app that names no role.
     pub default_role: String,
-    /// Network of an app that has the mode `container` without a name.
+    /// Network of an app that has the mode `container` without a name; `None` for the cluster network.
     pub default_network_name: Option<String>,
     /// Value of `enforceRole` for a new top-level group.
     pub new_group_enforce_role: bool,

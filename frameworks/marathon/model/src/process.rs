@@ -48,7 +48,7 @@ pub struct SecretRef {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 pub struct Secret {
-    /// The name under which the agent's secret resolver knows the secret.
+    /// `NAME` or `NAME@VERSION` in the masters' store, or a name that the agent resolves.
     pub source: String,
 }
 

@@ -3,6 +3,7 @@
 mod checks;
 mod container;
 mod environment;
+mod files;
 mod pod;
 mod size;
 
@@ -33,6 +34,8 @@ pub struct Launch {
     pub run: Option<u64>,
     /// `enforceRole` of the app's top-level group.
     pub enforce_role: bool,
+    /// The domain of short names on the cluster network.
+    pub search_domain: Option<String>,
 }
 
 impl App {
@@ -55,13 +58,14 @@ impl App {
                 .map(|(name, value)| (name.to_owned(), v1::value::Scalar { value }))
                 .collect(),
             command: Some(command(self, environment::build(self, launch, &ports))),
-            container: container::build(self, launch.index, &ports),
+            container: container::build(self, launch, &ports),
             kill_policy: grace.map(|grace| v1::KillPolicy { grace_period: Some(grace) }),
             max_completion_time: timeout.map(|timeout| duration(timeout.0)),
             labels: labels(&self.labels),
             discovery: Some(discovery(self, &ports)),
             ..v1::TaskInfo::default()
         };
+        files::add(self, &mut task.container);
         checks::add(self, &ports, &mut task);
         if let Some(path) = self.custom_executor() {
             task.executor = Some(executor(self, path, &mut task));
@@ -165,10 +169,10 @@ fn labels(labels: &Labels) -> Option<v1::Labels> {
     (!labels.is_empty()).then(|| v1::Labels { labels: entries.collect() })
 }
 
-/// Returns a reference that the agent resolves, so the scheduler never sees the secret's value.
+/// Returns a reference that the master or the agent resolves, so the scheduler never sees the secret's value.
 fn secret(app: &App, name: &str) -> Option<v1::Secret> {
-    let reference =
-        v1::secret::Reference { name: app.secrets.get(name)?.source.clone(), key: None };
+    let name = app.secret_reference(&app.secrets.get(name)?.source);
+    let reference = v1::secret::Reference { name, key: None };
     Some(v1::Secret {
         r#type: Some(v1::secret::Type::Reference as i32),
         reference: Some(reference),

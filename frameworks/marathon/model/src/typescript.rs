@@ -12,7 +12,9 @@ fn generated_file_is_current() {
         .with::<api::Explanation>()
         .with::<api::PinnedInstance>()
         .with::<api::Plan>()
+        .with::<api::Restart>()
         .with::<api::Rollback>()
+        .with::<api::SecretUse>()
         .with::<DeploymentPlan>()
         .with::<Detail>()
         .assert_recorded("apps.ts");

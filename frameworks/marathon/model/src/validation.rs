@@ -4,6 +4,7 @@
 mod checks;
 mod container;
 mod extensions;
+mod files;
 mod network;
 mod pod;
 
@@ -39,9 +40,12 @@ impl App {
             network::validate,
             checks::validate,
             extensions::validate,
+            files::contents,
+            files::secret_modes,
             expansion,
             pod::validate,
             container::validate,
+            files::paths,
         ];
         for validate in parts {
             validate(self, &mut errors);

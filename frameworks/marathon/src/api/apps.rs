@@ -120,7 +120,7 @@ pub(super) fn update_many(state: &mut State, call: &mut Call) -> Reply {
 }
 
 pub(super) fn restart(state: &mut State, call: &mut Call) -> Reply {
-    let change = Change::Restart(call.managed_app(state)?.id.clone());
+    let change = Change::Restart(vec![call.managed_app(state)?.id.clone()]);
     Ok(response::deployment(&*changes::deploy(state, call, change)?))
 }
 

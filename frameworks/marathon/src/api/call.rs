@@ -8,11 +8,12 @@ use http::header::ACCEPT;
 use http::request::Parts;
 use http::{HeaderMap, Method, Uri};
 use mezzo_access::Caller;
-use mezzo_http_server::{BodyError, Charge, query_value, query_values, read_body};
+use mezzo_http_server::{BodyError, BufferedBody, Charge, query_value, query_values, read_body};
 use mezzo_marathon_core::Error;
 use mezzo_marathon_model::{App, Invalid, PathId};
 use serde_json::Value;
 
+use super::secrets::Lookup;
 use super::table::Captures;
 use super::{ApiError, Permissions};
 use crate::leader::State;
@@ -31,8 +32,11 @@ pub(super) struct Call {
     pub(super) uri: Uri,
     /// True if the client accepts plain text, but not JSON.
     pub(super) wants_text: bool,
+    pub(super) secrets: Option<Lookup>,
     captures: Captures,
     body: Option<serde_json::Result<Value>>,
+    /// Kept for a handler that runs again. The text is much smaller than a copy of `body`.
+    text: Option<BufferedBody>,
     _memory: Charge,
 }
 
@@ -56,8 +60,10 @@ impl Call {
             method,
             uri,
             wants_text,
+            secrets: None,
             captures,
             body: None,
+            text: None,
             _memory: Charge::default(),
         }
     }
@@ -68,11 +74,11 @@ impl Call {
         headers: &HeaderMap,
         body: Body,
     ) -> Result<(), BodyError> {
-        let body =
+        let text =
             read_body(headers, body, BODY_BYTES_MAX, &node.replica.limits, &node.replica.budget)
                 .await?;
         let budget = node.replica.budget.clone();
-        let parsing = body.parse(move |bytes| {
+        let parsing = text.parse(move |bytes| {
             let values = bytes.iter().filter(|byte| matches!(byte, b',' | b'[' | b'{')).count();
             budget
                 .charge(bytes.len() + values * VALUE_BYTES)
@@ -81,12 +87,14 @@ impl Call {
         let (memory, body) = parsing.await?;
         self._memory = memory;
         self.body = body;
+        self.text = Some(text);
         self.caller = self.caller.refreshed();
         Ok(())
     }
 
     pub(super) fn take_body(&mut self) -> Result<Value, ApiError> {
-        Ok(self.body.take().transpose()?.unwrap_or_default())
+        let parse_again = || self.text.as_ref().map(|text| serde_json::from_slice(&text.bytes));
+        Ok(self.body.take().or_else(parse_again).transpose()?.unwrap_or_default())
     }
 
     /// Returns the app or group in the path, or the root group if the path has no id.

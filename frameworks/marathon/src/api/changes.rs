@@ -1,4 +1,4 @@
-//! The path of every change to definitions: parse, plan, authorize, deploy.
+//! The path of every change to definitions: parse, plan, authorize, pin the secrets, deploy.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use mezzo_marathon_core::{Change, Deployment, Plan};
 use mezzo_marathon_model::{App, Parser, PathId, Stored};
 use serde_json::json;
 
-use super::{ApiError, Call, Permissions};
+use super::{ApiError, Call, Permissions, secrets};
 use crate::leader::State;
 use crate::view::{Audience, Notification};
 
@@ -45,7 +45,7 @@ pub(super) fn plan(state: &State, call: &Call, change: Change) -> Result<Plan, A
             caller.check_manage(&app.id)?;
         }
     }
-    let plan = state.core.plan(state.now(), change)?;
+    let mut plan = state.core.plan(state.now(), change)?;
     // The missing parents of a new app need no permission.
     for (id, _) in plan.groups.iter().filter(|(_, group)| group.old.is_some()) {
         caller.check_manage_group(id)?;
@@ -59,6 +59,7 @@ pub(super) fn plan(state: &State, call: &Call, change: Change) -> Result<Plan, A
             }
         }
     }
+    secrets::pin(call, &mut plan)?;
     Ok(plan)
 }
 

@@ -1,16 +1,19 @@
 //! Refusals of requests, with Marathon's status codes and bodies.
 
+use std::sync::Arc;
+
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
 use http::header::ALLOW;
 use mezzo_authorization::AccessDenied;
 use mezzo_http_server::BodyError;
-use mezzo_marathon_core::{DomainError, Error};
+use mezzo_marathon_core::{DomainError, Error, SecretQuery};
 use mezzo_marathon_model::{Invalid, PathId, TimestampError};
 use mezzo_scheduler_shell::DispatchError;
 use serde_json::json;
 
 use super::response;
+use super::secrets::LookupError;
 use super::selector::SelectorError;
 
 #[derive(Debug, thiserror::Error)]
@@ -52,6 +55,11 @@ pub(crate) enum ApiError {
     Method { allowed: String },
     #[error("this principal has too many open event streams; close a stream first")]
     TooManyStreams,
+    /// Reaches the client only if the query differs after each lookup.
+    #[error("other requests kept changing the secrets of these apps; try again")]
+    SecretsNeeded(SecretQuery),
+    #[error("could not use the stored secrets, so nothing was changed: {0}")]
+    Secrets(Arc<LookupError>),
     #[error(transparent)]
     Dispatch(#[from] DispatchError),
 }
@@ -81,6 +89,7 @@ impl ApiError {
             | Self::UnknownPod(_) => StatusCode::NOT_FOUND,
             Self::Method { .. } => StatusCode::METHOD_NOT_ALLOWED,
             Self::TooManyStreams => StatusCode::TOO_MANY_REQUESTS,
+            Self::SecretsNeeded(_) | Self::Secrets(_) => StatusCode::SERVICE_UNAVAILABLE,
             Self::Dispatch(error) => error.status(),
         }
     }

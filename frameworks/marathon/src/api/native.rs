@@ -4,7 +4,7 @@ use axum::response::IntoResponse;
 use http::StatusCode;
 use mezzo_marathon_core::{Change, Command, DeploymentId, Error, Plan, Transition};
 use mezzo_marathon_model::api::{
-    self, AppPage, AppStatus, Apply, ApplyMode, Rollback, VolumeState,
+    self, AppPage, AppStatus, Apply, ApplyMode, Restart, Rollback, VolumeState,
 };
 use mezzo_marathon_model::{AppChange, ChangeKind, PathId};
 
@@ -34,6 +34,16 @@ pub(super) fn roll_back(state: &mut State, call: &mut Call) -> Reply {
     let id = call.managed_app(state)?.id.clone();
     let plan = changes::plan(state, call, Change::RollBackApp(id.clone(), version))?;
     deploy(state, call, plan, vec![id], force, dry_run)
+}
+
+pub(super) fn restart(state: &mut State, call: &mut Call) -> Reply {
+    let Restart { apps, force, dry_run } = serde_json::from_value(call.take_body()?)?;
+    let ids = Vec::from_iter(apps);
+    for id in &ids {
+        call.caller.check_manage(id)?;
+    }
+    let plan = changes::plan(state, call, Change::Restart(ids.clone()))?;
+    deploy(state, call, plan, ids, force, dry_run)
 }
 
 /// Describes the effects of a plan on the apps of the request, and starts the plan unless this is a dry run.
@@ -78,8 +88,16 @@ fn describe(plan: &Plan, id: PathId) -> AppChange {
     let config = new.config_version();
     if config < new.version && old.as_ref().is_some_and(|old| old.config_version() != config) {
         change.kind = ChangeKind::Revert;
+    } else if change.kind == ChangeKind::Unchanged && new.mezzo.job.is_none() {
+        // The plan contains an equal definition only for a restart.
+        change.kind = ChangeKind::Restart;
     }
     change
+}
+
+/// Needs no permission, because the errors of definitions name the role too.
+pub(super) fn defaults(state: &State, _: &Call) -> Reply {
+    Ok(response::json(&api::Defaults { role: state.settings.default_role.clone() }))
 }
 
 pub(super) fn list(state: &State, call: &Call) -> Reply {

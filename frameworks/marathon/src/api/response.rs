@@ -4,8 +4,8 @@ use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use axum::response::{IntoResponse, Response};
-use http::StatusCode;
-use http::header::{CONTENT_TYPE, LOCATION};
+use http::header::{CONTENT_TYPE, LOCATION, WARNING};
+use http::{HeaderValue, StatusCode};
 use mezzo_marathon_core::Plan;
 use serde::{Serialize, Serializer};
 use serde_json::json;
@@ -50,7 +50,15 @@ pub(super) fn deployment(plan: &Plan) -> Response {
 }
 
 pub(super) fn with_deployment(plan: &Plan, body: &impl Serialize) -> Response {
-    ([("marathon-deployment-id", plan.id.to_string())], json(body)).into_response()
+    let mut response =
+        ([("marathon-deployment-id", plan.id.to_string())], json(body)).into_response();
+    // Some of Marathon's clients refuse unknown fields in the body, and proxies limit the size of the headers.
+    if let Some(warning) = plan.warnings.first()
+        && let Ok(value) = HeaderValue::try_from(format!("299 - {warning:?}"))
+    {
+        response.headers_mut().insert(WARNING, value);
+    }
+    response
 }
 
 pub(super) fn created(location: String, response: Response) -> Response {

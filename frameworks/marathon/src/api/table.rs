@@ -6,8 +6,8 @@ use mezzo_http_server::percent_decoded;
 
 use self::Handler::{Explain, Read, Stream, Write};
 use super::{
-    ApiError, Call, Reply, apps, deployments, domains, groups, holds, info, native, pods, streams,
-    tasks,
+    ApiError, Call, Reply, apps, deployments, domains, groups, holds, info, native, pods, secrets,
+    streams, tasks,
 };
 use crate::endpoints;
 use crate::leader::State;
@@ -15,12 +15,14 @@ use crate::leader::State;
 #[derive(Clone, Copy)]
 pub(super) enum Handler {
     Read(fn(&State, &Call) -> Reply),
-    /// Runs in the leader's loop, and needs a master.
+    /// Runs in the leader's loop, and needs a master. May run again if it plans a change; see `secrets`.
     Write(fn(&mut State, &mut Call) -> Reply),
     /// Runs in the leader's loop, so that no event is lost after a snapshot.
     Stream(fn(&mut State, &Call) -> Reply),
     /// Also asks the master.
     Explain,
+    /// Also asks the master.
+    Network,
 }
 
 /// The first match counts. `APP` stands for at least one segment, `GROUP` for any number, and `ITEM` for exactly one.
@@ -76,9 +78,13 @@ const ENDPOINTS: &[(&str, &str, Handler)] = &[
     ("GET", "/mezzo/v1/apps/APP", Read(native::show)),
     ("GET", "/mezzo/v1/page/GROUP", Read(native::page)),
     ("GET", "/mezzo/v1/explain/APP", Explain),
+    ("GET", "/mezzo/v1/network/GROUP", Handler::Network),
     ("GET", "/mezzo/v1/deployments/ITEM", Read(native::deployment)),
     ("POST", "/mezzo/v1/promote/APP", Write(native::promote)),
     ("POST", "/mezzo/v1/rollback/APP", Write(native::roll_back)),
+    ("POST", "/mezzo/v1/restart", Write(native::restart)),
+    ("GET", "/mezzo/v1/secrets", Read(secrets::uses)),
+    ("GET", "/mezzo/v1/defaults", Read(native::defaults)),
     ("GET", "/mezzo/v1/volumes/GROUP", Read(native::volumes)),
     ("DELETE", "/mezzo/v1/volumes/APP", Write(native::delete_kept_volumes)),
     ("GET", "/mezzo/v1/pinned/ITEM", Read(native::pinned)),

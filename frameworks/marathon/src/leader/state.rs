@@ -42,6 +42,7 @@ impl State {
     ) -> Result<Self, RestoreError> {
         let flags = &node.flags;
         let config = Config {
+            framework_name: flags.framework_name.clone(),
             default_role: flags.mesos_role.clone(),
             new_group_enforce_role: flags.new_group_enforce_role == "top",
             principal: node.replica.principal.as_ref().map(ToString::to_string),

@@ -1,20 +1,27 @@
-//! Service ports, DNS names and host names of routes, which apps compete for.
+//! Service ports, DNS names, stable addresses and host names of routes, which apps compete for.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
-use mezzo_marathon_model::{App, PathId};
+use mezzo_marathon_model::{App, PathId, VipHost};
+
+use crate::tenant;
 
 #[derive(Default)]
 pub(crate) struct Claims {
     ports: BTreeSet<(u16, PathId)>,
     hosts: BTreeSet<(String, PathId)>,
     names: BTreeSet<(String, PathId)>,
+    vips: BTreeSet<(VipHost, PathId)>,
+    /// Number of stable addresses by tenant.
+    addresses: BTreeMap<PathId, usize>,
 }
 
 impl Claims {
     pub fn add(&mut self, app: &App) {
         self.names.insert((dns_name(app), app.id.clone()));
+        self.vips.extend(app.vips().map(|vip| (vip.host, app.id.clone())));
+        *self.addresses.entry(tenant::of_app(&app.id)).or_default() += stable_addresses(app);
         self.ports.extend(app.ports().map(|port| (port.service_port, app.id.clone())));
         self.hosts
             .extend(app.mezzo.routes.iter().map(|route| (route.host.clone(), app.id.clone())));
@@ -22,6 +29,14 @@ impl Claims {
 
     pub fn remove(&mut self, app: &App) {
         self.names.remove(&(dns_name(app), app.id.clone()));
+        for vip in app.vips() {
+            self.vips.remove(&(vip.host, app.id.clone()));
+        }
+        let tenant = tenant::of_app(&app.id);
+        match self.addresses_of(&tenant).saturating_sub(stable_addresses(app)) {
+            0 => self.addresses.remove(&tenant),
+            rest => self.addresses.insert(tenant, rest),
+        };
         for port in app.ports() {
             self.ports.remove(&(port.service_port, app.id.clone()));
         }
@@ -42,6 +57,18 @@ impl Claims {
         holders(&self.names, name.to_owned())
     }
 
+    pub fn apps_with_vip(&self, host: &VipHost) -> impl Iterator<Item = &PathId> {
+        holders(&self.vips, host.clone())
+    }
+
+    pub fn has_vip(&self, app: &PathId, host: &VipHost) -> bool {
+        self.vips.contains(&(host.clone(), app.clone()))
+    }
+
+    pub fn addresses_of(&self, tenant: &PathId) -> usize {
+        self.addresses.get(tenant).copied().unwrap_or(0)
+    }
+
     /// Returns all ports of `range`, beginning after the highest used port, where the search usually ends at once.
     /// The lower half comes last, because definitions that users bring from Marathon already name those ports.
     pub fn port_candidates(
@@ -58,6 +85,12 @@ impl Claims {
 
 pub(crate) fn dns_name(app: &App) -> String {
     mezzo_types::dns_label(&app.id.discovery_name())
+}
+
+/// Returns the number of stable addresses that an app asks for.
+pub(crate) fn stable_addresses(app: &App) -> usize {
+    let hosts = BTreeSet::from_iter(app.vips().map(|vip| vip.host));
+    hosts.len() + usize::from(app.has_stable_address())
 }
 
 fn holders<K: Ord + Clone>(

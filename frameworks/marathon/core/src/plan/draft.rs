@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use mezzo_marathon_model::{App, Definitions, Invalid, PathId, Timestamp, VersionInfo};
 
-use super::{GroupTransition, Plan, Transition, order, ownership, validation};
+use super::{GroupTransition, Plan, SecretRule, Transition, order, ownership, validation};
 use crate::catalog::within;
 use crate::{Catalog, Config, Error, Group, GroupSettings};
 
@@ -207,7 +207,8 @@ impl<'a> Draft<'a> {
         for (id, new) in std::mem::take(&mut self.apps) {
             let old = self.catalog.app(&id).cloned();
             let stable = stable(&id);
-            let new = new.map(|new| Arc::new(self.stamp(new, old.as_deref(), stable.as_deref())));
+            let new =
+                new.map(|new| self.complete(new, old.as_deref(), stable.as_deref(), &mut plan));
             let is_unchanged = old.as_ref().zip(new.as_ref()).is_some_and(|(old, new)| {
                 old.config_version() == new.config_version() && old.same_definition(new)
             });
@@ -224,6 +225,48 @@ impl<'a> Draft<'a> {
         }
         plan.steps = order::steps(&plan.apps, &depths);
         Ok(plan)
+    }
+
+    /// Stamps a definition, and enters the rule for its secrets in `plan`.
+    fn complete(
+        &self,
+        mut app: App,
+        old: Option<&App>,
+        stable: Option<&App>,
+        plan: &mut Plan,
+    ) -> Arc<App> {
+        // Only stored definitions have versions. The parser has given the other definitions the secrets' versions of `old`.
+        let is_parsed = app.version_info.is_none();
+        if is_parsed
+            && let (Some(old), Some(stable)) = (old, stable)
+            && old.secret_versions != stable.secret_versions
+            && app.needs_restart(old)
+        {
+            // Applying the stable definition again undoes an unfinished update, including its new secrets.
+            let reverted = App { secret_versions: stable.secret_versions.clone(), ..app.clone() };
+            if !reverted.needs_restart(stable) {
+                app = reverted;
+            }
+        }
+        let mut app = self.stamp(app, old, stable);
+        let rule = if self.restarts.contains(&app.id) {
+            SecretRule::Latest
+        } else if app.config_version() < self.version || old.is_some_and(|old| app.can_resize(old))
+        {
+            SecretRule::Kept
+        } else if is_parsed {
+            SecretRule::Latest
+        } else {
+            SecretRule::Restored
+        };
+        if rule == SecretRule::Latest {
+            app.secret_versions.clear();
+        }
+        let app = Arc::new(app);
+        if !app.secret_sources().is_empty() && !old.is_some_and(|old| app.only_scales_down(old)) {
+            plan.secret_rules.push((app.clone(), rule));
+        }
+        app
     }
 
     /// Sets the versions. A return to the stable configuration keeps the instances that still run it.

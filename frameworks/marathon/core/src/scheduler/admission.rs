@@ -12,8 +12,8 @@ use crate::{Error, Plan, Transition, tenant};
 const RECORD_BYTES: usize = 1024;
 
 impl Scheduler {
-    /// Checks the master's limits and the shares of service ports. This includes the definitions that a rollback or a
-    /// restart brings back, which may be older than the limits.
+    /// Checks the master's limits, the networks and the shares of service ports. This includes the definitions that a
+    /// rollback or a restart brings back, which may be older than the limits.
     pub(super) fn check_definitions(&self, plan: &Plan) -> Result<(), Error> {
         for (id, transition) in &plan.apps {
             if let Some(app) = &transition.new
@@ -22,6 +22,7 @@ impl Scheduler {
                 app.check_launch().map_err(|error| Error::TooLarge(id.clone(), error))?;
             }
         }
+        self.check_network(plan)?;
         self.catalog.usage().check_ports(plan)?;
         self.catalog.usage().check_roles(plan)
     }

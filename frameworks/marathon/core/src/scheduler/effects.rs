@@ -32,8 +32,13 @@ impl Scheduler {
             }
             if let Some(app) = &transition.new {
                 effects.extend(self.effects_on_volumes(transition.old.as_deref(), app));
+                if app.config_version() == plan.version {
+                    effects.extend(app.template_warning().map(|text| format!("warning: {text}")));
+                }
+                effects.extend(self.network_warnings(transition.old.as_deref(), app));
             }
         }
+        effects.extend(plan.warnings.iter().map(|warning| format!("warning: {warning}")));
         effects
     }
 

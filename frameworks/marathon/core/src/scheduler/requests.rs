@@ -16,7 +16,7 @@ use crate::{
 };
 
 impl Scheduler {
-    /// Validates a change and returns its effects, without changing anything.
+    /// Validates a change and returns its effects, without changing anything. [`Plan::pin_secrets`] completes the plan.
     pub fn plan(&self, now: Now, change: Change) -> Result<Plan, Error> {
         let mut draft = Draft::new(&self.catalog, &self.cx.config, now.into());
         let mut reverts = None;
@@ -31,8 +31,14 @@ impl Scheduler {
             }
             Change::RemoveApp(id) => draft.remove_app(&id)?,
             Change::RemoveGroup(id) => draft.remove_group(&id)?,
-            Change::Restart(id) if self.is_held(&id) => return Err(Error::Held(id)),
-            Change::Restart(id) => draft.restart(&id)?,
+            Change::Restart(ids) => {
+                for id in ids {
+                    if self.is_held(&id) {
+                        return Err(Error::Held(id));
+                    }
+                    draft.restart(&id)?;
+                }
+            }
             Change::ScaleGroup(id, factor) => draft.scale_group(&id, factor)?,
             Change::RevertGroup(id, version) => draft.revert_group(&id, version)?,
             Change::RollBack(id) => {

@@ -102,6 +102,9 @@ impl Instances {
                 instance.is_idle(),
                 instance.task.stopping,
                 instance.task.health.healthy,
+                // Peers find an instance before it is ready, and a pod through one of its live containers.
+                instance.app.joins_cluster() && instance.task.started_at.is_some(),
+                instance.task.live_containers().count(),
             )
         };
         if endpoint(old) != endpoint(&new) {

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 use std::sync::Arc;
 
-use mezzo_marathon_model::{App, Launch};
+use mezzo_marathon_model::{App, AppNames, Launch};
 use mezzo_toolkit::{Allocation, Demand, Mismatch, Placement};
 use mezzo_types::{AgentId, NetworkMode, Now};
 
@@ -148,6 +148,9 @@ impl Workload {
         offer: &mut Offer,
         cx: &mut Context,
     ) -> Result<(), Vec<Mismatch>> {
+        if let Some(mismatch) = cx.check_network_support(attempt.app, &offer.agent().id) {
+            return Err(vec![mismatch]);
+        }
         let mut owners = offer.owners().iter().chain(attempt.idle_by_agent.get(&offer.agent().id));
         let pinned =
             owners.find_map(|id| self.instances.get(id).filter(|instance| is_waiting(instance)));
@@ -293,6 +296,7 @@ impl Workload {
         let agent = offer.agent().clone();
         let task_id = |container: Option<&str>| id.task_id(container, incarnation).to_string();
         let launch = Launch {
+            search_domain: search_domain(attempt.app, cx),
             task_id: task_id(attempt.app.is_pod().then_some("_pod")),
             agent_id: agent.id.to_string(),
             host: agent.hostname.clone(),
@@ -336,4 +340,11 @@ impl Workload {
 
 pub(super) fn is_waiting(instance: &Instance) -> bool {
     instance.is_idle() && instance.goal == Goal::Running
+}
+
+fn search_domain(app: &App, cx: &Context) -> Option<String> {
+    if !cx.uses_network(app) {
+        return None;
+    }
+    Some(AppNames::new(&app.id, &cx.config.framework_name)?.search_domain)
 }

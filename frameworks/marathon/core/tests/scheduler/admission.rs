@@ -119,7 +119,7 @@ fn stored_app_that_expands_too_far_is_not_launched_and_can_shrink() {
 
     world.put(&[json!({"id": "/web", "instances": 2})]);
     world.change(Change::ScaleGroup(id("/"), 0.5));
-    assert!(world.try_change(Change::Restart(id("/web")), true).is_err());
+    assert!(world.try_change(Change::Restart(vec![id("/web")]), true).is_err());
     world.put(&[json!({"id": "/web", "env": {}})]);
     world.run(5.0);
     assert_eq!(world.ids("/web").len(), 1);

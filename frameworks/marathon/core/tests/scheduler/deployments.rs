@@ -61,7 +61,7 @@ fn dependencies_deploy_first_even_after_failover() {
 fn deployment_locks_its_apps_until_forced_or_cancelled() {
     let mut world = World::with(1, 0, Config { deployments_max: 1, ..Config::default() });
     let first = world.put(&[app("/web", 1, json!({}))]);
-    let locked = world.try_change(Change::Restart(id("/web")), false);
+    let locked = world.try_change(Change::Restart(vec![id("/web")]), false);
     assert!(matches!(locked, Err(Error::Locked(ids)) if ids == [first.id]));
     let other = world.try_change(world.define(&[app("/other", 1, json!({}))]), false);
     assert!(matches!(other, Err(Error::TooManyDeployments(1))));

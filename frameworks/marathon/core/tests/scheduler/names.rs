@@ -22,7 +22,7 @@ fn refusal_of(world: &World, change: Change) -> String {
     planned.err().map(|error| error.to_string()).unwrap_or_default()
 }
 
-fn refusal(world: &World, definition: Value) -> String {
+pub fn refusal(world: &World, definition: Value) -> String {
     refusal_of(world, world.define(&[definition]))
 }
 

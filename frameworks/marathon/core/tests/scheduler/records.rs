@@ -11,8 +11,12 @@ use serde_json::{Value, json};
 
 use crate::world::{Records, World, app, id, job, resident};
 
-const SAMPLES: [&str; 3] =
-    [include_str!("records/1.tsv"), include_str!("records/2.tsv"), include_str!("records/3.tsv")];
+const SAMPLES: [&str; 4] = [
+    include_str!("records/1.tsv"),
+    include_str!("records/2.tsv"),
+    include_str!("records/3.tsv"),
+    include_str!("records/4.tsv"),
+];
 
 fn parse(sample: &str) -> Records {
     let records = sample.lines().map(|line| line.split_once('\t').unwrap());
@@ -39,8 +43,12 @@ fn scenario() -> Records {
     world.execute(Command::StartRun(id("/job"))).unwrap();
     world.put(&[json!({"id": "/canary", "cmd": "v2"})]);
     world.put(&[json!({"id": "/paused", "cmd": "crash"})]);
+    world.set_secret("*", "registry", 1);
     let complete = include_str!("../../../model/tests/definitions/complete.json");
     world.put(&serde_json::from_str::<Vec<Value>>(complete).unwrap());
+    crate::network::enable(&mut world);
+    let private = json!({"networks": [{"mode": "container"}], "mezzo": {"allowFrom": ["shop"]}});
+    world.put(&[app("/private", 0, private)]);
     world.checker.wiped.push("gone.".to_owned());
     world.change(Change::RemoveApp(id("/gone")));
     world.run(5.0);
@@ -51,7 +59,10 @@ fn scenario() -> Records {
         "healthCheck": {"exec": {"command": {"shell": "true"}}},
         "volumeMounts": [{"name": "pages", "mountPath": "pages"}],
     });
-    world.put(&[json!({"id": "/pod", "containers": [container], "volumes": [{"name": "pages"}]})]);
+    world.put(&[json!({
+        "id": "/pod", "containers": [container], "volumes": [{"name": "pages"}],
+        "mezzo": {"files": [{"path": "conf", "content": "a", "container": "server"}]},
+    })]);
     while world.scheduler.instances(&id("/pod")).next().is_none() {
         assert!(world.step(world.cluster.now_ms));
     }

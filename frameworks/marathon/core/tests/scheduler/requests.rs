@@ -147,7 +147,7 @@ fn random_change(world: &mut World, app: &App) -> Option<Change> {
             give_up_volumes(world, &name);
             return Some(Change::RemoveApp(name));
         }
-        4 => return Some(Change::Restart(name)),
+        4 => return Some(Change::Restart(vec![name])),
         5 | 6 => return Some(Change::RollBackApp(name, None)),
         7 => {
             let versions = Vec::from_iter(world.scheduler.catalog().versions(&name));

@@ -157,7 +157,7 @@ fn tasks_that_were_given_up_after_the_restore_are_killed() {
     world.cluster.set_unreachable(0, true);
     world.run(5.0);
     for name in ["/old", "/new"] {
-        world.change(Change::Restart(id(name)));
+        world.change(Change::Restart(vec![id(name)]));
     }
     world.run(5.0);
     world.fail_over();
@@ -240,7 +240,7 @@ fn stopping_a_held_job_kills_its_unknown_tasks() {
 fn tasks_of_a_returning_agent_get_requests_within_seconds() {
     let mut world = World::running(1, &[app("/web", 1, json!({}))]);
     let backup = world.records.clone();
-    world.change(Change::Restart(id("/web")));
+    world.change(Change::Restart(vec![id("/web")]));
     world.run(5.0);
     // The master knows no task before the agent has registered, and does not announce the tasks afterwards.
     let tasks = std::mem::take(&mut world.cluster.tasks);
@@ -249,5 +249,8 @@ fn tasks_of_a_returning_agent_get_requests_within_seconds() {
     world.cluster.tasks = tasks;
     world.run(2.0);
     assert_eq!(world.checker.published["/web"].len(), 1);
-    assert!(matches!(world.try_change(Change::Restart(id("/web")), true), Err(Error::Held(_))));
+    assert!(matches!(
+        world.try_change(Change::Restart(vec![id("/web")]), true),
+        Err(Error::Held(_))
+    ));
 }

@@ -198,7 +198,7 @@ fn only_a_singleton_makes_a_deployment_wait_for_a_silent_agent() {
         (json!({}), DeploymentState::Succeeded),
         (json!({"mezzo": {"spare": false}}), DeploymentState::Running),
     ] {
-        for change in [Change::Restart(id("/web")), Change::RemoveApp(id("/web"))] {
+        for change in [Change::Restart(vec![id("/web")]), Change::RemoveApp(id("/web"))] {
             let mut world = World::running(2, &[app("/web", 1, fields.clone())]);
             let original = world.ids("/web").remove(0);
             world.cluster.suspect(0, true);

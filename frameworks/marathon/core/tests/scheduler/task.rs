@@ -23,6 +23,8 @@ pub struct Task {
     pub app: String,
     pub index: u32,
     pub command: String,
+    /// The references of the variables with secrets.
+    pub secrets: Vec<String>,
     pub agent: usize,
     pub resources: Resources,
     pub discovery: Option<v1::DiscoveryInfo>,
@@ -38,11 +40,13 @@ impl Task {
         let variables = &command.environment.as_ref().unwrap().variables;
         let variable =
             |name| variables.iter().find(|variable| variable.name == name).unwrap().value();
+        let secrets = variables.iter().filter_map(|variable| variable.secret.clone()?.reference);
         Task {
             id: info.task_id.value.clone(),
             app: variable("MARATHON_APP_ID").to_owned(),
             index: variable("MEZZO_INSTANCE_INDEX").parse().unwrap(),
             command: command.value().to_owned(),
+            secrets: secrets.map(|reference| reference.name).collect(),
             agent,
             resources: Resources::from_proto(&info.resources).unwrap(),
             discovery: info.discovery.clone(),

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mezzo_marathon_core::{
-    Change, Command, Config, Effect, Error, Event, Goal, Input, InstanceId, Plan, Scheduler,
+    Change, Command, Config, Effect, Error, Event, FoundSecrets, Goal, Input, InstanceId, Plan,
+    Scheduler,
 };
 use mezzo_marathon_model::api::DeploymentState;
 use mezzo_marathon_model::{Definitions, Parser, PathId, Settings};
@@ -73,6 +74,7 @@ pub struct World {
     pub is_traced: bool,
     /// The settings of the next leader.
     pub config: Config,
+    pub secrets: FoundSecrets,
     random: IdSource,
 }
 
@@ -96,6 +98,7 @@ impl World {
             clock_error: Duration::ZERO,
             is_traced: false,
             config,
+            secrets: FoundSecrets { agents_may_resolve: true, ..FoundSecrets::default() },
             random: IdSource::new([seed, 2]),
         };
         for _ in 0..agents {
@@ -133,9 +136,22 @@ impl World {
         Change::Define(Definitions { apps, groups: Vec::new() })
     }
 
+    /// Adds the latest version of a secret to the masters' store.
+    pub fn set_secret(&mut self, role: &str, name: &str, version: u64) {
+        for reference in [name.to_owned(), format!("{name}@{version}")] {
+            self.secrets.versions.insert((role.to_owned(), reference), version);
+        }
+    }
+
     pub fn try_change(&mut self, change: Change, force: bool) -> Result<Arc<Plan>, Error> {
         self.trace(&change);
-        let plan = self.scheduler.plan(self.now(), change)?;
+        let mut plan = self.scheduler.plan(self.now(), change)?;
+        let query = plan.secret_query();
+        let mut found = self.secrets.clone();
+        found
+            .versions
+            .retain(|(role, name), _| query.get(role).is_some_and(|asked| asked.contains(name)));
+        plan.pin_secrets(&found)?;
         let result = self.scheduler.deploy(self.now(), plan, force);
         self.finish_round();
         result

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use mezzo_types::CLUSTER_NETWORK;
 use serde_json::Value;
 
 use crate::{
@@ -16,6 +17,13 @@ pub(super) fn fill_in(app: &mut App, request: &Value, old: Option<&App>, setting
     {
         app.mezzo = old.mezzo.clone();
     }
+    // Marathon's clients remove a volume without knowing of its mode.
+    for path in old.iter().flat_map(|old| old.mezzo.secret_file_modes.keys()) {
+        if !app.may_mount_secret_at(path) {
+            app.mezzo.secret_file_modes.remove(path);
+        }
+    }
+    app.secret_versions = old.map(|old| old.secret_versions.clone()).unwrap_or_default();
     if app.mezzo.job.is_some() {
         app.instances = 0;
     }
@@ -43,7 +51,8 @@ fn networks(app: &mut App, settings: &Settings) {
     }
     for network in &mut app.networks {
         if network.mode == NetworkMode::Container && network.name.is_none() {
-            network.name.clone_from(&settings.default_network_name);
+            let name = settings.default_network_name.as_deref().unwrap_or(CLUSTER_NETWORK);
+            network.name = Some(name.to_owned());
         }
     }
 }

@@ -18,13 +18,14 @@ const RENAMED: [(&str, &str); 10] = [
     ("/scheduling/unreachableStrategy", "unreachableStrategy"),
 ];
 /// The fields that have the same name in both notations.
-const COMMON: [&str; 12] = [
+const COMMON: [&str; 13] = [
     "id",
     "labels",
     "version",
     "user",
     "containers",
     "secrets",
+    "secretVersions",
     "volumes",
     "networks",
     "executorResources",

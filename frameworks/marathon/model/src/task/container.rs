@@ -1,25 +1,23 @@
 //! The container of a task.
 
 use mezzo_proto::v1;
-use mezzo_types::{BRIDGE_NETWORK, ContainerError, ContainerRequest};
+use mezzo_types::{BRIDGE_NETWORK, CLUSTER_NETWORK, ContainerError, ContainerRequest};
 use v1::container_info::{DockerInfo, MesosInfo, Type, docker_info};
 use v1::network_info::PortMapping;
 use v1::volume::{Mode, Source, source};
 
 use super::{labels, secret};
+use crate::names::host_name;
 use crate::{
-    App, Container, Docker, Engine, IpcMode, LinuxInfo, Network, NetworkMode, Port, Volume,
-    VolumeMode,
+    AllowFrom, App, Container, Docker, Engine, IpcMode, Launch, LinuxInfo, Network, NetworkMode,
+    Port, Volume, VolumeMode,
 };
-
-/// Number of characters of an app's name in a host name. With the index, the name stays a valid DNS label.
-const NAME_LENGTH_MAX: usize = 52;
 
 impl App {
     /// Returns the container as the master will read it, with placeholders for the ports. Never fails for an app from
     /// the [`Parser`](crate::Parser).
     pub fn container_request(&self) -> Result<ContainerRequest, ContainerError> {
-        ContainerRequest::parse(build(self, 0, &self.placeholder_ports()).as_ref())
+        ContainerRequest::parse(build(self, &Launch::default(), &self.placeholder_ports()).as_ref())
     }
 
     /// Returns the networks of an instance as its agent will read them, which includes Docker's parameters.
@@ -29,16 +27,20 @@ impl App {
 
     /// Returns whether requests may be sent to the address in a task's status. That needs a CNI network: the address of
     /// the host or of a bridge also leads to the ports of other programs, and a custom executor can report any address.
+    /// Routers are not on the cluster network. Its alias `dcos` may name a CNI network, so the core checks those routes.
     pub fn has_routable_address(&self) -> bool {
         let is_on_cni = |request: ContainerRequest| {
             let networks = request.network.networks();
-            !networks.is_empty() && networks.iter().all(|network| network.name != BRIDGE_NETWORK)
+            !networks.is_empty()
+                && networks
+                    .iter()
+                    .all(|network| !matches!(&*network.name, BRIDGE_NETWORK | CLUSTER_NETWORK))
         };
         self.custom_executor().is_none() && self.container_request().is_ok_and(is_on_cni)
     }
 }
 
-pub(super) fn build(app: &App, index: u32, ports: &[Port<'_>]) -> Option<v1::ContainerInfo> {
+pub(super) fn build(app: &App, launch: &Launch, ports: &[Port<'_>]) -> Option<v1::ContainerInfo> {
     let has_terminal = app.tty == Some(true);
     let container = match &app.container {
         Some(container) => container,
@@ -50,9 +52,10 @@ pub(super) fn build(app: &App, index: u32, ports: &[Port<'_>]) -> Option<v1::Con
     let volumes = container.volumes.iter().filter(|volume| volume.persistent.is_none());
     let mut info = v1::ContainerInfo {
         r#type: Type::Mesos as i32,
-        hostname: hostname(app, index),
+        // On the host's network, programs expect a name that other machines can resolve.
+        hostname: (!app.uses_host_network()).then(|| host_name(&app.id, launch.index)),
         volumes: volumes.map(|entry| volume(app, entry)).collect(),
-        network_infos: networks.map(|entry| network(entry, ports)).collect(),
+        network_infos: networks.map(|entry| network(app, entry, launch, ports)).collect(),
         linux_info: container.linux_info.as_ref().map(linux_info),
         tty_info: has_terminal.then(v1::TtyInfo::default),
         ..v1::ContainerInfo::default()
@@ -67,12 +70,6 @@ pub(super) fn build(app: &App, index: u32, ports: &[Port<'_>]) -> Option<v1::Con
         }
     }
     Some(info)
-}
-
-/// Returns a name such as `web-0`. On the host's network, programs expect a name that other machines can resolve.
-fn hostname(app: &App, index: u32) -> Option<String> {
-    let name = app.id.segments().next_back()?.replace('.', "-");
-    (!app.uses_host_network()).then(|| format!("{name:.NAME_LENGTH_MAX$}-{index}"))
 }
 
 fn image(app: &App, docker: &Docker) -> v1::Image {
@@ -123,7 +120,7 @@ fn docker_info(app: &App, docker: &Docker, networks: &mut Vec<v1::NetworkInfo>) 
     }
 }
 
-fn network(network: &Network, ports: &[Port<'_>]) -> v1::NetworkInfo {
+fn network(app: &App, network: &Network, launch: &Launch, ports: &[Port<'_>]) -> v1::NetworkInfo {
     let name = network.name.clone().unwrap_or_else(|| BRIDGE_NETWORK.to_owned());
     let mut port_mappings = Vec::new();
     for port in ports {
@@ -137,18 +134,33 @@ fn network(network: &Network, ports: &[Port<'_>]) -> v1::NetworkInfo {
             protocol: Some(mezzo_types::PortMapping::protocol_field(protocol, port.host_ip)),
         }));
     }
-    v1::NetworkInfo {
+    let mut info = v1::NetworkInfo {
         name: Some(name),
         labels: labels(&network.labels),
         port_mappings,
         ..v1::NetworkInfo::default()
+    };
+    if network.is_cluster() {
+        info.allow_from = app.mezzo.allow_from.as_ref().map(allow_from);
+        info.search_domains.extend(launch.search_domain.clone());
     }
+    info
+}
+
+fn allow_from(clients: &AllowFrom) -> v1::network_info::AllowFrom {
+    let mut message = v1::network_info::AllowFrom::default();
+    match clients {
+        AllowFrom::All => message.all = Some(true),
+        AllowFrom::Roles(roles) => message.roles.extend(roles.iter().cloned()),
+    }
+    message
 }
 
 fn volume(app: &App, volume: &Volume) -> v1::Volume {
     let of_secret = volume.secret.as_ref().map(|name| Source {
         r#type: Some(source::Type::Secret as i32),
         secret: secret(app, name),
+        file_mode: app.mezzo.secret_file_modes.get(&volume.container_path).map(|mode| mode.bits()),
         ..Source::default()
     });
     let named = volume.external.as_ref().map(|external| Source {

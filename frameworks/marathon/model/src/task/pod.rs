@@ -9,9 +9,9 @@ use v1::volume::{Source, source};
 
 use super::{checks, container, discovery, environment, labels, split_off};
 use crate::{
-    App, Check, CommandLine, Container, Docker, Engine, EnvValue, Extensions, HealthCheck,
-    HealthCommand, HealthProtocol, HttpCheck, Launch, PodCheck, PodContainer, PodResources, Port,
-    Scheme, TcpCheck, Volume, VolumeMode, VolumeMount,
+    App, Check, CommandLine, ConfigFile, Container, Docker, Engine, EnvValue, Extensions,
+    HealthCheck, HealthCommand, HealthProtocol, HttpCheck, Launch, PodCheck, PodContainer,
+    PodResources, Port, Scheme, TcpCheck, Volume, VolumeMode, VolumeMount,
 };
 
 impl App {
@@ -36,7 +36,7 @@ impl App {
             r#type: Some(v1::executor_info::Type::Default as i32),
             executor_id: v1::ExecutorId { value: launch.task_id.clone() },
             name: Some(self.id.discovery_name()),
-            container: container::build(self, launch.index, &ports),
+            container: container::build(self, launch, &ports),
             resources: remaining,
             labels: labels(&self.labels),
             discovery: Some(discovery(self, &ports)),
@@ -98,12 +98,16 @@ fn as_app(pod: &App, container: &PodContainer, ports: &[Port<'_>]) -> App {
         ..Docker::default()
     });
     let volumes = own.volume_mounts.into_iter().map(|mount| volume(pod, mount)).collect();
+    let mut secret_file_modes = pod.mezzo.secret_file_modes.clone();
+    secret_file_modes
+        .retain(|path, _| container.volume_mounts.iter().any(|mount| mount.mount_path == *path));
     let grace = own.lifecycle.and_then(|lifecycle| lifecycle.kill_grace_period_seconds);
     App {
         id: pod.id.clone(),
         version: pod.version,
         role: pod.role.clone(),
         secrets: pod.secrets.clone(),
+        secret_versions: pod.secret_versions.clone(),
         env: BTreeMap::from_iter(generated.chain(pod.env.clone()).chain(own.environment)),
         labels: pod.labels.clone().into_iter().chain(own.labels).collect(),
         user: own.user.or_else(|| pod.user.clone()),
@@ -126,9 +130,19 @@ fn as_app(pod: &App, container: &PodContainer, ports: &[Port<'_>]) -> App {
         check: own.check.map(|check| general_check(check, ports)),
         task_kill_grace_period_seconds: grace.map(|seconds| seconds.ceil() as u32),
         tty: own.tty,
-        mezzo: Extensions { pre_stop: pod.mezzo.pre_stop.clone(), ..Extensions::default() },
+        mezzo: Extensions {
+            pre_stop: pod.mezzo.pre_stop.clone(),
+            files: files(pod, container),
+            secret_file_modes,
+            ..Extensions::default()
+        },
         ..App::default()
     }
+}
+
+fn files(pod: &App, container: &PodContainer) -> Vec<ConfigFile> {
+    let own = pod.mezzo.files.iter().filter(|file| file.is_for(&container.name));
+    own.map(|file| ConfigFile { container: None, ..file.clone() }).collect()
 }
 
 /// An ephemeral or persistent volume gets a relative path, which [`task`] moves to the pod's sandbox.

@@ -75,6 +75,9 @@ fn pod_bytes(pod: &App) -> usize {
             + variable_bytes(pod, &container.environment)
             + label_bytes(&container.labels)
             + source_bytes(pod, pull_config.map(|config| &config.secret));
+        for file in pod.mezzo.files.iter().filter(|file| file.is_for(&container.name)) {
+            bytes += ENTRY_BYTES + file.path.len() + file.content.len();
+        }
         for mount in &container.volume_mounts {
             bytes += ENTRY_BYTES + volumes.get(&mount.name).copied().unwrap_or(0);
         }

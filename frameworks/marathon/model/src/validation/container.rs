@@ -10,7 +10,7 @@ use crate::{
 /// Maximum number of persistent volumes. Each offer is searched for a disk for each volume.
 const PERSISTENT_VOLUMES_MAX: usize = 32;
 
-/// Must run last, because it translates the container, which only works for an otherwise valid app.
+/// Must follow the rules for single fields, because it translates the container, which only works for an otherwise valid app.
 pub(super) fn validate(app: &App, errors: &mut Invalid) {
     if let Some(container) = &app.container {
         fields(app, container, errors);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::path_id::is_label;
-use crate::{App, Endpoint, Invalid, NetworkMode, Port};
+use crate::{AllowFrom, App, Endpoint, Invalid, NetworkMode, Port};
 
 /// Maximum number of ports of an app. The master allows a container as many port mappings.
 const PORTS_MAX: usize = 256;
@@ -20,7 +20,7 @@ pub(super) fn validate(app: &App, errors: &mut Invalid) {
     }
     errors.each("/networks", &app.networks, |network, errors| {
         if network.mode == NetworkMode::Container {
-            let rule = "is missing, and the scheduler has no --default-network-name";
+            let rule = "must not be empty";
             errors.require(
                 network.name.as_ref().is_some_and(|name| !name.is_empty()),
                 "/name",
@@ -67,6 +67,16 @@ pub(super) fn validate(app: &App, errors: &mut Invalid) {
             }
         }
     });
+    errors.require(
+        app.mezzo.allow_from.is_none() || app.joins_cluster(),
+        "/mezzo/allowFrom",
+        "has an effect only on the network 'cluster'; choose that network, or remove the setting",
+    );
+    if let Some(AllowFrom::Roles(roles)) = &app.mezzo.allow_from
+        && let Some(error) = roles.iter().find_map(|role| mezzo_types::validate_role(role).err())
+    {
+        errors.add("/mezzo/allowFrom", error);
+    }
     ports(app, errors);
 }
 

@@ -14,7 +14,7 @@ const ENTRIES_MAX: usize = 32;
 const NAMES_BYTES_MAX: usize = 196;
 
 /// The path of each setting in a container's app, and in the container. The first match counts.
-const PATHS: [(&str, &str); 13] = [
+const PATHS: [(&str, &str); 14] = [
     ("/cmd", "/exec/command/shell"),
     ("/args", "/exec/command/argv"),
     ("/cpus", "/resources/cpus"),
@@ -28,6 +28,7 @@ const PATHS: [(&str, &str); 13] = [
     ("/container/docker", "/image"),
     ("/container/volumes", "/volumeMounts"),
     ("/container", ""),
+    ("/mezzo/files", ""),
 ];
 
 /// Must run after the rules for the pod's own fields, because each container would repeat their errors.

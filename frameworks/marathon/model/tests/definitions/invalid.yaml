@@ -74,6 +74,10 @@
 - [/container/volumes, {role: shop, container: *resident}, {container: {type: MESOS}}]
 
 # The key mezzo
+- [/mezzo/allowFrom, {mezzo: {allowFrom: [shop]}}]
+- [/mezzo/allowFrom, {networks: [{name: cluster}], mezzo: {allowFrom: shop}}]
+- [/mezzo/allowFrom, {networks: [{name: cluster}], mezzo: {allowFrom: ["a b"]}}]
+- [/mezzo/routes(0)/portIndex, {networks: [{name: cluster}], mezzo: {routes: [web]}}]
 - [/mezzo/canery, {mezzo: {canery: 1}}]
 - [/mezzo/canary, {role: shop, container: *resident, mezzo: {canary: 1}}]
 - [/mezzo/spare, {role: shop, container: *resident, mezzo: {spare: true}}]

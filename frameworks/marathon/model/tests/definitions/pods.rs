@@ -72,3 +72,23 @@ fn invalid_pods_name_the_field() {
         assert_eq!(paths(replace(None, pod).unwrap_err())[0], path);
     }
 }
+
+#[test]
+fn files_reach_all_containers_or_the_named_container() {
+    let mut definition = pod();
+    let files = json!([{ "path": "all", "content": "" }, { "path": "/etc/own", "content": "" }]);
+    definition["mezzo"] = json!({ "files": files });
+    // The second container has no image, which an absolute path needs.
+    assert_eq!(paths(replace(None, definition.clone()).unwrap_err()), ["/containers(1)"]);
+
+    definition["mezzo"]["files"][1]["container"] = json!("server");
+    let launch = Launch { host_ports: vec![31000], ..Launch::default() };
+    let group = replace(None, definition).unwrap().task_group(&launch, str::to_owned);
+    let targets = |index: usize| {
+        let volumes = &group.task_group.tasks[index].container.as_ref().unwrap().volumes;
+        Vec::from_iter(volumes.iter().map(|volume| volume.container_path.as_str()))
+    };
+    assert_eq!(targets(0), ["/srv", "all", "/etc/own"]);
+    assert_eq!(targets(1), ["all"]);
+    assert!(group.executor.container.unwrap().volumes.is_empty());
+}

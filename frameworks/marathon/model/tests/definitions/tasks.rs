@@ -62,7 +62,8 @@ fn container_has_mappings_volumes_and_an_indexed_host_name() {
         [
             (VolumeSource::HostPath(_), true),
             (VolumeSource::Secret(_), true),
-            (VolumeSource::Named { .. }, false)
+            (VolumeSource::Named { .. }, false),
+            (VolumeSource::Secret(_), true)
         ]
     ));
 }

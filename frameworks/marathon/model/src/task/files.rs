@@ -1,0 +1,82 @@
+//! The configuration files of a task. They travel as secret volumes, whose content neither masters nor agents keep.
+
+use std::collections::BTreeSet;
+
+use mezzo_proto::v1;
+use mezzo_types::{ContainerError, ContainerRequest, render_template};
+use v1::volume::{Mode, Source, source};
+
+use super::{container, environment};
+use crate::{App, ConfigFile, FileMode, Launch};
+
+/// The variables that agents add, and the prefixes of such variables.
+const AGENT_VARIABLES: [&str; 5] = ["HOME", "HOSTNAME", "LOGNAME", "PATH", "USER"];
+const AGENT_PREFIXES: [&str; 3] = ["LIBPROCESS_", "MESOS_", "MEZZO_"];
+
+impl App {
+    /// Describes the first variable of a template that the definition lacks. An image or a plugin may still set it.
+    pub fn template_warning(&self) -> Option<String> {
+        let templates = Vec::from_iter(self.mezzo.files.iter().filter(|file| file.template));
+        if templates.is_empty() {
+            return None;
+        }
+        if self.is_pod() {
+            return self.container_apps().find_map(|container| container.template_warning());
+        }
+        let own = environment::build(self, &Launch::default(), &self.placeholder_ports());
+        let mut names = BTreeSet::from_iter(own.variables.iter().map(|entry| entry.name.as_str()));
+        names.extend(AGENT_VARIABLES);
+        let variable = |name: &str| {
+            let is_set = names.contains(name)
+                || AGENT_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
+            is_set.then_some(b"".as_slice())
+        };
+        templates.into_iter().find_map(|ConfigFile { path, content, .. }| {
+            let error = render_template(content, variable, content.len()).err()?;
+            Some(format!(
+                "{} cannot start unless its image sets a variable of {path}: {error}",
+                self.id
+            ))
+        })
+    }
+
+    /// Checks the paths of the files against each other, the volumes and the image, as the master will.
+    pub(crate) fn check_file_paths(&self) -> Result<(), ContainerError> {
+        let mut container = container::build(self, &Launch::default(), &self.placeholder_ports());
+        add(self, &mut container);
+        ContainerRequest::parse(container.as_ref())?;
+        Ok(())
+    }
+}
+
+pub(super) fn add(app: &App, container: &mut Option<v1::ContainerInfo>) {
+    if app.mezzo.files.is_empty() {
+        return;
+    }
+    let container = container.get_or_insert_with(|| v1::ContainerInfo {
+        r#type: v1::container_info::Type::Mesos as i32,
+        ..v1::ContainerInfo::default()
+    });
+    container.volumes.extend(app.mezzo.files.iter().map(volume));
+}
+
+fn volume(file: &ConfigFile) -> v1::Volume {
+    let content = v1::Secret {
+        r#type: Some(v1::secret::Type::Value as i32),
+        value: Some(v1::secret::Value { data: file.content.clone().into() }),
+        reference: None,
+    };
+    let kind = if file.template { source::Type::Template } else { source::Type::Secret };
+    let source = Source {
+        r#type: Some(kind as i32),
+        secret: Some(content),
+        file_mode: file.mode.map(FileMode::bits),
+        ..Source::default()
+    };
+    v1::Volume {
+        mode: Mode::Ro as i32,
+        container_path: file.path.clone(),
+        source: Some(source),
+        ..v1::Volume::default()
+    }
+}
