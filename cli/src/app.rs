@@ -1,4 +1,4 @@
-//! `mezzo app`, `mezzo job` and `mezzo domain`, the clients of the app scheduler.
+//! `mezzo app`, `mezzo job`, `mezzo domain` and `mezzo secret`, the clients of the app scheduler.
 
 mod client;
 mod defaults;
@@ -12,7 +12,9 @@ mod holds;
 mod job;
 mod list;
 mod logs;
+mod network;
 mod progress;
+mod secret;
 mod show;
 mod versions;
 mod volumes;
@@ -28,9 +30,10 @@ use self::deploy::{DeployFlags, WaitFlags};
 pub(crate) use self::domains::{DomainArguments, domain};
 pub(crate) use self::drain::warn_about_quota_limits;
 pub(crate) use self::flags::persistent_volume_name;
-use self::flags::{Draft, ServiceFlags, TaskFlags};
+use self::flags::{Draft, NetworkFlags, ServiceFlags, TaskFlags};
 pub(crate) use self::job::{JobArguments, job};
 pub(crate) use self::list::{AppRow, readiness};
+pub(crate) use self::secret::{SecretArguments, default_role_of_apps, secret};
 use crate::arguments::Global;
 use crate::output::failure::Failure;
 use crate::task::logs::LogOptions;
@@ -71,7 +74,7 @@ enum AppCommand {
         #[command(flatten)]
         deploy: DeployFlags,
     },
-    /// Replace all instances step by step.
+    /// Replace all instances step by step, with the latest versions of their secrets.
     Restart {
         #[command(flatten)]
         app: Name,
@@ -183,6 +186,8 @@ struct Definition<F: clap::Args> {
     #[command(flatten)]
     task: TaskFlags,
     #[command(flatten)]
+    network: NetworkFlags,
+    #[command(flatten)]
     specific: F,
 }
 
@@ -200,7 +205,11 @@ impl<F: clap::Args> Definition<F> {
             _ => self.task.defaults(&id, &client.global)?,
         };
         self.task.write(&mut draft)?;
+        self.network.write(&mut draft);
+        draft.defaults_to_cluster =
+            draft.prefers_cluster_network() && client.network(&PathId::root()).await?.enabled;
         write(&self.specific, &mut draft);
+        self.network.check_update(&draft)?;
         let definition = match mode {
             ApplyMode::Update => draft.into_json(),
             _ => Defaults::of(&client.global).complete(draft.into_json()),

@@ -3,9 +3,13 @@
 //! | module | purpose |
 //! |---|---|
 //! | `help` | the groups of commands in `mezzo --help` |
+//! | `local_file` | `--file`, which sends a local file to a task |
+//! | `secret_file` | `--secret-file`, which mounts a secret in a task |
 //! | `values` | value parsers that several commands share |
 
 mod help;
+pub(crate) mod local_file;
+pub(crate) mod secret_file;
 pub(crate) mod values;
 
 use std::ffi::OsString;
@@ -15,7 +19,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, Args, CommandFactory, Parser, Subcommand};
 use mezzo_sdk::{Identity, IdentityFlags, Master};
 
-use crate::app::{AppArguments, DomainArguments, JobArguments};
+use crate::app::{AppArguments, DomainArguments, JobArguments, SecretArguments};
 use crate::client::context::{ContextCommand, ContextName, LeadersFile};
 use crate::cluster::admin::{DrainArguments, MaintenanceCommand, QuotaCommand, WeightsCommand};
 use crate::cluster::can_i::CanIArguments;
@@ -176,6 +180,8 @@ pub(crate) enum Command {
     Job(JobArguments),
     /// Assign domains to roles, so that other roles cannot use them for routes.
     Domain(DomainArguments),
+    /// Store passwords, keys and registry logins for tasks.
+    Secret(SecretArguments),
     /// Operate stateful services, such as Kafka, Cassandra and MySQL.
     Service(ServiceArguments),
     /// Run a command on the cluster, show its output and exit with its exit code.
@@ -305,7 +311,7 @@ impl Command {
     }
 }
 
-/// Adds the corrected command to two common usage errors: `mezzo run echo` and `mezzo log TASK`. `line` is the command
+/// Adds the corrected command to common usage errors, such as `mezzo run echo` and `mezzo log TASK`. `line` is the command
 /// line that caused the error.
 pub(crate) fn add_tip(mut error: clap::Error, line: &[OsString]) -> clap::Error {
     let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
@@ -314,6 +320,10 @@ pub(crate) fn add_tip(mut error: clap::Error, line: &[OsString]) -> clap::Error 
     let tip = match error.kind() {
         ErrorKind::UnknownArgument if usage.contains("mezzo run ") && !is_flag => {
             format!("put -- before the command: {}", corrected_run(line))
+        }
+        ErrorKind::UnknownArgument if usage.contains("mezzo secret set ") && !is_flag => {
+            "type the value at the prompt, or pass it on stdin: mezzo secret set NAME < FILE"
+                .to_owned()
         }
         ErrorKind::InvalidSubcommand if usage.contains("mezzo log ") => {
             let task = shell_quoted(&context(ContextKind::InvalidSubcommand));
@@ -406,6 +416,7 @@ mod tests {
             (&["run", "--name", "ls", "ls", "-l"], "mezzo run [OPTIONS] -- ls -l"),
             (&["run", "echo", "$HOME", "it's", ""], r"mezzo run -- echo '$HOME' 'it'\''s' ''"),
             (&["log", "web2"], "mezzo logs web2"),
+            (&["secret", "set", "key", "value"], "mezzo secret set NAME < FILE"),
         ] {
             let message = error(words);
             assert!(message.contains(&format!(": {corrected}\n")), "{message}");

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `machine` | `mezzo cluster init`, `join` and `reset`, which configure this machine's daemons |
 //! | `members` | listing and removing machines |
+//! | `network` | the settings and the state of the cluster network |
 //! | `tokens`, `users`, `login` | the commands with these names |
 //! | `status` | the health of the cluster |
 //! | `masters` | listing and removing masters, leadership transfer |
@@ -24,6 +25,7 @@ mod login;
 mod machine;
 pub(crate) mod masters;
 mod members;
+mod network;
 pub(crate) mod plugins;
 pub(crate) mod status;
 mod tokens;
@@ -63,6 +65,11 @@ pub(crate) enum ClusterCommand {
     /// Create, list and revoke tokens.
     #[command(subcommand)]
     Token(tokens::TokenCommand),
+    /// Show the network that connects the tasks of all machines, or enable or change it.
+    Network {
+        #[command(subcommand)]
+        command: Option<network::NetworkCommand>,
+    },
     /// List the machines that have joined.
     #[command(alias = "list")]
     Ls,
@@ -85,6 +92,7 @@ pub(crate) async fn cluster(global: &Global, command: ClusterCommand) -> Result<
         #[cfg(feature = "daemons")]
         ClusterCommand::ResetStep(arguments) => machine::reset_step::run(arguments).await,
         ClusterCommand::Token(command) => tokens::token(global, command).await,
+        ClusterCommand::Network { command } => network::run(global, command).await,
         ClusterCommand::Ls => members::list(global).await,
         ClusterCommand::Rm { machine } => members::remove(global, &machine).await,
     }

@@ -3,7 +3,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | `arguments` | definition of the command line |
-//! | `app` | `mezzo app`, `mezzo job`, `mezzo domain` |
+//! | `app` | `mezzo app`, `mezzo job`, `mezzo domain`, `mezzo secret` |
 //! | `service` | `mezzo service` |
 //! | `task` | running, inspecting and changing tasks |
 //! | `cluster` | setting up and operating a cluster |
@@ -123,6 +123,7 @@ async fn dispatch(arguments: Arguments, matches: &ArgMatches) -> Result<u8, Fail
         Command::App(arguments) => app::app(&global, arguments).await,
         Command::Job(arguments) => app::job(&global, arguments).await,
         Command::Domain(arguments) => app::domain(&global, arguments).await,
+        Command::Secret(arguments) => app::secret(&global, arguments).await,
         Command::Service(arguments) => service::service(&global, arguments).await,
         Command::Run(arguments) => return task::run::run(&global, arguments).await,
         Command::Context(command) => context::context(&global, command, matches),

@@ -1,9 +1,9 @@
 //! Requests to the app scheduler.
 
-use hyper::Uri;
+use hyper::{StatusCode, Uri};
 use mezzo_access::SchedulerKind;
 use mezzo_marathon_model::PathId;
-use mezzo_marathon_model::api::{AppStatus, PREFIX};
+use mezzo_marathon_model::api::{AppStatus, NetworkStatus, PREFIX};
 
 use crate::arguments::Global;
 pub(super) use crate::client::scheduler::{Client, RequestError};
@@ -19,7 +19,7 @@ pub(super) struct SchedulerFlag {
         env = "MEZZO_SCHEDULER",
         help_heading = "Connection"
     )]
-    scheduler: Option<Uri>,
+    pub(super) scheduler: Option<Uri>,
 }
 
 impl Client {
@@ -29,6 +29,15 @@ impl Client {
 
     pub(super) async fn status(&self, id: &PathId) -> Result<AppStatus, RequestError> {
         self.get(&format!("{PREFIX}/apps{id}")).await
+    }
+
+    /// Returns the state of the cluster network, with the names of the app `id` unless that is the root group.
+    pub(super) async fn network(&self, id: &PathId) -> Result<NetworkStatus, RequestError> {
+        match self.get(&format!("{PREFIX}/network{id}")).await {
+            // A scheduler of an earlier release has no such network.
+            Err(RequestError::Refused(StatusCode::NOT_FOUND, _)) => Ok(NetworkStatus::default()),
+            result => result,
+        }
     }
 
     /// Returns the apps and jobs in a group.

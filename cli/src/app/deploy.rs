@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use hyper::Method;
-use mezzo_marathon_model::api::{Apply, ApplyMode, Deployment, PREFIX, Plan, VolumeState};
+use mezzo_marathon_model::api::{Apply, ApplyMode, Deployment, PREFIX, Plan, Restart, VolumeState};
 use mezzo_marathon_model::{AppChange, ChangeKind, FieldChange, PathId};
 use serde_json::{Value, json};
 
@@ -27,7 +27,7 @@ pub(super) struct WaitFlags {
 #[derive(Debug, clap::Args)]
 pub(super) struct DeployFlags {
     #[command(flatten)]
-    wait: WaitFlags,
+    pub(super) wait: WaitFlags,
 
     /// Show the plan without changing anything.
     #[arg(long)]
@@ -139,14 +139,46 @@ pub(super) async fn restart(
     id: &PathId,
     flags: &DeployFlags,
 ) -> Result<(), Failure> {
+    let status = client.status(id).await?;
+    // Only this request shows the new versions of secrets, but older schedulers lack it.
+    if !status.app.secret_versions.is_empty() {
+        return restart_all(client, BTreeSet::from([id.clone()]), flags).await;
+    }
     let mut action = format!("{id}: replace all instances");
-    if client.status(id).await?.deployment.is_some() {
+    if status.deployment.is_some() {
         let outcome =
             if flags.force { "ends" } else { "prevents this change, unless the change is forced" };
         action.push_str(&format!("\nthe running deployment of {id} {outcome}"));
     }
     let path = format!("/v2/apps{id}/restart?force={}", flags.force);
     start(client, Method::POST, &path, &action, flags).await
+}
+
+/// Restarts apps in one deployment, and prints the plan.
+pub(super) async fn restart_all(
+    client: &Client,
+    apps: BTreeSet<PathId>,
+    flags: &DeployFlags,
+) -> Result<(), Failure> {
+    let body = json!(Restart { apps, force: flags.force, dry_run: flags.dry_run });
+    request(client, &format!("{PREFIX}/restart"), body, flags).await
+}
+
+/// Waits for the running deployments of apps, if the flags ask for that.
+pub(super) async fn wait_for_apps(
+    client: &Client,
+    apps: impl Iterator<Item = &PathId>,
+    flags: &DeployFlags,
+) -> Result<(), Failure> {
+    let waiting = async {
+        for id in apps {
+            if let Some(running) = client.status(id).await?.deployment {
+                progress::deployment(client, &running.id).await?;
+            }
+        }
+        Ok(())
+    };
+    if flags.dry_run { Ok(()) } else { flags.wait.run(waiting).await }
 }
 
 pub(super) async fn remove(

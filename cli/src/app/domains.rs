@@ -76,7 +76,7 @@ fn path_of(domain: &str) -> String {
 }
 
 /// Leaves common characters as they are, so that the audit log stays readable.
-fn percent_encoded(text: &str) -> String {
+pub(super) fn percent_encoded(text: &str) -> String {
     let mut encoded = String::new();
     for byte in text.bytes() {
         if byte.is_ascii_alphanumeric() || b"-._/".contains(&byte) {

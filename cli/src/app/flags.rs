@@ -2,7 +2,9 @@
 //! definition that they produce.
 
 mod container;
+mod files;
 mod job;
+mod network;
 mod ports;
 mod service;
 mod task;
@@ -14,6 +16,7 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 pub(super) use self::job::JobFlags;
+pub(super) use self::network::NetworkFlags;
 pub(super) use self::service::ServiceFlags;
 pub(crate) use self::service::persistent_volume_name;
 pub(super) use self::task::TaskFlags;
@@ -23,11 +26,17 @@ pub(super) struct Draft {
     /// `null` for a new app.
     stored: Value,
     changes: Value,
+    /// True if the app joins the cluster network, unless it asks for ports of the host.
+    pub(super) defaults_to_cluster: bool,
 }
 
 impl Draft {
+    fn new(changes: Value) -> Draft {
+        Draft { stored: Value::Null, changes, defaults_to_cluster: false }
+    }
+
     pub(super) fn update(app: &App) -> Draft {
-        Draft { stored: app.to_json(true).into(), changes: json!({ "id": app.id }) }
+        Draft { stored: app.to_json(true).into(), ..Draft::new(json!({ "id": app.id })) }
     }
 
     pub(super) fn into_json(mut self) -> Value {

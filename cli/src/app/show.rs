@@ -2,15 +2,17 @@
 
 use std::net::IpAddr;
 
-use mezzo_marathon_model::api::{AgentReason, AppStatus, Explanation, Instance, PREFIX};
+use mezzo_marathon_model::api::{
+    AgentReason, AppStatus, Explanation, Instance, NetworkStatus, PREFIX,
+};
 use mezzo_marathon_model::{App, PathId};
 use serde::Serialize;
 use serde_json::json;
 
 use super::client::Client;
-use super::holds;
 use super::list::{self, AppRow, JobRow, or_dash, readiness, relative, word};
 use super::logs::short_task_id;
+use super::{holds, network};
 use crate::output::failure::Failure;
 use crate::output::{self, Format, Row, terminal};
 
@@ -24,18 +26,21 @@ pub(super) fn print(client: &Client, value: &impl Serialize, text: &str) -> Resu
 
 pub(super) async fn definition(client: &Client, id: &PathId) -> Result<(), Failure> {
     let mut fields = client.status(id).await?.app.to_json(true);
-    fields.retain(|key, _| !key.starts_with("version"));
+    fields.retain(|key, _| !key.starts_with("version") && key != "secretVersions");
     print(client, &fields, &serde_norway::to_string(&fields).map_err(|error| Failure::of(&error))?)
 }
 
 pub(super) async fn status(client: &Client, id: &PathId) -> Result<(), Failure> {
     let mut status = client.status(id).await?;
     status.instances.sort_by_key(|instance| (instance.index, instance.spare));
-    let lines = facts(&status).into_iter().filter_map(|(label, value)| {
+    let network = client.network(id).await?;
+    let lines = facts(&status, &network).into_iter().filter_map(|(label, value)| {
         let value = value.filter(|value| !value.is_empty())?;
         Some(format!("{label:<14}{}\n", terminal::escape_name(&value)))
     });
-    print(client, &status, &with_table(lines.collect(), &status.instances))
+    let mut value = json!(status);
+    value["names"] = json!(network.names);
+    print(client, &value, &with_table(lines.collect(), &status.instances))
 }
 
 pub(super) async fn explain(client: &Client, id: &PathId) -> Result<(), Failure> {
@@ -53,13 +58,15 @@ pub(super) async fn explain(client: &Client, id: &PathId) -> Result<(), Failure>
     )
 }
 
-fn facts(status: &AppStatus) -> Vec<(&'static str, Option<String>)> {
+fn facts(status: &AppStatus, network: &NetworkStatus) -> Vec<(&'static str, Option<String>)> {
     let AppStatus { app, deployment, last_run, last_failure, .. } = status;
     let job = JobRow::new(status);
     let state = match job {
         Some(_) => readiness(status),
         None => format!("{}, {}", AppRow::new(status).state, readiness(status)),
     };
+    let secrets = app.secret_sources().into_iter().map(|source| app.secret_reference(source));
+    let files = Vec::from_iter(app.mezzo.files.iter().map(|file| file.path.as_str()));
     let constraints = Vec::from_iter(app.constraints.iter().map(|words| words.join(":")));
     let last_run = last_run
         .as_ref()
@@ -68,7 +75,7 @@ fn facts(status: &AppStatus) -> Vec<(&'static str, Option<String>)> {
         format!("{} on {}: {}", relative(failure.time), failure.host, failure.message)
     });
     let total = app.instance_resources();
-    vec![
+    let mut facts = vec![
         ("Name:", Some(app.id.to_string())),
         ("State:", Some(state)),
         ("Waiting:", status.waiting.clone()),
@@ -80,7 +87,12 @@ fn facts(status: &AppStatus) -> Vec<(&'static str, Option<String>)> {
             "Resources:",
             Some(format!("{} CPUs, {} MB of memory, role {}", total.cpus, total.mem, app.role)),
         ),
+        ("Secrets:", Some(Vec::from_iter(secrets).join(" "))),
+        ("Files:", Some(files.join(" "))),
         ("Constraints:", Some(constraints.join(" "))),
+    ];
+    facts.extend(network::facts(app, network));
+    facts.extend([
         ("Published:", Some(published_ports(app).join(" "))),
         ("Routes:", Some(list::urls(status).join(" "))),
         ("Schedule:", job.as_ref().and_then(|job| job.schedule.clone())),
@@ -88,7 +100,8 @@ fn facts(status: &AppStatus) -> Vec<(&'static str, Option<String>)> {
         ("Last run:", last_run),
         ("Version:", Some(format!("{} ({})", app.version, relative(app.version)))),
         ("Last failure:", last_failure),
-    ]
+    ]);
+    facts
 }
 
 /// Returns the port mappings in the notation of `--publish`.

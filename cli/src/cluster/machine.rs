@@ -4,6 +4,7 @@
 //! repeated. Once the record exists, the same command only starts the daemons, so it also works while no master leads.
 //!
 //! - `node`: this machine's address and daemons
+//! - `network`: the initial cluster network, and the check of this machine's routes
 //! - `daemon`: the names and settings of each daemon
 //! - `config_dir`, `lock`: the files in `/etc/mezzo`
 //! - `environment`: the operator's own settings
@@ -17,6 +18,7 @@ mod daemon;
 pub(crate) mod environment;
 mod foreground;
 mod lock;
+mod network;
 mod node;
 pub(super) mod reset;
 pub(super) mod reset_step;
@@ -31,7 +33,9 @@ use mezzo_enrollment::{DEFAULT_LIFETIME, Holder, TokenKind};
 pub(crate) use self::config_dir::DEFAULT_PATH;
 use self::config_dir::{ConfigDir, Origin, Record};
 pub(crate) use self::daemon::Daemon;
+use self::daemon::Settings;
 use self::foreground::Supervisor;
+use self::network::{NetworkFlags, RouteFlags};
 use self::node::{Node, NodeFlags};
 use super::tokens::{Expiry, TokenArgument, wrong_command};
 use crate::arguments::values::positive_duration;
@@ -47,6 +51,10 @@ pub(crate) struct InitArguments {
     start: StartFlags,
     #[command(flatten)]
     expiry: Expiry,
+    #[command(flatten)]
+    network: NetworkFlags,
+    #[command(flatten)]
+    routes: RouteFlags,
 
     /// Lifetime of the cluster's certificates, which renew themselves [default: 30d]
     #[arg(long, value_name = "TIME", value_parser = positive_duration)]
@@ -61,6 +69,8 @@ pub(crate) struct JoinArguments {
     node: NodeFlags,
     #[command(flatten)]
     start: StartFlags,
+    #[command(flatten)]
+    routes: RouteFlags,
 }
 
 #[derive(Debug, clap::Args)]
@@ -75,10 +85,13 @@ struct StartFlags {
 }
 
 pub(super) async fn init(arguments: InitArguments) -> Result<(), Failure> {
-    let InitArguments { node, start, expiry, certificate_lifetime } = arguments;
+    let InitArguments { node, start, expiry, network, routes, certificate_lifetime } = arguments;
     let (config, previous) = start.prepare()?;
     let node =
         node.resolve(TokenKind::Master, &[], previous.as_ref().map(|record| &record.node))?;
+    if let Some(Record { origin: Origin::Init { .. }, .. }) = previous {
+        network.check_unchanged(&config.settings(Daemon::Master)?)?;
+    }
     let record = match previous {
         Some(record) if record.node == node && matches!(record.origin, Origin::Init { .. }) => {
             record
@@ -89,11 +102,17 @@ pub(super) async fn init(arguments: InitArguments) -> Result<(), Failure> {
             add_agent(&config, record)?
         }
         Some(record) => return Err(record.conflict("a cluster")),
-        None => create_cluster(&config, &node, certificate_lifetime.unwrap_or(DEFAULT_LIFETIME))?,
+        None => {
+            let lifetime = certificate_lifetime.unwrap_or(DEFAULT_LIFETIME);
+            create_cluster(&config, &node, lifetime, &network.resolve(&node, &routes)?)?
+        }
     };
     let announce = async {
         print_text(&format!("This machine is {node}.\n"))?;
         if let Origin::Init { has_printed_tokens: false } = record.origin {
+            if let Some(advice) = network::firewall_advice(&config.settings(Daemon::Master)?) {
+                print_text(&advice)?;
+            }
             admin::print_first_tokens(&config, expiry.ttl).await?;
             config.save(&Record { origin: Origin::Init { has_printed_tokens: true }, ..record })?;
         }
@@ -102,7 +121,12 @@ pub(super) async fn init(arguments: InitArguments) -> Result<(), Failure> {
     start.run(&config, &node, announce).await
 }
 
-fn create_cluster(config: &ConfigDir, node: &Node, lifetime: Duration) -> Result<Record, Failure> {
+fn create_cluster(
+    config: &ConfigDir,
+    node: &Node,
+    lifetime: Duration,
+    network: &Settings,
+) -> Result<Record, Failure> {
     let identities = config.create_identities(node)?;
     mezzo_enrollment::init(&node.names(), &node.master_address(), lifetime, &identities)?;
     let ca = config.identity(Holder::Master).ca()?.fingerprint();
@@ -112,12 +136,12 @@ fn create_cluster(config: &ConfigDir, node: &Node, lifetime: Duration) -> Result
         origin: Origin::Init { has_printed_tokens: false },
         reset: None,
     };
-    configure(config, &record, CLUSTER_ACLS, &[])?;
+    configure(config, &record, CLUSTER_ACLS, &[], network)?;
     Ok(record)
 }
 
 pub(super) async fn join(arguments: JoinArguments) -> Result<(), Failure> {
-    let JoinArguments { token, node, start } = arguments;
+    let JoinArguments { token, node, start, routes } = arguments;
     let token = token.parse()?;
     if token.kind == TokenKind::User {
         return Err(wrong_command(token.kind));
@@ -138,11 +162,13 @@ pub(super) async fn join(arguments: JoinArguments) -> Result<(), Failure> {
         Some(_) if node.is_master && token.kind == TokenKind::Agent => {}
         Some(record) if record.origin == origin => {}
         _ => {
+            let routes = routes.for_join()?;
             let identities = config.create_identities(&node)?;
-            let joined = mezzo_enrollment::join(&token, Some(&node.names()), &identities).await?;
+            let joined =
+                mezzo_enrollment::join(&token, Some(&node.names()), &routes, &identities).await?;
             let acls = joined.acls.as_deref().unwrap_or(CLUSTER_ACLS);
             let record = Record { ca: token.ca, node: node.clone(), origin, reset: None };
-            configure(&config, &record, acls, &joined.masters)?;
+            configure(&config, &record, acls, &joined.masters, &Settings::new())?;
         }
     }
     start.run(&config, &node, async { print_text(&format!("This machine is {node}.\n")) }).await
@@ -157,16 +183,22 @@ fn add_agent(config: &ConfigDir, mut record: Record) -> Result<Record, Failure> 
     Ok(record)
 }
 
-/// Writes all files but the certificates. `peers` are the masters that a master joins.
+/// Writes all files but the certificates. `peers` are the masters that a master joins, and `network` has further settings
+/// of a master.
 fn configure(
     config: &ConfigDir,
     record: &Record,
     acls: &str,
     peers: &[String],
+    network: &Settings,
 ) -> Result<(), Failure> {
     config.create_acls(acls)?;
     for daemon in record.node.daemons() {
-        config.save_settings(daemon, &daemon.settings(config, &record.node, peers))?;
+        let mut settings = daemon.settings(config, &record.node, peers);
+        if daemon == Daemon::Master {
+            settings.extend(network.clone());
+        }
+        config.save_settings(daemon, &settings)?;
     }
     if record.node.is_master {
         admin::save_context(config)?;

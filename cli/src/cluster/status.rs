@@ -4,6 +4,7 @@
 //! - `cluster`: masters, resources, frameworks and tasks.
 //! - `problems`: broken networks and nearly full disks of agents.
 //! - `schedulers`: apps and services.
+//! - `secrets`: the masters' key, and secrets that apps miss.
 //! - `tally`: counts by state, whose length does not depend on the size of the cluster.
 //! - `volumes`, `volume_owner`: persistent volumes that are almost full, and their apps and services.
 
@@ -11,6 +12,7 @@ mod agents;
 mod cluster;
 mod problems;
 mod schedulers;
+mod secrets;
 mod tally;
 mod volume_owner;
 mod volumes;
@@ -29,8 +31,9 @@ pub(crate) async fn status(global: &Global) -> Result<u8, Failure> {
     let (masters, agents, frameworks, tasks) =
         tokio::try_join!(master.masters(), master.agents(), master.frameworks(), master.tasks())?;
     let conditions = Conditions::new(&agents);
-    let (metrics, apps, services, volumes) = tokio::join!(
+    let (metrics, key, apps, services, volumes) = tokio::join!(
         master.metrics(),
+        secrets::fetch(&master),
         schedulers::apps(global, &frameworks),
         schedulers::services(global, &frameworks),
         volumes::Usage::fetch(&master, &agents, &conditions),
@@ -47,7 +50,9 @@ pub(crate) async fn status(global: &Global) -> Result<u8, Failure> {
         cluster::tasks(&tasks, &frameworks, &conditions),
         apps.finding,
         services.finding,
+        secrets::finding(key, !services.items.is_empty()),
     ]);
+    findings.extend(secrets::missing_version(&master, &apps.items).await);
     findings.extend(volumes.findings(|volume| Owner::find(volume, &apps.items, &services.items)));
     findings.extend(cluster::certificate(&metrics));
     findings::print(global.output, &findings)

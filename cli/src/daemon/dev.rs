@@ -1,6 +1,7 @@
 //! `mezzo dev`: a cluster in one process.
 
 use std::ffi::OsString;
+use std::io::{self, Write};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
@@ -9,12 +10,14 @@ use futures::future::select_all;
 use mezzo_access::{create_owner_writable, protected_directory};
 use mezzo_agent::Shutdown;
 use mezzo_agent_sys::is_rootless;
+use mezzo_atomic_file::Draft;
 use mezzo_marathon::Server;
 use mezzo_scheduler_shell::PortChoice;
 use mezzo_sdk::IdentityFlags;
 use mezzo_telemetry::{Heartbeat, init_logging};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
+use uuid::Uuid;
 
 use crate::daemon::dev_ports::with_ports;
 use crate::daemon::{certs, rootless};
@@ -106,6 +109,9 @@ impl Identities {
     }
 }
 
+/// The master's `--secrets-key` in the data directory.
+const SECRETS_KEY: &str = "secrets-key";
+
 /// Validity of the certificates, which are reissued at each start.
 const VALIDITY_DAYS: i64 = 365;
 
@@ -144,6 +150,10 @@ pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
     init_logging(level).map_err(|error| Failure::of(&error))?;
     let mut interrupts = Interrupts::listen()?;
     let directory = data_directory(flags.data_dir.clone())?;
+    let key_path = directory.join(SECRETS_KEY);
+    create_missing_key(&key_path).map_err(|error| {
+        Failure::from_error(format!("could not create {}", key_path.display()), &error)
+    })?;
 
     let identities =
         if flags.tls { Identities::create(&directory)? } else { Identities::default() };
@@ -314,15 +324,29 @@ fn data_directory(directory: Option<PathBuf>) -> Result<PathBuf, Failure> {
     })
 }
 
+fn create_missing_key(path: &Path) -> io::Result<()> {
+    if path.try_exists()? {
+        return Ok(());
+    }
+    let mut draft = Draft::at(&path.with_extension("new"), 0o600)?;
+    // Each UUID has 122 random bits.
+    writeln!(draft, "{}{}", Uuid::new_v4().simple(), Uuid::new_v4().simple())?;
+    draft.commit(path)
+}
+
 fn master_flags(flags: &DevFlags, directory: &Path) -> Result<mezzo_master::Flags, Failure> {
-    let line: Vec<OsString> = vec![
+    let mut line: Vec<OsString> = vec![
         "master".into(),
         "--ip=127.0.0.1".into(),
         format!("--port={}", flags.port).into(),
         path_flag("--work-dir=", &directory.join("master")),
+        path_flag("--secrets-key=", &directory.join(SECRETS_KEY)),
         "--cluster=dev".into(),
         "--root-submissions".into(),
     ];
+    if !is_rootless() {
+        line.push("--cluster-network=local".into());
+    }
     match MasterFlags::try_parse_from(line) {
         Ok(parsed) => Ok(mezzo_master::Flags { single_user: is_rootless(), ..parsed.flags }),
         Err(error) => Err(Failure::from_error("invalid flags for the master", &error)),

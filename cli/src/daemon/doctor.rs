@@ -4,11 +4,13 @@
 //! - `daemon`: the certificate, the port and the registration of one daemon.
 //! - `host`: cgroups, eBPF, quotas and the bridge network.
 //! - `masters`: the connections to the masters, and the clock.
+//! - `tunnel`: the other machines of the cluster network.
 
 mod daemon;
 mod host;
 mod installed;
 mod masters;
+mod tunnel;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -23,7 +25,7 @@ use crate::output::findings::{self, Finding};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Checks cgroups, eBPF, disk quotas, forwarding, certificates, connections and the clock for each \
+Checks cgroups, eBPF, disk quotas, forwarding, the tunnel, certificates, connections and the clock for each \
 daemon that is set up on this machine. Running daemons and tasks are not affected. Run it as root. \
 Exits with 1 if a check reports an error.")]
 pub(crate) struct DoctorArguments {

@@ -70,6 +70,9 @@ two clusters.")]
         /// Work directory to create. It must be empty if it exists.
         #[arg(long, alias = "work_dir")]
         work_dir: PathBuf,
+
+        #[command(flatten)]
+        key: backup::KeyFlags,
     },
 }
 
@@ -101,7 +104,7 @@ pub(crate) async fn run(global: &Global, command: LogCommand) -> Result<(), Fail
         LogCommand::Verify { place: location } => verify(&location),
         LogCommand::Backup { file, work_dir: None } => backup::from_leader(global, &file).await,
         LogCommand::Backup { file, work_dir: Some(dir) } => backup::from_work_dir(&dir, &file),
-        LogCommand::Restore { file, work_dir } => backup::restore(&file, &work_dir),
+        LogCommand::Restore { file, work_dir, key } => backup::restore(&file, &work_dir, &key),
     }
 }
 

@@ -80,7 +80,7 @@ pub(super) enum ServiceCommand {
         /// Also delete the volumes with all data. This cannot be undone.
         #[arg(long)]
         data: bool,
-        /// Forget a service whose deletion waits for an agent. Its remaining volumes stay on their agents.
+        /// Forget a service whose deletion waits for an agent, or whose key is lost. Its remaining volumes stay on their agents.
         #[arg(long, requires = "data")]
         force: bool,
     },

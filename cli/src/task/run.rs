@@ -5,6 +5,7 @@
 //! - `network`: the network flags
 //! - `placement`: the flags that choose agents
 //! - `problems`: avoids agents with a broken network or a full disk
+//! - `secrets`: refuses missing secrets
 //! - `batch`: the state of each task (no I/O)
 //! - `demand`: tells the master which task waits
 //! - `gang`: launches all instances together
@@ -28,6 +29,7 @@ mod output;
 mod placement;
 mod problems;
 mod runner;
+mod secrets;
 mod summary;
 
 use std::time::Duration;
@@ -49,7 +51,9 @@ pub(crate) use crate::task::run::arguments::{
 pub(crate) use crate::task::run::container::parse_option as parse_docker_option;
 pub(crate) use crate::task::run::ending::failure_message;
 pub(crate) use crate::task::run::health::HealthArguments;
-pub(crate) use crate::task::run::network::parse_port as parse_published_port;
+pub(crate) use crate::task::run::network::{
+    parse_allowed_role, parse_port as parse_published_port,
+};
 
 /// Failover timeout: tasks keep running this long after `mezzo run` crashes or loses its connection.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(15);
@@ -58,8 +62,14 @@ const FAILOVER_TIMEOUT: Duration = Duration::from_secs(15);
 const DETACHED_FAILOVER_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// Runs the tasks and returns the exit code of `mezzo run`.
-pub(crate) async fn run(global: &Global, arguments: RunArguments) -> Result<u8, Failure> {
-    // Install the handlers first, so that Ctrl-C during startup cannot leave a framework behind.
+pub(crate) async fn run(global: &Global, mut arguments: RunArguments) -> Result<u8, Failure> {
+    if arguments.uri.is_empty() && arguments.uri_executable.is_empty() {
+        arguments.container.check_volumes()?;
+    }
+    secrets::check(global, &mut arguments).await?;
+    let role = arguments.role(global).to_owned();
+    arguments.network.prepare(global, &role).await?;
+    // Install the handlers early, so that Ctrl-C during startup cannot leave a framework behind.
     let interrupts = Interrupts::listen()?;
     let (user, role) = (arguments.user(global)?, arguments.role(global));
     arguments.network.check_host_ports(global).await?;

@@ -1,8 +1,10 @@
-//! The flags for the image, the volumes and the network.
+//! The flags for the image and the volumes.
 
 use serde_json::{Value, json};
 
 use super::Draft;
+use crate::arguments::local_file::check_volume_source;
+use crate::output::failure::Failure;
 use crate::task::run::parse_docker_option;
 
 #[derive(Debug, clap::Args)]
@@ -16,7 +18,7 @@ pub(super) struct ContainerFlags {
     #[arg(long)]
     always_pull: bool,
 
-    /// Name of a secret in the agent's --secrets that holds registry credentials, as a Docker configuration file.
+    /// Secret with registry credentials, as a Docker configuration file [default: the role's `mezzo secret login`]
     #[arg(long, value_name = "SECRET")]
     pull_secret: Option<String>,
 
@@ -28,16 +30,24 @@ pub(super) struct ContainerFlags {
     #[arg(long, value_name = "NAME=VALUE", value_parser = parse_docker_option)]
     docker_option: Vec<(String, String)>,
 
-    /// Mount an absolute path of the agent, or ./PATH of the sandbox; may be repeated.
+    /// Mount an absolute path of the agent, or ./PATH of the sandbox; may be repeated. For a local file, use --file.
     #[arg(short, long, value_name = "SOURCE:TARGET[:ro]", value_parser = parse_volume)]
     volume: Vec<Value>,
-
-    /// Network to join: host, bridge, or the name of a CNI network [default: host; with --publish, bridge]
-    #[arg(long, alias = "net", value_name = "NAME")]
-    network: Option<String>,
 }
 
 impl ContainerFlags {
+    /// Refuses a local file as a volume, unless the app fetches files into its sandbox.
+    pub(super) fn check_volumes(&self, draft: &Draft) -> Result<(), Failure> {
+        if !draft.get("fetch")[0].is_null() {
+            return Ok(());
+        }
+        for volume in &self.volume {
+            let path = |key: &str| volume[key].as_str().unwrap_or_default();
+            check_volume_source(path("hostPath"), path("containerPath"))?;
+        }
+        Ok(())
+    }
+
     pub(super) fn write(&self, draft: &mut Draft) {
         if self.image.is_some() && draft.get("container/docker").is_null() {
             draft.set("container/type", "DOCKER");
@@ -54,12 +64,6 @@ impl ContainerFlags {
         let parameters = options.map(|(key, value)| json!({ "key": key, "value": value }));
         draft.merge_list("container/docker/parameters", "key", parameters.collect());
         draft.merge_list("container/volumes", "containerPath", self.volume.clone());
-        match self.network.as_deref() {
-            None => {}
-            Some("host") => draft.set("networks", json!([{ "mode": "host" }])),
-            Some("bridge") => draft.set("networks", json!([{ "mode": "container/bridge" }])),
-            Some(name) => draft.set("networks", json!([{ "mode": "container", "name": name }])),
-        }
     }
 }
 

@@ -6,7 +6,7 @@ use mezzo_marathon_model::Seconds;
 use mezzo_sdk::Port;
 use serde_json::json;
 
-use super::{Draft, ports};
+use super::{Draft, network, ports};
 use crate::arguments::values::positive_duration;
 use crate::task::run::parse_published_port;
 
@@ -56,6 +56,7 @@ pub(crate) struct JobFlags {
 
 impl JobFlags {
     pub(in crate::app) fn write(&self, draft: &mut Draft) {
+        network::join_default(draft);
         if !self.publish.is_empty() {
             ports::publish(&self.publish, draft);
         }

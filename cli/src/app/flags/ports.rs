@@ -18,6 +18,24 @@ pub(super) fn publish(ports: &[Port], draft: &mut Draft) {
     *draft.field("portDefinitions") = Value::Null;
 }
 
+/// Gives an app on the cluster network `count` ports whose numbers the scheduler chooses. They stay private, except that
+/// routers need a host port for the first port.
+pub(super) fn number_on_cluster(count: Option<usize>, is_routed: bool, draft: &mut Draft) {
+    let mut mappings = match count {
+        Some(count) => vec![json!({}); count],
+        None => draft.get("container/portMappings").as_array().cloned().unwrap_or_default(),
+    };
+    if is_routed
+        && let Some(first) = mappings.first_mut()
+        && first["hostPort"].is_null()
+    {
+        first["hostPort"] = json!(0);
+    } else if count.is_none() {
+        return;
+    }
+    *draft.field("container/portMappings") = mappings.into();
+}
+
 /// Joins the TCP and the UDP mapping of a host port, because a definition may name each host port only once.
 fn mappings(ports: &[Port]) -> Vec<Value> {
     let mut mappings: Vec<Value> = Vec::new();

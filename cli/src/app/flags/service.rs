@@ -7,7 +7,7 @@ use mezzo_sdk::{CheckPort, Port};
 use mezzo_types::parse_seconds;
 use serde_json::{Value, json};
 
-use super::{Draft, ports, whole_seconds};
+use super::{Draft, network, ports, whole_seconds};
 use crate::arguments::values::{positive_duration, positive_megabytes};
 use crate::output::failure::warn;
 use crate::task::run::{HealthArguments, parse_published_port};
@@ -22,8 +22,8 @@ pub(crate) struct ServiceFlags {
     #[arg(long, value_name = "N", value_parser = parse_instances)]
     instances: Option<Instances>,
 
-    /// Port on which the app listens; may be repeated. Without HOSTPORT, each instance gets any free port of its agent.
-    /// With IP, the port is open on only that address, as in 127.0.0.1:8000:80 or 127.0.0.1::80.
+    /// Port to open to routers and to clients outside the cluster; may be repeated. Without HOSTPORT, each instance gets
+    /// any free port of its agent. With IP, the port is open on only that address, as in 127.0.0.1:8000:80 or 127.0.0.1::80.
     #[arg(short, long, value_name = "[[IP:]HOSTPORT:]PORT[/udp]", value_parser = parse_published_port)]
     publish: Vec<Port>,
 
@@ -52,7 +52,8 @@ pub(crate) struct ServiceFlags {
     #[arg(long, value_name = "LINE")]
     pre_stop: Option<String>,
 
-    /// Time in which a stopping instance gets no new requests but keeps running [default: 2s with --route]
+    /// Time in which a stopping instance gets no new requests but keeps running [default: 2s with --route or on the
+    /// cluster network]
     #[arg(long, value_name = "TIME", value_parser = parse_seconds)]
     pre_stop_wait: Option<Duration>,
 
@@ -145,6 +146,9 @@ impl ServiceFlags {
     }
 
     fn write_ports(&self, draft: &mut Draft) {
+        if self.ports.is_none() {
+            network::join_default(draft);
+        }
         if !self.publish.is_empty() {
             return self.write_mappings(draft);
         }
@@ -154,7 +158,10 @@ impl ServiceFlags {
         if self.ports.is_none() && implied.is_some() && !draft.get("container/docker").is_null() {
             warn("without --publish, the image must listen on the port in $PORT0");
         }
-        if let Some(count) = self.ports.map(usize::from).or(implied) {
+        let count = self.ports.map(usize::from).or(implied);
+        if draft.joins_cluster() {
+            ports::number_on_cluster(count, !self.route.is_empty(), draft);
+        } else if let Some(count) = count {
             *draft.field("portDefinitions") = vec![json!({}); count].into();
         }
     }

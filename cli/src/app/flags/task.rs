@@ -6,8 +6,10 @@ use mezzo_marathon_model::PathId;
 use serde_json::{Value, json};
 
 use super::container::ContainerFlags;
+use super::files::FileFlags;
 use super::{Draft, whole_seconds};
 use crate::arguments::Global;
+use crate::arguments::secret_file::{SecretFile, parse_secret_variable};
 use crate::arguments::values::{positive_amount, positive_duration, positive_megabytes};
 use crate::output::failure::Failure;
 use crate::task::run::{DEFAULT_CPUS, parse_memory, parse_variable};
@@ -42,9 +44,17 @@ pub(crate) struct TaskFlags {
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = parse_variable)]
     env: Vec<(String, String)>,
 
-    /// Set an environment variable to a secret from the agent's --secrets; may be repeated.
-    #[arg(long, value_name = "NAME=SECRET", value_parser = parse_variable)]
+    /// Set an environment variable to a secret from `mezzo secret set`; may be repeated.
+    #[arg(long, value_name = "NAME=SECRET", value_parser = parse_secret_variable)]
     secret: Vec<(String, String)>,
+
+    /// Mount a secret as a read-only file; may be repeated. A relative PATH is in the sandbox; an absolute PATH needs
+    /// --image. The default mode is 0444 in an image, and 0400 otherwise.
+    #[arg(long, value_name = "SECRET:PATH[:mode=OCTAL]")]
+    secret_file: Vec<SecretFile>,
+
+    #[command(flatten)]
+    files: FileFlags,
 
     /// Set a label; may be repeated.
     #[arg(long, value_name = "NAME=VALUE", value_parser = parse_variable)]
@@ -86,7 +96,7 @@ impl TaskFlags {
         let user = (!has_image && self.user.is_none()).then(|| global.task_user()).transpose()?;
         let limits = json!({ "cpus": "unlimited" });
         let changes = json!({ "id": id, "user": user, "cpus": DEFAULT_CPUS, "resourceLimits": limits, "portDefinitions": [] });
-        Ok(Draft { stored: Value::Null, changes })
+        Ok(Draft::new(changes))
     }
 
     pub(in crate::app) fn write(&self, draft: &mut Draft) -> Result<(), Failure> {
@@ -115,6 +125,18 @@ impl TaskFlags {
             draft.field("env")[name] = json!({ "secret": name });
             draft.field("secrets")[name] = json!({ "source": secret });
         }
+        self.files.write(draft)?;
+        for SecretFile { secret, path, mode } in &self.secret_file {
+            // The prefix separates these entries from those of variables.
+            let key = format!("file:{path}");
+            draft.field("secrets")[&key] = json!({ "source": secret });
+            let volume = json!({ "containerPath": path, "secret": key });
+            draft.merge_list("container/volumes", "containerPath", vec![volume]);
+            if let Some(mode) = mode {
+                draft.field("mezzo/secretFileModes")[path] = json!(mode);
+            }
+        }
+        self.container.check_volumes(draft)?;
         self.container.write(draft);
         Ok(())
     }
@@ -122,8 +144,8 @@ impl TaskFlags {
 
 fn unset(draft: &mut Draft, field: &str) -> Result<(), Failure> {
     let keys = match field.split_once('.') {
-        // The names of labels and variables may contain dots.
-        Some((map @ ("labels" | "env"), name)) => vec![map, name],
+        // The names of labels, variables and secrets may contain dots.
+        Some((map @ ("labels" | "env" | "secrets"), name)) => vec![map, name],
         _ => field.split('.').collect(),
     };
     if keys.iter().try_fold(&draft.stored, |value, key| value.get(key)).is_none() {

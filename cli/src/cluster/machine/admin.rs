@@ -49,7 +49,7 @@ pub(super) async fn enroll_agent(config: &ConfigDir, node: &Node) -> Result<(), 
     let (token, _) = client(config).await?.create_token(Purpose::Master, OWN_TOKEN_TTL).await?;
     // The masters recognise the machine by root's key. The other directories belong to running daemons.
     let identities = [Holder::Admin, Holder::Agent].map(|holder| (holder, config.identity(holder)));
-    mezzo_enrollment::join(&token, Some(&node.names()), &identities).await?;
+    mezzo_enrollment::join(&token, Some(&node.names()), &[], &identities).await?;
     Ok(())
 }
 

@@ -14,6 +14,7 @@ use mezzo_agent_network::{NetworkError, Trial};
 use mezzo_types::Resources;
 use nix::unistd::{AccessFlags, access, geteuid};
 
+use super::tunnel;
 use crate::output::failure::Failure;
 use crate::output::findings::{Check, Finding, Level};
 
@@ -39,7 +40,8 @@ pub(super) fn check(flags: &Flags) -> Vec<Finding> {
     let cgroups = cgroups(flags).unwrap_or_else(|failure| {
         CGROUPS.failed(Level::Error, &failure, "check /proc/mounts and --isolation")
     });
-    [cgroups].into_iter().chain(ebpf(flags)).chain(disks(flags)).chain(bridge_network()).collect()
+    let networks = bridge_network().into_iter().chain(tunnel::check(&flags.runtime_dir));
+    [cgroups].into_iter().chain(ebpf(flags)).chain(disks(flags)).chain(networks).collect()
 }
 
 fn cgroups(flags: &Flags) -> Result<Finding, Failure> {

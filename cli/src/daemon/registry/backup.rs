@@ -4,9 +4,11 @@ use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
 
 use mezzo_atomic_file::Draft;
-use mezzo_master::{Backup, BackupHeader};
+use mezzo_enrollment::Directory;
+use mezzo_master::{Backup, BackupHeader, RestoreError};
 
 use crate::arguments::Global;
+use crate::cluster::{DEFAULT_PATH, Daemon};
 use crate::output::failure::Failure;
 use crate::output::print_text;
 
@@ -65,12 +67,49 @@ fn report_written(path: &Path, header: &BackupHeader) -> Result<(), Failure> {
     ))
 }
 
-pub(super) fn restore(file: &Path, work_dir: &Path) -> Result<(), Failure> {
-    let header = mezzo_master::restore(file, work_dir).map_err(|error| Failure::of(&error))?;
+/// The key that a restore checks.
+#[derive(Debug, clap::Args)]
+pub(crate) struct KeyFlags {
+    /// The masters' key file, to check that it decrypts the backup's secrets [default: master/ca-key.pem in
+    /// --config-dir]
+    #[arg(long, value_name = "FILE", env = "MEZZO_MASTER_SECRETS_KEY")]
+    secrets_key: Option<PathBuf>,
+
+    /// Restore even if the key is lost. Secrets and the passwords of services are then unreadable.
+    #[arg(long)]
+    without_secrets_key: bool,
+
+    /// Directory with this machine's keys and settings.
+    #[arg(long, value_name = "DIR", env = "MEZZO_CONFIG_DIR", default_value = DEFAULT_PATH)]
+    config_dir: PathBuf,
+}
+
+impl KeyFlags {
+    fn file_to_check(&self) -> Option<PathBuf> {
+        if self.without_secrets_key {
+            return None;
+        }
+        let directory = Directory::new(self.config_dir.join(Daemon::Master.name()));
+        Some(self.secrets_key.clone().unwrap_or_else(|| directory.ca_key_path()))
+    }
+}
+
+pub(super) fn restore(file: &Path, work_dir: &Path, key: &KeyFlags) -> Result<(), Failure> {
+    let restored = mezzo_master::restore(file, work_dir, key.file_to_check().as_deref());
+    let header = restored.map_err(|error| match error {
+        RestoreError::NoKey(_) | RestoreError::WrongKey(_) => Failure::of(&error).hint(
+            "pass the masters' key file or ca-key.pem with --secrets-key FILE; if the key is lost, \
+             pass --without-secrets-key",
+        ),
+        _ => Failure::of(&error),
+    })?;
+    let key_flag =
+        key.secrets_key.as_ref().map(|path| format!(" --secrets-key {}", path.display()));
+    let key_flag = key_flag.unwrap_or_default();
     let dir = work_dir.display();
     print_text(&format!(
         "restored cluster {} up to log entry {} into {dir}; later changes are lost\n\
-         next: `mezzo master --work-dir {dir}`, without --initial-cluster\n\
+         next: `mezzo master --work-dir {dir}{key_flag}`, without --initial-cluster\n\
          then, on each other host, with an empty work directory: `mezzo master join HOST:PORT`\n",
         header.cluster_id, header.index
     ))

@@ -4,10 +4,11 @@ use std::hash::{BuildHasher, Hasher, RandomState};
 use std::time::Duration;
 
 use mezzo_sdk::v1::command_info::Uri;
-use mezzo_sdk::{Secret, Task};
+use mezzo_sdk::{Secret, Task, Volume};
 use mezzo_types::{ResourceName, Scalar, parse_megabytes};
 
 use crate::arguments::Global;
+use crate::arguments::secret_file::{SecretFile, parse_secret_variable};
 use crate::arguments::values::{positive_amount, positive_duration, positive_megabytes};
 use crate::output::failure::Failure;
 use crate::task::run::container::ContainerArguments;
@@ -73,9 +74,10 @@ pub(crate) struct RunArguments {
     #[arg(long)]
     pub(crate) user: Option<String>,
 
-    /// Role whose resources are used [default: the context's role, or *]
+    /// Role whose resources are used [default: the context's role; else the default role of apps if only that role
+    /// has the task's secrets; else *]
     #[arg(long)]
-    role: Option<String>,
+    pub(super) role: Option<String>,
 
     /// Borrow CPUs and memory from agents with --lend. They count against no quota, but the task can be evicted at any
     /// time.
@@ -91,9 +93,14 @@ pub(crate) struct RunArguments {
     #[arg(short, long, value_name = "NAME=VALUE", value_parser = parse_variable)]
     pub(crate) env: Vec<(String, String)>,
 
-    /// Set an environment variable to a secret from the agent's --secrets; may be repeated.
-    #[arg(long, value_name = "NAME=SECRET", value_parser = parse_variable)]
+    /// Set an environment variable to a secret from `mezzo secret set`; may be repeated.
+    #[arg(long, value_name = "NAME=SECRET", value_parser = parse_secret_variable)]
     pub(crate) secret: Vec<(String, String)>,
+
+    /// Mount a secret as a read-only file; may be repeated. A relative PATH is in the sandbox; an absolute PATH needs
+    /// --image. The default mode is 0444 in an image, and 0400 otherwise.
+    #[arg(long, value_name = "SECRET:PATH[:mode=OCTAL]")]
+    secret_file: Vec<SecretFile>,
 
     /// File to fetch into the sandbox: a path on the agent or an HTTP(S) URL. Archives are unpacked. May be
     /// repeated.
@@ -171,6 +178,13 @@ impl RunArguments {
         self.role.as_deref().or(global.default_role.as_deref()).unwrap_or("*")
     }
 
+    /// Returns the secrets that the flags name.
+    pub(super) fn secret_references(&self) -> Vec<String> {
+        let variables = self.secret.iter().map(|(_, secret)| secret);
+        let files = self.secret_file.iter().map(|file| &file.secret);
+        variables.chain(files).chain(&self.container.pull_secret).cloned().collect()
+    }
+
     /// Returns `--name`, else the image's name, else the command's file name.
     pub(crate) fn name(&self) -> String {
         match &self.name {
@@ -237,6 +251,13 @@ impl RunArguments {
         }
         for (name, secret) in &self.secret {
             task = task.secret(name, Secret::named(secret));
+        }
+        for SecretFile { secret, path, mode } in &self.secret_file {
+            let mut volume = Volume::file(Secret::named(secret), path);
+            if let Some(mode) = mode {
+                volume = volume.file_mode(mode.bits());
+            }
+            task = task.volume(volume);
         }
         for uri in &self.uri {
             task = task.uri(uri);
@@ -418,6 +439,8 @@ mod tests {
         assert_refused(&["--mem", "1", "--", "true"], "a task needs at least 32 MB");
         assert_refused(&["--env", "A", "--", "true"], "not of the form NAME=VALUE");
         assert_refused(&["--env", "=A", "--", "true"], "the name before the = is missing");
+        assert_refused(&["--secret-file", "key:/key:ro", "--", "true"], "use SECRET:PATH");
+        assert_refused(&["--secret", "key", "--", "true"], "use NAME=SECRET with");
         assert_refused(&["--name", "a/b", "--", "true"], "must not contain /");
         assert_refused(&["--instances", "0", "--", "true"], "0 is not in 1..");
         assert_refused(&["--timeout", "5x", "--", "true"], "unknown unit");

@@ -119,9 +119,9 @@ impl Batch {
     }
 
     /// Returns false, and records the reason, if a problem of the agent would affect the tasks.
-    pub(crate) fn admit(&mut self, agent: &AgentProfile) -> bool {
-        let Some(problem) = self.problems.check(&agent.id) else { return true };
-        self.rejections.record(agent, vec![problem]);
+    pub(crate) fn admit(&mut self, pool: &OfferPool) -> bool {
+        let Some(problem) = self.problems.check_offer(pool) else { return true };
+        self.rejections.record(pool.agent(), vec![problem]);
         false
     }
 
@@ -130,7 +130,9 @@ impl Batch {
         let all = self.rejections.iter().flat_map(|(_, rejection)| &rejection.mismatches);
         let mut reasons =
             all.filter(|reason| !matches!(reason, Mismatch::Constraint { .. })).peekable();
-        reasons.peek().is_some() && reasons.all(|reason| matches!(reason, Mismatch::Problem { .. }))
+        reasons.peek().is_some()
+            && reasons
+                .all(|reason| matches!(reason, Mismatch::Problem { .. } | Mismatch::Policy(_)))
     }
 
     /// Spreads waiting tasks over the offers, and marks those tasks as launched. Returns the indexes of the tasks

@@ -2,6 +2,9 @@
 
 use mezzo_sdk::{Image, Secret, Task, Volume};
 
+use crate::arguments::local_file::{FileFlagError, check_volume_source, read_file_flag};
+use crate::output::failure::Failure;
+
 /// Options of `docker run --volume`. Only `ro` and `nocopy` have an effect.
 const VOLUME_OPTIONS: &[&str] =
     &["ro", "rw", "nocopy", "z", "Z", "cached", "delegated", "consistent", "rprivate", "rslave"];
@@ -18,9 +21,9 @@ pub(crate) struct ContainerArguments {
     #[arg(long, requires = "image")]
     always_pull: bool,
 
-    /// Name of a secret in the agent's --secrets that holds registry credentials, as a Docker configuration file.
+    /// Secret with registry credentials, as a Docker configuration file [default: the role's `mezzo secret login`]
     #[arg(long, value_name = "SECRET", requires = "image")]
-    pull_secret: Option<String>,
+    pub(super) pull_secret: Option<String>,
 
     /// Program to run instead of the image's entrypoint.
     #[arg(long, value_name = "PROGRAM", requires = "image")]
@@ -41,12 +44,19 @@ pub(crate) struct ContainerArguments {
     /// volume ends with the task. OPTIONS are ro and nocopy, separated by commas.
     #[arg(short, long, value_name = "[SOURCE:]TARGET[:OPTIONS]", value_parser = parse_volume)]
     volume: Vec<Volume>,
+
+    /// Send a local text file to the task; may be repeated.
+    ///
+    /// A relative PATH is in the sandbox; an absolute PATH needs --image. OPTIONS are separated by commas: template
+    /// replaces {{ NAME }} by the task's variable, which may be a secret; mode=0755 sets the permissions.
+    #[arg(long, value_name = "LOCAL:PATH[:OPTIONS]", value_parser = read_file)]
+    file: Vec<Volume>,
 }
 
 impl ContainerArguments {
     /// Adds the image and the volumes to a task.
     pub(crate) fn apply(&self, task: Task) -> Task {
-        let task = self.volume.iter().cloned().fold(task, Task::volume);
+        let task = self.volume.iter().chain(&self.file).cloned().fold(task, Task::volume);
         let Some(name) = &self.image else { return task };
         let mut image = Image::named(name);
         if self.always_pull {
@@ -66,6 +76,14 @@ impl ContainerArguments {
         )
     }
 
+    /// Refuses a local file as a volume.
+    pub(crate) fn check_volumes(&self) -> Result<(), Failure> {
+        for (source, target) in self.volume.iter().filter_map(Volume::paths) {
+            check_volume_source(source, target)?;
+        }
+        Ok(())
+    }
+
     /// Returns the names of the named volumes.
     pub(crate) fn volume_names(&self) -> Vec<&str> {
         self.volume.iter().filter_map(Volume::name).collect()
@@ -83,6 +101,23 @@ pub(crate) fn parse_option(text: &str) -> Result<(String, String), String> {
         ("", _) => Err("the name before the = is missing".to_owned()),
         (name, value) => Ok((name.to_owned(), value.to_owned())),
     }
+}
+
+fn read_file(text: &str) -> Result<Volume, FileFlagError> {
+    let file = read_file_flag(text)?;
+    if file.container.is_some() {
+        return Err(FileFlagError::NoPod);
+    }
+    let content = Secret::value(file.content);
+    let mut volume = if file.template {
+        Volume::template(content, file.path)
+    } else {
+        Volume::file(content, file.path)
+    };
+    if let Some(mode) = file.mode {
+        volume = volume.file_mode(mode.bits());
+    }
+    Ok(volume)
 }
 
 fn parse_volume(text: &str) -> Result<Volume, String> {

@@ -39,7 +39,7 @@ pub(super) fn submit(calls: &Calls, batch: &Batch) -> Gangs {
     let mut gangs = Gangs::new(calls.clone(), demand.role.clone());
     gangs.submit_with(move |agents| {
         let mut pools = Vec::from_iter(agents.map(OfferPool::new));
-        pools.retain(|pool| problems.check(&pool.agent().id).is_none());
+        pools.retain(|pool| problems.check_offer(pool).is_none());
         let target = u32::try_from(tasks.len()).ok()?;
         let placed = Vec::from_iter(
             placement.clone().spread(&mut pools, &demand, target, |_, _| {}).take(tasks.len()),

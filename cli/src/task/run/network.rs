@@ -3,8 +3,10 @@
 use std::net::IpAddr;
 use std::num::NonZeroU16;
 
+use mezzo_marathon_model::AppNames;
+use mezzo_sdk::v1::master::GetNetworkRequest;
 use mezzo_sdk::{Port, Task, v1};
-use mezzo_types::PortMapping;
+use mezzo_types::{CLUSTER_NETWORK, PRIMARY_ZONE, PortMapping, is_cluster_network};
 
 use crate::arguments::Global;
 use crate::arguments::values::positive_amount;
@@ -14,9 +16,22 @@ use crate::output::quantity;
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Network")]
 pub(crate) struct NetworkArguments {
-    /// Network to join: host, none, bridge, or the name of a CNI network [default: host; with --publish, bridge]
+    /// Network to join: host, none, bridge, cluster, or the name of a CNI network [default: host; with --publish, bridge]
     #[arg(long, alias = "net", value_name = "NAME")]
     network: Option<String>,
+
+    /// Accept connections on the cluster network only from tasks of this role; may be repeated. Published ports stay open.
+    #[arg(long, value_name = "ROLE", requires = "network")]
+    #[arg(value_delimiter = ',', value_parser = parse_allowed_role)]
+    allow_from: Vec<String>,
+
+    /// Accept connections from all roles, even if the cluster's default is the own role.
+    #[arg(long, requires = "network", conflicts_with = "allow_from")]
+    allow_from_all: bool,
+
+    /// The domain of short names, which [`prepare`](Self::prepare) sets exactly on the cluster network.
+    #[arg(skip)]
+    search_domain: Option<String>,
 
     /// Make a port of the task reachable on the agent's machine; may be repeated. Without HOSTPORT, the task gets any
     /// free port, which `mezzo ps` shows. With IP, the port is open on only that address, as in 127.0.0.1:8000:80 or
@@ -24,11 +39,11 @@ pub(crate) struct NetworkArguments {
     #[arg(short, long, value_name = "[[IP:]HOSTPORT:]PORT[/udp]", value_parser = parse_port)]
     publish: Vec<Port>,
 
-    /// Bandwidth limit for the traffic to each instance, such as 100Mbit. Needs the bridge or a CNI network.
+    /// Bandwidth limit for the traffic to each instance, such as 100Mbit. Needs a network other than the host's.
     #[arg(long, value_name = "RATE", value_parser = parse_rate)]
     ingress_limit: Option<u64>,
 
-    /// Bandwidth limit for the traffic from each instance, such as 100Mbit. Needs the bridge or a CNI network.
+    /// Bandwidth limit for the traffic from each instance, such as 100Mbit. Needs a network other than the host's.
     #[arg(long, value_name = "RATE", value_parser = parse_rate)]
     egress_limit: Option<u64>,
 }
@@ -40,6 +55,15 @@ impl NetworkArguments {
         if let Some(name) = &self.network {
             task = task.network(name);
         }
+        for role in &self.allow_from {
+            task = task.allow_from(role);
+        }
+        if self.allow_from_all {
+            task = task.allow_from_all();
+        }
+        if let Some(domain) = &self.search_domain {
+            task = task.search_domain(domain);
+        }
         if let Some(limit) = self.ingress_limit {
             task = task.ingress_limit(limit);
         }
@@ -47,6 +71,32 @@ impl NetworkArguments {
             task = task.egress_limit(limit);
         }
         task
+    }
+
+    /// Checks that the cluster network is on if the task needs it, and chooses the search domain.
+    pub(crate) async fn prepare(&mut self, global: &Global, role: &str) -> Result<(), Failure> {
+        let has_policy = self.allow_from_all || !self.allow_from.is_empty();
+        if !self.network.as_deref().is_some_and(is_cluster_network) {
+            if has_policy {
+                return Err(Failure::new("--allow-from has an effect only on the cluster network")
+                    .hint("pass --network cluster"));
+            }
+            return Ok(());
+        }
+        let master = global.connect().await?;
+        if master.cluster_network(GetNetworkRequest::default()).await?.settings.is_some() {
+            self.search_domain = search_domain(role);
+        } else if has_policy || self.network.as_deref() == Some(CLUSTER_NETWORK) {
+            // The alias `dcos` may still name a CNI network.
+            return Err(Failure::new("the cluster network is off")
+                .hint("an administrator can run `mezzo cluster network enable`"));
+        }
+        Ok(())
+    }
+
+    /// Returns whether the task needs working connections to other machines.
+    pub(crate) fn needs_other_machines(&self) -> bool {
+        !self.publish.is_empty() || self.search_domain.is_some()
     }
 
     pub(crate) fn published_ports(&self) -> usize {
@@ -73,6 +123,22 @@ impl NetworkArguments {
             "choose an offered port, use `-p PORT` or `-p IP::PORT` to get any free port, or add \
              port {port} to an agent's --resources"
         )))
+    }
+}
+
+/// Returns the search domain of the apps in the role's group. The default roles stand for the top-level apps.
+fn search_domain(role: &str) -> Option<String> {
+    let names_in =
+        |group: &str| AppNames::new(&format!("/{group}/run").parse().ok()?, PRIMARY_ZONE);
+    let group = if role == PRIMARY_ZONE { "" } else { role };
+    Some(names_in(group).or_else(|| names_in(""))?.search_domain)
+}
+
+/// Refuses `all`, which means all roles in a definition, but would be the name of one role here.
+pub(crate) fn parse_allowed_role(text: &str) -> Result<String, &'static str> {
+    match text {
+        "all" => Err("use --allow-from-all to allow all roles"),
+        role => Ok(role.to_owned()),
     }
 }
 
@@ -151,6 +217,13 @@ mod tests {
         assert_eq!(parse_port("[fd00::1]:8000:80/tcp"), Ok(on("fd00::1").on_host(8000)));
         for text in ["", "0", "70000:80", "80/sctp", "127.0.0.1:80", "fd00::1:80:80", "::80"] {
             parse_port(text).expect_err(text);
+        }
+    }
+
+    #[test]
+    fn role_selects_the_group_of_short_names() {
+        for (role, group) in [("shop", "shop"), ("*", "_root"), ("marathon", "_root")] {
+            assert_eq!(search_domain(role), Some(format!("{group}.mezzo.internal")));
         }
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use mezzo_sdk::Task;
 use mezzo_sdk::v1::{self, scheduler::event};
-use mezzo_toolkit::{AgentConditions, Mismatch, Statement};
+use mezzo_toolkit::{AgentConditions, Mismatch, OfferPool, Statement};
 use mezzo_types::{AgentId, ContainerRequest, NetworkMode, ProblemKind};
 use parking_lot::Mutex;
 
@@ -41,6 +41,14 @@ impl ProblemFilter {
     pub(super) fn check(&self, agent: &AgentId) -> Option<Mismatch> {
         let State { network, conditions } = &*self.0.lock();
         conditions.check(agent, network)
+    }
+
+    /// Like [`check`](Self::check), but also excludes an agent that is too old for the task's network.
+    pub(super) fn check_offer(&self, pool: &OfferPool) -> Option<Mismatch> {
+        if pool.lacks_cluster_network() && self.0.lock().network.joins_cluster() {
+            return Some(Mismatch::NO_CLUSTER_NETWORK);
+        }
+        self.check(&pool.agent().id)
     }
 
     /// Returns the problem of any excluded agent.

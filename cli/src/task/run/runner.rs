@@ -171,9 +171,9 @@ impl<'r> Runner<'r> {
     }
 
     /// Accepts a broken network if no agent has a working one, and returns whether it did. A command may need only its
-    /// own machine, or examine the fault. A published port would be unreachable, so such a task keeps waiting.
+    /// own machine, or examine the fault. A task with a published port, or on the cluster network, keeps waiting.
     async fn fall_back_to_broken_network(&mut self) -> bool {
-        if self.arguments.network.published_ports() == 0
+        if !self.arguments.network.needs_other_machines()
             && self.batch.problems().example().is_some()
             && let Ok(agents) = self.arguments.placement.candidates(self.global).await
             && let Some(problem) = self.batch.problems().tolerate_network(&agents)
@@ -315,7 +315,7 @@ impl<'r> Runner<'r> {
     async fn handle_offers(&mut self, offers: &[Offer]) -> Result<(), Failure> {
         let was_waiting = self.batch.is_waiting();
         let mut pools = Vec::from_iter(offers.iter().map(OfferPool::new));
-        let excluded = pools.extract_if(.., |pool| !self.batch.admit(pool.agent()));
+        let excluded = pools.extract_if(.., |pool| !self.batch.admit(pool));
         let mut unused = Vec::from_iter(excluded.map(|pool| pool.id().to_proto()));
         let launched = self.batch.place(&mut pools);
         // Update the demand first, because the master makes room again as soon as its offer is used.

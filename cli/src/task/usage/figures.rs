@@ -43,7 +43,9 @@ pub(crate) struct Figures {
     egress_limit_bits_per_second: Option<u64>,
     #[serde(flatten)]
     kernel: Kernel,
-    /// Number of denied port and device accesses; null if the agent controls neither ports nor devices.
+    /// Number of denied attempts to connect to the task; null if the task allows all clients.
+    denied_connections: Option<u64>,
+    /// Number of denied ports, devices and connections; null if the agent controls none of them.
     denials: Option<u64>,
     /// Time of the measurement, in seconds since 1970.
     timestamp: f64,
@@ -110,7 +112,12 @@ impl Figures {
             disk: DiskSpace::new(&statistics),
             ingress_limit_bits_per_second: statistics.net_rx_rate_limit.map(bits),
             egress_limit_bits_per_second: statistics.net_tx_rate_limit.map(bits),
-            denials: kernel.denials(),
+            denied_connections: statistics.net_denied_connections,
+            denials: kernel
+                .denials()
+                .into_iter()
+                .chain(statistics.net_denied_connections)
+                .reduce(u64::saturating_add),
             kernel,
             timestamp: statistics.timestamp,
         }
@@ -173,6 +180,7 @@ impl Figures {
             ("threads", self.threads.map(|threads| threads.to_string())),
             ("ingress limit", self.ingress_limit_bits_per_second.map(bit_rate)),
             ("egress limit", self.egress_limit_bits_per_second.map(bit_rate)),
+            ("denied connections", self.denied_connections.map(|count| count.to_string())),
         ];
         let line = |(name, value): (&str, Option<String>)| Some(Figure::new(name, value?));
         let mut lines = Vec::from_iter(figures.into_iter().filter_map(line));

@@ -21,7 +21,7 @@ enum Sort {
     Net,
     /// Block I/O bytes per second.
     Io,
-    /// Denied port and device accesses.
+    /// Denied ports, devices and connections.
     Denials,
     Task,
 }

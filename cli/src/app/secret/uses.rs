@@ -1,0 +1,61 @@
+//! Asks the app scheduler about the role and the secrets of apps.
+
+use std::collections::BTreeSet;
+
+use mezzo_access::SchedulerKind;
+use mezzo_marathon_model::PathId;
+use mezzo_marathon_model::api::{Defaults, PREFIX, SecretUse};
+use mezzo_sdk::Master;
+
+use crate::app::client::{Client, SchedulerFlag};
+use crate::app::domains::percent_encoded;
+use crate::arguments::Global;
+use crate::output::failure::Failure;
+
+/// Maximum number of apps that a message names.
+const NAMED_APPS_MAX: usize = 10;
+
+/// Returns `None` if the cluster has no app scheduler. A scheduler that is only disconnected still has apps.
+pub(super) async fn find_scheduler(
+    global: &Global,
+    master: &Master,
+    flag: &SchedulerFlag,
+) -> Result<Option<Client>, Failure> {
+    if flag.scheduler.is_none() {
+        let frameworks = master.frameworks().await?.frameworks;
+        if frameworks.iter().all(|known| known.framework_info.name != SchedulerKind::APPS.name) {
+            return Ok(None);
+        }
+    }
+    Ok(Some(Client::for_apps(global, flag.clone()).await?))
+}
+
+/// Returns the role of apps that name no role.
+pub(crate) async fn default_role_of_apps(client: &Client) -> Result<String, Failure> {
+    Ok(client.get::<Defaults>(&format!("{PREFIX}/defaults")).await?.role)
+}
+
+/// Returns the uses of all versions of a secret.
+pub(super) async fn of_secret(
+    client: &Client,
+    role: &str,
+    name: &str,
+) -> Result<Vec<SecretUse>, Failure> {
+    let path = format!("{PREFIX}/secrets?role={}", percent_encoded(role));
+    let mut uses: Vec<SecretUse> = client.get(&path).await?;
+    uses.retain(|entry| entry.name == name);
+    Ok(uses)
+}
+
+/// Names the apps of `uses`, if there are any.
+pub(super) fn app_names<'a>(uses: impl IntoIterator<Item = &'a SecretUse>) -> Option<String> {
+    let name = |entry: &'a SecretUse| {
+        entry.app.as_ref().map_or("apps that you may not view", PathId::as_str)
+    };
+    let names = Vec::from_iter(BTreeSet::from_iter(uses.into_iter().map(name)));
+    match names.split_at(names.len().min(NAMED_APPS_MAX)) {
+        ([], _) => None,
+        (named, []) => Some(named.join(", ")),
+        (named, rest) => Some(format!("{} and {} more", named.join(", "), rest.len())),
+    }
+}
