@@ -104,3 +104,31 @@ export interface Denial {
   port?: { way: "BIND" | "BIND_EPHEMERAL" | "LISTEN"; protocol?: number; port?: number };
   device?: { block?: boolean; major?: number; minor?: number };
 }
+
+/** `secrets.Call`. A value is Base64. */
+export type SecretsCall =
+  | { set: { role: string; name: string; value: string } }
+  | { remove: { role: string; name: string } }
+  | { list: { after_role?: string; after_name?: string } }
+  | { get_status: Record<string, never> };
+
+export interface SecretsResponse {
+  stored?: { version: number; changed?: boolean };
+  secrets?: SecretInfo[];
+  more?: boolean;
+  status?: { problem?: string; confidential?: boolean };
+}
+
+export interface SecretInfo {
+  role: string;
+  name: string;
+  /** In ascending order. */
+  versions: [SecretVersion, ...SecretVersion[]];
+}
+
+export interface SecretVersion {
+  version: number;
+  created: number;
+  author?: string;
+  unreadable?: boolean;
+}

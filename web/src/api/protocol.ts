@@ -69,6 +69,8 @@ export interface Calls {
    * GET_MAINTENANCE_SCHEDULE. Calls that list the cluster's state are refused: use a window.
    */
   operator: Method<{ type: string; [field: string]: unknown }, Record<string, unknown>>;
+  /** A call of the secrets API. No response contains a value. */
+  secrets: Method<proto.SecretsCall, proto.SecretsResponse>;
   killTask: Method<master.KillTask, null>;
   resizeTask: Method<proto.ResizeRequest, null>;
   /** With `nodeId` 0 the leader chooses. The socket may close before the answer arrives. */

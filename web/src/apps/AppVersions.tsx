@@ -7,9 +7,9 @@ import { Time } from "../components/Time";
 import { AppAction } from "./actions/AppAction";
 import { type AppProps, rollBack, useScheduler, useSchedulerOnce } from "./api";
 import { Diff } from "./Diff";
-import { differences } from "./json";
-import { type App, type AppStatus, definitionOf, kindOf, type Timestamp } from "./model";
+import { type App, type AppStatus, kindOf, type Timestamp } from "./model";
 import { appPath } from "./paths";
+import { versionChanges } from "./versionChanges";
 
 /** Number of versions that are loaded at a time. Each version takes two requests. */
 const BATCH = 10;
@@ -85,7 +85,7 @@ function Changes({ app, since }: { app: App; since: Timestamp }) {
   return (
     <Loaded remote={previous}>
       {(old) => {
-        const changes = differences(definitionOf(old), definitionOf(app));
+        const changes = versionChanges(old, app);
         return changes.length > 0 ? (
           <Diff changes={changes} />
         ) : (
@@ -98,8 +98,7 @@ function Changes({ app, since }: { app: App; since: Timestamp }) {
 
 function RollBack({ status, to }: { status: AppStatus; to: App }) {
   const [, navigate] = useLocation();
-  const definition = { ...definitionOf(to), instances: status.app.instances };
-  const changes = differences(definitionOf(status.app), definition);
+  const changes = versionChanges(status.app, { ...to, instances: status.app.instances });
   if (changes.length === 0) return null;
 
   async function run(force: boolean) {

@@ -37,6 +37,7 @@ export function Configuration(props: AppProps) {
           <Fact label="Constraints">
             {app.constraints?.map((words) => words.join(":")).join(", ")}
           </Fact>
+          <Fact label="Files">{app.mezzo.files?.map(({ path }) => path).join(", ")}</Fact>
           <Fact label="User">{app.user}</Fact>
           <Fact label="Role">
             <Link href={rolePath(app.role)}>{app.role}</Link>

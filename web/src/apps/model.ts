@@ -28,7 +28,7 @@ export function amountOf(app: App, resource: "cpus" | "mem"): number {
 }
 
 /** Returns the fields that a user chooses. */
-export function definitionOf({ version, versionInfo, ...definition }: App) {
+export function definitionOf({ version, versionInfo, secretVersions, ...definition }: App) {
   return definition;
 }
 

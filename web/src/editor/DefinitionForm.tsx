@@ -1,7 +1,9 @@
 import { useId, useState } from "react";
+import { useSchedulerOnce } from "../apps/api";
 import { isObject } from "../apps/json";
 import type { Kind } from "../apps/model";
 import { Field } from "../components/Field";
+import { image, withDefaultNetwork } from "./bindings";
 import { parse, print, type Problem } from "./document";
 import { type Input, NAME, SECTIONS } from "./sections";
 
@@ -20,6 +22,13 @@ export function DefinitionForm({ kind, isNew, text, problems, onChange }: Defini
   if (isReadable && text !== readable) setReadable(text);
   const { definition } = parse(readable);
 
+  const network = useSchedulerOnce<{ enabled: boolean }>("/mezzo/v1/network");
+  function write({ binding }: Input, value: string) {
+    const edited = binding.write(definition, value);
+    const choosesNetwork = isNew && binding === image && network.data?.enabled;
+    onChange(print(choosesNetwork ? withDefaultNetwork(edited) : edited));
+  }
+
   const isShown = (input: Input) => !input.isHidden?.(definition);
   const problemOf = ({ binding }: Input) =>
     problems.find(({ path }) => binding.path.every((key, index) => key === path[index]));
@@ -35,7 +44,7 @@ export function DefinitionForm({ kind, isNew, text, problems, onChange }: Defini
               value={input.binding.read(definition)}
               error={problemOf(input)?.message}
               readOnly={input === NAME && !isNew}
-              onChange={(value) => onChange(print(input.binding.write(definition, value)))}
+              onChange={(value) => write(input, value)}
             />
           ))}
         </fieldset>

@@ -71,16 +71,56 @@ function withValidType(definition: unknown): unknown {
   return hasImage ? definition : withValue(definition, ["container", "type"], "MESOS");
 }
 
+const MODES = new Map([
+  ["host", "host"],
+  ["bridge", "container/bridge"],
+]);
+const FIRST_MAPPING = ["container", "portMappings", 0];
+
+/** The first network, as `--network` names it. */
+export const network: Binding = {
+  path: ["networks"],
+  read(definition) {
+    const { mode, name } = asObject(valueAt(definition, ["networks", 0]));
+    return [...MODES].find(([, known]) => known === mode)?.[0] ?? show(name);
+  },
+  write(definition, input) {
+    if (!input) return withValue(definition, ["networks"], undefined);
+    const mode = MODES.get(input);
+    if (mode) return withValue(definition, ["networks"], [{ mode }]);
+    const old = asObject(valueAt(definition, ["networks", 0]));
+    const joined = withValue(definition, ["networks", 0], {
+      ...old,
+      mode: "container",
+      name: input,
+    });
+    return withRoutedPort(joined);
+  },
+};
+
+/** Puts a new app with an image on the cluster network, as `mezzo app create` does. */
+export function withDefaultNetwork(definition: unknown): unknown {
+  const isChosen = valueAt(definition, ["networks"]) ?? valueAt(definition, ["portDefinitions"]);
+  return isChosen || !image.read(definition) ? definition : network.write(definition, "cluster");
+}
+
 /** Port mappings require a network other than the host's. */
 export const containerPort = adjusting(
-  mainField(number("container", "portMappings", 0, "containerPort")),
+  mainField(number(...FIRST_MAPPING, "containerPort")),
   (definition, input) => {
     const mode = valueAt(definition, ["networks", 0, "mode"]) ?? "host";
-    if (!input || mode !== "host") return definition;
+    if (!input || mode !== "host") return withRoutedPort(definition);
     const networks = [{ mode: "container/bridge" }];
     return withValidType({ ...asObject(definition), networks, portDefinitions: undefined });
   },
 );
+
+/** On the cluster network, a port stays private unless a router must reach it. */
+function withRoutedPort(definition: unknown): unknown {
+  const isRouted = network.read(definition) === "cluster" && routesOf(definition).length > 0;
+  if (!isRouted || !valueAt(definition, FIRST_MAPPING)) return definition;
+  return withDefault(definition, [...FIRST_MAPPING, "hostPort"], 0);
+}
 
 const QUOTED = /'([^']*)'|"((?:\\.|[^"\\])*)"|\\(.)/gs;
 const WORD = new RegExp(`(?:${QUOTED.source}|\\S)+`, "gs");
@@ -119,7 +159,7 @@ export const routes: Binding = {
       (host, index) =>
         old.find((route) => hostOf(route) === host) ?? { ...asObject(old[index]), host },
     );
-    return withValue(definition, ROUTES, edited);
+    return withRoutedPort(withValue(definition, ROUTES, edited));
   },
 };
 

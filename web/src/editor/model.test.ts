@@ -32,6 +32,16 @@ test("a container port moves the app from the host's network to the bridge", () 
   });
 });
 
+test("an image joins the cluster network, where only a route publishes its port", () => {
+  const joined = bind.withDefaultNetwork(bind.image.write({}, "nginx"));
+  expect(bind.network.read(joined)).toBe("cluster");
+  const app = bind.containerPort.write(joined, "80");
+  const hostPort = "container.portMappings.0.hostPort";
+  expect(app).not.toHaveProperty(hostPort);
+  expect(bind.routes.write(app, "web.localhost")).toHaveProperty(hostPort, 0);
+  expect(bind.network.read(bind.withDefaultNetwork(bind.network.write(app, "host")))).toBe("host");
+});
+
 test("the environment keeps values that the form cannot show", () => {
   const hidden = { KEY: { secret: "key" }, PEM: "a\nb" };
   const app = { env: { ...hidden, A: "1" } };

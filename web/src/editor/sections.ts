@@ -63,6 +63,12 @@ const RESOURCES: Input[] = [
   { label: "Memory (MiB)", binding: bind.number("mem"), isHidden: isPod },
 ];
 
+const NETWORK: Input = {
+  label: "Network",
+  binding: bind.network,
+  hint: "cluster, bridge or host",
+};
+
 const PERMISSIONS: Input[] = [
   { label: "User", binding: bind.text("user"), hint: "The scheduler's user by default" },
   { label: "Role", binding: bind.text("role"), hint: "The scheduler's role by default" },
@@ -74,6 +80,7 @@ export const SECTIONS: Record<Kind, Record<string, Input[]>> = {
     Program: PROGRAM,
     Resources: [{ label: "Instances", binding: bind.number("instances") }, ...RESOURCES],
     Network: [
+      NETWORK,
       {
         label: "Container port",
         binding: bind.containerPort,
@@ -105,6 +112,7 @@ export const SECTIONS: Record<Kind, Record<string, Input[]>> = {
   job: {
     Program: PROGRAM,
     Resources: RESOURCES,
+    Network: [NETWORK],
     Runs: [
       { label: "Tasks", binding: bind.number("mezzo", "job", "completions") },
       { label: "At a time", binding: bind.number("mezzo", "job", "parallelism") },

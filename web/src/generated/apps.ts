@@ -38,6 +38,7 @@ export type App = {
   resourceLimits?: ResourceLimits;
   requirePorts: boolean;
   secrets?: { [key in string]: Secret };
+  secretVersions?: { [key in string]: number };
   taskKillGracePeriodSeconds?: number;
   upgradeStrategy: UpgradeStrategy;
   user?: string;
@@ -114,6 +115,14 @@ export type Check = {
 };
 
 export type CommandLine = { "shell": string } | { "argv": Array<string> };
+
+export type ConfigFile = {
+  path: string;
+  content: string;
+  mode?: string;
+  template?: boolean;
+  container?: string;
+};
 
 export type Container = {
   type: Engine;
@@ -205,6 +214,9 @@ export type Explanation = {
 
 export type Extensions = {
   routes?: Array<Route>;
+  allowFrom?: Array<string> | "all";
+  files?: Array<ConfigFile>;
+  secretFileModes?: { [key in string]: string };
   progressDeadline?: Seconds;
   maxFailures?: number;
   onFailure?: OnFailure;
@@ -461,6 +473,12 @@ export type ResourceLimits = {
   mem?: Limit;
 };
 
+export type Restart = {
+  apps: Array<PathId>;
+  force: boolean;
+  dryRun: boolean;
+};
+
 export type RestartPolicy = {
   attempts: number;
   within?: Seconds;
@@ -512,6 +530,15 @@ export type Secret = {
 export type SecretRef = {
   secret: string;
 };
+
+export type SecretUse = {
+  name: string;
+  app: PathId | null;
+  version: number | null;
+  kind: SecretUseKind;
+};
+
+export type SecretUseKind = "pinned" | "explicit" | "earlier" | "login";
 
 export type SilentAgent = {
   host: string;

@@ -15,6 +15,7 @@ import { TasksPage } from "../tasks/TasksPage";
 import { VolumesPage } from "../volumes/VolumesPage";
 
 const AppRoutes = lazy(() => import("../apps/AppRoutes"));
+const SecretsPage = lazy(() => import("../secrets/SecretsPage"));
 const ServicesPage = lazy(() => import("../services/ServicesPage"));
 const ServicePage = lazy(() => import("../services/ServicePage"));
 const TaskPage = lazy(() => import("../tasks/TaskPage"));
@@ -35,6 +36,7 @@ export function Routes() {
         <Route path="/frameworks/:framework/:tab?" component={FrameworkPage} />
         <Route path="/roles" component={RolesPage} />
         <Route path="/volumes" component={VolumesPage} />
+        <Route path="/secrets" component={SecretsPage} />
         <Route path="/masters" component={MastersPage} />
         <Route path="/maintenance" component={MaintenancePage} />
         <Route>

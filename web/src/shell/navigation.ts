@@ -5,6 +5,7 @@ import {
   Database,
   Gauge,
   HardDrive,
+  KeyRound,
   Layers,
   Scale,
   Server,
@@ -30,6 +31,7 @@ export const NAVIGATION = [
       { label: "Agents", href: "/agents", icon: Server, keys: "g a" },
       { label: "Roles", href: "/roles", icon: Scale, keys: "g r" },
       { label: "Volumes", href: "/volumes", icon: HardDrive, keys: "g v" },
+      { label: "Secrets", href: "/secrets", icon: KeyRound, keys: "g e" },
     ],
   },
   {

@@ -11,6 +11,7 @@ import { type UsagePoint, usagePoints } from "./usage";
 const MAX_SAMPLES = 300;
 
 const formatRate = (count: number) => `${formatNumber(count)}/s`;
+const total = (count = 0) => `${formatNumber(count)} in total`;
 const formatThroughput = (bytes: number) => `${formatBytes(bytes)}/s`;
 
 /** Charts the samples that the task's agent has sent since the page was opened. */
@@ -24,6 +25,7 @@ export function TaskUsage({ task }: { task: TaskDetail }) {
   }, [latest]);
 
   const points = usagePoints(samples);
+  const deniedConnections = latest?.statistics?.net_denied_connections;
   return (
     <Loaded remote={remote}>
       {({ features_off = [] }) => (
@@ -31,6 +33,15 @@ export function TaskUsage({ task }: { task: TaskDetail }) {
           <div className="grid">
             <LimitCharts task={task} points={points} />
             {latest?.kernel && <KernelCharts kernel={latest.kernel} points={points} />}
+            {deniedConnections !== undefined && (
+              <Chart
+                title="Denied connections"
+                note={total(deniedConnections)}
+                points={points}
+                series={[{ value: (point) => point.deniedConnections }]}
+                format={formatRate}
+              />
+            )}
           </div>
           {latest?.denials && <Denials denials={latest.denials} />}
           {features_off.length > 0 && (
@@ -83,7 +94,6 @@ interface KernelChartsProps {
 /** Leaves out the counters that the agent does not measure, because a flat line would claim a zero. */
 function KernelCharts({ kernel, points }: KernelChartsProps) {
   const { scheduler, tcp_retransmits, network, block, ports, device_denials } = kernel;
-  const total = (count = 0) => `${formatNumber(count)} in total`;
   return (
     <>
       {scheduler && (

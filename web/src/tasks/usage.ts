@@ -29,6 +29,7 @@ function usageBetween(before: TaskStatistics | undefined, after: TaskStatistics)
     bytesOut: rate((sample) => traffic(sample, "bytes_out")),
     bytesRead: rate(({ kernel }) => kernel?.block?.read_bytes),
     bytesWritten: rate(({ kernel }) => kernel?.block?.written_bytes),
+    deniedConnections: rate(({ statistics }) => statistics?.net_denied_connections),
     deniedPorts: rate(({ kernel }) => kernel?.ports?.denials),
     deniedDevices: rate(({ kernel }) => kernel?.device_denials),
   };
