@@ -17,19 +17,22 @@
 //! - `heartbeats`: the cost and the speed of failure detection in a large cluster.
 //! - `images`: starts in an image, and pulls.
 //! - `log`: commits of the replicated log.
-//! - `network`: launches with mapped ports, and their throughput.
+//! - `network`: launches, throughput and connections on the bridge and on the cluster network.
 //! - `plugins`: the cost of agent plugins and of an allocation policy.
 //! - `recovery`: the time to recover from the power loss of a machine.
 //! - `rivals`: the same workload on Mezzo, Mesos and Nomad.
 //! - `scheduling`: commits, resizes, lending and preemption.
+//! - `secrets`: launches with secrets.
 //! - `services`: the start and the throughput of Kafka.
 //! - `web`: the web interface of a large cluster.
+//! - `administrator`: connections to a secure cluster.
 //! - `baseline`: baselines for `launch`.
 //! - `counters`, `tracepoints`: resource usage and system calls of processes.
 //! - `conditions`: scheduling class and system load.
 //! - `simulators`: simulated agents.
 //! - `result`: the output format and statistics.
 
+mod administrator;
 mod allocator;
 mod api;
 mod apps;
@@ -51,6 +54,7 @@ mod recovery;
 mod result;
 mod rivals;
 mod scheduling;
+mod secrets;
 mod services;
 mod simulators;
 mod tracepoints;
@@ -62,6 +66,7 @@ use std::process::ExitCode;
 use anyhow::{Result, bail};
 
 use self::launch::Sizes;
+use self::network::cluster::connects;
 use self::result::Measurement;
 use self::rivals::mesos;
 use self::scheduling::lending;
@@ -69,7 +74,7 @@ use self::scheduling::lending;
 type Bench = fn(&Sizes, &mut dyn FnMut(Measurement)) -> Result<()>;
 
 /// All benchmarks. The argument `api` selects every name that starts with `api/`.
-const BENCHES: [(&str, Bench); 38] = [
+const BENCHES: [(&str, Bench); 40] = [
     ("allocator", allocator::run),
     ("api/state", api::state),
     ("api/watchers", api::watchers),
@@ -91,7 +96,8 @@ const BENCHES: [(&str, Bench); 38] = [
     ("images", images::run),
     ("launch", launch::run),
     ("log", log::run),
-    ("network", network::run),
+    ("network/bridge", network::bridge::run),
+    ("network/cluster", network::cluster::run),
     ("plugins", plugins::run),
     ("recovery/agent", recovery::agents::one),
     ("recovery/stopped-agent", recovery::agents::stopped),
@@ -106,6 +112,7 @@ const BENCHES: [(&str, Bench); 38] = [
     ("scheduling/lending", lending::run),
     ("scheduling/preemption", lending::preemption::run),
     ("scheduling/quotas", lending::quotas::run),
+    ("secrets", secrets::run),
     ("services", services::run),
     ("web", web::run),
 ];
@@ -126,6 +133,8 @@ fn main() -> ExitCode {
         [command, rest @ ..] if command == "log-node" => log::serve(rest),
         [command, ..] if command == mesos::containerizer::NAME => mesos::containerizer::run(),
         [command, ..] if command == mesos::executor::NAME => mesos::executor::run(),
+        [command] if command == connects::SERVER => connects::serve(),
+        [command, name, address] if command == connects::CLIENT => connects::compare(name, address),
         [command, other] if command == "against" => {
             launch::comparison::run(Path::new(other), &Sizes::FULL, &mut |row| {
                 println!("{}", row.to_json_line())

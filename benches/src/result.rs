@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use anyhow::Result;
 use serde_json::json;
 
 use crate::conditions::Conditions;
@@ -67,6 +68,37 @@ impl Measurement {
             "note": self.note,
         })
         .to_string()
+    }
+}
+
+/// The result of each round with a feature, and without it.
+#[derive(Default)]
+pub struct Samples {
+    pub with: Vec<f64>,
+    pub without: Vec<f64>,
+}
+
+impl Samples {
+    /// Returns the median of the rounds' ratios. `subject` and `reference` describe the two sides in the note.
+    pub fn ratio(
+        &self,
+        name: &'static str,
+        goal: Goal,
+        subject: &str,
+        reference: &str,
+    ) -> Result<Measurement> {
+        let (rounds, with, without) = (self.with.len(), median(&self.with), median(&self.without));
+        Ok(Measurement {
+            name,
+            value: Baseline::paired(&self.with, &self.without).ratio,
+            unit: "x",
+            goal: Some(goal),
+            baseline: None,
+            conditions: Conditions::now()?,
+            note: format!(
+                "{subject}: {with:.2}, and {without:.2} {reference}; median of {rounds} rounds"
+            ),
+        })
     }
 }
 

@@ -1,6 +1,7 @@
 //! Tokens, renewal, lock-out and reset in a cluster that manages its own certificates.
 
 mod lockout;
+mod network;
 mod renewal;
 mod reset;
 mod tokens;
@@ -33,13 +34,13 @@ fn directory(machine: &Machine, holder: Holder) -> Result<Directory> {
 }
 
 /// An HTTPS client that never renews its certificate.
-struct Curl<'a> {
+pub struct Curl<'a> {
     machine: &'a Machine,
     arguments: Vec<String>,
 }
 
 impl<'a> Curl<'a> {
-    fn with_certificate(machine: &'a Machine, holder: Holder) -> Result<Self> {
+    pub fn with_certificate(machine: &'a Machine, holder: Holder) -> Result<Self> {
         Self::with_key_in(machine, holder, &directory(machine, holder)?)
     }
 
@@ -63,7 +64,7 @@ impl<'a> Curl<'a> {
         command
     }
 
-    fn run(&self, arguments: &[&str]) -> String {
+    pub fn run(&self, arguments: &[&str]) -> String {
         let finished = self.machine.host().run(|| output(&mut self.command(arguments)));
         String::from_utf8_lossy(&finished.expect("curl should run").stdout).into_owned()
     }
@@ -84,7 +85,7 @@ fn metrics_urls(masters: &[&Machine], agent: &Machine) -> Vec<String> {
     urls.chain([url(agent, "5051/metrics")]).collect()
 }
 
-fn url(machine: &Machine, port_and_path: &str) -> String {
+pub fn url(machine: &Machine, port_and_path: &str) -> String {
     format!("https://{}:{port_and_path}", machine.ip())
 }
 
@@ -111,6 +112,6 @@ fn wait_until_after(time: u64) -> Result<()> {
 }
 
 #[track_caller]
-fn assert_contains(text: &str, expected: &str) {
+pub fn assert_contains(text: &str, expected: &str) {
     assert!(text.contains(expected), "expected '{expected}' in: {text}");
 }

@@ -6,6 +6,7 @@ mod cgroups;
 mod confinement;
 mod docker_defaults;
 mod docker_volumes;
+mod files;
 mod gpus;
 mod no_init;
 mod pulls;

@@ -4,6 +4,7 @@ mod api;
 mod apps;
 mod attacks;
 mod clients;
+mod cluster_network;
 mod comparisons;
 mod conformance;
 mod diagnostics;

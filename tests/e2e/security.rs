@@ -7,3 +7,5 @@ mod plugins;
 mod reload;
 mod roles;
 mod secrets;
+pub mod secrets_key;
+mod stored_secrets;

@@ -3,6 +3,7 @@
 mod access;
 mod cassandra;
 mod elasticsearch;
+mod encryption;
 mod faults;
 mod hdfs;
 mod kafka;

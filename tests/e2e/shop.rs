@@ -2,6 +2,7 @@
 //!
 //! Each file in `steps` is a test that gets a new shop from [`run_step`], so each step can run alone. After the step,
 //! the shop must still take orders, and the database must contain every order that a customer saw confirmed.
+//! The database must also be closed to the laptop.
 //!
 //! - `machines`: three masters, three agents and a laptop
 //! - `images`: the registry
@@ -27,5 +28,6 @@ use self::fixture::Shop;
 fn run_step(step: impl FnOnce(&mut Shop) -> Result<()>) -> Result<()> {
     let mut shop = Shop::open()?;
     let outcome = step(&mut shop).and_then(|()| shop.check_orders());
+    let outcome = outcome.and_then(|()| shop.check_database_is_private());
     outcome.with_context(|| shop.machines.diagnosis())
 }

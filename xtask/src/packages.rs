@@ -60,6 +60,7 @@ pub const ZOOKEEPER: Package =
     file("libzookeeper-java", "/usr/share/java/zookeeper.jar", "tests master discovery");
 pub const JAVA: Package = program("default-jre-headless", "java", "runs ZooKeeper");
 const IPROUTE: Package = program("iproute2", "ip", "sets up network namespaces");
+const IPERF: Package = program("iperf3", "iperf3", "sends traffic between tasks");
 const IPTABLES: Package = program("iptables", "iptables", "maps ports for CNI plugins and Podman");
 const JDK: Package = program("default-jdk-headless", "javac", "compiles Java frameworks");
 const NFTABLES: Package = program("nftables", "nft", "publishes the ports of tasks");
@@ -129,6 +130,9 @@ pub const CLIENTS: &[Package] = &[
     custom("python3-dev", || runs_in_python(PYTHON_HEADER), "compiles a dependency of pymesos"),
 ];
 
+/// Packages for the suite `network`.
+pub const NETWORK: &[Package] = &[JDK, IPERF];
+
 pub const BROWSER: &[Package] = &[program("chromium", "chromium", "shows the web interface")];
 
 /// Packages for the commands in the documentation, besides [`EXAMPLES`] and [`IMAGES`].
@@ -175,6 +179,7 @@ pub const BENCHMARKS: &[Package] = &[
     IPROUTE,
     IPTABLES,
     DIG,
+    IPERF,
     program("crun", "crun", "is the baseline of the launch benchmarks"),
 ];
 

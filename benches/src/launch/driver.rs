@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use mezzo_sdk::v1::{Offer, TaskState, TaskStatus};
+use mezzo_sdk::v1::{FrameworkId, Offer, TaskState, TaskStatus};
 use mezzo_sdk::{
     Calls, Event, Events, Framework, OfferCapacity, Pod, Scheduler, Task, is_terminal,
 };
@@ -24,10 +24,17 @@ pub struct Driver {
 
 impl Driver {
     pub async fn connect(master: &str) -> Result<Driver> {
-        let connected = Scheduler::connect(master, Framework::new("bench", "root")).await;
-        let (calls, events) = connected.context("cannot subscribe the framework")?;
+        Self::subscribe(Scheduler::new(master, Framework::new("bench", "root"))).await
+    }
+
+    pub async fn subscribe(scheduler: Scheduler) -> Result<Driver> {
+        let (calls, events) = scheduler.start().await.context("cannot subscribe the framework")?;
         let (offers, launch_calls) = (VecDeque::new(), JoinSet::new());
         Ok(Driver { calls, events, offers, launch_calls, tasks: 0 })
+    }
+
+    pub fn framework_id(&self) -> &FrameworkId {
+        self.calls.framework_id()
     }
 
     pub async fn teardown(self) -> Result<()> {
@@ -56,6 +63,18 @@ impl Driver {
         let status =
             self.wait_for_update(task.id(), |state| state == TaskState::TaskRunning).await?;
         Ok((status, begin.elapsed()))
+    }
+
+    /// Launches a task on the agent with this `hostname`, and waits for TASK_RUNNING.
+    pub async fn start_on(&mut self, hostname: &str, task: &Task) -> Result<()> {
+        loop {
+            let offer = self.next_offer().await?;
+            if offer.hostname == hostname && OfferCapacity::of(&offer).fit(task).is_some() {
+                self.offers.push_front(offer);
+                return self.start(task).await.map(drop);
+            }
+            self.launch(offer, &[])?;
+        }
     }
 
     /// Launches tasks with one ACCEPT, as the tasks of `pod` if it is given. Returns the time until all tasks run.

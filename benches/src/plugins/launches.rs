@@ -7,9 +7,9 @@ use anyhow::{Result, ensure};
 use mezzo_sdk::v1::TaskState;
 use mezzo_tests_harness::{Cluster, Options};
 
-use super::{Samples, server};
+use super::{REFERENCE, server};
 use crate::launch::{Driver, options};
-use crate::result::{Goal, Measurement, Times};
+use crate::result::{Goal, Measurement, Samples, Times};
 
 const HANGING: usize = 32;
 /// Number of sequential launches in one round. All rounds must end before the hanging calls time out.
@@ -37,7 +37,7 @@ pub(super) async fn measure(
         rates.without.push(rate(&mut without, batch).await?);
     }
     let subject = "tasks/s with empty Prepare, Isolate and Cleanup";
-    report(rates.ratio("plugins/launch-rate", Goal::AtLeast(0.85), subject)?);
+    report(rates.ratio("plugins/launch-rate", Goal::AtLeast(0.85), subject, REFERENCE)?);
 
     let tasks = (0..HANGING).map(|_| with.task(&["true"]).label(server::HANG, ""));
     let mut waiting = VecDeque::from_iter(tasks);
@@ -56,7 +56,12 @@ pub(super) async fn measure(
     ensure!(cluster.master_metric("master/tasks_failed")? == 0.0, "the hanging calls timed out");
     let subject =
         format!("ms from ACCEPT to TASK_RUNNING while {HANGING} launches hang in Isolate");
-    report(latencies.ratio("plugins/latency-while-hanging", Goal::AtMost(1.2), &subject)?);
+    report(latencies.ratio(
+        "plugins/latency-while-hanging",
+        Goal::AtMost(1.2),
+        &subject,
+        REFERENCE,
+    )?);
     Ok(())
 }
 

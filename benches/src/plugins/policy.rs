@@ -8,9 +8,9 @@ use anyhow::{Result, ensure};
 use mezzo_master_allocator::{Allocator, Policy};
 use mezzo_proto::plugin::v1::AllocationPolicy;
 
-use super::Samples;
+use super::REFERENCE;
 use crate::allocator::fixture::{Fixture, machine};
-use crate::result::{Goal, Measurement};
+use crate::result::{Goal, Measurement, Samples};
 
 const AGENTS: usize = 10_000;
 const ROLES: usize = 1_000;
@@ -36,7 +36,7 @@ pub(super) fn measure(rounds: usize, report: &mut dyn FnMut(Measurement)) -> Res
             samples.without.push(microseconds_per_offer(&mut without, Plugin::Absent)?);
         }
         let subject = format!("µs per offer, with {AGENTS} agents and {ROLES} weighted roles");
-        report(samples.ratio(name, Goal::AtMost(1.1), &subject)?);
+        report(samples.ratio(name, Goal::AtMost(1.1), &subject, REFERENCE)?);
     }
     Ok(())
 }

@@ -187,6 +187,7 @@ fn caller_sees_and_changes_only_own_group() {
         "/v2/apps/bank/vault/versions",
         "/v2/groups/bank",
         "/mezzo/v1/explain/bank/vault",
+        "/mezzo/v1/network/bank/vault",
     ] {
         secured.expect(404, "ann", "GET", path, &Null);
     }
@@ -202,6 +203,7 @@ fn caller_sees_and_changes_only_own_group() {
             Null,
         ),
         ("DELETE", "/v2/leader", Null),
+        ("POST", "/mezzo/v1/restart", json!({ "apps": ["/bank/missing"] })),
         ("PUT", "/mezzo/v1/domains/bank.test?role=shop", Null),
         ("DELETE", "/mezzo/v1/domains/bank.test", Null),
     ] {

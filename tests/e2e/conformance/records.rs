@@ -42,6 +42,7 @@ records! {
     FrameworkRecord TaskKey Placement Counters PutOperations ForgetOperations OperationPlacement PutWeights PutQuotas
     PutMaintenance PutMasters RemoveMaster MasterRecord PutFormat DescriptionRecord LimitationRecord CompletedTaskRecord
     PutState StateRecord EntryRecord LeaseRecord ZoneRecord NameRecord EndResize PropertyNames
+    SecretRecord DataKeyRecord SecretVersionRecord VersionFloorRecord SubnetRecord StableAddressRecord TaskAddressRecord
 }
 
 struct Case {

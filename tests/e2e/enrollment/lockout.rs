@@ -161,7 +161,7 @@ fn removed_machines_are_disconnected_and_refused() -> Result<()> {
     let (token, name) = (cluster.token(&["agent"])?.parse()?, agent.ip().to_string());
     let names = mezzo_enrollment::Machine { hosts: vec![name.clone()], name };
     let own = [(Holder::Agent, directory(&agent, Holder::Agent)?)];
-    block_on(&agent, async || mezzo_enrollment::join(&token, Some(&names), &own).await)?;
+    block_on(&agent, async || mezzo_enrollment::join(&token, Some(&names), &[], &own).await)?;
     Curl::with_certificate(&agent, Holder::Agent)?.wait_for("200", &url(first, "5050/version"))
 }
 

@@ -56,8 +56,9 @@ fn used_token_repeats_only_its_own_join() -> Result<()> {
     let path = |name: &str| cluster.first.directory().join(name);
     let join_into = |name| {
         let directories = [(Holder::Master, Directory::new(path(name)))];
-        let outcome =
-            block_on(&cluster.first, async || join(&token, Some(&machine), &directories).await);
+        let outcome = block_on(&cluster.first, async || {
+            join(&token, Some(&machine), &[], &directories).await
+        });
         outcome.map_or_else(|error| error.to_string(), |_| "joined".to_owned())
     };
     // Interrupt the join after the masters have answered.
@@ -70,7 +71,7 @@ fn used_token_repeats_only_its_own_join() -> Result<()> {
 
     let forged = Token { secret: Secret::generate(), ..token.clone() };
     let own = [(Holder::Master, Directory::new(path("own")))];
-    let replay = block_on(&cluster.first, async || join(&forged, Some(&machine), &own).await);
+    let replay = block_on(&cluster.first, async || join(&forged, Some(&machine), &[], &own).await);
     assert_contains(&replay.unwrap_err().to_string(), "do not know this token");
     Ok(())
 }
@@ -86,9 +87,9 @@ fn agent_cannot_join_or_register_as_another_machine() -> Result<()> {
         hosts: vec![host.to_owned()],
     };
     block_on(first, async || {
-        let refusal = join(&token, Some(&machine(&hostname)), &directories).await.unwrap_err();
+        let refusal = join(&token, Some(&machine(&hostname)), &[], &directories).await.unwrap_err();
         assert_contains(&refusal.to_string(), "belongs to the machine");
-        join(&token, Some(&machine("a1")), &directories).await?;
+        join(&token, Some(&machine("a1")), &[], &directories).await?;
 
         let identity = Identity::read(&own.identity_flags())?;
         let endpoint = identity.endpoint(ServerKind::Master, first.master_address())?;

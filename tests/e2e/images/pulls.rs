@@ -6,13 +6,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use mezzo_sdk::v1::{self, TaskState};
-use mezzo_sdk::{Image, Secret};
-use mezzo_tests_harness::Registry;
+use mezzo_sdk::{Image, Master, Secret};
+use mezzo_tests_harness::{Options, Registry};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
 use super::{Fixture, assert_failed};
 use crate::framework::{Probe, task};
+use crate::security::secrets_key::new_key;
 
 fn list_json(fixture: &Fixture, command: &str) -> Vec<Value> {
     serde_json::from_str(&fixture.mezzo(&["--output=json", command]))
@@ -128,10 +129,20 @@ async fn waiting_for_a_registry_is_visible_and_can_be_cancelled() {
 
 #[tokio::test]
 async fn private_image_needs_credentials_even_if_the_agent_has_it() {
-    let fixture = Fixture::start(&[]);
+    let (_key_file, key) = new_key().expect("the key should be written");
+    let fixture =
+        Fixture::start_with(Options { master_flags: vec![key], ..Options::default() }, &[]);
     let registry = Registry::start_private().expect("the registry should start");
     let private =
         registry.push_busybox("private", "touch private", &[]).expect("the image should be pushed");
+    let (host, _) = private.split_once('/').expect("the image should have a host");
+    let master =
+        Master::connect(fixture.cluster.address()).await.expect("the master should answer");
+    let stored =
+        master.set_secret("shop", &format!("registries/{host}"), registry.docker_config()).await;
+    stored.expect("the login should be stored");
+    fixture.mezzo(&["run", "--role=shop", "--image", &private, "--", "true"]);
+
     let mut probe = Probe::connect(&fixture.cluster).await;
     let credentials = Secret::value(registry.docker_config());
     let owner = task("owner").image(Image::named(&private).credentials(credentials)).argv(["true"]);

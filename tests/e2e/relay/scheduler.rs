@@ -88,7 +88,8 @@ fn pose_as_scheduler(master: &str, headers: &[(&str, &str)], victim: &TcpListene
 
 fn store_leader(master: &str, headers: &[(&str, &str)], address: &str) {
     let value = Some(json!({ "address": address, "token": "secret" }).to_string().into());
-    let changes = vec![Change { key: "leader".to_owned(), value, expected_version: None }];
+    let changes =
+        vec![Change { key: "leader".to_owned(), value, expected_version: None, encrypt: false }];
     let write = state::call::Call::Write(state::Write { changes, ..Default::default() });
     let call = state::Call { namespace: "marathon".to_owned(), epoch: 0, call: Some(write) };
     let body = mezzo_proto::json::to_vec(&call);

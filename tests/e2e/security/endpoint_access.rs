@@ -458,6 +458,9 @@ fn master_table(fixture: &Fixture) -> Vec<String> {
     rows.push(unary_grpc_row("mezzo.v1.Plugins/List", &empty_message));
     rows.push(unary_grpc_row("mezzo.internal.v1.AgentLink/Connect", &empty_message));
     rows.push(unary_grpc_row("mezzo.internal.v1.Names/Lookup", &empty_message));
+    rows.push(unary_grpc_row("mezzo.internal.v1.Names/Watch", &empty_message));
+    rows.push(unary_grpc_row("mezzo.v1.master.ClusterNetwork/Get", &empty_message));
+    rows.push(unary_grpc_row("mezzo.v1.master.ClusterNetwork/Update", &empty_message));
     rows.push(unary_grpc_row("mezzo.v1.state.State/Invoke", &empty_message));
     rows.push(fixture.master_row(
         "POST /api/v1/state",
@@ -465,6 +468,16 @@ fn master_table(fixture: &Fixture) -> Vec<String> {
         "/api/v1/state",
         ResponseKind::Unary,
         b"{}",
+    ));
+    let remove = Some(v1::secrets::call::Call::Remove(v1::secrets::Remove::default()));
+    let remove = framed(&v1::secrets::Call { call: remove });
+    rows.push(unary_grpc_row("mezzo.v1.secrets.Secrets/Invoke", &remove));
+    rows.push(fixture.master_row(
+        "POST /api/v1/secrets",
+        "POST",
+        "/api/v1/secrets",
+        ResponseKind::Unary,
+        br#"{"remove": {}}"#,
     ));
     rows.push(unary_grpc_row("mezzo.replicated_log.v1.ReplicatedLog/Messages", &empty_message));
     rows.push(unary_grpc_row("mezzo.replicated_log.v1.ReplicatedLog/State", &empty_message));

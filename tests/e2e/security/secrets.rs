@@ -5,11 +5,12 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::Command;
 
-use mezzo_sdk::Secret;
 use mezzo_sdk::v1::TaskState;
+use mezzo_sdk::{Master, Secret};
 use mezzo_tests_harness::{Cluster, Options};
 use nix::sys::signal::Signal;
 
+use super::secrets_key::new_key;
 use crate::api::http::{JSON, request_to};
 use crate::framework::{Probe, task};
 
@@ -45,7 +46,9 @@ async fn secrets_are_visible_only_to_task() {
         .expect("the directory should be created");
     std::fs::write(secrets_dir.path().join("all/db/password"), STORED_SECRET)
         .expect("the write should succeed");
+    let (_key_file, key) = new_key().expect("the key should be written");
     let options = Options {
+        master_flags: vec![key],
         agent_flags: vec![format!("--secrets={}", secrets_dir.path().display())],
         // Leaks are most likely in rarely read log lines, so enable all of them, also for libraries.
         environment: vec![("RUST_LOG".to_owned(), "trace".to_owned())],
@@ -53,10 +56,13 @@ async fn secrets_are_visible_only_to_task() {
     };
     let mut cluster = Cluster::start(options).expect("the cluster should start");
     let mut probe = Probe::connect(&cluster).await;
+    let master = Master::connect(cluster.address()).await.expect("the master should answer");
+    master.set_secret("*", "token", STORED_SECRET).await.expect("the secret should be stored");
 
     let ready = cluster.directory().join("ready");
     let script = format!(
         "[ \"$SENT\" = \"$(cat creds/sent)\" ] && [ ${{#SENT}} = {} ] && [ \"$KEPT\" = \"$(cat kept)\" ] && [ ${{#KEPT}} = {} ] || exit 3
+         [ \"$TOKEN\" = \"$KEPT\" ] || exit 4
          echo $$ >{}; sleep 1000",
         INLINE_SECRET.len(),
         STORED_SECRET.len(),
@@ -66,11 +72,14 @@ async fn secrets_are_visible_only_to_task() {
         .shell(script)
         .secret("SENT", Secret::value(INLINE_SECRET))
         .secret("KEPT", Secret::named("db/password"))
+        .secret("TOKEN", Secret::named("token"))
         .secret_file("creds/sent", Secret::value(INLINE_SECRET))
         .secret_file("kept", Secret::named("db/password"));
     probe.launch(task_with_secrets);
     let is_ready = || std::fs::read_to_string(&ready).is_ok_and(|pid| pid.ends_with('\n'));
     probe.until_seen("the task to have its secrets", is_ready).await;
+    let found = master.find_secrets("*", &["db/password".to_owned()]).await;
+    assert!(found.expect("the master should answer").agents_may_resolve);
 
     // The APIs show that secrets exist, but not their values.
     let mut responses = String::new();
@@ -123,9 +132,5 @@ async fn missing_secret_fails_task_with_its_name() {
     let with_missing_secret = task("lacks").shell("true").secret("A", Secret::named("db/password"));
     let status = probe.run(with_missing_secret).await;
     assert_eq!(status.state(), TaskState::TaskFailed, "{status:?}");
-    assert!(
-        status.message().contains("secret 'db/password' is referenced"),
-        "{}",
-        status.message()
-    );
+    assert!(status.message().contains("has no secret 'db/password'"), "{}", status.message());
 }

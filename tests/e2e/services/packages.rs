@@ -15,7 +15,7 @@ const COPY_PROGRAMS: &str = r"programs='/bin/bash /usr/bin/getent'
     echo nobody:x:65534:65534::/:/bin/sh >> etc/passwd";
 
 /// A package whose endpoint is its password.
-const VAULT: &str = "
+pub(super) const VAULT: &str = "
 name: vault
 parameters: {password: {type: password}}
 nodes: {main: {count: 1, resources: {cpus: 0.1, mem: 64, volume: 64, hook_mem: 32}, run: exec sleep 3600}}

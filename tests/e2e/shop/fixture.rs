@@ -9,14 +9,14 @@ use serde_json::Value;
 use super::customers::{Customers, HOST};
 use super::images::Images;
 use super::machines::Machines;
+use crate::cluster_network::check_is_private;
 
 /// The path of the database's volume in its container.
 pub(super) const DATA_DIR: &str = "/var/lib/postgresql/data";
 /// The initial size of the database's volume.
 pub(super) const VOLUME_MB: u64 = 256;
-/// The database's port, in its container and on its agent. Its DNS name leads to either address.
-const DATABASE_PORT: u16 = 31432;
-const PASSWORD: &str = "sesame";
+const DATABASE_PORT: u16 = 5432;
+const NGINX_CONF: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/shop/nginx.conf");
 
 /// A cluster with the apps `db` and `web`, and customers who place orders.
 pub(super) struct Shop {
@@ -30,7 +30,7 @@ impl Shop {
     pub(super) fn open() -> Result<Self> {
         let images = Images::publish()?;
         let machines = Machines::start()?;
-        machines.agents.iter().try_for_each(|agent| images.serve_to(agent))?;
+        machines.agents.iter().try_for_each(|agent| images.registry.serve_to(agent))?;
         deploy(&machines.laptop, &images).with_context(|| machines.diagnosis())?;
         let customers = Customers::start(&machines.laptop, machines.routers());
         customers.wait_until_served().with_context(|| machines.diagnosis())?;
@@ -73,6 +73,12 @@ impl Shop {
         found.cloned().with_context(|| format!("found no {level} for {check} in {findings:#?}"))
     }
 
+    /// Fails if the laptop can connect to the database.
+    pub(super) fn check_database_is_private(&self) -> Result<()> {
+        let task = self.tasks("db")?.pop().context("the database is not running")?;
+        check_is_private(&self.machines.laptop, &task, DATABASE_PORT)
+    }
+
     /// Fails unless the shop takes orders, and the database contains all confirmed orders.
     pub(super) fn check_orders(&self) -> Result<()> {
         self.customers.wait_until_served()?;
@@ -87,28 +93,32 @@ impl Shop {
     }
 }
 
+/// Stores a new version of the password that both apps use.
+pub(super) fn set_password(laptop: &Machine, password: &str) -> Result<()> {
+    laptop.run_with_input(&words("secret set db/password"), &format!("{password}\n")).map(drop)
+}
+
 fn deploy(laptop: &Machine, images: &Images) -> Result<()> {
     let Images { database, web, .. } = images;
+    set_password(laptop, "sesame")?;
     laptop.run(&words(&format!(
         "app create db --image {database} --mem 256 --persistent-volume {DATA_DIR}:{VOLUME_MB}M \
-         -p {DATABASE_PORT}:{DATABASE_PORT} -e SERVER_PORT={DATABASE_PORT} \
-         -e POSTGRES_PASSWORD={PASSWORD} --wait"
+         --secret POSTGRES_PASSWORD=db/password --wait"
     )))?;
-    // PostgreSQL opens its port before it accepts queries.
+    // The app has no health check, so PostgreSQL may still be starting.
     let schema = "create table if not exists orders (number bigint primary key)";
     retry("the table of orders", || query(laptop, schema))?;
     laptop.run(&words(&format!(
-        "app create web --image {web} --instances 3 -p 8000 --route {HOST} --health-http /health \
-         -e PGHOST=db-shop.marathon.mesos -e PGPORT={DATABASE_PORT} -e PGUSER=postgres \
-         -e PGPASSWORD={PASSWORD} --wait"
+        "app create web --image {web} --instances 3 -p 80 --route {HOST} --health-http /health \
+         --env DB=db:{DATABASE_PORT} --secret PGPASSWORD=db/password \
+         --file {NGINX_CONF}:/etc/nginx/nginx.conf --wait"
     )))?;
     Ok(())
 }
 
 /// Runs an SQL statement in the database's container. Returns one line for each row.
 fn query(laptop: &Machine, statement: &str) -> Result<String> {
-    let psql = format!("exec db.shop -- psql -U postgres -p {DATABASE_PORT} -Atc");
-    laptop.run(&[words(&psql), vec![statement]].concat())
+    laptop.run(&[words("exec db.shop -- psql -U postgres -Atc"), vec![statement]].concat())
 }
 
 fn words(command: &str) -> Vec<&str> {

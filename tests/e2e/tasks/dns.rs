@@ -53,7 +53,7 @@ fn name(name: &str, tasks: &[&str], addresses: &[&str]) -> Name {
         name: name.to_owned(),
         task_ids: owned(tasks),
         addresses: owned(addresses),
-        ports: Vec::new(),
+        ..Name::default()
     }
 }
 

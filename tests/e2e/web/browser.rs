@@ -64,6 +64,17 @@ fn user_manages_apps_groups_and_jobs() -> Result<()> {
 }
 
 #[test]
+fn user_sets_deploys_and_removes_a_secret() -> Result<()> {
+    let key = tempfile::NamedTempFile::new()?;
+    std::fs::write(&key, "key".repeat(32))?;
+    let master_flags = vec![format!("--secrets-key={}", key.path().display())];
+    let cluster = Cluster::start(Options { master_flags, ..Options::default() })?;
+    let _scheduler = Marathon::start(cluster.address(), &[])?;
+    Playwright::start("secrets", cluster.address()).expect_success();
+    Ok(())
+}
+
+#[test]
 fn user_follows_and_controls_the_plans_of_a_service() -> Result<()> {
     let cluster = ServiceCluster::start(ServiceOptions { agents: 1, ..Default::default() })?;
     cluster.create(crate::services::EXAMPLE, "notes", "")?;

@@ -299,6 +299,7 @@ pub(super) fn agent_messages() -> Vec<Vec<u8>> {
         task_info: task("t").encode_to_vec().into(),
         launch_executor: false,
         role: String::new(),
+        secrets_error: None,
     };
     let mut task_with_checks = task("t");
     task_with_checks.health_check = Some(v1::HealthCheck {

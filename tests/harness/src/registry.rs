@@ -1,9 +1,11 @@
 //! A real image registry on loopback, with images that are built from Debian's busybox.
 
 use std::fs::{self, File};
-use std::net::TcpStream;
+use std::io;
+use std::net::{Shutdown, TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::process::{Child, Command};
+use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
@@ -12,6 +14,7 @@ use nix::unistd::Pid;
 use tempfile::TempDir;
 use tokio::net::TcpSocket;
 
+use crate::joined::Machine;
 use crate::masters::reserve_port;
 use crate::timeouts::{output, scaled_timeout};
 
@@ -64,7 +67,7 @@ impl Registry {
         let deadline = Instant::now() + scaled_timeout(60);
         while TcpStream::connect(&registry.address).is_err() {
             ensure!(Instant::now() < deadline, "the registry does not listen: {}", registry.log());
-            std::thread::sleep(Duration::from_millis(10));
+            thread::sleep(Duration::from_millis(10));
         }
         Ok(registry)
     }
@@ -72,6 +75,20 @@ impl Registry {
     /// Returns the `host:port` on loopback.
     pub fn address(&self) -> &str {
         &self.address
+    }
+
+    /// Forwards the registry's port on the loopback interface of `agent`, until the test ends. With default settings,
+    /// an agent uses plain HTTP only on loopback.
+    pub fn serve_to(&self, agent: &Machine) -> Result<()> {
+        let address = self.address.clone();
+        let listener = agent.host().run(|| TcpListener::bind(&address))?;
+        thread::spawn(move || {
+            for client in listener.incoming().flatten() {
+                // The agent reports a failed connection as a failed pull.
+                let _ = TcpStream::connect(&address).and_then(|server| forward(client, server));
+            }
+        });
+        Ok(())
     }
 
     /// Builds and pushes the image `name`, and returns its full name. `script` runs in the image's root directory.
@@ -141,6 +158,17 @@ impl Drop for Registry {
         // The process may have ended already.
         let _ = self.process.kill().and_then(|()| self.process.wait());
     }
+}
+
+fn forward(client: TcpStream, server: TcpStream) -> io::Result<()> {
+    for (mut from, mut to) in [(client.try_clone()?, server.try_clone()?), (server, client)] {
+        thread::spawn(move || {
+            // Either side may close its connection at any time.
+            let _ = io::copy(&mut from, &mut to);
+            let _ = to.shutdown(Shutdown::Write);
+        });
+    }
+    Ok(())
 }
 
 fn run(command: &mut Command) -> Result<()> {

@@ -6,6 +6,8 @@ use std::process::Command;
 use anyhow::{Context, Result, bail, ensure};
 use nix::sched::{CloneFlags, setns, unshare};
 
+use crate::timeouts::output;
+
 /// Addresses of the two ends, on an isolated subnet.
 pub const NEAR: &str = "10.77.0.1";
 pub const FAR: &str = "10.77.0.2";
@@ -17,7 +19,8 @@ pub struct Host {
 }
 
 impl Host {
-    pub(crate) fn new() -> Result<Host> {
+    /// Creates a namespace that has only loopback.
+    pub fn new() -> Result<Host> {
         let create_namespace = || -> Result<File> {
             unshare(CloneFlags::CLONE_NEWNET)
                 .context("cannot create a network namespace: this test needs root")?;
@@ -31,6 +34,18 @@ impl Host {
                 .ok()
                 .context("the thread that creates the network namespace panicked")??,
         })
+    }
+
+    pub(crate) fn of_process(pid: i32) -> Result<Host> {
+        let path = format!("/proc/{pid}/ns/net");
+        Ok(Host { namespace: File::open(&path).with_context(|| format!("cannot open {path}"))? })
+    }
+
+    /// Runs a shell script that must succeed in this namespace, and returns its stdout.
+    pub fn shell(&self, script: &str) -> Result<String> {
+        let output = self.run(|| output(Command::new("sh").args(["-ec", script])))?;
+        ensure!(output.status.success(), "`{script}` failed: {output:?}");
+        Ok(String::from_utf8(output.stdout)?)
     }
 
     /// Runs `action` in this namespace. Sockets and processes that it creates stay in the namespace.

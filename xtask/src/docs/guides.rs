@@ -30,7 +30,13 @@ const HOST: &str = "127.0.0.1";
 /// Sections in the order in which they run. A section sees the state that the earlier sections left.
 const SECTIONS: &[Section] = &[
     Section::new("docs/security/tls.md", "## Certificates"),
-    Section::new("docs/tasks/secrets.md", "# Secrets of tasks"),
+    Section {
+        preparation: &["echo 'correct horse' > password.txt"],
+        ..Section::new("docs/tasks/secrets.md", "# Secrets of tasks")
+    },
+    Section::new("docs/tasks/secrets.md", "## Remove a secret"),
+    Section::new("docs/tasks/secrets.md", "## Secrets on the agents"),
+    Section::new("docs/tasks/files.md", "# Configuration files"),
     Section::new("docs/security/confinement.md", "# Task confinement"),
     Section::new("docs/tasks/sandbox.md", "# Files and logs"),
     Section::new("docs/reference/api.md", "# Operator API"),
@@ -69,6 +75,7 @@ const SECTIONS: &[Section] = &[
     // directory, which the next section inspects.
     Section {
         preparation: &["mezzo log backup FILE"],
+        replacements: &[("log restore", "log restore --without-secrets-key")],
         ..Section::new("docs/operations/disaster-recovery.md", "## Restore a backup")
     },
     Section::new("docs/operations/disaster-recovery.md", "## Inspect a log"),

@@ -5,7 +5,8 @@ use clap::ValueEnum;
 
 use super::selection::ECOSYSTEM;
 use crate::packages::{
-    BROWSER, CLIENTS, DEBOOTSTRAP, GO, LIBMESOS, MUSL, PACKAGING, PODMAN, SAMPLES, SYSTEMD, WINE,
+    BROWSER, CLIENTS, DEBOOTSTRAP, GO, LIBMESOS, MUSL, NETWORK, PACKAGING, PODMAN, SAMPLES,
+    SYSTEMD, WINE,
 };
 use crate::preflight::Requirement;
 use crate::{apt, client, ebpf, fresh, host, kills, nextest, outages, prebuilt, vm, web};
@@ -33,6 +34,8 @@ pub enum Suite {
     DeliberateBugs,
     /// Operate a web shop with PostgreSQL on six machines, under load
     Shop,
+    /// Test the cluster network with real programs, faults and attacks
+    Network,
     /// Check that overload, paused daemons, packet loss and partitions harm no app
     FalseAlarms,
     /// Run Spark on two agents, with faults
@@ -112,6 +115,7 @@ impl Suite {
                 host::prepare_to_test(&[])
             }
             Suite::Package => host::prepare_to_test(&[PACKAGING, SYSTEMD, MUSL]),
+            Suite::Network => host::prepare_to_test(&[NETWORK]),
             Suite::Samples => host::prepare_to_test(&[CLIENTS, SAMPLES]),
             Suite::Comparisons => host::prepare_to_test(&[CLIENTS, PODMAN]),
             Suite::Drivers => host::prepare_to_test(&[CLIENTS, LIBMESOS, GO]),
@@ -152,6 +156,7 @@ impl Suite {
             Suite::Package
             | Suite::DeliberateBugs
             | Suite::Shop
+            | Suite::Network
             | Suite::FalseAlarms
             | Suite::Spark
             | Suite::Samples

@@ -49,7 +49,7 @@ const SELECTIONS: &[TestSelection] = &[
     // Tests of the nftables rules and bandwidth limits, which must work on an older kernel too.
     TestSelection {
         binary_id: "mezzo-agent-network::kernel",
-        names: &["bridge::", "reloads::", "attacks::", "host_addresses::"],
+        names: &["bridge::", "reloads::", "attacks::", "host_addresses::", "cluster::"],
     },
     // End-to-end tests, except those with many tasks, which take minutes under emulation.
     TestSelection {
@@ -87,6 +87,11 @@ const SELECTIONS: &[TestSelection] = &[
     TestSelection {
         binary_id: "mezzo-tests-e2e::e2e",
         names: &["services::packages::example_keeps"],
+    },
+    // The tunnel, its rules and the hooks for stable addresses together.
+    TestSelection {
+        binary_id: "mezzo-tests-e2e::e2e",
+        names: &["cluster_network::stable_address_"],
     },
     // Tests that run only here, because not every kernel has project quotas.
     TestSelection { binary_id: "mezzo-tests-e2e::e2e", names: &["disks::project_quotas::"] },

@@ -50,6 +50,23 @@ fn pre_stop_command_ends_before_the_signal() {
 }
 
 #[test]
+fn changed_file_is_deployed_and_rolled_back() {
+    let fixture = Fixture::start();
+    let log = fixture.scratch_path("log");
+    let file = |content| format!("--file {}:conf:template", fixture.scratch_file("conf", content));
+    let expect_log =
+        |text: &str| wait(text, || (fs::read_to_string(&log).ok()? == text).then_some(()));
+    let first = file("{{ MARATHON_APP_ID }};");
+    fixture.cli(&format!("app create web {first} --wait -- cat conf >> {log}; exec sleep 1000"));
+    expect_log("/web;");
+    assert_contains(&fixture.cli(&format!("app update web {first}")), "unchanged");
+    fixture.cli(&format!("app update web {} --wait", file("second;")));
+    expect_log("/web;second;");
+    fixture.cli("app rollback web --wait");
+    expect_log("/web;second;/web;");
+}
+
+#[test]
 fn scheduler_gives_up_after_the_allowed_restarts() {
     let fixture = Fixture::start();
     let log = fixture.scratch_path("log");

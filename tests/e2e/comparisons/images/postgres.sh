@@ -18,6 +18,6 @@ if [ ! -e "$PGDATA/PG_VERSION" ]; then
 fi
 address=127.0.0.1
 [ -z "$POSTGRES_PASSWORD" ] || address=0.0.0.0
-exec gosu postgres "$@" -h "$address" -p "$SERVER_PORT"
+exec gosu postgres "$@" -h "$address" -p "${SERVER_PORT:-5432}"
 END
 config+=(--config.cmd=postgres --config.stopsignal=SIGINT --config.{env=PGDATA,volume}=/var/lib/postgresql/data)

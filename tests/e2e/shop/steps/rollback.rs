@@ -2,9 +2,11 @@
 
 use anyhow::{Result, ensure};
 
+use crate::shop::fixture::set_password;
 use crate::shop::run_step;
 
-const BROKEN_UPDATE: &str = "app update web -e PGPASSWORD=wrong --wait";
+/// Like every update that replaces the instances, this update takes the latest version of the password.
+const BROKEN_UPDATE: &str = "app update web -e RELEASE=3 --wait";
 
 #[test]
 fn broken_update_is_rolled_back_without_a_failed_order() -> Result<()> {
@@ -22,6 +24,9 @@ fn broken_update_is_rolled_back_without_a_failed_order() -> Result<()> {
             shop.customers.check_no_failure_since(mark)
         };
 
+        set_password(&shop.machines.laptop, "wrong")?;
+        check_unchanged()?;
+
         let error = shop.error_of(BROKEN_UPDATE)?;
         ensure!(error.contains("failed and was rolled back"), "{error}");
         check_unchanged()?;
@@ -31,7 +36,8 @@ fn broken_update_is_rolled_back_without_a_failed_order() -> Result<()> {
         shop.run("app rollback web --wait")?;
         check_unchanged()?;
 
-        // The broken configurations are newer than the first release, but have never worked.
+        // The broken configurations are newer than the first release, but have never worked. The new instances start
+        // only if the rollback also restores the password.
         shop.run("app rollback web --wait")?;
         let definition = shop.json("app show web --definition")?;
         ensure!(definition == first_release, "{definition:#} differs from {first_release:#}");

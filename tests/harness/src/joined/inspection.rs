@@ -6,6 +6,7 @@ use std::process::Output;
 use anyhow::{Context, Result};
 
 use super::{Machine, retry};
+use crate::wire::Host;
 
 /// Number of lines of each machine's log in the report of a failure.
 const LOG_LINES: usize = 30;
@@ -22,6 +23,13 @@ impl Machine {
         let url = self.wait_for_cell("frameworks", ("name", "marathon"), "webui_url")?;
         let ip = url.split(['/', ':']).find_map(|part| part.parse().ok());
         ip.with_context(|| format!("found no IP address in {url}"))
+    }
+
+    /// Returns the network namespace of a task on this machine whose id begins with `prefix`.
+    pub fn network_of_task(&self, prefix: &str) -> Result<Host> {
+        let inits = self.inits();
+        let init = inits.iter().find(|init| init.task.starts_with(prefix));
+        Host::of_process(init.with_context(|| format!("found no task {prefix} in {inits:?}"))?.pid)
     }
 
     /// Describes the state of the cluster and the logs of its `machines`, for the report of a failure.

@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 use std::fs::{self, File, Permissions};
+use std::io::Write;
 use std::net::Ipv4Addr;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -104,7 +105,7 @@ impl Machine {
 
     /// Starts `mezzo` with piped output.
     pub fn spawn(&self, arguments: &[&str]) -> Result<Child> {
-        self.spawn_with(arguments, Stdio::piped(), Stdio::piped())
+        self.spawn_with(arguments, Stdio::null(), Stdio::piped(), Stdio::piped())
     }
 
     /// Runs `mezzo` and waits for it to exit.
@@ -114,10 +115,18 @@ impl Machine {
 
     /// Runs a `mezzo` command that must succeed, and returns its stdout.
     pub fn run(&self, arguments: &[&str]) -> Result<String> {
-        let output = self.mezzo(arguments)?;
-        let stderr = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.success(), "mezzo {arguments:?} failed: {stderr}");
-        Ok(String::from_utf8(output.stdout)?)
+        stdout_of(arguments, self.mezzo(arguments)?)
+    }
+
+    /// Like [`run`](Self::run), with `input` on stdin.
+    pub fn run_with_input(&self, arguments: &[&str], input: &str) -> Result<String> {
+        let mut child =
+            self.spawn_with(arguments, Stdio::piped(), Stdio::piped(), Stdio::piped())?;
+        if let Some(mut stdin) = child.stdin.take() {
+            // A command that fails before it has read its input reports the reason itself.
+            let _ = stdin.write_all(input.as_bytes());
+        }
+        stdout_of(arguments, output_of(child)?)
     }
 
     /// Runs a `mezzo` command that must fail, and returns its stderr.
@@ -154,8 +163,14 @@ impl Machine {
 
     /// Repeats the last [`start`](Self::start).
     pub fn start_again(&mut self) -> Result<()> {
+        self.launch_again()?;
+        self.wait_until_ready().map(drop)
+    }
+
+    /// Like [`start_again`](Self::start_again), but does not wait.
+    pub fn launch_again(&mut self) -> Result<()> {
         let arguments = self.start_arguments.clone();
-        self.start(&Vec::from_iter(arguments.iter().map(String::as_str))).map(drop)
+        self.launch(&Vec::from_iter(arguments.iter().map(String::as_str)))
     }
 
     /// Like [`start`](Self::start), but does not wait.
@@ -165,7 +180,8 @@ impl Machine {
         let log = File::create(self.directory().join("log"))?;
         self.start_arguments = arguments.iter().map(ToString::to_string).collect();
         let arguments = [arguments, &["--foreground"]].concat();
-        self.supervisor = Some(self.spawn_with(&arguments, stdout.into(), log.into())?);
+        self.supervisor =
+            Some(self.spawn_with(&arguments, Stdio::null(), stdout.into(), log.into())?);
         Ok(())
     }
 
@@ -272,12 +288,24 @@ impl Machine {
         fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(daemon).collect()
     }
 
-    fn spawn_with(&self, arguments: &[&str], stdout: Stdio, stderr: Stdio) -> Result<Child> {
+    fn spawn_with(
+        &self,
+        arguments: &[&str],
+        stdin: Stdio,
+        stdout: Stdio,
+        stderr: Stdio,
+    ) -> Result<Child> {
         let mut command = Command::new(binary("mezzo")?);
         command.args(arguments).env_remove("MEZZO_MASTER").envs(self.environment.clone());
-        command.stdin(Stdio::null()).stdout(stdout).stderr(stderr);
+        command.stdin(stdin).stdout(stdout).stderr(stderr);
         self.host().run(|| command.spawn()).context("cannot run mezzo")
     }
+}
+
+fn stdout_of(arguments: &[&str], output: Output) -> Result<String> {
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "mezzo {arguments:?} failed: {stderr}");
+    Ok(String::from_utf8(output.stdout)?)
 }
 
 impl Drop for Machine {

@@ -1,0 +1,170 @@
+//! `network/cluster`: the cluster network between two machines with default settings.
+//!
+//! - `by_hand`: the baseline of the throughput.
+//! - `connects`: the programs that time connections.
+
+mod by_hand;
+pub mod connects;
+
+use std::ops::Range;
+
+use anyhow::{Context, Result};
+use mezzo_sdk::Master;
+use mezzo_sdk::v1::state::{ClusterName, Name};
+use mezzo_tests_harness::{JoinedCluster, Machine, retry};
+use mezzo_types::{BRIDGE_NETWORK, CLUSTER_NETWORK, cluster_domain};
+use serde_json::Value;
+
+use self::by_hand::HandMadeTunnel;
+use super::launch_rate;
+use crate::administrator::{self, FRAMEWORK};
+use crate::launch::{Driver, Sizes};
+use crate::result::{Goal, Measurement, Samples};
+
+/// The rows about connections, with the numbers of the stable addresses that each row adds.
+const CONNECT_ROWS: [(&str, Range<usize>); 2] =
+    [("network/cluster/connect", 0..1), ("network/cluster/connect-10000", 1..10_000)];
+
+/// Measures the launch rate, the throughput, and the time of a connection to a stable address.
+///
+/// # Errors
+/// The cluster cannot be started, or a task or a connection fails.
+pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
+    let mut cluster = JoinedCluster::init(&["--agent"])?;
+    let far = cluster.add_agent()?;
+    let near = cluster.first;
+    for row in measure(&near, &far, sizes).with_context(|| near.diagnosis([&near, &far]))? {
+        report(row);
+    }
+    Ok(())
+}
+
+fn measure(near: &Machine, far: &Machine, sizes: &Sizes) -> Result<Vec<Measurement>> {
+    // These tasks wait until each agent has set up each network.
+    for machine in [near, far] {
+        let agent = machine.ip().to_string();
+        for network in [BRIDGE_NETWORK, CLUSTER_NETWORK] {
+            near.run(&["run", "--agent", &agent, "--network", network, "--", "true"])?;
+        }
+    }
+    administrator::run_on(near, async |mut driver, master| {
+        let mut rows = vec![rate(&mut driver, sizes).await?];
+        let tasks = Tasks::start(&mut driver, near, far).await?;
+        rows.push(tasks.throughput(sizes)?);
+        for (name, numbers) in CONNECT_ROWS {
+            let count = numbers.end;
+            tasks.publish(&driver, &master, numbers).await?;
+            let samples = tasks.connect_times(&stable_name(count - 1), sizes)?;
+            let subject = format!("us per connect to one of {count} stable addresses");
+            rows.push(samples.ratio(name, Goal::AtMost(1.1), &subject, "to the task's address")?);
+        }
+        Ok(rows)
+    })
+}
+
+async fn rate(driver: &mut Driver, sizes: &Sizes) -> Result<Measurement> {
+    let mut samples = Samples::default();
+    for _ in 0..sizes.starts {
+        for (network, rates) in
+            [(CLUSTER_NETWORK, &mut samples.with), (BRIDGE_NETWORK, &mut samples.without)]
+        {
+            let tasks = (0..sizes.batch).map(|_| driver.task(&["true"]).network(network)).collect();
+            rates.push(launch_rate(driver, tasks).await?);
+        }
+    }
+    let subject = format!("tasks/s in batches of {} on the cluster network", sizes.batch);
+    samples.ratio("network/cluster/rate", Goal::AtLeast(0.9), &subject, "on the bridge")
+}
+
+/// A client and a server on different machines.
+struct Tasks<'a> {
+    /// The machine of the master and of the client.
+    near: &'a Machine,
+    /// The path of a copy of this program that the tasks' user may run.
+    program: String,
+    client_id: String,
+    server_id: String,
+    server_address: String,
+}
+
+impl<'a> Tasks<'a> {
+    async fn start(driver: &mut Driver, near: &'a Machine, far: &Machine) -> Result<Self> {
+        let program = format!("{}/mezzo-benches", near.directory().display());
+        std::fs::copy(std::env::current_exe()?, &program)?;
+        let servers = format!("iperf3 --server & exec {program} {}", connects::SERVER);
+        let server_id = start_task(driver, far, &servers).await?;
+        let client_id = start_task(driver, near, "exec sleep infinity").await?;
+        let server_address =
+            near.run(&["exec", &server_id, "--", "printenv", "MESOS_CONTAINER_IP"])?;
+        let server_address = server_address.trim().to_owned();
+        Ok(Self { near, program, client_id, server_id, server_address })
+    }
+
+    fn throughput(&self, sizes: &Sizes) -> Result<Measurement> {
+        let by_hand = HandMadeTunnel::start()?;
+        let mut samples = Samples::default();
+        for _ in 0..sizes.batches {
+            samples.with.push(gbit_per_second(&self.server_address, |line| self.in_client(line))?);
+            samples
+                .without
+                .push(gbit_per_second(by_hand::SERVER, |line| by_hand.client.shell(line))?);
+        }
+        let subject = "Gbit/s of one iperf3 stream between tasks on two machines";
+        let reference = "between two namespaces over a VXLAN link made by hand";
+        samples.ratio("network/cluster/throughput", Goal::AtLeast(0.95), subject, reference)
+    }
+
+    /// Publishes stable addresses whose backend is the server.
+    async fn publish(&self, driver: &Driver, master: &Master, numbers: Range<usize>) -> Result<()> {
+        let names = numbers.map(|number| Name {
+            name: format!("app{number}"),
+            cluster_names: vec![ClusterName {
+                name: stable_name(number),
+                task_ids: vec![self.server_id.clone()],
+                stable: true,
+                ..ClusterName::default()
+            }],
+            ..Name::default()
+        });
+        let namespace = master.namespace(FRAMEWORK);
+        Ok(namespace.publish(driver.framework_id(), names.collect(), Vec::new()).await?)
+    }
+
+    fn connect_times(&self, name: &str, sizes: &Sizes) -> Result<Samples> {
+        let line = format!("{} {} {name} {}", self.program, connects::CLIENT, self.server_address);
+        retry(&format!("the stable address of {name}"), || self.in_client(&line))?;
+        let mut samples = Samples::default();
+        for _ in 0..sizes.batches {
+            let [stable, direct]: [f64; 2] = serde_json::from_str(&self.in_client(&line)?)?;
+            samples.with.push(stable);
+            samples.without.push(direct);
+        }
+        Ok(samples)
+    }
+
+    fn in_client(&self, line: &str) -> Result<String> {
+        self.near.run(&["exec", &self.client_id, "--", "sh", "-c", line])
+    }
+}
+
+/// Starts a task on the cluster network of `machine`, and returns its id.
+async fn start_task(driver: &mut Driver, machine: &Machine, script: &str) -> Result<String> {
+    let task = driver.task(&["sh", "-c", script]).cpus(2.0).mem(512.0).network(CLUSTER_NETWORK);
+    driver.start_on(&machine.ip().to_string(), &task).await?;
+    driver.settle().await?;
+    Ok(task.id().to_owned())
+}
+
+fn stable_name(number: usize) -> String {
+    format!("app{number}.{}", cluster_domain(FRAMEWORK))
+}
+
+/// Lets `shell` send to the iperf3 server at `address` for a second. Waits for the server to listen.
+fn gbit_per_second(address: &str, shell: impl Fn(&str) -> Result<String>) -> Result<f64> {
+    retry(&format!("a transfer to {address}"), || {
+        let report = shell(&format!("iperf3 --client {address} --time 1 --json"))?;
+        let report: Value = serde_json::from_str(&report)?;
+        let rate = report["end"]["sum_received"]["bits_per_second"].as_f64();
+        Ok(rate.with_context(|| format!("iperf3 failed: {}", report["error"]))? / 1e9)
+    })
+}
