@@ -215,7 +215,7 @@ async fn disabled_counters_are_absent_and_explained() {
         assert_eq!(stats_row[name], Value::Null, "{name}: {stats_row}");
     }
     assert!(stats_row["threads"].as_u64() > Some(0), "{stats_row}");
-    assert_eq!(stats_row["features_off"].as_array().map(Vec::len), Some(8), "{stats_row}");
+    assert_eq!(stats_row["features_off"].as_array().map(Vec::len), Some(9), "{stats_row}");
     let table =
         cluster.mezzo(&["stats", "--interval", "100ms", "quiet"]).expect("mezzo should run");
     let table = String::from_utf8_lossy(&table.stdout).into_owned();
