@@ -6,7 +6,7 @@ use std::net::Ipv4Addr;
 use ipnet::Ipv4Net;
 use serde::{Deserialize, Serialize};
 
-/// The agent's place in the cluster network. Running containers keep their network whatever the assignment.
+/// The agent's place in the cluster network. Running containers keep their network after every assignment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Assignment {
     /// The cluster has no cluster network.

@@ -196,7 +196,7 @@ impl Bridge {
             if let State { pool, host: Some(host), .. } = &mut *self.state.lock() {
                 host.rules.add(&lease, pool)?;
             }
-            self.reconcile(&mut self.state.lock())?;
+            self.reconcile_lease(&lease)?;
             self.conntrack.forget_udp_flows(&lease)
         };
         connect().inspect_err(|_| self.detach(&lease))?;
@@ -215,7 +215,7 @@ impl Bridge {
             log_failure(host.rules.remove(lease, pool));
             host.gateway
         };
-        log_failure(self.reconcile(&mut self.state.lock()));
+        log_failure(self.reconcile_lease(lease));
         log_failure(self.conntrack.forget_udp_flows(lease));
         let (bridge, number) = (Arc::downgrade(self), lease.number);
         let delete = async move {

@@ -32,7 +32,7 @@ pub struct Request {
     pub api_port: Option<u16>,
     /// Keeps the namespace alive without a process, as a file that has the container's id as its name.
     pub pin: bool,
-    /// Domains that precede all others in [`Dns::search`].
+    /// Domains that come first in [`Dns::search`].
     pub search_domains: Vec<String>,
 }
 

@@ -32,14 +32,14 @@ pub(super) use self::tunnel::Tunnel;
 pub use self::underlay::host_routes;
 use super::gateway::Gateway;
 use super::subnets::Subnets;
-use super::{Bridge, State};
+use super::{Bridge, Lease, State};
 use crate::error::{failed_to, log_failure};
 use crate::links::Links;
 use crate::{ClusterReport, ClusterSettings, NetworkError, RoleUpdate};
 
 impl Bridge {
-    /// Applies the state of the cluster network to the host. Touches only the parts that differ, so a launch can afford
-    /// the call. Does nothing for the bridge network.
+    /// Applies the state of the cluster network to the host. Touches only the parts that differ. Does nothing for the
+    /// bridge network.
     pub(super) fn reconcile(&self, state: &mut State) -> Result<(), NetworkError> {
         self.adopt_assignment(state)?;
         // Tasks on the host's network need the tunnel too. A local network waits for its first container.
@@ -60,6 +60,19 @@ impl Bridge {
         host.tunnel.close_if_outdated(settings)?;
         host.rules.set_filters(Filters::new(cluster, pool, host.gateway, host.subnets.v4), pool)?;
         host.tunnel.configure(settings, host.subnets.gateway_v4())
+    }
+
+    /// Reconciles after a lease was added or removed, if that can change anything. The comparison visits all containers
+    /// and peers, and most containers appear in no filter.
+    pub(super) fn reconcile_lease(&self, lease: &Lease) -> Result<(), NetworkError> {
+        let state = &mut *self.state.lock();
+        let (Some(cluster), Some(access)) = (&state.cluster, &lease.access) else { return Ok(()) };
+        let is_configured = state.host.as_ref().is_some_and(|host| host.tunnel.is_current());
+        // A new subnet may be waiting for the last container to end.
+        if !is_configured || state.pool.is_empty() || cluster.affects_filters(access) {
+            self.reconcile(state)?;
+        }
+        Ok(())
     }
 
     fn update_role(&self, update: &RoleUpdate) -> Result<(), NetworkError> {

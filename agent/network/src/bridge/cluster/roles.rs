@@ -42,6 +42,10 @@ impl Roles {
         self.0.lock().retain(|role, _| needed.contains(role));
     }
 
+    pub(super) fn follows(&self, role: &str) -> bool {
+        self.0.lock().contains_key(role)
+    }
+
     pub(super) fn followed(&self) -> BTreeSet<String> {
         self.0.lock().keys().cloned().collect()
     }

@@ -151,6 +151,11 @@ impl Cluster {
         }
     }
 
+    /// Returns whether a container has a filter, or may be a client in the filter of another container.
+    pub(super) fn affects_filters(&self, access: &Access) -> bool {
+        access.allowed_roles(self.isolates_roles()).is_some() || self.roles.follows(&access.role)
+    }
+
     pub(super) fn follow_roles(&mut self, pool: &Pool) {
         self.roles.follow(&needed_roles(pool.accesses(), self.isolates_roles()));
     }

@@ -40,6 +40,11 @@ impl Tunnel {
         Self { gateway, peers: BTreeMap::new(), is_current: false }
     }
 
+    /// Returns whether the link and the routes match the settings.
+    pub(super) fn is_current(&self) -> bool {
+        self.is_current
+    }
+
     /// Makes the next calls compare the settings with the kernel.
     pub(super) fn invalidate(&mut self) {
         self.is_current = false;
