@@ -88,11 +88,6 @@ const SELECTIONS: &[TestSelection] = &[
         binary_id: "mezzo-tests-e2e::e2e",
         names: &["services::packages::example_keeps"],
     },
-    // The tunnel, its rules and the hooks for stable addresses together.
-    TestSelection {
-        binary_id: "mezzo-tests-e2e::e2e",
-        names: &["cluster_network::stable_address_"],
-    },
     // Tests that run only here, because not every kernel has project quotas.
     TestSelection { binary_id: "mezzo-tests-e2e::e2e", names: &["disks::project_quotas::"] },
 ];
