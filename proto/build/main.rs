@@ -40,8 +40,9 @@ const BOXED: &[&str] = &[
 ];
 
 /// Messages that hold secret values. `src/redacted.rs` implements their `Debug`.
-const REDACTED: [&str; 4] = [
+const REDACTED: [&str; 5] = [
     ".mezzo.v1.Secret.Value",
+    ".mezzo.v1.secrets.Certificate",
     ".mezzo.v1.secrets.Set",
     ".mezzo.v1.state.Change",
     ".mezzo.v1.state.Entry",

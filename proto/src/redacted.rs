@@ -10,6 +10,12 @@ impl Debug for secret::Value {
     }
 }
 
+impl Debug for secrets::Certificate {
+    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
+        f.debug_struct("Certificate").field("version", &self.version).finish_non_exhaustive()
+    }
+}
+
 impl Debug for secrets::Set {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         f.debug_struct("Set")

@@ -3,7 +3,7 @@
 use crate::secret::Secret;
 use crate::v1;
 use crate::v1::container_info::DockerInfo;
-use crate::v1::volume::source::{SandboxPath, sandbox_path};
+use crate::v1::volume::source::{DockerVolume, SandboxPath, sandbox_path};
 
 /// The image that a task runs in, with the options of `docker run`.
 ///
@@ -80,7 +80,22 @@ impl Volume {
 
     /// Mounts a directory that the agent keeps under `name` for the task's role. It is created at its first use.
     pub fn named(name: impl Into<String>, target: impl Into<String>) -> Self {
-        let volume = v1::volume::source::DockerVolume { name: name.into(), ..Default::default() };
+        Volume::of_driver(DockerVolume { name: name.into(), ..Default::default() }, target.into())
+    }
+
+    /// Mounts the role's volume `name` of a Docker volume plugin. The agent's `--volume-drivers` must grant the driver.
+    /// The framework must ensure that the volume has no more writers than it tolerates.
+    pub fn external(
+        driver: impl Into<String>,
+        name: impl Into<String>,
+        target: impl Into<String>,
+    ) -> Self {
+        let volume =
+            DockerVolume { driver: Some(driver.into()), name: name.into(), driver_options: None };
+        Volume::of_driver(volume, target.into())
+    }
+
+    fn of_driver(volume: DockerVolume, target: String) -> Self {
         let source = v1::volume::Source {
             r#type: Some(v1::volume::source::Type::DockerVolume as i32),
             docker_volume: Some(volume),
@@ -138,19 +153,25 @@ impl Volume {
     }
 
     /// Stops the agent from copying the image's files into an empty [named](Self::named) volume.
-    pub fn no_copy(mut self) -> Self {
+    pub fn no_copy(self) -> Self {
+        self.driver_option("nocopy", "true")
+    }
+
+    /// Adds an option for creating an [external](Self::external) volume.
+    pub fn driver_option(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         if let Some(volume) =
             self.0.source.as_mut().and_then(|source| source.docker_volume.as_mut())
         {
-            let parameter = vec![v1::Parameter { key: "nocopy".into(), value: "true".into() }];
-            volume.driver_options = Some(v1::Parameters { parameter });
+            let option = v1::Parameter { key: name.into(), value: value.into() };
+            volume.driver_options.get_or_insert_default().parameter.push(option);
         }
         self
     }
 
     /// Returns the name of a [named](Self::named) volume.
     pub fn name(&self) -> Option<&str> {
-        Some(&self.0.source.as_ref()?.docker_volume.as_ref()?.name)
+        let volume = self.0.source.as_ref()?.docker_volume.as_ref()?;
+        volume.driver.is_none().then_some(volume.name.as_str())
     }
 
     /// Forbids writing.

@@ -93,6 +93,7 @@ mod operator;
 mod pod;
 pub mod resource;
 mod scheduler;
+mod scheduler_candidates;
 mod secret;
 pub mod state;
 mod status;
@@ -125,6 +126,7 @@ pub use crate::operator::{
 };
 pub use crate::pod::Pod;
 pub use crate::scheduler::{Acknowledgement, Calls, Event, Events, Scheduler};
+pub use crate::scheduler_candidates::scheduler_candidates;
 pub use crate::secret::Secret;
 pub use crate::status::{ProcessExit, state_name, was_evicted};
 pub use crate::task::{Demand, Task};

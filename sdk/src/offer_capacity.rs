@@ -20,6 +20,7 @@ pub struct OfferCapacity {
     /// The remaining resources that a task must request explicitly, such as persistent volumes.
     special: Vec<v1::Resource>,
     lacks_cluster_network: bool,
+    volume_drivers: Vec<String>,
 }
 
 impl OfferCapacity {
@@ -33,6 +34,7 @@ impl OfferCapacity {
             remaining,
             special,
             lacks_cluster_network: offer.lacks_cluster_network(),
+            volume_drivers: offer.volume_drivers.clone(),
         }
     }
 
@@ -40,6 +42,9 @@ impl OfferCapacity {
     /// launch on the offer's agent. Uses reserved resources first. Returns `None` and changes nothing if the task does
     /// not fit.
     pub fn fit(&mut self, task: &Task) -> Option<v1::TaskInfo> {
+        if task.volume_drivers().any(|driver| !self.volume_drivers.contains(driver)) {
+            return None;
+        }
         if self.lacks_cluster_network && task.needs_cluster_network() {
             return None;
         }

@@ -248,6 +248,13 @@ impl Task {
         self
     }
 
+    /// Returns the drivers of the [external](Volume::external) volumes.
+    pub(crate) fn volume_drivers(&self) -> impl Iterator<Item = &String> {
+        let sources = self.volumes.iter().flat_map(|volume| &volume.source);
+        let drivers = sources.filter_map(|source| source.docker_volume.as_ref()?.driver.as_ref());
+        drivers.filter(|driver| *driver != "local")
+    }
+
     /// Mounts a volume.
     pub fn volume(mut self, volume: Volume) -> Self {
         self.volumes.push(volume.message());

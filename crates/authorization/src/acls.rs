@@ -242,6 +242,9 @@ impl Acls {
         owner: Option<&str>,
         roles: impl IntoIterator<Item = &'a str>,
     ) -> bool {
+        if crate::router::follows(principal, owner) {
+            return true;
+        }
         let action = Action::ViewFrameworks;
         if owner == principal || self.grants.has(owner, PermissionSet::Scheduler) {
             return self.check_in_any_role(principal, action, Some(user)).is_ok();
@@ -262,6 +265,10 @@ impl Acls {
     ) -> AclDecision {
         let action = self.deciding_action(action);
         let decision = |is_allowed, reason| AclDecision { is_allowed, action, reason };
+        // Routers face the internet, so neither a permissive default nor a rule for all principals applies to them.
+        if principal.is_some_and(crate::is_router) {
+            return decision(false, Reason::Default);
+        }
         if self.is_administrator(principal) {
             return decision(true, Reason::Administrator);
         }
@@ -325,6 +332,9 @@ impl Acls {
 
     /// Returns whether the ACLs list the principal under `administrators`, or grant it the set `admin`.
     pub fn is_administrator(&self, principal: Option<&str>) -> bool {
+        if principal.is_some_and(crate::is_router) {
+            return false;
+        }
         (self.administrators.matches(principal) && self.administrators.allows())
             || self.grants.has(principal, PermissionSet::Admin)
     }

@@ -25,6 +25,7 @@ mod grants;
 mod names;
 mod object;
 mod permission_set;
+mod router;
 mod unique_keys;
 
 pub use acls::{Acls, AclsError};
@@ -34,3 +35,4 @@ pub use grant::{Grant, GrantError, Users};
 pub use grants::CLUSTER_ACLS;
 pub use object::Object;
 pub use permission_set::PermissionSet;
+pub use router::{ROUTER_PREFIX, is_router};

@@ -67,7 +67,7 @@ pub struct Renewal {
 /// A machine's request to remove itself.
 #[derive(Serialize, Deserialize)]
 pub struct LeaveRequest {
-    /// Signed with the key of the machine's master or, if the machine has no master, of its agent.
+    /// Signed with the key of the [machine's main daemon](Member::main_holder).
     pub proof: SigningRequest,
     pub step: LeaveStep,
 }
@@ -106,6 +106,8 @@ pub enum Purpose {
     Agent,
     /// One master.
     Master,
+    /// One router. A router can read the keys of all routes, so its token works only once.
+    Router,
     /// One login of the user with this name.
     User(String),
 }
@@ -115,6 +117,7 @@ impl Purpose {
         match self {
             Self::Agent => TokenKind::Agent,
             Self::Master => TokenKind::Master,
+            Self::Router => TokenKind::Router,
             Self::User(_) => TokenKind::User,
         }
     }
@@ -157,6 +160,12 @@ impl Member {
 
     pub fn is_master(&self) -> bool {
         self.keys.contains_key(&Holder::Master)
+    }
+
+    /// Returns the daemon that may remove the machine: its master, or else its agent, or else its router.
+    pub fn main_holder(&self) -> Option<Holder> {
+        let ranking = [Holder::Master, Holder::Agent, Holder::Router];
+        ranking.into_iter().find(|holder| self.keys.contains_key(holder))
     }
 }
 

@@ -95,8 +95,8 @@ pub(crate) async fn request_renewal(directory: &Directory, identity: &Identity) 
     Ok(renewal)
 }
 
-/// Takes a step towards the removal of this machine. `directory` belongs to the machine's master or, if the machine has no
-/// master, to its agent. Succeeds if the machine is already removed.
+/// Takes a step towards the removal of this machine. `directory` belongs to the machine's
+/// [main daemon](crate::Member::main_holder). Succeeds if the machine is already removed.
 ///
 /// # Errors
 /// The masters are unreachable, or would have no quorum without this machine.

@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use mezzo_access::{MASTER_NAME, SchedulerKind};
+use mezzo_authorization::ROUTER_PREFIX;
 use serde::{Deserialize, Serialize};
 use tokio_rustls::rustls::pki_types::DnsName;
 
@@ -25,6 +26,7 @@ pub enum Holder {
     /// Root's commands on a master's machine, with the permission set `admin`.
     Admin,
     Agent,
+    Router,
     User,
 }
 
@@ -37,6 +39,7 @@ impl Holder {
             Self::ServiceScheduler => SchedulerKind::SERVICES.name.to_owned(),
             Self::Admin => format!("admin/{name}"),
             Self::Agent => format!("agent/{name}"),
+            Self::Router => format!("{ROUTER_PREFIX}{name}"),
             Self::User => name.to_owned(),
         }
     }
@@ -44,7 +47,8 @@ impl Holder {
     /// Returns the daemon that has this principal, if any.
     pub fn daemon_with(principal: &str) -> Option<Self> {
         let (_, machine) = principal.split_once('/').unwrap_or_default();
-        let daemons = [Self::Master, Self::AppScheduler, Self::ServiceScheduler, Self::Agent];
+        let daemons =
+            [Self::Master, Self::AppScheduler, Self::ServiceScheduler, Self::Agent, Self::Router];
         daemons.into_iter().find(|daemon| daemon.principal(machine) == principal)
     }
 
@@ -129,7 +133,9 @@ impl Machine {
     }
 
     pub fn subject(&self, holder: Holder) -> Subject {
-        let hosts = if holder.is_daemon() { self.hosts.clone() } else { Vec::new() };
+        // With the machine's hosts, a compromised router could pose as the other daemons of its machine.
+        let is_server = holder.is_daemon() && holder != Holder::Router;
+        let hosts = if is_server { self.hosts.clone() } else { Vec::new() };
         Subject { holder, name: self.name.clone(), hosts }
     }
 }
@@ -140,7 +146,7 @@ pub struct Subject {
     pub holder: Holder,
     /// The name of the machine or user.
     pub name: String,
-    /// Empty unless the holder is a daemon.
+    /// Empty if the certificate is only for a client.
     pub hosts: Vec<String>,
 }
 
@@ -156,6 +162,6 @@ pub(crate) fn shared_name(principal: &str) -> Option<&'static str> {
         Holder::Master => Some(MASTER_NAME),
         Holder::AppScheduler => Some(SchedulerKind::APPS.certificate_name),
         Holder::ServiceScheduler => Some(SchedulerKind::SERVICES.certificate_name),
-        Holder::Admin | Holder::Agent | Holder::User => None,
+        Holder::Admin | Holder::Agent | Holder::Router | Holder::User => None,
     }
 }

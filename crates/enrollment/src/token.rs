@@ -19,6 +19,7 @@ const CHECKSUM_BYTES: usize = 2;
 pub enum TokenKind {
     Agent,
     Master,
+    Router,
     User,
 }
 
@@ -28,6 +29,7 @@ impl TokenKind {
         match self {
             Self::Agent => holder == Holder::Agent,
             Self::Master => holder != Holder::User,
+            Self::Router => holder == Holder::Router,
             Self::User => holder == Holder::User,
         }
     }
@@ -38,6 +40,7 @@ impl Display for TokenKind {
         f.write_str(match self {
             Self::Agent => "agent",
             Self::Master => "master",
+            Self::Router => "router",
             Self::User => "user",
         })
     }
@@ -104,7 +107,7 @@ impl FromStr for Token {
 
 fn parse(text: &str) -> Option<Token> {
     let (name, encoded) = text.strip_prefix("mezzo-")?.split_once('-')?;
-    let kinds = [TokenKind::Agent, TokenKind::Master, TokenKind::User];
+    let kinds = [TokenKind::Agent, TokenKind::Master, TokenKind::Router, TokenKind::User];
     let kind = kinds.into_iter().find(|kind| kind.to_string() == name)?;
     let decoded = BASE64_URL_SAFE_NO_PAD.decode(encoded).ok()?;
     let (data, checksum) = decoded.split_last_chunk::<CHECKSUM_BYTES>()?;

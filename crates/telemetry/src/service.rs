@@ -3,14 +3,19 @@
 //! The manager passes a datagram socket in `NOTIFY_SOCKET`, and optionally a watchdog timeout in `WATCHDOG_USEC`.
 
 use std::ffi::OsString;
-use std::io;
+use std::io::{self, IoSlice};
+use std::os::fd::{AsRawFd, BorrowedFd};
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::Arc;
 use std::time::Duration;
 
+use nix::sys::socket::{ControlMessage, MsgFlags, sendmsg};
 use tokio::time::{Interval, MissedTickBehavior, interval};
+
+/// Time for which a change of the descriptor store waits for room in the service manager's queue.
+const STORE_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Failure to set up notifications from the environment.
 #[derive(Debug, thiserror::Error)]
@@ -73,6 +78,34 @@ impl ServiceManager {
     /// Reports that the daemon is shutting down.
     pub fn stopping(&self) {
         self.notify("STOPPING=1\nSTATUS=ending");
+    }
+
+    /// Asks the service manager to keep `descriptor` open, and to pass it to the next process of this service.
+    ///
+    /// # Errors
+    /// The service manager does not read its socket.
+    pub fn store_descriptor(&self, name: &str, descriptor: BorrowedFd<'_>) -> io::Result<()> {
+        let message = format!("FDSTORE=1\nFDNAME={name}");
+        self.change_store(&message, &[ControlMessage::ScmRights(&[descriptor.as_raw_fd()])])
+    }
+
+    /// Asks the service manager to close the stored descriptors that have this name.
+    ///
+    /// # Errors
+    /// The service manager does not read its socket.
+    pub fn remove_descriptor(&self, name: &str) -> io::Result<()> {
+        self.change_store(&format!("FDSTOREREMOVE=1\nFDNAME={name}"), &[])
+    }
+
+    /// Uses a blocking socket, because such changes come in bursts, and are not repeated.
+    fn change_store(&self, message: &str, control: &[ControlMessage<'_>]) -> io::Result<()> {
+        let Some(peer) = &self.peer else { return Ok(()) };
+        let socket = UnixDatagram::unbound()?;
+        socket.set_write_timeout(Some(STORE_TIMEOUT))?;
+        socket.connect_addr(&peer.address)?;
+        let data = [IoSlice::new(message.as_bytes())];
+        sendmsg::<()>(socket.as_raw_fd(), &data, control, MsgFlags::empty(), None)?;
+        Ok(())
     }
 
     /// Returns the watchdog heartbeat for the daemon's main loop.

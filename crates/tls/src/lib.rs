@@ -9,10 +9,15 @@
 //! | `chain` | the limits on a chain |
 //! | `server_verifier` | verification of a server's certificate |
 //! | `client_verifier` | verification of a client's certificate |
+//! | `https` | settings for clients of servers outside the cluster |
 
 mod chain;
 mod client_verifier;
+#[cfg(feature = "https")]
+mod https;
 mod server_verifier;
 
 pub use client_verifier::BoundedClientVerifier;
+#[cfg(feature = "https")]
+pub use https::https_config;
 pub use server_verifier::{BoundedServerVerifier, Revocations};

@@ -11,6 +11,7 @@ mod dns;
 mod docker;
 mod docker_mounts;
 mod docker_values;
+mod external_volume;
 mod io_limits;
 mod logs;
 mod nesting;
@@ -31,6 +32,7 @@ use mezzo_proto::v1::r_limit_info::r_limit::Type as RlimitType;
 pub use allow_from::AllowFrom;
 pub use capabilities::{CapabilityRequest, capability_bit};
 pub use dns::DnsRequest;
+pub use external_volume::{ExternalVolumeRequest, VOLUME_DRIVERS_MAX, validate_volume_name};
 pub use io_limits::IoLimits;
 pub use logs::LogRequest;
 pub use network::{
@@ -158,8 +160,12 @@ impl ContainerRequest {
         request.terminal = info.tty_info.is_some();
         request.window_size = info.tty_info.as_ref().and_then(|tty| tty.window_size);
         request.hostname = info.hostname.clone().filter(|name| !name.is_empty());
+        let driver = match &info.docker {
+            Some(docker) if info.r#type == Type::Docker as i32 => docker.volume_driver(),
+            _ => "",
+        };
         for volume in &info.volumes {
-            request.add_volume(VolumeRequest::parse(volume)?)?;
+            request.add_volume(VolumeRequest::parse(volume, driver)?)?;
         }
         for limit in info.rlimit_info.iter().flat_map(|rlimit_info| &rlimit_info.rlimits) {
             request.add_rlimit(Rlimit::parse(limit)?)?;
@@ -187,6 +193,7 @@ impl ContainerRequest {
         request.network = NetworkMode::parse(info, request.is_docker)?;
         request.bandwidth = info.bandwidth.unwrap_or_default();
         request.check_volume_paths()?;
+        request.check_external_volumes()?;
         let is_invalid = |name: &&String| {
             name.len() > HOSTNAME_BYTES_MAX || name.contains(|c: char| !c.is_ascii_graphic())
         };

@@ -6,6 +6,7 @@
 //! role. Resources are validated when they are read from messages or flags, so other code need not
 //! validate them again.
 
+mod address_variables;
 mod agent_problems;
 mod attribute_sizes;
 mod attributes;
@@ -50,6 +51,7 @@ mod unattended;
 mod user;
 mod value;
 
+pub use address_variables::ADDRESS_VARIABLES_SWITCH;
 pub use agent_problems::{AgentProblems, ProblemKind};
 pub use attribute_sizes::{AttributeSizeError, check_attribute_sizes};
 pub use attributes::{
@@ -66,10 +68,10 @@ pub use cluster_range::{
 };
 pub use container::{
     AllowFrom, BRIDGE_NETWORK, CLUSTER_NETWORK, CapabilityRequest, CommandOverrides,
-    ContainerError, ContainerRequest, DnsRequest, FileRequest, HOST_NETWORK, ImageRequest,
-    IoLimits, LogRequest, NO_NETWORK, NetworkMode, NetworkRequest, PortMapping, PortProtocol,
-    Rlimit, SeccompRequest, TmpfsRequest, VolumeRequest, VolumeSource, capability_bit,
-    is_cluster_network, parse_stop_signal,
+    ContainerError, ContainerRequest, DnsRequest, ExternalVolumeRequest, FileRequest, HOST_NETWORK,
+    ImageRequest, IoLimits, LogRequest, NO_NETWORK, NetworkMode, NetworkRequest, PortMapping,
+    PortProtocol, Rlimit, SeccompRequest, TmpfsRequest, VOLUME_DRIVERS_MAX, VolumeRequest,
+    VolumeSource, capability_bit, is_cluster_network, parse_stop_signal, validate_volume_name,
 };
 pub use dns_label::dns_label;
 pub use duration::{DurationError, format_duration, format_silence, parse_duration, parse_seconds};
@@ -119,3 +121,6 @@ pub use template::{TemplateError, check_template, render_template};
 pub use unattended::UNATTENDED;
 pub use user::user_of;
 pub use value::Value;
+
+/// The Unix user of `mezzo router`. Agents run no task as this user, which can read the keys of all routes.
+pub const ROUTER_USER: &str = "mezzo-router";

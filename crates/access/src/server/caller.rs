@@ -6,7 +6,7 @@ use axum::Router;
 use axum::extract::Request;
 use axum::middleware::map_request;
 use http::StatusCode;
-use mezzo_authorization::{AccessDenied, Acls, Action, Object};
+use mezzo_authorization::{AccessDenied, Acls, Action, Object, is_router};
 use mezzo_types::{Resource, Resources};
 
 use crate::server::restricted_callers::WithoutContainerApi;
@@ -94,6 +94,11 @@ impl Caller {
 
     pub fn name(&self) -> Option<&str> {
         self.principal.as_deref()
+    }
+
+    /// Returns whether the caller has authenticated as a router. No ACL makes another principal a router.
+    pub fn is_router(&self) -> bool {
+        self.name().is_some_and(is_router)
     }
 
     /// Returns whether the caller may perform `action` on `object`. `None` means all objects.

@@ -4,7 +4,6 @@ use mezzo_proto::v1::container_info::DockerInfo;
 
 use super::docker_mounts::{parse_device, parse_mount, parse_tmpfs, parse_volume};
 use super::docker_values::{SIZE_RULE, parse_boolean, parse_size};
-use super::volumes::is_local_driver;
 use super::{
     ContainerError, ContainerRequest, ImageRequest, Rlimit, SeccompRequest, capability_bit,
     parse_stop_signal,
@@ -31,21 +30,40 @@ const IGNORED_PARAMETERS: &[&str] = &[
 const GROUPS_MAX: usize = 256;
 
 impl ContainerRequest {
+    /// Checks one Docker parameter, without regard to the rest of the container.
+    ///
+    /// # Errors
+    /// Fails if the parameter is not supported, or if its value is invalid.
+    pub fn check_docker_parameter(key: &str, value: &str) -> Result<(), ContainerError> {
+        ContainerRequest::default().read_parameter(key, value, "local")
+    }
+
+    /// Returns whether a Docker parameter is accepted, but has no effect.
+    pub fn ignores_docker_parameter(key: &str, value: &str) -> bool {
+        let mut request = ContainerRequest::default();
+        request.read_parameter(key, value, "local").is_ok()
+            && (IGNORED_PARAMETERS.contains(&key) || !request.logs.ignored.is_empty())
+    }
+
     pub(super) fn read_docker_info(&mut self, docker: &DockerInfo) -> Result<(), ContainerError> {
         self.is_docker = true;
         let always_pull = docker.force_pull_image();
         self.image = Some(ImageRequest::new(&docker.image, always_pull, docker.config.as_ref())?);
         self.privileged = docker.privileged();
-        if !is_local_driver(docker.volume_driver()) {
-            return Err(ContainerError::new("container.docker.volume_driver", LOCAL_DRIVER_RULE));
+        let driver = docker.parameters.iter().rfind(|parameter| parameter.key == "volume-driver");
+        let driver = driver.map_or(docker.volume_driver(), |parameter| &parameter.value);
+        for parameter in &docker.parameters {
+            self.read_parameter(&parameter.key, &parameter.value, driver)?;
         }
-        docker
-            .parameters
-            .iter()
-            .try_for_each(|parameter| self.read_parameter(&parameter.key, &parameter.value))
+        Ok(())
     }
 
-    fn read_parameter(&mut self, key: &str, value: &str) -> Result<(), ContainerError> {
+    fn read_parameter(
+        &mut self,
+        key: &str,
+        value: &str,
+        volume_driver: &str,
+    ) -> Result<(), ContainerError> {
         let invalid = |rule: &str| {
             ContainerError::with_value("the Docker parameter", &format!("{key}={value}"), rule)
         };
@@ -104,11 +122,10 @@ impl ContainerRequest {
             ("cap-add", _) => self.capabilities.added |= parse_capability(value, invalid)?,
             ("cap-drop", _) => self.capabilities.dropped |= parse_capability(value, invalid)?,
             ("security-opt", _) => self.read_security_option(value, invalid)?,
-            ("volume", _) => self.add_volume(parse_volume(value, invalid)?)?,
+            ("volume", _) => self.add_volume(parse_volume(value, volume_driver, invalid)?)?,
             ("mount", _) => self.add_volume(parse_mount(value, invalid)?)?,
             ("tmpfs", _) => self.add_volume(parse_tmpfs(value, invalid)?)?,
             ("device", _) => self.add_volume(parse_device(value, invalid)?)?,
-            ("volume-driver", _) if !is_local_driver(value) => return refuse(LOCAL_DRIVER_RULE),
             ("volume-driver", _) | ("runtime", "runc" | "nvidia") => {}
             ("runtime", _) => {
                 return refuse(
@@ -149,8 +166,6 @@ impl ContainerRequest {
         Ok(())
     }
 }
-
-const LOCAL_DRIVER_RULE: &str = "only the volume driver 'local' is supported";
 
 fn parse_capability(
     name: &str,

@@ -1,12 +1,16 @@
 //! The Docker parameters `volume`, `tmpfs`, `mount` and `device`.
 
+use std::collections::BTreeMap;
+
 use super::docker_values::{parse_boolean, parse_size};
+use super::external_volume::is_local_driver;
 use super::volumes::normalized;
 use super::{ContainerError, TmpfsRequest, VolumeRequest, VolumeSource};
 
 /// Parses `TARGET` or `SOURCE:TARGET[:OPTION,…]`. The source is an absolute path or the name of a volume.
 pub(super) fn parse_volume(
     text: &str,
+    driver: &str,
     invalid: impl Fn(&str) -> ContainerError,
 ) -> Result<VolumeRequest, ContainerError> {
     let (source, target, options) = match Vec::from_iter(text.splitn(4, ':'))[..] {
@@ -29,7 +33,7 @@ pub(super) fn parse_volume(
     let source = if source.starts_with('/') {
         VolumeSource::path(source)
     } else {
-        VolumeSource::named(source, copy)
+        VolumeSource::of_driver(driver, source, BTreeMap::new(), copy)
     };
     VolumeRequest::new(target, source?, read_only)
 }
@@ -97,6 +101,8 @@ pub(super) fn parse_mount(
 ) -> Result<VolumeRequest, ContainerError> {
     let (mut kind, mut source, mut target) = ("volume", "", "");
     let (mut tmpfs, mut read_only, mut copy) = (TmpfsRequest::default(), false, true);
+    let mut driver = "";
+    let mut options = BTreeMap::new();
     let bad_field = || invalid("a field is invalid; docs/tasks/images.md lists the fields");
     for field in text.split(',') {
         let (name, value) = field.split_once('=').unwrap_or((field, ""));
@@ -106,6 +112,11 @@ pub(super) fn parse_mount(
             "target" | "destination" | "dst" => target = value,
             "readonly" | "ro" => read_only = parse_boolean(value).ok_or_else(bad_field)?,
             "volume-nocopy" => copy = !parse_boolean(value).ok_or_else(bad_field)?,
+            "volume-driver" => driver = value,
+            "volume-opt" => {
+                let (key, value) = value.split_once('=').unwrap_or((value, ""));
+                options.insert(key.to_owned(), value.to_owned());
+            }
             "tmpfs-size" | "tmpfs-mode" => {
                 read_tmpfs_value(&mut tmpfs, field.trim_start_matches("tmpfs-"))
                     .ok_or_else(bad_field)?
@@ -115,11 +126,15 @@ pub(super) fn parse_mount(
             _ => return Err(bad_field()),
         }
     }
+    if (!is_local_driver(driver) || !options.is_empty()) && (kind != "volume" || source.is_empty())
+    {
+        return Err(invalid("volume-driver and volume-opt need type=volume and a source"));
+    }
     let source = match (kind, source) {
         ("bind", path) if path.starts_with('/') => VolumeSource::path(path)?,
         ("volume", "") if !copy => return Err(invalid("volume-nocopy needs a source")),
         ("volume", "") => VolumeSource::anonymous(target)?,
-        ("volume", name) => VolumeSource::named(name, copy)?,
+        ("volume", name) => VolumeSource::of_driver(driver, name, options, copy)?,
         ("tmpfs", "") => VolumeSource::Tmpfs(tmpfs),
         _ => return Err(invalid("use type=volume, type=tmpfs, or type=bind with source=/PATH")),
     };

@@ -305,6 +305,7 @@ proptest! {
         };
         let VolumeRequest { target, source, .. } = &request.volumes[0];
         let source = match source {
+            VolumeSource::HostPath(path) if path == "/" => target,
             VolumeSource::HostPath(path) | VolumeSource::Device(path) | VolumeSource::Named { name: path, .. } => path,
             _ => target,
         };

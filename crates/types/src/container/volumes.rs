@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use mezzo_proto::v1;
 use mezzo_proto::v1::volume::source::{Type, sandbox_path};
 
-use super::{ContainerError, ContainerRequest, ImageRequest};
+use super::external_volume::is_local_driver;
+use super::{ContainerError, ContainerRequest, ExternalVolumeRequest, ImageRequest};
 use crate::validate_container_path;
 
 /// Maximum number of volumes of a container. Each volume takes a file descriptor while the container starts.
@@ -14,8 +15,6 @@ const VOLUMES_MAX: usize = 128;
 const IMAGE_VOLUMES_MAX: usize = 16;
 /// Maximum length of a path, as in the kernel.
 const PATH_BYTES_MAX: usize = 4095;
-/// Maximum length of the name of a volume, which becomes a file name.
-const NAME_BYTES_MAX: usize = 255;
 
 /// A file or directory to mount in a container.
 #[derive(Clone, Debug, PartialEq)]
@@ -38,6 +37,8 @@ pub enum VolumeSource {
     /// A directory that the agent keeps under this name for the task's role, like a volume of Docker's `local` driver.
     /// With `copy`, an empty volume first receives the image's files at the target.
     Named { name: String, copy: bool },
+    /// A volume of a Docker volume plugin.
+    External(ExternalVolumeRequest),
     /// A writable directory that starts with the image's files at the target, and ends with the container.
     Anonymous,
     /// The absolute path of a device node of the host.
@@ -92,13 +93,20 @@ impl VolumeRequest {
         Ok(VolumeRequest { target, source, read_only })
     }
 
-    pub(super) fn parse(volume: &v1::Volume) -> Result<Self, ContainerError> {
+    /// `driver` is `DockerInfo.volume_driver`. As in Mesos, it turns a relative `host_path` into the name of a volume.
+    pub(super) fn parse(volume: &v1::Volume, driver: &str) -> Result<Self, ContainerError> {
         let target = &volume.container_path;
         let invalid = |rule: &str| ContainerError::with_value("the volume at", target, rule);
         let source = match (&volume.host_path, &volume.image, &volume.source) {
+            (Some(name), None, None) if !is_local_driver(driver) && !name.starts_with('/') => {
+                VolumeSource::of_driver(driver, name, BTreeMap::new(), false)?
+            }
+            (Some(path), None, None) if path.starts_with('.') && has_no_names(path) => {
+                VolumeSource::SandboxPath(".".to_owned())
+            }
             (Some(path), None, None) => VolumeSource::path(path)?,
             (None, Some(image), None) => VolumeSource::Image(ImageRequest::parse(image)?),
-            (None, None, Some(source)) => VolumeSource::parse(source, invalid)?,
+            (None, None, Some(source)) => VolumeSource::parse(source, driver, invalid)?,
             // For a volume without a source, Mesos' Docker containerizer creates an anonymous volume.
             (None, None, None) => VolumeSource::anonymous(target)?,
             _ => return Err(invalid("set only one of host_path, image and source")),
@@ -110,6 +118,9 @@ impl VolumeRequest {
 impl VolumeSource {
     /// Returns a path of the host if `path` is absolute, and a path in the sandbox otherwise.
     pub(super) fn path(path: &str) -> Result<Self, ContainerError> {
+        if path.starts_with('/') && has_no_names(path) {
+            return Ok(Self::HostPath("/".to_owned()));
+        }
         let path = normalized("the source path", path)?;
         Ok(if path.starts_with('/') { Self::HostPath(path) } else { Self::SandboxPath(path) })
     }
@@ -123,20 +134,9 @@ impl VolumeSource {
         }
     }
 
-    /// Returns a named volume. The rules for the name are the same as in Docker.
-    pub(super) fn named(name: &str, copy: bool) -> Result<Self, ContainerError> {
-        let is_valid = name.len() <= NAME_BYTES_MAX
-            && name.starts_with(|first: char| first.is_ascii_alphanumeric())
-            && name.chars().all(|c| c.is_ascii_alphanumeric() || "_.-".contains(c));
-        if !is_valid {
-            let rule = "use letters, digits, '_', '.' and '-', and begin with a letter or digit";
-            return Err(ContainerError::with_value("the volume name", name, rule));
-        }
-        Ok(VolumeSource::Named { name: name.to_owned(), copy })
-    }
-
     fn parse(
         source: &v1::volume::Source,
+        driver: &str,
         invalid: impl Fn(&str) -> ContainerError,
     ) -> Result<Self, ContainerError> {
         let missing = |field| {
@@ -180,16 +180,17 @@ impl VolumeSource {
             Type::DockerVolume => {
                 let docker =
                     source.docker_volume.as_ref().ok_or_else(|| missing("docker_volume"))?;
-                let options =
-                    || docker.driver_options.iter().flat_map(|options| &options.parameter);
-                let has_options = options().any(|option| option.key != "nocopy");
-                if has_options || !is_local_driver(docker.driver()) {
-                    return Err(invalid(
-                        "only the Docker volume driver 'local' is supported, without driver \
-                         options other than nocopy",
-                    ));
+                let mut options = BTreeMap::new();
+                for option in docker.driver_options.iter().flat_map(|options| &options.parameter) {
+                    options.insert(option.key.clone(), option.value.clone());
                 }
-                Self::named(&docker.name, options().all(|option| option.value == "false"))
+                let copy = options.remove("nocopy").is_none_or(|value| value == "false");
+                Self::of_driver(
+                    docker.driver.as_deref().unwrap_or(driver),
+                    &docker.name,
+                    options,
+                    copy,
+                )
             }
             Type::CsiVolume | Type::Unknown => Err(invalid(
                 "source.type must be HOST_PATH, SANDBOX_PATH, SECRET, TEMPLATE or DOCKER_VOLUME",
@@ -198,8 +199,9 @@ impl VolumeSource {
     }
 }
 
-pub(super) fn is_local_driver(name: &str) -> bool {
-    matches!(name, "" | "local")
+/// Returns whether `path` stays in the directory where it begins, as `/` and `./` do.
+fn has_no_names(path: &str) -> bool {
+    path.split('/').all(|part| matches!(part, "" | "."))
 }
 
 impl ContainerRequest {

@@ -13,7 +13,8 @@ use crate::error::OperatorError;
 use crate::v1::secrets::call::Call as Kind;
 use crate::v1::secrets::secrets_client::SecretsClient;
 use crate::v1::secrets::{
-    Call, Find, Found, GetStatus, List, Remove, ResetKey, Response, SecretInfo, Set, Status, Stored,
+    Call, Certificate, Find, Found, GetStatus, List, ReadCertificate, Remove, ResetKey, Response,
+    SecretInfo, Set, Status, Stored,
 };
 
 const CALL_NAME: &str = "a call on secrets";
@@ -93,6 +94,21 @@ impl Master {
         Ok(all)
     }
 
+    /// Returns the certificate chain and the private key in `NAME` or `NAME@VERSION`.
+    ///
+    /// # Errors
+    /// The secret [does not exist](OperatorError::is_not_found) or has another kind of value, the caller is not the app
+    /// scheduler, or the connection is unencrypted or lost.
+    pub async fn read_certificate(
+        &self,
+        role: &str,
+        name: &str,
+    ) -> Result<Certificate, OperatorError> {
+        let read = ReadCertificate { role: role.to_owned(), name: name.to_owned() };
+        let certificate = self.call_secrets(Kind::ReadCertificate(read)).await?.certificate;
+        self.required_field(CALL_NAME, "certificate", certificate)
+    }
+
     /// Returns whether the leader can encrypt and decrypt values.
     ///
     /// # Errors
@@ -116,7 +132,9 @@ impl Master {
 
     async fn call_secrets(&self, kind: Kind) -> Result<Response, OperatorError> {
         let on_failover = match kind {
-            Kind::List(_) | Kind::Find(_) | Kind::GetStatus(_) => OnFailover::Repeat,
+            Kind::List(_) | Kind::Find(_) | Kind::GetStatus(_) | Kind::ReadCertificate(_) => {
+                OnFailover::Repeat
+            }
             Kind::Set(_) | Kind::Remove(_) | Kind::ResetKey(_) => OnFailover::Fail,
         };
         let call = &Call { call: Some(kind) };

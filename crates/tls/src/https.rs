@@ -1,0 +1,53 @@
+//! TLS settings for HTTPS clients of servers outside the cluster.
+
+use std::sync::Arc;
+
+use tokio_rustls::rustls::crypto::ring;
+use tokio_rustls::rustls::pki_types::pem::PemObject;
+use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tokio_rustls::rustls::{ClientConfig, Error, RootCertStore};
+
+use crate::BoundedServerVerifier;
+
+/// Returns TLS settings for reqwest's `tls_backend_preconfigured`. Unlike reqwest's own settings, they limit the CPU
+/// time spent on verifying a server's certificate chain. Blocks while it loads the system's CA certificates.
+///
+/// The client trusts the system's CAs and `extra_roots`. Both may be missing, so that a machine without CA certificates
+/// can still use plain HTTP. `identity_pem` contains a client certificate and its key.
+///
+/// # Errors
+/// Fails if `extra_roots` or `identity_pem` is invalid.
+pub fn https_config(
+    extra_roots: &[CertificateDer<'_>],
+    identity_pem: Option<&[u8]>,
+) -> Result<ClientConfig, Error> {
+    let mut roots = RootCertStore::empty();
+    for root in extra_roots {
+        roots.add(root.clone())?;
+    }
+    let system = rustls_native_certs::load_native_certs();
+    for error in &system.errors {
+        tracing::warn!(%error, "could not load some of the system's CA certificates");
+    }
+    roots.add_parsable_certificates(system.certs);
+    let provider = Arc::new(ring::default_provider());
+    let verifier = BoundedServerVerifier::new(Arc::new(roots), &provider);
+    let builder = ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()?
+        .dangerous()
+        .with_custom_certificate_verifier(Arc::new(verifier));
+    let mut config = match identity_pem {
+        Some(identity) => {
+            let invalid = || Error::General("invalid client certificate or key".to_owned());
+            let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(identity).collect();
+            let keys: Result<Vec<_>, _> = PrivateKeyDer::pem_slice_iter(identity).collect();
+            // Use the last key, as `reqwest::Identity` does.
+            let key = keys.ok().and_then(|mut keys| keys.pop()).ok_or_else(invalid)?;
+            builder.with_client_auth_cert(chain.map_err(|_| invalid())?, key)?
+        }
+        None => builder.with_no_client_auth(),
+    };
+    // reqwest does not add ALPN to preconfigured settings, and is built without HTTP/2.
+    config.alpn_protocols = vec![b"http/1.1".to_vec()];
+    Ok(config)
+}
