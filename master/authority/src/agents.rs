@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use mezzo_enrollment::{Machine, Member};
+use mezzo_enrollment::{Holder, Machine, Member};
 
 /// The state of an agent id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,6 +42,7 @@ impl Agents {
             // An agent that was gone before the join belonged to an earlier machine.
             is_gone |= *since > member.joined_at();
         }
-        is_gone && !member.is_master()
+        // A master or a router may still run beside an agent that is gone.
+        is_gone && member.keys.keys().all(|holder| *holder == Holder::Agent)
     }
 }

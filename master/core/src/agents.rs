@@ -34,6 +34,7 @@ mod reconciliation;
 mod registration;
 mod table;
 mod unreachable;
+mod volume_drivers;
 
 use std::net::IpAddr;
 use std::time::Duration;

@@ -72,7 +72,8 @@ pub use input::{Input, LinkId, RequestId, StreamId};
 pub use invariants::Violation;
 pub use master::Master;
 pub use operator::{
-    FIRST_FORMAT, MASTERS_MAX, NEWEST_FORMAT, OperatorCommand, SECRETS_FORMAT, TooNew, check_known,
+    FIRST_FORMAT, MASTERS_MAX, NEWEST_FORMAT, OperatorCommand, ROUTERS_FORMAT, SECRETS_FORMAT,
+    TooNew, check_known,
 };
 pub use refusal::{Refusal, RefusalKind};
 pub use registry::{Registry, is_default_weight, is_no_quota};

@@ -94,6 +94,7 @@ impl Master {
                     .collect(),
                 unavailability,
                 lacks_cluster_network: (!agent.supports_cluster_network()).then_some(true),
+                volume_drivers: agent.volume_drivers(&allocation.role),
             };
             let encoded = offer.encode_to_vec();
             let excess_bytes = encoded.len().saturating_sub(TYPICAL_OFFER_BYTES);

@@ -24,7 +24,7 @@ pub(crate) use self::command::Outcome;
 pub(crate) use self::maintenance::Maintenance;
 pub(crate) use self::masters::Masters;
 pub use self::masters::{
-    FIRST_FORMAT, MASTERS_MAX, NEWEST_FORMAT, SECRETS_FORMAT, TooNew, check_known,
+    FIRST_FORMAT, MASTERS_MAX, NEWEST_FORMAT, ROUTERS_FORMAT, SECRETS_FORMAT, TooNew, check_known,
 };
 pub(crate) use self::quota::Quotas;
 pub(crate) use self::weights::Weights;

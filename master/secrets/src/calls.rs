@@ -23,8 +23,8 @@ use crate::{KeyError, Secrets};
 pub(crate) const PAGE_VERSIONS: usize = 1024;
 
 impl Secrets {
-    /// Authorizes and executes a call. Changes and refusals go to the audit log. `is_confidential` says that the call
-    /// arrived over TLS or loopback.
+    /// Authorizes and executes a call. Changes, reads of certificates and refusals go to the audit log.
+    /// `is_confidential` says that the call arrived over TLS or loopback.
     ///
     /// # Errors
     /// The call is refused and has changed no secret, or this master no longer leads.
@@ -38,8 +38,8 @@ impl Secrets {
         let kind = call.call.ok_or_else(|| Refusal::invalid(rule))?;
         self.leader.confirm().await?;
         let description = describe(&kind);
-        let is_change = matches!(kind, Kind::Set(_) | Kind::Remove(_) | Kind::ResetKey(_));
-        let audit = is_change.then(|| AuditGuard::new(caller, description.clone()));
+        let is_audited = !matches!(kind, Kind::List(_) | Kind::Find(_) | Kind::GetStatus(_));
+        let audit = is_audited.then(|| AuditGuard::new(caller, description.clone()));
         let result = self.execute(caller, is_confidential, kind).await;
         match audit {
             Some(audit) => audit.log_outcome(&result),
@@ -57,13 +57,18 @@ impl Secrets {
     ) -> Result<Response, Refusal> {
         let mut response = Response::default();
         match kind {
-            Kind::Set(_) if !is_confidential => return Err(SecretError::PlaintextCall.into()),
+            Kind::Set(_) | Kind::ReadCertificate(_) if !is_confidential => {
+                return Err(SecretError::PlaintextCall.into());
+            }
             Kind::Set(set) => response.stored = Some(self.set(caller, set).await?),
             Kind::Remove(remove) => response.versions = self.remove(caller, remove).await?,
             Kind::List(list) => response = self.list(caller, &list)?,
             Kind::Find(find) => response.found = Some(self.find(caller, &find)?),
             Kind::GetStatus(_) => response.status = Some(self.status(is_confidential)),
             Kind::ResetKey(_) => self.reset_key(caller).await?,
+            Kind::ReadCertificate(read) => {
+                response.certificate = Some(self.read_certificate(caller, read)?);
+            }
         }
         Ok(response)
     }
@@ -202,7 +207,7 @@ impl Secrets {
     }
 }
 
-fn parse(role: &str, name: &str) -> Result<SecretName, SecretError> {
+pub(crate) fn parse(role: &str, name: &str) -> Result<SecretName, SecretError> {
     validate_role(role)?;
     Ok(name.parse()?)
 }
@@ -237,5 +242,8 @@ fn describe(kind: &Kind) -> String {
         }
         Kind::GetStatus(_) => "GET_SECRETS_STATUS".to_owned(),
         Kind::ResetKey(_) => "RESET_SECRETS_KEY".to_owned(),
+        Kind::ReadCertificate(read) => {
+            format!("READ_CERTIFICATE {} of role '{}'", shown(&read.name), read.role)
+        }
     }
 }

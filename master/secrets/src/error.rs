@@ -64,6 +64,13 @@ pub(crate) enum SecretError {
          with `mezzo certs`"
     )]
     PlaintextCall,
+    #[error("only the app scheduler may read a certificate; run it with the principal 'marathon'")]
+    NotAppScheduler,
+    #[error(
+        "secret '{0}' must contain a certificate chain and one unencrypted private key in PEM; \
+         store the output of `cat fullchain.pem privkey.pem`"
+    )]
+    NoCertificate(SecretName),
     #[error("the master's key matches the stored secrets, so the key needs no reset")]
     KeyMatches,
     #[error("could not decrypt secret '{name}': {cause}")]
@@ -95,14 +102,16 @@ impl From<KeyError> for Refusal {
 impl From<SecretError> for Refusal {
     fn from(error: SecretError) -> Self {
         let kind = match error {
-            SecretError::Role(_) | SecretError::Name(_) | SecretError::VersionGiven(_) => {
-                RefusalKind::Invalid
-            }
+            SecretError::Role(_)
+            | SecretError::Name(_)
+            | SecretError::VersionGiven(_)
+            | SecretError::NoCertificate(_) => RefusalKind::Invalid,
             SecretError::LargeValue(_)
             | SecretError::RoleFull(_)
             | SecretError::TooManyVersions(_)
             | SecretError::LargeLaunch
             | SecretError::FastLaunches => RefusalKind::TooLarge,
+            SecretError::NotAppScheduler => RefusalKind::Denied,
             SecretError::NotFound { .. } => RefusalKind::NotFound,
             SecretError::PlaintextCall
             | SecretError::KeyMatches

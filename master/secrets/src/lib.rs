@@ -11,11 +11,13 @@
 //! | `records` | the layout in the key-value store |
 //! | `store` | [`Secrets`]: the committed contents, and how they change |
 //! | `calls` | the API, with permissions and the audit log |
+//! | `certificates` | certificates of routes, for the app scheduler |
 //! | `delivery`, `launch` | values and registry logins for tasks |
 //! | `state_values` | encrypted values in the state of frameworks |
 
 mod calls;
 mod catalog;
+mod certificates;
 mod cipher;
 mod delivery;
 mod error;

@@ -1,5 +1,6 @@
 //! Tests of the store on a real key-value store.
 
+mod certificates;
 mod keys;
 mod launches;
 mod versions;

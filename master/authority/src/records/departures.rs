@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use mezzo_access::Fingerprint;
-use mezzo_enrollment::{Holder, Machine, Member};
+use mezzo_enrollment::{Machine, Member};
 
 use super::{Change, Records};
 use crate::Agents;
@@ -19,13 +19,10 @@ impl Records {
     /// Returns the machine that the holder of `key` may remove.
     pub(crate) fn leaving_machine(&self, key: Fingerprint) -> Result<&Member> {
         let subject = self.subject(key)?;
-        let member = self.machines.get(&subject.name).filter(|member| match subject.holder {
-            Holder::Master => true,
-            Holder::Agent => !member.is_master(),
-            _ => false,
-        });
+        let member = self.machines.get(&subject.name);
+        let member = member.filter(|member| member.main_holder() == Some(subject.holder));
         member.ok_or(AuthorityError::Denied(
-            "a master, or the agent of a machine without a master, may remove its own machine",
+            "a machine's master, or else its agent, or else its router, may remove that machine",
         ))
     }
 

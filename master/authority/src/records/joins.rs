@@ -32,7 +32,12 @@ impl Records {
         // Check a repeated join too: a signing request can be replayed, and a master's response contains the CA's key.
         let token = self.token(secret)?;
         let kind = token.info.purpose.kind();
-        if kind == TokenKind::User || !keys.keys().all(|holder| kind.admits(*holder)) {
+        // An agent's key identifies its machine when a router is added, and the other way round.
+        let identifies_machine =
+            |holder| own.is_some_and(|own| !own.is_master() && own.keys.contains_key(holder));
+        let is_admitted =
+            keys.keys().all(|holder| kind.admits(*holder) || identifies_machine(holder));
+        if kind == TokenKind::User || !is_admitted {
             return Err(AuthorityError::TokenKind(kind));
         }
         let used = token.redeem(now, &Vec::from_iter(keys.values().copied()));

@@ -66,7 +66,9 @@ impl Records {
 
 /// Returns the principals that a machine does not share with other machines.
 pub(super) fn own_principals(member: &Member) -> impl Iterator<Item = String> {
-    let holders =
-        member.keys.keys().filter(|holder| matches!(holder, Holder::Admin | Holder::Agent));
+    let holders = member
+        .keys
+        .keys()
+        .filter(|holder| matches!(holder, Holder::Admin | Holder::Agent | Holder::Router));
     holders.map(|holder| holder.principal(&member.machine.name))
 }

@@ -99,7 +99,7 @@ fn tokens_admit_only_their_kind() {
     let mut cluster = Cluster::new();
     let (agent, user) = (cluster.token(Purpose::Agent), cluster.add_user("ann").unwrap());
     cluster.join(&agent, ["a", "a"], &[(Agent, 1)]).unwrap();
-    for holder in [Master, AppScheduler, ServiceScheduler, Admin, Holder::User] {
+    for holder in [Master, AppScheduler, ServiceScheduler, Admin, Holder::Router, Holder::User] {
         for token in [&agent, &user] {
             let mut join = |name, keys: &[_]| cluster.join(token, [name; 2], keys).unwrap_err();
             assert!(matches!(join("b", &[(holder, 2)]), TokenKind(_)));
@@ -111,8 +111,45 @@ fn tokens_admit_only_their_kind() {
 }
 
 #[test]
+fn router_token_admits_one_router_without_hosts() {
+    let mut cluster = Cluster::new();
+    let token = cluster.token(Purpose::Router);
+    cluster.join(&token, ["r"; 2], &[(Holder::Router, 1)]).unwrap();
+    assert!(cluster.records.subject(key(1)).unwrap().hosts.is_empty());
+    assert!(cluster.records.leaving_machine(key(1)).is_ok());
+    for holder in [Holder::Master, Holder::AppScheduler, Holder::Admin, Holder::Agent] {
+        let joined = cluster.join(&token, ["r"; 2], &[(Holder::Router, 1), (holder, 2)]);
+        assert!(matches!(joined, Err(TokenKind(_))), "{holder:?}");
+    }
+    assert!(matches!(cluster.join(&token, ["s"; 2], &[(Holder::Router, 3)]), Err(TokenUsed)));
+}
+
+#[test]
+fn router_joins_beside_agent_but_cannot_remove_it() {
+    let mut cluster = Cluster::new();
+    let [agent, router] = [Purpose::Agent, Purpose::Router].map(|purpose| cluster.token(purpose));
+    cluster.join(&agent, ["a"; 2], &[(Holder::Agent, 1)]).unwrap();
+    cluster.join(&router, ["a"; 2], &[(Holder::Agent, 1), (Holder::Router, 2)]).unwrap();
+    assert!(matches!(cluster.records.leaving_machine(key(2)), Err(Denied(_))));
+    cluster.remove_machine("a");
+    assert!(matches!(cluster.records.subject(key(2)), Err(KeyRevoked)));
+    assert!(cluster.records.roster().cutoffs.contains_key("router/a"));
+}
+
+/// The response to a master's signing request contains the CA's key.
+#[test]
+fn router_token_cannot_replay_request_of_master() {
+    let mut cluster = Cluster::new();
+    let [master, router] = [Purpose::Master, Purpose::Router].map(|purpose| cluster.token(purpose));
+    cluster.join(&master, ["m"; 2], &[(Holder::Master, 1)]).unwrap();
+    let joined = cluster.join(&router, ["m"; 2], &[(Holder::Master, 1), (Holder::Router, 2)]);
+    assert!(matches!(joined, Err(TokenKind(_))));
+}
+
+#[test]
 fn user_cannot_have_principal_of_daemon() {
-    for name in ["master", "marathon", "services", "agent/a", "admin/m", "(master)", ""] {
+    for name in ["master", "marathon", "services", "agent/a", "router/r", "admin/m", "(master)", ""]
+    {
         assert!(matches!(Cluster::new().add_user(name), Err(Name(_))), "{name}");
     }
 }

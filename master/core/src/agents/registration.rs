@@ -12,6 +12,7 @@ use mezzo_types::{AgentId, FrameworkId, Now, Position, Principal, Resources, val
 use super::conditions::Condition;
 use super::departure::gone_message;
 use super::reconciliation::{Reconciliation, RegistrationContext};
+use super::volume_drivers::VolumeDrivers;
 use crate::agents::Agent;
 use crate::frameworks::roles_of;
 use crate::input::LinkId;
@@ -241,6 +242,7 @@ impl Master {
         agent.reports_ended_frameworks = register.reports_ended_frameworks;
         agent.resizes_tasks = register.resizes_tasks;
         agent.supports_cluster_network = register.supports_cluster_network;
+        agent.volume_drivers = VolumeDrivers::new(&register.volume_drivers);
         agent.owes_completed_tasks &= register.lists_completed_tasks;
         agent.registered_unix_ns = now.unix_ns;
         // The agent owes no answer before its first ping.

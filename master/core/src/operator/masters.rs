@@ -11,7 +11,9 @@ use mezzo_proto::storage::v1::{MasterRecord, PutMasters, RemoveMaster};
 use mezzo_types::Position;
 
 use self::format::Feature;
-pub use self::format::{FIRST_FORMAT, NEWEST_FORMAT, SECRETS_FORMAT, TooNew, check_known};
+pub use self::format::{
+    FIRST_FORMAT, NEWEST_FORMAT, ROUTERS_FORMAT, SECRETS_FORMAT, TooNew, check_known,
+};
 use crate::master::Master;
 use crate::operator::Outcome;
 use crate::refusal::{Refusal, conflict};

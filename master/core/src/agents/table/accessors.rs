@@ -113,6 +113,11 @@ impl Agent {
         self.supports_cluster_network
     }
 
+    /// Returns the drivers of external volumes that `role` may use on the agent.
+    pub(crate) fn volume_drivers(&self, role: &str) -> Vec<String> {
+        self.volume_drivers.of_role(role)
+    }
+
     /// Returns whether an operator deactivated the agent.
     pub(crate) fn is_deactivated(&self) -> bool {
         self.deactivated

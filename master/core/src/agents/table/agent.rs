@@ -11,6 +11,7 @@ use mezzo_types::{
 };
 
 use super::Ticket;
+use crate::agents::volume_drivers::VolumeDrivers;
 use crate::input::LinkId;
 use crate::offers::OfferIds;
 use crate::operations::OperationsOfAgent;
@@ -74,6 +75,7 @@ pub(crate) struct Agent {
     pub(in crate::agents) reports_ended_frameworks: bool,
     pub(in crate::agents) resizes_tasks: bool,
     pub(in crate::agents) supports_cluster_network: bool,
+    pub(in crate::agents) volume_drivers: VolumeDrivers,
     /// Limits how often the agent reports its problems.
     pub(in crate::agents) problem_reports: TokenBucket,
     /// True if the agent joined under an earlier leader and has not listed its completed tasks yet.
@@ -139,6 +141,7 @@ impl Agent {
             reports_ended_frameworks: false,
             resizes_tasks: false,
             supports_cluster_network: false,
+            volume_drivers: VolumeDrivers::default(),
             problem_reports: TokenBucket::default(),
             owes_completed_tasks: false,
             offers: OfferIds::default(),

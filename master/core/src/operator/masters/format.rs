@@ -13,6 +13,7 @@
 //! | 3 | [`Feature::FrameworkState`], [`Feature::GracefulDrains`] |
 //! | 4 | [`Feature::Resize`], [`Feature::NestedQuotas`], [`Feature::AgentContacts`] |
 //! | 5 | [`Feature::ClusterNetwork`], and secrets ([`SECRETS_FORMAT`]) |
+//! | 6 | the keys and tokens of routers ([`ROUTERS_FORMAT`]) |
 //!
 //! To add a command or field: extend this table, raise [`NEWEST_FORMAT`] (once per release), add a
 //! [`Feature`], and check [`Master::supports`] before writing it. This includes new fields of existing
@@ -28,7 +29,7 @@ use crate::refusal::{Refusal, conflict};
 use crate::registry::Registry;
 
 /// The newest format that this release understands.
-pub const NEWEST_FORMAT: u32 = 5;
+pub const NEWEST_FORMAT: u32 = 6;
 
 /// The format assumed for clusters and masters that do not report a format.
 pub const FIRST_FORMAT: u32 = 1;
@@ -36,6 +37,9 @@ pub const FIRST_FORMAT: u32 = 1;
 /// The first format with secrets and encrypted values. An older leader would hand out their ciphertext. The secret
 /// store is outside the core, and checks the format itself.
 pub const SECRETS_FORMAT: u32 = 5;
+
+/// The first format with the keys and tokens of routers, whose records an older leader cannot parse.
+pub const ROUTERS_FORMAT: u32 = 6;
 
 /// A feature that older masters do not support.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
