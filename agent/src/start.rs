@@ -455,10 +455,16 @@ impl PreparedAgent {
             ),
             secrets: Secrets::new(flags.secrets.as_deref(), &self.plugin_monitor),
             plugins: Arc::clone(&self.plugins),
-            hidden: private_files.into_iter().chain(plugin_records).chain(secret_paths).collect(),
+            hidden: private_files
+                .into_iter()
+                .chain(plugin_records)
+                .chain(secret_paths)
+                .chain(flags.images.driver_paths())
+                .collect(),
             volume_roots: VolumeRoot::all(&self.work_dir, &resources),
             images: flags.images.config(&self.work_dir),
             allowed_host_paths: flags.images.allowed_host_paths.clone().unwrap_or_default(),
+            volume_drivers: flags.images.drivers(),
             allow_privileged: flags.images.allow_privileged,
             networks: Some(NetworkSettings {
                 config: flags.networks.config(),
@@ -536,6 +542,7 @@ fn core_config(flags: &Flags, info: v1::AgentInfo, boot_id: &str, ip: &str) -> C
         reconfiguration_policy: flags.machine.reconfiguration_policy,
         any_port: flags.port == 0,
         resolves_secrets: flags.secrets.is_some(),
+        volume_drivers: flags.images.drivers().to_proto(),
         lending: flags.lending.config(),
         executor_registration_timeout: flags.executors.executor_registration_timeout,
         executor_reregistration_timeout: flags.executors.executor_reregistration_timeout,

@@ -83,6 +83,8 @@ pub enum Probe {
         port: u16,
         /// Path of the request; begins with a slash.
         path: String,
+        /// False if the status of the first response is the outcome.
+        follows_redirects: bool,
     },
     /// Connect over the loopback interface.
     Tcp { ipv6: bool, port: u16 },
@@ -148,6 +150,7 @@ impl Probe {
                     ipv6: http.protocol() == Protocol::IPv6,
                     port: port(http.port)?,
                     path: path(http.path()),
+                    follows_redirects: http.follow_redirects(),
                 })
             }
             Type::Tcp => {
@@ -166,7 +169,7 @@ impl Probe {
             Type::Http => {
                 let http = check.http.as_ref()?;
                 let (port, path) = (port(http.port)?, path(http.path()));
-                Some(Probe::Http { https: false, ipv6: false, port, path })
+                Some(Probe::Http { https: false, ipv6: false, port, path, follows_redirects: true })
             }
             Type::Tcp => Some(Probe::Tcp { ipv6: false, port: port(check.tcp.as_ref()?.port)? }),
             Type::Unknown => None,

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | command | the launcher starts it in the container's namespaces and control groups, as the task's user, with the task's environment and the check's own, in the sandbox; its output goes to the task's `stderr` |
 //! | TCP | a socket of the task's network namespace connects to the loopback interface, or to the task's address if the bridge publishes the port |
-//! | HTTP(S) | a GET request is sent over such a socket; certificates are not verified; redirects are followed as long as they lead back to the task |
+//! | HTTP(S) | a GET request is sent over such a socket; certificates are not verified; by default, redirects are followed as long as they lead back to the task |
 //!
 //! TCP and HTTP checks run inside the agent and start no process. A check that times out is abandoned, and its command
 //! is killed with all descendants. The module `checks` of `mezzo-agent-core` schedules checks and acts on the results.
@@ -169,8 +169,9 @@ impl Checks {
                 })
                 .await
             }
-            Probe::Http { https, ipv6, port, path } => {
-                with_timeout(timeout, http::run_probe(&target, https, ipv6, port, path)).await
+            Probe::Http { https, ipv6, port, path, follows_redirects } => {
+                let probe = http::run_probe(&target, https, ipv6, port, path, follows_redirects);
+                with_timeout(timeout, probe).await
             }
         }
     }

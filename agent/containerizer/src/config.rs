@@ -17,7 +17,7 @@ use crate::disks::DiskOptions;
 use crate::isolators::{DEFAULT_ISOLATION, IsolationError, IsolationOptions, IsolatorError};
 use crate::sandbox::SandboxOptions;
 use crate::secrets::Secrets;
-use crate::volumes::{AllowedHostPaths, VolumeRoot};
+use crate::volumes::{AllowedHostPaths, VolumeDrivers, VolumeRoot};
 use crate::{ExecutorSettings, IMAGES, NetworkSettings};
 
 /// Settings of a [`Containerizer`](super::Containerizer).
@@ -68,6 +68,8 @@ pub struct ContainerizerConfig {
     /// The image store and its registries.
     pub images: ImagesConfig,
     pub allowed_host_paths: AllowedHostPaths,
+    /// The drivers of external volumes. Their mount directories belong in `hidden`.
+    pub volume_drivers: VolumeDrivers,
     /// Allow privileged containers (`--allow-privileged`).
     pub allow_privileged: bool,
     /// `None` restricts containers to the host's network.
@@ -90,6 +92,7 @@ impl ContainerizerConfig {
             volume_roots: vec![VolumeRoot::in_work_dir(&work_dir)],
             images: ImagesConfig::new(work_dir.join(IMAGES)),
             allowed_host_paths: AllowedHostPaths::default(),
+            volume_drivers: VolumeDrivers::default(),
             allow_privileged: false,
             networks: None,
             tolerates_broken_networks: false,

@@ -152,6 +152,13 @@ impl Containerizer {
         if let Some(task) =
             ContainerTask::new(&self.shared, recovered.id.clone(), recovered.sandbox.clone())
         {
+            if let ObservedState::Ended { exit, limitation } = &recovered.observed
+                && self.shared.external_volumes.has_mounts(&recovered.id)
+            {
+                self.spawn(task.resume_exit(*exit, limitation.clone()).instrument(recovered.span));
+                // In this state, the core waits for the container's next event.
+                return (recovered.id, ObservedState::Launching);
+            }
             if !recovered.has_launcher && matches!(recovered.state(), State::Running(_)) {
                 self.shared.mailboxes.send(recovered.id.as_str(), Message::LauncherLost);
             }

@@ -2,6 +2,7 @@
 //!
 //! 1. [`pull_images`](pull::pull_images) waits for the container's images, if it has any. Then the
 //!    container gets its network namespace, unless it uses the host's network, and the plugins' [`hooks`] run.
+//!    Volume plugins then mount its [`external_volumes`].
 //! 2. [`prepare`](prepare::prepare) validates the task, lets the isolators plan, creates the sandbox and fetches URIs.
 //! 3. [`isolate`](start::isolate) creates the cgroup and lets the isolators act. [`ProvisionJob`] runs at the same time
 //!    as steps 2 and 3.
@@ -13,6 +14,7 @@ mod command;
 mod environment;
 mod error;
 mod executor;
+mod external_volumes;
 mod hooks;
 mod inheritance;
 mod logs;
@@ -80,6 +82,7 @@ pub(crate) async fn launch(
     let services = pull::Services {
         images: shared.provisioner.images(),
         secrets: &shared.config.secrets,
+        fetcher: &shared.fetcher,
         fetch_slots: &shared.launch_limits.fetches,
         events: &shared.events.sender(&spec.container_id),
     };
@@ -97,6 +100,8 @@ pub(crate) async fn launch(
     if let Some(event) = labelled {
         shared.emit(event).await;
     }
+    let attach = Box::pin(external_volumes::attach(&shared.external_volumes, &spec, &request));
+    let external_paths = unless_cancelled(&cancellation, attach).await??;
     let launch = Arc::new(ValidatedLaunch {
         is_revocable: spec.is_revocable(),
         request,
@@ -104,6 +109,7 @@ pub(crate) async fn launch(
         network,
         parent,
         plugin_variables,
+        external_paths,
         output,
     });
     admit_to_disks(&shared, &spec, &launch).await?;

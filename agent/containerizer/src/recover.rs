@@ -76,6 +76,7 @@ pub(crate) async fn recover(
     shared.isolators.recover(&containers).await.map_err(StartError::Recover)?;
 
     let live = BTreeSet::from_iter(recovered.iter().map(|container| container.id.to_string()));
+    shared.external_volumes.recover(&live)?;
     for id in shared.provisioner.recover(&live) {
         span::of_orphan(&id).in_scope(|| shared.release_images(id));
     }

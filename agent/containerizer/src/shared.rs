@@ -38,7 +38,7 @@ use crate::problems::Problems;
 use crate::provisioner::Provisioner;
 use crate::sandbox::{SANDBOXES, Sandboxes};
 use crate::visibility::{create_top_directory, unfetchable_paths};
-use crate::volumes::VolumeRoot;
+use crate::volumes::{ExternalVolumes, VolumeRoot};
 use crate::{ContainerizerConfig, StartError, blocking};
 
 /// Subdirectory of the runtime directory with one file per container, in which the container's init records the exit
@@ -81,6 +81,7 @@ pub(crate) struct Shared {
     pub(crate) provisioner: Arc<Provisioner>,
     pub(crate) user_namespaces: Arc<UserNamespaces>,
     pub(crate) networks: ContainerNetworks,
+    pub(crate) external_volumes: Arc<ExternalVolumes>,
     pub(crate) problems: Problems,
     pub(crate) checks: Arc<Checks>,
     pub(crate) exec_permits: FrameworkPermits,
@@ -173,6 +174,10 @@ impl Shared {
             proc_mounts: ProcMounts::open().map_err(StartError::MountTable)?,
             user_namespaces: Arc::default(),
             networks: ContainerNetworks::default(),
+            external_volumes: ExternalVolumes::open(
+                &config.work_dir,
+                config.volume_drivers.clone(),
+            )?,
             launch_limits: LaunchLimits::default(),
             exec_permits: FrameworkPermits::new(EXECS_PER_ROLE),
             destroy_permits: Semaphore::new(DESTROYS_AT_ONCE),

@@ -17,10 +17,11 @@
 //! - `disks`: the checks that these paths exist, and that other users cannot redirect them;
 //! - `link`: a task's volumes in its sandbox;
 //! - `parent`, `posix_acl`: the directories that the tasks of a pod share;
-//! - `named`, `host_paths`: volumes that are not resources;
+//! - `named`, `host_paths`, `external`: volumes that are not resources;
 //! - `visible`: the volumes that a container sees; `live_mount`: mounts a volume into a running container.
 
 mod disks;
+mod external;
 mod host_paths;
 mod link;
 mod live_mount;
@@ -28,6 +29,7 @@ mod named;
 mod parent;
 mod posix_acl;
 mod remover;
+mod subdirectory;
 mod visible;
 
 use std::collections::BTreeSet;
@@ -46,6 +48,8 @@ use parking_lot::Mutex;
 
 pub(crate) use self::disks::additional_roots;
 pub use self::disks::{DiskError, check_disks, check_volumes};
+pub(crate) use self::external::ExternalVolumes;
+pub use self::external::{VolumeDrivers, VolumeDriversError};
 pub use self::host_paths::{AllowedHostPaths, AllowedHostPathsError};
 pub(crate) use self::host_paths::{HostPath, HostPathError};
 pub(crate) use self::link::{LinkError, PersistentVolume, claim, link, list, put_link};
@@ -53,6 +57,7 @@ pub(crate) use self::live_mount::mount_into_container;
 pub(crate) use self::named::{NAMED, fill_named, list_named, named_path, open_named};
 pub(crate) use self::parent::{share_directory, share_volume};
 use self::remover::Remover;
+pub(crate) use self::subdirectory::create_subdirectory;
 pub(crate) use self::visible::Visibility;
 pub use self::visible::VolumeRoot;
 use crate::sandbox::remove_tree;

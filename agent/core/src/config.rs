@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use mezzo_proto::internal::v1::VolumeDriver;
 use mezzo_proto::storage::v1::PropertyNames;
 use mezzo_proto::v1;
 use mezzo_status_updates::Backoff;
@@ -44,6 +45,8 @@ pub struct Config {
     pub any_port: bool,
     /// True if the agent has a source of secrets of its own (`--secrets`).
     pub resolves_secrets: bool,
+    /// The drivers of external volumes (`--volume-drivers`).
+    pub volume_drivers: Vec<VolumeDriver>,
     pub lending: LendingConfig,
 }
 
@@ -103,6 +106,7 @@ impl Config {
             reconfiguration_policy: ReconfigurationPolicy::default(),
             any_port: false,
             resolves_secrets: false,
+            volume_drivers: Vec::new(),
             lending: LendingConfig::default(),
         }
     }

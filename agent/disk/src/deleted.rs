@@ -32,11 +32,13 @@ pub struct DeletedFile {
 }
 
 /// Returns each deleted file of the processes once, and skips processes that exit. `proceed` is called before each
-/// descriptor and mapping. It may sleep, or return false to end the search.
+/// descriptor and mapping. It may sleep, or return false to end the search. Files on the devices that `is_remote`
+/// accepts are skipped, because statfs(2) waits for their servers.
 ///
 /// Misses a file whose only descriptor is in the queue of a Unix socket, because `/proc` does not show such files.
 pub fn deleted_files(
     pids: &[i32],
+    is_remote: impl Fn(u64) -> bool,
     mut proceed: impl FnMut() -> bool,
 ) -> impl Iterator<Item = DeletedFile> {
     let threads = pids.iter().copied().flat_map(threads_with_own_descriptors);
@@ -45,7 +47,7 @@ pub fn deleted_files(
     let mut seen = HashSet::new();
     links
         .take_while(move |_| proceed())
-        .filter_map(move |link| inspect(&link?, &mut seen))
+        .filter_map(move |link| inspect(&link?, &is_remote, &mut seen))
         .take(FILES_MAX)
 }
 
@@ -75,7 +77,11 @@ fn mappings(thread: i32) -> impl Iterator<Item = Option<PathBuf>> {
     })
 }
 
-fn inspect(link: &Path, seen: &mut HashSet<(u64, u64)>) -> Option<DeletedFile> {
+fn inspect(
+    link: &Path,
+    is_remote: impl Fn(u64) -> bool,
+    seen: &mut HashSet<(u64, u64)>,
+) -> Option<DeletedFile> {
     let path = match fs::read_link(link) {
         Ok(target) => {
             OsStr::from_bytes(target.as_os_str().as_bytes().strip_suffix(DELETED)?).into()
@@ -87,7 +93,7 @@ fn inspect(link: &Path, seen: &mut HashSet<(u64, u64)>) -> Option<DeletedFile> {
         statx(CWD, link, AtFlags::STATX_DONT_SYNC, StatxFlags::BASIC_STATS | StatxFlags::MNT_ID)
             .ok()?;
     let device = makedev(stat.stx_dev_major, stat.stx_dev_minor);
-    if stat.stx_nlink > 0 || !seen.insert((device, stat.stx_ino)) {
+    if stat.stx_nlink > 0 || is_remote(device) || !seen.insert((device, stat.stx_ino)) {
         return None;
     }
     let kind = statfs(link).map(|stats| stats.f_type);
@@ -122,7 +128,8 @@ mod tests {
         let mut child = shell.stderr(Stdio::null()).spawn().unwrap();
         child.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
 
-        let files = Vec::from_iter(deleted_files(&[child.id() as i32], || true));
+        let files = Vec::from_iter(deleted_files(&[child.id() as i32], |_| false, || true));
+        assert_eq!(deleted_files(&[child.id() as i32], |_| true, || true).count(), 0);
         child.wait().unwrap();
         let names = Vec::from_iter(files.iter().filter_map(|file| file.path.file_name()));
         assert_eq!(names, ["open", "mapped"]);

@@ -1,5 +1,7 @@
 //! Unpacks fetched archives.
 
+mod lookup;
+
 use std::fs::File;
 use std::io::{self, BufReader, Read, Seek};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
@@ -10,6 +12,7 @@ use flate2::read::MultiGzDecoder;
 use mezzo_agent_images::{TarEntryKind, TarReader, UnpackError};
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::lookup::read_file;
 use crate::Context;
 use crate::decoder::{self, DecoderLimits};
 use crate::error::FetchFault;

@@ -8,6 +8,7 @@
 //! | `local` | opens local files, as the task's user |
 //! | `web`, `pace` | makes HTTP requests, and aborts downloads that are too slow |
 //! | `archive`, `decoder` | unpacks what was fetched |
+//! | `login` | finds a registry login among the URIs, without a sandbox |
 //! | `tree`, `sparse` | the only code that writes: it never writes outside of the sandbox |
 //! | `page_cache` | evicts the written files from the page cache |
 //!
@@ -28,6 +29,7 @@ mod download;
 mod error;
 mod input;
 mod local;
+mod login;
 mod pace;
 mod page_cache;
 mod source;
@@ -159,13 +161,7 @@ impl Fetcher {
         tenant: &Tenant,
         cancel: &CancellationToken,
     ) -> Result<Vec<PathBuf>, FetchError> {
-        let context = Context {
-            limits: self.limits,
-            hidden: &self.hidden,
-            cancel,
-            tenant,
-            large_archives: &self.large_archives,
-        };
+        let context = self.context(tenant, cancel);
         let mut evictor = Evictor::new(cancel);
         let fetch = |uri: &Uri| {
             let fetched = Tree::open(sandbox, user).and_then(|tree| {
@@ -181,17 +177,20 @@ impl Fetcher {
         }
         fetched
     }
+
+    fn context<'a>(&'a self, tenant: &'a Tenant, cancel: &'a CancellationToken) -> Context<'a> {
+        Context {
+            limits: self.limits,
+            hidden: &self.hidden,
+            cancel,
+            tenant,
+            large_archives: &self.large_archives,
+        }
+    }
 }
 
-fn fetch_one(
-    uri: &Uri,
-    tree: &Tree,
-    user: Option<FileAccess<'_>>,
-    cache: Option<&Images>,
-    evictor: &mut Evictor<'_>,
-    context: &Context<'_>,
-) -> Result<PathBuf, FetchFault> {
-    let source = Source::parse(&uri.value)?;
+/// Returns the path of the fetched file, relative to the sandbox.
+fn output_path(uri: &Uri, source: &Source) -> Result<PathBuf, FetchFault> {
     let name = match uri.output_file.as_deref() {
         Some(name) => tree::confined_path(name.as_bytes())
             .map_err(|rule| FetchFault::OutputFile { name: name.to_owned(), rule })?,
@@ -203,6 +202,24 @@ fn fetch_one(
             rule: PathFault::NoFile,
         });
     }
+    Ok(name)
+}
+
+/// Returns the format of the file at `path`, if `uri` asks to unpack it.
+fn archive_kind(uri: &Uri, path: &Path) -> Option<Kind> {
+    if uri.extract() && !uri.executable() { Kind::from_path(path) } else { None }
+}
+
+fn fetch_one(
+    uri: &Uri,
+    tree: &Tree,
+    user: Option<FileAccess<'_>>,
+    cache: Option<&Images>,
+    evictor: &mut Evictor<'_>,
+    context: &Context<'_>,
+) -> Result<PathBuf, FetchFault> {
+    let source = Source::parse(&uri.value)?;
+    let name = output_path(uri, &source)?;
     let file = tree.create_file(&name)?;
     let to = Destination::Sandbox { file: &file, path: &name };
     let mode = match cache.filter(|_| uri.cache() && source.is_remote()) {
@@ -211,10 +228,7 @@ fn fetch_one(
     };
     let executable = uri.executable();
     tree.finish_file(&file, &name, if executable { 0o755 } else { mode }, None)?;
-    if !executable
-        && uri.extract()
-        && let Some(kind) = Kind::from_path(&name)
-    {
+    if let Some(kind) = archive_kind(uri, &name) {
         let input = file.try_clone().map_err(FetchFault::ReadSource)?;
         archive::unpack(kind, input, &name, tree, evictor, context)?;
     }

@@ -31,14 +31,13 @@
 //!
 //! # Modules
 //! - Names and documents: `reference`, `digest`, `manifest`, `image_config`, `users`.
-//! - Sources: `registry`, `local`, `appc`, `lookups` (of host names), `https`.
+//! - Sources: `registry`, `local`, `appc`, `lookups` (of host names).
 //! - Work: `pull`, `unpack`, `store`.
 
 mod appc;
 mod budget;
 mod config;
 mod digest;
-mod https;
 mod image;
 mod image_config;
 mod images;
@@ -55,13 +54,13 @@ mod users;
 
 pub use appc::AppcError;
 pub use config::ImagesConfig;
-pub use https::https_config;
 pub use image::Image;
 pub use image_config::ImageConfig;
 pub use images::Images;
 pub use local::LocalError;
 pub use lookups::{LookupLimits, NameResolver};
 pub use manifest::ManifestError;
+pub use mezzo_tls::https_config;
 pub use pull::{Progress, PullError, PullRequest};
 pub use reference::{Reference, ReferenceError};
 pub use registry::{CredentialsError, HostsError, RegistryError, RegistryFault};

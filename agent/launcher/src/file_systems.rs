@@ -33,10 +33,14 @@ pub(crate) fn set_up(plan: &ExecPlan) -> Result<(), Failure> {
         let opened = OpenMount::new(mount, &mut overlays, user_namespace, owners);
         volumes.push(opened.map_err(|error| volume_failure(plan, path(&mount.target), &error))?);
     }
-    let attach_volumes = |volumes: &[OpenMount<'_>]| {
-        volumes.iter().try_for_each(|volume| {
-            volume.attach(owners).map_err(|error| volume_failure(plan, volume.target(), &error))
-        })
+    let attach_volumes = |volumes: &[OpenMount<'_>]| -> Result<(), Failure> {
+        for volume in volumes {
+            volume.attach(owners).map_err(|error| volume_failure(plan, volume.target(), &error))?;
+        }
+        for volume in volumes {
+            volume.finish().map_err(|error| volume_failure(plan, volume.target(), &error))?;
+        }
+        Ok(())
     };
 
     let Some(rootfs) = &spec.rootfs else {

@@ -12,7 +12,8 @@ use std::path::{Path, PathBuf};
 
 use mezzo_agent_container::{Link, Mount, MountSource, SANDBOX_IN_IMAGE};
 use mezzo_agent_sys::{
-    MountRestriction, attach_mount_at, copy_mount, forbid_at, map_ids, seal_read_only,
+    MountRestriction, attach_mount_at, copy_mount, forbid_at, forbid_only_at, map_ids,
+    seal_read_only,
 };
 use nix::errno::Errno;
 use nix::fcntl::{AT_FDCWD, AtFlags, OFlag, OpenHow, ResolveFlag, openat2};
@@ -157,9 +158,18 @@ impl<'a> OpenMount<'a> {
         }
         options.extend_from_slice(&self.mount.tmpfs_options);
         let mut flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
-        flags.set(MsFlags::MS_RDONLY, self.mount.read_only);
         flags.set(MsFlags::MS_NOEXEC, self.mount.tmpfs_no_exec);
         mount_tmpfs_at(&self.open_target(true, owners)?, flags, &options.join(","))
+    }
+
+    /// Makes a tmpfs read-only if that was requested. Call it after all volumes are attached, because their mount points
+    /// may have to be created in the tmpfs.
+    pub fn finish(&self) -> io::Result<()> {
+        if !self.mount.read_only || !matches!(self.mount.source, Some(MountSource::Tmpfs(_))) {
+            return Ok(());
+        }
+        let tmpfs = open_path(self.target(), ResolveFlag::RESOLVE_NO_MAGICLINKS)?;
+        forbid_only_at(tmpfs.as_fd(), MountRestriction::Writing)
     }
 
     /// Mounts the source over a file of the host, if that file exists. A symbolic link is covered itself: the kernel

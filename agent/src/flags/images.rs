@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use mezzo_agent_containerizer::IMAGES;
-use mezzo_agent_containerizer::volumes::AllowedHostPaths;
+use mezzo_agent_containerizer::volumes::{AllowedHostPaths, VolumeDrivers, VolumeDriversError};
 use mezzo_agent_images::{ImagesConfig, Reference};
 use mezzo_types::format_duration;
 
@@ -81,6 +81,11 @@ pub struct ImageFlags {
     #[arg(help_heading = "Images and volumes")]
     pub allowed_host_paths: Option<AllowedHostPaths>,
 
+    /// YAML file with the Docker volume plugins and options that each role may use [default: no external volumes]
+    #[arg(long, env = "MEZZO_VOLUME_DRIVERS", value_name = "FILE", value_parser = drivers_file)]
+    #[arg(help_heading = "Images and volumes")]
+    pub volume_drivers: Option<DriversFile>,
+
     /// Allow privileged containers, the host's PID and IPC namespaces, and raised resource limits.
     ///
     /// A privileged container can take over this machine.
@@ -96,7 +101,24 @@ pub struct ImageFlags {
     pub allow_standalone_containers: bool,
 }
 
+/// The path and the content of `--volume-drivers`.
+#[derive(Clone, Debug)]
+pub struct DriversFile {
+    path: PathBuf,
+    drivers: VolumeDrivers,
+}
+
 impl ImageFlags {
+    pub(crate) fn drivers(&self) -> VolumeDrivers {
+        self.volume_drivers.as_ref().map(|file| file.drivers.clone()).unwrap_or_default()
+    }
+
+    /// Returns the paths to hide from tasks: the volumes of all roles, and the options, which may contain passwords.
+    pub(crate) fn driver_paths(&self) -> Vec<PathBuf> {
+        let Some(file) = &self.volume_drivers else { return Vec::new() };
+        file.drivers.mount_directories().chain([file.path.clone()]).collect()
+    }
+
     pub(crate) fn config(&self, work_dir: &Path) -> ImagesConfig {
         let default = ImagesConfig::new(work_dir.join(IMAGES));
         ImagesConfig {
@@ -117,7 +139,7 @@ impl ImageFlags {
     }
 
     /// Returns the name and the value of each flag, for `/flags`.
-    pub(super) fn flag_values(&self) -> [(&'static str, Option<String>); 11] {
+    pub(super) fn flag_values(&self) -> [(&'static str, Option<String>); 12] {
         let text = |path: &PathBuf| path.display().to_string();
         let list = |items: &[String]| (!items.is_empty()).then(|| items.join(","));
         [
@@ -133,6 +155,7 @@ impl ImageFlags {
             ("image_max_age", Some(format_duration(self.image_max_age))),
             ("excluded_images", list(&self.excluded_images)),
             ("allowed_host_paths", self.allowed_host_paths.as_ref().map(ToString::to_string)),
+            ("volume_drivers", self.volume_drivers.as_ref().map(|file| text(&file.path))),
             ("allow_privileged", Some(self.allow_privileged.to_string())),
             ("allow_standalone_containers", Some(self.allow_standalone_containers.to_string())),
         ]
@@ -149,6 +172,11 @@ fn file_path(text: &str) -> Result<PathBuf, String> {
         );
     }
     Ok(text.strip_prefix("file://").unwrap_or(text).into())
+}
+
+fn drivers_file(text: &str) -> Result<DriversFile, VolumeDriversError> {
+    let path = Path::new(text).canonicalize()?;
+    Ok(DriversFile { drivers: VolumeDrivers::load(&path)?, path })
 }
 
 fn appc_prefix(text: &str) -> Result<String, &'static str> {

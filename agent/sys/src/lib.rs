@@ -82,7 +82,8 @@ pub use memfd::{executable_memfd, sealed_memfd};
 pub use memory::free_memory_last;
 pub use mounts::{
     MountRestriction, allow_writing, attach_beneath_root, attach_mount, attach_mount_at,
-    copy_mount, create_tmpfs, forbid, forbid_at, in_mount_namespace, map_ids, seal_read_only,
+    copy_mount, create_tmpfs, forbid, forbid_at, forbid_only_at, in_mount_namespace, map_ids,
+    seal_read_only,
 };
 pub use net::{bring_loopback_up, disable_checksum_offload, tcp_socket_in_namespace};
 pub use nsenter::{fork_into_namespaces, proc_directory};

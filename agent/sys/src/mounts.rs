@@ -126,6 +126,11 @@ pub fn forbid_at(mount: BorrowedFd<'_>, restriction: MountRestriction) -> io::Re
     )
 }
 
+/// Restricts an open mount, but not the mounts below it.
+pub fn forbid_only_at(mount: BorrowedFd<'_>, restriction: MountRestriction) -> io::Result<()> {
+    change_attributes(mount.as_raw_fd(), c"", libc::AT_EMPTY_PATH, restriction.attributes())
+}
+
 /// Makes an open mount and all mounts below it read-only and private. Otherwise a file system that the host mounts there
 /// later would appear in the mount, and would be writable.
 pub fn seal_read_only(mount: BorrowedFd<'_>) -> io::Result<()> {

@@ -34,7 +34,7 @@ struct ResponseHead {
     location: Option<String>,
 }
 
-/// Runs an HTTP check and returns the final status code. Follows only redirects that lead back to the task. For a
+/// Runs an HTTP check and returns the final status code. Follows at most the redirects that lead back to the task. For a
 /// redirect to anywhere else, returns the redirect's own status code.
 pub(super) async fn run_probe(
     target: &Target,
@@ -42,6 +42,7 @@ pub(super) async fn run_probe(
     ipv6: bool,
     port: u16,
     path: String,
+    follows_redirects: bool,
 ) -> CheckOutcome {
     let mut url = LocalUrl { https, ipv6, port, path: percent_encode(&path) };
     for _ in 0..=REDIRECTS_MAX {
@@ -49,10 +50,12 @@ pub(super) async fn run_probe(
             Ok(response) => response,
             Err(outcome) => return outcome,
         };
-        let next = response
-            .location
-            .filter(|_| is_redirect(response.status))
-            .and_then(|location| url.resolve_redirect(&location));
+        let next = match response.location {
+            Some(location) if follows_redirects && is_redirect(response.status) => {
+                url.resolve_redirect(&location)
+            }
+            _ => None,
+        };
         match next {
             Some(next) => url = next,
             None => return CheckOutcome::HttpStatus(response.status.as_u16()),

@@ -86,7 +86,7 @@ async fn server(respond: impl Fn(&str) -> String + Send + Sync + 'static) -> u16
 }
 
 fn http(port: u16, path: &str) -> Probe {
-    Probe::Http { https: false, ipv6: false, port, path: path.to_owned() }
+    Probe::Http { https: false, ipv6: false, port, path: path.to_owned(), follows_redirects: true }
 }
 
 #[tokio::test]
@@ -137,6 +137,9 @@ async fn reports_status_and_follows_only_local_redirects() {
         let outcome = run_probe(&task, http(port, path)).await;
         assert_eq!(outcome, CheckOutcome::HttpStatus(status), "{path}");
     }
+    let path = "/to-bad".to_owned();
+    let direct = Probe::Http { https: false, ipv6: false, port, path, follows_redirects: false };
+    assert_eq!(run_probe(&task, direct).await, CheckOutcome::HttpStatus(301));
     let outcome = run_probe(&task, http(port, "/round")).await;
     assert_eq!(
         outcome,
@@ -192,7 +195,13 @@ async fn https_check_accepts_any_certificate() {
         }
     });
     let task = TestProcess::sleeping();
-    let secure = Probe::Http { https: true, ipv6: false, port, path: "/".to_owned() };
+    let secure = Probe::Http {
+        https: true,
+        ipv6: false,
+        port,
+        path: "/".to_owned(),
+        follows_redirects: true,
+    };
     assert_eq!(run_probe(&task, secure).await, CheckOutcome::HttpStatus(201));
     let plain = run_probe(&task, http(port, "/")).await;
     assert!(matches!(plain, CheckOutcome::Failed(_)), "{plain:?}");

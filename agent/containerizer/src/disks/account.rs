@@ -10,7 +10,7 @@ use mezzo_types::{ContainerId, Resources};
 use parking_lot::Mutex;
 
 use super::breach::BreachSignal;
-use super::deleted::MountRoots;
+use super::deleted::{MountRoots, remote_devices};
 use super::logs::Logs;
 use super::marker::Marker;
 use super::monitor::{Measurable, Turn};
@@ -154,7 +154,8 @@ impl State {
             visit();
             true
         };
-        for file in deleted_files(pids, proceed) {
+        let remote = LazyCell::new(remote_devices);
+        for file in deleted_files(pids, |device| remote.contains(&device), proceed) {
             let volume = self.volumes.iter().position(|volume| roots.was_in(&file, &volume.path));
             let is_hidden =
                 volume.is_none() && file.device == sandbox.device && roots.is_hidden(&file);

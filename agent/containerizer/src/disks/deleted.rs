@@ -1,12 +1,22 @@
 //! Decides from which directory a container has deleted a file that it keeps open.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use mezzo_agent_disk::DeletedFile;
 
-use crate::host::mount_table::mounts;
+use crate::host::mount_table::{MOUNT_TABLE, mounts};
+
+/// Prefixes of the types of file systems that depend on a server.
+const REMOTE_KINDS: [&str; 7] = ["9p", "ceph", "cifs", "fuse", "lustre", "nfs", "smb"];
+
+/// Returns the devices of the host's file systems that depend on a server, such as many external volumes.
+pub(super) fn remote_devices() -> HashSet<u64> {
+    let table = fs::read(MOUNT_TABLE).unwrap_or_default();
+    let is_remote = |kind: &str| REMOTE_KINDS.iter().any(|prefix| kind.starts_with(prefix));
+    mounts(&table).filter(|mount| is_remote(mount.kind)).map(|mount| mount.device).collect()
+}
 
 /// For each mount id of a container, the mounted directory's path within its file system, and whether the mount is
 /// read-only.

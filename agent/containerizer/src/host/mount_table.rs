@@ -4,12 +4,15 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 use std::path::PathBuf;
 
+use nix::sys::stat::makedev;
+
 pub(crate) const MOUNT_TABLE: &str = "/proc/self/mountinfo";
 
 /// One line of the mount table.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Mount<'a> {
     pub(crate) id: u64,
+    pub(crate) device: u64,
     /// Path of the mounted directory within its file system.
     pub(crate) root: PathBuf,
     pub(crate) mount_point: PathBuf,
@@ -29,12 +32,14 @@ pub(crate) fn mounts(table: &[u8]) -> impl Iterator<Item = Mount<'_>> {
 fn parse_line(line: &[u8]) -> Option<Mount<'_>> {
     let mut fields = line.split(|&byte| byte == b' ');
     let id = str::from_utf8(fields.next()?).ok()?.parse().ok()?;
-    let (root, mount_point) = (unescape(fields.nth(2)?), unescape(fields.next()?));
+    let (major, minor) = str::from_utf8(fields.nth(1)?).ok()?.split_once(':')?;
+    let device = makedev(major.parse().ok()?, minor.parse().ok()?);
+    let (root, mount_point) = (unescape(fields.next()?), unescape(fields.next()?));
     let is_read_only = fields.next()?.starts_with(b"ro");
     fields.find(|field| *field == b"-")?;
     let kind = str::from_utf8(fields.next()?).ok()?;
     let super_options = str::from_utf8(fields.nth(1)?).unwrap_or_default();
-    Some(Mount { id, root, mount_point, is_read_only, kind, super_options })
+    Some(Mount { id, device, root, mount_point, is_read_only, kind, super_options })
 }
 
 /// Decodes a path in which the kernel has escaped space, tab, newline and backslash as three octal digits.
@@ -61,6 +66,7 @@ mod tests {
         let mount_point = OsString::from_vec(b"/a b/\\/\xff/123".to_vec()).into();
         let expected = Mount {
             id: 31,
+            device: 28,
             root: "/".into(),
             mount_point,
             is_read_only: false,

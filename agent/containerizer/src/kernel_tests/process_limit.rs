@@ -74,7 +74,13 @@ async fn health_check_is_unavailable_while_another_task_holds_all_process_ids() 
     f.wait_until("the port", |f| f.output("victim", "stdout").ends_with('\n')).await;
     let port = f.output("victim", "stdout").trim().parse().expect("a port");
     let http = || Check {
-        probe: Probe::Http { https: false, ipv6: false, port, path: "/".to_owned() },
+        probe: Probe::Http {
+            https: false,
+            ipv6: false,
+            port,
+            path: "/".to_owned(),
+            follows_redirects: true,
+        },
         ..check("", Some(WAIT_TIMEOUT))
     };
     f.use_up_processes().await;

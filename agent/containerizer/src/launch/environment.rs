@@ -128,7 +128,12 @@ pub(super) fn environment(
         .take(MAX_PORT_VARIABLES)
         .map(|port| port.to_string())
         .collect();
-    if let Some(first) = ports.first() {
+    let own = spec.command().and_then(|command| command.environment.as_ref());
+    let own_variables = own.map(|environment| environment.variables.as_slice()).unwrap_or_default();
+    let omits_ports = own_variables.iter().any(|variable| {
+        variable.name == mezzo_types::ADDRESS_VARIABLES_SWITCH && variable.value() == "false"
+    });
+    if !omits_ports && let Some(first) = ports.first() {
         set("PORT", first.into());
         set("PORTS", ports.join(",").into());
         for (number, port) in ports.iter().enumerate() {
@@ -138,11 +143,8 @@ pub(super) fn environment(
     for (name, value) in added {
         set(name, value.into());
     }
-    let command_environment = spec.command().and_then(|command| command.environment.as_ref());
     let mut secret_bytes = 0;
-    for variable in
-        command_environment.map(|environment| environment.variables.as_slice()).unwrap_or_default()
-    {
+    for variable in own_variables {
         let value = match (variable.r#type(), &variable.secret) {
             (Type::Secret, Some(secret)) => {
                 let value = resolve(&variable.name, secret, spec, &config.secrets, cancellation)?;

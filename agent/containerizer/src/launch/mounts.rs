@@ -48,6 +48,14 @@ enum SourceError {
     DeviceNotAllowed(String),
     #[error("the volume's image was not pulled")]
     NoImage,
+    #[error("the volume's plugin has not mounted it")]
+    NotAttached,
+    #[error("only a privileged container can mount the host path /; mount a more specific path")]
+    HostRoot,
+    #[error(
+        "its source in the sandbox would not show the volume at '{0}'; mount that volume directly"
+    )]
+    HidesVolume(String),
 }
 
 /// Everything that the volumes of one container can refer to.
@@ -63,6 +71,8 @@ pub(super) struct Sources<'a> {
     pub(super) image: Option<&'a Image>,
     /// The images of those volumes whose source is an image, in the order in which the request lists the volumes.
     pub(super) images: &'a [Image],
+    /// The paths on the host of the external volumes, in the same order.
+    pub(super) external_paths: &'a [PathBuf],
     pub(super) persistent_volumes: &'a [PersistentVolume],
     pub(super) devices: &'a Devices,
     /// The container's user.
@@ -82,6 +92,7 @@ impl Sources<'_> {
             mounts.push(mount(&volume.container_path, volume.read_only, source)?);
         }
         let (mut images, mut secrets) = (self.images.iter().enumerate(), 0..);
+        let mut external_paths = self.external_paths.iter();
         for VolumeRequest { target, source, read_only } in &self.request.volumes {
             let (mut read_only, mut source_inode) = (*read_only, 0);
             let source = match source {
@@ -90,10 +101,14 @@ impl Sources<'_> {
                     host_path.into_source()
                 }),
                 VolumeSource::SandboxPath(path) => {
+                    if let Some(hidden) = self.hidden_volume(path) {
+                        let source = SourceError::HidesVolume(hidden.clone()).into();
+                        return Err(MountError { target: target.clone(), source });
+                    }
                     read_only |= volume_at(self.persistent_volumes, path)
                         .is_some_and(|(volume, _)| volume.read_only);
-                    self.inode_in_volume(path).and_then(|inode| {
-                        source_inode = inode;
+                    self.create_in_volume(path, target).and_then(|()| {
+                        source_inode = self.inode_in_volume(path)?;
                         self.sandbox_path(path)
                     })
                 }
@@ -107,6 +122,11 @@ impl Sources<'_> {
                 VolumeSource::Named { name, copy } => {
                     self.named_volume(name, target, *copy, read_only)
                 }
+                // With id mapping, files have the same owners as under Docker, and need no chown.
+                VolumeSource::External(_) => match external_paths.next() {
+                    Some(path) => Ok(MountSource::IdMappedPath(path_bytes(path))),
+                    None => Err(SourceError::NotAttached.into()),
+                },
                 VolumeSource::Anonymous => Ok(MountSource::RootfsPath(path_bytes(target))),
                 VolumeSource::Device(path) => self.device(path),
                 VolumeSource::Image(_) => self.image(images.next()),
@@ -130,7 +150,28 @@ impl Sources<'_> {
         Ok(mounts)
     }
 
+    /// Returns the target of a volume that a mount of the sandbox's `path` would replace with an empty directory. The
+    /// launcher opens all sources before it mounts any volume.
+    fn hidden_volume(&self, path: &str) -> Option<&String> {
+        let is_whole = path == ".";
+        if is_whole
+            && self.image.is_some()
+            && let Some(volume) = self.persistent_volumes.first()
+        {
+            return Some(&volume.container_path);
+        }
+        self.request.external_volumes().map(|(volume, _)| &volume.target).find(|target| {
+            let target = Path::new(target);
+            let overlaps =
+                is_whole || target.starts_with(path) || Path::new(path).starts_with(target);
+            target.is_relative() && overlaps
+        })
+    }
+
     fn host_path(&self, path: &str, read_only: bool) -> Result<HostPath, BoxError> {
+        if path == "/" && !self.request.privileged {
+            return Err(SourceError::HostRoot.into());
+        }
         let config = self.config;
         let forbidden_paths =
             if self.request.privileged { Vec::new() } else { private_paths(config) };
@@ -172,6 +213,33 @@ impl Sources<'_> {
 
     fn user(&self) -> FileAccess<'_> {
         FileAccess { uid: self.owner.uid, gid: self.owner.gid, groups: self.groups }
+    }
+
+    /// Creates a missing directory directly below a persistent volume of a Docker container. For root, the directory gets the
+    /// owner and the mode of the image's directory at `target`, because such images switch to other users.
+    fn create_in_volume(&self, path: &str, target: &str) -> Result<(), BoxError> {
+        let (Some((volume, name)), Some(image)) =
+            (volume_at(self.persistent_volumes, path), self.image)
+        else {
+            return Ok(());
+        };
+        let is_exclusive = !volume.shared && !volume.read_only && self.parent.is_none();
+        if !self.request.is_docker || !is_exclusive || name.components().count() != 1 {
+            return Ok(());
+        }
+        let store = self.provisioner.images().layers_dir();
+        let covered = DirectoryCopy {
+            layers: image.layers().iter().map(|layer| store.join(layer.to_string())).collect(),
+            source: Path::new(target),
+            map_id: &|id| self.host_id(id),
+            is_cancelled: &|| false,
+        };
+        let is_root = self.owner.uid == self.host_id(0);
+        let (owner, mode) = match covered.ownership()? {
+            Some((uid, gid, mode)) if is_root => (FileOwner { uid, gid }, mode),
+            _ => (self.owner, 0o755),
+        };
+        Ok(volumes::create_subdirectory(&volume.path, name, owner, mode)?)
     }
 
     /// Checks that the container's user may access `path`, if `path` is in a persistent volume. The launcher mounts the

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::os::fd::OwnedFd;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use mezzo_agent_container::{ContainerEvent, ContainerSpec, LaunchStage, SANDBOX_IN_IMAGE};
 use mezzo_agent_fetcher::Fetcher;
@@ -47,6 +47,8 @@ pub(super) struct ValidatedLaunch {
     pub(super) request: ContainerRequest,
     /// The images in the order of [`ContainerRequest::images`].
     pub(super) images: Vec<Image>,
+    /// The paths on the host of [`ContainerRequest::external_volumes`].
+    pub(super) external_paths: Vec<PathBuf>,
     /// `None` on the host's network.
     pub(super) network: Option<OwnNetwork>,
     pub(super) parent: Option<Parent>,
@@ -297,6 +299,7 @@ fn add_file_systems(
     let (persistent_volumes, devices, groups) =
         (&persistent_volumes, &plan.grant.devices, &plan.process.groups);
     let sources = Sources {
+        external_paths: &launch.external_paths,
         parent: launch.parent.as_ref().map(|parent| &*parent.container),
         config,
         provisioner,

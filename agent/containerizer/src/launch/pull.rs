@@ -5,8 +5,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::try_join_all;
-use mezzo_agent_container::{ContainerEvent, ContainerSpec, LaunchStage};
-use mezzo_agent_images::{Image, Images, Progress, PullRequest, Reference};
+use mezzo_agent_container::{ContainerEvent, ContainerSpec, HOST_ID_OF_ROOT, LaunchStage};
+use mezzo_agent_fetcher::Fetcher;
+use mezzo_agent_images::{Image, Images, Progress, PullError, PullRequest, Reference};
+use mezzo_agent_sys::FileAccess;
 use mezzo_proto::v1::command_info::Uri;
 use mezzo_proto::v1::container_status::ResolvedImage;
 use mezzo_telemetry::chain;
@@ -31,6 +33,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 pub(super) struct Services<'a> {
     pub(super) images: &'a Images,
     pub(super) secrets: &'a Secrets,
+    pub(super) fetcher: &'a Fetcher,
     pub(super) fetch_slots: &'a FetchSlots,
     pub(super) events: &'a mpsc::Sender<ContainerEvent>,
 }
@@ -41,7 +44,9 @@ pub(super) async fn pull_images(
     spec: &Arc<ContainerSpec>,
     request: &ContainerRequest,
 ) -> Result<Vec<Image>, LaunchError> {
-    let images = try_join_all(request.images().map(|image| pull(services, spec, image))).await?;
+    let images =
+        try_join_all(request.images().map(|image| pull(services, spec, image, request.is_docker)))
+            .await?;
     if let Some(first) = images.first() {
         let image = request.image.as_ref().map(|_| ResolvedImage {
             name: Some(first.reference().to_string()),
@@ -56,32 +61,65 @@ pub(super) async fn pull_images(
     Ok(images)
 }
 
+/// Pulls an image. If the registry does not deliver it, a Docker container tries a login among its URIs. With this
+/// order, the files of containers with public images are downloaded only once.
 async fn pull(
     services: &Services<'_>,
     spec: &Arc<ContainerSpec>,
     image: &ImageRequest,
+    is_docker: bool,
 ) -> Result<Image, LaunchError> {
     let reference: Reference =
         image.name.parse().map_err(LaunchError::at_stage(LaunchStage::Image))?;
-    let (progress, updates) = watch::channel(Progress::default());
-    let request = PullRequest {
+    let failed = |cause: String| LaunchError {
+        stage: LaunchStage::Image,
+        message: format!("could not pull image {reference}: {cause}"),
+    };
+    let mut request = PullRequest {
         reference: reference.clone(),
         always_pull: image.always_pull,
         credentials: credentials(services, spec, image).await?,
         owner: spec.framework.principal.clone().unwrap_or_else(|| spec.framework_id.to_string()),
         role: spec.role(),
-        progress: Some(progress),
+        progress: None,
     };
+    let error = match pull_with_reports(services, spec, request.clone()).await {
+        Ok(image) => return Ok(image),
+        Err(error) => error,
+    };
+    let cause = chain(&error).to_string();
+    if !is_docker || spec.uris().is_empty() || !matches!(error, PullError::Registry(_)) {
+        return Err(failed(cause));
+    }
+    let fetcher = services.fetcher.clone();
+    let login = in_fetch_slot(services, spec, move |spec, cancellation| {
+        // Only the image can name the task's user. Root of a container has no privileges on the host.
+        let user = FileAccess { uid: HOST_ID_OF_ROOT, gid: HOST_ID_OF_ROOT, groups: &[] };
+        fetcher.docker_config(spec.uris(), Some(user), &spec.tenant(), cancellation)
+    });
+    match login.await? {
+        Ok(Some(config)) => request.credentials = Some(config),
+        Ok(None) => return Err(failed(cause)),
+        Err(error) => return Err(failed(format!("{cause}; the search for a login {error}"))),
+    }
+    let pulled = pull_with_reports(services, spec, request).await;
+    pulled.map_err(|error| failed(format!("{} (with the fetched login)", chain(&error))))
+}
+
+async fn pull_with_reports(
+    services: &Services<'_>,
+    spec: &ContainerSpec,
+    mut request: PullRequest,
+) -> Result<Image, PullError> {
+    let reference = request.reference.clone();
+    let (progress, updates) = watch::channel(Progress::default());
+    request.progress = Some(progress);
     let mut pull = pin!(services.images.pull(request));
-    let pulled = tokio::select! {
+    tokio::select! {
         biased;
         pulled = &mut pull => pulled,
         () = report_progress(services, spec, &reference, updates) => pull.await,
-    };
-    pulled.map_err(|error| LaunchError {
-        stage: LaunchStage::Image,
-        message: format!("could not pull image {reference}: {}", chain(&error)),
-    })
+    }
 }
 
 async fn credentials(
@@ -90,18 +128,27 @@ async fn credentials(
     image: &ImageRequest,
 ) -> Result<Option<Vec<u8>>, LaunchError> {
     let Some(secret) = image.credentials.clone() else { return Ok(None) };
-    // Count this lookup towards the limit on concurrent downloads, because a secret resolver may be just as slow.
-    let slots = services.fetch_slots;
-    let _fetch_slot = slots.acquire(&spec.framework_id, &spec.tenant()).await;
-    let (secrets, spec) = (services.secrets.clone(), Arc::clone(spec));
-    // End the lookup when this future is dropped. Otherwise the lookup would occupy a thread without holding a slot.
+    let secrets = services.secrets.clone();
+    // A secret resolver may be just as slow as a download.
+    let value = in_fetch_slot(services, spec, move |spec, cancellation| {
+        let recipient = Recipient { framework: &spec.framework, role: &spec.role() };
+        secrets.resolve(&secret, recipient, cancellation)
+    });
+    value.await?.map(Some).map_err(LaunchError::at_stage(LaunchStage::Image))
+}
+
+/// Runs blocking `work` within the limit on concurrent downloads.
+async fn in_fetch_slot<T: Send + 'static>(
+    services: &Services<'_>,
+    spec: &Arc<ContainerSpec>,
+    work: impl FnOnce(&ContainerSpec, &CancellationToken) -> T + Send + 'static,
+) -> Result<T, LaunchError> {
+    let _fetch_slot = services.fetch_slots.acquire(&spec.framework_id, &spec.tenant()).await;
+    let spec = Arc::clone(spec);
+    // End the work when this future is dropped. Otherwise the work would occupy a thread without holding a slot.
     let cancellation = CancellationToken::new();
     let _cancel_on_drop = cancellation.clone().drop_guard();
-    let resolve = move || {
-        let recipient = Recipient { framework: &spec.framework, role: &spec.role() };
-        secrets.resolve(&secret, recipient, &cancellation)
-    };
-    blocking::spawn(resolve).await?.map(Some).map_err(LaunchError::at_stage(LaunchStage::Image))
+    Ok(blocking::spawn(move || work(&spec, &cancellation)).await?)
 }
 
 /// Emits an event when the pull has begun, and then whenever it has made progress, at growing intervals.

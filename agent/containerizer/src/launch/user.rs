@@ -4,7 +4,7 @@ use std::ffi::CString;
 
 use mezzo_agent_container::{ContainerSpec, HOST_ID_OF_ROOT, MAPPED_IDS, host_id};
 use mezzo_agent_images::{self as images, Image, ImageUser};
-use mezzo_types::ContainerRequest;
+use mezzo_types::{ContainerRequest, ROUTER_USER};
 use nix::errno::Errno;
 use nix::unistd::{Gid, Uid, getgrouplist};
 
@@ -34,6 +34,11 @@ pub enum UserError {
          set another user in CommandInfo.user or FrameworkInfo.user"
     )]
     RunsMaster { name: String },
+    #[error(
+        "user '{ROUTER_USER}' runs the router, so no task may run as this user; set another user \
+         in CommandInfo.user or FrameworkInfo.user"
+    )]
+    RunsRouter,
     #[error(
         "user '{name}' has the user id 0; to run a task as root, set the user to 'root' and \
          start the masters with --root-submissions"
@@ -124,6 +129,9 @@ impl User {
         if user.uid != 0 && Some(user.uid) == master_user {
             return Err(UserError::RunsMaster { name: user.name });
         }
+        if user.name == ROUTER_USER {
+            return Err(UserError::RunsRouter);
+        }
         Ok(user)
     }
 
@@ -158,6 +166,12 @@ impl From<ImageUser> for User {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn refuses_the_user_of_the_router() {
+        let user = User { name: ROUTER_USER.to_owned(), ..User::find("nobody").unwrap() };
+        assert!(user.for_task(None).is_err());
+    }
 
     #[test]
     fn refuses_the_user_of_the_master() {

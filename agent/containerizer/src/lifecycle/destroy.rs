@@ -24,9 +24,21 @@ pub(super) async fn destroy(shared: &Arc<Shared>, id: &ContainerId) {
         );
     }
     shared.networks.detach(id).await;
+    shared.external_volumes.start_release(id);
     shared.containers.remove(id);
     if shared.provisioner.needs_release(id) {
         shared.release_images(id.clone());
+    }
+}
+
+/// Kills the processes that have outlived the container's command, and waits for their end.
+pub(super) async fn kill_leftovers(cgroup: ContainerCgroup) {
+    let kill = async move { kill_until_empty(&cgroup, &|| ()).await };
+    if let Ok(Err(error)) = blocking::run(kill).await {
+        tracing::warn!(
+            error = chain(&error).to_string(),
+            "could not kill the remaining processes of a container"
+        );
     }
 }
 

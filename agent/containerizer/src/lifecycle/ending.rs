@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::Read;
 use std::sync::Arc;
 
-use mezzo_agent_container::{CommandExit, ContainerEvent};
+use mezzo_agent_container::{CommandExit, ContainerEvent, Limitation};
 use mezzo_telemetry::chain;
 use nix::libc::SIGKILL;
 
@@ -63,10 +63,35 @@ impl ContainerTask {
         }
         // Free the mapped ports first, because the master offers them again as soon as it learns of the exit.
         self.shared.networks.detach(&self.id).await;
+        self.release_external_volumes().await;
         if let Some(data) = self.termination_message().await {
             self.shared.emit(ContainerEvent::Reported { container: self.id.clone(), data }).await;
         }
         self.shared.emit(ContainerEvent::Exited { container: self.id.clone(), exit }).await;
+    }
+
+    /// Reports an exit that happened while the agent was down, and that must wait for an unmount.
+    pub(crate) async fn resume_exit(mut self, exit: CommandExit, limitation: Option<Limitation>) {
+        if let Some(limitation) = limitation {
+            self.report_limitation(limitation).await;
+        }
+        self.handle_exit(exit).await;
+        self.supervise().await;
+    }
+
+    /// Waits until the container's data has left this machine. Its framework may start the next writer as soon as it
+    /// learns of the container's end.
+    pub(super) async fn release_external_volumes(&mut self) {
+        // An orphan has no framework to tell, and its end must not delay the agent's registration.
+        let is_orphan = self.sandbox.as_os_str().is_empty();
+        if is_orphan || !self.shared.external_volumes.has_mounts(&self.id) {
+            return;
+        }
+        self.checks.shutdown().await;
+        if let Some(container) = self.container() {
+            destroy::kill_leftovers(container.cgroup.clone()).await;
+        }
+        self.shared.external_volumes.release(&self.id).await;
     }
 
     async fn termination_message(&mut self) -> Option<Vec<u8>> {
@@ -100,6 +125,7 @@ impl ContainerTask {
             None => self.kill().await,
         }
         self.shared.config.plugins.mark_ended(self.id.as_str());
+        self.release_external_volumes().await;
         destroy::destroy(&self.shared, &self.id).await;
         if let Err(error) = dropped::preserve(&self.shared.exit_path(&self.id), &self.sandbox).await
         {

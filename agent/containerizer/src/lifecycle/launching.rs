@@ -110,6 +110,7 @@ impl ContainerTask {
     ) {
         self.set_state(State::NotStarted);
         self.shared.networks.detach(&self.id).await;
+        self.release_external_volumes().await;
         let message = shortened(message);
         self.shared.emit(LaunchError { stage, message }.report(&self.id)).await;
         // The tasks of a pod fail only now, so that the cause is reported first.

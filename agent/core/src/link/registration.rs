@@ -70,6 +70,7 @@ impl Core {
             resizes_tasks: true,
             lacks_secret_resolver: !self.config.resolves_secrets,
             supports_cluster_network: true,
+            volume_drivers: self.config.volume_drivers.clone(),
             shutting_down: self.shutdown.is_some(),
             problems: self.problems.report(),
             ..self.identity.registration()

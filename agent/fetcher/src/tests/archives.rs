@@ -397,3 +397,23 @@ fn unpacks_zip_archives_and_refuses_hostile_ones() {
         assert!(!fixture.directory.path().join("evil").exists());
     }
 }
+
+#[test]
+fn docker_config_comes_only_from_small_regular_files() {
+    const PATH: &str = "./.docker/config.json";
+    let fixture = Fixture::new();
+    let find = |uris: &[Uri]| {
+        fixture.fetcher.docker_config(uris, None, &Tenant::default(), &CancellationToken::new())
+    };
+    let archive = |name, tar: TarBuilder| uri(&fixture.source(name, &tar.finish()));
+    let plain = fixture.source("plain", b"plain");
+    let login = archive("login.tar", TarBuilder::new().file("a", b"a").file(PATH, b"login"));
+    let link = archive("link.tar", TarBuilder::new().symlink(PATH, &plain));
+    let large = archive("large.tar", TarBuilder::new().file(PATH, &vec![1; 2 << 20]));
+    let renamed = Uri { output_file: Some(PATH.to_owned()), ..uri(&plain) };
+
+    assert_eq!(find(&[login.clone(), large.clone()]).unwrap().unwrap(), b"login");
+    assert_eq!(find(&[login.clone(), renamed]).unwrap().unwrap(), b"plain");
+    assert_eq!(find(&[link, Uri { extract: Some(false), ..login }]).unwrap(), None);
+    assert!(matches!(find(&[large]).unwrap_err().fault, FetchFault::TooLarge { .. }));
+}

@@ -10,7 +10,7 @@ use reqwest::Url;
 use tokio::sync::mpsc;
 
 use super::AppcError;
-use crate::https::https_config;
+use crate::https_config;
 use crate::local::{LocalFile, LocalFiles};
 use crate::pull::{Pull, PullError};
 use crate::registry::{CHUNKS_AHEAD, client_builder};

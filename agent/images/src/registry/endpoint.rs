@@ -15,7 +15,7 @@ use super::credentials::Keychain;
 use super::error::{HostsError, HostsFault, RegistryFault};
 use super::hosts::{Capability, HostSettings, is_loopback};
 use super::login::Session;
-use crate::https::https_config;
+use crate::https_config;
 use crate::lookups::NameResolver;
 
 /// Maximum number of redirects per request.

@@ -48,6 +48,19 @@ impl DirectoryCopy<'_> {
         }
     }
 
+    /// Returns the mapped uid and gid and the permissions of the directory, if the image has it.
+    ///
+    /// # Errors
+    /// A layer cannot be read.
+    pub fn ownership(&self) -> io::Result<Option<(u32, u32, u32)>> {
+        let view = MergedView::new(self.layers.clone());
+        let found = view.resolve(self.source)?.filter(|node| node.metadata.is_dir());
+        Ok(found.map(|node| {
+            let [uid, gid] = [node.metadata.uid(), node.metadata.gid()].map(self.map_id);
+            (uid, gid, node.metadata.mode() & 0o7777)
+        }))
+    }
+
     /// Copies recursively; the unpacker has limited the depth. For each inode with several names, the directory `linked`
     /// gets a hard link to its copy, named by the inode number. A table in memory would be unbounded.
     fn copy(&self, node: &Node<'_>, to: &Path, linked: &Path) -> io::Result<()> {

@@ -105,7 +105,7 @@ impl Launch {
         let credentials = self.request.images().flat_map(|image| &image.credentials);
         let has_volume = self.request.volumes.iter().any(|volume| match &volume.source {
             VolumeSource::Secret(file) => is_reference(&file.secret),
-            source => matches!(source, VolumeSource::Named { .. }),
+            source => matches!(source, VolumeSource::Named { .. } | VolumeSource::External(_)),
         });
         if has_volume
             || variables.flat_map(|variable| &variable.secret).chain(credentials).any(is_reference)
