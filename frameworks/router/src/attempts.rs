@@ -1,35 +1,37 @@
 //! Sends a request, and repeats it if that cannot make it take effect twice.
 
 use std::collections::HashSet;
+use std::mem;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use futures::StreamExt;
-use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use http::Request;
 use http::request::Parts;
 use http::uri::Authority;
-use http_body_util::{Either, Empty};
-use hyper::body::{Body, Incoming};
-use tokio::time::timeout;
+use hyper::body::Body;
+use tokio::time::{Instant, timeout};
 
-use crate::connection::{Answer, Failure};
+use crate::alarm::Alarm;
+use crate::balancer::{Balancer, Lease};
+use crate::connection::{Answer, Connection, Exchange, Failure};
 use crate::dial::dial;
-use crate::limits::{ATTEMPTS_MAX, PROBE_INTERVAL};
-use crate::proxy::ProxyError;
-use crate::table::Table;
+use crate::error::ProxyError;
+use crate::health::Rank;
+use crate::limits::{ATTEMPTS_MAX, PROBE_INTERVAL, RESPONSE_PATIENCE};
+use crate::link::Link;
+use crate::transfer::Transfer;
+use crate::upload::Upload;
 
-/// An attempt whose backend went silent. It stays open, because an overloaded backend fails probes too, and may still
-/// answer first.
-type Stalled = BoxFuture<'static, Result<Answer, Failure>>;
-
-/// The attempts to get a response to one request.
+/// The attempts to get a response to one request. The rare steps are boxed, to keep each request's future small.
 pub(crate) struct Attempts<'a> {
-    table: &'a Table,
-    host: &'a str,
+    balancer: &'a Balancer,
+    transfer: &'a Rc<Transfer>,
+    patience: &'a mut Alarm,
     head: &'a Parts,
-    /// `None` if the request has no body, or if an attempt has taken the body.
-    body: Option<Incoming>,
+    /// Empty if the request has no body, or if an attempt has taken the body.
+    body: Upload,
     is_repeatable: bool,
     remaining: usize,
     /// The backends of the stalled attempts.
@@ -39,16 +41,24 @@ pub(crate) struct Attempts<'a> {
 enum Outcome {
     Answered(Answer),
     Failed,
-    Stalled(Stalled),
+    /// The backend went silent. The attempt stays open, because an overloaded backend fails probes too, and may still
+    /// answer first.
+    Stalled(Exchange),
 }
 
 impl<'a> Attempts<'a> {
-    pub(crate) fn new(table: &'a Table, host: &'a str, head: &'a Parts, body: Incoming) -> Self {
-        let body = (!body.is_end_stream()).then_some(body);
-        let is_repeatable = body.is_none() && head.method.is_idempotent();
+    pub(crate) fn new(
+        balancer: &'a Balancer,
+        transfer: &'a Rc<Transfer>,
+        patience: &'a mut Alarm,
+        head: &'a Parts,
+        body: Upload,
+    ) -> Self {
+        let is_repeatable = body.is_end_stream() && head.method.is_idempotent();
         Attempts {
-            table,
-            host,
+            balancer,
+            transfer,
+            patience,
             head,
             body,
             is_repeatable,
@@ -58,8 +68,19 @@ impl<'a> Attempts<'a> {
     }
 
     /// Returns the first response. The caller limits the time.
-    pub(crate) async fn run(mut self) -> Result<Answer, ProxyError> {
-        let mut stalled = FuturesUnordered::new();
+    pub(crate) async fn run(&mut self) -> Result<Answer, ProxyError> {
+        let stalled = match self.attempt().await? {
+            Outcome::Answered(answer) => return Ok(answer),
+            Outcome::Failed => None,
+            Outcome::Stalled(exchange) => Some(exchange),
+        };
+        Box::pin(self.repeat(FuturesUnordered::from_iter(stalled))).await
+    }
+
+    async fn repeat(
+        &mut self,
+        mut stalled: FuturesUnordered<Exchange>,
+    ) -> Result<Answer, ProxyError> {
         while self.remaining > 0 {
             let outcome = tokio::select! {
                 Some(answer) = first_answer(&mut stalled) => return Ok(answer),
@@ -83,39 +104,70 @@ impl<'a> Attempts<'a> {
         first_answer(&mut stalled).await.ok_or(ProxyError::Backend)
     }
 
-    /// Sends the request once. Fails if no backend accepts a connection.
+    /// Sends the request once. Fails if no backend accepts a connection, or if the client has given up.
     async fn attempt(&mut self) -> Result<Outcome, ProxyError> {
-        // A pooled connection to a dead machine looks open, so a repetition insists on a new connection.
-        let may_reuse = self.remaining == ATTEMPTS_MAX;
-        let connection = dial(self.table, self.host, &self.silent, may_reuse).await?;
+        let now = Instant::now();
+        let lease = self.balancer.lease(&self.silent, now)?;
+        let (lease, link, sent_at) = match self.reuse(&lease, now) {
+            Some(link) => (lease, link, now),
+            None => {
+                let (lease, link) = Box::pin(self.open(lease)).await?;
+                (lease, link, Instant::now())
+            }
+        };
         self.remaining -= 1;
-        let backend = Arc::clone(&connection.lease.backend);
-        let body = self.body.take().map_or(Either::Right(Empty::new()), Either::Left);
+        let backend = Arc::clone(&lease.backend);
+        let connection = Connection::new(link, lease, Rc::clone(self.transfer));
         let mut exchange =
-            Box::pin(connection.exchange(Request::from_parts(self.head.clone(), body)));
+            connection.exchange(Request::from_parts(self.head.clone(), mem::take(&mut self.body)));
+        let silence = async {
+            self.patience.until(|| sent_at + RESPONSE_PATIENCE).await;
+            Box::pin(backend.silence()).await;
+            self.is_repeatable
+        };
         let result = tokio::select! {
             biased;
             result = &mut exchange => result,
-            () = backend.silence() => {
-                if self.is_repeatable {
-                    self.silent.insert(backend.address.clone());
-                    return Ok(Outcome::Stalled(exchange));
-                }
-                exchange.await
+            true = silence => {
+                self.silent.insert(backend.address().clone());
+                return Ok(Outcome::Stalled(exchange));
             }
         };
         match result {
             Ok(answer) => return Ok(Outcome::Answered(answer)),
-            Err(Failure::Unsent(Either::Left(body))) => self.body = Some(body),
+            Err(Failure::Unsent(body)) => self.body = body,
+            Err(Failure::Unanswered) if self.transfer.is_abandoned() => {
+                return Err(ProxyError::Incomplete);
+            }
             Err(Failure::Unanswered) if !self.is_repeatable => self.remaining = 0,
-            Err(_) => {}
+            Err(Failure::Unanswered) => {}
         }
         Ok(Outcome::Failed)
+    }
+
+    fn reuse(&self, lease: &Lease, now: Instant) -> Option<Box<Link>> {
+        // A pooled connection to a dead machine looks open, so a repetition insists on a new connection.
+        if self.remaining < ATTEMPTS_MAX || lease.rank >= Rank::Doubted {
+            return None;
+        }
+        let link = self.transfer.client.worker.pool.take(
+            &lease.backend.endpoint,
+            self.head.version,
+            now,
+        )?;
+        // A request that has only one attempt is worth a system call.
+        (self.is_repeatable || link.socket.is_quiet()).then_some(link)
+    }
+
+    async fn open(&self, first: Lease) -> Result<(Lease, Box<Link>), ProxyError> {
+        let (lease, socket) = dial(self.balancer, first, self.silent.clone()).await?;
+        let link = Link::start(socket, self.head.version, &self.transfer.client).await;
+        Ok((lease, link.map_err(|_| ProxyError::Backend)?))
     }
 }
 
 /// Returns `None` once all stalled attempts have failed. Cancel-safe.
-async fn first_answer(stalled: &mut FuturesUnordered<Stalled>) -> Option<Answer> {
+async fn first_answer(stalled: &mut FuturesUnordered<Exchange>) -> Option<Answer> {
     loop {
         if let Ok(answer) = stalled.next().await? {
             return Some(answer);

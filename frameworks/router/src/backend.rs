@@ -3,31 +3,43 @@
 use std::sync::{Arc, Weak};
 
 use http::uri::Authority;
+use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 
+use crate::endpoint::Endpoint;
 use crate::health::{Contact, Health, Rank};
-use crate::limits::{CONNECT_STAGGER, PROBE_INTERVAL, RESPONSE_PATIENCE};
-use crate::pool::Pool;
+use crate::limits::{CONNECT_STAGGER, PROBE_INTERVAL, RESPONSE_PATIENCE, ROUTINE_PROBES_MAX};
 use crate::probe::probe;
 
 /// Lasts until it has left its route and its requests have ended.
 #[derive(Debug)]
 pub(crate) struct Backend {
-    pub(crate) address: Authority,
-    pub(crate) pool: Pool,
+    pub(crate) endpoint: Arc<Endpoint>,
     health: watch::Sender<Health>,
-    routine_probes: Arc<Semaphore>,
+    probes: Arc<Probes>,
+}
+
+/// The resources that the probes of all backends share.
+#[derive(Debug)]
+pub(crate) struct Probes {
+    runtime: Handle,
+    routine_permits: Semaphore,
+}
+
+impl Probes {
+    pub(crate) fn new(runtime: Handle) -> Self {
+        Probes { runtime, routine_permits: Semaphore::new(ROUTINE_PROBES_MAX) }
+    }
 }
 
 impl Backend {
-    pub(crate) fn new(address: Authority, routine_probes: Arc<Semaphore>) -> Arc<Self> {
-        Arc::new(Backend {
-            address,
-            pool: Pool::default(),
-            health: watch::Sender::default(),
-            routine_probes,
-        })
+    pub(crate) fn new(endpoint: Arc<Endpoint>, probes: Arc<Probes>) -> Arc<Self> {
+        Arc::new(Backend { endpoint, health: watch::Sender::default(), probes })
+    }
+
+    pub(crate) fn address(&self) -> &Authority {
+        &self.endpoint.address
     }
 
     pub(crate) fn rank(&self, now: Instant) -> Option<Rank> {
@@ -45,8 +57,12 @@ impl Backend {
             *health != before
         });
         if needs_monitor {
-            let permits = Arc::clone(&self.routine_probes);
-            tokio::spawn(monitor(Arc::downgrade(self), self.health.subscribe(), permits));
+            let probes = Arc::clone(&self.probes);
+            self.probes.runtime.spawn(monitor(
+                Arc::downgrade(self),
+                self.health.subscribe(),
+                probes,
+            ));
         }
     }
 
@@ -63,22 +79,21 @@ impl Backend {
     pub(crate) async fn silence(self: &Arc<Self>) {
         let mut health = self.health.subscribe();
         let mut patience = RESPONSE_PATIENCE;
-        while timeout(patience, health.wait_for(Health::is_silent)).await.is_err() {
+        loop {
             self.update(|health| health.is_probe_requested = true);
             patience *= 2;
+            if timeout(patience, health.wait_for(Health::is_silent)).await.is_ok() {
+                return;
+            }
         }
     }
 }
 
 /// Probes a backend once. At the end of the interval, [`Backend::update`] starts the next monitor if necessary.
-async fn monitor(
-    backend: Weak<Backend>,
-    mut health: watch::Receiver<Health>,
-    permits: Arc<Semaphore>,
-) {
+async fn monitor(backend: Weak<Backend>, mut health: watch::Receiver<Health>, probes: Arc<Probes>) {
     // The second arm also completes when the backend is gone.
     let permit = tokio::select! {
-        permit = permits.acquire() => permit.ok(),
+        permit = probes.routine_permits.acquire() => permit.ok(),
         _ = health.wait_for(|health| health.is_probe_requested || !health.needs_probe()) => None,
     };
     let start = Instant::now();
@@ -86,8 +101,8 @@ async fn monitor(
         && health.borrow().needs_probe()
     {
         backend.update(|health| health.is_probe_requested = false);
-        let contact = probe(&backend.address).await;
-        tracing::debug!(backend = %backend.address, ?contact, "probed a backend");
+        let contact = probe(backend.address()).await;
+        tracing::debug!(backend = %backend.address(), ?contact, "probed a backend");
         backend.update(|health| health.record(contact));
     }
     sleep_until(start + CONNECT_STAGGER).await;

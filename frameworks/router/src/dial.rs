@@ -8,55 +8,39 @@ use std::sync::Arc;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use http::uri::Authority;
-use tokio::time::{sleep, timeout};
+use tokio::net::TcpStream;
+use tokio::time::{Instant, sleep, timeout};
 
-use crate::connection::Connection;
+use crate::balancer::{Balancer, Lease};
+use crate::error::ProxyError;
 use crate::health::Rank;
-use crate::limits::{CONNECT_STAGGER, CONNECTS_MAX, DOWN_BACKENDS_MAX};
-use crate::proxy::ProxyError;
-use crate::table::{Lease, Table};
-
-/// Returns a connection to a backend of `host` that is not in `excluded`. It comes from the pool only if `may_reuse`.
-pub(crate) async fn dial(
-    table: &Table,
-    host: &str,
-    excluded: &HashSet<Authority>,
-    may_reuse: bool,
-) -> Result<Connection, ProxyError> {
-    let lease = table.lease(host, excluded)?;
-    if may_reuse
-        && lease.rank < Rank::Doubted
-        && let Some(sender) = lease.backend.pool.take()
-    {
-        return Ok(Connection { lease, sender });
-    }
-    race(table, host, lease, excluded.clone()).await.ok_or(ProxyError::Backend)
-}
+use crate::limits::{CONNECT_STAGGER, CONNECT_TIMEOUT, CONNECTS_MAX, DOWN_BACKENDS_MAX};
+use crate::probe::contact_of;
+use crate::socket::Socket;
 
 /// Returns the first connection that opens. The number of connects doubles while no connect ends, so that many dead backends
 /// cost little more time than one.
-async fn race(
-    table: &Table,
-    host: &str,
+pub(crate) async fn dial(
+    balancer: &Balancer,
     first: Lease,
     mut tried: HashSet<Authority>,
-) -> Option<Connection> {
-    tried.insert(first.backend.address.clone());
+) -> Result<(Lease, Socket), ProxyError> {
+    tried.insert(first.backend.address().clone());
     let mut untried = std::iter::from_fn(|| {
-        let lease = table.lease(host, &tried).ok()?;
+        let lease = balancer.lease(&tried, Instant::now()).ok()?;
         if lease.rank == Rank::Down && tried.len() >= DOWN_BACKENDS_MAX {
             return None;
         }
-        tried.insert(lease.backend.address.clone());
+        tried.insert(lease.backend.address().clone());
         Some(connect(lease))
     });
     let mut connects = FuturesUnordered::from_iter([connect(first)]);
     loop {
         let more = match timeout(CONNECT_STAGGER, connects.next()).await {
-            Ok(None) => return None,
-            Ok(Some(Ok(connection))) => return Some(connection),
+            Ok(None) => return Err(ProxyError::Backend),
+            Ok(Some(Ok(connection))) => return Ok(connection),
             Ok(Some(Err(error))) => {
-                tracing::debug!(host, %error, "could not connect to a backend");
+                tracing::debug!(%error, "could not connect to a backend");
                 1
             }
             Err(_) => connects.len().min(CONNECTS_MAX - connects.len()),
@@ -66,12 +50,12 @@ async fn race(
 }
 
 /// Opens a connection, and doubts the backend if that is slow.
-fn connect(lease: Lease) -> impl Future<Output = io::Result<Connection>> {
+fn connect(lease: Lease) -> impl Future<Output = io::Result<(Lease, Socket)>> {
     // This timer starts before the race's timer, so the doubt is recorded before a competitor can win.
     let slow = sleep(CONNECT_STAGGER);
     async move {
         let backend = Arc::clone(&lease.backend);
-        let mut opening = pin!(Connection::open(lease));
+        let mut opening = pin!(open(lease));
         tokio::select! {
             biased;
             opened = &mut opening => return opened,
@@ -79,4 +63,15 @@ fn connect(lease: Lease) -> impl Future<Output = io::Result<Connection>> {
         }
         opening.await
     }
+}
+
+/// Connects to the lease's backend, and records the outcome in the backend's health.
+async fn open(lease: Lease) -> io::Result<(Lease, Socket)> {
+    let connecting = TcpStream::connect(lease.backend.address().as_str());
+    // A timeout is not recorded, because a probe has a newer verdict by then.
+    let connected = timeout(CONNECT_TIMEOUT, connecting).await?;
+    lease.backend.update(|health| health.record(contact_of(&connected)));
+    let stream = connected?;
+    stream.set_nodelay(true)?;
+    Ok((lease, Socket::plain(stream)))
 }

@@ -1,22 +1,12 @@
-//! The headers that a proxy reads, removes and adds (RFC 9110, section 7.6).
+//! The headers that describe a connection or the length of a message (RFC 9110, section 7.6).
 
-use std::net::IpAddr;
-
+use http::Version;
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use http::request::Parts;
 use http::uri::Authority;
 
-/// Headers that describe one connection, in addition to those that `Connection` lists.
-const HOP_BY_HOP: [&str; 8] = [
-    "connection",
-    "keep-alive",
-    "proxy-authenticate",
-    "proxy-authorization",
-    "proxy-connection",
-    "te",
-    "transfer-encoding",
-    "upgrade",
-];
+use crate::error::ProxyError;
+use crate::forwarded::describes_client;
 
 /// Returns the host and port that a request is for, or `None` if they are missing, ambiguous or malformed.
 pub(crate) fn authority(request: &Parts) -> Option<Authority> {
@@ -29,66 +19,109 @@ pub(crate) fn authority(request: &Parts) -> Option<Authority> {
     (!authority.as_str().contains('@')).then_some(authority)
 }
 
-/// Returns whether a message asks for, or confirms, an upgrade to WebSocket. Other upgrades are not passed on: with
-/// `h2c`, a client could send requests whose headers the router never sees.
+/// Returns whether a message asks for, or confirms, an upgrade to WebSocket. Other upgrades are not passed on: with `h2c`, a client
+/// could send requests whose headers the router never sees.
 pub(crate) fn is_websocket(headers: &HeaderMap) -> bool {
-    let protocol = headers.get(header::UPGRADE).map_or(&[][..], HeaderValue::as_bytes);
-    protocol.eq_ignore_ascii_case(b"websocket")
-        && connection_options(headers).contains(&header::UPGRADE)
+    has_element(headers, &header::UPGRADE, "websocket")
+        && has_element(headers, &header::CONNECTION, "upgrade")
 }
 
-/// Removes the headers that describe the sender's connection, but keeps an upgrade to WebSocket.
-pub(crate) fn remove_hop_by_hop(headers: &mut HeaderMap) {
-    let is_websocket = is_websocket(headers);
-    // The length of a chunked message is not to be trusted: the next hop could find a second message in its body.
+/// Removes the headers that describe the sender's connection. Fails for a transfer coding that hyper does not decode.
+pub(crate) fn remove_hop_by_hop(
+    headers: &mut HeaderMap,
+    is_websocket: bool,
+) -> Result<(), ProxyError> {
     if headers.contains_key(header::TRANSFER_ENCODING) {
+        let mut codings = headers.get_all(header::TRANSFER_ENCODING).iter();
+        let is_chunked =
+            codings.next().is_some_and(|coding| coding.as_bytes().eq_ignore_ascii_case(b"chunked"));
+        if !is_chunked || codings.next().is_some() {
+            return Err(ProxyError::TransferCoding);
+        }
+        // The length of a chunked message is not to be trusted: the next hop could find a second message in its body.
         headers.remove(header::CONTENT_LENGTH);
     }
-    for name in connection_options(headers).iter().map(HeaderName::as_str).chain(HOP_BY_HOP) {
+    let options = elements(headers, &header::CONNECTION).filter(|name| !is_hop_by_hop(name));
+    for name in Vec::from_iter(options.flat_map(HeaderName::try_from)) {
+        // Balancers pass `Connection` on, so a client could use it to remove their headers.
+        if !describes_client(name.as_str()) {
+            headers.remove(name);
+        }
+    }
+    while let Some(name) = headers.keys().find(|name| is_hop_by_hop(name.as_str())).cloned() {
         headers.remove(name);
     }
     if is_websocket {
         headers.insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
         headers.insert(header::UPGRADE, HeaderValue::from_static("websocket"));
     }
+    Ok(())
 }
 
-/// Turns a client's headers into the headers for the backend.
-pub(crate) fn rewrite_request(headers: &mut HeaderMap, authority: &Authority, client: IpAddr) {
-    let is_chunked = headers.contains_key(header::TRANSFER_ENCODING);
-    remove_hop_by_hop(headers);
-    if is_chunked {
-        // Without this header, hyper assumes that a GET request has no body.
-        headers.insert(header::TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
+/// Turns a client's headers into the headers for the backend. `length` is the size of the body, if it is known.
+pub(crate) fn rewrite_request(
+    request: &mut Parts,
+    length: Option<u64>,
+    is_websocket: bool,
+) -> Result<(), ProxyError> {
+    let headers = &mut request.headers;
+    let accepts_trailers = has_element(headers, &header::TE, "trailers");
+    remove_hop_by_hop(headers, is_websocket)?;
+    if accepts_trailers {
+        headers.insert(header::TE, HeaderValue::from_static("trailers"));
     }
-    // The router sends `100 Continue` itself.
+    // The framing comes from the body that the router sends, so the backend cannot disagree about its end.
+    let had_length = headers.remove(header::CONTENT_LENGTH).is_some();
+    match length {
+        Some(0) if !had_length => None,
+        Some(length) => headers.insert(header::CONTENT_LENGTH, length.into()),
+        None => headers.insert(header::TRANSFER_ENCODING, HeaderValue::from_static("chunked")),
+    };
+    // The upload adds this header again if the backend's answer can reach the client.
     headers.remove(header::EXPECT);
-    for name in Vec::from_iter(headers.keys().filter(|name| describes_client(name)).cloned()) {
-        headers.remove(name);
+    // HTTP/2 splits this header, but HTTP/1 allows only one (RFC 9113, section 8.2.3).
+    if request.version == Version::HTTP_2
+        && headers.get_all(header::COOKIE).iter().nth(1).is_some()
+        && let Some(cookies) = join(headers.get_all(header::COOKIE), "; ")
+    {
+        headers.insert(header::COOKIE, cookies);
     }
-    let client = client.to_string();
-    let port = authority.port_u16().unwrap_or(80).to_string();
-    for (name, value) in [
-        ("host", authority.as_str()),
-        ("x-forwarded-for", &client),
-        ("x-forwarded-host", authority.as_str()),
-        ("x-forwarded-port", &port),
-        ("x-forwarded-proto", "http"),
-    ] {
-        if let Ok(value) = HeaderValue::from_str(value) {
-            headers.insert(name, value);
-        }
-    }
+    Ok(())
 }
 
-/// Returns whether backends expect a header to come from their proxy, so that a client must not set it. CGI and WSGI
-/// do not distinguish `_` from `-`.
-fn describes_client(name: &HeaderName) -> bool {
-    let name = name.as_str().replace('_', "-");
-    name.starts_with("x-forwarded-") || name == "forwarded" || name == "x-real-ip"
+/// Returns the elements of a comma-separated list, from all headers with this name.
+pub(crate) fn elements<'a>(
+    headers: &'a HeaderMap,
+    name: &HeaderName,
+) -> impl DoubleEndedIterator<Item = &'a str> + use<'a> {
+    let lists = headers.get_all(name).into_iter().map(HeaderValue::as_bytes);
+    let elements = lists.flat_map(|list| list.split(|byte| *byte == b','));
+    elements.map(|element| str::from_utf8(element.trim_ascii()).unwrap_or_default())
 }
 
-fn connection_options(headers: &HeaderMap) -> Vec<HeaderName> {
-    let lists = headers.get_all(header::CONNECTION).iter().flat_map(HeaderValue::to_str);
-    lists.flat_map(|list| list.split(',')).filter_map(|name| name.trim().parse().ok()).collect()
+pub(crate) fn join<'a>(
+    values: impl IntoIterator<Item = &'a HeaderValue>,
+    separator: &str,
+) -> Option<HeaderValue> {
+    let values = Vec::from_iter(values.into_iter().map(HeaderValue::as_bytes));
+    HeaderValue::try_from(values.join(separator.as_bytes())).ok()
+}
+
+fn has_element(headers: &HeaderMap, name: &HeaderName, wanted: &str) -> bool {
+    elements(headers, name).any(|element| element.eq_ignore_ascii_case(wanted))
+}
+
+/// Returns whether a header describes one connection, even if `Connection` does not list it.
+fn is_hop_by_hop(name: &str) -> bool {
+    matches!(
+        name,
+        "connection"
+            | "keep-alive"
+            | "proxy-authenticate"
+            | "proxy-authorization"
+            | "proxy-connection"
+            | "te"
+            | "transfer-encoding"
+            | "upgrade"
+    )
 }

@@ -1,35 +1,77 @@
-//! An HTTP/1.1 reverse proxy that selects a backend by host name, and passes WebSockets through.
+//! A reverse proxy for HTTP/1, HTTP/2, WebSockets, gRPC and TCP, which terminates TLS. It knows no scheduler.
 //!
 //! To stop a backend without a failed request, remove it with [`Router::set`], await [`Router::idle`], and only then
 //! signal the backend.
 //!
 //! The router avoids dead backends on its own evidence, so it needs no scheduler to survive the loss of a machine.
 //!
+//! Each connection stays on one worker thread, which has its own connections to the backends. An HTTP/1 request runs
+//! in a single task, from the client's socket to the backend's socket and back.
+//!
 //! | Module | Contents |
 //! |---|---|
-//! | `router` | the public handle |
-//! | `table` | routes, load balancing, and the requests in progress |
-//! | `listener` | admission and lifetime of client connections |
-//! | `proxy`, `attempts` | forwarding and repeating one request |
-//! | `dial`, `connection`, `pool` | the race for a connection to a backend, its use, and its reuse |
+//! | `router`, `config`, `limits` | the public handle and its settings |
+//! | `route`, `path`, `table` | routes, and the search for a request's route |
+//! | `balancer`, `endpoint` | the choice of a backend, and the requests in progress |
 //! | `backend`, `health`, `probe` | the evidence of whether a backend is alive |
-//! | `headers` | the headers that a proxy removes and adds |
-//! | `activity` | detection of stalled connections |
+//! | `certificate`, `tls`, `challenges` | certificates, their selection, and ACME challenges |
+//! | `listener`, `admission`, `shares`, `worker` | accepting connections, and the threads that serve them |
+//! | `client`, `http1`, `http2`, `tunnel` | the lifetime of a client's connection, by protocol |
+//! | `proxy`, `attempts`, `error` | forwarding, repeating and refusing one request |
+//! | `headers`, `forwarded` | the headers that a proxy removes and adds |
+//! | `transfer`, `upload`, `download` | the progress of a request, its body, and the response's body |
+//! | `dial`, `connection`, `link`, `pool` | the race for a connection to a backend, its use, its protocol, its reuse |
+//! | `record`, `statistics`, `access_log` | counting and logging requests |
+//! | `socket`, `batch`, `alarm`, `subtask` | sockets, their writes, timers and wake-ups |
 
-mod activity;
+mod access_log;
+mod admission;
+mod alarm;
 mod attempts;
 mod backend;
+mod balancer;
+mod batch;
+mod certificate;
+mod challenges;
+mod client;
+mod config;
 mod connection;
 mod dial;
+mod download;
+mod endpoint;
+mod error;
+mod forwarded;
 mod headers;
 mod health;
+mod http1;
+mod http2;
 mod limits;
+mod link;
 mod listener;
+mod path;
 mod pool;
 mod probe;
 mod proxy;
+mod record;
+mod route;
 mod router;
+mod shares;
+mod socket;
+mod statistics;
+mod subtask;
 mod table;
+mod tls;
+mod transfer;
+mod tunnel;
+mod upload;
+mod worker;
 
+pub use access_log::AccessLog;
+pub use certificate::{Certificate, InvalidCertificate};
+pub use challenges::Challenges;
+pub use config::Config;
 pub use limits::Limits;
-pub use router::{InvalidBackend, Router};
+pub use listener::{Listening, Protocol};
+pub use route::{InvalidRoute, Route, RouteKey};
+pub use router::Router;
+pub use statistics::{LATENCY_BOUNDS, Statistics, Totals};

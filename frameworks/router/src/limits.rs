@@ -1,8 +1,12 @@
 //! The limits of the router. `docs/reference/limits.md` documents them for operators.
 
+use std::num::NonZeroU64;
 use std::time::Duration;
 
-/// Maximum size of a message's headers, and of each buffer of a connection. Bodies are streamed.
+use mezzo_limits::Rate;
+use tokio::sync::Semaphore;
+
+/// Maximum size of each buffer of a connection, unless the headers may be larger. Bodies are streamed.
 pub(crate) const BUFFER_BYTES: usize = 64 << 10;
 
 /// Maximum number of times that a request is sent. It limits the harm of a request that crashes its backend.
@@ -39,18 +43,109 @@ pub(crate) const FAILURE_PAUSE: Duration = Duration::from_secs(2);
 /// servers (2 s in Gunicorn), so that a backend does not close a connection while a request is on its way.
 pub(crate) const POOL_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Maximum number of unused connections per backend.
-pub(crate) const POOL_CONNECTIONS_MAX: usize = 64;
+/// Maximum number of unused connections per backend and worker.
+pub(crate) const POOL_CONNECTIONS_MAX: usize = 256;
+
+/// Minimum time between two scans for expired connections.
+pub(crate) const POOL_SWEEP_PAUSE: Duration = Duration::from_millis(100);
 
 /// Pause after a failed `accept`. The kernel does not signal when a file descriptor is free again.
 pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// Number of connections or HTTP/2 streams that a client gets even if half of the limit is in use.
+pub(crate) const SMALL_SHARE: usize = 32;
+
+/// Prefix length of the IPv6 network that counts as one client. Providers commonly assign this size to a household.
+pub(crate) const IPV6_CLIENT_PREFIX: u32 = 56;
+
+/// Maximum number of HTTP/2 streams of one client on all its connections. Each worker grants an equal part.
+pub(crate) const CLIENT_STREAMS_MAX: usize = 1024;
+
+/// Maximum number of headers of an HTTP/2 request, in which each cookie is a header. hyper allows 100 for HTTP/1.
+pub(crate) const HEADERS_MAX: usize = 256;
+
+/// Maximum size of a write that is copied into a batch.
+pub(crate) const BATCHED_WRITE_BYTES: usize = 4 << 10;
+
+/// Time without a request after which an HTTP/1 connection frees its buffers.
+pub(crate) const BUFFER_RELEASE_DELAY: Duration = Duration::from_millis(100);
+
+/// Maximum size of a read from a connection that has no buffer.
+pub(crate) const READ_AHEAD_BYTES: usize = 8 << 10;
+
+/// Time for a backend to answer `Expect: 100-continue`. Many servers ignore that header.
+pub(crate) const CONTINUE_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// Time for which the headers of a refusal of an HTTP/2 upload wait for the refusal's body.
+pub(crate) const REFUSAL_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// Size of a refusal's body at which the headers stop waiting.
+pub(crate) const REFUSAL_BYTES: u64 = 16 << 10;
+
+/// Number of pieces of a refusal's body at which the headers stop waiting. Each piece can keep a buffer in memory.
+pub(crate) const REFUSAL_FRAMES_MAX: usize = 16;
+
+/// Time without progress after which a client's half-close is passed on. Many servers then cancel the request.
+pub(crate) const HALF_CLOSE_DELAY: Duration = Duration::from_secs(1);
+
+/// Maximum time for which unwanted input is discarded, so that the client can read its response.
+pub(crate) const LINGER_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Time without input after which the discarding ends.
+pub(crate) const LINGER_SILENCE: Duration = Duration::from_secs(5);
+
+/// Time for which a drain keeps an idle HTTP/1 connection open. Closing at once would race with a busy client's next
+/// request, whose response can announce the close instead.
+pub(crate) const DRAIN_SILENCE: Duration = Duration::from_secs(2);
+
+/// Time without traffic after which the kernel probes the peer of a tunnel or of an HTTP/2 connection.
+pub(crate) const KEEPALIVE_IDLE: Duration = Duration::from_secs(30);
+
+/// Time between two keepalive probes.
+pub(crate) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Number of unanswered keepalive probes that end a connection.
+pub(crate) const KEEPALIVE_PROBES: u32 = 3;
+
+/// Maximum number of unread bytes of an HTTP/2 stream.
+pub(crate) const STREAM_WINDOW_BYTES: u32 = 128 << 10;
+
+/// Maximum number of unread bytes of an HTTP/2 connection. By default, stalled streams cannot block the other streams.
+pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 128 * STREAM_WINDOW_BYTES;
+
+/// Rate at which the client of an HTTP/2 connection may reset streams before their responses.
+pub(crate) const RESET_RATE: Rate = Rate { per_second: NonZeroU64::new(100).unwrap(), burst: 500 };
+
+/// Maximum length of the token of an ACME challenge. Let's Encrypt uses 43 characters.
+pub(crate) const CHALLENGE_TOKEN_BYTES: usize = 128;
+
+/// Maximum number of lines that wait for the access log.
+pub(crate) const LOG_LINES_MAX: usize = 8192;
+
+/// Maximum length of each text that a client contributes to the access log.
+pub(crate) const LOG_FIELD_BYTES: usize = 1024;
+
+/// Pause between two writes of the access log, which saves a wake-up and a write per line.
+pub(crate) const LOG_PAUSE: Duration = Duration::from_millis(5);
+
+/// Time for which a drain waits for the access log.
+pub(crate) const LOG_FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The longest timeout, which stands for no limit. Adding it to an instant cannot overflow.
+pub(crate) const FOREVER: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// Limits on clients and backends.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// Maximum number of client connections, each of which needs two file descriptors. One client address gets at most
-    /// half of them.
+    /// half of them, unless it is a trusted proxy.
     pub connections: usize,
+    /// Maximum size of the headers of a request or response, between 8 KiB and 512 KiB.
+    pub header_bytes: usize,
+    /// Maximum number of concurrent requests on an HTTP/2 connection.
+    pub streams: u32,
+    /// Time for a TLS handshake.
+    pub handshake: Duration,
     /// Time for a client to send the headers of its next request.
     pub head: Duration,
     /// Time from the last received byte of a request to the start of its response. The client then gets 504.
@@ -61,10 +156,29 @@ pub struct Limits {
     pub table_age: Option<Duration>,
 }
 
+impl Limits {
+    /// Returns the nearest limits with which the router can work.
+    pub(crate) fn clamped(self) -> Self {
+        Limits {
+            connections: self.connections.clamp(1, Semaphore::MAX_PERMITS),
+            // HTTP/2 counts 32 bytes for each header, so the upper bound also keeps a `HeaderMap` from overflowing.
+            header_bytes: self.header_bytes.clamp(8 << 10, 512 << 10),
+            streams: self.streams.max(1),
+            head: self.head.min(FOREVER),
+            response: self.response.min(FOREVER),
+            idle: self.idle.min(FOREVER),
+            ..self
+        }
+    }
+}
+
 impl Default for Limits {
     fn default() -> Self {
         Limits {
-            connections: 4096,
+            connections: 16_384,
+            header_bytes: 64 << 10,
+            streams: 128,
+            handshake: Duration::from_secs(10),
             head: Duration::from_secs(60),
             response: Duration::from_secs(60),
             idle: Duration::from_secs(300),

@@ -1,88 +1,106 @@
-//! Accepts client connections, and closes stalled connections.
+//! Accepts client connections, and hands them to the workers.
 
-use std::collections::HashMap;
-use std::convert::Infallible;
-use std::io;
-use std::net::IpAddr;
+use std::future::poll_fn;
+use std::io::{self, ErrorKind};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::task::Poll;
 
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
-use mezzo_limits::Budget;
-use parking_lot::Mutex;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::task::JoinSet;
+use tokio::net::TcpListener;
+use tokio::task::JoinHandle;
+use tokio_util::sync::DropGuard;
 
-use crate::Limits;
-use crate::activity::{Activity, WatchedStream};
-use crate::limits::{ACCEPT_PAUSE, BUFFER_BYTES};
-use crate::proxy::{Peer, Proxy};
+use crate::admission::Slot;
+use crate::limits::ACCEPT_PAUSE;
+use crate::router::Shared;
+use crate::worker::Accepted;
 
-pub(crate) async fn serve(listener: TcpListener, proxy: Proxy, limits: Limits) -> Infallible {
-    // Once half of the connections are open, the other half goes only to clients that have few connections.
-    let mut shares = Budget::<IpAddr>::shared(limits.connections.div_ceil(2), usize::MAX);
-    let mut connections = JoinSet::<()>::new();
-    let mut addresses = HashMap::new();
-    loop {
-        // Both arms are cancel-safe. At the limit, new clients wait in the listen backlog.
-        let accepted = tokio::select! {
+/// The protocol of a listener's clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Protocol {
+    /// HTTP/1, or HTTP/2 with prior knowledge.
+    Http,
+    /// HTTP/1 or HTTP/2 over TLS.
+    Https,
+    /// Any protocol; the router copies the bytes.
+    Tcp {
+        /// The port in [`RouteKey::Tcp`](crate::RouteKey::Tcp).
+        port: u16,
+    },
+}
+
+/// A listener in service. Dropping it stops accepting; the open connections continue.
+#[derive(Debug)]
+#[must_use = "the listener closes when this value is dropped"]
+pub struct Listening {
+    stop: DropGuard,
+    task: JoinHandle<()>,
+}
+
+impl Listening {
+    /// Stops accepting, and waits until the router has closed its descriptor.
+    pub async fn close(self) {
+        drop(self.stop);
+        // A cancelled task has closed the descriptor too.
+        let _ = self.task.await;
+    }
+}
+
+pub(crate) fn start(
+    shared: &Arc<Shared>,
+    listener: std::net::TcpListener,
+    protocol: Protocol,
+) -> io::Result<Listening> {
+    let _runtime = shared.runtime.enter();
+    listener.set_nonblocking(true)?;
+    let listener = TcpListener::from_std(listener)?;
+    let stop = shared.draining.child_token();
+    let guard = stop.clone().drop_guard();
+    let accepting = accept_all(Arc::clone(shared), listener, protocol);
+    let task = shared.tasks.spawn(async move {
+        tokio::select! {
             biased;
-            Some(ended) = connections.join_next_with_id() => {
-                let id = ended.map_or_else(|panic| panic.id(), |(id, ())| id);
-                if let Some(address) = addresses.remove(&id) {
-                    shares.release(&address, 1);
-                }
-                continue;
-            }
-            accepted = listener.accept(), if connections.len() < limits.connections.max(1) => accepted,
-        };
-        match accepted.map(|(stream, address)| (stream, address.ip().to_canonical())) {
-            Ok((stream, address)) if shares.try_take(&address, 1) => {
-                let task = connections.spawn(serve_client(stream, address, proxy.clone(), limits));
-                addresses.insert(task.id(), address);
-            }
-            Ok((_, address)) => {
-                tracing::debug!(%address, "refused a client that has too many connections")
-            }
-            Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
-            Err(error) => {
+            () = stop.cancelled() => {}
+            () = accepting => {}
+        }
+    });
+    Ok(Listening { stop: guard, task })
+}
+
+async fn accept_all(shared: Arc<Shared>, listener: TcpListener, protocol: Protocol) {
+    loop {
+        match accept(&shared, &listener, protocol).await {
+            Err(error) if error.kind() != ErrorKind::ConnectionAborted => {
                 tracing::warn!(%error, "the router could not accept a connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
             }
+            _ => {}
         }
     }
 }
 
-async fn serve_client(stream: TcpStream, address: IpAddr, proxy: Proxy, limits: Limits) {
-    let peer = Peer { address, activity: Activity::new(), tunnel: Mutex::default() };
-    let result = tokio::select! {
-        result = serve_requests(stream, &peer, &proxy, limits) => result,
-        () = peer.activity.silence(limits.idle) => Err(io::ErrorKind::TimedOut.into()),
-    };
-    if let Err(error) = result {
-        tracing::debug!(%address, %error, "a client connection ended with an error");
-    }
-}
-
-async fn serve_requests(
-    stream: TcpStream,
-    peer: &Peer,
-    proxy: &Proxy,
-    limits: Limits,
+/// Accepts at most one connection. Cancel-safe: a client stays in the listen backlog until the router can serve it.
+async fn accept(
+    shared: &Arc<Shared>,
+    listener: &TcpListener,
+    protocol: Protocol,
 ) -> io::Result<()> {
-    stream.set_nodelay(true)?;
-    let stream = TokioIo::new(WatchedStream { stream, activity: peer.activity.clone() });
-    let service =
-        service_fn(
-            |request| async move { Ok::<_, Infallible>(proxy.respond(request, peer).await) },
-        );
-    let connection = http1::Builder::new()
-        .timer(TokioTimer::new())
-        .header_read_timeout(limits.head)
-        .max_buf_size(BUFFER_BYTES)
-        .preserve_header_case(true)
-        .serve_connection(stream, service);
-    connection.with_upgrades().await.map_err(io::Error::other)?;
-    let Some(tunnel) = peer.tunnel.lock().take() else { return Ok(()) };
-    tunnel.run().await
+    let permit = shared.admission.permit().await.map_err(io::Error::other)?;
+    let Poll::Ready(accepted) = futures::poll!(poll_fn(|context| listener.poll_accept(context)))
+    else {
+        // A listener without clients must not keep the last permit from the other listeners.
+        drop(permit);
+        futures::pending!();
+        return Ok(());
+    };
+    let (stream, address) = accepted?;
+    let stream = stream.into_std()?;
+    match Slot::take(shared, permit, address.ip().to_canonical()) {
+        Some(slot) => shared.workers[slot.worker].send(Accepted { stream, protocol, slot }),
+        None => {
+            shared.refused_connections.fetch_add(1, Relaxed);
+            tracing::debug!(%address, "refused a client that has too many connections");
+        }
+    }
+    Ok(())
 }

@@ -1,71 +1,74 @@
-//! The unused connections to one backend.
+//! A worker's unused connections to backends.
 //!
 //! hyper's pooling client cannot open a connection without committing a request to it, which a race of connects needs.
 
-use std::collections::VecDeque;
-use std::sync::Arc;
+use std::cell::RefCell;
+use std::rc::Rc;
 
-use hyper::client::conn::http1::SendRequest;
-use parking_lot::Mutex;
+use foldhash::HashMap;
+use http::Version;
+use tokio::task::spawn_local;
 use tokio::time::{Instant, sleep_until};
 
-use crate::connection::RequestBody;
-use crate::limits::{POOL_CONNECTIONS_MAX, POOL_TIMEOUT};
+use crate::endpoint::Endpoint;
+use crate::limits::{POOL_CONNECTIONS_MAX, POOL_SWEEP_PAUSE, POOL_TIMEOUT};
+use crate::link::Link;
 
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Pool(Arc<Mutex<State>>);
+/// The links by endpoint and protocol, oldest first. A task closes expired links for as long as the map has a key.
+#[derive(Clone, Default)]
+pub(crate) struct Pool(Rc<RefCell<HashMap<Key, Vec<Unused>>>>);
 
-#[derive(Debug, Default)]
-struct State {
-    /// The connections with their expiry, oldest first.
-    idle: VecDeque<(SendRequest<RequestBody>, Instant)>,
-    /// True while a task closes the expired connections.
-    has_reaper: bool,
+type Key = (u64, Version);
+
+struct Unused {
+    link: Box<Link>,
+    expiry: Instant,
 }
 
 impl Pool {
-    /// Takes the newest connection that is still open.
-    pub(crate) fn take(&self) -> Option<SendRequest<RequestBody>> {
-        let mut state = self.0.lock();
-        std::iter::from_fn(|| state.idle.pop_back())
-            .map(|(sender, _)| sender)
-            .find(SendRequest::is_ready)
-    }
-
-    /// Adds a connection as soon as its current response has ended.
-    pub(crate) fn recycle(&self, mut sender: SendRequest<RequestBody>) {
-        if sender.is_ready() {
-            return self.put(sender);
-        }
-        let pool = self.clone();
-        tokio::spawn(async move {
-            if sender.ready().await.is_ok() {
-                pool.put(sender);
+    /// Takes the newest link that is still open.
+    pub(crate) fn take(
+        &self,
+        endpoint: &Endpoint,
+        version: Version,
+        now: Instant,
+    ) -> Option<Box<Link>> {
+        let mut pool = self.0.borrow_mut();
+        let unused = pool.get_mut(&(endpoint.id, version))?;
+        loop {
+            let Unused { mut link, expiry } = unused.pop()?;
+            link.drive();
+            if link.is_ready() && now < expiry {
+                return Some(link);
             }
-        });
+        }
     }
 
-    fn put(&self, sender: SendRequest<RequestBody>) {
-        let mut state = self.0.lock();
-        if state.idle.len() < POOL_CONNECTIONS_MAX {
-            state.idle.push_back((sender, Instant::now() + POOL_TIMEOUT));
+    pub(crate) fn put(&self, endpoint: &Endpoint, link: Box<Link>, now: Instant) {
+        let mut pool = self.0.borrow_mut();
+        if pool.is_empty() {
+            spawn_local(self.clone().sweep());
         }
-        if !std::mem::replace(&mut state.has_reaper, true) {
-            let pool = self.clone();
-            tokio::spawn(async move {
-                while let Some(expiry) = pool.close_expired() {
-                    sleep_until(expiry).await;
-                }
-            });
+        let unused = pool.entry((endpoint.id, link.version())).or_default();
+        if unused.len() < POOL_CONNECTIONS_MAX {
+            unused.push(Unused { link, expiry: now + POOL_TIMEOUT });
+        }
+    }
+
+    async fn sweep(self) {
+        while let Some(expiry) = self.close_expired() {
+            sleep_until(expiry + POOL_SWEEP_PAUSE).await;
         }
     }
 
     /// Returns the next expiry, or `None` if the pool is now empty.
     fn close_expired(&self) -> Option<Instant> {
-        let mut state = self.0.lock();
         let now = Instant::now();
-        state.idle.retain(|(_, expiry)| *expiry > now);
-        state.has_reaper = !state.idle.is_empty();
-        state.idle.front().map(|(_, expiry)| *expiry)
+        let mut pool = self.0.borrow_mut();
+        pool.retain(|_, links| {
+            links.retain(|unused| now < unused.expiry);
+            !links.is_empty()
+        });
+        pool.values().flatten().map(|unused| unused.expiry).min()
     }
 }

@@ -1,97 +1,189 @@
 //! The handle through which routes are served and changed.
 
-use std::convert::Infallible;
-use std::time::Duration;
+use std::io;
+use std::net::TcpListener;
+use std::num::NonZeroUsize;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::thread::available_parallelism;
+use std::time::{Duration, SystemTime};
 
-use http::uri::Authority;
-use tokio::net::TcpListener;
+use tokio::runtime::Handle;
+use tokio_rustls::rustls::ServerConfig;
+use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::task::TaskTracker;
 
-use crate::proxy::Proxy;
+use crate::admission::Admission;
 use crate::table::Table;
-use crate::{Limits, listener};
+use crate::tls::Certificates;
+use crate::worker::WorkerThread;
+use crate::{
+    Certificate, Config, InvalidCertificate, InvalidRoute, Listening, Protocol, Route, RouteKey,
+    Statistics, Totals, listener,
+};
 
-/// A table of routes, each from a host name to its backends. Clones share the table.
-///
-/// Host names are compared without case, port and trailing dot. A backend is written as `HOST:PORT`. Changes
-/// can start probes, so they need a Tokio runtime.
+/// A running proxy. Clones share it, and dropping the last clone closes all listeners and connections.
 #[derive(Clone, Debug)]
 pub struct Router {
-    table: Table,
-    limits: Limits,
+    shared: Arc<Shared>,
+    _stop: Arc<DropGuard>,
 }
 
-/// A backend address that is not of the form `HOST:PORT`.
-#[derive(Debug, thiserror::Error)]
-#[error("invalid backend '{0}': must be HOST:PORT")]
-pub struct InvalidBackend(String);
+/// The state that all threads use.
+#[derive(Debug)]
+pub(crate) struct Shared {
+    pub(crate) config: Config,
+    pub(crate) table: Table,
+    certificates: Arc<Certificates>,
+    pub(crate) tls: Arc<ServerConfig>,
+    pub(crate) admission: Admission,
+    pub(crate) workers: Vec<WorkerThread>,
+    /// The first worker's runtime, which also accepts connections and probes backends.
+    pub(crate) runtime: Handle,
+    pub(crate) draining: CancellationToken,
+    /// The listeners and connections for which a drain waits.
+    pub(crate) tasks: TaskTracker,
+    pub(crate) refused_connections: AtomicU64,
+    pub(crate) failed_handshakes: AtomicU64,
+    pub(crate) unrouted_requests: AtomicU64,
+}
 
 impl Router {
-    /// Creates a router without routes.
-    pub fn new(limits: Limits) -> Self {
-        Router { table: Table::new(), limits }
+    /// Starts the worker threads of a router without routes and listeners.
+    ///
+    /// # Errors
+    /// The process has run out of threads or file descriptors.
+    pub fn start(mut config: Config) -> io::Result<Self> {
+        config.limits = config.limits.clamped();
+        let stop = CancellationToken::new();
+        let stop_guard = stop.clone().drop_guard();
+        let threads = config.threads.or_else(|| available_parallelism().ok());
+        let workers = (0..threads.map_or(1, NonZeroUsize::get))
+            .map(|index| WorkerThread::start(index, stop.child_token()))
+            .collect::<io::Result<Vec<_>>>()?;
+        let runtime = workers[0].runtime.clone();
+        let certificates = Arc::<Certificates>::default();
+        let shared = Arc::new(Shared {
+            table: Table::new(runtime.clone()),
+            tls: certificates.server_config().map_err(io::Error::other)?,
+            certificates,
+            admission: Admission::new(config.limits.connections),
+            config,
+            workers,
+            runtime: runtime.clone(),
+            draining: CancellationToken::new(),
+            tasks: TaskTracker::new(),
+            refused_connections: AtomicU64::new(0),
+            failed_handshakes: AtomicU64::new(0),
+            unrouted_requests: AtomicU64::new(0),
+        });
+        if let Some(age_max) = shared.config.limits.table_age {
+            let shared = Arc::clone(&shared);
+            runtime.spawn(async move { shared.table.supervise(age_max).await });
+        }
+        Ok(Router { shared, _stop: Arc::new(stop_guard) })
     }
 
-    /// Serves clients until the future is dropped, which closes their connections.
-    pub fn serve(&self, listener: TcpListener) -> impl Future<Output = Infallible> + Send + use<> {
-        let Router { table, limits } = self.clone();
-        let proxy = Proxy::new(table.clone(), limits.response);
-        async move {
-            tokio::select! {
-                never = listener::serve(listener, proxy, limits) => never,
-                never = table.supervise(limits.table_age) => never,
-            }
+    /// Accepts clients until the result is dropped. Other descriptors of the same socket stay usable afterwards.
+    ///
+    /// # Errors
+    /// The socket cannot be registered for events.
+    pub fn serve(&self, listener: TcpListener, protocol: Protocol) -> io::Result<Listening> {
+        listener::start(&self.shared, listener, protocol)
+    }
+
+    /// Adds or replaces a route. The route keeps its statistics, and a backend that stays keeps its health.
+    ///
+    /// # Errors
+    /// The host, the path or a backend is malformed. The previous route then keeps serving.
+    pub fn set(&self, key: &RouteKey, route: &Route) -> Result<(), InvalidRoute> {
+        self.shared.table.set(key, route)
+    }
+
+    /// Sets which backends of a route may have ended unnoticed. The router probes them each second, and uses them while
+    /// they accept. After one refusal, a backend gets no request until it is no longer suspect, because another app may
+    /// take its port.
+    pub fn set_suspects(&self, key: &RouteKey, is_suspect: impl Fn(&str) -> bool) {
+        let Some(route) = self.shared.table.get(key) else { return };
+        for backend in route.balancer.backends() {
+            backend.update(|health| health.set_suspect(is_suspect(backend.address().as_str())));
         }
     }
 
-    /// Replaces the backends of a host. Requests for a host without backends get 503.
-    pub fn set(
+    /// Removes a route. Its requests in progress continue.
+    pub fn remove(&self, key: &RouteKey) {
+        self.shared.table.remove(key);
+    }
+
+    /// Sets the certificate for a host name. A wildcard certificate must be set for each of its hosts.
+    ///
+    /// # Errors
+    /// The certificate does not cover `name`, or it is outside its dates and would replace a valid certificate. The
+    /// previous certificate then keeps serving.
+    pub fn set_certificate(
         &self,
-        host: &str,
-        backends: impl IntoIterator<Item: AsRef<str>>,
-    ) -> Result<(), InvalidBackend> {
-        let backends = backends.into_iter().map(|backend| parse_backend(backend.as_ref()));
-        self.table.set(host, backends.collect::<Result<_, _>>()?);
-        Ok(())
+        name: &str,
+        certificate: &Certificate,
+    ) -> Result<(), InvalidCertificate> {
+        self.shared.certificates.set(name, certificate, SystemTime::now())
     }
 
-    /// Sets which backends of a host may have ended unnoticed. The router probes them each second, and uses them while
-    /// they accept. After one refusal, a backend gets no request until it is no longer suspect, because another app may
-    /// take its port.
-    pub fn set_suspects(&self, host: &str, is_suspect: impl Fn(&str) -> bool) {
-        self.table.set_suspects(host, is_suspect);
+    /// Removes the certificate that was set for `name`. Open connections continue.
+    pub fn remove_certificate(&self, name: &str) {
+        self.shared.certificates.remove(name);
     }
 
-    /// Declares that the routes are up to date. After [`Limits::table_age`] without this call, the router probes all
-    /// backends as if they were suspect.
+    /// Declares that the routes are up to date. After [`Limits::table_age`](crate::Limits::table_age) without this call,
+    /// the router probes all backends as if they were suspect.
     pub fn confirm(&self) {
-        self.table.confirm();
+        self.shared.table.confirm();
     }
 
     /// Returns the time since the routes were last confirmed.
     pub fn table_age(&self) -> Duration {
-        self.table.age()
+        self.shared.table.age()
     }
 
-    /// Removes a host, so that its requests get 404.
-    pub fn remove_host(&self, host: &str) {
-        self.table.remove_host(host);
-    }
-
-    /// Waits until a backend has no request in progress, for any host. Use a timeout, because a WebSocket counts as
-    /// a request for as long as it is open.
+    /// Waits until a backend has no request in progress, for any route. Use a timeout, because a WebSocket or a TCP
+    /// connection counts as a request for as long as it is open.
     pub fn idle(&self, backend: &str) -> impl Future<Output = ()> + Send + use<> {
-        let requests =
-            parse_backend(backend).ok().and_then(|backend| self.table.requests(&backend));
+        let endpoint =
+            backend.parse().ok().and_then(|address| self.shared.table.endpoint(&address));
         async move {
-            if let Some(mut requests) = requests {
-                // The channel closes only after the count has reached zero.
-                let _ = requests.wait_for(|count| *count == 0).await;
+            if let Some(endpoint) = endpoint {
+                endpoint.idle().await;
             }
         }
     }
-}
 
-fn parse_backend(text: &str) -> Result<Authority, InvalidBackend> {
-    let address = text.parse::<Authority>().ok().filter(|address| address.port().is_some());
-    address.ok_or_else(|| InvalidBackend(text.to_owned()))
+    /// Returns the statistics of the routes that have had a request, in no particular order.
+    pub fn statistics(&self) -> Vec<(RouteKey, Statistics)> {
+        self.shared.table.statistics()
+    }
+
+    /// Returns the numbers that belong to no route.
+    pub fn totals(&self) -> Totals {
+        Totals {
+            connections: self
+                .shared
+                .workers
+                .iter()
+                .map(|worker| worker.connections.load(Relaxed))
+                .sum(),
+            refused_connections: self.shared.refused_connections.load(Relaxed),
+            failed_handshakes: self.shared.failed_handshakes.load(Relaxed),
+            unrouted_requests: self.shared.unrouted_requests.load(Relaxed),
+        }
+    }
+
+    /// Stops accepting, asks the clients to reconnect, and waits for the last connection to end. Use a timeout, because
+    /// WebSockets, streams and TCP connections stay open.
+    pub async fn drain(&self) {
+        self.shared.draining.cancel();
+        self.shared.tasks.close();
+        self.shared.tasks.wait().await;
+        if let Some(log) = &self.shared.config.access_log {
+            log.flush().await;
+        }
+    }
 }

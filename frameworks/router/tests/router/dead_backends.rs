@@ -6,7 +6,7 @@ use mezzo_router::{Limits, Router};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::mpsc;
 
-use crate::{GET, OK, SHORT, Wire, name, new_backend, serve, start};
+use crate::{GET, OK, SHORT, Wire, key, name, new_backend, serve, set, start};
 
 const POST: &str = "POST / HTTP/1.1\r\nHost: web\r\n\r\n";
 
@@ -47,7 +47,7 @@ async fn next_request(backend: &TcpListener) -> Wire {
 /// Adds a working backend after `dead`.
 fn add_live_backend(router: &Router, dead: &[TcpListener]) {
     let live = serve_in_background(closed_port().listen(128).unwrap());
-    router.set("web", dead.iter().map(name).chain([live])).unwrap();
+    set(router, "web", dead.iter().map(name).chain([live]));
 }
 
 async fn wait_for_status(router: SocketAddr, status: u16, mut before_request: impl FnMut()) {
@@ -63,7 +63,7 @@ async fn wait_for_status(router: SocketAddr, status: u16, mut before_request: im
 
 #[tokio::test]
 async fn post_finds_the_only_live_backend_among_many() {
-    let (router, address) = start(Limits::default()).await;
+    let (router, address) = start(Limits::default());
     let dead = Vec::from_iter((0..20).map(|_| mortal_backend()));
     for backend in &dead {
         power_off(backend).await;
@@ -80,9 +80,9 @@ async fn post_finds_the_only_live_backend_among_many() {
 
 #[tokio::test]
 async fn get_survives_pooled_connections_to_dead_machines() {
-    let (router, address) = start(Limits::default()).await;
+    let (router, address) = start(Limits::default());
     let dead = [(); 4].map(|()| mortal_backend());
-    router.set("web", dead.iter().map(name)).unwrap();
+    set(&router, "web", dead.iter().map(name));
     let mut pooled = Vec::new();
     for backend in &dead {
         let mut client = Wire::open(address, GET).await;
@@ -98,9 +98,9 @@ async fn get_survives_pooled_connections_to_dead_machines() {
 
 #[tokio::test]
 async fn silent_backend_loses_its_get_but_keeps_its_post() {
-    let (router, address) = start(Limits::default()).await;
+    let (router, address) = start(Limits::default());
     let backends = [mortal_backend()];
-    router.set("web", [name(&backends[0])]).unwrap();
+    set(&router, "web", [name(&backends[0])]);
     let mut post = Wire::open(address, POST).await;
     let mut post_server = next_request(&backends[0]).await;
     let mut get = Wire::open(address, GET).await;
@@ -114,10 +114,10 @@ async fn silent_backend_loses_its_get_but_keeps_its_post() {
 
 #[tokio::test]
 async fn overloaded_backend_can_still_answer_a_repeated_request() {
-    let (router, address) = start(Limits::default()).await;
+    let (router, address) = start(Limits::default());
     let overloaded = mortal_backend();
     let other = new_backend(&router).await;
-    router.set("web", [name(&overloaded), name(&other)]).unwrap();
+    set(&router, "web", [name(&overloaded), name(&other)]);
     let mut client = Wire::open(address, GET).await;
     let mut original = next_request(&overloaded).await;
     power_off(&overloaded).await;
@@ -129,9 +129,9 @@ async fn overloaded_backend_can_still_answer_a_repeated_request() {
 
 #[tokio::test]
 async fn suspect_backend_is_probed_and_keeps_serving() {
-    let (router, address) = start(Limits::default()).await;
+    let (router, address) = start(Limits::default());
     let backend = new_backend(&router).await;
-    router.set_suspects("web", |_| true);
+    router.set_suspects(&key("web"), |_| true);
     for _ in 0..2 {
         assert_eq!(Wire::accept(&backend).await.head().await, None);
     }
@@ -141,9 +141,9 @@ async fn suspect_backend_is_probed_and_keeps_serving() {
 
 #[tokio::test]
 async fn stale_route_avoids_reused_port_until_it_is_confirmed() {
-    let (router, address) = start(Limits { table_age: Some(5 * SHORT), ..Limits::default() }).await;
+    let (router, address) = start(Limits { table_age: Some(5 * SHORT), ..Limits::default() });
     let port = closed_port();
-    router.set("web", [port.local_addr().unwrap().to_string()]).unwrap();
+    set(&router, "web", [port.local_addr().unwrap().to_string()]);
     wait_for_status(address, 503, || ()).await;
     serve_in_background(port.listen(128).unwrap());
     assert_eq!(Wire::open(address, GET).await.status().await, 503);

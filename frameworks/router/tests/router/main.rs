@@ -1,76 +1,30 @@
 //! Tests the router over TCP. The tests play both client and backend, byte by byte.
 
 mod dead_backends;
+mod drain;
+mod fixture;
+mod http2;
+mod routing;
+mod smuggling;
+mod tcp;
+mod tls;
+mod transparency;
 
-use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::task::{Context, Waker};
 use std::time::Duration;
 
-use mezzo_router::{Limits, Router};
-use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use mezzo_router::Limits;
+use tokio::io::AsyncWriteExt;
+use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
+
+use crate::fixture::*;
 
 const GET: &str = "GET / HTTP/1.1\r\nHost: web\r\n\r\n";
 const OK: &str = "HTTP/1.1 204 No Content\r\n\r\n";
 const SHORT: Duration = Duration::from_millis(200);
-
-struct Wire(BufReader<TcpStream>);
-
-impl Wire {
-    async fn open(router: SocketAddr, text: &str) -> Wire {
-        let mut wire = Wire(BufReader::new(TcpStream::connect(router).await.unwrap()));
-        wire.send(text).await;
-        wire
-    }
-
-    async fn accept(backend: &TcpListener) -> Wire {
-        Wire(BufReader::new(backend.accept().await.unwrap().0))
-    }
-
-    async fn send(&mut self, text: &str) {
-        self.0.write_all(text.as_bytes()).await.unwrap();
-    }
-
-    /// Returns the text up to `end` in lower case, or `None` if the connection closes first.
-    async fn until(&mut self, end: &str) -> Option<String> {
-        let mut text = String::new();
-        while !text.ends_with(end) {
-            let byte = tokio::time::timeout(Duration::from_secs(20), self.0.read_u8()).await;
-            text.push(byte.expect(&text).ok()?.to_ascii_lowercase().into());
-        }
-        Some(text)
-    }
-
-    async fn head(&mut self) -> Option<String> {
-        self.until("\r\n\r\n").await
-    }
-
-    async fn status(&mut self) -> u16 {
-        self.head().await.unwrap()[9..12].parse().unwrap()
-    }
-}
-
-async fn start(limits: Limits) -> (Router, SocketAddr) {
-    let router = Router::new(limits);
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    tokio::spawn(router.serve(listener));
-    (router, address)
-}
-
-/// Routes `web` to a new backend, and to no other.
-async fn new_backend(router: &Router) -> TcpListener {
-    let backend = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    router.set("web", [name(&backend)]).unwrap();
-    backend
-}
-
-fn name(backend: &TcpListener) -> String {
-    backend.local_addr().unwrap().to_string()
-}
 
 fn is_pending(future: Pin<&mut impl Future>) -> bool {
     future.poll(&mut Context::from_waker(Waker::noop())).is_pending()
@@ -78,7 +32,7 @@ fn is_pending(future: Pin<&mut impl Future>) -> bool {
 
 #[tokio::test]
 async fn rewrites_headers_and_reuses_connections() {
-    let (router, address) = start(Limits::default()).await;
+    let (router, address) = start(Limits::default());
     let backend = new_backend(&router).await;
     let request = "GET /a?b HTTP/1.1\r\nHost: WEB.:81\r\nConnection: hop, host, upgrade\r\nHop: 1\r\nUpgrade: h2c\r\n\
                    X-Forwarded-For: forged\r\nX_Real_IP: forged\r\nCookie: kept\r\n\r\n";
@@ -107,7 +61,7 @@ async fn rewrites_headers_and_reuses_connections() {
 
 #[tokio::test]
 async fn drops_content_length_of_chunked_request() {
-    let (router, address) = start(Limits::default()).await;
+    let (router, address) = start(Limits::default());
     let backend = new_backend(&router).await;
     let request = "GET / HTTP/1.1\r\nHost: web\r\nContent-Length: 1\r\nTransfer-Encoding: chunked\r\n\r\n\
                    4\r\nbody\r\n0\r\n\r\n";
@@ -118,12 +72,11 @@ async fn drops_content_length_of_chunked_request() {
 
 #[tokio::test]
 async fn answers_requests_that_it_cannot_route() {
-    let (router, address) = start(Limits::default()).await;
-    router.set("web", ["no-port"]).unwrap_err();
-    router.set("empty", [""; 0]).unwrap();
-    router.set("dead", ["127.0.0.1:1"]).unwrap();
-    router.set("removed", ["127.0.0.1:1"]).unwrap();
-    router.remove_host("removed");
+    let (router, address) = start(Limits::default());
+    set(&router, "empty", [""; 0]);
+    set(&router, "dead", ["127.0.0.1:1"]);
+    set(&router, "removed", ["127.0.0.1:1"]);
+    router.remove(&key("removed"));
     for (head, status) in [
         ("GET / HTTP/1.1", 400),
         ("GET / HTTP/1.1\r\nHost: empty\r\nHost: dead", 400),
@@ -141,9 +94,9 @@ async fn answers_requests_that_it_cannot_route() {
 
 #[tokio::test]
 async fn retries_post_with_its_body_after_refused_connection() {
-    let (router, address) = start(Limits::default()).await;
+    let (router, address) = start(Limits::default());
     let backend = new_backend(&router).await;
-    router.set("web", ["127.0.0.1:1", &name(&backend)]).unwrap();
+    set(&router, "web", ["127.0.0.1:1", &name(&backend)]);
     let _client =
         Wire::open(address, "POST / HTTP/1.1\r\nHost: web\r\nContent-Length: 4\r\n\r\nbody").await;
     assert!(Wire::accept(&backend).await.until("\r\n\r\nbody").await.is_some());
@@ -152,10 +105,10 @@ async fn retries_post_with_its_body_after_refused_connection() {
 #[tokio::test]
 async fn retries_delivered_request_only_if_idempotent() {
     for (method, status) in [("GET", 204), ("POST", 502)] {
-        let (router, address) = start(Limits::default()).await;
+        let (router, address) = start(Limits::default());
         let crashing = new_backend(&router).await;
         let healthy = new_backend(&router).await;
-        router.set("web", [name(&crashing), name(&healthy)]).unwrap();
+        set(&router, "web", [name(&crashing), name(&healthy)]);
         let (served, _receiver) = mpsc::channel(1);
         tokio::spawn(serve(healthy, served));
         let mut client = Wire::open(address, &GET.replace("GET", method)).await;
@@ -166,12 +119,12 @@ async fn retries_delivered_request_only_if_idempotent() {
 
 #[tokio::test]
 async fn removed_backend_is_busy_until_its_response_ends() {
-    let (router, address) = start(Limits::default()).await;
+    let (router, address) = start(Limits::default());
     let backend = new_backend(&router).await;
     let mut client = Wire::open(address, GET).await;
     let mut server = Wire::accept(&backend).await;
     server.head().await;
-    router.set("web", [""; 0]).unwrap();
+    set(&router, "web", [""; 0]);
     let mut idle = pin!(router.idle(&name(&backend)));
     server.send("HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nfirst").await;
     client.until("first").await.unwrap();
@@ -184,7 +137,7 @@ async fn removed_backend_is_busy_until_its_response_ends() {
 
 #[tokio::test]
 async fn websocket_carries_both_directions_and_keeps_backend_busy() {
-    let (router, address) = start(Limits::default()).await;
+    let (router, address) = start(Limits::default());
     let backend = new_backend(&router).await;
     let upgrade = "Connection: keep-alive, Upgrade\r\nUpgrade: WebSocket\r\n\r\n";
     let mut client =
@@ -193,7 +146,7 @@ async fn websocket_carries_both_directions_and_keeps_backend_busy() {
     assert!(server.head().await.unwrap().contains("upgrade: websocket"));
     server.send(&format!("HTTP/1.1 101 Switching Protocols\r\n{upgrade}ping")).await;
     assert!(client.until("ping").await.unwrap().contains("connection: upgrade"));
-    router.set("web", [""; 0]).unwrap();
+    set(&router, "web", [""; 0]);
     let mut idle = pin!(router.idle(&name(&backend)));
     client.send("pong").await;
     server.until("pong").await.unwrap();
@@ -204,20 +157,39 @@ async fn websocket_carries_both_directions_and_keeps_backend_busy() {
 
 #[tokio::test]
 async fn disconnects_client_that_does_not_finish_its_headers() {
-    let (_, address) = start(Limits { head: SHORT, ..Limits::default() }).await;
+    let (_router, address) = start(Limits { head: SHORT, ..Limits::default() });
     assert_eq!(Wire::open(address, "GET / HT").await.head().await, None);
 }
 
 #[tokio::test]
+async fn disconnects_client_that_trickles_its_headers() {
+    let (_router, address) = start(Limits { head: 2 * SHORT, ..Limits::default() });
+    let mut client = Wire::open(address, "GET /").await;
+    soon(async {
+        while client.0.write_all(b"a").await.is_ok() {
+            tokio::time::sleep(SHORT / 10).await;
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn answers_408_for_stalled_upload() {
+    let (router, address) = start(Limits { response: 3 * SHORT, ..Limits::default() });
+    let _backend = new_backend(&router).await;
+    assert_eq!(Wire::open(address, &post(9)).await.status().await, 408);
+}
+
+#[tokio::test]
 async fn answers_504_for_silent_backend() {
-    let (router, address) = start(Limits { response: SHORT, ..Limits::default() }).await;
+    let (router, address) = start(Limits { response: SHORT, ..Limits::default() });
     let _backend = new_backend(&router).await;
     assert_eq!(Wire::open(address, GET).await.status().await, 504);
 }
 
 #[tokio::test]
 async fn frees_backend_of_client_that_does_not_read() {
-    let (router, address) = start(Limits { idle: 5 * SHORT, ..Limits::default() }).await;
+    let (router, address) = start(Limits { idle: 5 * SHORT, ..Limits::default() });
     let backend = new_backend(&router).await;
     let _client = Wire::open(address, GET).await;
     let mut server = Wire::accept(&backend).await;
@@ -229,12 +201,12 @@ async fn frees_backend_of_client_that_does_not_read() {
 
 #[tokio::test]
 async fn one_address_cannot_take_all_connections() {
-    let (_, address) = start(Limits { connections: 4, ..Limits::default() }).await;
+    let (_router, address) = start(Limits { connections: 4, ..Limits::default() });
     let _held = [Wire::open(address, "").await, Wire::open(address, "").await];
     assert_eq!(Wire::open(address, "").await.head().await, None);
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind("127.0.0.2:0".parse().unwrap()).unwrap();
-    let mut other = Wire(BufReader::new(socket.connect(address).await.unwrap()));
+    let mut other = Wire::new(socket.connect(address).await.unwrap());
     other.send(GET).await;
     assert_eq!(other.status().await, 404);
 }
@@ -257,7 +229,7 @@ async fn serve(backend: TcpListener, served: mpsc::Sender<()>) {
 
 #[tokio::test]
 async fn no_request_fails_during_rolling_update() {
-    let (router, address) = start(Limits::default()).await;
+    let (router, address) = start(Limits::default());
     let mut backend = new_backend(&router).await;
     let mut clients = JoinSet::<()>::new();
     for _ in 0..8 {

@@ -1,0 +1,91 @@
+//! The backends of one route, which take turns.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+use http::uri::Authority;
+use parking_lot::RwLock;
+use tokio::time::Instant;
+
+use crate::backend::Backend;
+use crate::error::ProxyError;
+use crate::health::Rank;
+
+#[derive(Debug, Default)]
+pub(crate) struct Balancer {
+    /// The lock covers choosing a backend and counting the request. Once a backend is removed, its count therefore
+    /// includes every request that can still reach it.
+    backends: RwLock<Vec<Arc<Backend>>>,
+    turn: AtomicUsize,
+}
+
+/// Counts as one request of a backend until it is dropped.
+pub(crate) struct Lease {
+    pub(crate) backend: Arc<Backend>,
+    /// The backend's rank when it was chosen.
+    pub(crate) rank: Rank,
+}
+
+impl Balancer {
+    pub(crate) fn backends(&self) -> Vec<Arc<Backend>> {
+        self.backends.read().clone()
+    }
+
+    /// Replaces the backends, and calls `create` for each new address.
+    pub(crate) fn replace(
+        &self,
+        addresses: Vec<Authority>,
+        mut create: impl FnMut(Authority) -> Arc<Backend>,
+    ) {
+        let mut former: HashMap<_, _> = self
+            .backends()
+            .into_iter()
+            .map(|backend| (backend.address().clone(), backend))
+            .collect();
+        let keep_or_create = |address| former.remove(&address).unwrap_or_else(|| create(address));
+        let backends = addresses.into_iter().map(keep_or_create).collect();
+        *self.backends.write() = backends;
+        self.turn.store(0, Relaxed);
+    }
+
+    pub(crate) fn clear(&self) {
+        self.backends.write().clear();
+    }
+
+    /// Chooses the next backend among those with the best rank.
+    pub(crate) fn lease(
+        &self,
+        excluded: &HashSet<Authority>,
+        now: Instant,
+    ) -> Result<Lease, ProxyError> {
+        let backends = self.backends.read();
+        let turn = self.turn.fetch_add(1, Relaxed);
+        let after = |skipped: usize| &backends[turn.wrapping_add(skipped) % backends.len()];
+        let candidates =
+            (0..backends.len()).filter(|skipped| !excluded.contains(after(*skipped).address()));
+        let ranked = candidates.filter_map(|skipped| Some((after(skipped).rank(now)?, skipped)));
+        let first_up = ranked.clone().find(|(rank, _)| *rank == Rank::Up);
+        let (rank, skipped) = first_up.or_else(|| ranked.min()).ok_or(ProxyError::NoBackend)?;
+        if skipped > 0 {
+            // Otherwise the successor of a dead backend would get two turns.
+            self.turn.fetch_add(skipped, Relaxed);
+        }
+        let backend = Arc::clone(after(skipped));
+        backend.endpoint.start_request();
+        Ok(Lease { backend, rank })
+    }
+}
+
+impl Lease {
+    /// Makes the following requests prefer other backends for a while.
+    pub(crate) fn report_failure(&self) {
+        self.backend.update(|health| health.record_failure(Instant::now()));
+    }
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        self.backend.endpoint.end_request();
+    }
+}

@@ -1,0 +1,98 @@
+//! The description of a route.
+
+use std::fmt;
+use std::time::Duration;
+
+use http::uri::Authority;
+
+use crate::path;
+
+/// The traffic that a route serves.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum RouteKey {
+    /// Requests for a host and a path. The longest prefix of whole segments wins.
+    Http {
+        /// Host name in lower case, without port and trailing dot.
+        host: String,
+        /// `/`, or a prefix without trailing slash, such as `/api`.
+        path: String,
+    },
+    /// Connections to a TCP port.
+    Tcp {
+        /// The port in [`Protocol::Tcp`](crate::Protocol::Tcp).
+        port: u16,
+    },
+}
+
+/// The destination of a route's traffic.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Route {
+    /// Addresses as `HOST:PORT`. Without backends, requests get 503.
+    pub backends: Vec<String>,
+    /// Redirects plain requests to HTTPS.
+    pub requires_tls: bool,
+    /// Uses HTTP/2 without TLS towards the backends.
+    pub is_grpc: bool,
+    /// Replaces [`Limits::response`](crate::Limits::response), and raises [`Limits::idle`](crate::Limits::idle). For TCP,
+    /// it is the allowed time without traffic. gRPC and TCP routes have no time limit by default.
+    pub timeout: Option<Duration>,
+}
+
+/// The reason why a route is refused.
+#[derive(Debug, thiserror::Error)]
+pub enum InvalidRoute {
+    /// No request can have this host name.
+    #[error("invalid host '{0}': must be a host name in lower case, without a port")]
+    Host(String),
+    /// No request can match this path.
+    #[error("invalid path '{0}': must look like /api/v1, without escapes, dot segments or a query")]
+    Path(String),
+    /// The address is malformed.
+    #[error("invalid backend '{0}': must be HOST:PORT")]
+    Backend(String),
+}
+
+impl RouteKey {
+    /// Returns the normalized key of an HTTP route. An empty path stands for the whole host.
+    pub fn http(host: &str, path: &str) -> Self {
+        RouteKey::Http { host: normalize_host(host), path: format!("/{}", path.trim_matches('/')) }
+    }
+
+    pub(crate) fn validate(&self) -> Result<(), InvalidRoute> {
+        let RouteKey::Http { host, path } = self else { return Ok(()) };
+        if !host.parse::<Authority>().is_ok_and(|parsed| normalize_host(parsed.host()) == *host) {
+            return Err(InvalidRoute::Host(host.clone()));
+        }
+        let is_normal =
+            path::lookup_key(host, path).is_ok_and(|key| key == self.to_string().as_bytes());
+        if !is_normal || path.contains(['?', '#']) {
+            return Err(InvalidRoute::Path(path.clone()));
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Display for RouteKey {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            RouteKey::Http { host, path } => {
+                write!(formatter, "{host}{}", path.trim_end_matches('/'))
+            }
+            RouteKey::Tcp { port } => write!(formatter, ":{port}"),
+        }
+    }
+}
+
+impl Route {
+    pub(crate) fn addresses(&self) -> Result<Vec<Authority>, InvalidRoute> {
+        let parse = |text: &String| {
+            let address = text.parse::<Authority>().ok().filter(|address| address.port().is_some());
+            address.ok_or_else(|| InvalidRoute::Backend(text.clone()))
+        };
+        self.backends.iter().map(parse).collect()
+    }
+}
+
+pub(crate) fn normalize_host(host: &str) -> String {
+    host.trim_end_matches('.').to_ascii_lowercase()
+}

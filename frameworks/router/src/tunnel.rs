@@ -1,0 +1,92 @@
+//! Copies the bytes of WebSockets and TCP routes. Each direction ends separately.
+
+use std::collections::HashSet;
+use std::io::{self, ErrorKind};
+use std::rc::Rc;
+use std::time::Duration;
+
+use tokio::io::{AsyncWriteExt, copy_bidirectional};
+use tokio::time::Instant;
+
+use crate::alarm::Alarm;
+use crate::balancer::Lease;
+use crate::client::Client;
+use crate::dial::dial;
+use crate::error::ProxyError;
+use crate::limits::FOREVER;
+use crate::record::Record;
+use crate::socket::Socket;
+use crate::{Limits, RouteKey};
+
+/// The backend's end of a tunnel.
+pub(crate) struct Tunnel {
+    pub(crate) backend: Socket,
+    pub(crate) idle_limit: Duration,
+    pub(crate) record: Record,
+    pub(crate) lease: Lease,
+}
+
+/// Serves a connection of a TCP route.
+pub(crate) async fn serve_tcp(client: &Rc<Client>, socket: Socket, port: u16) -> io::Result<()> {
+    let mut record = Record::new(client, None, Instant::now());
+    let connecting = async {
+        let route =
+            client.shared().table.get(&RouteKey::Tcp { port }).ok_or(ProxyError::NoRoute)?;
+        let route = record.set_route(route);
+        let idle_limit = route.options.read().timeout.unwrap_or(FOREVER);
+        let first = route.balancer.lease(&HashSet::new(), Instant::now())?;
+        Ok((dial(&route.balancer, first, HashSet::new()).await?, idle_limit))
+    };
+    match connecting.await {
+        Ok(((lease, backend), idle_limit)) => {
+            record.set_backend(&lease);
+            Tunnel { backend, idle_limit, record, lease }.run(socket, &client.config().limits).await
+        }
+        Err(error) => {
+            record.error = Some(error);
+            socket.abort();
+            Err(io::Error::other(error))
+        }
+    }
+}
+
+impl Tunnel {
+    /// Copies bytes until both sides have closed. Passes a reset on as a reset.
+    pub(crate) async fn run(self, mut client: Socket, limits: &Limits) -> io::Result<()> {
+        let Tunnel { mut backend, idle_limit, lease: _lease, mut record } = self;
+        let sockets = [client.clone(), backend.clone()];
+        for socket in &sockets {
+            socket.enable_keepalive()?;
+            socket.defer_write_errors();
+            socket.set_batch(None);
+        }
+        let deadline = || {
+            // After one side has closed, the other side could otherwise hold the tunnel for ever.
+            let is_half_closed = sockets.iter().any(Socket::has_input_ended);
+            let limit = if is_half_closed { idle_limit.min(limits.idle) } else { idle_limit };
+            sockets[0].written_at().max(sockets[1].written_at()) + limit
+        };
+        let copying = async {
+            client.flush().await?;
+            copy_bidirectional(&mut client, &mut backend).await
+        };
+        let mut alarm = Alarm::default();
+        let result = tokio::select! {
+            biased;
+            result = copying => result,
+            () = alarm.until(deadline) => Err(ErrorKind::TimedOut.into()),
+        };
+        match &result {
+            Ok((_, downloaded)) => record.bytes = *downloaded,
+            // One side has closed in order while the other side was still sending.
+            Err(error) if error.kind() == ErrorKind::BrokenPipe => {
+                tokio::join!(client.linger(), backend.linger());
+            }
+            Err(_) => {
+                client.abort();
+                backend.abort();
+            }
+        }
+        result.map(drop)
+    }
+}
