@@ -1,0 +1,79 @@
+# A web shop: nginx serves the pages, a small app takes the orders, and PostgreSQL stores them.
+#
+#     DB_PASSWORD=sesame mezzo app apply -f examples/shop/compose.yaml --wait
+#     curl -X POST 'shop.localhost:8088/orders?42'
+#
+# On a cluster, also set SHOP_HOST and SHOP_PROTOCOL=https. docs/apps/compose.md explains the keys.
+name: shop
+
+# PostgreSQL's image has psql and Perl, so the example needs no image of its own.
+x-client: &client
+  image: ${CLIENT_IMAGE:-postgres:17}
+  entrypoint: [sh, -c, 'export PGPASSWORD="$$(cat /run/secrets/db_password)"; exec "$$@"', client]
+  environment: {PGHOST: db, PGUSER: postgres, PGCONNECT_TIMEOUT: 10}
+  secrets: [db_password]
+  volumes: ["./orders:/app:ro"]
+  init: true
+  stop_signal: SIGTERM
+  mem_limit: 128m
+
+services:
+  web:
+    image: ${WEB_IMAGE:-nginx:1.29-alpine}
+    volumes:
+      - ./nginx.conf:/etc/nginx/nginx.conf:ro
+      - ./site:/srv:ro
+    expose: [80]
+    depends_on:
+      orders: {condition: service_healthy}
+    healthcheck:
+      test: [CMD, wget, -qO-, "http://127.0.0.1/health"]
+      interval: 2s
+    mem_limit: 64m
+    deploy:
+      replicas: 3
+    x-mezzo:
+      routes:
+        - host: ${SHOP_HOST:-shop.localhost}
+          protocol: ${SHOP_PROTOCOL:-http}
+          # The name of a secret. Without it, the certificate comes from ACME.
+          certificate: ${SHOP_CERTIFICATE:-}
+
+  orders:
+    <<: *client
+    command: perl /app/server.pl
+    depends_on:
+      migrate: {condition: service_completed_successfully}
+    healthcheck:
+      test: [CMD, test, -e, /tmp/listening]
+      interval: 2s
+    deploy:
+      replicas: 2
+
+  migrate:
+    <<: *client
+    command: psql --set ON_ERROR_STOP=1 --file /app/schema.sql
+    restart: "no"
+    depends_on:
+      db: {condition: service_healthy}
+
+  db:
+    image: ${DB_IMAGE:-postgres:17}
+    environment:
+      POSTGRES_PASSWORD_FILE: /run/secrets/db_password
+    secrets: [db_password]
+    volumes: ["data:/var/lib/postgresql/data"]
+    healthcheck:
+      test: pg_isready --host 127.0.0.1 --username postgres
+      interval: 2s
+      retries: 30
+    mem_limit: 256m
+
+volumes:
+  data:
+    x-mezzo:
+      size: ${DB_SIZE:-1G}
+
+secrets:
+  db_password:
+    environment: DB_PASSWORD

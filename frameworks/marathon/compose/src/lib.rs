@@ -1,0 +1,38 @@
+//! Translates a Compose file into definitions of apps and jobs. The app scheduler knows nothing about Compose.
+//!
+//! ```text
+//!  text ──yaml_documents──▶ document ──translate──▶ definitions, secrets, messages
+//! ```
+//!
+//! | Module | Purpose |
+//! |---|---|
+//! | `yaml` | Anchors and merge keys |
+//! | `variables`, `env_file` | `${NAME}`, and the format of `.env` |
+//! | `node`, `report` | Typed access to the document. An error is recorded with its path, and reading continues |
+//! | `project`, `volume`, `content` | The top-level keys |
+//! | `service` | One definition for each service |
+//! | `local` | Files and directories of the user's machine |
+//! | `translation`, `stored` | The result, and its comparison with the apps that exist |
+//!
+//! A key that no module reads is reported as unknown, so no setting can be ignored by accident.
+//! `docs/decisions/0004-compose-reader.md` explains why no existing crate reads the format.
+
+mod content;
+mod env_file;
+mod local;
+mod node;
+mod project;
+mod report;
+mod service;
+mod stored;
+#[cfg(test)]
+mod tests;
+mod translation;
+mod variables;
+mod volume;
+mod yaml;
+
+pub use project::{Options, is_compose, translate};
+pub use report::{Message, Messages};
+pub use translation::Translation;
+pub use yaml::{YamlError, yaml_documents};

@@ -1,0 +1,143 @@
+//! The network of a service, and the names under which other services reach it.
+
+use std::collections::BTreeSet;
+
+use mezzo_types::CLUSTER_NETWORK;
+use serde_json::json;
+
+use super::Service;
+use crate::node::Node;
+use crate::project::{Project, label};
+
+const DEFAULT_NETWORK: &str = "default";
+/// Settings of a service's entry in `networks` that tune its interface.
+const INTERFACE_SETTINGS: [&str; 6] =
+    ["driver_opts", "gw_priority", "interface_name", "link_local_ips", "mac_address", "priority"];
+
+pub(super) fn write(service: &mut Service<'_>) {
+    let node = service.node;
+    let deploy = node.get("deploy");
+    if deploy.get("endpoint_mode").choice(&["vip", "dnsrr"]) == Some("dnsrr") {
+        deploy.ignore(
+            &["endpoint_mode"],
+            "instances.SERVICE.GROUP.mezzo.internal always lists the instances",
+        );
+    }
+    let mode = node.get("network_mode");
+    match mode.text().as_deref() {
+        None | Some(DEFAULT_NETWORK | "bridge") => {}
+        Some(name @ ("host" | "none")) => {
+            if name == "none" {
+                service.parameter("network", name.to_owned(), &mode);
+            } else {
+                mode.note("the service cannot listen on ports below 1024");
+                service.is_exclusive = true;
+            }
+            node.ignore(
+                &["networks", "container_name"],
+                "the service is not on the cluster network",
+            );
+            return service.set("networks", [json!({ "mode": "host" })]);
+        }
+        Some(other) => mode.error(format!(
+            "'{other}' is not supported; connect by name, or run both containers as a pod"
+        )),
+    }
+    service.set("networks", [json!({ "mode": "container", "name": CLUSTER_NETWORK })]);
+    let project = service.project;
+    if project.services.values().any(|other| joined(other) != joined(node))
+        || joined(node).len() > 1
+    {
+        let text =
+            "do not isolate services from each other; x-mezzo.allowFrom keeps other roles out";
+        node.report.warn("networks", text);
+    }
+    aliases(service);
+}
+
+fn joined(service: &Node<'_>) -> BTreeSet<String> {
+    let names =
+        BTreeSet::from_iter(service.get("networks").names().into_iter().map(|(name, _)| name));
+    if names.is_empty() { BTreeSet::from([DEFAULT_NETWORK.to_owned()]) } else { names }
+}
+
+fn aliases(service: &mut Service<'_>) {
+    let project = service.project;
+    let mut aliases = BTreeSet::new();
+    for (name, origin) in names(project, service.name, service.node) {
+        let is_taken = |(key, node): (&String, &Node<'_>)| {
+            key != service.name
+                && (label(key) == name
+                    || names(project, key, node).iter().any(|(other, _)| *other == name))
+        };
+        if name == label(service.name) {
+            continue;
+        }
+        if !name.chars().all(is_name_character) {
+            origin.warn(format!(
+                "other services cannot resolve '{name}'; use '{}'",
+                label(service.name)
+            ));
+        } else if !name.eq_ignore_ascii_case(service.name) && project.services.iter().any(is_taken)
+        {
+            origin.warn(format!(
+                "'{name}' does not lead to this service, because another service has that name too"
+            ));
+        } else {
+            aliases.insert(name);
+        }
+    }
+    own_names(service, &aliases);
+    service.set("mezzo/aliases", aliases);
+}
+
+/// Lets an instance reach itself by name. DNS answers with the stable address, on which a server cannot listen, and which
+/// refuses the instance's health check until that check has passed.
+fn own_names(service: &mut Service<'_>, aliases: &BTreeSet<String>) {
+    let node = service.node;
+    let own = label(service.name);
+    let mut host_name = node.get("hostname").text();
+    // Replicas keep their distinct host names.
+    if host_name.is_none() && service.replicas() <= 1 && !service.is_global() {
+        service.parameter("hostname", own.clone(), node);
+        host_name = Some(own.clone());
+    }
+    let test = node.value["healthcheck"]["test"].to_string().to_ascii_lowercase();
+    let words = Vec::from_iter(test.split(|c| !is_name_character(c)));
+    for name in aliases.iter().chain([&own]) {
+        if host_name.as_ref() != Some(name) && words.contains(&name.as_str()) {
+            service.parameter("add-host", format!("{name}=127.0.0.1"), node);
+        }
+    }
+}
+
+fn is_name_character(character: char) -> bool {
+    character.is_ascii_alphanumeric() || character == '-' || character == '_'
+}
+
+/// Returns the names that Docker would resolve to a service, in lowercase, with their origins.
+fn names<'a>(project: &Project<'a>, key: &str, service: &Node<'a>) -> Vec<(String, Node<'a>)> {
+    let mut origins = vec![service.get("container_name"), service.get("hostname")];
+    for (network, entry) in service.get("networks").names() {
+        if network != DEFAULT_NETWORK && !project.networks.contains_key(&network) {
+            entry.error(format!("the top-level key `networks` has no entry '{network}'"));
+        }
+        entry.refuse(
+            &["ipv4_address", "ipv6_address"],
+            "connect to the service's name, whose address is stable",
+        );
+        entry.ignore(&INTERFACE_SETTINGS, "a service has one interface, on the cluster network");
+        origins.extend(entry.get("aliases").items());
+    }
+    let mut names = vec![(key.to_owned(), service.clone())];
+    names.extend(origins.into_iter().filter_map(|origin| Some((origin.text()?, origin))));
+    for (link, origin) in project.services.values().flat_map(|other| other.get("links").names()) {
+        if let Some((target, alias)) = link.split_once(':')
+            && target == key
+        {
+            names.push((alias.to_owned(), origin));
+        }
+    }
+    names.retain(|(name, _)| !name.is_empty());
+    names.into_iter().map(|(name, origin)| (name.to_ascii_lowercase(), origin)).collect()
+}

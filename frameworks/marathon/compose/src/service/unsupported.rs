@@ -1,0 +1,58 @@
+//! The keys that have no equivalent. A key is an error if the service would be wrong or less safe without it.
+
+use super::Service;
+use crate::project::PIPE_REMEDY;
+
+/// Keys with their remedies.
+const REFUSED: &[(&[&str], &str)] = &[
+    (&["extends", "label_file"], PIPE_REMEDY),
+    (&["volumes_from"], "use a volume with a driver, or run both containers as a pod"),
+    (&["external_links"], "connect to APP.GROUP.mezzo.internal"),
+    (
+        &["post_start", "pre_start"],
+        "run the command in the entrypoint, or as a service with `restart: \"no\"`",
+    ),
+    (&["pre_stop"], "use x-mezzo.preStop.command"),
+    (&["device_cgroup_rules"], "list the devices in the agents' --allowed-devices"),
+    (&["userns_mode", "uts"], "remove it, because Mezzo chooses these namespaces itself"),
+    (&["credential_spec", "isolation"], "remove it, because agents run only Linux containers"),
+    (&["models", "provider", "use_api_socket"], "remove it, because agents have no Docker daemon"),
+];
+
+/// Keys with the reasons why they have no effect.
+const IGNORED: &[(&[&str], &str)] = &[
+    (&["annotations", "attach", "develop", "pull_refresh_after"], "only Docker's tools read it"),
+    (&["platform"], "each agent pulls the image for its own platform"),
+    (&["sysctls"], "tasks cannot change kernel parameters"),
+    (&["domainname", "mac_address"], "the cluster network assigns names and addresses"),
+    (
+        &["blkio_config", "cgroup_parent", "pids_limit", "storage_opt"],
+        "the agent sets these limits",
+    ),
+    (
+        &[
+            "cpu_count",
+            "cpu_percent",
+            "cpu_period",
+            "cpu_quota",
+            "cpu_rt_period",
+            "cpu_rt_runtime",
+            "cpu_shares",
+            "cpuset",
+        ],
+        "only `cpus` and deploy.resources control the use of CPUs",
+    ),
+    (
+        &["mem_swappiness", "memswap_limit", "oom_kill_disable", "oom_score_adj"],
+        "only the limit and the reservation control the use of memory",
+    ),
+];
+
+pub(super) fn report(service: &mut Service<'_>) {
+    for (keys, remedy) in REFUSED {
+        service.node.refuse(keys, remedy);
+    }
+    for (keys, reason) in IGNORED {
+        service.node.ignore(keys, reason);
+    }
+}

@@ -1,0 +1,53 @@
+//! Swarm's `deploy.update_config`.
+
+use serde_json::json;
+
+use super::Service;
+
+/// A share that amounts to no instance. Unlike 0, it does not turn spares off.
+const TINY_SHARE: f64 = 1e-6;
+
+pub(super) fn write(service: &mut Service<'_>) {
+    let deploy = service.node.get("deploy");
+    deploy.ignore(&["rollback_config"], "a rollback follows update_config");
+    if service.is_job() {
+        return deploy.ignore(&["update_config"], "the service runs to completion");
+    }
+    let config = deploy.get("update_config");
+    config.ignore(&["max_failure_ratio"], "x-mezzo.maxFailures decides when an update fails");
+    service.set("mezzo/onFailure", config.get("failure_action").choice(&["rollback", "pause"]));
+    service.set(
+        "mezzo/minHealthyTime",
+        config.get("monitor").seconds().max(config.get("delay").seconds()),
+    );
+
+    let order = config.get("order").choice(&["start-first", "stop-first"]);
+    let parallelism = config.get("parallelism").count();
+    if service.is_exclusive && order == Some("start-first") {
+        config.ignore(
+            &["order"],
+            "a new instance needs the volume, port or agent of the old instance",
+        );
+    }
+    let stops_first = service.is_exclusive || order == Some("stop-first");
+    let replicas = service.replicas().max(1) as f64;
+    let share = |count: u32| (f64::from(count) / replicas + TINY_SHARE).min(1.0);
+    // A new strategy replaces all instances, so it depends on the number of replicas only where it must.
+    let (minimum, over) = match (stops_first, parallelism) {
+        (_, Some(0)) if stops_first || service.is_global() => (0.0, 0.0),
+        (_, Some(2..)) if service.is_global() => {
+            return config
+                .ignore(&["parallelism"], "a global service is updated on one agent at a time");
+        }
+        _ if service.is_global() => return,
+        (false, None | Some(0)) => return,
+        (false, Some(1)) => (1.0, TINY_SHARE),
+        (false, Some(count)) => (1.0, share(count)),
+        (true, None) if replicas > 1.0 => (0.5, 0.0),
+        (true, count) => (1.0 - share(count.unwrap_or(1)), 0.0),
+    };
+    service.set(
+        "upgradeStrategy",
+        json!({ "minimumHealthCapacity": minimum, "maximumOverCapacity": over }),
+    );
+}
