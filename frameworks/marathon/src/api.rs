@@ -3,8 +3,10 @@
 //! A handler is a plain function of the state and the request. Every change of a definition passes through
 //! `changes`, which checks the caller's permissions for each app that the change would touch.
 
+mod acme;
 mod apps;
 mod call;
+mod certificates;
 mod changes;
 mod deployments;
 mod domains;
@@ -18,6 +20,7 @@ mod network;
 mod permissions;
 mod pods;
 pub(crate) mod response;
+mod routes;
 mod secrets;
 pub(crate) mod selector;
 mod streams;
@@ -44,8 +47,8 @@ use crate::leader::{Handle, State};
 use crate::master_hosts;
 use crate::server::Node;
 
-/// Maximum number of times that one request asks for the versions of secrets.
-const LOOKUPS_MAX: usize = 3;
+/// Maximum number of times that one request asks for the versions of secrets, or for certificates.
+const LOOKUPS_MAX: usize = 4;
 
 pub(crate) type Reply = Result<Response, ApiError>;
 
@@ -73,6 +76,8 @@ impl Api for Node {
 
     fn observe(&self, state: Option<&State>) {
         self.metrics.observe(state.map(|state| &state.core));
+        let statuses = state.map(|state| state.certificates.statuses(state.now().into(), |_| true));
+        self.metrics.observe_certificates(&statuses.unwrap_or_default());
     }
 }
 
@@ -89,6 +94,12 @@ async fn answer(
     match handler {
         Handler::Read(read) => leader.read(move |state| read(state, &call)).await?,
         Handler::Stream(open) => leader.in_round(move |state| open(state, &call)).await?,
+        Handler::Routed(read) => {
+            let response = leader.read(move |state| read(state, &call)).await??;
+            node.routers.catch_up().await;
+            Ok(response)
+        }
+        Handler::Report => routes::report(node, call, &head.headers, body).await,
         Handler::Network => network::status(leader, call).await,
         Handler::Explain => explain::explain(leader, call).await,
         Handler::Write(change) => {
@@ -110,8 +121,8 @@ async fn answer(
     }
 }
 
-/// Runs a handler in the leader's loop, and again after looking up the secrets that the handler asks for. A
-/// definition that newer settings of the cluster network may allow also gets a second attempt.
+/// Runs a handler in the leader's loop, and again after getting the secrets or the account that the handler asks for.
+/// A definition that newer settings of the cluster network may allow also gets a second attempt.
 async fn write(
     leader: &Handle,
     mut call: Call,
@@ -139,6 +150,15 @@ async fn write(
                 lookups += 1;
                 call = returned;
                 call.secrets = Some(Lookup::run(&leader.master, query).await);
+            }
+            (Err(ApiError::CertificatesNeeded(ids)), returned) if lookups < LOOKUPS_MAX => {
+                lookups += 1;
+                call = returned;
+                call.certificates = certificates::load(&leader.master, ids).await?;
+            }
+            (Err(ApiError::AccountNeeded(registration)), returned) => {
+                call = returned;
+                call.account = Some(registration.run(&leader.master).await.map_err(Box::new)?);
             }
             (reply @ Err(ApiError::Core(Error::Invalid(_))), returned) if settings.is_none() => {
                 let answer = network::ask_master(&leader.master, Vec::new()).await;

@@ -23,9 +23,26 @@ pub struct Flags {
     #[arg(long, value_name = "PORT", default_value_t = 8088)]
     pub router_port: u16,
 
-    /// Do not start the HTTP router.
+    /// Port on which the router serves HTTPS; 0 picks a free port [default: no HTTPS]
+    #[arg(long, value_name = "PORT")]
+    pub router_https_port: Option<u16>,
+
+    /// True in `mezzo dev`, whose router is meant to share its process.
+    #[arg(skip)]
+    pub is_dev: bool,
+
+    /// Do not start the HTTP router, because `mezzo router` or another proxy serves the routes.
     #[arg(long)]
     pub no_router: bool,
+
+    /// Turn marathon-lb's labels and the service ports into routes, for the apps with this HAPROXY_GROUP. The group is
+    /// stored for later leaders; '' turns the labels off.
+    #[arg(long, value_name = "GROUP")]
+    pub haproxy_group: Option<String>,
+
+    /// The ports of the other daemons of `mezzo dev`.
+    #[arg(skip)]
+    pub dev_ports: Vec<u16>,
 
     /// Name of the framework. Copies with the same name and principal share their apps.
     #[arg(long, alias = "framework_name", value_name = "NAME", default_value = "marathon")]

@@ -1,4 +1,4 @@
-//! Connects the core to the masters, the router and the subscribers.
+//! Connects the core to the masters, the routers and the subscribers.
 
 mod quotas;
 mod state;
@@ -10,10 +10,12 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::StreamExt;
 use mezzo_access::SchedulerLeader;
 use mezzo_marathon_core::{Effect, Input, InstanceId};
 use mezzo_marathon_model::PathId;
-use mezzo_scheduler_shell::{Framework, ShellError, Term};
+use mezzo_marathon_model::routing::{ENDPOINTS_PATH, KEEP_ALIVE, Update};
+use mezzo_scheduler_shell::{Framework, ShellError, Term, get_from_leader};
 use mezzo_sdk::state::{Entry, StateError};
 use mezzo_sdk::v1::framework_info::capability::Type as Capability;
 use mezzo_sdk::v1::master::NetworkSettings;
@@ -23,11 +25,11 @@ use mezzo_telemetry::chain;
 use tokio::time::{Instant, timeout};
 
 pub(crate) use self::state::State;
-pub(crate) use self::subscribers::{KEEP_ALIVE, Topic};
-use crate::endpoints::{self, Update};
-use crate::routes::Routes;
+pub(crate) use self::subscribers::Topic;
+use crate::endpoints;
+use crate::master_hosts::host_of;
 use crate::server::Node;
-use crate::{standby, view};
+use crate::view;
 
 /// Maximum time for which a round waits for the master's state.
 const INVENTORY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -36,8 +38,6 @@ pub(crate) type Handle = mezzo_scheduler_shell::Handle<State>;
 
 pub(crate) struct Apps {
     pub(crate) node: Arc<Node>,
-    /// Outlives leaders, so that the router keeps serving between them.
-    pub(crate) routes: Routes,
     /// The agents that have first appeared in an inventory of this round.
     pub(crate) new_hosts: BTreeSet<String>,
 }
@@ -53,10 +53,6 @@ impl Framework for Apps {
     ) -> Result<(State, v1::FrameworkInfo), ShellError> {
         let state = State::restore(Arc::clone(&self.node), entries, is_from_backup, disk_shortage)
             .map_err(|error| ShellError::Restore(error.into()))?;
-        if state.core.is_recovering(state.now()) {
-            self.routes.apply(&Update::Recovering);
-        }
-        self.routes.retain(|id| state.core.catalog().app(id).is_some());
         let flags = &self.node.flags;
         let framework = mezzo_sdk::Framework::new(&flags.framework_name, &flags.mesos_user)
             .roles([&flags.mesos_role])
@@ -76,36 +72,44 @@ impl Framework for Apps {
     }
 
     async fn finish_round(&mut self, state: &mut State, term: &mut Term) -> Result<(), StateError> {
+        self.decide_labels(state, term).await;
         state.core.handle_timeout(state.now());
         while let Some(effect) = state.core.poll_effect() {
             self.carry_out(state, effect, term).await?;
         }
         self.update_recovery(state);
+        state.update_certificates(term).await?;
         state.finish_round();
         Ok(())
     }
 
     fn lease_renewed(&mut self, state: &State) {
         if state.master.is_some() {
-            self.routes.confirm();
             state.subscribers.send_confirmation();
         }
     }
 
     fn deadline(state: &State) -> Option<Instant> {
-        state.deadline()
+        Some(state.deadline())
     }
 
     fn abdicates(state: &State) -> bool {
         state.abdicates
     }
 
+    /// Keeps a stream open, only to notice when the leader ends.
     async fn follow(
         &mut self,
         leader: &SchedulerLeader,
         synced: &(dyn Fn() + Sync),
     ) -> io::Result<Infallible> {
-        standby::mirror(&self.node.replica, leader, synced, &mut self.routes).await
+        let mut events =
+            get_from_leader(leader, &self.node.replica, ENDPOINTS_PATH).await?.into_data_stream();
+        synced();
+        while let Some(event) = timeout(3 * KEEP_ALIVE, events.next()).await? {
+            event.map_err(io::Error::other)?;
+        }
+        Err(io::ErrorKind::UnexpectedEof.into())
     }
 }
 
@@ -142,11 +146,25 @@ impl Apps {
         Ok(())
     }
 
-    /// Queues a call. A kill first waits for the requests that the router has sent to the instance.
-    fn push_call(&mut self, state: &State, call: Call, term: &mut Term) {
+    /// Lets the core judge the labels of apps from before `--haproxy-group`, once the names of the masters are known.
+    async fn decide_labels(&self, state: &mut State, term: &Term) {
+        if let Some(leading) = &state.master
+            && state.core.catalog().has_undecided_labels()
+        {
+            let mut hosts = self.node.master_hosts.get(&term.master).await;
+            hosts.extend(host_of(leading));
+            state.core.set_master_hosts(hosts);
+            state.core.decide_labels();
+        }
+    }
+
+    /// Queues a call. A kill first waits until the routers have dropped the instance and finished its requests.
+    fn push_call(&mut self, state: &mut State, call: Call, term: &mut Term) {
+        state.send_checkpoint();
         let requests = call.kill.as_ref().and_then(|kill| {
             let instance = state.core.instance(&InstanceId::parse(&kill.task_id.value)?)?;
-            self.routes.requests_to(endpoints::addresses(instance).into_iter().flatten())
+            let backends = Vec::from_iter(endpoints::addresses(instance).into_iter().flatten());
+            if backends.is_empty() { None } else { self.node.routers.released(backends) }
         });
         match requests {
             Some(requests) => term.connection.kill_after(requests, call),
@@ -155,16 +173,11 @@ impl Apps {
     }
 
     fn publish_endpoints(&mut self, state: &mut State, id: &PathId, term: &mut Term) {
-        match state.core.catalog().app(id) {
-            Some(_) => self.routes.set_with_suspects(
-                id,
-                &endpoints::backends(&state.core, id),
-                endpoints::suspects(&state.core, id),
-            ),
-            None => self.routes.apply(&Update::of(&state.core, id)),
-        }
         term.names.set(&id.discovery_name(), state.core.dns_records(id));
-        state.subscribers.send_endpoints(id, || Update::of(&state.core, id));
+        state.send_endpoints(id);
+        let catalog = state.core.catalog();
+        let role = catalog.app(id).map_or("", |app| &app.role);
+        state.certificates.set_routes(id, role, catalog.routes(id));
     }
 
     async fn take_inventory(&mut self, state: &mut State, term: &Term) {
@@ -193,14 +206,16 @@ impl Apps {
     fn update_recovery(&mut self, state: &mut State) {
         let hosts = std::mem::take(&mut self.new_hosts);
         let update = match state.core.is_recovering(state.now()) {
-            false if self.routes.is_recovering() => Update::Recovered,
+            false if state.is_recovering => {
+                state.is_recovering = false;
+                Update::Recovered
+            }
             true if !hosts.is_empty() => {
                 state.verified_hosts.extend(hosts.iter().cloned());
                 Update::Verified { hosts }
             }
             _ => return,
         };
-        self.routes.apply(&update);
         state.subscribers.send_recovery(&update);
     }
 }

@@ -6,23 +6,26 @@
 //! |---|---|
 //! | `flags`, `server` | settings, ports and startup |
 //! | `leader` | the core's effects: storage, calls to the master, events, DNS names |
-//! | `standby` | a standby's copy of the leader's routes |
+//! | `embedded_router` | the router in this process |
 //! | `api` | handlers of `/v2` and of Mezzo's own API, and their permissions |
 //! | `view` | Marathon's JSON |
-//! | `endpoints`, `routes` | addresses of instances, and the router's table |
+//! | `endpoints` | addresses of instances |
+//! | `routers` | the routers' reports, and waiting for them |
+//! | `tls` | certificates of routes, from ACME and from secrets |
 //! | `master_hosts` | names of the masters, which routes must not take |
 //! | `metrics` | counters and gauges |
 
 mod api;
+mod embedded_router;
 mod endpoints;
 mod error;
 mod flags;
 mod leader;
 mod master_hosts;
 mod metrics;
-mod routes;
+mod routers;
 mod server;
-mod standby;
+mod tls;
 mod view;
 
 pub use api::selector::{LabelSelector, SelectorError};

@@ -2,7 +2,7 @@
 
 use mezzo_marathon_core::{Event, Scheduler};
 use mezzo_marathon_model::PathId;
-use mezzo_router::Router;
+use mezzo_marathon_model::certificates::{CertificateState, CertificateStatus};
 use mezzo_sdk::v1::TaskState;
 use mezzo_telemetry::{Counter, Metrics, Timer};
 use serde_json::{Value, json};
@@ -16,9 +16,8 @@ pub(crate) struct Instruments {
 }
 
 impl Instruments {
-    pub(crate) fn new(router: Router) -> Self {
+    pub(crate) fn new() -> Self {
         let registry = Metrics::new();
-        registry.gauge_fn("marathon/routes_age_seconds", move || router.table_age().as_secs_f64());
         Self {
             writes: registry.timer("marathon/state_write_ms"),
             deployments_succeeded: registry.counter("marathon/deployments_succeeded"),
@@ -58,6 +57,19 @@ impl Instruments {
         set("marathon/instances_ready", |core| {
             core.all_instances().filter(|instance| instance.is_ready()).count()
         });
+    }
+
+    /// Counts the hosts in each state that needs an operator.
+    pub(crate) fn observe_certificates(&self, statuses: &[CertificateStatus]) {
+        for (name, state) in [
+            ("marathon/certificates_renewal_failed", CertificateState::RenewalFailed),
+            ("marathon/certificates_expiring", CertificateState::Expiring),
+            ("marathon/certificates_expired", CertificateState::Expired),
+            ("marathon/certificates_missing", CertificateState::Missing),
+        ] {
+            let hosts = statuses.iter().filter(|status| status.state == state).count();
+            self.registry.gauge(name).set(hosts as f64);
+        }
     }
 
     /// Returns all values as gauges in the format of Dropwizard Metrics, which Marathon uses.

@@ -4,26 +4,25 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use mezzo_access::SchedulerKind;
-use mezzo_router::{Limits, Router};
-use mezzo_scheduler_shell::{self as shell, PortChoice, Replica, ShellError, listen};
+use mezzo_router_daemon::Daemon;
+use mezzo_scheduler_shell::{self as shell, PortChoice, Replica};
 use mezzo_telemetry::Heartbeat;
-use tokio::net::TcpListener;
-use tokio::task::JoinSet;
+use tokio::sync::oneshot;
 
 use crate::leader::Apps;
 use crate::master_hosts::MasterHosts;
 use crate::metrics::Instruments;
-use crate::routes::Routes;
-use crate::{Flags, MarathonError};
+use crate::routers::Routers;
+use crate::{Flags, MarathonError, embedded_router};
 
 /// The settings and handles that last as long as the process.
 pub(crate) struct Node {
     pub(crate) replica: Arc<Replica>,
-    /// The flags, with the router's bound port.
+    /// The flags, with the router's bound ports.
     pub(crate) flags: Flags,
     pub(crate) metrics: Instruments,
     pub(crate) master_hosts: MasterHosts,
-    pub(crate) router: Router,
+    pub(crate) routers: Routers,
 }
 
 impl Node {
@@ -36,7 +35,7 @@ impl Node {
 pub struct Server {
     node: Arc<Node>,
     shell: shell::Server,
-    router_listener: Option<TcpListener>,
+    router: Option<Daemon>,
 }
 
 impl Server {
@@ -54,25 +53,23 @@ impl Server {
         let name = &flags.framework_name;
         let shell =
             shell::Server::bind(kind, name, flags.shell.clone(), flags.port, choice).await?;
-        let router_ip = flags.router_ip.unwrap_or(flags.shell.ip);
-        let router_listener = match flags.no_router {
+        let metrics = Instruments::new();
+        let router = match flags.no_router {
             true => None,
-            false => {
-                Some(listen(router_ip, &mut flags.router_port, choice, "--router-port").await?)
-            }
+            false => Some(
+                embedded_router::bind(&mut flags, choice, shell.replica(), &metrics.registry)
+                    .await?,
+            ),
         };
         let master_hosts = MasterHosts::new(&flags.shell.master);
-        // At this age two renewals are missing, but the lease has not expired yet.
-        let table_age = Some(flags.shell.lease_timeout * 3 / 5);
-        let router = Router::new(Limits { table_age, ..Limits::default() });
         let node = Node {
-            router: router.clone(),
+            routers: Routers::default(),
             replica: Arc::clone(shell.replica()),
             flags,
             master_hosts,
-            metrics: Instruments::new(router),
+            metrics,
         };
-        Ok(Server { node: Arc::new(node), shell, router_listener })
+        Ok(Server { node: Arc::new(node), shell, router })
     }
 
     /// Returns the address on which the API listens.
@@ -85,34 +82,36 @@ impl Server {
         self.node.replica.url()
     }
 
-    /// Returns the router's port, or `None` with `--no-router`.
-    pub fn router_port(&self) -> Option<u16> {
-        self.node.router_port()
+    /// Returns the flags, with the ports that the router has bound.
+    pub fn flags(&self) -> &Flags {
+        &self.node.flags
     }
 
     /// Runs the router beside [`shell::Server::run`].
+    ///
+    /// # Errors
+    /// See [`shell::Server::run`] and [`Daemon::run`].
     pub async fn run(
         self,
         heartbeat: Heartbeat,
         ready: impl FnOnce(SocketAddr),
         shutdown: impl Future<Output = ()>,
-    ) -> Result<(), ShellError> {
-        let Server { node, shell, router_listener } = self;
-        let router = node.router.clone();
-        let apps = Apps {
-            node: Arc::clone(&node),
-            routes: Routes::new(router.clone()),
-            new_hosts: Default::default(),
-        };
-        // Dropping the set closes the router's port.
-        let mut routing = JoinSet::new();
-        let ready = |address| {
-            // Until the routes are known, connections wait in the backlog instead of getting 404.
-            if let Some(listener) = router_listener {
-                routing.spawn(async move { router.serve(listener).await });
+    ) -> Result<(), MarathonError> {
+        let Server { node, shell, router } = self;
+        let apps = Apps { node: Arc::clone(&node), new_hosts: Default::default() };
+        let scheduling = shell.run(apps, node, heartbeat, ready, shutdown);
+        let Some(router) = router else { return Ok(scheduling.await?) };
+        let (stop, stopped) = oneshot::channel::<()>();
+        // In a task of its own, the router follows and reports during long rounds of the scheduler.
+        let mut routing = tokio::spawn(router.run(async { stopped.await.unwrap_or(()) }, || {}));
+        let routed = tokio::select! {
+            routed = &mut routing => routed,
+            scheduled = scheduling => {
+                scheduled?;
+                drop(stop);
+                routing.await
             }
-            ready(address);
         };
-        shell.run(apps, node, heartbeat, ready, shutdown).await
+        Ok(routed.map_err(MarathonError::RouterCrashed)??)
     }
 }

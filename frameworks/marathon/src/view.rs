@@ -6,7 +6,9 @@ mod event;
 mod group;
 mod pod;
 mod queue;
+mod route;
 mod task;
+mod traefik;
 
 use serde_json::Value;
 
@@ -16,7 +18,9 @@ pub(crate) use self::event::{Audience, Notification, events};
 pub(crate) use self::group::GroupTree;
 pub(crate) use self::pod::{pod_instance, pod_status};
 pub(crate) use self::queue::queue_entry;
+pub(crate) use self::route::RouteView;
 pub(crate) use self::task::{task, tasks_as_text};
+pub(crate) use self::traefik::traefik;
 
 /// Removes the unset fields of an object, which Marathon omits.
 fn without_nulls(mut object: Value) -> Value {

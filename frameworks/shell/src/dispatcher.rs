@@ -16,6 +16,7 @@ use mezzo_access::{
     SocketAddresses, Verifiers, refuse_restricted,
 };
 use mezzo_authorization::Action;
+use mezzo_http_server::Confidential;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -34,8 +35,8 @@ const SCRAPE_WAIT: Duration = Duration::from_secs(1);
 const JSON: &str = "application/json";
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// Name under which the HTTP server accounts for the connections of standbys. It grants no permission.
-const STANDBY: &str = "(standby)";
+/// Name of the caller in the own requests of a copy of the scheduler. The name alone grants no permission.
+pub const STANDBY: &str = "(standby)";
 
 type Reply = Result<Response, DispatchError>;
 
@@ -143,7 +144,7 @@ impl<A: Api> Dispatcher<A> {
     }
 
     /// Answers a forwarded request, which a standby or a master has authenticated. Passes other requests to `next`.
-    async fn answer_standby(self: Arc<Self>, request: Request, next: Next) -> Reply {
+    async fn answer_standby(self: Arc<Self>, mut request: Request, next: Next) -> Reply {
         if !request.headers().contains_key(SchedulerLeader::HEADER) {
             return Ok(next.run(request).await);
         }
@@ -151,6 +152,10 @@ impl<A: Api> Dispatcher<A> {
             return Err(DispatchError::NoLeader);
         };
         let sender = leader.peer.verify(request.headers()).ok_or(DispatchError::NoLeader)?;
+        if !matches!(sender, Sender::Standby) {
+            // The client's own connection may be unencrypted.
+            request.extensions_mut().remove::<Confidential>();
+        }
         let response = self.answer_as_leader(&leader, sender, request).await;
         Ok(([(SchedulerLeader::ACCEPTED_HEADER, "true")], response).into_response())
     }

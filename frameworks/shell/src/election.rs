@@ -33,6 +33,14 @@ impl<S> Role<S> {
     pub(crate) fn is_known(&self) -> bool {
         !matches!(self, Role::Unknown)
     }
+
+    pub(crate) fn leader(&self) -> Option<Arc<SchedulerLeader>> {
+        match self {
+            Role::Unknown => None,
+            Role::Standby(peer) => Some(Arc::clone(peer)),
+            Role::Leader(handle) => Some(Arc::clone(&handle.peer)),
+        }
+    }
 }
 
 impl<S> Clone for Role<S> {

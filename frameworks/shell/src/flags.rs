@@ -74,7 +74,7 @@ pub struct Flags {
 
 impl Flags {
     /// Returns whether callers must authenticate.
-    pub(crate) fn authenticates(&self) -> bool {
+    pub fn authenticates(&self) -> bool {
         self.http_credentials.is_some() || self.jwt_keys.is_some() || self.identity.tls_ca.is_some()
     }
 

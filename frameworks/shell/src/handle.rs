@@ -30,7 +30,7 @@ pub(crate) struct Shared<S> {
 /// Access to the leader's state `S`.
 pub struct Handle<S> {
     pub master: Master,
-    pub(crate) peer: SchedulerLeader,
+    pub(crate) peer: Arc<SchedulerLeader>,
     pub(crate) shared: Arc<RwLock<Shared<S>>>,
     pub(crate) jobs: mpsc::Sender<Job<S>>,
     pub(crate) lease: Lease,

@@ -11,7 +11,7 @@ use mezzo_access::SchedulerLeader;
 use mezzo_sdk::state::{Batch, Lease, StateError};
 use mezzo_sdk::v1::master::NetworkSettings;
 use mezzo_sdk::{Event, Master};
-use tokio::sync::{RwLock, mpsc};
+use tokio::sync::{Notify, RwLock, mpsc};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::handle::{Job, Shared};
@@ -33,6 +33,8 @@ pub struct Term {
     pub master: Master,
     pub connection: Connection,
     pub names: Names,
+    /// Starts a round, for a background task that has a result.
+    pub wakeup: Arc<Notify>,
 }
 
 impl Term {
@@ -103,7 +105,7 @@ impl<'a, F: Framework> Leader<'a, F> {
         let shared = Arc::new(RwLock::new(Shared { state, is_stored: true }));
         let (sender, jobs) = mpsc::channel(JOBS_PER_ROUND);
         let handle = Handle {
-            peer,
+            peer: Arc::new(peer),
             master: master.clone(),
             shared: Arc::clone(&shared),
             jobs: sender,
@@ -115,7 +117,7 @@ impl<'a, F: Framework> Leader<'a, F> {
             shared,
             jobs,
             network: None,
-            term: Term { lease, master, connection, names },
+            term: Term { lease, master, connection, names, wakeup: Arc::default() },
         };
         let subscribed = leader.term.connection.events.next().await?;
         leader.round(Some(subscribed), None).await?;
@@ -140,6 +142,7 @@ impl<'a, F: Framework> Leader<'a, F> {
                 event = self.term.connection.events.next() => (Some(event?), None),
                 Some(job) = self.jobs.recv() => (None, Some(job)),
                 () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => (None, None),
+                () = self.term.wakeup.notified() => (None, None),
                 () = self.term.lease.renewed() => {
                     self.framework.lease_renewed(&self.shared.read().await.state);
                     if self.term.lease.cluster_network() == self.network {

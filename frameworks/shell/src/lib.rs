@@ -31,6 +31,7 @@ mod read_only;
 mod server;
 
 pub use connection::Connection;
+pub use dispatcher::STANDBY;
 pub use error::{DispatchError, ShellError, refusal};
 pub use flags::Flags;
 pub use framework::{Api, Framework};

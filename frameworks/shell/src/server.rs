@@ -5,7 +5,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use mezzo_access::{
-    Acceptor, CurrentAcls, Identity, Plaintext, Principal, SchedulerKind, Verifiers,
+    Acceptor, CurrentAcls, Identity, Plaintext, Principal, SchedulerKind, SchedulerLeader,
+    Verifiers,
 };
 use mezzo_enrollment::{Upkeep, register_expiry, with_users};
 use mezzo_http_server::{
@@ -44,9 +45,15 @@ pub struct Replica {
     pub acls: CurrentAcls,
     pub limits: Limits,
     pub budget: Budget,
+    leader: watch::Sender<Option<Arc<SchedulerLeader>>>,
 }
 
 impl Replica {
+    /// Returns the leader that answers requests, which may be this copy, and its changes.
+    pub fn leaders(&self) -> watch::Receiver<Option<Arc<SchedulerLeader>>> {
+        self.leader.subscribe()
+    }
+
     /// Returns the announced `host:port` of the API.
     pub fn address(&self) -> String {
         join_host_port(&self.flags.host(), self.port)
@@ -105,6 +112,7 @@ impl Server {
             limits: Limits { single_user: flags.single_user, ..Limits::new(connections) },
             acls: with_users(mezzo_plugins::current_acls(flags.acls.as_ref()), upkeep.as_ref()),
             budget: Budget::new(MEMORY_BYTES),
+            leader: watch::Sender::default(),
             kind,
             name: name.to_owned(),
             port,
@@ -154,10 +162,14 @@ impl Server {
             pages,
         ));
 
-        let mut candidate = Candidate::new(replica, role, framework);
+        let mut candidate = Candidate::new(Arc::clone(&replica), role, framework);
         let running = async {
             if roles.wait_for(Role::is_known).await.is_ok() {
                 ready(address);
+            }
+            roles.mark_changed();
+            while roles.changed().await.is_ok() {
+                replica.leader.send_replace(roles.borrow_and_update().leader());
             }
             std::future::pending().await
         };

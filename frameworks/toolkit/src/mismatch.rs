@@ -28,6 +28,8 @@ pub enum Mismatch {
     Volume { container_path: String, needed_mb: Scalar, offered_mb: Scalar },
     /// The offer lacks the instance's existing volumes.
     Reservation,
+    /// The agent lacks this driver of external volumes, or does not grant it to the role.
+    VolumeDriver(String),
     /// The agent is, or will soon be, under maintenance.
     Maintenance,
     /// The agent reports a fault of its machine. `message` gives the cause and the remedy.
@@ -45,9 +47,10 @@ impl Mismatch {
     pub fn marathon_reason(&self) -> &'static str {
         match self {
             Self::Role { .. } => "UnfulfilledRole",
-            Self::Constraint { .. } | Self::Problem { .. } | Self::Policy(_) => {
-                "UnfulfilledConstraint"
-            }
+            Self::Constraint { .. }
+            | Self::Problem { .. }
+            | Self::VolumeDriver(_)
+            | Self::Policy(_) => "UnfulfilledConstraint",
             Self::Scalar { name, .. } if *name == ResourceName::CPUS => "InsufficientCpus",
             Self::Scalar { name, .. } if *name == ResourceName::MEM => "InsufficientMemory",
             Self::Scalar { name, .. } if *name == ResourceName::GPUS => "InsufficientGpus",
@@ -70,6 +73,7 @@ impl Mismatch {
                 format!("no disk for the volume {container_path}")
             }
             Self::Reservation => "the instance's volumes are not offered".to_owned(),
+            Self::VolumeDriver(name) => format!("the volume driver {name} is not offered"),
             Self::Maintenance => "maintenance is scheduled".to_owned(),
             Self::Problem { kind, .. } => kind.to_string(),
             Self::Policy(phrase) => (*phrase).to_owned(),
@@ -87,6 +91,9 @@ impl Mismatch {
             Self::Port(_) => "Let Mezzo choose the host port, or stop the task that holds it.",
             Self::Volume { .. } => "Ask for a smaller volume, or add an agent with such a disk.",
             Self::Reservation => "Bring back the agent that has the volumes.",
+            Self::VolumeDriver(_) => {
+                "Grant the driver to the role in the agent's --volume-drivers."
+            }
             Self::Maintenance => "Wait until the maintenance has ended, or cancel it.",
             Self::Problem { .. } | Self::Policy(_) => return None,
         })

@@ -26,6 +26,7 @@ pub struct OfferPool {
     role: String,
     unavailability: Option<v1::Unavailability>,
     lacks_cluster_network: bool,
+    volume_drivers: Vec<String>,
     remaining: Resources,
     operations: Vec<Operation>,
     tasks: Vec<v1::TaskInfo>,
@@ -43,6 +44,7 @@ impl OfferPool {
             role: role.unwrap_or(UNRESERVED_ROLE).to_owned(),
             unavailability: offer.unavailability,
             lacks_cluster_network: offer.lacks_cluster_network(),
+            volume_drivers: offer.volume_drivers.clone(),
             remaining: offer.resources.iter().flat_map(Resource::from_proto).collect(),
             operations: Vec::new(),
             tasks: Vec::new(),
@@ -61,6 +63,12 @@ impl OfferPool {
     /// Returns whether the agent is too old for the cluster network.
     pub fn lacks_cluster_network(&self) -> bool {
         self.lacks_cluster_network
+    }
+
+    /// Returns a mismatch unless the offer's role may use this driver of external volumes on the agent.
+    pub fn check_volume_driver(&self, driver: &str) -> Option<Mismatch> {
+        let is_offered = self.volume_drivers.iter().any(|offered| offered == driver);
+        (!is_offered).then(|| Mismatch::VolumeDriver(driver.to_owned()))
     }
 
     /// Returns the role that the offer was made to.

@@ -50,6 +50,14 @@ impl Rejections {
         self.by_agent.iter()
     }
 
+    /// Returns the agents whose last offer lacked a driver of external volumes.
+    pub fn agents_without_driver(&self) -> impl Iterator<Item = &AgentId> {
+        let lacking = self.iter().filter(|(_, rejection)| {
+            matches!(rejection.mismatches[..], [Mismatch::VolumeDriver(_), ..])
+        });
+        lacking.map(|(agent, _)| agent)
+    }
+
     /// Returns the causes in one sentence, the most frequent first: `not enough cpus on 2 of 3 agents (needs 4, offered
     /// at most 2); port 80 is not offered on 1 of 3 agents`. Returns `None` if nothing is recorded.
     pub fn summary(&self) -> Option<String> {

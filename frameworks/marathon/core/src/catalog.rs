@@ -6,6 +6,7 @@
 mod claims;
 mod domains;
 mod history;
+mod routes;
 mod usage;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,6 +19,8 @@ pub(crate) use claims::{Claims, dns_name, stable_addresses};
 pub use domains::DomainError;
 use domains::Domains;
 use history::History;
+use routes::Routes;
+pub(crate) use routes::{NewApps, Verdict};
 use usage::Usage;
 
 use crate::context::Context;
@@ -62,6 +65,7 @@ pub struct Catalog {
     claims: Claims,
     usage: Usage,
     pub(crate) domains: Domains,
+    pub(crate) routes: Routes,
 }
 
 impl Catalog {
@@ -122,6 +126,7 @@ impl Catalog {
             claims: Claims::default(),
             usage: Usage::new(config),
             domains: Domains::restore(snapshot),
+            routes: Routes::new(snapshot, config),
         };
         catalog.add_missing_group(PathId::root(), time);
         for group in snapshot.read::<Group>(Table::Groups) {
@@ -150,6 +155,7 @@ impl Catalog {
         cx: &mut Context,
         in_use: impl Fn(&PathId) -> BTreeSet<Timestamp>,
     ) {
+        self.commit_routes(plan, cx);
         let mut changed_groups = BTreeSet::new();
         for (id, transition) in &plan.groups {
             changed_groups.extend(id.ancestors().chain([id.clone()]));
@@ -177,6 +183,7 @@ impl Catalog {
                 self.drop_group_versions(id, successor, &mut cx.store);
             }
         }
+        self.retry_labels(plan, cx);
         for id in changed_groups {
             let Some(group) = self.groups.get_mut(&id) else { continue };
             group.versions.push(plan.version);

@@ -3,6 +3,8 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use mezzo_marathon_model::routing::RouterSettings;
+
 /// Settings of a [`Scheduler`](crate::Scheduler). The defaults are Marathon's where it has the setting.
 #[derive(Clone, Debug)]
 pub struct Config {
@@ -22,6 +24,10 @@ pub struct Config {
     pub disk_shortage: Option<String>,
     /// Range from which service ports are assigned.
     pub service_ports: RangeInclusive<u16>,
+    /// The group of marathon-lb whose labels become routes. `None` keeps the stored group, and an empty name ends it.
+    pub haproxy_group: Option<String>,
+    /// The routers' settings until an administrator changes them.
+    pub default_router_settings: RouterSettings,
     /// Maximum number of running deployments. Beyond it, a tenant still gets an equal share of this number.
     pub deployments_max: usize,
     /// Maximum number of versions of each app and group. Versions that are in use are kept in addition.
@@ -61,6 +67,8 @@ impl Default for Config {
             no_launches: false,
             disk_shortage: None,
             service_ports: 10_000..=20_000,
+            haproxy_group: None,
+            default_router_settings: RouterSettings::default(),
             deployments_max: 100,
             versions_max: 50,
             launch_timeout: Duration::from_secs(300),

@@ -21,6 +21,7 @@ use crate::returns::Returns;
 use crate::roles::Roles;
 use crate::store::Store;
 use crate::timers::{Timer, Timers};
+use crate::writers::Writers;
 use crate::{Config, Effect, Event, InstanceId, calls};
 
 /// A new master reports a task only after its agent has registered, which takes from milliseconds to minutes.
@@ -54,6 +55,7 @@ pub(crate) struct Context {
     pub releases: Releases,
     pub returns: Returns,
     pub roles: Roles,
+    pub writers: Writers,
     /// Tasks whose state the master has yet to report.
     pub reconciliation: Retries<(TaskId, AgentId)>,
     /// Instances to write at the end of the round, so that several changes are encoded once.
@@ -89,6 +91,7 @@ impl Context {
             releases: Releases::default(),
             returns: Returns::default(),
             roles: Roles::default(),
+            writers: Writers::default(),
             reconciliation: Retries::new(RECONCILIATION_RETRIES),
             changed_instances: BTreeSet::new(),
             changed_endpoints: BTreeSet::new(),

@@ -6,7 +6,7 @@ mod task;
 
 use std::sync::Arc;
 
-use mezzo_marathon_model::{App, PodResources, Timestamp, UnreachableStrategy};
+use mezzo_marathon_model::{App, PodResources, Timestamp, UnreachableStrategy, VolumeAccess};
 use mezzo_proto::v1::{TaskState, TaskStatus};
 use mezzo_toolkit::{AgentProfile, OwnedVolume, Suspicion};
 use mezzo_types::TaskId;
@@ -197,6 +197,17 @@ impl Instance {
 
     pub(crate) fn is_unreachable(&self) -> bool {
         self.task.state == TaskState::TaskUnreachable
+    }
+
+    /// Returns whether the instance is unreachable, and may be replaced although its task could still run.
+    pub(crate) fn may_be_given_up(&self) -> bool {
+        let always_waits = self.app.unreachable_strategy == UnreachableStrategy::Disabled;
+        self.is_unreachable()
+            && self.app.plugin_volumes().iter().all(|volume| match volume.access {
+                VolumeAccess::Reader => true,
+                VolumeAccess::SharedWriter => !always_waits,
+                VolumeAccess::SoleWriter => false,
+            })
     }
 
     /// Returns whether the instance is unreachable, and no `expungeAfterSeconds` decides when it is given up.

@@ -1,5 +1,6 @@
 //! Inputs and effects of the scheduler.
 
+use mezzo_marathon_model::routing::RouterSettings;
 use mezzo_marathon_model::{Definitions, PathId, Timestamp};
 use mezzo_proto::v1;
 use mezzo_types::{AgentId, FrameworkId, OfferId};
@@ -78,6 +79,8 @@ pub enum Command {
     AssignDomain { name: String, role: String },
     /// Ends the assignment of a domain.
     ReleaseDomain(String),
+    /// Replaces the routers' settings. TCP routes on other ports stay in their definitions, but are no longer published.
+    ConfigureRouters(RouterSettings),
 }
 
 /// Keys with their new values, or with `None` to delete them. If a key occurs twice, its last entry counts.

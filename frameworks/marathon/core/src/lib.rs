@@ -13,6 +13,7 @@
 //! | `roles` | Roles for which the master sends offers, and their demands |
 //! | `quota` | None; finds the limit that blocks a launch |
 //! | `agents` | Instances by agent, and drains |
+//! | `writers` | Instances by the external volumes to which they write |
 //! | `kills` | Tasks that must end |
 //! | `releases` | Volumes that must be destroyed |
 //! | `kept` | Volumes that wait for their app to return |
@@ -44,6 +45,7 @@ mod tenant;
 mod timers;
 mod workload;
 mod workloads;
+mod writers;
 
 use mezzo_toolkit::calls;
 

@@ -92,6 +92,10 @@ impl Offer {
             || self.reservations >= RESERVATIONS_MAX
     }
 
+    pub fn check_volume_driver(&self, driver: &str) -> Option<Mismatch> {
+        self.pool.check_volume_driver(driver)
+    }
+
     pub fn check_maintenance(&self, cx: &Context) -> Option<Mismatch> {
         self.pool.check_maintenance(cx.now, cx.config.maintenance_lead)
     }

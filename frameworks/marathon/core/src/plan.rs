@@ -1,5 +1,6 @@
 //! Plans: the new definitions of a change, and the order in which the apps adopt them.
 
+mod aliases;
 mod draft;
 mod order;
 mod ownership;
@@ -18,7 +19,7 @@ pub(crate) use draft::Draft;
 use secrets::SecretRule;
 pub use secrets::{FoundSecrets, SecretQuery};
 
-use crate::catalog::VersionCache;
+use crate::catalog::{NewApps, VersionCache};
 use crate::{GroupSettings, InstanceId};
 
 /// The id of a deployment, written as a UUID.
@@ -121,6 +122,10 @@ impl Plan {
             steps: vec![vec![Action { kind: ActionKind::Restart, app: app.id.clone() }]],
             ..Plan::default()
         }
+    }
+
+    pub(crate) fn new_apps(&self) -> NewApps<'_> {
+        self.apps.iter().map(|(id, transition)| (id, transition.new.as_deref())).collect()
     }
 
     /// Returns whether the plan undoes a running deployment, which needs no force.

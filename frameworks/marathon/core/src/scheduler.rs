@@ -5,6 +5,7 @@ mod agents;
 mod demands;
 mod domains;
 mod effects;
+mod failed_jobs;
 mod holds;
 mod inventory;
 mod members;
@@ -12,6 +13,7 @@ mod names;
 mod network;
 mod requests;
 mod rollback;
+mod routes;
 mod secrets;
 mod views;
 mod volumes;
@@ -32,7 +34,7 @@ use crate::offer::Offer;
 use crate::queue::Queue;
 use crate::store::{Store, Table};
 use crate::timers::Timer;
-use crate::workload::Progress;
+use crate::workload::{Progress, Workload};
 use crate::workloads::Workloads;
 use crate::{Catalog, Config, Effect, Event, Input, InstanceId, RestoreError, Violation, calls};
 
@@ -77,7 +79,8 @@ impl Scheduler {
         cx.kept.restore(&mut snapshot);
         cx.holds.restore(&mut snapshot);
         let ids = snapshot.read::<[String; 2]>(Table::Framework).pop();
-        let catalog = Catalog::restore(&mut snapshot, &cx.config, now.into());
+        let mut catalog = Catalog::restore(&mut snapshot, &cx.config, now.into());
+        catalog.restore_routes(&mut snapshot, &mut cx.store);
         cx.changed_endpoints.extend(catalog.apps(&PathId::root()).map(|app| app.id.clone()));
         let mut versions = VersionCache::new(&catalog);
         let mut scheduler = Scheduler {
@@ -95,7 +98,7 @@ impl Scheduler {
             scheduler.hold_all();
         }
         for deployment in scheduler.deployments.iter() {
-            scheduler.workloads.begin_step(deployment, &mut scheduler.cx);
+            scheduler.workloads.begin_step(deployment, &scheduler.catalog, &mut scheduler.cx);
         }
         scheduler.settle();
         Ok(scheduler)
@@ -183,13 +186,17 @@ impl Scheduler {
                 Some(workload) => (workload.converge(cx), workload.need(cx.now)),
                 None => (Progress::Complete, None),
             };
+            cx.writers.set_awaited(&id, self.workloads.get(&id).and_then(Workload::awaited_writer));
             self.queue.set(&id, need, cx);
             self.stale_demands.insert(id.clone());
+            self.workloads.release_dependents(&id, &self.deployments, &self.catalog, cx);
             match progress {
+                // The progress is that of the app's old definition.
+                _ if self.workloads.awaited_job(&id).is_some() => {}
                 Progress::Ongoing => {}
                 Progress::Complete => {
                     if let Some(deployment) = self.deployments.complete(&id, cx) {
-                        self.workloads.begin_step(deployment, cx);
+                        self.workloads.begin_step(deployment, &self.catalog, cx);
                     }
                 }
                 Progress::Failed(limit) => self.fail_deployment_of(&id, &limit),

@@ -3,7 +3,9 @@
 
 mod adoption;
 mod demands;
+mod deploy_run;
 mod evacuation;
+mod external_volumes;
 mod failed_starts;
 mod failures;
 mod growth;
@@ -44,6 +46,7 @@ use crate::catalog::VersionCache;
 use crate::context::Context;
 use crate::store::Table;
 use crate::timers::{AppTimer, Timer};
+use crate::writers::Writer;
 use crate::{Error, Goal, Instance, RestoreError};
 
 /// Upper bound on `minHealthyTime` outside an update. No old instance is at stake, so only an immediate crash matters.
@@ -103,6 +106,7 @@ pub(crate) struct Workload {
     resize: Option<resize::Attempt>,
     failed_starts: FailedStarts,
     quota: QuotaState,
+    awaited_writer: Option<Writer>,
 }
 
 impl Workload {
@@ -113,7 +117,16 @@ impl Workload {
         let resize = resize::Attempt::of(app);
         let failed_starts = FailedStarts::default();
         let quota = QuotaState::default();
-        Workload { record, instances, stable: None, watch: None, resize, failed_starts, quota }
+        Workload {
+            record,
+            instances,
+            stable: None,
+            watch: None,
+            resize,
+            failed_starts,
+            quota,
+            awaited_writer: None,
+        }
     }
 
     pub fn restore(
@@ -167,6 +180,9 @@ impl Workload {
         self.record.failures.reset();
         if let Some(job) = &app.mezzo.job {
             self.record.runs.define(job, is_new, &mut self.instances, cx);
+            if job.run_on_deploy {
+                self.start_deploy_run(app, is_new, cx);
+            }
         }
         self.aim_at(app.clone(), cx);
         self.leave_excluded_agents(cx);
@@ -192,6 +208,7 @@ impl Workload {
         }
         self.record = Workload::new(self.app()).record;
         self.stable = None;
+        self.awaited_writer = None;
         for id in self.instances.ids(|_| true) {
             self.instances.stop(&id, goal, cx);
         }
@@ -256,12 +273,19 @@ impl Workload {
             self.aim_at(self.app().clone(), cx);
         }
         if self.kind() != Kind::Job {
-            let capacity = self.capacity();
+            let mut capacity = self.capacity();
+            if self.must_stop_first(cx) {
+                capacity.min_healthy = 0;
+            }
             rollout::converge(&mut self.instances, capacity, cx);
         }
+        self.awaited_writer = self.find_awaited_writer(cx);
         self.update_stable(cx);
         self.forget_past_limits(cx.now);
-        let is_complete = self.kind() == Kind::Job || self.capacity().is_reached(&self.instances);
+        let is_complete = match self.kind() {
+            Kind::Job => !self.lacks_deploy_run(),
+            _ => self.capacity().is_reached(&self.instances),
+        };
         let done = self.instances.count(Mark::Done);
         if is_complete {
             // Without instances, the update has shown nothing.

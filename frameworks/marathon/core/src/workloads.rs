@@ -1,5 +1,7 @@
 //! The workloads of all apps.
 
+mod deferral;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -10,13 +12,15 @@ use crate::context::Context;
 use crate::instance::InstanceRecord;
 use crate::store::{Snapshot, Table};
 use crate::workload::Workload;
-use crate::{Deployment, Event, Goal, Instance, InstanceId};
+use crate::{Catalog, Deployment, Event, Goal, Instance, InstanceId, Plan};
 
 /// Workloads by app. Mutable access marks a workload as changed, and only changed workloads are examined.
 #[derive(Default)]
 pub(crate) struct Workloads {
     by_app: BTreeMap<PathId, Box<Workload>>,
     changed: BTreeSet<PathId>,
+    /// The job for which each deferred app waits. A new leader derives this from the deployments.
+    awaited_jobs: BTreeMap<PathId, PathId>,
 }
 
 impl Workloads {
@@ -76,24 +80,29 @@ impl Workloads {
     }
 
     /// Puts the definitions of the deployment's current step into effect. Repeating this has no effect on instances.
-    pub fn begin_step(&mut self, deployment: &Deployment, cx: &mut Context) {
-        let plan = deployment.plan();
-        let goal = if plan.destroys_volumes { Goal::Decommissioned } else { Goal::Kept };
+    pub fn begin_step(&mut self, deployment: &Deployment, catalog: &Catalog, cx: &mut Context) {
         for id in deployment.pending() {
-            let transition = &plan.apps[id];
-            if let Some(app) = &transition.new {
-                let workload = self.get_or_create(app);
-                workload.set_target(app, transition.restores, cx);
-                workload.watch(true, cx);
-            } else {
-                self.change(id, |workload| workload.remove(goal, cx));
-            }
+            self.begin_or_defer(id, deployment.plan(), catalog, cx);
+        }
+    }
+
+    /// Puts the definition of one app of `plan` into effect.
+    pub fn begin(&mut self, id: &PathId, plan: &Plan, cx: &mut Context) {
+        self.stop_waiting(id);
+        let transition = &plan.apps[id];
+        if let Some(app) = &transition.new {
+            let workload = self.get_or_create(app);
+            workload.set_target(app, transition.restores, cx);
+            workload.watch(true, cx);
+        } else {
+            let goal = if plan.destroys_volumes { Goal::Decommissioned } else { Goal::Kept };
+            self.change(id, |workload| workload.remove(goal, cx));
         }
     }
 
     /// Returns the next changed app. Drops its workload if that has ended.
     pub fn pop_changed(&mut self, cx: &mut Context) -> Option<PathId> {
-        let id = self.changed.pop_first()?;
+        let id = self.changed.pop_first().or_else(|| cx.writers.pop_woken())?;
         if self.get(&id).is_some_and(Workload::has_ended) {
             self.by_app.remove(&id);
             cx.store.delete(Table::Workloads, &id);

@@ -26,9 +26,20 @@
 //! | `GET /domains` | List of [`Domain`] |
 //! | `PUT /domains/NAME?role=ROLE` | [`Domain`] that now belongs to the role |
 //! | `DELETE /domains/NAME` | 204; ends the assignment |
+//! | `GET /acme` | [`AcmeSettings`](crate::certificates::AcmeSettings), or `null` while ACME is off |
+//! | `PUT /acme` with those settings | The settings, once the authority has accepted them; retries failed orders |
+//! | `DELETE /acme` | 204; turns ACME off |
+//! | `GET /certificates` | List of [`CertificateStatus`](crate::certificates::CertificateStatus) |
+//! | `POST /certificates?role=ROLE&secret=NAME[&dryRun=true]` | 204; routes get the secret's latest version |
+//! | `GET /routes` | [`Overview`](crate::routing::Overview) |
+//! | `GET /routers` | List of [`RouterStatus`](crate::routing::RouterStatus) |
+//! | `GET /router/settings`, `PUT /router/settings?tcpPorts=RANGES` | [`RouterSettings`](crate::routing::RouterSettings) |
+//! | `POST /router/reports` with [`Report`](crate::routing::Report) | 204; only for routers |
+//! | `GET /endpoints` | Server-sent events with [`Update`](crate::routing::Update)s |
+//! | `GET /traefik` | The routes, for the HTTP provider of Traefik 3 |
 //! | `GET /changes` | Server-sent events without content. An event follows every change of these responses |
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use std::net::Ipv4Addr;
 
@@ -57,6 +68,14 @@ pub struct Apply {
     /// instead of opening the port on all addresses.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub needs_host_ip: bool,
+    /// Apps to remove in the same deployment. Their volumes are kept.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub remove: BTreeSet<PathId>,
+    /// Secrets that a dry run treats as stored, because the client stores them only if the definition is valid.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub pending_secrets: BTreeSet<String>,
 }
 
 /// The treatment of existing apps.
@@ -124,12 +143,17 @@ pub enum SecretUseKind {
     Earlier,
     /// The secret is the login for the registry of an image. Each pull uses the latest version.
     Login,
+    /// The secret is the certificate of a route. A new version needs no restart.
+    Certificate,
 }
 
 /// The scheduler's values for fields that a definition omits.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Defaults {
     pub role: String,
+    /// True in `mezzo dev`, whose only agent is the user's machine.
+    #[serde(default)]
+    pub dev: bool,
 }
 
 /// A request to end the hold of an app.
@@ -221,6 +245,10 @@ pub struct Plan {
     /// One sentence for each effect that the changed fields do not show.
     #[serde(default)]
     pub effects: Vec<String>,
+    /// The role of each app of the request.
+    #[serde(default)]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub roles: BTreeMap<PathId, String>,
 }
 
 /// A persistent volume of an app's instance.
@@ -278,10 +306,25 @@ pub struct AppStatus {
     /// True if `mezzo.restart` forbids further replacements.
     pub gave_up: bool,
     pub last_failure: Option<TaskFailure>,
-    /// The port of this scheduler's router, if it has a router.
+    /// The HTTP port of the routers, for clients that do not know `routes`.
     pub router_port: Option<u16>,
+    /// All routes, including the routes from labels.
+    #[serde(default)]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub routes: Vec<AppRoute>,
     pub last_run: Option<Run>,
     pub next_run_at: Option<Timestamp>,
+}
+
+/// An address at which the routers serve an app.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub struct AppRoute {
+    pub url: String,
+    /// The reason why the address may not work.
+    pub problem: Option<String>,
+    /// True if all routers have failed to serve the route, for example because its port is in use.
+    pub failed: bool,
 }
 
 /// An agent that has stopped answering the master.

@@ -49,11 +49,24 @@ impl Default for HealthCheck {
     }
 }
 
-/// The shell command of a health check.
+/// The command of a health check.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(ts_rs::TS))]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 pub struct HealthCommand {
     pub value: String,
+    /// `false` splits `value` into words and runs them without a shell, which many images lack. Marathon lacks this setting.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub shell: Option<bool>,
+}
+
+impl HealthCommand {
+    /// Returns the command to run, or `None` if `value` cannot be split into words.
+    pub(crate) fn line(&self) -> Option<CommandLine> {
+        if self.shell != Some(false) {
+            return Some(CommandLine::Shell(self.value.clone()));
+        }
+        shlex::split(&self.value).filter(|words| !words.is_empty()).map(CommandLine::Argv)
+    }
 }
 
 /// The kind of a health check.
@@ -80,7 +93,7 @@ impl HealthProtocol {
         }
     }
 
-    /// Returns whether Marathon ran this kind of check itself. Such checks ignore `delaySeconds`.
+    /// Returns whether Marathon ran this kind of check itself. Such checks ignore `delaySeconds` and follow no redirects.
     pub fn is_legacy(self) -> bool {
         matches!(self, Self::Http | Self::Https | Self::Tcp)
     }

@@ -1,11 +1,11 @@
 //! The settings below the key `mezzo`, which Marathon does not have. Unknown fields are errors here, so that a
 //! misspelled setting is noticed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{AllowFrom, ConfigFile, FileMode, Job, Seconds};
+use crate::{AllowFrom, ConfigFile, FileMode, Job, Route, Seconds};
 
 /// The key `mezzo` of an app. With the default value, the app behaves as in Marathon.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -19,6 +19,10 @@ pub struct Extensions {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, ts(optional, type = "Array<string> | \"all\""))]
     pub allow_from: Option<AllowFrom>,
+    /// Further short names under which the tasks of the app's group reach the app on the cluster network.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub aliases: BTreeSet<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(test, ts(as = "Option<_>", optional))]
     pub files: Vec<ConfigFile>,
@@ -61,6 +65,11 @@ pub struct Extensions {
 }
 
 impl Extensions {
+    /// Returns `job.runOnDeploy`.
+    pub fn runs_on_deploy(&self) -> bool {
+        self.job.as_ref().is_some_and(|job| job.run_on_deploy)
+    }
+
     /// Returns `preStop.command`.
     pub fn pre_stop_command(&self) -> Option<&str> {
         self.pre_stop.as_ref()?.command.as_deref()
@@ -76,17 +85,6 @@ impl Extensions {
         self.on_failure.get_or_insert_default();
         self.min_healthy_time.get_or_insert(Seconds::new(10.min(deadline.0.as_secs() / 2)));
     }
-}
-
-/// A host name whose requests the router forwards to the app. A definition may also give only the name.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(ts_rs::TS))]
-#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
-pub struct Route {
-    /// Host name in lowercase, without a port.
-    pub host: String,
-    /// Position of the target in [`App::ports`](crate::App::ports).
-    pub port_index: usize,
 }
 
 /// The reaction to a failed deployment.

@@ -2,10 +2,11 @@
 
 use std::str::FromStr;
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use mezzo_types::FileRequest;
 use serde::{Deserialize, Serialize};
 
-/// A read-only text file in each task. Every user who may view the app can read the content.
+/// A read-only file in each task. Every user who may view the app can read the content.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 #[serde(deny_unknown_fields)]
@@ -13,6 +14,10 @@ pub struct ConfigFile {
     /// Absolute path in the image, or a path relative to the sandbox.
     pub path: String,
     pub content: String,
+    /// True if `content` is binary data in Base64.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub base64: bool,
     /// Permissions in octal. The default is `0444` in an image, and `0400` otherwise.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, ts(as = "Option<String>", optional))]
@@ -29,6 +34,23 @@ pub struct ConfigFile {
 impl ConfigFile {
     /// Maximum size of the content, which is the agent's limit for a secret.
     pub const BYTES_MAX: usize = 128 << 10;
+
+    /// Creates a file with the default options. Encodes the content unless it is text.
+    pub fn new(path: String, content: Vec<u8>) -> ConfigFile {
+        let file = ConfigFile { path, ..ConfigFile::default() };
+        match str::from_utf8(&content) {
+            Ok(text) if !text.contains('\0') => ConfigFile { content: text.to_owned(), ..file },
+            _ => ConfigFile { content: BASE64_STANDARD.encode(content), base64: true, ..file },
+        }
+    }
+
+    /// Returns the decoded content, or `None` if its Base64 is invalid.
+    pub(crate) fn bytes(&self) -> Option<Vec<u8>> {
+        if self.base64 {
+            return BASE64_STANDARD.decode(&self.content).ok();
+        }
+        Some(self.content.clone().into_bytes())
+    }
 
     /// Returns whether both entries describe the same path of the same containers.
     pub fn has_same_target(&self, other: &ConfigFile) -> bool {

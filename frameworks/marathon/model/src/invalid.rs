@@ -51,7 +51,8 @@ impl Invalid {
         self
     }
 
-    pub(crate) fn add(&mut self, path: impl fmt::Display, message: impl fmt::Display) {
+    /// Adds an error of the field at `path`.
+    pub fn add(&mut self, path: impl fmt::Display, message: impl fmt::Display) {
         if self.details.len() == DETAILS_MAX {
             return;
         }
@@ -97,12 +98,22 @@ impl Invalid {
         }
     }
 
-    pub(crate) fn append(&mut self, other: Invalid) {
+    /// Adds all errors of `other`.
+    pub fn append(&mut self, other: Invalid) {
         self.details.extend(other.details);
         self.details.truncate(DETAILS_MAX);
     }
 
-    pub(crate) fn into_result(self) -> Result<(), Invalid> {
+    /// Adds the errors of a failed check.
+    pub fn include(&mut self, result: Result<(), Invalid>) {
+        self.append(result.err().unwrap_or_default());
+    }
+
+    /// Ends the collection of errors.
+    ///
+    /// # Errors
+    /// Returns `self` unless it is empty.
+    pub fn into_result(self) -> Result<(), Invalid> {
         if self.details.is_empty() { Ok(()) } else { Err(self) }
     }
 }

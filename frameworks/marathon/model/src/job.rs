@@ -23,11 +23,22 @@ pub struct Job {
     pub timeout: Option<Seconds>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub schedule: Option<Schedule>,
+    /// True to run each new configuration once. The apps that depend on the job start or change only after a success.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub run_on_deploy: bool,
 }
 
 impl Default for Job {
     fn default() -> Job {
-        Job { completions: 1, parallelism: 1, retries: 0, timeout: None, schedule: None }
+        Job {
+            completions: 1,
+            parallelism: 1,
+            retries: 0,
+            timeout: None,
+            schedule: None,
+            run_on_deploy: false,
+        }
     }
 }
 

@@ -13,13 +13,16 @@
 
 pub mod api;
 mod app;
+pub mod certificates;
 mod change;
 mod check;
 mod container;
 mod demand;
 mod deployment;
 mod extensions;
+mod external_volume;
 mod file;
+mod haproxy;
 mod host_name;
 mod invalid;
 mod job;
@@ -29,6 +32,8 @@ mod parser;
 mod path_id;
 mod pod;
 mod process;
+mod route;
+pub mod routing;
 mod secrets;
 mod spare;
 mod strategy;
@@ -52,17 +57,18 @@ pub use container::{
 pub use deployment::{
     CurrentAction, DeploymentAction, DeploymentPlan, DeploymentStep, ReadinessResult,
 };
-pub use extensions::{
-    Extensions, GiveUp, Instances, OnFailure, PreStop, Promote, RestartPolicy, Route,
-};
+pub use extensions::{Extensions, GiveUp, Instances, OnFailure, PreStop, Promote, RestartPolicy};
+pub use external_volume::{PluginVolume, VolumeAccess};
 pub use file::{ConfigFile, FileMode, FileModeError};
+pub use haproxy::{IgnoredLabel, LabelRoutes};
 pub use host_name::is_host_name;
 pub use invalid::{Detail, Invalid};
 pub use job::{Job, Overlap, Schedule};
 pub use names::AppNames;
 pub use network::{AllowFrom, Network, NetworkMode, Port, PortDefinition, PortMapping, Protocol};
 pub use parser::{
-    Definitions, GroupDefinition, GroupUpdate, Parser, Settings, Stored, requested_version,
+    Definitions, GroupDefinition, GroupUpdate, Parser, Settings, Stored, ignored_settings,
+    requested_version, similar_key,
 };
 pub use path_id::{PathId, PathIdError};
 pub use pod::{
@@ -72,6 +78,7 @@ pub use pod::{
 pub use process::{
     Artifact, EnvValue, ExecutorResources, Limit, ResourceLimits, Secret, SecretRef,
 };
+pub use route::{Route, RouteKey, RouteProtocol, RouteUrlError};
 pub use secrets::{MissingSecret, role_flag};
 pub use spare::NoSpares;
 pub use strategy::{
@@ -79,4 +86,5 @@ pub use strategy::{
 };
 pub use task::Launch;
 pub use time::{Seconds, Timestamp, TimestampError};
+pub use validation::FILES_MAX;
 pub use vip::{Vip, VipError, VipHost, VipLabel};

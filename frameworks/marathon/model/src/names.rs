@@ -47,6 +47,12 @@ impl AppNames {
         format!("{}.{}", host_name(&self.id, index), self.stable)
     }
 
+    /// Returns the full name of an entry of `mezzo.aliases`, unless the entry is not a valid label.
+    pub fn of_alias(&self, label: &str) -> Option<String> {
+        let name = format!("{label}.{}", self.search_domain);
+        (!label.contains('.') && cluster_name_zone(&name).is_some()).then_some(name)
+    }
+
     /// Returns the name that lists the running instances, ready or not: `instances.db.shop.mezzo.internal`.
     pub fn all_instances(&self) -> String {
         format!("instances.{}", self.stable)

@@ -1,10 +1,13 @@
 //! Turns requests into complete and valid definitions.
 
 mod defaults;
+mod findings;
 mod group;
+mod ignored;
 mod json;
 mod old_notation;
 mod pod_notation;
+mod route_urls;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,7 +15,9 @@ use mezzo_types::UNRESERVED_ROLE;
 use serde::Deserialize;
 use serde_json::Value;
 
+use self::findings::Findings;
 pub use self::group::{Definitions, GroupDefinition, GroupUpdate};
+pub use self::ignored::{ignored_settings, similar_key};
 use self::old_notation::OldNotation;
 use crate::{App, Invalid, PathId, Timestamp};
 
@@ -127,34 +132,52 @@ impl<'a> Parser<'a> {
         body: Value,
         merge: Merge,
     ) -> Result<App, Invalid> {
-        let paths: Paths = json::read_object(&body)?;
-        let id = match (id, paths.id) {
-            (Some(id), _) => id.clone(),
-            (None, Some(id)) => member_id(group, &id)?,
-            (None, None) => return Err(Invalid::at("/id", "is missing")),
+        if !body.is_object() {
+            return Err(Invalid::at("/", "must be an object"));
+        }
+        let mut findings = Findings::default();
+        let id = match (id, merge) {
+            (Some(id), _) => Some(id.clone()),
+            (None, Merge::Nothing) => findings.take(member_id(group, &body)),
+            // A partial definition cannot be checked without the stored app.
+            (None, _) => Some(member_id(group, &body)?),
         };
-        let old = self.stored.app(&id);
+        let old = id.as_ref().and_then(|id| self.stored.app(id));
         let mut body = merged(old, body, merge)?;
-        body["id"] = id.as_str().into();
-        if let Some(dependencies) = paths.dependencies {
+        body["id"] = id.as_ref().map_or("/", PathId::as_str).into();
+        let dependencies = findings.read::<Paths>(&mut body)?.dependencies.unwrap_or_default();
+        body["dependencies"] = Value::Array(Vec::new());
+
+        findings.take(route_urls::expand(&mut body));
+        let mut app: App = findings.read(&mut body)?;
+        findings.take(json::reject_arrays_for_objects(&body, &app.to_json(true).into()));
+        let old_notation: OldNotation = findings.read(&mut body)?;
+        findings.take(old_notation.translate(&mut app));
+        defaults::fill_in(&mut app, &body, old, self.settings);
+        if body["role"].is_null() {
+            app.role.clone_from(&self.settings.default_role);
+        }
+        if let Some(id) = &id {
             // Marathon resolves the paths against the enclosing group of the request, but `..` has no meaning at the root.
             let parent = id.parent().unwrap_or_default();
             let base = |path: &str| if path.starts_with('.') { &parent } else { group };
-            let ids = resolve_dependencies(&dependencies, base)?;
-            body["dependencies"] = ids.iter().map(PathId::as_str).collect();
+            app.dependencies =
+                findings.take(resolve_dependencies(&dependencies, base)).unwrap_or_default();
+            if let Some(role) = findings.take(self.role(id, body["role"].as_str(), old)) {
+                app.role = role;
+            }
         }
-        let mut app: App = json::read_object(&body)?;
-        json::reject_arrays_for_objects(&body, &app.to_json(true).into())?;
-        json::read_object::<OldNotation>(&body)?.translate(&mut app)?;
-        defaults::fill_in(&mut app, &body, old, self.settings);
-        app.role = self.role(&id, body["role"].as_str(), old)?;
+
         // An app that is older than a rule can still be scaled down.
         if !old.is_some_and(|old| app.only_scales_down(old)) {
-            app.validate()?;
+            findings.check(app.validate());
         }
-        if let Some(old) = old {
-            app.validate_change(old)?;
+        if let Some(old) = old
+            && findings.is_complete()
+        {
+            findings.check(app.validate_change(old));
         }
+        findings.into_result()?;
         Ok(app)
     }
 
@@ -228,7 +251,12 @@ fn merged(old: Option<&App>, mut body: Value, merge: Merge) -> Result<Value, Inv
 }
 
 /// Resolves the id of an app or group that is listed in `group`.
-fn member_id(group: &PathId, id: &str) -> Result<PathId, Invalid> {
+fn member_id(group: &PathId, body: &Value) -> Result<PathId, Invalid> {
+    let id = match &body["id"] {
+        Value::String(id) => id,
+        Value::Null => return Err(Invalid::at("/id", "is missing")),
+        _ => return Err(Invalid::at("/id", "must be a string")),
+    };
     match group.join(id) {
         Ok(id) if id.is_within(group) && id != *group => Ok(id),
         Ok(id) => Err(Invalid::at("/id", format!("'{id}' must lie below the group '{group}'"))),
@@ -244,8 +272,12 @@ fn resolve_dependencies<'a>(
         let rule = format!("may have at most {DEPENDENCIES_MAX} entries; name a group instead");
         return Err(Invalid::at("/dependencies", rule));
     }
-    let resolve = |(index, path): (usize, &String)| {
-        base(path).join(path).map_err(|error| Invalid::at(format!("/dependencies({index})"), error))
-    };
-    paths.iter().enumerate().map(resolve).collect()
+    let mut ids = BTreeSet::new();
+    let mut errors = Invalid::default();
+    errors.each("/dependencies", paths, |path, errors| match base(path).join(path) {
+        Ok(id) => _ = ids.insert(id),
+        Err(error) => errors.add("", error),
+    });
+    errors.into_result()?;
+    Ok(ids)
 }

@@ -184,7 +184,7 @@ pub struct VolumeMount {
 #[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 pub struct PodVolume {
     pub name: String,
-    /// An absolute path on the agent.
+    /// An absolute path on the agent, or a relative path in the pod's sandbox.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub host: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -18,6 +18,8 @@ pub enum NoSpares {
     PerAgent,
     #[error("the app has the label MARATHON_SINGLE_INSTANCE_APP")]
     SingleInstanceLabel,
+    #[error("the app is the only writer of an external volume")]
+    SoleWriter,
     #[error("the app's setting `spare` is false")]
     TurnedOff,
     #[error("the app has only one instance")]
@@ -33,7 +35,14 @@ pub enum NoSpares {
 impl NoSpares {
     /// Returns whether `mezzo.spare: true` overrides this reason.
     pub fn can_be_overridden(self) -> bool {
-        !matches!(self, Self::Job | Self::Resident | Self::PerAgent | Self::SingleInstanceLabel)
+        !matches!(
+            self,
+            Self::Job
+                | Self::Resident
+                | Self::PerAgent
+                | Self::SingleInstanceLabel
+                | Self::SoleWriter
+        )
     }
 }
 
@@ -49,6 +58,7 @@ impl App {
             (self.is_resident(), NoSpares::Resident),
             (self.mezzo.instances.is_some(), NoSpares::PerAgent),
             (self.is_single_instance(), NoSpares::SingleInstanceLabel),
+            (self.is_sole_writer(), NoSpares::SoleWriter),
             (self.mezzo.spare == Some(false), NoSpares::TurnedOff),
             (self.writes_outside_sandbox(), NoSpares::WritableVolume),
             (self.instances < 2, NoSpares::OneInstance),
@@ -71,6 +81,7 @@ impl App {
         }
         self.is_single_instance()
             || self.unreachable_strategy == UnreachableStrategy::Disabled
+            || self.is_sole_writer()
             || (self.instances == 1 && self.writes_outside_sandbox())
     }
 

@@ -7,12 +7,14 @@ mod extensions;
 mod files;
 mod network;
 mod pod;
+mod routes;
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use mezzo_types::UNRESERVED_ROLE;
 
+pub use self::files::FILES_MAX;
 use crate::demand::parse_constraint;
 use crate::{App, DiskType, EnvValue, Invalid, PersistentVolume, UnreachableStrategy};
 
@@ -39,6 +41,7 @@ impl App {
             residency,
             network::validate,
             checks::validate,
+            routes::validate,
             extensions::validate,
             files::contents,
             files::secret_modes,
@@ -64,10 +67,17 @@ impl App {
             fixed_volume_settings(self) == fixed_volume_settings(old),
             self.volumes_path(),
             "persistent volumes cannot be added or removed, and only the size of a volume of the type 'root' or 'path' can change; \
-             create a new app",
+             create a new app, or remove this app first",
         );
         let keeps_role = !old.is_resident() || self.role == old.role;
         errors.require(keeps_role, "/role", "cannot change in an app with persistent volumes");
+        errors.require(
+            self.role == old.role
+                || self.plugin_volumes().is_empty()
+                || old.plugin_volumes().is_empty(),
+            "/role",
+            "cannot change, because the app's external volumes belong to its role",
+        );
         errors.into_result()
     }
 
@@ -227,6 +237,26 @@ fn residency(app: &App, errors: &mut Invalid) {
     ] {
         errors.require(holds, path, format_args!("{rule} in an app with persistent volumes"));
     }
+}
+
+/// Returns whether the containers can be translated into tasks in spite of `errors`, to find their errors too.
+fn can_translate(errors: &Invalid) -> bool {
+    let unrelated = [
+        "/acceptedResourceRoles",
+        "/backoffFactor",
+        "/cmd",
+        "/constraints(",
+        "/cpus",
+        "/disk",
+        "/healthChecks",
+        "/instances",
+        "/mem",
+        "/readinessChecks",
+        "/resourceLimits",
+        "/unreachableStrategy",
+        "/upgradeStrategy",
+    ];
+    errors.details.iter().all(|detail| unrelated.iter().any(|path| detail.path.starts_with(path)))
 }
 
 fn in_range(errors: &mut Invalid, path: &str, value: impl Into<f64>, range: RangeInclusive<f64>) {

@@ -159,7 +159,7 @@ fn read_update(state: &State, call: &Call, id: &PathId, body: Value) -> Result<A
 }
 
 pub(super) fn define(apps: Vec<App>) -> Change {
-    Change::Define(Definitions { groups: Vec::new(), apps })
+    Change::Define(Definitions { apps, ..Definitions::default() })
 }
 
 fn location(state: &State, id: &PathId) -> String {

@@ -8,11 +8,17 @@ use http::header::ACCEPT;
 use http::request::Parts;
 use http::{HeaderMap, Method, Uri};
 use mezzo_access::Caller;
-use mezzo_http_server::{BodyError, BufferedBody, Charge, query_value, query_values, read_body};
+use mezzo_authorization::Action;
+use mezzo_http_server::{
+    BodyError, BufferedBody, Charge, Confidential, query_value, query_values, read_body,
+};
+use mezzo_marathon_certificates::Account;
 use mezzo_marathon_core::Error;
 use mezzo_marathon_model::{App, Invalid, PathId};
+use mezzo_scheduler_shell::STANDBY;
 use serde_json::Value;
 
+use super::certificates::Loaded;
 use super::secrets::Lookup;
 use super::table::Captures;
 use super::{ApiError, Permissions};
@@ -32,7 +38,11 @@ pub(super) struct Call {
     pub(super) uri: Uri,
     /// True if the client accepts plain text, but not JSON.
     pub(super) wants_text: bool,
+    /// True if the client has connected directly, over TLS or loopback.
+    pub(super) is_confidential: bool,
     pub(super) secrets: Option<Lookup>,
+    pub(super) certificates: Loaded,
+    pub(super) account: Option<Account>,
     captures: Captures,
     body: Option<serde_json::Result<Value>>,
     /// Kept for a handler that runs again. The text is much smaller than a copy of `body`.
@@ -60,7 +70,10 @@ impl Call {
             method,
             uri,
             wants_text,
+            is_confidential: Confidential::marks(&head.extensions),
             secrets: None,
+            certificates: Loaded::new(),
+            account: None,
             captures,
             body: None,
             text: None,
@@ -95,6 +108,15 @@ impl Call {
     pub(super) fn take_body(&mut self) -> Result<Value, ApiError> {
         let parse_again = || self.text.as_ref().map(|text| serde_json::from_slice(&text.bytes));
         Ok(self.body.take().or_else(parse_again).transpose()?.unwrap_or_default())
+    }
+
+    /// Accepts a router, or a copy of this scheduler. Without authentication, a router looks like any other client.
+    pub(super) fn check_router(&self, node: &Node) -> Result<(), ApiError> {
+        let is_trusted = self.caller.name() == Some(STANDBY) || !node.flags.shell.authenticates();
+        if self.caller.is_router() || (is_trusted && self.caller.may_all(Action::ManageApps)) {
+            return Ok(());
+        }
+        Err(ApiError::NotRouter)
     }
 
     /// Returns the app or group in the path, or the root group if the path has no id.

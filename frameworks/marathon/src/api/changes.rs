@@ -1,6 +1,6 @@
 //! The path of every change to definitions: parse, plan, authorize, pin the secrets, deploy.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use mezzo_access::Caller;
@@ -9,7 +9,7 @@ use mezzo_marathon_core::{Change, Deployment, Plan};
 use mezzo_marathon_model::{App, Parser, PathId, Stored};
 use serde_json::json;
 
-use super::{ApiError, Call, Permissions, secrets};
+use super::{ApiError, Call, Permissions, certificates, secrets};
 use crate::leader::State;
 use crate::view::{Audience, Notification};
 
@@ -35,14 +35,24 @@ pub(super) fn parse<T>(state: &State, call: &Call, read: impl FnOnce(&Parser<'_>
 
 /// Returns the plan of a change, if the caller may carry it out.
 pub(super) fn plan(state: &State, call: &Call, change: Change) -> Result<Plan, ApiError> {
+    plan_with_secrets(state, call, change, &BTreeSet::new())
+}
+
+/// Like [`plan`], but treats the secrets in `pending` as stored. With such secrets, the plan must not be started.
+pub(super) fn plan_with_secrets(
+    state: &State,
+    call: &Call,
+    change: Change,
+    pending: &BTreeSet<String>,
+) -> Result<Plan, ApiError> {
     let caller = &call.caller;
     // The plan omits unchanged apps, so a caller could otherwise test guesses about a foreign definition.
     if let Change::Define(definitions) = &change {
         for group in &definitions.groups {
             caller.check_manage_group(&group.id)?;
         }
-        for app in &definitions.apps {
-            caller.check_manage(&app.id)?;
+        for id in definitions.apps.iter().map(|app| &app.id).chain(&definitions.removed) {
+            caller.check_manage(id)?;
         }
     }
     let mut plan = state.core.plan(state.now(), change)?;
@@ -59,7 +69,8 @@ pub(super) fn plan(state: &State, call: &Call, change: Change) -> Result<Plan, A
             }
         }
     }
-    secrets::pin(call, &mut plan)?;
+    secrets::pin(call, &mut plan, pending)?;
+    certificates::check_plan(state, call, &mut plan)?;
     Ok(plan)
 }
 
@@ -129,6 +140,7 @@ pub(super) fn start(
     let outcome = state.core.deploy(state.now(), plan, force);
     let kind = match &outcome {
         Ok(plan) => {
+            certificates::accept(state, call);
             let apps = plan.apps.keys().take(LOGGED_APPS_MAX).map(PathId::as_str);
             tracing::info!(id = %plan.id, principal = call.caller.name(), apps = ?Vec::from_iter(apps), "deployment started");
             "group_change_success"

@@ -1,5 +1,6 @@
 //! Refusals of requests, with Marathon's status codes and bodies.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::response::{IntoResponse, Response};
@@ -7,14 +8,17 @@ use http::StatusCode;
 use http::header::ALLOW;
 use mezzo_authorization::AccessDenied;
 use mezzo_http_server::BodyError;
+use mezzo_marathon_certificates::{Obstacle, SecretId, SettingsError};
 use mezzo_marathon_core::{DomainError, Error, SecretQuery};
 use mezzo_marathon_model::{Invalid, PathId, TimestampError};
 use mezzo_scheduler_shell::DispatchError;
+use mezzo_telemetry::chain;
 use serde_json::json;
 
 use super::response;
 use super::secrets::LookupError;
 use super::selector::SelectorError;
+use crate::tls::{AcmeError, LoadError, Registration};
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ApiError {
@@ -55,11 +59,31 @@ pub(crate) enum ApiError {
     Method { allowed: String },
     #[error("this principal has too many open event streams; close a stream first")]
     TooManyStreams,
+    #[error("only a router may use this endpoint; its principal must begin with 'router/'")]
+    NotRouter,
+    #[error("the routes may be incomplete after the restore of the masters; adopt the held apps")]
+    Recovering,
     /// Reaches the client only if the query differs after each lookup.
     #[error("other requests kept changing the secrets of these apps; try again")]
     SecretsNeeded(SecretQuery),
     #[error("could not use the stored secrets, so nothing was changed: {0}")]
     Secrets(Arc<LookupError>),
+    /// Reaches the client only if the secrets differ after each lookup.
+    #[error("other requests kept changing the certificates of these routes; try again")]
+    CertificatesNeeded(BTreeSet<SecretId>),
+    #[error("could not use the certificate '{secret}', so no route was changed: {}", chain(.cause))]
+    Certificate { secret: String, cause: Box<LoadError> },
+    #[error("no route of this role uses the secret; name the secret with --certificate")]
+    UnusedCertificate,
+    #[error(transparent)]
+    CertificateStorage(#[from] Obstacle),
+    /// Never reaches the client.
+    #[error("the ACME account is not registered yet")]
+    AccountNeeded(Box<Registration>),
+    #[error(transparent)]
+    AcmeSettings(#[from] SettingsError),
+    #[error("could not change the ACME settings: {}", chain(.0))]
+    Acme(#[from] Box<AcmeError>),
     #[error(transparent)]
     Dispatch(#[from] DispatchError),
 }
@@ -75,7 +99,7 @@ impl ApiError {
         match self {
             Self::Core(error) => core_status(error),
             Self::Body(error) => error.status(),
-            Self::Denied(_) => StatusCode::FORBIDDEN,
+            Self::Denied(_) | Self::NotRouter => StatusCode::FORBIDDEN,
             Self::Json(_)
             | Self::Version(_)
             | Self::ScaleAndWipe
@@ -89,7 +113,19 @@ impl ApiError {
             | Self::UnknownPod(_) => StatusCode::NOT_FOUND,
             Self::Method { .. } => StatusCode::METHOD_NOT_ALLOWED,
             Self::TooManyStreams => StatusCode::TOO_MANY_REQUESTS,
-            Self::SecretsNeeded(_) | Self::Secrets(_) => StatusCode::SERVICE_UNAVAILABLE,
+            Self::Recovering | Self::SecretsNeeded(_) | Self::Secrets(_) => {
+                StatusCode::SERVICE_UNAVAILABLE
+            }
+            Self::CertificatesNeeded(_) | Self::CertificateStorage(_) | Self::AccountNeeded(_) => {
+                StatusCode::SERVICE_UNAVAILABLE
+            }
+            Self::Certificate { cause, .. } if cause.is_temporary() => {
+                StatusCode::SERVICE_UNAVAILABLE
+            }
+            Self::Certificate { .. }
+            | Self::UnusedCertificate
+            | Self::AcmeSettings(_)
+            | Self::Acme(_) => StatusCode::UNPROCESSABLE_ENTITY,
             Self::Dispatch(error) => error.status(),
         }
     }

@@ -10,9 +10,14 @@ use mezzo_marathon_model::{AppChange, ChangeKind, PathId};
 
 use super::{ApiError, Call, Permissions, Reply, apps, changes, response};
 use crate::leader::State;
+use crate::view::RouteView;
 
 pub(super) fn apply(state: &mut State, call: &mut Call) -> Reply {
-    let Apply { definition, mode, force, dry_run, .. } = serde_json::from_value(call.take_body()?)?;
+    let Apply { definition, mode, force, dry_run, remove, mut pending_secrets, .. } =
+        serde_json::from_value(call.take_body()?)?;
+    if !dry_run {
+        pending_secrets.clear();
+    }
     // Report a missing or existing app first, because it can cause misleading errors in the parser.
     if mode != ApplyMode::Replace
         && definition.get("apps").or(definition.get("pods")).or(definition.get("groups")).is_none()
@@ -20,12 +25,14 @@ pub(super) fn apply(state: &mut State, call: &mut Call) -> Reply {
     {
         check_mode(state, call, &id, mode)?;
     }
-    let definitions = changes::parse(state, call, |parser| parser.apply(definition, mode))?;
+    let mut definitions = changes::parse(state, call, |parser| parser.apply(definition, mode))?;
+    definitions.removed = remove;
     let ids = Vec::from_iter(definitions.apps.iter().map(|app| app.id.clone()));
     for id in &ids {
         check_mode(state, call, id, mode)?;
     }
-    let plan = changes::plan(state, call, Change::Define(definitions))?;
+    let plan =
+        changes::plan_with_secrets(state, call, Change::Define(definitions), &pending_secrets)?;
     deploy(state, call, plan, ids, force, dry_run)
 }
 
@@ -55,7 +62,15 @@ fn deploy(
     force: bool,
     dry_run: bool,
 ) -> Reply {
+    // As with `mezzo app rm`, a running deployment does not prevent a removal.
+    let mut locked = plan.apps.iter().filter(|(id, _)| state.core.deployment_of(id).is_some());
+    let force = force
+        || locked.all(|(_, transition)| transition.new.is_none())
+        || state.core.replaces_only_stalled_deployments(&plan);
+    let planned = |id: &PathId| plan.apps.get(id)?.new.as_ref();
+    let definitions = ids.iter().filter_map(|id| planned(id).or(state.core.catalog().app(id)));
     let mut result = api::Plan {
+        roles: definitions.map(|app| (app.id.clone(), app.role.clone())).collect(),
         deployment_id: None,
         changes: ids.into_iter().map(|id| describe(&plan, id)).collect(),
         effects: state.core.effects(&plan, force),
@@ -97,13 +112,16 @@ fn describe(plan: &Plan, id: PathId) -> AppChange {
 
 /// Needs no permission, because the errors of definitions name the role too.
 pub(super) fn defaults(state: &State, _: &Call) -> Reply {
-    Ok(response::json(&api::Defaults { role: state.settings.default_role.clone() }))
+    Ok(response::json(&api::Defaults {
+        role: state.settings.default_role.clone(),
+        dev: state.node.flags.is_dev,
+    }))
 }
 
 pub(super) fn list(state: &State, call: &Call) -> Reply {
-    Ok(response::array(
-        call.visible_apps(state)?.into_iter().filter_map(|app| status(state, call, &app.id)),
-    ))
+    let routes = RouteView::new(state);
+    let apps = call.visible_apps(state)?;
+    Ok(response::array(apps.into_iter().filter_map(|app| status(state, call, &routes, &app.id))))
 }
 
 pub(super) fn page(state: &State, call: &Call) -> Reply {
@@ -115,20 +133,26 @@ pub(super) fn page(state: &State, call: &Call) -> Reply {
         wants_jobs.is_none_or(|jobs| jobs == app.mezzo.job.is_some())
             && app.id.as_str().contains(&text)
     });
+    let routes = RouteView::new(state);
     let apps = matches.iter().skip(first).take(AppPage::SIZE).filter_map(|app| {
-        Some(AppStatus { instances: Vec::new(), ..status(state, call, &app.id)? })
+        Some(AppStatus { instances: Vec::new(), ..status(state, call, &routes, &app.id)? })
     });
     Ok(response::json(&AppPage { total: matches.len(), apps: apps.collect() }))
 }
 
 pub(super) fn show(state: &State, call: &Call) -> Reply {
-    Ok(response::json(&status(state, call, &call.visible_app(state)?.id)))
+    Ok(response::json(&status(state, call, &RouteView::new(state), &call.visible_app(state)?.id)))
 }
 
-fn status(state: &State, call: &Call, id: &PathId) -> Option<AppStatus> {
+fn status(state: &State, call: &Call, routes: &RouteView<'_>, id: &PathId) -> Option<AppStatus> {
     let status = state.core.status(state.now(), id, |other| call.caller.may_view(other))?;
     let deployment = status.deployment.map(|deployment| redacted(call, deployment));
-    Some(AppStatus { deployment, router_port: state.node.router_port(), ..status })
+    Some(AppStatus {
+        deployment,
+        router_port: routes.http_port(),
+        routes: routes.of_app(id),
+        ..status
+    })
 }
 
 pub(super) fn deployment(state: &State, call: &Call) -> Reply {

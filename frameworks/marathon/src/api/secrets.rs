@@ -3,6 +3,7 @@
 //! Handlers run in the leader's loop, which must not wait for this answer. A handler whose plan names secrets therefore
 //! fails with [`ApiError::SecretsNeeded`] before it changes anything, and runs again with a [`Lookup`].
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -73,7 +74,11 @@ async fn find(master: &Master, query: &SecretQuery) -> Result<FoundSecrets, Look
 }
 
 /// Completes a plan. The caller must be authorized for the plan, because the result reveals which secrets exist.
-pub(super) fn pin(call: &Call, plan: &mut Plan) -> Result<(), ApiError> {
+pub(super) fn pin(
+    call: &Call,
+    plan: &mut Plan,
+    pending: &BTreeSet<String>,
+) -> Result<(), ApiError> {
     let query = plan.secret_query();
     if query.is_empty() {
         return Ok(());
@@ -83,7 +88,15 @@ pub(super) fn pin(call: &Call, plan: &mut Plan) -> Result<(), ApiError> {
         return Err(ApiError::SecretsNeeded(query));
     };
     match &lookup.outcome {
-        Ok(found) => plan.pin_secrets(found)?,
+        Ok(found) => {
+            let mut found = found.clone();
+            for (role, references) in &query {
+                for name in references.intersection(pending) {
+                    found.versions.entry((role.clone(), name.clone())).or_insert(1);
+                }
+            }
+            plan.pin_secrets(&found)?;
+        }
         // A master may accept a framework without credentials, whose apps must keep working with the agents' secrets.
         Err(error) if error.is_denial() => {
             plan.warnings.push(format!("the scheduler may not check or pin the secrets: {error}"))
@@ -99,7 +112,9 @@ pub(super) fn uses(state: &State, call: &Call) -> Reply {
     let role = call.parameter("role").unwrap_or_else(|| state.settings.default_role.clone());
     let may_remove = call.caller.may(Action::ManageSecrets, Some(&role));
     let mut visible = Vec::new();
-    for entry in state.core.secret_uses(&role) {
+    for entry in
+        state.core.secret_uses(&role).into_iter().chain(state.certificates.secret_uses(&role))
+    {
         if entry.app.as_ref().is_some_and(|id| call.caller.may_view(id)) {
             visible.push(entry);
         } else if may_remove {

@@ -5,12 +5,16 @@ use std::collections::BTreeSet;
 use axum::response::IntoResponse;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use mezzo_authorization::Action;
+use mezzo_marathon_model::PathId;
+use mezzo_marathon_model::certificates::CertificateSet;
+use mezzo_marathon_model::routing::Update;
 use serde_json::json;
 
 use super::response::EVENT_STREAM;
 use super::{Call, Permissions, Reply};
-use crate::endpoints::Update;
+use crate::endpoints;
 use crate::leader::{State, Topic};
+use crate::routers::Fleet;
 use crate::view::{Audience, Notification};
 
 /// Maximum number of `event_type` parameters that count. Marathon has 29 types.
@@ -27,16 +31,49 @@ pub(super) fn events(state: &mut State, call: &Call) -> Reply {
 }
 
 pub(super) fn endpoints(state: &mut State, call: &Call) -> Reply {
+    if call.flag("router") {
+        return for_router(state, call);
+    }
     let core = &state.core;
-    let mut apps = BTreeSet::from_iter(call.visible_apps(state)?.iter().map(|app| app.id.clone()));
-    apps.extend(core.held().map(|held| held.id).filter(|id| call.caller.may_view(id)));
-    let mut snapshot = Vec::from_iter(apps.iter().map(|id| Update::of(core, id)));
-    if core.is_recovering(state.now()) && call.caller.belongs_to(&Audience::AllApps) {
-        snapshot.insert(0, Update::Recovering);
-        snapshot.push(Update::Verified { hosts: state.verified_hosts.clone() });
+    let visible = all_apps(state).into_iter().filter(|id| call.caller.may_view(id));
+    let mut snapshot = Vec::from_iter(visible.map(|id| endpoints::update(core, &id)));
+    if call.caller.belongs_to(&Audience::AllApps) {
+        add_recovery(state, &mut snapshot);
     }
     snapshot.push(Update::Synced);
     open(state, call, Topic::Endpoints, snapshot)
+}
+
+fn for_router(state: &mut State, call: &Call) -> Reply {
+    call.check_router(&state.node)?;
+    let apps = all_apps(state);
+    let mut snapshot =
+        Vec::from_iter(apps.iter().map(|id| endpoints::update_for_routers(&state.core, id)));
+    add_recovery(state, &mut snapshot);
+    let is_confidential = call.is_confidential;
+    let certificates = state.certificates.published();
+    if is_confidential {
+        let updates = certificates.updates_since(&CertificateSet::default());
+        snapshot.extend(updates.into_iter().map(|update| Update::Tls { update }));
+    } else if !certificates.hosts.is_empty() {
+        tracing::warn!(ip = ?call.ip, "a router gets no certificates, because its connection is unencrypted or indirect");
+    }
+    snapshot.push(Update::Synced);
+    snapshot.push(Update::Checkpoint(state.node.routers.read(Fleet::checkpoint)));
+    subscribe(state, call, Topic::Router { is_confidential }, snapshot)
+}
+
+/// Includes the held apps that have no definition.
+fn all_apps(state: &State) -> BTreeSet<PathId> {
+    let defined = state.core.catalog().apps(&PathId::root()).map(|app| app.id.clone());
+    defined.chain(state.core.held().map(|held| held.id)).collect()
+}
+
+fn add_recovery(state: &State, snapshot: &mut Vec<Update>) {
+    if state.is_recovering {
+        snapshot.insert(0, Update::Recovering);
+        snapshot.push(Update::Verified { hosts: state.verified_hosts.clone() });
+    }
 }
 
 pub(super) fn changes(state: &mut State, call: &Call) -> Reply {
@@ -45,6 +82,10 @@ pub(super) fn changes(state: &mut State, call: &Call) -> Reply {
 
 fn open(state: &mut State, call: &Call, topic: Topic, snapshot: Vec<Update>) -> Reply {
     call.caller.acls().check_each(call.caller.name(), Action::ViewApps, [])?;
+    subscribe(state, call, topic, snapshot)
+}
+
+fn subscribe(state: &mut State, call: &Call, topic: Topic, snapshot: Vec<Update>) -> Reply {
     let body = state.subscribers.add(&call.caller, call.ip, topic, snapshot)?;
     Ok(([(CONTENT_TYPE, EVENT_STREAM), (CACHE_CONTROL, "no-cache")], body).into_response())
 }

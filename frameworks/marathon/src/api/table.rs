@@ -3,13 +3,13 @@
 
 use http::Method;
 use mezzo_http_server::percent_decoded;
+use mezzo_marathon_model::routing::{ENDPOINTS_PATH, REPORTS_PATH};
 
 use self::Handler::{Explain, Read, Stream, Write};
 use super::{
-    ApiError, Call, Reply, apps, deployments, domains, groups, holds, info, native, pods, secrets,
-    streams, tasks,
+    ApiError, Call, Reply, acme, apps, certificates, deployments, domains, groups, holds, info,
+    native, pods, routes, secrets, streams, tasks,
 };
-use crate::endpoints;
 use crate::leader::State;
 
 #[derive(Clone, Copy)]
@@ -23,6 +23,10 @@ pub(super) enum Handler {
     Explain,
     /// Also asks the master.
     Network,
+    /// Like `Read`, but responds when the routers have caught up, so that the routes of an ended deployment work.
+    Routed(fn(&State, &Call) -> Reply),
+    /// Takes the report of a router, outside the leader's loop.
+    Report,
 }
 
 /// The first match counts. `APP` stands for at least one segment, `GROUP` for any number, and `ITEM` for exactly one.
@@ -79,7 +83,7 @@ const ENDPOINTS: &[(&str, &str, Handler)] = &[
     ("GET", "/mezzo/v1/page/GROUP", Read(native::page)),
     ("GET", "/mezzo/v1/explain/APP", Explain),
     ("GET", "/mezzo/v1/network/GROUP", Handler::Network),
-    ("GET", "/mezzo/v1/deployments/ITEM", Read(native::deployment)),
+    ("GET", "/mezzo/v1/deployments/ITEM", Handler::Routed(native::deployment)),
     ("POST", "/mezzo/v1/promote/APP", Write(native::promote)),
     ("POST", "/mezzo/v1/rollback/APP", Write(native::roll_back)),
     ("POST", "/mezzo/v1/restart", Write(native::restart)),
@@ -97,8 +101,20 @@ const ENDPOINTS: &[(&str, &str, Handler)] = &[
     ("GET", "/mezzo/v1/domains", Read(domains::list)),
     ("PUT", "/mezzo/v1/domains/ITEM", Write(domains::assign)),
     ("DELETE", "/mezzo/v1/domains/ITEM", Write(domains::release)),
+    ("GET", "/mezzo/v1/routes", Handler::Routed(routes::overview)),
+    ("GET", "/mezzo/v1/routers", Read(routes::routers)),
+    ("GET", "/mezzo/v1/traefik", Read(routes::traefik)),
+    ("GET", "/mezzo/v1/router/settings", Read(routes::settings)),
+    ("PUT", "/mezzo/v1/router/settings", Write(routes::configure)),
+    ("POST", REPORTS_PATH, Handler::Report),
+    ("GET", "/mezzo/v1/acme", Read(acme::show)),
+    ("PUT", "/mezzo/v1/acme", Write(acme::enable)),
+    ("DELETE", "/mezzo/v1/acme", Write(acme::disable)),
+    ("GET", "/mezzo/v1/router/challenges/ITEM", Read(acme::challenge)),
+    ("GET", "/mezzo/v1/certificates", Handler::Routed(certificates::list)),
+    ("POST", "/mezzo/v1/certificates", Write(certificates::reload)),
     ("GET", "/mezzo/v1/changes", Stream(streams::changes)),
-    ("GET", endpoints::PATH, Stream(streams::endpoints)),
+    ("GET", ENDPOINTS_PATH, Stream(streams::endpoints)),
 ];
 
 /// The variable parts of a path.

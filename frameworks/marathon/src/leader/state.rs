@@ -3,10 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use mezzo_marathon_certificates::Certificates;
 use mezzo_marathon_core::{Config, Input, RestoreError, Scheduler};
-use mezzo_marathon_model::Settings;
-use mezzo_scheduler_shell::{Clock, join_host_port};
-use mezzo_sdk::state::Entry;
+use mezzo_marathon_model::routing::{PortRanges, RouterSettings, Update};
+use mezzo_marathon_model::{PathId, Route, Settings};
+use mezzo_scheduler_shell::{Clock, Term, join_host_port};
+use mezzo_sdk::state::{Entry, StateError};
 use mezzo_sdk::{Event, v1};
 use mezzo_telemetry::chain;
 use mezzo_types::Now;
@@ -14,16 +16,25 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use super::subscribers::Subscribers;
+use crate::endpoints;
+use crate::routers::Fleet;
 use crate::server::Node;
+use crate::tls::Driver;
 use crate::view::Notification;
 
 pub(crate) struct State {
     pub(crate) node: Arc<Node>,
     pub(crate) core: Scheduler,
+    pub(crate) certificates: Certificates,
+    certificate_driver: Driver,
     pub(crate) settings: Settings,
     /// `host:port` of the master while the scheduler is subscribed.
     pub(crate) master: Option<String>,
     pub(crate) subscribers: Subscribers,
+    /// True if routers must confirm the updates since the last checkpoint.
+    pub(crate) needs_checkpoint: bool,
+    /// True from a restore of the masters until the subscribers have been told that the recovery has ended.
+    pub(crate) is_recovering: bool,
     /// The agents whose tasks the core has seen since a restore of the masters.
     pub(crate) verified_hosts: BTreeSet<String>,
     /// Events of the current round.
@@ -36,11 +47,14 @@ pub(crate) struct State {
 impl State {
     pub(super) fn restore(
         node: Arc<Node>,
-        entries: Vec<Entry>,
+        mut entries: Vec<Entry>,
         is_from_backup: bool,
         disk_shortage: Option<String>,
     ) -> Result<Self, RestoreError> {
+        let (certificate_driver, certificates) =
+            Driver::restore(&mut entries, disk_shortage.as_deref());
         let flags = &node.flags;
+        let tcp_ports = if flags.is_dev { PortRanges::all() } else { PortRanges::default() };
         let config = Config {
             framework_name: flags.framework_name.clone(),
             default_role: flags.mesos_role.clone(),
@@ -50,6 +64,8 @@ impl State {
             no_launches: flags.shell.no_launches || disk_shortage.is_some(),
             disk_shortage,
             service_ports: flags.local_port_min..=flags.local_port_max,
+            haproxy_group: flags.haproxy_group.clone(),
+            default_router_settings: RouterSettings { tcp_ports },
             deployments_max: flags.max_running_deployments,
             launch_timeout: flags.task_launch_timeout,
             ..Config::default()
@@ -66,8 +82,16 @@ impl State {
         for error in core.unreadable_records() {
             tracing::error!(error = %chain(error), "the app scheduler continues without a record");
         }
+        let is_recovering = core.is_recovering(clock.now());
+        let term = uuid::Uuid::new_v4().as_u64_pair().0;
+        let has_routes = core.catalog().all_routes().next().is_some();
+        node.routers.change(|fleet| *fleet = Fleet::new(Instant::now(), term, has_routes));
         Ok(Self {
+            needs_checkpoint: false,
+            is_recovering,
             core,
+            certificates,
+            certificate_driver,
             verified_hosts: BTreeSet::new(),
             node,
             settings,
@@ -83,8 +107,9 @@ impl State {
         self.clock.now()
     }
 
-    pub(super) fn deadline(&self) -> Option<Instant> {
-        Some(self.clock.instant(self.core.poll_timeout()?))
+    pub(super) fn deadline(&self) -> Instant {
+        let latest = self.certificate_driver.deadline(&self.certificates, self.now().into());
+        self.core.poll_timeout().map_or(latest, |time| self.clock.instant(time).min(latest))
     }
 
     /// Passes an event of the master to the core.
@@ -124,8 +149,42 @@ impl State {
         self.core.handle(self.now(), input);
     }
 
+    /// Sends the routes and instances of an app to the routers and the other subscribers.
+    pub(super) fn send_endpoints(&mut self, id: &PathId) {
+        let routers = &self.node.routers;
+        let keys = Vec::from_iter(self.core.catalog().published_routes(id).map(Route::key));
+        if !keys.is_empty() || routers.read(|fleet| fleet.counters.has_routes(id)) {
+            routers.change(|fleet| fleet.counters.set_routes(id, keys));
+            self.needs_checkpoint = true;
+        }
+        self.subscribers.send_to_routers(&endpoints::update_for_routers(&self.core, id));
+        self.subscribers.send_endpoints(id, || endpoints::update(&self.core, id));
+    }
+
+    /// Stores and orders certificates for the routes of this round, and sends the changes to the routers.
+    pub(super) async fn update_certificates(&mut self, term: &mut Term) -> Result<(), StateError> {
+        let now = self.now().into();
+        let certificates = &mut self.certificates;
+        certificates.set_recovering(self.is_recovering || self.core.held().next().is_some());
+        for update in self.certificate_driver.finish_round(certificates, now, term).await? {
+            self.subscribers.send_certificate(update);
+            self.needs_checkpoint = true;
+        }
+        Ok(())
+    }
+
+    /// Asks the routers to confirm the updates so far, unless the last checkpoint covers them.
+    pub(super) fn send_checkpoint(&mut self) {
+        if std::mem::take(&mut self.needs_checkpoint) {
+            self.node.routers.change(Fleet::advance_checkpoint);
+            let checkpoint = self.node.routers.read(Fleet::checkpoint);
+            self.subscribers.send_to_routers(&Update::Checkpoint(checkpoint));
+        }
+    }
+
     /// Sends the events of a round that has been stored.
     pub(super) fn finish_round(&mut self) {
+        self.send_checkpoint();
         let time = self.now().into();
         let detached = self.subscribers.remove_closed();
         for event in std::mem::take(&mut self.events).into_iter().chain(detached) {

@@ -4,24 +4,21 @@ use std::cell::LazyCell;
 use std::convert::Infallible;
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use mezzo_access::{Caller, Principal};
 use mezzo_limits::Budget;
+use mezzo_marathon_model::certificates::CertificateUpdate;
+use mezzo_marathon_model::routing::{CONFIRMATION, GREETING, KEEP_ALIVE, Update};
 use mezzo_marathon_model::{PathId, Timestamp};
 use serde_json::json;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::timeout;
 
 use crate::api::{ApiError, Permissions};
-use crate::endpoints::{CONFIRMATION, GREETING, Update};
 use crate::view::{Audience, Notification};
-
-/// Interval of the empty lines that keep proxies from closing a quiet stream.
-pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(10);
 
 /// Maximum number of streams, in total and for one principal. The loop checks each event against each stream.
 const STREAMS_MAX: usize = 1024;
@@ -36,8 +33,18 @@ pub(crate) enum Topic {
     /// Marathon's events of these types, or of all types if the list is empty.
     Events(Vec<String>),
     Endpoints,
+    /// The routes of all apps, with checkpoints. A confidential stream also has the certificates and their keys.
+    Router {
+        is_confidential: bool,
+    },
     /// An empty event after each round, unless the previous event is still unread.
     Changes,
+}
+
+impl Topic {
+    fn has_routes(&self) -> bool {
+        matches!(self, Topic::Endpoints | Topic::Router { .. })
+    }
 }
 
 struct Subscriber {
@@ -82,8 +89,7 @@ impl Subscribers {
         }
         let (queue, frames) = mpsc::unbounded_channel();
         let room = Arc::new(Semaphore::new(BACKLOG_BYTES));
-        let greeting =
-            if topic == Topic::Endpoints { format!("{GREETING}\n\n") } else { String::new() };
+        let greeting = if topic.has_routes() { format!("{GREETING}\n\n") } else { String::new() };
         self.all.push(Subscriber { caller: caller.clone(), ip, topic, queue, room });
         let updates = snapshot.into_iter().map(|update| endpoints_frame(&update));
         let snapshot = greeting + &String::from_iter(updates);
@@ -145,8 +151,27 @@ impl Subscribers {
         }
     }
 
+    pub(crate) fn send_to_routers(&self, update: &Update) {
+        let frame = LazyCell::new(|| Bytes::from(endpoints_frame(update)));
+        for subscriber in
+            self.all.iter().filter(|stream| matches!(stream.topic, Topic::Router { .. }))
+        {
+            subscriber.send(&frame);
+        }
+    }
+
+    pub(super) fn send_certificate(&self, update: CertificateUpdate) {
+        let frame = LazyCell::new(|| Bytes::from(endpoints_frame(&Update::Tls { update })));
+        for subscriber in &self.all {
+            if matches!(subscriber.topic, Topic::Router { is_confidential: true }) {
+                subscriber.send(&frame);
+            }
+        }
+    }
+
     /// Sends an update that concerns all apps.
     pub(super) fn send_recovery(&self, update: &Update) {
+        self.send_to_routers(update);
         let frame = Bytes::from(endpoints_frame(update));
         for subscriber in &self.all {
             if subscriber.topic == Topic::Endpoints
@@ -159,7 +184,7 @@ impl Subscribers {
 
     pub(super) fn send_confirmation(&self) {
         let frame = Bytes::from(format!("{CONFIRMATION}\n\n"));
-        for subscriber in self.all.iter().filter(|stream| stream.topic == Topic::Endpoints) {
+        for subscriber in self.all.iter().filter(|stream| stream.topic.has_routes()) {
             subscriber.send(&frame);
         }
     }
@@ -196,6 +221,18 @@ mod tests {
         for dropped in [0, 0, 1] {
             subscribers.all[0].send(&frame);
             assert_eq!(subscribers.remove_closed().len(), dropped);
+        }
+    }
+
+    #[test]
+    fn sends_certificates_only_to_confidential_streams_of_routers() {
+        let [plain, confidential] =
+            [false, true].map(|is_confidential| Topic::Router { is_confidential });
+        for (topic, is_sent) in [(Topic::Endpoints, false), (plain, false), (confidential, true)] {
+            let mut subscribers = Subscribers::new();
+            let _unread = subscribers.add(&Caller::new(None, Arc::default()), None, topic, []);
+            subscribers.send_certificate(CertificateUpdate::Synced { partial: false });
+            assert_eq!(subscribers.all[0].room.available_permits() < BACKLOG_BYTES, is_sent);
         }
     }
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use mezzo_marathon_model::{App, PathId, Timestamp};
 use serde::ser::{Serialize, SerializeMap, Serializer};
 
-use super::{Embeds, app};
+use super::{Embeds, app, pod_status};
 use crate::api::response::Lazy;
 use crate::leader::State;
 
@@ -73,9 +73,13 @@ impl Serialize for Group<'_> {
         let Group { tree, id } = *self;
         let stored = tree.state.core.catalog().group(id);
         let members = || tree.apps.get(id).into_iter().flatten();
-        let pods = members()
-            .filter(|member| member.is_pod())
-            .map(|pod| pod.to_pod_json(tree.embeds.mezzo));
+        let pods = members().filter(|member| member.is_pod()).map(|pod| {
+            let mut status = pod_status(tree.state, pod);
+            if tree.embeds.mezzo {
+                status["spec"] = pod.to_pod_json(true);
+            }
+            status
+        });
         let apps = members()
             .filter(|member| !member.is_pod())
             .map(|member| app(tree.state, member, tree.embeds));

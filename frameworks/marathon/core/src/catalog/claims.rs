@@ -1,4 +1,4 @@
-//! Service ports, DNS names, stable addresses and host names of routes, which apps compete for.
+//! Service ports, DNS names and stable addresses, which apps compete for.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -10,9 +10,9 @@ use crate::tenant;
 #[derive(Default)]
 pub(crate) struct Claims {
     ports: BTreeSet<(u16, PathId)>,
-    hosts: BTreeSet<(String, PathId)>,
     names: BTreeSet<(String, PathId)>,
     vips: BTreeSet<(VipHost, PathId)>,
+    aliases: BTreeSet<(String, PathId)>,
     /// Number of stable addresses by tenant.
     addresses: BTreeMap<PathId, usize>,
 }
@@ -20,15 +20,17 @@ pub(crate) struct Claims {
 impl Claims {
     pub fn add(&mut self, app: &App) {
         self.names.insert((dns_name(app), app.id.clone()));
+        self.aliases.extend(app.mezzo.aliases.iter().map(|alias| (alias.clone(), app.id.clone())));
         self.vips.extend(app.vips().map(|vip| (vip.host, app.id.clone())));
         *self.addresses.entry(tenant::of_app(&app.id)).or_default() += stable_addresses(app);
         self.ports.extend(app.ports().map(|port| (port.service_port, app.id.clone())));
-        self.hosts
-            .extend(app.mezzo.routes.iter().map(|route| (route.host.clone(), app.id.clone())));
     }
 
     pub fn remove(&mut self, app: &App) {
         self.names.remove(&(dns_name(app), app.id.clone()));
+        for alias in &app.mezzo.aliases {
+            self.aliases.remove(&(alias.clone(), app.id.clone()));
+        }
         for vip in app.vips() {
             self.vips.remove(&(vip.host, app.id.clone()));
         }
@@ -40,21 +42,18 @@ impl Claims {
         for port in app.ports() {
             self.ports.remove(&(port.service_port, app.id.clone()));
         }
-        for route in &app.mezzo.routes {
-            self.hosts.remove(&(route.host.clone(), app.id.clone()));
-        }
     }
 
     pub fn apps_with_port(&self, port: u16) -> impl Iterator<Item = &PathId> {
         holders(&self.ports, port)
     }
 
-    pub fn apps_with_host(&self, host: &str) -> impl Iterator<Item = &PathId> {
-        holders(&self.hosts, host.to_owned())
-    }
-
     pub fn apps_with_dns_name(&self, name: &str) -> impl Iterator<Item = &PathId> {
         holders(&self.names, name.to_owned())
+    }
+
+    pub fn apps_with_alias(&self, alias: &str) -> impl Iterator<Item = &PathId> {
+        holders(&self.aliases, alias.to_owned())
     }
 
     pub fn apps_with_vip(&self, host: &VipHost) -> impl Iterator<Item = &PathId> {
@@ -93,7 +92,7 @@ pub(crate) fn stable_addresses(app: &App) -> usize {
     hosts.len() + usize::from(app.has_stable_address())
 }
 
-fn holders<K: Ord + Clone>(
+pub(super) fn holders<K: Ord + Clone>(
     claims: &BTreeSet<(K, PathId)>,
     key: K,
 ) -> impl Iterator<Item = &PathId> {

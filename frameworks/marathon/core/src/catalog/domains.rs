@@ -7,6 +7,7 @@ use mezzo_marathon_model::is_host_name;
 use mezzo_types::{RoleError, is_same_or_subrole, validate_role};
 use serde::{Deserialize, Serialize};
 
+use super::routes::RouteError;
 use crate::store::{Snapshot, Store, Table};
 
 /// Maximum number of assigned domains, which keeps their records below 2 MiB.
@@ -30,25 +31,6 @@ pub enum DomainError {
     TooMany,
     #[error("Domain '{0}' is not assigned to a role")]
     Unassigned(String),
-}
-
-/// The reason why a role may not use a host name for a route.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum RouteError {
-    #[error("is a name or address of the masters; choose another host")]
-    Master,
-    #[error(
-        "is below '{0}', a name of the masters; choose another host, or ask an administrator for `mezzo domain assign`"
-    )]
-    BelowMaster(String),
-    #[error(
-        "may be an address of the masters; use a host name, such as NAME.localhost, or ask an administrator for `mezzo domain assign`"
-    )]
-    Address,
-    #[error(
-        "is in the domain '{0}', which is assigned to another role; choose another host, or use that role"
-    )]
-    Assigned(String),
 }
 
 #[derive(Serialize, Deserialize)]

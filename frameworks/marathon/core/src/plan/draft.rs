@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use mezzo_marathon_model::{App, Definitions, Invalid, PathId, Timestamp, VersionInfo};
 
-use super::{GroupTransition, Plan, SecretRule, Transition, order, ownership, validation};
+use super::{GroupTransition, Plan, SecretRule, Transition, aliases, order, ownership, validation};
 use crate::catalog::within;
 use crate::{Catalog, Config, Error, Group, GroupSettings};
 
@@ -118,6 +118,9 @@ impl<'a> Draft<'a> {
             };
             self.put_group(group.id, settings);
         }
+        for id in &definitions.removed {
+            self.remove_app(id)?;
+        }
         for app in definitions.apps {
             self.put(app);
         }
@@ -200,8 +203,11 @@ impl<'a> Draft<'a> {
     pub fn finish(mut self, stable: impl Fn(&PathId) -> Option<Arc<App>>) -> Result<Plan, Error> {
         let ports = &self.config.service_ports;
         validation::assign_service_ports(&mut self, ports)?;
-        ownership::check(&self)?;
-        validation::check(&self)?;
+        let mut errors = Invalid::default();
+        errors.include(ownership::check(&self));
+        errors.include(validation::check(&self));
+        errors.include(aliases::check(&self, &self.config.framework_name));
+        errors.into_result()?;
         let depths = order::depths(&self)?;
         let mut plan = Plan { version: self.version, ..Plan::default() };
         for (id, new) in std::mem::take(&mut self.apps) {

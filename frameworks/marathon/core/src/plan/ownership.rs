@@ -18,29 +18,14 @@ enum DnsNameError {
 }
 
 pub(super) fn check(draft: &Draft) -> Result<(), Invalid> {
+    let mut errors = Invalid::default();
     for app in draft.apps.values().flatten() {
-        check_routes(draft, app)?;
         // A rollback must be able to bring back an app that an earlier release has accepted.
         if !draft.restores.contains_key(&app.id) {
-            check_dns_names(draft, app)?;
+            errors.include(check_dns_names(draft, app));
         }
     }
-    Ok(())
-}
-
-fn check_routes(draft: &Draft, app: &App) -> Result<(), Invalid> {
-    let stored = draft.catalog.app(&app.id).filter(|stored| stored.role == app.role);
-    let stored_routes = stored.map_or(&[][..], |stored| &stored.mezzo.routes);
-    for (index, route) in app.mezzo.routes.iter().enumerate() {
-        if stored_routes.iter().any(|stored| stored.host == route.host) {
-            continue;
-        }
-        if let Err(error) = draft.catalog.domains.check_route(&route.host, &app.role) {
-            let message = format!("the route '{}' of '{}' {error}", route.host, app.id);
-            return Err(Invalid::at(format!("/mezzo/routes({index})"), message));
-        }
-    }
-    Ok(())
+    errors.into_result()
 }
 
 /// The permission for a group covers only the DNS names that end with that group.

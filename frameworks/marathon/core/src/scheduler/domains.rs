@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mezzo_marathon_model::PathId;
 use mezzo_marathon_model::api::{Domain, ForeignRoute};
 
 use super::Scheduler;
@@ -16,12 +15,13 @@ impl Scheduler {
     /// Returns the assigned domains, ordered by name.
     pub fn domains(&self) -> Vec<Domain> {
         let mut foreign: BTreeMap<&str, Vec<ForeignRoute>> = BTreeMap::new();
-        for app in self.catalog.apps(&PathId::root()) {
-            for route in &app.mezzo.routes {
-                if let Some(domain) = self.catalog.domains.foreign_domain(&route.host, &app.role) {
-                    let route = ForeignRoute { host: route.host.clone(), app: app.id.clone() };
-                    foreign.entry(domain).or_default().push(route);
-                }
+        let mut seen = BTreeSet::new();
+        for (app, route) in self.catalog.all_routes() {
+            if let Some(domain) = self.catalog.domains.foreign_domain(&route.host, &app.role)
+                && seen.insert((&app.id, &route.host))
+            {
+                let route = ForeignRoute { host: route.host.clone(), app: app.id.clone() };
+                foreign.entry(domain).or_default().push(route);
             }
         }
         let mut domains = Vec::new();

@@ -1,6 +1,6 @@
 //! The effects of a plan that the changed fields of its definitions do not show.
 
-use mezzo_marathon_model::App;
+use mezzo_marathon_model::{App, PluginVolume};
 
 use super::Scheduler;
 use crate::Plan;
@@ -30,7 +30,25 @@ impl Scheduler {
                 effects
                     .push(format!("{id} is held, so its instances change only after its adoption"));
             }
+            if let (Some(old), None) = (&transition.old, &transition.new) {
+                effects.push(format!("{id}: remove"));
+                if old.is_resident() && !plan.destroys_volumes {
+                    effects.push(format!("the volumes of {id} are kept; `mezzo app volumes rm {id} --force` deletes them"));
+                }
+            }
             if let Some(app) = &transition.new {
+                if self.workloads.awaited_job(id).is_some_and(|job| !plan.apps.contains_key(job))
+                    && !self.workloads.is_in_effect(app)
+                {
+                    effects.push(format!(
+                        "warning: {id} waits for a job; to scale its old version, first run \
+                         `mezzo app rollback {id}`"
+                    ));
+                }
+                if app.mezzo.runs_on_deploy() && app.config_version() == plan.version {
+                    effects
+                        .push(format!("{id} runs once, and the deployment waits for its success"));
+                }
                 effects.extend(self.effects_on_volumes(transition.old.as_deref(), app));
                 if app.config_version() == plan.version {
                     effects.extend(app.template_warning().map(|text| format!("warning: {text}")));
@@ -38,13 +56,24 @@ impl Scheduler {
                 effects.extend(self.network_warnings(transition.old.as_deref(), app));
             }
         }
-        effects.extend(plan.warnings.iter().map(|warning| format!("warning: {warning}")));
+        for warning in self.route_warnings(plan).iter().chain(&plan.warnings) {
+            effects.push(format!("warning: {warning}"));
+        }
         effects
     }
 
     fn effects_on_volumes(&self, old: Option<&App>, app: &App) -> Vec<String> {
         let id = &app.id;
         let mut effects = Vec::new();
+        let known = old.map(App::plugin_volumes).unwrap_or_default();
+        for PluginVolume { driver, name, .. } in app.plugin_volumes() {
+            let is_known = known.iter().any(|known| known.driver == driver && known.name == name);
+            if !is_known && !self.cx.writers.has_writer(&app.role, &driver, &name) {
+                effects.push(format!(
+                    "the external volume {name} of {id} starts empty, unless its role has used it or the agents list it under existingVolumes"
+                ));
+            }
+        }
         let added = app.instances.saturating_sub(old.map_or(0, |old| old.instances));
         for kept in self.cx.kept.fitting(app).into_iter().take(added as usize) {
             effects.push(format!("{id} gets its kept volumes on {} back", kept.agent.hostname));

@@ -86,10 +86,12 @@ impl Scheduler {
         };
         let routed = peers.iter().copied().filter(|peer| peer.is_routed);
         let mut definitions = peers.iter().map(|peer| peer.app).chain([app]);
+        let labels = app.into_iter().flat_map(|app| &app.mezzo.aliases);
+        let aliases = labels.filter_map(|label| names.of_alias(label));
         let mut records = vec![
             ClusterName {
                 stable: definitions.any(|app| app.is_none_or(App::has_stable_address)),
-                aliases: Vec::from_iter(names.alias.clone()),
+                aliases: aliases.chain(names.alias.clone()).collect(),
                 ..listing(names.stable.clone(), task_ids(routed, STABLE_BACKENDS_MAX))
             },
             listing(names.all_instances(), task_ids(peers.iter().copied(), PEERS_MAX)),

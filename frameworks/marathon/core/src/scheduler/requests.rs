@@ -27,7 +27,11 @@ impl Scheduler {
                 for app in &definitions.apps {
                     self.check_volume_sizes(app)?;
                 }
+                let repeated = self.repeated_apps(&definitions.apps);
                 draft.define(definitions)?;
+                for id in &repeated {
+                    draft.restart(id)?;
+                }
             }
             Change::RemoveApp(id) => draft.remove_app(&id)?,
             Change::RemoveGroup(id) => draft.remove_group(&id)?,
@@ -108,7 +112,15 @@ impl Scheduler {
             Command::ReleaseDomain(name) => {
                 self.catalog.domains.release(name, &mut self.cx.store)?
             }
+            Command::ConfigureRouters(settings) => {
+                self.catalog.routes.configure(settings, &mut self.cx)
+            }
             Command::ResetDelay(id) => _ = self.command(&id, Workload::reset_failures)?,
+            Command::Promote(id) if self.failed_job_phrase(&id).is_some() => {
+                if let Some(deployment) = self.deployments.of(&id) {
+                    self.workloads.begin(&id, deployment.plan(), &mut self.cx);
+                }
+            }
             Command::Promote(id) => {
                 self.command(&id, Workload::promote)?.ok_or(Error::NothingToPromote(id))??
             }
@@ -184,7 +196,7 @@ impl Scheduler {
             workload.retire(id, cx);
         }
         if let Some(deployment) = deployments.start(&plan, cx) {
-            workloads.begin_step(deployment, cx);
+            workloads.begin_step(deployment, catalog, cx);
         }
         plan
     }
@@ -200,6 +212,7 @@ impl Scheduler {
         let Scheduler { deployments, workloads, cx, .. } = self;
         let Some(failed) = deployments.fail(id, reason, rollback, cx) else { return };
         for (id, transition) in &failed.plan().apps {
+            workloads.stop_waiting(id);
             workloads.change(id, |workload| {
                 workload.watch(false, cx);
                 if transition.new.is_none() && rollback.is_some() && leaves(id) {
@@ -218,7 +231,7 @@ impl Scheduler {
     pub(super) fn begin_deployment(&mut self, plan: Plan) {
         let plan = Arc::new(Plan { id: DeploymentId(self.cx.ids.next_uuid().0), ..plan });
         if let Some(deployment) = self.deployments.start(&plan, &mut self.cx) {
-            self.workloads.begin_step(deployment, &mut self.cx);
+            self.workloads.begin_step(deployment, &self.catalog, &mut self.cx);
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use mezzo_marathon_model::{OnFailure, PathId, Timestamp};
+use mezzo_marathon_model::{Invalid, OnFailure, PathId, Timestamp};
 
 use super::Scheduler;
 use crate::plan::Draft;
@@ -18,6 +18,14 @@ impl Scheduler {
         version: Option<Timestamp>,
     ) -> Result<Option<DeploymentId>, Error> {
         let current = draft.existing_app(id)?;
+        if let Some(app) =
+            self.workloads.waiting_for(id).iter().find(|app| app.parent() == id.parent())
+        {
+            let rule = format!(
+                "'{app}' would be deployed without this job's run; roll back or remove that app first"
+            );
+            return Err(Invalid::at("/id", rule).into());
+        }
         let running = self.deployments.of(id).map(Deployment::plan);
         // The configuration that the running rollback leaves still counts as stable.
         if version.is_none() && running.is_some_and(|plan| plan.apps[id].restores.is_some()) {
@@ -55,11 +63,15 @@ impl Scheduler {
             Some(cause) => format!("{id}: {limit}; {cause}"),
             None => format!("{id}: {limit}"),
         };
+        let failed = deployment.plan().id;
+        // A rollback would let the job's dependents continue.
+        if workload.app().mezzo.job.is_some() {
+            return self.fail(failed, &reason, None, |app| app == id);
+        }
         if workload.app().mezzo.on_failure == Some(OnFailure::Pause) && !workload.is_proven() {
             self.workloads.change(id, |workload| workload.pause(reason, &mut self.cx));
             return;
         }
-        let failed = deployment.plan().id;
         match self.plan_automatic_rollback(deployment, workload) {
             Ok(Some(rollback)) => _ = self.start(rollback, &reason),
             Ok(None) => self.fail(failed, &reason, None, |app| app == id),
@@ -102,6 +114,10 @@ impl Scheduler {
         for Action { kind, app: id } in plan.steps.iter().flatten() {
             let Transition { old, new: Some(app), restores, .. } = &plan.apps[id] else { continue };
             if *kind != ActionKind::Restart && old.is_some() {
+                continue;
+            }
+            // The dependents of such a job wait for its success anyway.
+            if leaves(id) && app.mezzo.runs_on_deploy() {
                 continue;
             }
             let is_dependent = *kind == ActionKind::Restart

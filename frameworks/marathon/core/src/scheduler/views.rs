@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use mezzo_marathon_model::api::{self, DeploymentState};
 use mezzo_marathon_model::{App, PathId, Stored};
-use mezzo_toolkit::{Mismatch, Rejections};
+use mezzo_toolkit::{Mismatch, Rejections, mark_gone_advice};
 use mezzo_types::{AgentId, FrameworkId, Now};
 
 use super::Scheduler;
 use crate::workload::Workload;
+use crate::writers::Writer;
 use crate::{Catalog, Deployment, DeploymentId, Error, Failure, Instance, InstanceId, QueueEntry};
 
 impl Scheduler {
@@ -112,7 +113,7 @@ impl Scheduler {
         self.cx.roles.demands.contains(id) && lacks_resources && !is_limited
     }
 
-    /// Returns the state of an app or job, without `router_port`. Its deployment lists no other apps, and its
+    /// Returns the state of an app or job, without its routes. Its deployment lists no other apps, and its
     /// explanation names only apps that `may_view` accepts.
     pub fn status(
         &self,
@@ -142,6 +143,7 @@ impl Scheduler {
                 api::TaskFailure { task_id, host, message, time }
             }),
             router_port: None,
+            routes: Vec::new(),
             last_run: self.runs(id).last().cloned(),
             next_run_at: workload.and_then(Workload::next_run),
         })
@@ -190,6 +192,10 @@ impl Scheduler {
         if let Err(error) = app.check_expansion() {
             return Some(Error::TooLarge(app.id.clone(), error).to_string());
         }
+        if let Some(job) = self.workloads.awaited_job(&app.id) {
+            let waiting = || format!("the deployment waits for the job {job}");
+            return Some(self.failed_job_phrase(&app.id).unwrap_or_else(waiting));
+        }
         let workload = self.workloads.get(&app.id);
         let rejections = self.queue.rejections(&app.id);
         if let Some(deployment) = self.deployments.of(&app.id)
@@ -207,10 +213,34 @@ impl Scheduler {
                     .to_owned(),
             );
         }
+        if let Some(writer) = workload?.awaited_writer() {
+            return self.describe_writer(writer, may_view);
+        }
         workload?.obstacle(now, rejections).or_else(|| workload?.postponed_update_phrase(&self.cx))
     }
 
+    fn describe_writer(
+        &self,
+        writer: &Writer,
+        may_view: impl Fn(&PathId) -> bool,
+    ) -> Option<String> {
+        let Writer { instance: id, volume } = writer;
+        let instance = self.workloads.instance(id)?;
+        let app = if may_view(&id.app) { id.app.as_str() } else { "another app" };
+        let host = &instance.agent.hostname;
+        let mut phrase = format!(
+            "the next instance waits for the external volume {volume}, to which {app} writes on {host}"
+        );
+        if instance.is_suspect() {
+            phrase += &format!("; if that machine is lost, {}", mark_gone_advice(host));
+        }
+        Some(phrase)
+    }
+
     fn status_of(&self, deployment: &Deployment, apps: Vec<PathId>) -> api::Deployment {
+        if let Some(reason) = apps.iter().find_map(|id| self.failed_job_phrase(id)) {
+            return deployment.status(apps, DeploymentState::Paused, Some(reason));
+        }
         let pending = apps.iter().filter(|id| deployment.pending().contains(id));
         let mut pending = pending.filter_map(|id| self.workloads.get(id));
         let (state, reason) = match pending.clone().find_map(Workload::paused_state) {

@@ -26,11 +26,11 @@ impl Workload {
     ) -> Vec<scheduler::Demand> {
         let mut demands = Vec::new();
         if self.wants_any_agent(need, rejections, cx) {
-            demands.extend(self.demands_on_any_agent(&need.app, false, cx));
+            demands.extend(self.demands_on_any_agent(&need.app, false, rejections, cx));
         } else if self.kind() == Kind::PerAgent && self.bans(cx).is_empty() {
             // The scheduler knows only the agents that it was offered. Another agent may be full, or on offer to an idle
             // framework.
-            demands.extend(self.demands_on_any_agent(&need.app, true, cx));
+            demands.extend(self.demands_on_any_agent(&need.app, true, rejections, cx));
         }
         if need.count > 0 && self.instances.target().is_pinned() {
             let vacant = self.instances.marked(Mark::Vacant);
@@ -83,6 +83,7 @@ impl Workload {
         &self,
         app: &App,
         only_if_exact: bool,
+        rejections: &Rejections,
         cx: &Context,
     ) -> Vec<scheduler::Demand> {
         let Some(mut statement) = Statement::new(&app.demand()) else { return Vec::new() };
@@ -99,6 +100,7 @@ impl Workload {
         if cx.uses_network(app) {
             statement.exclude_agents(&cx.agents_without_network);
         }
+        statement.exclude_agents(rejections.agents_without_driver());
         statement.avoid_maintenance(cx.config.maintenance_lead);
         if !app.may_leave_region() {
             statement.stay_in_region();
@@ -110,7 +112,8 @@ impl Workload {
         // A suspicion may be wrong, so a spare is not worth an eviction.
         let (_, launches) = self.capacity().launches(&self.instances);
         let only_spares = (1..=self.instances.count(Mark::NeedsSpare)).contains(&launches);
-        let preempt = cx.config.preempt && !only_spares;
+        // Only offers show the volume drivers, so the master could evict tasks on an agent that lacks them.
+        let preempt = cx.config.preempt && !only_spares && app.plugin_volumes().is_empty();
 
         // An agent on which starts fail is still worth a try, but not an eviction.
         let mut demands = Vec::new();

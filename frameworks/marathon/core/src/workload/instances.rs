@@ -59,6 +59,9 @@ impl Instances {
 
     pub fn restore(&mut self, instance: Instance, cx: &mut Context) {
         cx.agents.add(&instance);
+        if !instance.is_idle() {
+            cx.writers.add(&instance);
+        }
         if instance.is_unreachable() {
             cx.returns.agent_lost(&instance.agent.id);
         }
@@ -118,6 +121,9 @@ impl Instances {
         if new.is_unreachable() && !old.is_unreachable() {
             cx.returns.agent_lost(&new.agent.id);
         }
+        if new.is_idle() && !old.is_idle() {
+            cx.writers.remove(old);
+        }
         if old.condition() != new.condition() {
             cx.emit(Event::InstanceChanged(new.clone()));
         }
@@ -165,7 +171,7 @@ impl Instances {
         if health.healthy != old.health.healthy {
             cx.emit(Event::HealthChanged(instance.clone()));
         }
-        if instance.task.stopping && instance.is_unreachable() {
+        if instance.task.stopping && instance.may_be_given_up() {
             return self.expunge(id, cx);
         }
         // The agent ends the rest of a pod by itself, unless only the master has given up on the container.
@@ -197,7 +203,7 @@ impl Instances {
         });
         match stopped.cloned() {
             Some(instance) if instance.is_idle() => self.dispose(&instance, false, cx),
-            Some(instance) if instance.is_unreachable() => _ = self.expunge(id, cx),
+            Some(instance) if instance.may_be_given_up() => _ = self.expunge(id, cx),
             _ => {}
         }
     }
@@ -249,6 +255,7 @@ impl Instances {
         cx.changed_instances.insert(id.clone());
         if let Some(instance) = self.slots.remove(id) {
             cx.agents.remove(&instance);
+            cx.writers.remove(&instance);
             cx.set_timer(Timer::Instance(id.clone()), None);
             cx.set_timer(Timer::Probation(id.clone()), None);
         }
@@ -283,6 +290,7 @@ impl Instances {
             {
                 Some(RESERVATION_TIMEOUT)
             }
+            (Phase::Unreachable, _) if !instance.may_be_given_up() => None,
             (Phase::Unreachable, strategy) if strategy == UnreachableStrategy::default() => {
                 Some(cx.returns.remaining_wait(cx.now))
             }

@@ -9,6 +9,7 @@ use mezzo_toolkit::{Allocation, Demand, Mismatch, Placement};
 use mezzo_types::{AgentId, NetworkMode, Now};
 
 use super::Workload;
+use super::external_volumes::check_external_volumes;
 use super::problems::restart_obstacle;
 use super::slots::SlotKey;
 use super::target::{Kind, Mark};
@@ -46,16 +47,10 @@ impl Attempt<'_> {
 impl Workload {
     /// Returns the next launches, or `None` if the workload has no use for offers.
     pub fn need(&self, now: Now) -> Option<Need> {
-        if self.record.removed || self.record.failures.gave_up() {
+        if self.record.removed || self.record.failures.gave_up() || self.awaited_writer.is_some() {
             return None;
         }
-        let (app, count) = match &self.app().mezzo.job {
-            Some(job) => {
-                let retries = self.instances.count(Mark::Vacant);
-                (self.app(), self.record.runs.missing_slots(job).saturating_add(retries))
-            }
-            None => self.capacity().launches(&self.instances),
-        };
+        let (app, count) = self.next_launches();
         let watches_agents = self.kind() == Kind::PerAgent && self.app().instances > 0;
         let has_lost_tasks = self.kind() == Kind::Job && self.instances.count(Mark::Lost) > 0;
         let wants_offers =
@@ -71,6 +66,18 @@ impl Workload {
             is_ready_to_move: self.instances.count(Mark::Leaving) > 0 && self.is_between_moves(),
             has_priority: self.quota.drain.is_some(),
         })
+    }
+
+    /// Returns the definition and the number of the instances that are due.
+    pub(super) fn next_launches(&self) -> (&Arc<App>, u32) {
+        match &self.app().mezzo.job {
+            Some(_) if self.record.pause.is_some() => (self.app(), 0),
+            Some(job) => {
+                let retries = self.instances.count(Mark::Vacant);
+                (self.app(), self.record.runs.missing_slots(job).saturating_add(retries))
+            }
+            None => self.capacity().launches(&self.instances),
+        }
     }
 
     /// Launches each needed instance on the least crowded offer that fits, and avoids the agents where starts fail.
@@ -151,6 +158,9 @@ impl Workload {
         if let Some(mismatch) = cx.check_network_support(attempt.app, &offer.agent().id) {
             return Err(vec![mismatch]);
         }
+        if let Some(mismatch) = check_external_volumes(attempt.app, offer, cx) {
+            return Err(vec![mismatch]);
+        }
         let mut owners = offer.owners().iter().chain(attempt.idle_by_agent.get(&offer.agent().id));
         let pinned =
             owners.find_map(|id| self.instances.get(id).filter(|instance| is_waiting(instance)));
@@ -192,6 +202,9 @@ impl Workload {
             Ok(allocation) => allocation,
             Err(mismatches) if mismatches != [Mismatch::Reservation] => {
                 let stable = self.smaller_version(instance, attempt.app).ok_or(mismatches)?;
+                if let Some(mismatch) = check_external_volumes(&stable, offer, cx) {
+                    return Err(vec![mismatch]);
+                }
                 let enforce_role = attempt.enforce_role;
                 return self.relaunch(&Attempt::new(&stable, enforce_role), instance, offer, cx);
             }

@@ -92,6 +92,9 @@ impl Workload {
         if matches!(self.record.pause, Some(Pause::Failure(_))) {
             return None;
         }
+        if settings.job.is_some() {
+            return self.failed_deploy_run();
+        }
         // An instance that never becomes healthy takes a whole grace period to fail, so a small app gets no second round.
         let canaries = settings.canary.filter(|count| *count > 0).unwrap_or(u32::MAX);
         let round = self.desired().min(canaries);
@@ -111,7 +114,11 @@ impl Workload {
 
     /// Returns the likely cause of a failed deployment.
     pub fn cause(&self, rejections: Option<&Rejections>, cx: &Context) -> Option<String> {
+        let writer = self
+            .awaited_writer()
+            .map(|writer| format!("another task writes to the external volume {}", writer.volume));
         (self.failure_phrase())
+            .or(writer)
             .or_else(|| self.quota_phrase())
             .or_else(|| self.room_phrase(rejections))
             .or_else(|| rejections?.summary())
@@ -123,6 +130,9 @@ impl Workload {
     pub fn obstacle(&self, now: Now, rejections: Option<&Rejections>) -> Option<String> {
         let failure = self.failure_phrase().map_or(String::new(), |phrase| format!("; {phrase}"));
         let failures = counted(self.record.failures.count(), "failure");
+        if let Some(run) = self.failed_deploy_run() {
+            return Some(format!("{run}, so the job's dependents wait{failure}"));
+        }
         if self.gave_up() {
             return Some(format!("gave up after {failures}{failure}"));
         }
@@ -140,7 +150,8 @@ impl Workload {
         }
         let Some(need) = self.need(now).filter(|need| need.count > 0 || self.expected() == 0)
         else {
-            return (self.no_spare_phrase())
+            return (self.unreachable_writer_phrase())
+                .or_else(|| self.no_spare_phrase())
                 .or_else(|| self.room_phrase(rejections))
                 .or_else(|| self.checks_phrase())
                 .or_else(|| self.unconfirmed_stop_phrase());

@@ -22,7 +22,7 @@ pub(super) struct Capacity {
     pub desired: u32,
     /// Number of instances of the target that run beside the fallback.
     pub canaries: u32,
-    min_healthy: u32,
+    pub min_healthy: u32,
     max_tasks: u32,
 }
 

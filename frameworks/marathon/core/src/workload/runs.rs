@@ -42,7 +42,7 @@ impl Runs {
     pub fn define(&mut self, job: &Job, is_new: bool, instances: &mut Instances, cx: &mut Context) {
         self.skip_missed(job, cx.time());
         self.end(instances, cx, |run| outcome(job, run));
-        if is_new && job.schedule.is_none() {
+        if is_new && job.schedule.is_none() && !job.run_on_deploy {
             self.start(cx.time());
         }
     }

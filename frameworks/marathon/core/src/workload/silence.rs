@@ -32,6 +32,17 @@ impl Workload {
         (count > 0).then(|| format!("{count} unknown: {}", agents.join(", ")))
     }
 
+    /// Describes an unreachable instance that is not replaced, because it may still write to an external volume.
+    pub(super) fn unreachable_writer_phrase(&self) -> Option<String> {
+        let is_awaited =
+            |instance: &&Instance| instance.is_unreachable() && !instance.may_be_given_up();
+        let host = &self.instances().find(is_awaited)?.agent.hostname;
+        Some(format!(
+            "the instance on {host} may still write to its external volume; if that machine is lost, {}",
+            mark_gone_advice(host)
+        ))
+    }
+
     /// Describes a stop that waits for a silent agent, and the way to end the wait.
     pub fn unconfirmed_stop_phrase(&self) -> Option<String> {
         let instance = self.instances().find(|instance| instance.awaits_kill())?;

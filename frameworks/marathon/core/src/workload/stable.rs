@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use mezzo_marathon_model::api::RunState;
 use mezzo_marathon_model::{App, Timestamp};
 
 use super::Workload;
@@ -24,7 +25,12 @@ impl Workload {
 
     /// Returns whether the target's tasks are those of the stable definition, as after scaling or a rollback.
     pub fn is_proven(&self) -> bool {
-        self.stable().is_some_and(|stable| stable.config_version() == self.app().config_version())
+        self.has_proven(self.app())
+    }
+
+    /// Returns whether the tasks of `app` are those of the stable definition.
+    pub fn has_proven(&self, app: &App) -> bool {
+        self.stable().is_some_and(|stable| stable.config_version() == app.config_version())
     }
 
     /// Returns whether the target replaces the tasks of a definition that worked.
@@ -58,6 +64,9 @@ impl Workload {
     /// A release works when it has replaced the instances of the stable definition. Further instances are a matter of
     /// scaling, which is never undone. A definition without instances proves nothing.
     fn has_worked(&self) -> bool {
+        if self.lacks_deploy_run() {
+            return self.runs().last().is_some_and(|run| run.state == RunState::Succeeded);
+        }
         if self.kind() == Kind::Job || self.is_proven() {
             return true;
         }

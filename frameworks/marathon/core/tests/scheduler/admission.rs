@@ -63,7 +63,7 @@ fn group_cannot_take_all_storage() {
     assert!(try_put(&mut world, &[large("/shop/more")]).is_err());
     let groups = (0..20).map(|number| id(&format!("/shop/empty{number}")));
     let groups = groups.map(|id| GroupDefinition { id, ..Default::default() }).collect();
-    let groups = Change::Define(Definitions { groups, apps: Vec::new() });
+    let groups = Change::Define(Definitions { groups, ..Definitions::default() });
     assert!(matches!(world.try_change(groups, true), Err(Error::StoreFull { .. })));
 
     world.put(&[large("/bank/web")]);

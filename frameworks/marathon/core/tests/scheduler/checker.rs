@@ -49,7 +49,8 @@ impl Checker {
     }
 
     pub fn definition(&mut self, id: &str, app: Option<&App>, is_deploying: bool) {
-        let minimum = app.filter(|app| app.mezzo.instances.is_none()).map_or(0, |app| {
+        let has_minimum = |app: &&App| app.mezzo.instances.is_none() && !app.is_sole_writer();
+        let minimum = app.filter(has_minimum).map_or(0, |app| {
             let share =
                 (f64::from(app.instances) * app.upgrade_strategy.minimum_health_capacity).ceil();
             (share as usize).min((app.instances as usize).saturating_sub(app.is_resident().into()))

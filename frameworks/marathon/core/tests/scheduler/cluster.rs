@@ -26,6 +26,8 @@ pub struct Agent {
     pub free: Resources,
     pub region: Option<&'static str>,
     pub is_unreachable: bool,
+    /// True if the agent lacks the volume driver `ebs`.
+    pub lacks_driver: bool,
     pub is_draining: bool,
     pub is_shutting_down: bool,
     /// A suspect agent receives no kills, and the master says nothing about its tasks, as after an election.
@@ -290,6 +292,7 @@ impl Cluster {
                 resources: resources.to_proto(),
                 domain: agent.region.map(domain),
                 lacks_cluster_network: Some(self.lacks_cluster_network),
+                volume_drivers: Vec::from_iter((!agent.lacks_driver).then(|| "ebs".to_owned())),
                 allocation_info: Some(v1::resource::AllocationInfo { role: Some(ROLE.to_owned()) }),
                 ..Default::default()
             });

@@ -15,7 +15,18 @@ fn app_ids(world: &World) -> Vec<&str> {
 }
 
 fn group(group: GroupDefinition) -> Change {
-    Change::Define(Definitions { groups: vec![group], apps: Vec::new() })
+    Change::Define(Definitions { groups: vec![group], ..Definitions::default() })
+}
+
+#[test]
+fn reports_all_conflicts_at_once() {
+    let mut world = World::with(0, 0, Config::default());
+    let apps = ["/a", "/shop/web", "/web-shop"]
+        .map(|name| app(name, 0, json!({"portDefinitions": [{"port": 5}]})));
+    let result = world.try_change(world.define(&apps), true);
+    let Err(Error::Invalid(invalid)) = result else { panic!("{result:?}") };
+    let paths = Vec::from_iter(invalid.details.iter().map(|detail| detail.path.as_str()));
+    assert_eq!(paths, ["/portDefinitions(0)", "/portDefinitions(0)", "/id"]);
 }
 
 #[test]
@@ -98,7 +109,10 @@ fn history_is_bounded_but_keeps_running_version() {
     let group = world.try_change(Change::RevertGroup(id("/"), first.version), true);
     assert!(matches!(group, Err(Error::UnknownVersion(..))));
     let former = world.scheduler.catalog().app_version(&id("/web"), first.version).unwrap();
-    world.change(Change::Define(Definitions { apps: vec![(*former).clone()], groups: Vec::new() }));
+    world.change(Change::Define(Definitions {
+        apps: vec![(*former).clone()],
+        ..Definitions::default()
+    }));
     world.run(1.0);
     assert_eq!((world.ids("/web"), world.scheduler.deployments().count()), (before, 0));
 }

@@ -193,3 +193,17 @@ fn plan_warns_of_changes_that_cut_off_clients() {
         assert!(effects.concat().contains(warning), "{effects:?}");
     }
 }
+
+#[test]
+fn aliases_are_distinct_within_a_group() {
+    let with_alias = |id, alias| {
+        app(id, 0, json!({"networks": [{"mode": "container"}], "mezzo": {"aliases": [alias]}}))
+    };
+    let mut world = running(&[with_alias("/shop/db", "sql"), with_alias("/bank/db", "sql")]);
+    assert_eq!(record(&world, "/shop/db", DB).unwrap().aliases, ["sql.shop.mezzo.internal"]);
+    let rivals = ["sql", "db", "db.bank"].map(|alias| with_alias("/shop/web", alias));
+    for rival in rivals.into_iter().chain([on_cluster("/shop/sql", 0)]) {
+        let error = world.try_change(world.define(&[rival]), false).unwrap_err();
+        assert!(error.to_string().contains("alias"), "{error}");
+    }
+}

@@ -11,11 +11,12 @@ use serde_json::{Value, json};
 
 use crate::world::{Records, World, app, id, job, resident};
 
-const SAMPLES: [&str; 4] = [
+const SAMPLES: [&str; 5] = [
     include_str!("records/1.tsv"),
     include_str!("records/2.tsv"),
     include_str!("records/3.tsv"),
     include_str!("records/4.tsv"),
+    include_str!("records/5.tsv"),
 ];
 
 fn parse(sample: &str) -> Records {
@@ -49,6 +50,14 @@ fn scenario() -> Records {
     crate::network::enable(&mut world);
     let private = json!({"networks": [{"mode": "container"}], "mezzo": {"allowFrom": ["shop"]}});
     world.put(&[app("/private", 0, private)]);
+    world.put(&[json!({
+        "id": "/migration", "cmd": "exit", "networks": [{"mode": "container"}],
+        "healthChecks": [{"protocol": "COMMAND", "command": {"value": "true", "shell": false}}],
+        "mezzo": {
+            "aliases": ["setup"], "job": {"runOnDeploy": true},
+            "files": [{"path": "data", "content": "AA==", "base64": true}],
+        },
+    })]);
     world.checker.wiped.push("gone.".to_owned());
     world.change(Change::RemoveApp(id("/gone")));
     world.run(5.0);

@@ -75,7 +75,7 @@ fn every_kind_of_rollback_restores_the_version() {
         world.change(match kind {
             "app" => Change::RollBackApp(id(WEB), None),
             "group" => Change::RevertGroup(id("/shop"), first.version),
-            _ => Change::Define(Definitions { apps: vec![first], groups: Vec::new() }),
+            _ => Change::Define(Definitions { apps: vec![first], ..Definitions::default() }),
         });
         assert_eq!(references(&mut world, WEB), ["/key@1"], "{kind}");
     }

@@ -89,7 +89,7 @@ fn check_restore(world: &mut World, backup: &Records) {
     assert_eq!(tasks(world), before, "restore-kills-nothing");
 
     let names = BTreeSet::from_iter(latest.iter().map(|app| app.id.clone()));
-    world.change(Change::Define(Definitions { apps: latest, groups: Vec::new() }));
+    world.change(Change::Define(Definitions { apps: latest, ..Definitions::default() }));
     for app in Vec::from_iter(world.scheduler.catalog().apps(&id("/")).cloned()) {
         if !names.contains(&app.id) {
             give_up_volumes(world, &app.id);

@@ -133,7 +133,7 @@ impl World {
         let settings = Settings { default_role: ROLE.to_owned(), ..Settings::default() };
         let parser = Parser::new(&settings, &self.scheduler);
         let apps = apps.iter().map(|app| parser.update(None, app.clone()).unwrap()).collect();
-        Change::Define(Definitions { apps, groups: Vec::new() })
+        Change::Define(Definitions { apps, ..Definitions::default() })
     }
 
     /// Adds the latest version of a secret to the masters' store.

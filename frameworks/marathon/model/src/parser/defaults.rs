@@ -27,6 +27,7 @@ pub(super) fn fill_in(app: &mut App, request: &Value, old: Option<&App>, setting
     if app.mezzo.job.is_some() {
         app.instances = 0;
     }
+    app.user.take_if(|user| user.is_empty());
     networks(app, settings);
     if app.is_pod() {
         pod(app, request)
@@ -61,6 +62,11 @@ fn pod(pod: &mut App, request: &Value) {
     pod.cpus = request["cpus"].as_f64().unwrap_or(0.0);
     pod.mem = request["mem"].as_f64().unwrap_or(0.0);
     pod.executor_resources.get_or_insert_default();
+    // Marathon accepts these two values only in pods.
+    pod.accepted_resource_roles.take_if(|roles| roles.is_empty());
+    if (0.0..1.0).contains(&pod.backoff_factor) {
+        pod.backoff_factor = 1.0;
+    }
     let needs_host_port = pod.networks.iter().any(|network| network.mode != NetworkMode::Container);
     for endpoint in pod.containers.iter_mut().flat_map(|container| &mut container.endpoints) {
         if needs_host_port {

@@ -6,7 +6,10 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
-use super::{Merge, Parser, Paths, json, member_id, requested_version, resolve_dependencies};
+use super::{
+    Findings, Merge, Parser, Paths, json, member_id, pod_notation, requested_version,
+    resolve_dependencies,
+};
 use crate::api::ApplyMode;
 use crate::{App, Invalid, PathId, Timestamp};
 
@@ -29,6 +32,8 @@ pub struct Definitions {
     /// Each group precedes its subgroups.
     pub groups: Vec<GroupDefinition>,
     pub apps: Vec<App>,
+    /// Apps to remove. Their volumes are kept.
+    pub removed: BTreeSet<PathId>,
 }
 
 /// The settings of a group, without its members. `None` keeps the stored value.
@@ -82,7 +87,7 @@ impl Parser<'_> {
             }
             _ => collector.app_or_group(definition)?,
         }
-        let Definitions { mut groups, mut apps } = collector.definitions;
+        let Definitions { mut groups, mut apps, removed } = collector.definitions;
         groups.retain(|group| !group.id.is_root());
         for group in &mut groups {
             group.replaces_apps = false;
@@ -94,7 +99,7 @@ impl Parser<'_> {
                 app.mezzo.default_to_rollback();
             }
         }
-        Ok(Definitions { groups, apps })
+        Ok(Definitions { groups, apps, removed })
     }
 }
 
@@ -127,7 +132,10 @@ impl<'a> Collector<'a> {
         }
     }
 
-    fn app(&mut self, group: &PathId, body: Value) -> Result<(), Invalid> {
+    fn app(&mut self, group: &PathId, mut body: Value) -> Result<(), Invalid> {
+        if pod_notation::is_status(&body) {
+            return self.app(group, body["spec"].take()).map_err(|error| error.below("/spec"));
+        }
         let app = self.parser.app(group, None, body, self.merge)?;
         self.claim(&app.id)?;
         self.definitions.apps.push(app);
@@ -143,26 +151,30 @@ impl<'a> Collector<'a> {
     }
 
     fn subgroup(&mut self, parent: &PathId, body: Value) -> Result<(), Invalid> {
-        let id = json::read_object::<Paths>(&body)?.id;
-        let id = member_id(parent, &id.ok_or_else(|| Invalid::at("/id", "is missing"))?)?;
+        let id = member_id(parent, &body)?;
         self.claim(&id)?;
         self.group(&id, body)
     }
 
     fn group(&mut self, id: &PathId, mut body: Value) -> Result<(), Invalid> {
-        let Outline { enforce_role, apps, groups, pods } = json::read_object(&body)?;
-        let paths = json::read_object::<Paths>(&body)?.dependencies;
+        let mut findings = Findings::default();
+        let Outline { enforce_role, apps, groups, pods } = findings.read(&mut body)?;
+        let paths =
+            findings.take(json::read_object::<Paths>(&body)).and_then(|paths| paths.dependencies);
         if let Some(enforce) = enforce_role {
             self.parser.enforce_role.insert(id.clone(), enforce);
         }
         self.definitions.groups.push(GroupDefinition {
             id: id.clone(),
-            dependencies: paths.map(|paths| resolve_dependencies(&paths, |_| id)).transpose()?,
+            dependencies: paths
+                .and_then(|paths| findings.take(resolve_dependencies(&paths, |_| id))),
             enforce_role,
             replaces_apps: apps.is_some(),
             replaces_groups: groups.is_some(),
         });
-        let mut errors = each("/apps", body["apps"].take(), |app| self.app(id, app));
+        let mut errors = Invalid::default();
+        errors.include(findings.into_result());
+        errors.append(each("/apps", body["apps"].take(), |app| self.app(id, app)));
         errors.append(each("/groups", body["groups"].take(), |group| self.subgroup(id, group)));
         let is_allowed = enforce_role != Some(true) || id.segments().count() == 1;
         errors.require(is_allowed, "/enforceRole", "is allowed only in top-level groups");
@@ -190,8 +202,7 @@ impl<'a> Collector<'a> {
 fn each(path: &str, list: Value, mut read: impl FnMut(Value) -> Result<(), Invalid>) -> Invalid {
     let mut errors = Invalid::default();
     if let Value::Array(items) = list {
-        errors
-            .each(path, items, |item, errors| errors.append(read(item).err().unwrap_or_default()));
+        errors.each(path, items, |item, errors| errors.include(read(item)));
     }
     errors
 }

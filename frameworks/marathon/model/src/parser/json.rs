@@ -1,13 +1,13 @@
 //! Reads JSON as leniently as Marathon does, and reports errors with their paths.
 
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde_json::Value;
 use serde_path_to_error::Segment;
 
 use crate::Invalid;
 
 /// Fields that Marathon reads in any case, and writes in uppercase. Lists on the way are entered.
-const UPPERCASE: [&str; 11] = [
+const UPPERCASE: &[&str] = &[
     "killSelection",
     "container/type",
     "container/docker/network",
@@ -17,12 +17,16 @@ const UPPERCASE: [&str; 11] = [
     "readinessChecks/protocol",
     "check/http/scheme",
     "containers/image/kind",
+    "containers/check/http/scheme",
+    "containers/linuxInfo/ipcInfo/mode",
     "containers/healthCheck/http/scheme",
     "residency/taskLostBehavior",
 ];
 /// Like [`UPPERCASE`], for lowercase.
-const LOWERCASE: [&str; 8] = [
+const LOWERCASE: &[&str] = &[
     "networks/mode",
+    "unreachableStrategy",
+    "volumes/persistent/type",
     "portDefinitions/protocol",
     "container/portMappings/protocol",
     "container/docker/portMappings/protocol",
@@ -74,7 +78,7 @@ pub(super) fn read_sole_field<T: DeserializeOwned>(
     }
 }
 
-fn describe(error: &serde_json::Error) -> String {
+pub(super) fn describe(error: &serde_json::Error) -> String {
     let message = error.to_string();
     let reworded = message.rsplit_once(", expected ").and_then(|(found, expected)| {
         let (_, name) = TYPE_NAMES.iter().find(|(rust, _)| expected.starts_with(rust))?;
@@ -119,7 +123,9 @@ pub(super) fn patch(target: &mut Value, change: Value) {
 /// Brings the values of an app that have several spellings into the spelling of responses.
 pub(super) fn unify_spelling(app: &mut Value) {
     drop_nulls_and_zero_fractions(app);
-    replace_texts(app, "mezzo/routes", |host| json!({ "host": host }));
+    replace_texts(app, "healthChecks/ipProtocol", |text| {
+        text.to_ascii_lowercase().replacen("ip", "IP", 1).into()
+    });
     for path in UPPERCASE {
         replace_texts(app, path, |text| text.to_ascii_uppercase().into());
     }
@@ -151,7 +157,7 @@ fn drop_nulls_and_zero_fractions(value: &mut Value) {
     }
 }
 
-fn replace_texts(value: &mut Value, path: &str, replace: fn(&str) -> Value) {
+pub(super) fn replace_texts(value: &mut Value, path: &str, replace: fn(&str) -> Value) {
     match value {
         Value::Array(items) => {
             for item in items {

@@ -2,7 +2,8 @@
 
 use serde_json::{Value, json};
 
-use crate::{App, Invalid};
+use super::json::replace_texts;
+use crate::{App, Invalid, Protocol};
 
 /// The path of each setting in a pod, and its field in an app.
 const RENAMED: [(&str, &str); 10] = [
@@ -34,7 +35,7 @@ const COMMON: [&str; 13] = [
     "mezzo",
 ];
 /// A pod names the words of a constraint.
-const CONSTRAINT_KEYS: [&str; 3] = ["fieldName", "operator", "value"];
+pub(super) const CONSTRAINT_KEYS: [&str; 3] = ["fieldName", "operator", "value"];
 
 /// Moves the settings of `pod`, which must be an object, to the fields of an app. Returns a function that restores
 /// the request's paths in an error.
@@ -57,7 +58,21 @@ pub(super) fn translate(pod: &mut Value) -> impl Fn(Invalid) -> Invalid + use<> 
             .filter(|word| !word.is_null())
             .collect();
     }
+    // Marathon allows any name here, and its examples use `http`.
+    replace_texts(pod, "containers/endpoints/protocol", |name| {
+        Value::from(if is_transport(name) { name } else { "tcp" })
+    });
     move |invalid| invalid.renamed(&moved)
+}
+
+/// Returns whether `name` is a [`Protocol`].
+pub(super) fn is_transport(name: &str) -> bool {
+    serde_json::from_value::<Protocol>(name.to_ascii_lowercase().into()).is_ok()
+}
+
+/// Returns whether `body` is the status of a pod, as `GET /v2/groups` lists it. The definition is then in `spec`.
+pub(super) fn is_status(body: &Value) -> bool {
+    !body["spec"]["containers"].is_null()
 }
 
 impl App {

@@ -46,13 +46,17 @@ fn health(check: &HealthCheck, ports: &[Port<'_>]) -> v1::HealthCheck {
     };
     let port = port(ports, number, check.port_index);
     let protocol = (check.ip_protocol == IpProtocol::IPv6).then_some(Protocol::IPv6 as i32);
-    if let Some(command) = &check.command {
+    if let Some(given) = &check.command {
         message.set_type(Type::Command);
-        message.command = Some(shell(&command.value));
+        message.command = given.line().as_ref().map(command);
     } else if let Some(scheme) = check.protocol.scheme() {
         message.set_type(Type::Http);
-        message.http =
-            Some(HttpCheckInfo { protocol, ..http(scheme, port, check.path.as_deref()) });
+        let follow_redirects = check.protocol.is_legacy().then_some(false);
+        message.http = Some(HttpCheckInfo {
+            protocol,
+            follow_redirects,
+            ..http(scheme, port, check.path.as_deref())
+        });
     } else {
         message.set_type(Type::Tcp);
         message.tcp = Some(TcpCheckInfo { protocol, port });
@@ -66,7 +70,7 @@ fn readiness(check: &ReadinessCheck, ports: &[Port<'_>]) -> v1::HealthCheck {
     let statuses = check.http_status_codes_for_ready.iter().copied().collect();
     v1::HealthCheck {
         r#type: Some(Type::Http as i32),
-        http: Some(HttpCheckInfo { statuses, ..request }),
+        http: Some(HttpCheckInfo { statuses, follow_redirects: Some(false), ..request }),
         delay_seconds: Some(check.interval_seconds.min(FIRST_RUN_SECONDS_MAX).into()),
         interval_seconds: Some(check.interval_seconds.into()),
         timeout_seconds: Some(check.timeout_seconds.into()),

@@ -9,8 +9,8 @@ use v1::volume::{Mode, Source, source};
 use super::{labels, secret};
 use crate::names::host_name;
 use crate::{
-    AllowFrom, App, Container, Docker, Engine, IpcMode, Launch, LinuxInfo, Network, NetworkMode,
-    Port, Volume, VolumeMode,
+    AllowFrom, App, Container, Docker, Engine, ExternalVolume, IpcMode, Launch, LinuxInfo, Network,
+    NetworkMode, Port, Volume, VolumeMode,
 };
 
 impl App {
@@ -165,10 +165,7 @@ fn volume(app: &App, volume: &Volume) -> v1::Volume {
     });
     let named = volume.external.as_ref().map(|external| Source {
         r#type: Some(source::Type::DockerVolume as i32),
-        docker_volume: Some(source::DockerVolume {
-            name: external.name.clone(),
-            ..Default::default()
-        }),
+        docker_volume: Some(docker_volume(external)),
         ..Source::default()
     });
     v1::Volume {
@@ -178,6 +175,17 @@ fn volume(app: &App, volume: &Volume) -> v1::Volume {
         source: of_secret.or(named),
         image: None,
     }
+}
+
+fn docker_volume(external: &ExternalVolume) -> source::DockerVolume {
+    let mut volume = source::DockerVolume { name: external.name.clone(), ..Default::default() };
+    if let Some(driver) = external.driver() {
+        let options = external.driver_options().into_iter();
+        let parameter = options.map(|(key, value)| v1::Parameter { key, value }).collect();
+        volume.driver = Some(driver.to_owned());
+        volume.driver_options = Some(v1::Parameters { parameter });
+    }
+    volume
 }
 
 fn linux_info(linux: &LinuxInfo) -> v1::LinuxInfo {

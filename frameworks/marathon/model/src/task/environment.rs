@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use mezzo_proto::v1;
+use mezzo_types::ADDRESS_VARIABLES_SWITCH;
 use v1::environment::{Variable, variable};
 
 use super::secret;
@@ -16,7 +17,12 @@ type Variables = BTreeMap<String, String>;
 
 /// Returns Marathon's variables and the app's own variables, which take precedence.
 pub(super) fn build(app: &App, launch: &Launch, ports: &[Port<'_>]) -> v1::Environment {
-    let generated = [of_instance(app, launch), of_ports(app, ports), of_labels(&app.labels)];
+    let mut addresses = Variables::new();
+    if app.env.get(ADDRESS_VARIABLES_SWITCH) != Some(&EnvValue::Text("false".to_owned())) {
+        addresses = of_ports(app, ports);
+        addresses.insert("HOST".to_owned(), launch.host.clone());
+    }
+    let generated = [of_instance(app, launch), addresses, of_labels(&app.labels)];
     let generated = generated.into_iter().flatten().filter(|(name, _)| !app.env.contains_key(name));
     let all = generated.map(|(name, value)| (name, EnvValue::Text(value))).chain(app.env.clone());
     let variables = all.map(|(name, value)| match value {
@@ -33,7 +39,6 @@ pub(super) fn build(app: &App, launch: &Launch, ports: &[Port<'_>]) -> v1::Envir
 
 fn of_instance(app: &App, launch: &Launch) -> Variables {
     let always = [
-        ("HOST", launch.host.clone()),
         ("MESOS_TASK_ID", launch.task_id.clone()),
         ("MARATHON_APP_ID", app.id.to_string()),
         ("MARATHON_APP_VERSION", app.version.to_string()),

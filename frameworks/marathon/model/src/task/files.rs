@@ -63,7 +63,7 @@ pub(super) fn add(app: &App, container: &mut Option<v1::ContainerInfo>) {
 fn volume(file: &ConfigFile) -> v1::Volume {
     let content = v1::Secret {
         r#type: Some(v1::secret::Type::Value as i32),
-        value: Some(v1::secret::Value { data: file.content.clone().into() }),
+        value: Some(v1::secret::Value { data: file.bytes().unwrap_or_default().into() }),
         reference: None,
     };
     let kind = if file.template { source::Type::Template } else { source::Type::Secret };

@@ -170,8 +170,8 @@ fn health_check(check: PodCheck, ports: &[Port<'_>]) -> HealthCheck {
         },
         path: check.http.and_then(|http| http.path),
         command: check.exec.map(|exec| match exec.command {
-            CommandLine::Shell(value) => HealthCommand { value },
-            CommandLine::Argv(words) => HealthCommand { value: words.join(" ") },
+            CommandLine::Shell(value) => HealthCommand { value, shell: None },
+            CommandLine::Argv(words) => HealthCommand { value: words.join(" "), shell: None },
         }),
         grace_period_seconds: check.grace_period_seconds.unwrap_or(default.grace_period_seconds),
         interval_seconds: check.interval_seconds.unwrap_or(default.interval_seconds),

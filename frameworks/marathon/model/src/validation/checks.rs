@@ -1,9 +1,7 @@
 //! Rules for health checks, readiness checks and general checks.
 
 use super::{is_exactly_one, port_index, text};
-use crate::{
-    App, Check, CommandLine, HealthCheck, HealthProtocol, Invalid, ReadinessCheck, Scheme,
-};
+use crate::{App, Check, CommandLine, HealthCheck, HealthProtocol, Invalid, ReadinessCheck};
 
 /// Maximum number of health checks, as the master allows for a task.
 const HEALTH_CHECKS_MAX: usize = 8;
@@ -35,6 +33,8 @@ pub(super) fn validate(app: &App, errors: &mut Invalid) {
 fn health(app: &App, check: &HealthCheck, errors: &mut Invalid) {
     if check.protocol == HealthProtocol::Command {
         text(errors, "/command/value", check.command.as_ref().map_or("", |command| &command.value));
+        let is_split = check.command.as_ref().is_none_or(|command| command.line().is_some());
+        errors.require(is_split, "/command/value", "must name a program, and close its quotes");
     } else {
         errors.require(check.command.is_none(), "/command", "needs the protocol COMMAND");
         port(app, check.port, check.port_index, errors);
@@ -61,7 +61,6 @@ fn general(app: &App, check: &Check, errors: &mut Invalid) {
     errors.require(is_exactly_one(kinds), "", "needs exactly one of http, tcp and exec");
     if let Some(http) = &check.http {
         errors.within("/http", |errors| port(app, http.port, http.port_index, errors));
-        errors.require(http.scheme == Scheme::Http, "/http/scheme", "must be HTTP");
     }
     if let Some(tcp) = &check.tcp {
         errors.within("/tcp", |errors| port(app, tcp.port, tcp.port_index, errors));
@@ -74,9 +73,8 @@ fn general(app: &App, check: &Check, errors: &mut Invalid) {
 }
 
 fn port(app: &App, number: Option<u16>, index: Option<usize>, errors: &mut Invalid) {
-    match (number, index) {
-        (Some(_), Some(_)) => errors.add("/port", "cannot be combined with portIndex"),
-        (Some(number), None) => errors.require(number > 0, "/port", "must be at least 1"),
-        (None, index) => port_index(app, errors, index.unwrap_or(0)),
+    match number {
+        Some(number) => errors.require(number > 0, "/port", "must be at least 1"),
+        None => port_index(app, errors, index.unwrap_or(0)),
     }
 }

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use super::{AMOUNT_MAX, in_range, is_exactly_one, secret, text};
+use mezzo_types::ContainerRequest;
+
+use super::{AMOUNT_MAX, can_translate, in_range, is_exactly_one, secret, text};
+use crate::external_volume::{DRIVER_OPTION, OPTION_PREFIX};
 use crate::{
     App, Container, DiskType, Engine, ExternalVolume, Invalid, PersistentVolume, Volume, VolumeMode,
 };
@@ -15,10 +18,13 @@ pub(super) fn validate(app: &App, errors: &mut Invalid) {
     if let Some(container) = &app.container {
         fields(app, container, errors);
     }
-    if errors.details.is_empty()
+    if can_translate(errors)
         && let Err(error) = app.container_request()
     {
         errors.add("/container", error);
+    }
+    if can_translate(errors) && app.is_sole_writer() {
+        sole_writer(app, errors);
     }
     if errors.details.is_empty() && !app.has_routable_address() {
         errors.each("/mezzo/routes", &app.mezzo.routes, |route, errors| {
@@ -41,6 +47,13 @@ fn fields(app: &App, container: &Container, errors: &mut Invalid) {
             "/container/docker/parameters",
             "need the container type DOCKER",
         );
+        errors.each("/container/docker/parameters", &docker.parameters, |parameter, errors| {
+            if let Err(error) =
+                ContainerRequest::check_docker_parameter(&parameter.key, &parameter.value)
+            {
+                errors.add("", error);
+            }
+        });
     } else if container.engine == Engine::Docker {
         errors.add("/container/docker", "is missing; without an image, use the type MESOS");
     }
@@ -106,9 +119,32 @@ pub(super) fn persistent_volume(volume: &PersistentVolume, errors: &mut Invalid)
 fn external_volume(app: &App, volume: &ExternalVolume, errors: &mut Invalid) {
     text(errors, "/name", &volume.name);
     errors.require(volume.provider == "dvdi", "/provider", "must be 'dvdi'");
-    let is_local = volume.options.get("dvdi/driver").is_some_and(|driver| driver == "local");
-    let rule = "must be {\"dvdi/driver\": \"local\"}; other drivers and options are not supported";
-    errors.require(is_local && volume.options.len() == 1, "/options", rule);
+    let has_driver = volume.options.get(DRIVER_OPTION).is_some_and(|driver| !driver.is_empty());
+    errors.require(has_driver, "/options", "must name the volume plugin in 'dvdi/driver'");
+    for key in volume.options.keys().filter(|key| !key.starts_with(OPTION_PREFIX)) {
+        errors.add("/options", format!("the key '{key}' must begin with '{OPTION_PREFIX}'"));
+    }
+    if volume.driver().is_some() || !has_driver {
+        return;
+    }
+    errors.require(volume.options.len() == 1, "/options", "the driver 'local' has no options");
     let rule = "must be true in an app with several instances";
     errors.require(volume.shared || app.instances <= 1, "/shared", rule);
+}
+
+/// Refuses the settings that need two writers at once. A custom executor reports a task's end before the unmount.
+fn sole_writer(app: &App, errors: &mut Invalid) {
+    let mezzo = &app.mezzo;
+    let parallelism = mezzo.job.as_ref().map_or(1, |job| job.parallelism);
+    let reason = "because an external volume has one writer at a time; if the volume tolerates \
+                  several writers, declare it as `external` and `shared`";
+    for (holds, path, rule) in [
+        (app.instances <= 1, "/instances", "must be 0 or 1"),
+        (mezzo.canary.unwrap_or(0) == 0, "/mezzo/canary", "must be 0"),
+        (mezzo.instances.is_none(), "/mezzo/instances", "cannot be set"),
+        (parallelism <= 1, "/mezzo/job/parallelism", "must be 1"),
+        (app.custom_executor().is_none(), "/executor", "cannot be set"),
+    ] {
+        errors.require(holds, path, format_args!("{rule}, {reason}"));
+    }
 }

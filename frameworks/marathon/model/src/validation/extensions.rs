@@ -1,20 +1,15 @@
 //! Rules for the key `mezzo`.
 
-use std::collections::BTreeSet;
-
 use croner::Cron;
 
-use super::{INSTANCES_MAX, in_range, port_index, text};
-use crate::{App, Invalid, Job, Protocol, Schedule, Timestamp, is_host_name};
+use super::{INSTANCES_MAX, in_range, text};
+use crate::{App, Invalid, Job, Schedule, Timestamp};
 
-/// Maximum number of routes of an app. The router lists each instance once per route.
-const ROUTES_MAX: usize = 64;
 /// Maximum length of a cron expression, which is parsed again for each run.
 const CRON_BYTES_MAX: usize = 512;
 
 pub(super) fn validate(app: &App, errors: &mut Invalid) {
     errors.within("/mezzo", |errors| {
-        routes(app, errors);
         deployment(app, errors);
         conflicts(app, errors);
         if let Some(line) = app.mezzo.pre_stop_command() {
@@ -23,32 +18,6 @@ pub(super) fn validate(app: &App, errors: &mut Invalid) {
         if let Some(settings) = &app.mezzo.job {
             errors.within("/job", |errors| job(settings, errors));
         }
-    });
-}
-
-fn routes(app: &App, errors: &mut Invalid) {
-    if app.mezzo.routes.len() > ROUTES_MAX {
-        return errors.add("/routes", format!("may have at most {ROUTES_MAX} entries"));
-    }
-    let mut hosts = BTreeSet::new();
-    errors.each("/routes", &app.mezzo.routes, |route, errors| {
-        let host = &route.host;
-        errors.require(
-            is_host_name(host),
-            "/host",
-            format_args!("'{host}' must be a host name, without scheme, port or path"),
-        );
-        errors.require(hosts.insert(host), "/host", format_args!("'{host}' is used twice"));
-        port_index(app, errors, route.port_index);
-        let is_tcp =
-            app.ports().nth(route.port_index).is_none_or(|port| port.protocol != Protocol::Udp);
-        errors.require(is_tcp, "/portIndex", "must refer to a TCP port");
-        let host_ip = app.ports().nth(route.port_index).and_then(|port| port.host_ip);
-        errors.require(
-            host_ip.is_none_or(|address| !address.is_loopback()),
-            "/portIndex",
-            "refers to a port on a loopback address, which routers on other machines cannot reach",
-        );
     });
 }
 

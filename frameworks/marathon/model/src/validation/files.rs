@@ -5,7 +5,7 @@ use mezzo_types::check_template;
 use crate::{App, ConfigFile, Invalid};
 
 /// Maximum number of files of an app. Each file is one of a container's 128 volumes.
-const FILES_MAX: usize = 64;
+pub const FILES_MAX: usize = 64;
 /// Maximum size of an app's files together. It leaves room for the other fields in a definition and in a task.
 const TOTAL_BYTES_MAX: usize = 192 << 10;
 
@@ -17,7 +17,15 @@ pub(super) fn contents(app: &App, errors: &mut Invalid) {
     let total = files.iter().map(|file| file.content.len()).sum();
     size(errors, "/mezzo/files", total, TOTAL_BYTES_MAX);
     errors.each("/mezzo/files", files, |file, errors| {
-        size(errors, "/content", file.content.len(), ConfigFile::BYTES_MAX);
+        match file.bytes() {
+            Some(bytes) => size(errors, "/content", bytes.len(), ConfigFile::BYTES_MAX),
+            None => errors.add("/content", "must be Base64 without line breaks"),
+        }
+        errors.require(
+            !file.base64 || !file.template,
+            "/template",
+            "cannot be combined with base64",
+        );
         if file.template
             && let Err(error) = check_template(&file.content)
         {

@@ -13,6 +13,8 @@ const ENDPOINT_NAME_BYTES_MAX: usize = 63;
 const NETWORK_NAME_BYTES_MAX: usize = 255;
 /// Maximum number of networks, as the master allows.
 const NETWORKS_MAX: usize = 8;
+/// Maximum number of aliases, as the master allows for a name.
+const ALIASES_MAX: usize = 4;
 
 pub(super) fn validate(app: &App, errors: &mut Invalid) {
     if app.networks.len() > NETWORKS_MAX {
@@ -78,6 +80,20 @@ pub(super) fn validate(app: &App, errors: &mut Invalid) {
         errors.add("/mezzo/allowFrom", error);
     }
     ports(app, errors);
+    aliases(app, errors);
+}
+
+fn aliases(app: &App, errors: &mut Invalid) {
+    let aliases = &app.mezzo.aliases;
+    let path = "/mezzo/aliases";
+    errors.require(aliases.is_empty() || app.joins_cluster(), path, "need the network 'cluster'");
+    // The short name of a top-level app is an alias too.
+    let max = ALIASES_MAX - usize::from(app.id.top_level_group().is_none());
+    errors.require(
+        aliases.len() <= max,
+        path,
+        format_args!("an app may have at most {max} aliases"),
+    );
 }
 
 fn ports(app: &App, errors: &mut Invalid) {

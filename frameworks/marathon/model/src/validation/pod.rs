@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use super::container::persistent_volume;
-use super::{is_exactly_one, secret};
+use super::{can_translate, is_exactly_one, secret, text};
 use crate::demand::parse_constraint;
 use crate::path_id::is_label;
-use crate::{App, Invalid, PodCheck, PodContainer, PodVolume};
+use crate::{App, Invalid, NetworkMode, PodCheck, PodContainer, PodVolume};
 
 /// Maximum number of containers, and of volumes. The task of each container repeats the pod's settings.
 const ENTRIES_MAX: usize = 32;
@@ -47,10 +47,10 @@ pub(super) fn validate(pod: &App, errors: &mut Invalid) {
     names(errors, "/containers", pod.containers.iter().map(|container| &container.name));
     names(errors, "/volumes", pod.pod_volumes.iter().map(|volume| &volume.name));
     errors.each("/containers", &pod.containers, |entry, errors| container(pod, entry, errors));
-    if errors.details.is_empty() {
+    if can_translate(errors) {
         errors.each("/volumes", &pod.pod_volumes, |entry, errors| volume(pod, entry, errors));
     }
-    if errors.details.is_empty() {
+    if can_translate(errors) {
         errors.each("/containers", pod.container_apps(), |app, errors| {
             if let Err(invalid) = app.validate() {
                 errors.append(invalid.renamed(&PATHS));
@@ -119,8 +119,10 @@ fn container(pod: &App, container: &PodContainer, errors: &mut Invalid) {
                 "does not apply to the host's network; use hostPort",
             );
         } else {
+            // On a bridge, the default is the host port.
+            let is_bridged = pod.networks.iter().any(|network| network.mode == NetworkMode::Bridge);
             errors.require(
-                endpoint.container_port > Some(0),
+                endpoint.container_port.map_or(is_bridged, |port| port > 0),
                 "/containerPort",
                 "must be a port from 1 to 65535",
             );
@@ -158,11 +160,11 @@ fn volume(pod: &App, volume: &PodVolume, errors: &mut Invalid) {
         "",
         "may have only one of host, persistent and secret",
     );
-    errors.require(
-        volume.host.iter().all(|path| path.starts_with('/')),
-        "/host",
-        "must be an absolute path",
-    );
+    if let Some(path) = &volume.host {
+        text(errors, "/host", path);
+        let has_name = path.starts_with('/') || !path.trim_matches(['.', '/']).is_empty();
+        errors.require(has_name, "/host", "must be absolute, or name a directory in the sandbox");
+    }
     if let Some(name) = &volume.secret {
         secret(pod, errors, "", name);
     }

@@ -37,6 +37,7 @@ fn errors_of_all_members_are_reported() {
         "/groups(0)/apps(1)",
         "/groups(0)/enforceRole",
         "/groups(0)/pods(0)/id",
+        "/groups(0)/pods(0)/cmd",
     ];
     assert_eq!(paths(shop(body).unwrap_err()), expected);
 }

@@ -5,6 +5,7 @@
 
 mod files;
 mod groups;
+mod imports;
 mod pods;
 mod sizes;
 mod tasks;

@@ -59,7 +59,7 @@ fn containers_get_the_endpoints_and_override_the_environment() {
 fn invalid_pods_name_the_field() {
     for (path, value) in [
         ("/scaling/instances", json!(-1)),
-        ("/volumes(1)/host", json!("relative")),
+        ("/volumes(1)/host", json!(".")),
         ("/containers(1)/name", json!("server")),
         ("/containers(1)/exec", json!(null)),
         ("/containers(1)/resources/cpus", json!(0)),

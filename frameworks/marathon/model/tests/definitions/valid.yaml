@@ -100,3 +100,23 @@ update in old notation:
   given: {fetch: [{uri: a}]}
   update: {uris: [b], container: {docker: {image: nginx, network: BRIDGE}}}
   expect: {fetch/0/uri: b, networks: [{mode: container/bridge}], portDefinitions: null}
+
+# Unusual values that Marathon 1.10 accepts
+root directory and sandbox as volumes:
+  given: {container: {docker: {image: a}, volumes: [{containerPath: /host, hostPath: /}, {containerPath: /app, hostPath: ./}]}}
+  expect: {container/volumes/0/hostPath: /}
+empty user:
+  given: {user: ""}
+  expect: {user: null}
+check with port and index:
+  given: {healthChecks: [{port: 80, portIndex: 0, ipProtocol: ipv4}], check: {http: {scheme: HTTPS}}}
+  expect: {healthChecks/0/port: 80, healthChecks/0/ipProtocol: IPv4}
+pod with empty roles and a shrinking delay:
+  given: {cmd: null, containers: [{name: a, image: {id: a}}], scheduling: {placement: {acceptedResourceRoles: []}, backoff: {backoffFactor: 0}}}
+  expect: {acceptedResourceRoles: null, backoffFactor: 1.0}
+pod on a bridge with an application protocol and no container port:
+  given: {cmd: null, networks: [{mode: container/bridge}], containers: [{name: a, image: {id: a}, endpoints: [{name: a, protocol: [http, UDP]}]}]}
+  expect: {containers/0/endpoints/0: {name: a, hostPort: 0, protocol: [tcp, udp]}}
+pod with a relative host path:
+  given: {cmd: null, volumes: [{name: a, host: data}], containers: [{name: a, image: {id: a}, volumeMounts: [{name: a, mountPath: /a}]}]}
+  expect: {volumes/0/host: data}

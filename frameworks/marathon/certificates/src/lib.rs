@@ -1,0 +1,35 @@
+//! The certificates of routes, as a state machine without I/O. `docs/apps/https.md` describes the behaviour.
+//!
+//! In each round, the shell passes changed routes and the [`Outcome`]s of jobs to [`Certificates`], and calls
+//! [`handle_timeout`](Certificates::handle_timeout). It then stores the changed records, sends the new set to the
+//! routers, and starts the new [`Job`]s.
+//!
+//! | Module | Contents |
+//! |---|---|
+//! | `certificates` | the choice of each host's certificate, and its status |
+//! | `demand` | the hosts that routes need certificates for |
+//! | `acme` | the account, the queue of orders, and their backoff |
+//! | `copies` | the accepted versions of secrets |
+//! | `handovers` | hosts on their way from a secret to ACME |
+//! | `certificate` | names and dates of one certificate |
+//! | `job` | work for the shell |
+//! | `records` | the layout in the masters' key-value store |
+
+mod acme;
+mod certificate;
+mod certificates;
+mod copies;
+mod demand;
+mod handovers;
+mod job;
+mod records;
+
+#[cfg(test)]
+mod tests;
+
+pub use acme::{Account, Obstacle, SettingsError, validate_settings};
+pub use certificate::{Certificate, PEM_BYTES_MAX};
+pub use certificates::Certificates;
+pub use copies::{CopyError, SecretCopy, SecretId};
+pub use job::{FailureKind, Job, Order, Outcome};
+pub use records::RECORD_PREFIX;

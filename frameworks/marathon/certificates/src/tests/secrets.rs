@@ -1,0 +1,90 @@
+//! Certificates from secrets.
+
+use super::*;
+use crate::copies::COPIES_MAX;
+
+const WILDCARD: &str = "*.example.org";
+
+fn with_wildcard() -> Leader {
+    let mut leader = Leader::new();
+    let copy = SecretCopy { version: 1, certificate: leader.certificate(WILDCARD) };
+    leader.core.accept(SecretId::new("shop", "tls"), copy);
+    leader.route("/shop/web", &[HOST], Some("/tls"));
+    assert!(leader.round().is_empty());
+    leader
+}
+
+#[test]
+fn wildcard_serves_only_covered_hosts_of_its_role() {
+    let mut leader = with_wildcard();
+    leader.route("/shop/zone", &[HOST], None);
+    leader.route("/shop/deep", &["a.b.example.org", "example.org"], Some("tls"));
+    leader.route("/blog/named", &["named.example.org"], Some("tls"));
+    leader.route("/blog/unnamed", &["unnamed.example.org"], None);
+    leader.fail_over();
+    assert_eq!(leader.settle(Some(FailureKind::Rejected)), ["unnamed.example.org"]);
+    assert_eq!(Vec::from_iter(leader.core.published().hosts.keys()), [HOST]);
+}
+
+#[test]
+fn secret_serves_until_acme_has_issued_successor() {
+    let mut leader = with_wildcard();
+    leader.core.disable_acme();
+    leader.remove("/shop/web");
+    leader.route("/shop/api", &[HOST], None);
+    leader.round();
+    leader.wait(2 * DAY);
+    leader.round();
+    leader.fail_over();
+    leader.round();
+    assert_eq!(leader.state(), CertificateState::RenewalFailed);
+    leader.core.enable_acme(account("ca"));
+    leader.settle(Some(FailureKind::Rejected));
+    assert_eq!(leader.served(HOST), Some(WILDCARD));
+    leader.wait(Duration::from_mins(1));
+    leader.settle(None);
+    assert_eq!(leader.served(HOST), Some(HOST));
+}
+
+#[test]
+fn next_owner_of_host_does_not_inherit_secret() {
+    let mut leader = with_wildcard();
+    leader.remove("/shop/web");
+    leader.route("/blog/web", &[HOST], None);
+    leader.round();
+    assert_eq!(leader.served(HOST), None);
+}
+
+#[test]
+fn rollback_finds_recent_copy_and_loads_deleted_copy() {
+    for (absence, loads) in [(DAY / 2, 0), (DAY, 1)] {
+        let mut leader = with_wildcard();
+        leader.remove("/shop/web");
+        leader.round();
+        leader.wait(absence);
+        leader.round();
+        leader.route("/shop/web", &[HOST], Some("tls"));
+        assert_eq!(leader.round().len(), loads);
+    }
+}
+
+#[test]
+fn expiring_secret_names_remedy() {
+    let mut leader = with_wildcard();
+    leader.wait(76 * DAY);
+    let status = leader.core.status(HOST, leader.now).unwrap();
+    assert_eq!(
+        (status.state, status.secret.as_deref()),
+        (CertificateState::Expiring, Some("tls@1"))
+    );
+    assert!(status.problem.unwrap().contains("mezzo secret set tls --role shop --deploy"));
+}
+
+#[test]
+fn limits_copies_of_role_with_its_subroles() {
+    let core = with_wildcard().core;
+    let ids =
+        |role| (0..COPIES_MAX / 2).map(|name| SecretId::new(role, &name.to_string())).collect();
+    assert!(core.check_room(&ids("blog")).is_ok());
+    assert!(matches!(core.check_room(&ids("shop/eu")), Err(CopyError::TooMany(_))));
+}

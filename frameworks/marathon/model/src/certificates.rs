@@ -1,0 +1,70 @@
+//! The certificates of routes: the ACME settings, the state of each host, and the routers' private stream.
+
+mod feed;
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+pub use self::feed::{CertificateFeed, CertificateSet, CertificateUpdate, Challenge, Pem};
+use crate::Timestamp;
+
+/// Path below which a router asks for the answer to a challenge: `PATH/TOKEN?host=HOST`.
+pub const CHALLENGES_PATH: &str = "/mezzo/v1/router/challenges";
+
+/// The certificate authority, and the hosts for which the scheduler may order certificates.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct AcmeSettings {
+    /// The URL of the ACME directory.
+    pub directory: String,
+    /// The contact address of the account.
+    pub email: String,
+    /// Each domain includes its subdomains.
+    pub domains: Vec<String>,
+    /// True if the operator accepts the authority's terms of service.
+    pub agree_tos: bool,
+    /// CA certificates in PEM that verify the directory's server, in addition to the system's CAs.
+    pub directory_ca: Option<String>,
+}
+
+/// The certificate of a host that has a route with TLS.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub struct CertificateStatus {
+    pub host: String,
+    pub state: CertificateState,
+    /// The secret, as `NAME@VERSION` once it is loaded. `None` for ACME.
+    pub secret: Option<String>,
+    pub expires: Option<Timestamp>,
+    /// The cause and the remedy, unless the state is valid or pending.
+    pub problem: Option<String>,
+}
+
+/// The state in a [`CertificateStatus`], in ascending order of urgency.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "camelCase")]
+pub enum CertificateState {
+    Valid,
+    /// The first certificate is being ordered or loaded.
+    Pending,
+    /// The certificate is valid, but its successor is overdue.
+    RenewalFailed,
+    Expiring,
+    Missing,
+    Expired,
+}
+
+impl fmt::Display for CertificateState {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.pad(match self {
+            Self::Valid => "valid",
+            Self::Pending => "pending",
+            Self::RenewalFailed => "renewal failed",
+            Self::Expiring => "expiring",
+            Self::Missing => "missing",
+            Self::Expired => "expired",
+        })
+    }
+}

@@ -1,0 +1,213 @@
+//! Routes: the addresses under which the routers publish the ports of an app.
+
+use std::fmt;
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+
+use crate::Seconds;
+
+/// Maximum number of routes of an app. The router lists each instance once per route.
+pub(crate) const ROUTES_MAX: usize = 64;
+/// Maximum length of a route's path, which also appears in the routers' metrics.
+pub(crate) const PATH_BYTES_MAX: usize = 256;
+
+/// An address whose traffic the routers forward to a port of the app. A definition may also give a host name, or a URL
+/// such as `https://shop.example.org/api` or `tcp://:5432?portIndex=1`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
+#[serde(default, deny_unknown_fields, rename_all = "camelCase")]
+pub struct Route {
+    /// Host name in lowercase, without a port. Empty for a TCP route.
+    pub host: String,
+    /// Position of the target in [`App::ports`](crate::App::ports).
+    pub port_index: usize,
+    #[serde(skip_serializing_if = "RouteProtocol::is_http")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub protocol: RouteProtocol,
+    /// Prefix of whole segments, such as `/api`. Empty for all paths.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub path: String,
+    /// Port on which the routers listen. Set exactly for a TCP route.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub port: Option<u16>,
+    /// Name of the secret with the certificate and its key. `None` for a certificate from ACME.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub certificate: Option<String>,
+    /// Time for which a request may make no progress. `None` for the router's default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub timeout: Option<Seconds>,
+}
+
+/// The protocol of a [`Route`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "camelCase")]
+pub enum RouteProtocol {
+    #[default]
+    Http,
+    /// Requests without TLS are redirected.
+    Https,
+    /// HTTP/2 with or without TLS. The app gets HTTP/2 without TLS.
+    Grpc,
+    Tcp,
+}
+
+impl RouteProtocol {
+    /// Returns the scheme of a route's URL.
+    pub fn scheme(self) -> &'static str {
+        match self {
+            RouteProtocol::Http => "http",
+            RouteProtocol::Https => "https",
+            RouteProtocol::Grpc => "grpc",
+            RouteProtocol::Tcp => "tcp",
+        }
+    }
+
+    /// Returns whether the route's host should get a certificate.
+    pub fn uses_tls(self) -> bool {
+        matches!(self, RouteProtocol::Https | RouteProtocol::Grpc)
+    }
+
+    fn is_http(&self) -> bool {
+        *self == RouteProtocol::Http
+    }
+}
+
+/// The traffic that a route matches. Apps whose routes have the same key share that traffic.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum RouteKey {
+    /// Requests of all protocols but TCP. `path` is empty for the whole host.
+    Http {
+        host: String,
+        path: String,
+    },
+    Tcp {
+        port: u16,
+    },
+}
+
+impl fmt::Display for RouteKey {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            RouteKey::Http { host, path } => write!(formatter, "{host}{path}"),
+            RouteKey::Tcp { port } => write!(formatter, ":{port}"),
+        }
+    }
+}
+
+impl Route {
+    /// Returns a route from the routers' TCP port `port` to the app's port at `port_index`.
+    pub fn tcp(port: u16, port_index: usize) -> Route {
+        Route { protocol: RouteProtocol::Tcp, port: Some(port), port_index, ..Route::default() }
+    }
+
+    /// Returns the traffic that the route matches.
+    pub fn key(&self) -> RouteKey {
+        match self.port {
+            Some(port) => RouteKey::Tcp { port },
+            None => RouteKey::Http { host: self.host.clone(), path: self.path.clone() },
+        }
+    }
+}
+
+/// Writes the URL, without the index of the app's port.
+impl fmt::Display for Route {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}://{}", self.protocol.scheme(), self.key())
+    }
+}
+
+/// Returns whether `path` is empty, or a prefix that needs no escaping in a URL or in a rule for Traefik.
+pub(crate) fn is_route_path(path: &str) -> bool {
+    let is_segment = |segment: &str| {
+        !matches!(segment, "" | "." | "..")
+            && segment.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._~".contains(&byte))
+    };
+    let mut segments = path.split('/');
+    path.len() <= PATH_BYTES_MAX && segments.next() == Some("") && segments.all(is_segment)
+}
+
+/// A text that is not the URL of a [`Route`].
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RouteUrlError {
+    #[error("unknown scheme '{0}': use http, https, grpc or tcp")]
+    Scheme(String),
+    #[error("invalid TCP route '{0}': use the form tcp://:5432, with a port and without a host")]
+    Tcp(String),
+    #[error(
+        "'{0}' must not have a port, because all hosts share the routers' ports; for a TCP route, use tcp://:PORT"
+    )]
+    Port(String),
+    #[error("unknown query '{0}': only portIndex=NUMBER may follow the '?'")]
+    Query(String),
+}
+
+/// Splits a URL. The validation of the app checks the host and the path.
+impl FromStr for Route {
+    type Err = RouteUrlError;
+
+    fn from_str(text: &str) -> Result<Route, RouteUrlError> {
+        let (url, query) = text.split_once('?').unwrap_or((text, "portIndex=0"));
+        let port_index = query.strip_prefix("portIndex=").and_then(|index| index.parse().ok());
+        let port_index = port_index.ok_or_else(|| RouteUrlError::Query(query.to_owned()))?;
+        let (scheme, address) = url.split_once("://").unwrap_or(("http", url));
+        let protocol = match scheme.to_ascii_lowercase().as_str() {
+            "http" => RouteProtocol::Http,
+            "https" => RouteProtocol::Https,
+            "grpc" => RouteProtocol::Grpc,
+            "tcp" => {
+                let port = address.strip_prefix(':').and_then(|port| port.parse().ok());
+                let port = port.ok_or_else(|| RouteUrlError::Tcp(url.to_owned()))?;
+                return Ok(Route::tcp(port, port_index));
+            }
+            _ => return Err(RouteUrlError::Scheme(scheme.to_owned())),
+        };
+        let (host, path) = address.split_at(address.find('/').unwrap_or(address.len()));
+        if host.contains(':') {
+            return Err(RouteUrlError::Port(host.to_owned()));
+        }
+        let path = path.trim_end_matches('/').to_owned();
+        Ok(Route {
+            host: host.to_ascii_lowercase(),
+            port_index,
+            protocol,
+            path,
+            ..Route::default()
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reads_urls() {
+        for (text, url, port_index) in [
+            ("Web.test", "http://web.test", 0),
+            ("web.test/", "http://web.test", 0),
+            ("HTTPS://web.test/Api/v1/", "https://web.test/Api/v1", 0),
+            ("grpc://api.test?portIndex=2", "grpc://api.test", 2),
+            ("tcp://:5432?portIndex=1", "tcp://:5432", 1),
+        ] {
+            let route: Route = text.parse().expect(text);
+            assert_eq!((route.to_string().as_str(), route.port_index), (url, port_index));
+        }
+    }
+
+    #[test]
+    fn rejects_parts_of_urls_that_would_have_no_effect() {
+        for text in ["udp://:53", "tcp://db:1", "tcp://:1/a", "tcp://", "web:8080", "web?a=1"] {
+            assert!(text.parse::<Route>().is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn stores_plain_route_as_earlier_releases_do() {
+        let stored = serde_json::to_string(&"web".parse::<Route>().unwrap()).unwrap();
+        assert_eq!(stored, r#"{"host":"web","portIndex":0}"#);
+    }
+}

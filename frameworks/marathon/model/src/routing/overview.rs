@@ -1,0 +1,41 @@
+//! The state of routes and routers, as `mezzo routes` shows it.
+
+use serde::{Deserialize, Serialize};
+
+use super::{RouterInfo, Traffic};
+use crate::certificates::CertificateStatus;
+use crate::{PathId, RouteKey};
+
+/// The routes of the apps that the caller may view, and the routers.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Overview {
+    pub routes: Vec<RouteStatus>,
+    pub routers: Vec<RouterStatus>,
+}
+
+/// A route with its backends and its traffic.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct RouteStatus {
+    #[serde(flatten)]
+    pub key: RouteKey,
+    pub url: String,
+    pub apps: Vec<PathId>,
+    /// False if the scheduler does not give the route to the routers.
+    pub published: bool,
+    pub backends: Vec<String>,
+    /// The traffic of all routers since the leading scheduler was elected.
+    pub traffic: Traffic,
+    pub certificate: Option<CertificateStatus>,
+    pub problems: Vec<String>,
+}
+
+/// A router that has reported to the leading scheduler.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct RouterStatus {
+    #[serde(flatten)]
+    pub router: RouterInfo,
+    /// False if the router has stopped reporting.
+    pub connected: bool,
+    /// The problems that concern no single route.
+    pub problems: Vec<String>,
+}

@@ -1,0 +1,87 @@
+//! The reports that routers send to the leading scheduler.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::Checkpoint;
+use crate::RouteKey;
+
+/// Path to which a router posts its [`Report`]s, one at a time.
+pub const REPORTS_PATH: &str = "/mezzo/v1/router/reports";
+
+/// Maximum time between two reports. A router also reports after each checkpoint.
+pub const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The state of a router's process. It replaces the previous report of that process.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Report {
+    /// A random number for each process. During a restart, two processes of a router report.
+    pub process: u64,
+    pub router: RouterInfo,
+    /// The last checkpoint whose updates the router has applied.
+    pub applied: Option<Checkpoint>,
+    /// True if the process accepts no more connections, and only finishes its requests.
+    pub draining: bool,
+    /// The backends that have left the routes, but still have requests or connections. A draining process lists all
+    /// backends that it still uses.
+    pub busy: BTreeSet<String>,
+    pub problems: Vec<RouteProblem>,
+    /// The traffic since the previous report, without the idle routes.
+    pub traffic: Vec<RouteTraffic>,
+}
+
+/// The name and ports of a router.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct RouterInfo {
+    /// The host name or IP address under which clients reach the router.
+    pub name: String,
+    /// The port for URLs comes first.
+    pub http_ports: Vec<u16>,
+    pub https_port: Option<u16>,
+    /// True if the router runs in the process of `mezzo marathon`, whose restarts interrupt its traffic.
+    pub embedded: bool,
+}
+
+/// A fault of a router, such as a port that it could not bind.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct RouteProblem {
+    /// `None` if the problem concerns the whole router.
+    pub route: Option<RouteKey>,
+    pub message: String,
+}
+
+/// The traffic of one route.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct RouteTraffic {
+    pub route: RouteKey,
+    pub traffic: Traffic,
+}
+
+/// Counters of requests. For a TCP route, each connection counts as a request.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct Traffic {
+    pub requests: u64,
+    /// Number of responses with a status from 500, and of TCP connections that reached no backend.
+    pub errors: u64,
+    /// Sum of the times until the responses began, in microseconds.
+    pub latency_micros: u64,
+}
+
+impl Traffic {
+    /// Adds the counters of `other`.
+    pub fn merge(&mut self, other: Traffic) {
+        self.requests = self.requests.saturating_add(other.requests);
+        self.errors = self.errors.saturating_add(other.errors);
+        self.latency_micros = self.latency_micros.saturating_add(other.latency_micros);
+    }
+
+    /// Returns the mean time until a response began, or `None` without requests.
+    pub fn mean_latency(&self) -> Option<Duration> {
+        self.latency_micros.checked_div(self.requests).map(Duration::from_micros)
+    }
+}

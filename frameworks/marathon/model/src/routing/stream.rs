@@ -1,0 +1,171 @@
+//! The endpoints stream: server-sent events with the routes and backends of apps.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::certificates::CertificateUpdate;
+use crate::{PathId, RouteKey, RouteProtocol, Seconds};
+
+/// Path of the stream of [`Update`]s.
+pub const ENDPOINTS_PATH: &str = "/mezzo/v1/endpoints";
+/// Path and query of the stream for routers, which has all apps and [`Checkpoint`]s. Earlier releases ignore the query.
+pub const ROUTER_STREAM: &str = "/mezzo/v1/endpoints?router=true";
+
+/// The line by which the leader confirms, after each renewal of its lease, that the updates so far are current. It is
+/// a comment, because older routers reject unknown types of events.
+pub const CONFIRMATION: &str = ": current";
+/// The first line of the stream, which tells a router that the leader is new enough to send confirmations.
+pub const GREETING: &str = ": confirmations follow";
+
+/// Interval of the empty lines that keep proxies from closing a quiet stream.
+pub const KEEP_ALIVE: Duration = Duration::from_secs(10);
+
+/// An event of the endpoints stream.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "type", rename_all = "camelCase")]
+pub enum Update {
+    /// Replaces the endpoints of an app.
+    App(Endpoints),
+    Removed {
+        id: PathId,
+    },
+    /// All apps that existed at the start of the stream have been sent.
+    Synced,
+    /// Asks a router to send a [`Report`](super::Report) as soon as it has applied the updates so far.
+    Checkpoint(Checkpoint),
+    /// The masters were restored from a backup. The current backends stay until `Verified` names their hosts.
+    Recovering,
+    /// The updates so far include all tasks on these hosts.
+    Verified {
+        hosts: BTreeSet<String>,
+    },
+    /// The updates so far include all tasks.
+    Recovered,
+    /// The app has tasks, but no definition. Its routes keep the backends that have these addresses.
+    Undefined {
+        id: PathId,
+        addresses: BTreeSet<String>,
+    },
+    /// Only routers get these events, and only over TLS or loopback, because the events contain private keys.
+    Tls {
+        update: CertificateUpdate,
+    },
+    /// An event of a newer release.
+    #[serde(other)]
+    Unknown,
+}
+
+/// A position in the updates of one leader.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Checkpoint {
+    /// A random number that identifies the leader's term.
+    pub term: u64,
+    pub number: u64,
+}
+
+/// The routes and instances of an app.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Endpoints {
+    pub id: PathId,
+    /// The backends by host name, only of the HTTP routes without a path. Routers of earlier releases read this field,
+    /// and would serve any other route without TLS and for all paths.
+    pub routes: BTreeMap<String, Vec<String>>,
+    /// The routes of all kinds. `None` if the leader has an earlier release; see [`all_rules`](Self::all_rules).
+    pub rules: Option<Vec<Rule>>,
+    /// The backends whose agents do not answer.
+    #[serde(default)]
+    pub suspects: BTreeSet<String>,
+    pub instances: Vec<Endpoint>,
+}
+
+impl Endpoints {
+    /// Describes an app with these routes, and without suspects or instances.
+    pub fn new(id: PathId, rules: Vec<Rule>) -> Endpoints {
+        let mut routes = BTreeMap::new();
+        for rule in &rules {
+            if let RouteKey::Http { host, path } = &rule.key
+                && path.is_empty()
+                && rule.protocol == RouteProtocol::Http
+            {
+                routes.insert(host.clone(), rule.backends.clone());
+            }
+        }
+        Endpoints {
+            id,
+            routes,
+            rules: Some(rules),
+            suspects: BTreeSet::new(),
+            instances: Vec::new(),
+        }
+    }
+
+    /// Returns the routes of the app, whichever release the leader has.
+    pub fn all_rules(&self) -> Vec<Rule> {
+        let plain = self.routes.iter().map(|(host, backends)| Rule {
+            key: RouteKey::Http { host: host.clone(), path: String::new() },
+            protocol: RouteProtocol::Http,
+            timeout: None,
+            backends: backends.clone(),
+        });
+        self.rules.clone().unwrap_or_else(|| plain.collect())
+    }
+}
+
+/// A route with its backends.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Rule {
+    #[serde(flatten)]
+    pub key: RouteKey,
+    pub protocol: RouteProtocol,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub timeout: Option<Seconds>,
+    /// The `host:port` of the ready and the suspect instances.
+    pub backends: Vec<String>,
+}
+
+/// An instance of an app.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Endpoint {
+    pub task_id: String,
+    /// `host:port` for each port of the app; `None` while the container has no address, and for a port that is
+    /// not open on the agent's address.
+    pub addresses: Vec<Option<String>>,
+    pub healthy: Option<bool>,
+    pub ready: bool,
+    #[serde(default)]
+    pub suspect: bool,
+    pub draining: bool,
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+    use crate::Route;
+
+    fn rule(url: &str) -> Rule {
+        let route: Route = url.parse().unwrap();
+        let backends = vec!["a:1".to_owned()];
+        Rule { key: route.key(), protocol: route.protocol, timeout: None, backends }
+    }
+
+    #[test]
+    fn reads_events_of_older_and_newer_leaders() {
+        let instance = json!({ "taskId": "a", "addresses": [], "ready": true, "draining": false });
+        let older = json!({ "id": "/web", "routes": { "web": ["a:1"] }, "instances": [instance] });
+        assert_eq!(from_value::<Endpoints>(older).unwrap().all_rules(), [rule("web")]);
+        assert!(matches!(from_value(json!({ "type": "new", "id": 1 })), Ok(Update::Unknown)));
+    }
+
+    #[test]
+    fn shows_older_routers_only_plain_routes_of_whole_hosts() {
+        let rules = ["web", "api/v1", "https://shop", "grpc://rpc", "tcp://:1"].map(rule);
+        let update = Update::App(Endpoints::new("/web".parse().unwrap(), rules.into()));
+        assert_eq!(json!(update)["routes"], json!({ "web": ["a:1"] }));
+        assert_eq!(from_value::<Update>(json!(update)).unwrap(), update);
+    }
+}
