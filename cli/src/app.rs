@@ -1,6 +1,9 @@
-//! `mezzo app`, `mezzo job`, `mezzo domain` and `mezzo secret`, the clients of the app scheduler.
+//! `mezzo app`, `mezzo job`, `mezzo routes`, `mezzo domain` and `mezzo secret`, the clients of the app scheduler.
 
+mod acme;
+mod apply;
 mod client;
+mod compose;
 mod defaults;
 mod deploy;
 mod domains;
@@ -14,16 +17,16 @@ mod list;
 mod logs;
 mod network;
 mod progress;
+mod routes;
 mod secret;
 mod show;
 mod versions;
 mod volumes;
 
-use std::path::PathBuf;
-
 use mezzo_marathon_model::api::ApplyMode;
 use mezzo_marathon_model::{PathId, Timestamp};
 
+pub(crate) use self::acme::{AcmeArguments, acme};
 use self::client::{Client, SchedulerFlag};
 use self::defaults::{Defaults, RelativeId};
 use self::deploy::{DeployFlags, WaitFlags};
@@ -33,6 +36,8 @@ pub(crate) use self::flags::persistent_volume_name;
 use self::flags::{Draft, NetworkFlags, ServiceFlags, TaskFlags};
 pub(crate) use self::job::{JobArguments, job};
 pub(crate) use self::list::{AppRow, readiness};
+pub(crate) use self::routes::settings::{RouterSettingsArguments, router_settings};
+pub(crate) use self::routes::{RoutesArguments, routes};
 pub(crate) use self::secret::{SecretArguments, default_role_of_apps, secret};
 use crate::arguments::Global;
 use crate::output::failure::Failure;
@@ -43,6 +48,7 @@ use crate::task::logs::LogOptions;
 Examples:
   mezzo app create web --image nginx -p 80 --instances 3 --route web.localhost --wait
   mezzo app update web --image nginx:alpine --wait
+  mezzo app apply -f compose.yaml --wait
   mezzo app apply -f marathon.json --dry-run")]
 pub(crate) struct AppArguments {
     #[command(subcommand)]
@@ -110,14 +116,8 @@ enum AppCommand {
 /// The subcommands that apps and jobs share.
 #[derive(Debug, clap::Subcommand)]
 enum CommonCommand {
-    /// Create or replace the apps, jobs and groups in a file. Nothing is removed.
-    Apply {
-        /// File in JSON or YAML, such as an export of Marathon's /v2/groups; - for stdin. May be repeated.
-        #[arg(short, long, required = true)]
-        file: Vec<PathBuf>,
-        #[command(flatten)]
-        deploy: DeployFlags,
-    },
+    /// Create or replace the apps, jobs and groups in a file, or the services of a Compose file.
+    Apply(apply::ApplyArguments),
     /// Show the settings and the instances.
     Show {
         #[command(flatten)]
@@ -246,10 +246,7 @@ pub(crate) async fn app(global: &Global, arguments: AppArguments) -> Result<(), 
 
 async fn common(client: &Client, command: CommonCommand) -> Result<(), Failure> {
     match command {
-        CommonCommand::Apply { file, deploy } => {
-            let definition = Defaults::of(&client.global).complete(file::read(&file)?);
-            deploy::apply(client, definition, ApplyMode::Replace, &deploy).await
-        }
+        CommonCommand::Apply(arguments) => apply::run(client, arguments).await,
         CommonCommand::Show { app, definition: true } => {
             show::definition(client, &app.id(client)?).await
         }

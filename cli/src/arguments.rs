@@ -7,6 +7,7 @@
 //! | `secret_file` | `--secret-file`, which mounts a secret in a task |
 //! | `values` | value parsers that several commands share |
 
+pub(crate) mod external_volume;
 mod help;
 pub(crate) mod local_file;
 pub(crate) mod secret_file;
@@ -19,7 +20,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, Args, CommandFactory, Parser, Subcommand};
 use mezzo_sdk::{Identity, IdentityFlags, Master};
 
-use crate::app::{AppArguments, DomainArguments, JobArguments, SecretArguments};
+use crate::app::{AppArguments, DomainArguments, JobArguments, RoutesArguments, SecretArguments};
 use crate::client::context::{ContextCommand, ContextName, LeadersFile};
 use crate::cluster::admin::{DrainArguments, MaintenanceCommand, QuotaCommand, WeightsCommand};
 use crate::cluster::can_i::CanIArguments;
@@ -170,6 +171,9 @@ pub(crate) enum Command {
     /// Start the service scheduler, which operates stateful services.
     #[cfg(feature = "daemons")]
     ServiceScheduler(Box<daemon::schedulers::ServiceFlags>),
+    /// Start a router, which forwards HTTP, HTTPS, gRPC and TCP to apps.
+    #[cfg(feature = "daemons")]
+    Router(Box<daemon::router::RouterFlags>),
     /// Start a master, an agent and the schedulers in one process, to try things out.
     #[command(args(hidden_global_flags()))]
     #[cfg(feature = "daemons")]
@@ -178,6 +182,8 @@ pub(crate) enum Command {
     App(AppArguments),
     /// Run tasks to completion, once or on a schedule.
     Job(JobArguments),
+    /// List the routes of apps with their traffic and certificates, and the routers.
+    Routes(RoutesArguments),
     /// Assign domains to roles, so that other roles cannot use them for routes.
     Domain(DomainArguments),
     /// Store passwords, keys and registry logins for tasks.
@@ -299,6 +305,7 @@ impl Command {
             Self::Agent(_)
             | Self::Marathon(_)
             | Self::ServiceScheduler(_)
+            | Self::Router(_)
             | Self::Dev(_)
             | Self::Cluster(ClusterCommand::Init(_) | ClusterCommand::Join(_))
             | Self::Cluster(ClusterCommand::Reset(_) | ClusterCommand::ResetStep(_))

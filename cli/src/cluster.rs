@@ -3,7 +3,7 @@
 //!
 //! | module | purpose |
 //! |---|---|
-//! | `machine` | `mezzo cluster init`, `join` and `reset`, which configure this machine's daemons |
+//! | `machine` | `mezzo cluster init`, `join`, `add-router` and `reset`, which configure this machine's daemons |
 //! | `members` | listing and removing machines |
 //! | `network` | the settings and the state of the cluster network |
 //! | `tokens`, `users`, `login` | the commands with these names |
@@ -50,10 +50,14 @@ pub(crate) enum ClusterCommand {
     #[cfg(feature = "daemons")]
     #[command(args(crate::arguments::hidden_global_flags()))]
     Init(machine::InitArguments),
-    /// Join this machine to a cluster, as an agent or a master, as the token says.
+    /// Join this machine to a cluster, as an agent, a master or a router, as the token says.
     #[cfg(feature = "daemons")]
     #[command(args(crate::arguments::hidden_global_flags()))]
     Join(machine::JoinArguments),
+    /// Start a separate router on this master's machine. It takes over the routes and the port of the app scheduler's router.
+    #[cfg(feature = "daemons")]
+    #[command(args(crate::arguments::hidden_global_flags()))]
+    AddRouter(machine::add_router::AddRouterArguments),
     /// Take this machine out of its cluster: stop its daemons and tasks, and delete its keys and state, but keep the files of its volumes.
     #[cfg(feature = "daemons")]
     #[command(args(crate::arguments::hidden_global_flags()))]
@@ -70,6 +74,10 @@ pub(crate) enum ClusterCommand {
         #[command(subcommand)]
         command: Option<network::NetworkCommand>,
     },
+    /// Show or change how https:// routes get certificates from Let's Encrypt or another ACME authority.
+    Acme(crate::app::AcmeArguments),
+    /// Show or change the ports that TCP routes may use.
+    Router(crate::app::RouterSettingsArguments),
     /// List the machines that have joined.
     #[command(alias = "list")]
     Ls,
@@ -88,11 +96,15 @@ pub(crate) async fn cluster(global: &Global, command: ClusterCommand) -> Result<
         #[cfg(feature = "daemons")]
         ClusterCommand::Join(arguments) => machine::join(arguments).await,
         #[cfg(feature = "daemons")]
+        ClusterCommand::AddRouter(arguments) => machine::add_router::add_router(arguments).await,
+        #[cfg(feature = "daemons")]
         ClusterCommand::Reset(arguments) => machine::reset::reset(arguments).await,
         #[cfg(feature = "daemons")]
         ClusterCommand::ResetStep(arguments) => machine::reset_step::run(arguments).await,
         ClusterCommand::Token(command) => tokens::token(global, command).await,
         ClusterCommand::Network { command } => network::run(global, command).await,
+        ClusterCommand::Acme(arguments) => crate::app::acme(global, arguments).await,
+        ClusterCommand::Router(arguments) => crate::app::router_settings(global, arguments).await,
         ClusterCommand::Ls => members::list(global).await,
         ClusterCommand::Rm { machine } => members::remove(global, &machine).await,
     }

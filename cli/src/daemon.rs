@@ -3,6 +3,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | `master`, `agent`, `schedulers` | `mezzo master`, `mezzo agent`, `mezzo marathon`, `mezzo service-scheduler` |
+//! | `router` | `mezzo router`, and the worker process that finishes its requests |
 //! | `dev`, `dev_ports`, `rootless` | `mezzo dev`, all daemons in one process |
 //! | `signals`, `variables` | signal handling, and environment variables for flags |
 //! | `repair` | `mezzo master repair`, `mezzo agent repair` |
@@ -19,6 +20,7 @@ pub(crate) mod master;
 pub(crate) mod registry;
 mod repair;
 mod rootless;
+pub(crate) mod router;
 pub(crate) mod schedulers;
 pub(crate) mod secret;
 mod signals;
@@ -38,7 +40,7 @@ use crate::output::failure::Failure;
 /// The variable in which `mezzo cluster … --foreground` passes its pid to the daemons.
 pub(crate) const SUPERVISOR_VARIABLE: &str = "MEZZO_SUPERVISOR_PID";
 
-/// Same values as `OOMScoreAdjust` in the packaged systemd units. A scheduler must be killed before a master or an agent.
+/// Same values as `OOMScoreAdjust` in the packaged systemd units. A scheduler or a router must be killed before a master or an agent.
 const DAEMON_OOM_SCORE: &str = "-900";
 const SCHEDULER_OOM_SCORE: &str = "-500";
 
@@ -85,6 +87,7 @@ fn is_daemon(command: &Command) -> bool {
             | Command::Agent(_)
             | Command::Marathon(_)
             | Command::ServiceScheduler(_)
+            | Command::Router(_)
             | Command::Dev(_)
             // This step runs the agent for the last time.
             | Command::Cluster(ClusterCommand::ResetStep(_))
@@ -107,8 +110,12 @@ fn lower_oom_score(command: &Command) {
     if !is_daemon(command) {
         return;
     }
-    let is_scheduler = matches!(command, Command::Marathon(_) | Command::ServiceScheduler(_));
-    let wanted = if is_scheduler { SCHEDULER_OOM_SCORE } else { DAEMON_OOM_SCORE };
+    let wanted = match command {
+        Command::Marathon(_) | Command::ServiceScheduler(_) | Command::Router(_) => {
+            SCHEDULER_OOM_SCORE
+        }
+        _ => DAEMON_OOM_SCORE,
+    };
     let path = "/proc/self/oom_score_adj";
     if std::fs::read_to_string(path).is_ok_and(|score| score.trim() == "0") {
         // Only root may lower the score; for other users it stays unchanged.

@@ -3,7 +3,7 @@
 //! | module | purpose |
 //! |---|---|
 //! | `arguments` | definition of the command line |
-//! | `app` | `mezzo app`, `mezzo job`, `mezzo domain`, `mezzo secret` |
+//! | `app` | `mezzo app`, `mezzo job`, `mezzo routes`, `mezzo domain`, `mezzo secret` |
 //! | `service` | `mezzo service` |
 //! | `task` | running, inspecting and changing tasks |
 //! | `cluster` | setting up and operating a cluster |
@@ -113,6 +113,8 @@ async fn dispatch(arguments: Arguments, matches: &ArgMatches) -> Result<u8, Fail
         #[cfg(feature = "daemons")]
         Command::ServiceScheduler(flags) => daemon::schedulers::run_services(&global, *flags).await,
         #[cfg(feature = "daemons")]
+        Command::Router(flags) => return daemon::router::run(&global, *flags).await,
+        #[cfg(feature = "daemons")]
         Command::Dev(flags) => {
             context::warn_if_current();
             daemon::dev::run(flags).await
@@ -122,6 +124,7 @@ async fn dispatch(arguments: Arguments, matches: &ArgMatches) -> Result<u8, Fail
         Command::Login(arguments) => cluster::login(arguments).await,
         Command::App(arguments) => app::app(&global, arguments).await,
         Command::Job(arguments) => app::job(&global, arguments).await,
+        Command::Routes(arguments) => app::routes(&global, arguments).await,
         Command::Domain(arguments) => app::domain(&global, arguments).await,
         Command::Secret(arguments) => app::secret(&global, arguments).await,
         Command::Service(arguments) => service::service(&global, arguments).await,

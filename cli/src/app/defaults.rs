@@ -51,7 +51,7 @@ impl<'a> Defaults<'a> {
     }
 
     /// Returns the role's group, or the root if the role is not a valid name for a group, such as `*`.
-    fn group(&self) -> PathId {
+    pub(super) fn group(&self) -> PathId {
         self.role.and_then(|role| role.parse().ok()).unwrap_or_default()
     }
 
@@ -59,7 +59,9 @@ impl<'a> Defaults<'a> {
         if let Some(items) = member.as_array_mut() {
             return items.iter_mut().for_each(|item| self.complete_member(item, parent));
         }
-        if let Some(app) = member.get_mut("app") {
+        // Responses wrap an app in `app`, and a pod in `spec`.
+        let wrapper = if member["spec"]["containers"].is_null() { "app" } else { "spec" };
+        if let Some(app) = member.get_mut(wrapper) {
             return self.complete_member(app, parent);
         }
         let id = member.get_mut("id").and_then(|id| make_absolute(id, parent));

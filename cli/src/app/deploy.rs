@@ -63,7 +63,7 @@ pub(super) async fn apply(
     flags: &DeployFlags,
 ) -> Result<(), Failure> {
     let (force, dry_run, needs_host_ip) = (flags.force, flags.dry_run, has_host_ip(&definition));
-    let body = json!(Apply { definition, mode, force, dry_run, needs_host_ip });
+    let body = json!(Apply { definition, mode, force, dry_run, needs_host_ip, ..Apply::default() });
     request(client, &format!("{PREFIX}/apply"), body, flags).await
 }
 
@@ -107,6 +107,9 @@ async fn wait_for_plan(client: &Client, plan: &Plan) -> Result<(), Failure> {
             (ChangeKind::Unchanged, Some(earlier), _) if awaited.insert(earlier.id.clone()) => {
                 progress::deployment(client, &earlier.id).await?;
             }
+            (ChangeKind::Unchanged, None, None) if status.ready == 0 => {
+                wait_for_instance(client, &change.id).await?
+            }
             (ChangeKind::Create, _, Some(run)) => {
                 progress::run(client, &change.id, run.number).await?
             }
@@ -114,6 +117,20 @@ async fn wait_for_plan(client: &Client, plan: &Plan) -> Result<(), Failure> {
         }
     }
     Ok(())
+}
+
+/// Waits for a ready instance of an unchanged app, so that repeating a failed command does not report success.
+async fn wait_for_instance(client: &Client, id: &PathId) -> Result<(), Failure> {
+    let obstacle = progress::watch(client, async |client| {
+        let status = client.status(id).await?;
+        let is_served = status.ready > 0 || status.target == 0;
+        Ok(if is_served { Some(None) } else { status.waiting.map(Some) })
+    });
+    match obstacle.await? {
+        None => Ok(()),
+        Some(reason) => Err(Failure::new(format!("{id} has no ready instance: {reason}"))
+            .hint(format!("see `mezzo app logs {id} --failed`"))),
+    }
 }
 
 pub(super) async fn scale(

@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::path::{Path, PathBuf};
 
-use serde::Deserialize;
+use mezzo_marathon_compose::yaml_documents;
 use serde_json::Value;
 
 use crate::output::failure::Failure;
@@ -44,10 +44,5 @@ fn documents(path: &Path) -> Result<Vec<Value>, Box<dyn Error>> {
             .into_iter()
             .collect::<Result<_, _>>()?);
     }
-    let convert = |document| {
-        let mut yaml = serde_norway::Value::deserialize(document)?;
-        yaml.apply_merge()?;
-        Ok(serde_json::to_value(yaml)?)
-    };
-    serde_norway::Deserializer::from_str(text).map(convert).collect()
+    Ok(yaml_documents(text)?)
 }

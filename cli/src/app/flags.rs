@@ -6,6 +6,7 @@ mod files;
 mod job;
 mod network;
 mod ports;
+mod routes;
 mod service;
 mod task;
 

@@ -1,5 +1,7 @@
 //! `--wait`: prints a line on stderr whenever a deployment or a run advances.
 
+mod routes;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
@@ -11,7 +13,6 @@ use mezzo_marathon_model::{PathId, Timestamp};
 use tokio::time::sleep;
 
 use super::client::{Client, RequestError};
-use super::list;
 use crate::client::conditions::Silence;
 use crate::output::failure::{Failure, note};
 
@@ -42,12 +43,7 @@ pub(super) async fn deployment(client: &Client, id: &str) -> Result<(), Failure>
             if !lines.printed.is_empty() {
                 lines.print("done");
             }
-            for status in statuses.iter().filter(|status| status.target > 0) {
-                list::urls(status)
-                    .iter()
-                    .for_each(|url| note(&format!("{} answers at {url}", status.app.id)));
-            }
-            return Ok(());
+            return routes::finish(client, &ended.apps, statuses).await;
         }
         (DeploymentState::AwaitingPromotion, _) => {
             lines.print(&format!("the canaries are ready; {choice}"));

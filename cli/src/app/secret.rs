@@ -63,6 +63,8 @@ enum SecretCommand {
         wait: WaitFlags,
     },
     /// Restart the apps that use an older version of a secret, step by step. Jobs use the new version for later tasks.
+    ///
+    /// Routes that use the secret as their certificate get the new version without a restart.
     Deploy {
         /// Name of the secret.
         name: String,
@@ -122,7 +124,7 @@ pub(crate) async fn secret(global: &Global, arguments: SecretArguments) -> Resul
         }
         SecretCommand::Ls { name } => {
             let name = name.as_deref().map(name_without_version).transpose()?;
-            list::print(global, role.as_deref(), name.as_deref()).await
+            list::print(global, &scheduler, role.as_deref(), name.as_deref()).await
         }
         SecretCommand::Rm { name, force } => open().await?.remove(&name, force).await,
         SecretCommand::Login { registry, username } => {

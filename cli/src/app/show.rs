@@ -95,6 +95,12 @@ fn facts(status: &AppStatus, network: &NetworkStatus) -> Vec<(&'static str, Opti
     facts.extend([
         ("Published:", Some(published_ports(app).join(" "))),
         ("Routes:", Some(list::urls(status).join(" "))),
+    ]);
+    for route in &status.routes {
+        let problem = route.problem.as_ref().map(|problem| format!("{}: {problem}", route.url));
+        facts.push(("Problem:", problem));
+    }
+    facts.extend([
         ("Schedule:", job.as_ref().and_then(|job| job.schedule.clone())),
         ("Next run:", job.and_then(|job| job.next_run_at).map(relative)),
         ("Last run:", last_run),

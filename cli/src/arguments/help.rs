@@ -11,13 +11,13 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Task", &["ps", "logs", "top", "stats", "resize", "kill"]),
     ("Debugging", &["explain", "exec", "debug", "attach", "port-forward", "fs", "cp"]),
     ("Cluster", &["cluster", "status", "doctor", "agents", "masters", "frameworks", "plugins"]),
-    ("Resource", &["images", "volumes", "domain", "quota", "weights"]),
+    ("Resource", &["images", "volumes", "routes", "domain", "quota", "weights"]),
     (
         "Maintenance",
         &["drain", "deactivate", "reactivate", "maintenance", "mark-agent-gone", "log"],
     ),
     ("Access", &["login", "context", "users", "can-i", "certs", "hash-secret"]),
-    ("Daemon", &["master", "agent", "marathon", "service-scheduler"]),
+    ("Daemon", &["master", "agent", "marathon", "service-scheduler", "router"]),
     ("Other", &["completion", "version", "help"]),
 ];
 

@@ -83,6 +83,8 @@ mod tests {
         flags.retain(|flag| {
             value_name(flag).contains("SIZE") || flag.get_id().as_str().ends_with("size")
         });
+        // This flag has a maximum below one megabyte.
+        flags.retain(|flag| flag.get_id() != "max_header_size");
         assert!(!flags.is_empty());
         for flag in &flags {
             let id = flag.get_id().as_str();

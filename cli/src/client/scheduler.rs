@@ -4,4 +4,4 @@ mod client;
 mod location;
 
 pub(crate) use client::{Client, RequestError};
-pub(crate) use location::candidates;
+pub(crate) use mezzo_sdk::scheduler_candidates as candidates;

@@ -5,6 +5,7 @@
 //!
 //! - `node`: this machine's address and daemons
 //! - `network`: the initial cluster network, and the check of this machine's routes
+//! - `router`, `add_router`: the router's ports, and `mezzo cluster add-router`
 //! - `daemon`: the names and settings of each daemon
 //! - `config_dir`, `lock`: the files in `/etc/mezzo`
 //! - `environment`: the operator's own settings
@@ -12,6 +13,7 @@
 //! - `systemd`, `foreground`: the two ways to run the daemons
 //! - `reset`, `reset_step`: `mezzo cluster reset`, which undoes both commands
 
+pub(super) mod add_router;
 mod admin;
 mod config_dir;
 mod daemon;
@@ -22,6 +24,7 @@ mod network;
 mod node;
 pub(super) mod reset;
 pub(super) mod reset_step;
+mod router;
 mod systemd;
 
 use std::path::PathBuf;
@@ -157,15 +160,16 @@ pub(super) async fn join(arguments: JoinArguments) -> Result<(), Failure> {
         Some(record) if node.adds_agent_to(&record.node) => {
             add_agent(&config, record)?;
         }
-        Some(record) if record.node != node => return Err(record.conflict("this cluster")),
+        Some(record) if !node.continues(&record.node) => {
+            return Err(record.conflict("this cluster"));
+        }
         // The command that has added the agent is repeated.
         Some(_) if node.is_master && token.kind == TokenKind::Agent => {}
-        Some(record) if record.origin == origin => {}
+        Some(record) if record.origin == origin && record.node == node => {}
         _ => {
             let routes = routes.for_join()?;
             let identities = config.create_identities(&node)?;
-            let joined =
-                mezzo_enrollment::join(&token, Some(&node.names()), &routes, &identities).await?;
+            let joined = node.join(&token, &routes, &identities).await?;
             let acls = joined.acls.as_deref().unwrap_or(CLUSTER_ACLS);
             let record = Record { ca: token.ca, node: node.clone(), origin, reset: None };
             configure(&config, &record, acls, &joined.masters, &Settings::new())?;
@@ -262,8 +266,11 @@ async fn start_daemons(
     mut start: impl AsyncFnMut(Daemon) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     for daemon in node.daemons() {
-        if daemon == Daemon::Agent {
-            admin::enroll_agent(config, node).await?;
+        if daemon == Daemon::Agent
+            && node.is_master
+            && !config.identity(Holder::Agent).is_enrolled()
+        {
+            admin::enroll(config, node, Holder::Agent).await?;
         }
         start(daemon).await?;
     }

@@ -14,8 +14,8 @@ use crate::output::{self, Row};
 #[derive(Serialize)]
 struct MachineRow {
     name: String,
-    /// `master`, `agent` or `master,agent`.
-    kind: &'static str,
+    /// One or more of `master`, `agent` and `router`, separated by commas.
+    kind: String,
     /// The names and addresses in the machine's certificates, separated by commas.
     hosts: String,
     /// Seconds since 1970.
@@ -24,11 +24,13 @@ struct MachineRow {
 
 impl From<Member> for MachineRow {
     fn from(member: Member) -> Self {
-        let kind = match (member.is_master(), is_agent(&member)) {
-            (true, true) => "master,agent",
-            (true, false) => "master",
-            (false, _) => "agent",
-        };
+        let kinds = member.keys.keys().filter_map(|holder| match holder {
+            Holder::Master => Some("master"),
+            Holder::Agent => Some("agent"),
+            Holder::Router => Some("router"),
+            _ => None,
+        });
+        let kind = Vec::from_iter(kinds).join(",");
         let Machine { name, hosts } = member.machine;
         Self { name, kind, hosts: hosts.join(","), joined: member.joined }
     }
@@ -39,7 +41,7 @@ impl Row for MachineRow {
 
     fn cells(&self) -> Vec<String> {
         let age = age(now() - self.joined as f64);
-        vec![self.name.clone(), self.kind.to_owned(), age, self.hosts.clone()]
+        vec![self.name.clone(), self.kind.clone(), age, self.hosts.clone()]
     }
 }
 
@@ -64,11 +66,16 @@ pub(super) async fn remove(global: &Global, name: &str) -> Result<(), Failure> {
     }
     client.remove_machine(name).await?;
     note(&format!("machine {name} is removed and locked out"));
+    if member.keys.contains_key(&Holder::Router) {
+        warn(
+            "its router keeps serving its last routes, and has the keys of their certificates; take the machine out of your DNS records, and run `mezzo cluster reset` there",
+        );
+    }
     if member.is_master() {
         warn(
             "the machine still has the key of the cluster's certificate authority; run `mezzo cluster reset` there, which first lists what it deletes",
         );
-    } else if tokens.iter().any(|token| token.purpose == Purpose::Agent) {
+    } else if is_agent(member) && tokens.iter().any(|token| token.purpose == Purpose::Agent) {
         warn(
             "the machine can join again with a token for agents that is still valid; see `mezzo cluster token ls`",
         );

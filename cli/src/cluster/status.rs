@@ -2,7 +2,9 @@
 //!
 //! - `agents`: the states of agents, held spares and blocked ports.
 //! - `cluster`: masters, resources, frameworks and tasks.
+//! - `https`: the certificates of routes.
 //! - `problems`: broken networks and nearly full disks of agents.
+//! - `routers`: silent routers, and failed routes.
 //! - `schedulers`: apps and services.
 //! - `secrets`: the masters' key, and secrets that apps miss.
 //! - `tally`: counts by state, whose length does not depend on the size of the cluster.
@@ -10,7 +12,9 @@
 
 mod agents;
 mod cluster;
+mod https;
 mod problems;
+mod routers;
 mod schedulers;
 mod secrets;
 mod tally;
@@ -31,10 +35,11 @@ pub(crate) async fn status(global: &Global) -> Result<u8, Failure> {
     let (masters, agents, frameworks, tasks) =
         tokio::try_join!(master.masters(), master.agents(), master.frameworks(), master.tasks())?;
     let conditions = Conditions::new(&agents);
-    let (metrics, key, apps, services, volumes) = tokio::join!(
+    let (metrics, key, apps, https, services, volumes) = tokio::join!(
         master.metrics(),
         secrets::fetch(&master),
         schedulers::apps(global, &frameworks),
+        https::finding(global, &frameworks),
         schedulers::services(global, &frameworks),
         volumes::Usage::fetch(&master, &agents, &conditions),
     );
@@ -52,6 +57,8 @@ pub(crate) async fn status(global: &Global) -> Result<u8, Failure> {
         services.finding,
         secrets::finding(key, !services.items.is_empty()),
     ]);
+    findings.extend(routers::finding(global, &frameworks, &apps.items).await);
+    findings.extend(https);
     findings.extend(secrets::missing_version(&master, &apps.items).await);
     findings.extend(volumes.findings(|volume| Owner::find(volume, &apps.items, &services.items)));
     findings.extend(cluster::certificate(&metrics));

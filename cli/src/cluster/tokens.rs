@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use mezzo_enrollment::{Client, Purpose, Token, TokenInfo, TokenKind};
+use hyper::StatusCode;
+use mezzo_enrollment::{Client, EnrollmentError, Purpose, Token, TokenInfo, TokenKind};
 use serde::Serialize;
 
 use super::{client, now};
@@ -38,6 +39,8 @@ pub(crate) enum MachineKind {
     Agent,
     /// One master.
     Master,
+    /// One router, on a new machine or beside an agent.
+    Router,
 }
 
 #[derive(Debug, clap::Args)]
@@ -99,6 +102,7 @@ pub(super) async fn token(global: &Global, command: TokenCommand) -> Result<(), 
             let purpose = match kind {
                 MachineKind::Agent => Purpose::Agent,
                 MachineKind::Master => Purpose::Master,
+                MachineKind::Router => Purpose::Router,
             };
             create(&client, purpose, expiry.ttl, global.output).await
         }
@@ -122,7 +126,13 @@ pub(super) async fn create(
     ttl: Duration,
     format: Format,
 ) -> Result<(), Failure> {
-    let (token, info) = client.create_token(purpose, ttl).await?;
+    let is_router = matches!(purpose, Purpose::Router);
+    let (token, info) = client.create_token(purpose, ttl).await.map_err(|error| match &error {
+        EnrollmentError::Refused { status: StatusCode::BAD_REQUEST, .. } if is_router => {
+            Failure::of(&error).hint("if the masters have an earlier release, upgrade them first")
+        }
+        _ => Failure::of(&error),
+    })?;
     if format == Format::Json {
         return output::print(
             format,
@@ -132,6 +142,7 @@ pub(super) async fn create(
     let place = match &info.purpose {
         Purpose::Agent => "as root on each new agent".to_owned(),
         Purpose::Master => "as root on one new master".to_owned(),
+        Purpose::Router => "as root on one new machine or agent".to_owned(),
         Purpose::User(name) => format!("on one computer of {name}"),
     };
     note(&format!("run this command {place}, within {}:", age(ttl.as_secs_f64())));
@@ -141,7 +152,7 @@ pub(super) async fn create(
 /// Returns the command that accepts tokens of this kind.
 pub(super) fn command_for(kind: TokenKind) -> &'static str {
     match kind {
-        TokenKind::Agent | TokenKind::Master => "mezzo cluster join",
+        TokenKind::Agent | TokenKind::Master | TokenKind::Router => "mezzo cluster join",
         TokenKind::User => "mezzo login",
     }
 }

@@ -56,6 +56,10 @@ pub(crate) struct DevFlags {
     #[arg(long, default_value_t = 8088)]
     router_port: u16,
 
+    /// Port on which the router serves HTTPS. If it is in use, the next free port is taken.
+    #[arg(long, default_value_t = 8443)]
+    router_https_port: u16,
+
     /// Port of the service scheduler's API; 0 picks a free port.
     #[arg(long, default_value_t = 0)]
     service_port: u16,
@@ -69,6 +73,10 @@ pub(crate) struct DevFlags {
     /// to 1024-32000, without those of the daemons.
     #[arg(long)]
     resources: Option<String>,
+
+    /// YAML file with the Docker volume plugins and options that each role may use [default: no external volumes]
+    #[arg(long, value_name = "FILE")]
+    volume_drivers: Option<PathBuf>,
 
     /// Log level: error, warn, info, debug or trace, or directives such as `info,mezzo_agent=debug` [default:
     /// RUST_LOG, or warn]
@@ -172,9 +180,11 @@ pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
     let master_address = master.ready().await?;
 
     let server = bind_scheduler(&flags, master_address, identities.scheduler).await?;
-    let (app_url, router_port) = (server.url(), server.router_port().unwrap_or_default());
+    let app_url = server.url();
+    let router_port = server.flags().router_port;
+    let https_port = server.flags().router_https_port.unwrap_or_default();
     // Use the configured ports. The bound ports can differ between runs, and an agent refuses to recover if it has
-    // lost a port.
+    // lost a port. For that reason the HTTPS port, which earlier releases offered, stays on offer.
     let daemon_ports = [flags.port, flags.agent_port, flags.app_port, flags.router_port];
     let flags =
         DevFlags { resources: Some(with_ports(flags.resources.as_deref(), daemon_ports)), ..flags };
@@ -202,7 +212,7 @@ pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
     match started {
         Ok(Some(agent_address)) => {
             note(&format!(
-                "apps have their API at {app_url} and their routes on port {router_port}"
+                "apps have their API at {app_url} and their routes on ports {router_port} (HTTP) and {https_port} (HTTPS)"
             ));
             note(&welcome(master_address, agent_address, &directory, &identities.user));
             if is_rootless() {
@@ -376,6 +386,9 @@ fn agent_flags(
         // Recover the tasks of a previous run that offered fewer ports.
         "--reconfiguration-policy=additive".into(),
     ];
+    if let Some(file) = &flags.volume_drivers {
+        line.push(path_flag("--volume-drivers=", file));
+    }
     if let Some(resources) = &flags.resources {
         line.push(format!("--resources={resources}").into());
     }
@@ -406,6 +419,9 @@ async fn bind_scheduler(
         port: flags.app_port,
         mesos_user: default_user()?,
         router_port: flags.router_port,
+        router_https_port: Some(flags.router_https_port),
+        is_dev: true,
+        dev_ports: vec![master.port(), flags.agent_port, flags.service_port],
         ..defaults.flags
     };
     Server::bind(flags, PortChoice::NextFree).await.map_err(|error| Failure::of(&error))

@@ -4,7 +4,7 @@ import { Meter } from "../components/Meter";
 import { type Column, Table } from "../components/Table";
 import { Time } from "../components/Time";
 import { formatMebibytes, formatNumber } from "../format";
-import { type AppStatus, amountOf, commandOf, containersOf, type Kind, routesOf } from "./model";
+import { type AppStatus, amountOf, commandOf, containersOf, type Kind } from "./model";
 import { appPath, groupPath, groupsOf, lastSegment, LIST_TITLES } from "./paths";
 import { AppBadge } from "./states";
 
@@ -138,6 +138,6 @@ function Name({ id, depth, status }: TreeRow) {
 }
 
 function FirstRoute({ status }: { status: AppStatus }) {
-  const [route] = routesOf(status);
-  return route && <Copy text={route} />;
+  const route = status.routes?.[0];
+  return route && <Copy text={route.url} />;
 }

@@ -7,7 +7,7 @@ import { Time } from "../components/Time";
 import { formatCount, formatDuration, formatMebibytes } from "../format";
 import { rolePath, taskPath } from "../paths";
 import type { AppProps } from "./api";
-import { amountOf, commandOf, containersOf, type HealthCheck, routesOf } from "./model";
+import { amountOf, commandOf, containersOf, type HealthCheck } from "./model";
 
 /** The narrow column of an app's or job's overview. */
 export function Configuration(props: AppProps) {
@@ -22,9 +22,10 @@ export function Configuration(props: AppProps) {
           <Fact label="Id">
             <Copy text={app.id} />
           </Fact>
-          {routesOf(props.status).map((route) => (
-            <Fact key={route} label="Route">
-              <Copy text={route} />
+          {props.status.routes?.map(({ url, problem }) => (
+            <Fact key={url} label="Route">
+              <Copy text={url} />
+              {problem && <div>{problem}</div>}
             </Fact>
           ))}
           <Fact label="Containers">{containersOf(app)}</Fact>

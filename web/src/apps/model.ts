@@ -1,7 +1,7 @@
 /** Messages of the app scheduler. `frameworks/marathon/model` documents their fields. */
 
 import { shellQuote } from "../format";
-import type { App, AppStatus, DeploymentAction, DeploymentStep } from "../generated/apps";
+import type { App, DeploymentAction, DeploymentStep } from "../generated/apps";
 
 export type * from "../generated/apps";
 
@@ -30,11 +30,6 @@ export function amountOf(app: App, resource: "cpus" | "mem"): number {
 /** Returns the fields that a user chooses. */
 export function definitionOf({ version, versionInfo, secretVersions, ...definition }: App) {
   return definition;
-}
-
-/** Returns the addresses at which the router serves an app. */
-export function routesOf({ app, routerPort }: AppStatus): string[] {
-  return (app.mezzo.routes ?? []).map(({ host }) => (routerPort ? `${host}:${routerPort}` : host));
 }
 
 /** Returns the id of the app or pod that an action changes. */

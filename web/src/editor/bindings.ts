@@ -147,17 +147,32 @@ export const args: Binding = {
 
 const ROUTES = ["mezzo", "routes"];
 const routesOf = (definition: unknown) => asArray(valueAt(definition, ROUTES));
-const hostOf = (route: unknown) => show(valueAt(route, ["host"]) ?? route);
+const ROUTE_URL = /^(?:(https?|grpc):\/\/)?([^/:?]+)(\/[^?]*)?$/;
 
-/** Host names, separated by commas. An edited route keeps its port. */
+function urlOf(route: unknown): string {
+  if (typeof route === "string") return route;
+  const { protocol, host = "", port, path = "" } = asObject(route);
+  return `${protocol ? `${protocol}://` : ""}${host}${port ? `:${port}` : ""}${path}`;
+}
+
+/** Returns a route with another URL. The scheduler judges a URL that has an unknown form. */
+function withUrl(route: unknown, url: string): unknown {
+  const { portIndex, certificate, timeout } = asObject(route);
+  const port = /^tcp:\/\/:([1-9]\d*)$/.exec(url)?.[1];
+  if (port) return { protocol: "tcp", port: Number(port), portIndex };
+  if (url.includes("?")) return url;
+  const [, protocol, host = url, path] = ROUTE_URL.exec(url) ?? [];
+  return { host, portIndex, protocol, path, certificate, timeout };
+}
+
+/** Host names or URLs, separated by commas. An edited route keeps its other settings. */
 export const routes: Binding = {
   path: ROUTES,
-  read: (definition) => routesOf(definition).map(hostOf).join(", "),
+  read: (definition) => routesOf(definition).map(urlOf).join(", "),
   write(definition, input) {
     const old = routesOf(definition);
     const edited = (input.match(/[^\s,]+/g) ?? []).map(
-      (host, index) =>
-        old.find((route) => hostOf(route) === host) ?? { ...asObject(old[index]), host },
+      (url, index) => old.find((route) => urlOf(route) === url) ?? withUrl(old[index], url),
     );
     return withRoutedPort(withValue(definition, ROUTES, edited));
   },

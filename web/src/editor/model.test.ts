@@ -55,6 +55,21 @@ test("an edited command keeps its other arguments", () => {
   expect(bind.args.write({ args }, input)).toEqual({ args: [...args, '--to=a "b"', "c d"] });
 });
 
+test("routes are edited as URLs", () => {
+  const routes = [
+    { host: "a", protocol: "https", path: "/x", certificate: "c" },
+    { protocol: "tcp", port: 1, portIndex: 1 },
+  ];
+  expect(bind.routes.read({ mezzo: { routes } })).toBe("https://a/x, tcp://:1");
+  const edited = [
+    { ...routes[0], path: "/y" },
+    { ...routes[1], port: 2 },
+  ];
+  expect(bind.routes.write({ mezzo: { routes } }, "https://a/y, tcp://:2")).toEqual({
+    mezzo: { routes: edited },
+  });
+});
+
 test("a renamed route keeps its port", () => {
   expect(bind.routes.write({ mezzo: { routes: [{ host: "a", portIndex: 1 }] } }, "b, c")).toEqual({
     mezzo: { routes: [{ host: "b", portIndex: 1 }, { host: "c" }] },

@@ -87,7 +87,7 @@ export const SECTIONS: Record<Kind, Record<string, Input[]>> = {
         hint: "Or listen on $PORT0",
         isHidden: isPod,
       },
-      { label: "Routes", binding: bind.routes, hint: "Such as web.localhost" },
+      { label: "Routes", binding: bind.routes, hint: "Such as web.localhost or https://HOST/PATH" },
       {
         label: "Health check path",
         binding: bind.healthPath,

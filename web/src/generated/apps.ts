@@ -62,6 +62,12 @@ export type AppPage = {
   apps: Array<AppStatus>;
 };
 
+export type AppRoute = {
+  url: string;
+  problem: string | null;
+  failed: boolean;
+};
+
 export type AppStatus = {
   app: App;
   target: number;
@@ -76,6 +82,7 @@ export type AppStatus = {
   gaveUp: boolean;
   lastFailure: TaskFailure | null;
   routerPort: number | null;
+  routes?: Array<AppRoute>;
   lastRun: Run | null;
   nextRunAt: Timestamp | null;
 };
@@ -86,6 +93,8 @@ export type Apply = {
   force: boolean;
   dryRun: boolean;
   needsHostIp: boolean;
+  remove?: Array<PathId>;
+  pendingSecrets?: Array<string>;
 };
 
 export type ApplyMode = "replace" | "create" | "update";
@@ -119,6 +128,7 @@ export type CommandLine = { "shell": string } | { "argv": Array<string> };
 export type ConfigFile = {
   path: string;
   content: string;
+  base64?: boolean;
   mode?: string;
   template?: boolean;
   container?: string;
@@ -215,6 +225,7 @@ export type Explanation = {
 export type Extensions = {
   routes?: Array<Route>;
   allowFrom?: Array<string> | "all";
+  aliases?: Array<string>;
   files?: Array<ConfigFile>;
   secretFileModes?: { [key in string]: string };
   progressDeadline?: Seconds;
@@ -264,6 +275,7 @@ export type HealthCheck = {
 
 export type HealthCommand = {
   value: string;
+  shell?: boolean;
 };
 
 export type HealthProtocol = "HTTP" | "HTTPS" | "TCP" | "COMMAND" | "MESOS_HTTP" | "MESOS_HTTPS" | "MESOS_TCP";
@@ -309,6 +321,7 @@ export type Job = {
   retries: number;
   timeout?: Seconds;
   schedule?: Schedule;
+  runOnDeploy?: boolean;
 };
 
 export type KillSelection = "YOUNGEST_FIRST" | "OLDEST_FIRST";
@@ -357,6 +370,7 @@ export type Plan = {
   deploymentId: string | null;
   changes: Array<AppChange>;
   effects: Array<string>;
+  roles?: { [key in PathId]: string };
 };
 
 export type PodCheck = {
@@ -494,7 +508,14 @@ export type Rollback = {
 export type Route = {
   host: string;
   portIndex: number;
+  protocol?: RouteProtocol;
+  path?: string;
+  port?: number;
+  certificate?: string;
+  timeout?: Seconds;
 };
+
+export type RouteProtocol = "http" | "https" | "grpc" | "tcp";
 
 export type Run = {
   number: number;
@@ -538,7 +559,7 @@ export type SecretUse = {
   kind: SecretUseKind;
 };
 
-export type SecretUseKind = "pinned" | "explicit" | "earlier" | "login";
+export type SecretUseKind = "pinned" | "explicit" | "earlier" | "login" | "certificate";
 
 export type SilentAgent = {
   host: string;

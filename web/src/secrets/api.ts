@@ -56,12 +56,16 @@ export async function removeSecret(
 }
 
 async function deployUsers(id: SecretId, latest?: number): Promise<string> {
-  const outdated = (await usesOf(id)).filter(
-    (use) => use.kind === "pinned" && use.version !== latest,
-  );
-  if (outdated.length === 0) return "No app needs a deployment.";
+  const uses = await usesOf(id);
+  const outdated = uses.filter((use) => use.kind === "pinned" && use.version !== latest);
   const apps = outdated.flatMap(({ app }) => app ?? []);
   const sentences = [];
+  if (uses.some((use) => use.kind === "certificate")) {
+    const query = new URLSearchParams({ role: id.role, secret: id.name });
+    await request("POST", `/mezzo/v1/certificates?${query}`);
+    sentences.push("Its routes now serve this certificate.");
+  }
+  if (outdated.length === 0) sentences.push("No app needs a deployment.");
   if (apps.length > 0) {
     await request("POST", "/mezzo/v1/restart", { apps });
     sentences.push(`Deploying ${apps.join(", ")}.`);

@@ -1,8 +1,10 @@
 //! The flags for the image and the volumes.
 
+use mezzo_marathon_model::ExternalVolume;
 use serde_json::{Value, json};
 
 use super::Draft;
+use crate::arguments::external_volume::{ExternalVolumeError, ExternalVolumeFlag};
 use crate::arguments::local_file::check_volume_source;
 use crate::output::failure::Failure;
 use crate::task::run::parse_docker_option;
@@ -30,8 +32,11 @@ pub(super) struct ContainerFlags {
     #[arg(long, value_name = "NAME=VALUE", value_parser = parse_docker_option)]
     docker_option: Vec<(String, String)>,
 
-    /// Mount an absolute path of the agent, or ./PATH of the sandbox; may be repeated. For a local file, use --file.
-    #[arg(short, long, value_name = "SOURCE:TARGET[:ro]", value_parser = parse_volume)]
+    /// Mount an absolute path of the agent, ./PATH of the sandbox, or an external volume; may be repeated. For a local file, use --file.
+    ///
+    /// OPTIONS are separated by commas; ro forbids writing. With driver=DRIVER, SOURCE names a volume of a plugin;
+    /// opt=KEY=VALUE passes an option to the plugin, and shared allows several writers at once.
+    #[arg(short, long, value_name = "SOURCE:TARGET[:OPTIONS]", value_parser = parse_volume)]
     volume: Vec<Value>,
 }
 
@@ -67,16 +72,32 @@ impl ContainerFlags {
     }
 }
 
-fn parse_volume(text: &str) -> Result<Value, &'static str> {
+#[derive(Debug, thiserror::Error)]
+enum VolumeError {
+    #[error("use SOURCE:TARGET or SOURCE:TARGET:ro, for example /srv/data:/data")]
+    Syntax,
+    #[error(
+        "a named volume would be empty on the next agent; add :driver=DRIVER for an external volume, use a path, or give an app a --persistent-volume"
+    )]
+    NoDriver,
+    #[error(transparent)]
+    External(#[from] ExternalVolumeError),
+}
+
+fn parse_volume(text: &str) -> Result<Value, VolumeError> {
+    if let Some(flag) = ExternalVolumeFlag::parse(text)? {
+        let mut external = ExternalVolume::new(flag.name, flag.driver, flag.options);
+        external.shared = flag.shared;
+        let mode = if flag.read_only { "RO" } else { "RW" };
+        return Ok(json!({ "external": external, "containerPath": flag.target, "mode": mode }));
+    }
     let (source, target, mode) = match Vec::from_iter(text.split(':'))[..] {
         [source, target] | [source, target, "rw"] => (source, target, "RW"),
         [source, target, "ro"] => (source, target, "RO"),
-        _ => return Err("use SOURCE:TARGET or SOURCE:TARGET:ro, for example /srv/data:/data"),
+        _ => return Err(VolumeError::Syntax),
     };
     if !source.starts_with(['/', '.']) {
-        return Err(
-            "a named volume would be empty on the next agent; use a path, or give an app a --persistent-volume",
-        );
+        return Err(VolumeError::NoDriver);
     }
     Ok(json!({ "hostPath": source, "containerPath": target, "mode": mode }))
 }

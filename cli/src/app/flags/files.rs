@@ -45,6 +45,7 @@ impl FileFlags {
                 // A forgotten `template` would make the placeholder of a password the password.
                 Some(old) => {
                     old.content.clone_from(&new.content);
+                    old.base64 = new.base64;
                     old.template |= new.template;
                     old.mode = new.mode.or(old.mode);
                 }

@@ -19,21 +19,22 @@ pub(super) fn publish(ports: &[Port], draft: &mut Draft) {
 }
 
 /// Gives an app on the cluster network `count` ports whose numbers the scheduler chooses. They stay private, except that
-/// routers need a host port for the first port.
-pub(super) fn number_on_cluster(count: Option<usize>, is_routed: bool, draft: &mut Draft) {
+/// routers need a host port for the ports at the positions `routed`.
+pub(super) fn number_on_cluster(count: Option<usize>, routed: &[usize], draft: &mut Draft) {
     let mut mappings = match count {
         Some(count) => vec![json!({}); count],
         None => draft.get("container/portMappings").as_array().cloned().unwrap_or_default(),
     };
-    if is_routed
-        && let Some(first) = mappings.first_mut()
-        && first["hostPort"].is_null()
-    {
-        first["hostPort"] = json!(0);
-    } else if count.is_none() {
-        return;
+    let mut has_changed = count.is_some();
+    for (index, mapping) in mappings.iter_mut().enumerate() {
+        if routed.contains(&index) && mapping["hostPort"].is_null() {
+            mapping["hostPort"] = json!(0);
+            has_changed = true;
+        }
     }
-    *draft.field("container/portMappings") = mappings.into();
+    if has_changed {
+        *draft.field("container/portMappings") = mappings.into();
+    }
 }
 
 /// Joins the TCP and the UDP mapping of a host port, because a definition may name each host port only once.

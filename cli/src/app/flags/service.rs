@@ -7,6 +7,7 @@ use mezzo_sdk::{CheckPort, Port};
 use mezzo_types::parse_seconds;
 use serde_json::{Value, json};
 
+use super::routes::RouteFlags;
 use super::{Draft, network, ports, whole_seconds};
 use crate::arguments::values::{positive_duration, positive_megabytes};
 use crate::output::failure::warn;
@@ -31,10 +32,6 @@ pub(crate) struct ServiceFlags {
     #[arg(long, value_name = "N", conflicts_with = "publish")]
     ports: Option<u8>,
 
-    /// Host name whose HTTP requests the router sends to the app's first port; may be repeated.
-    #[arg(long, value_name = "HOST")]
-    route: Vec<String>,
-
     /// Give each instance a volume that survives restarts and binds it to its agent, such as /data:10G; may be repeated.
     #[arg(long, value_name = "TARGET:SIZE", value_parser = parse_persistent_volume)]
     persistent_volume: Vec<(String, u64)>,
@@ -56,6 +53,9 @@ pub(crate) struct ServiceFlags {
     /// cluster network]
     #[arg(long, value_name = "TIME", value_parser = parse_seconds)]
     pre_stop_wait: Option<Duration>,
+
+    #[command(flatten)]
+    routes: RouteFlags,
 
     #[command(flatten)]
     updates: UpdateFlags,
@@ -117,7 +117,7 @@ impl ServiceFlags {
             Some(Instances::Every) => draft.set("mezzo/instances", "every"),
             None => {}
         }
-        draft.set("mezzo/routes", &self.route);
+        self.routes.write(draft);
         draft.set("mezzo/restart/attempts", self.max_restarts);
         draft.set("mezzo/spare", self.spare);
         draft.set("mezzo/preStop/command", &self.pre_stop);
@@ -152,7 +152,9 @@ impl ServiceFlags {
         if !self.publish.is_empty() {
             return self.write_mappings(draft);
         }
-        let needed = self.health.ports_needed().max(self.route.len().min(1));
+        let routed = self.routes.port_indexes();
+        let needed_by_routes = routed.iter().max().map_or(0, |index| index.saturating_add(1));
+        let needed = self.health.ports_needed().max(needed_by_routes);
         let implied =
             (needed > 0 && first_port(draft).is_null()).then_some(needed.min(u8::MAX.into()));
         if self.ports.is_none() && implied.is_some() && !draft.get("container/docker").is_null() {
@@ -160,7 +162,7 @@ impl ServiceFlags {
         }
         let count = self.ports.map(usize::from).or(implied);
         if draft.joins_cluster() {
-            ports::number_on_cluster(count, !self.route.is_empty(), draft);
+            ports::number_on_cluster(count, &routed, draft);
         } else if let Some(count) = count {
             *draft.field("portDefinitions") = vec![json!({}); count].into();
         }
@@ -217,7 +219,7 @@ fn health_check(flags: &HealthArguments, by_default: bool) -> Option<HealthCheck
         path,
         port,
         port_index,
-        command: flags.health_cmd.clone().map(|value| HealthCommand { value }),
+        command: flags.health_cmd.clone().map(|value| HealthCommand { value, shell: None }),
         delay_seconds: flags.health_delay.map_or(1, whole_seconds),
         interval_seconds: flags.health_interval.map_or(2, whole_seconds),
         timeout_seconds: flags.health_timeout.map_or(20, whole_seconds),

@@ -1,12 +1,23 @@
 //! `mezzo secret ls`.
 
-use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
 
+use mezzo_marathon_model::api::{SecretUse, SecretUseKind};
+use mezzo_sdk::Master;
+use mezzo_sdk::v1::secrets::SecretInfo;
+use serde::Serialize;
+use tokio::time::{Duration, timeout};
+
+use super::uses;
+use crate::app::client::SchedulerFlag;
 use crate::app::list::or_dash;
 use crate::arguments::Global;
 use crate::output::failure::Failure;
 use crate::output::{self, Row, quantity};
 use crate::task::list::now_seconds;
+
+/// Maximum time for which the list waits for the app scheduler.
+const USES_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Serialize)]
 struct VersionRow<'a> {
@@ -18,12 +29,15 @@ struct VersionRow<'a> {
     author: Option<&'a str>,
     /// True if the leader lacks the key of this version.
     unreadable: bool,
+    /// The version that routes serve as their certificate.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    served_version: Option<u64>,
 }
 
 impl Row for VersionRow<'_> {
     const HEADINGS: &'static [&'static str] =
-        &["ROLE", "NAME", "VERSION", "AGE", "AUTHOR", "PROBLEM"];
-    const OPTIONAL_HEADINGS: &'static [&'static str] = &["PROBLEM"];
+        &["ROLE", "NAME", "VERSION", "AGE", "AUTHOR", "CERTIFICATE", "PROBLEM"];
+    const OPTIONAL_HEADINGS: &'static [&'static str] = &["CERTIFICATE", "PROBLEM"];
 
     fn cells(&self) -> Vec<String> {
         let problem = if self.unreadable { "unreadable: the leader lacks its key" } else { "" };
@@ -33,18 +47,47 @@ impl Row for VersionRow<'_> {
             self.version.to_string(),
             quantity::age((now_seconds() - self.created_unix_seconds as f64).max(0.0)),
             or_dash(self.author.map(str::to_owned)),
+            self.served_version
+                .map(|version| format!("routes serve version {version}"))
+                .unwrap_or_default(),
             problem.to_owned(),
         ]
     }
 }
 
+/// Returns the versions that routes serve as certificates, by role and name.
+async fn served_versions(
+    global: &Global,
+    master: &Master,
+    scheduler: &SchedulerFlag,
+    secrets: &[SecretInfo],
+) -> Result<BTreeMap<(String, String), u64>, Failure> {
+    let mut served = BTreeMap::new();
+    let Some(client) = uses::find_scheduler(global, master, scheduler).await? else {
+        return Ok(served);
+    };
+    for role in BTreeSet::from_iter(secrets.iter().map(|secret| &secret.role)) {
+        for SecretUse { name, version, kind, .. } in uses::of_role(&client, role).await? {
+            if let (SecretUseKind::Certificate, Some(version)) = (kind, version) {
+                served.insert((role.clone(), name), version);
+            }
+        }
+    }
+    Ok(served)
+}
+
 /// Prints the latest version of each secret, or all versions of the secret `name`.
 pub(super) async fn print(
     global: &Global,
+    scheduler: &SchedulerFlag,
     role: Option<&str>,
     name: Option<&str>,
 ) -> Result<(), Failure> {
-    let secrets = global.connect().await?.list_secrets(role).await?;
+    let master = global.connect().await?;
+    let secrets = master.list_secrets(role).await?;
+    // The list must also work while the app scheduler is down.
+    let served = timeout(USES_TIMEOUT, served_versions(global, &master, scheduler, &secrets)).await;
+    let served = served.ok().and_then(Result::ok).unwrap_or_default();
     let mut rows = Vec::new();
     for secret in secrets.iter().filter(|secret| name.is_none_or(|name| secret.name == name)) {
         let count = if name.is_some() { secret.versions.len() } else { 1 };
@@ -56,6 +99,7 @@ pub(super) async fn print(
                 created_unix_seconds: version.created,
                 author: Some(version.author.as_str()).filter(|author| !author.is_empty()),
                 unreadable: version.unreadable,
+                served_version: served.get(&(secret.role.clone(), secret.name.clone())).copied(),
             });
         }
     }

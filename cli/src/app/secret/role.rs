@@ -72,9 +72,9 @@ impl<'a> RoleSecrets<'a> {
         self.print(&stored.to_string(), &[&stored])?;
         match self.uses(name).await {
             Ok(uses) => {
-                if let Some(apps) =
-                    app_names(outdated(&uses, SecretUseKind::Pinned, stored.version))
-                {
+                let mut older = outdated(&uses, SecretUseKind::Pinned, stored.version);
+                older.extend(outdated(&uses, SecretUseKind::Certificate, stored.version));
+                if let Some(apps) = app_names(older) {
                     let command = format!("mezzo secret deploy {name} {}", role_flag(&self.role));
                     note(&format!(
                         "an older value is still used by {apps}; `{command}` deploys the new value"
@@ -104,7 +104,7 @@ impl<'a> RoleSecrets<'a> {
         self.deploy(name, flags).await
     }
 
-    /// Restarts the apps that are pinned to another version than the latest.
+    /// Gives routes the latest version, and restarts the apps that are pinned to another version.
     pub(super) async fn deploy(&self, name: &str, flags: &DeployFlags) -> Result<(), Failure> {
         let latest = self.version(name).await?.ok_or_else(|| {
             Failure::new(MissingSecret { role: &self.role, reference: name }.to_string())
@@ -112,6 +112,12 @@ impl<'a> RoleSecrets<'a> {
         let client = Client::for_apps(self.global, self.scheduler.clone()).await?;
         let uses = uses::of_secret(&client, &self.role, name).await?;
         self.warn_about_unpinned_apps(name, &uses, latest);
+        let routed = uses.iter().filter(|entry| entry.kind == SecretUseKind::Certificate);
+        if let Some(apps) = app_names(routed) {
+            uses::reload_certificate(&client, &self.role, name, flags.dry_run).await?;
+            let verb = if flags.dry_run { "would serve" } else { "now serve" };
+            note(&format!("the routes of {apps} {verb} the certificate {name}@{latest}"));
+        }
         let pinned = outdated(&uses, SecretUseKind::Pinned, latest);
         if pinned.is_empty() {
             note(&format!("no app needs a new deployment for {name}@{latest}"));
@@ -150,6 +156,10 @@ impl<'a> RoleSecrets<'a> {
         uses.retain(|entry| secret.version.is_none() || entry.version.or(latest) == secret.version);
         match app_names(&uses) {
             None => Ok(()),
+            Some(apps) if uses.iter().all(|entry| entry.kind == SecretUseKind::Certificate) => {
+                Err(Failure::new(format!("{secret} is the certificate of the routes of {apps}"))
+                    .hint("change or remove these routes first; with --force they keep serving a copy"))
+            }
             Some(apps) => Err(Failure::new(format!("{secret} is used by {apps}")).hint(
                 "change or remove these apps first; with --force their tasks keep running, but cannot be replaced",
             )),

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use hyper::Method;
 use mezzo_access::SchedulerKind;
 use mezzo_marathon_model::PathId;
 use mezzo_marathon_model::api::{Defaults, PREFIX, SecretUse};
 use mezzo_sdk::Master;
+use serde::de::IgnoredAny;
 
 use crate::app::client::{Client, SchedulerFlag};
 use crate::app::domains::percent_encoded;
@@ -35,16 +37,35 @@ pub(crate) async fn default_role_of_apps(client: &Client) -> Result<String, Fail
     Ok(client.get::<Defaults>(&format!("{PREFIX}/defaults")).await?.role)
 }
 
+/// Returns the uses of all secrets of a role.
+pub(super) async fn of_role(client: &Client, role: &str) -> Result<Vec<SecretUse>, Failure> {
+    Ok(client.get(&format!("{PREFIX}/secrets?role={}", percent_encoded(role))).await?)
+}
+
 /// Returns the uses of all versions of a secret.
 pub(super) async fn of_secret(
     client: &Client,
     role: &str,
     name: &str,
 ) -> Result<Vec<SecretUse>, Failure> {
-    let path = format!("{PREFIX}/secrets?role={}", percent_encoded(role));
-    let mut uses: Vec<SecretUse> = client.get(&path).await?;
+    let mut uses = of_role(client, role).await?;
     uses.retain(|entry| entry.name == name);
     Ok(uses)
+}
+
+/// Asks the scheduler to check the latest version of a secret, and to give that version to the routes that use the secret.
+pub(super) async fn reload_certificate(
+    client: &Client,
+    role: &str,
+    name: &str,
+    dry_run: bool,
+) -> Result<(), Failure> {
+    let role = percent_encoded(role);
+    let path = format!("{PREFIX}/certificates?role={role}&secret={name}&dryRun={dry_run}");
+    client.call::<()>(Method::POST, &path, None).await?;
+    // The scheduler answers this request once the routers have caught up.
+    client.get::<IgnoredAny>(&format!("{PREFIX}/certificates")).await?;
+    Ok(())
 }
 
 /// Names the apps of `uses`, if there are any.

@@ -69,7 +69,7 @@ enum ExchangeError {
 #[serde(default)]
 pub(crate) struct Refusal {
     message: String,
-    details: Vec<Detail>,
+    pub(crate) details: Vec<Detail>,
     deployments: Vec<IgnoredAny>,
 }
 
@@ -286,7 +286,7 @@ impl From<RequestError> for Failure {
             }
             RequestError::Refused(_, refusal) if !refusal.deployments.is_empty() => {
                 Failure::new("an earlier deployment of this app has not ended")
-                    .hint("--force replaces that deployment; `mezzo app ls` shows its state")
+                    .hint("--force replaces that deployment; --dry-run names the app")
             }
             RequestError::Refused(status, Refusal { message, .. }) => match status {
                 StatusCode::UNAUTHORIZED => {

@@ -7,9 +7,7 @@ use std::net::IpAddr;
 
 use hyper::Uri;
 use mezzo_access::SchedulerKind;
-use mezzo_sdk::Identity;
-use mezzo_sdk::v1::master::response::GetFrameworks;
-use mezzo_sdk::v1::master::response::get_frameworks::Framework;
+use mezzo_sdk::{Identity, scheduler_candidates};
 
 use crate::arguments::Global;
 use crate::output::failure::Failure;
@@ -72,32 +70,9 @@ impl Location {
     }
 }
 
-/// Returns the frameworks that have the best evidence of being the scheduler, so that a tenant or an agent cannot make
-/// the scheduler ambiguous by taking its name.
-pub(crate) fn candidates<'a>(kind: &SchedulerKind, all: &'a GetFrameworks) -> Vec<&'a Framework> {
-    let mut named = Vec::from_iter(&all.frameworks);
-    named.retain(|framework| {
-        framework.framework_info.name == kind.name && has_subscribed(framework)
-    });
-    let proves = |framework: &&Framework| framework.authenticated_principal() == kind.name;
-    // An older master lists no authenticated principals, but verifies the claim if it requires authentication.
-    let claims = |framework: &&Framework| framework.framework_info.principal() == kind.name;
-    if named.iter().any(proves) {
-        named.retain(proves);
-    } else if named.iter().any(claims) {
-        named.retain(claims);
-    }
-    named
-}
-
-/// Returns false for a framework that only an agent has reported.
-fn has_subscribed(framework: &Framework) -> bool {
-    framework.registered_time.as_ref().is_some_and(|time| time.nanoseconds != 0)
-}
-
 async fn announced_url(kind: &SchedulerKind, global: &Global) -> Result<Uri, Failure> {
     let frameworks = global.connect().await?.frameworks().await?;
-    let urls: Vec<Uri> = candidates(kind, &frameworks)
+    let urls: Vec<Uri> = scheduler_candidates(kind, &frameworks)
         .iter()
         .filter_map(|framework| framework.framework_info.webui_url().parse().ok())
         .collect();
@@ -119,35 +94,8 @@ async fn announced_url(kind: &SchedulerKind, global: &Global) -> Result<Uri, Fai
 #[cfg(test)]
 mod tests {
     use mezzo_sdk::Credential;
-    use mezzo_sdk::v1::{FrameworkInfo, TimeInfo};
 
     use super::*;
-
-    #[test]
-    fn prefers_proved_principal_and_ignores_reported_frameworks() {
-        let framework = |user: &str, claimed: &str, is_proved: bool| Framework {
-            framework_info: FrameworkInfo {
-                name: "marathon".to_owned(),
-                user: user.to_owned(),
-                principal: Some(claimed.to_owned()),
-                ..FrameworkInfo::default()
-            },
-            authenticated_principal: is_proved.then(|| claimed.to_owned()),
-            registered_time: Some(TimeInfo { nanoseconds: 1 }),
-            ..Framework::default()
-        };
-        let reported =
-            Framework { registered_time: None, ..framework("reported", "marathon", false) };
-        let mut all = GetFrameworks { frameworks: vec![reported], ..GetFrameworks::default() };
-        assert!(candidates(SchedulerKind::APPS, &all).is_empty());
-        for (user, claimed, is_proved) in
-            [("tenant", "ann", true), ("claimed", "marathon", false), ("proved", "marathon", true)]
-        {
-            all.frameworks.push(framework(user, claimed, is_proved));
-            let found = candidates(SchedulerKind::APPS, &all).into_iter();
-            assert_eq!(Vec::from_iter(found.map(|found| &found.framework_info.user)), [user]);
-        }
-    }
 
     #[test]
     fn credential_is_not_sent_to_an_announced_remote_address() {

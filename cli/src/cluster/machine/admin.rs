@@ -1,4 +1,4 @@
-//! The administrator on a master's machine: root's context, the first tokens, and a later agent.
+//! The administrator on a master's machine: root's context, the first tokens, and later daemons.
 
 use std::time::Duration;
 
@@ -41,15 +41,12 @@ pub(super) fn remove_context(config: &ConfigDir) -> Result<(), Failure> {
     })
 }
 
-/// Gets the certificate of an agent that was added to a master's machine. Does nothing if the agent has a certificate.
-pub(super) async fn enroll_agent(config: &ConfigDir, node: &Node) -> Result<(), Failure> {
-    if !node.is_master || config.identity(Holder::Agent).is_enrolled() {
-        return Ok(());
-    }
+/// Gets the certificate of a daemon that was added to a master's machine.
+pub(super) async fn enroll(config: &ConfigDir, node: &Node, added: Holder) -> Result<(), Failure> {
     let (token, _) = client(config).await?.create_token(Purpose::Master, OWN_TOKEN_TTL).await?;
     // The masters recognise the machine by root's key. The other directories belong to running daemons.
-    let identities = [Holder::Admin, Holder::Agent].map(|holder| (holder, config.identity(holder)));
-    mezzo_enrollment::join(&token, Some(&node.names()), &[], &identities).await?;
+    let identities = [Holder::Admin, added].map(|holder| (holder, config.identity(holder)));
+    node.join(&token, &[], &identities).await?;
     Ok(())
 }
 

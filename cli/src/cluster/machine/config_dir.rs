@@ -4,18 +4,20 @@
 //! |---|---|
 //! | `cluster.json` | the [`Record`] |
 //! | `foreground.json` | the [`Inherited`] settings, if the last start used `--foreground` |
+//! | `router.sock` | the socket through which the router notifies `--foreground` |
 //! | `acls.json` | the ACLs of all daemons |
 //! | `DAEMON.env` | a daemon's [`Settings`], one `NAME=value` per line |
 //! | `DAEMON/`, `admin/` | the key and certificate of a daemon, or of root's commands |
 
 use std::fs::{self, DirBuilder, Permissions, TryLockError};
 use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 
 use mezzo_access::{Fingerprint, create_and_check, create_owner_writable};
 use mezzo_atomic_file::Draft;
 use mezzo_enrollment::{Directory, Holder};
+use nix::unistd::User;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -49,7 +51,10 @@ impl Record {
         let mut hint =
             "to set it up again, run `mezzo cluster reset`, which first lists what is lost"
                 .to_owned();
-        if !self.node.is_agent {
+        if self.node.is_master && !self.node.is_router() {
+            hint += "; to add a router, run `mezzo cluster add-router`";
+        }
+        if self.node.is_master && !self.node.is_agent {
             hint += "; to run tasks beside the master, pass --agent and a token of its cluster to `mezzo cluster join`";
         }
         Failure::new(format!("this machine is already {} in {cluster}", self.node)).hint(hint)
@@ -140,6 +145,7 @@ impl ConfigDir {
     pub(super) fn erase(&self, node: &Node) -> Result<(), Failure> {
         node.holders().try_for_each(|holder| remove(self.identity(holder).path()))?;
         node.daemons().try_for_each(|daemon| remove(&self.settings_path(daemon)))?;
+        remove(&self.router_socket_path())?;
         remove(&self.acls_path())?;
         remove(&self.path.join(INHERITED))?;
         remove(&self.path.join(RECORD))
@@ -166,6 +172,10 @@ impl ConfigDir {
             Ok((holder, directory))
         };
         node.holders().map(create).collect()
+    }
+
+    pub(super) fn router_socket_path(&self) -> PathBuf {
+        self.path.join("router.sock")
     }
 
     pub(super) fn acls_path(&self) -> PathBuf {
@@ -229,6 +239,15 @@ impl ConfigDir {
         };
         replace().map_err(|error| file_failure("write", path, &error))
     }
+}
+
+/// Gives a directory and its files to `user`. Follows no links, because that user may have created them.
+pub(super) fn change_owner(directory: &Path, user: &str) -> io::Result<()> {
+    let unknown = || io::Error::other(format!("the user '{user}' does not exist"));
+    let User { uid, gid, .. } = User::from_name(user)?.ok_or_else(unknown)?;
+    let change = |path: &Path| lchown(path, Some(uid.as_raw()), Some(gid.as_raw()));
+    fs::read_dir(directory)?.try_for_each(|entry| change(&entry?.path()))?;
+    change(directory)
 }
 
 /// Deletes a file or a directory, if it exists.

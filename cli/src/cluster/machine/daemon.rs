@@ -8,6 +8,7 @@ use mezzo_enrollment::Holder;
 
 use super::config_dir::ConfigDir;
 use super::node::Node;
+use super::router::RouterMode;
 
 /// The environment variables that set a daemon's flags.
 pub(super) type Settings = BTreeMap<String, String>;
@@ -18,16 +19,20 @@ pub(crate) enum Daemon {
     Agent,
     Apps,
     Services,
+    Router,
 }
 
 impl Daemon {
-    pub(crate) const ALL: [Self; 4] = [Self::Master, Self::Apps, Self::Services, Self::Agent];
+    /// The order of the start. The router comes first, because it serves its stored routes while no master leads.
+    pub(crate) const ALL: [Self; 5] =
+        [Self::Router, Self::Master, Self::Apps, Self::Services, Self::Agent];
 
     /// Returns the name of the daemon's files. Its unit is `mezzo-NAME`.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Master => "master",
             Self::Agent => "agent",
+            Self::Router => "router",
             Self::Apps => SchedulerKind::APPS.name,
             Self::Services => SchedulerKind::SERVICES.name,
         }
@@ -42,6 +47,7 @@ impl Daemon {
         match self {
             Self::Master => Holder::Master,
             Self::Agent => Holder::Agent,
+            Self::Router => Holder::Router,
             Self::Apps => Holder::AppScheduler,
             Self::Services => Holder::ServiceScheduler,
         }
@@ -62,8 +68,19 @@ impl Daemon {
                 own.push(("port", node.master_port.to_string()));
                 own.extend((!peers.is_empty()).then(|| ("join", peers.join(","))));
             }
-            // The apps in the group /ROLE then run in the role of the developers who manage that group.
-            Self::Apps => own.push(("new_group_enforce_role", "top".to_owned())),
+            Self::Apps => {
+                // The apps in the group /ROLE then run in the role of the developers who manage that group.
+                own.push(("new_group_enforce_role", "top".to_owned()));
+                if node.router != RouterMode::Embedded {
+                    own.push(("no_router", true.to_string()));
+                }
+            }
+            Self::Router => {
+                own = vec![("name", node.hostname.clone())];
+                if let RouterMode::Separate(ports) = node.router {
+                    own.extend(ports.flag_values());
+                }
+            }
             Self::Agent | Self::Services => {}
         }
         let prefix = if self == Self::Agent { String::new() } else { format!("{}_", self.name()) };
@@ -84,6 +101,7 @@ impl fmt::Display for Daemon {
             Self::Agent => ServerKind::Agent,
             Self::Apps => ServerKind::Scheduler,
             Self::Services => ServerKind::ServiceScheduler,
+            Self::Router => return f.write_str(self.name()),
         };
         write!(f, "{kind}")
     }

@@ -3,12 +3,14 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
 use std::{fmt, io};
 
+use hyper::StatusCode;
 use mezzo_access::is_local_address;
-use mezzo_enrollment::{Holder, Machine, TokenKind};
+use mezzo_enrollment::{Directory, EnrollmentError, Holder, Joined, Machine, Token, TokenKind};
 use serde::{Deserialize, Serialize};
 
 use super::daemon::Daemon;
-use crate::output::failure::Failure;
+use super::router::{PortFlags, RouterMode};
+use crate::output::failure::{Failure, warn};
 
 const DEFAULT_PORT: u16 = 5050;
 /// Addresses for documentation (RFC 5737, RFC 3849), which only a default route leads to.
@@ -31,6 +33,13 @@ pub(super) struct NodeFlags {
     /// Also run tasks on this master's machine. You can add this flag later.
     #[arg(long)]
     agent: bool,
+
+    /// Start no router on a new master's machine. `mezzo cluster add-router` adds it later.
+    #[arg(long)]
+    no_router: bool,
+
+    #[command(flatten)]
+    ports: PortFlags,
 }
 
 impl NodeFlags {
@@ -54,6 +63,7 @@ impl NodeFlags {
             ))
             .hint("behind NAT, pass the public address as --hostname"));
         }
+        let router = self.router_mode(kind, ip, previous)?;
         let hostname = self.hostname.or(previous.map(|node| node.hostname.clone()));
         Ok(Node {
             ip,
@@ -67,7 +77,36 @@ impl NodeFlags {
             is_agent: kind == TokenKind::Agent
                 || self.agent
                 || previous.is_some_and(|node| node.is_agent),
+            router,
         })
+    }
+
+    fn router_mode(
+        &self,
+        kind: TokenKind,
+        ip: IpAddr,
+        previous: Option<&Node>,
+    ) -> Result<RouterMode, Failure> {
+        if kind == TokenKind::Router && self.no_router {
+            return Err(
+                Failure::new("--no-router contradicts a token for a router").hint("omit the flag")
+            );
+        }
+        let is_new = match (kind, previous) {
+            (TokenKind::Router, Some(node)) => !node.is_master && !node.is_router(),
+            (TokenKind::Router | TokenKind::Master, None) => !self.no_router,
+            _ => false,
+        };
+        if is_new {
+            return Ok(RouterMode::Separate(self.ports.choose(ip, None)?));
+        }
+        let mode = previous.map_or(RouterMode::Off, |node| node.router);
+        self.ports.check_unchanged(mode)?;
+        // The first command must keep working after `mezzo cluster add-router`.
+        if self.no_router && previous.is_some_and(Node::is_router) {
+            warn("--no-router has no effect, because this machine already has a router");
+        }
+        Ok(mode)
     }
 }
 
@@ -95,13 +134,20 @@ pub(super) struct Node {
     pub(super) master_port: u16,
     pub(super) is_master: bool,
     pub(super) is_agent: bool,
+    #[serde(default)]
+    pub(super) router: RouterMode,
 }
 
 impl Node {
+    pub(super) fn is_router(&self) -> bool {
+        matches!(self.router, RouterMode::Separate(_))
+    }
+
     /// Returns the daemons in the order of their start. Each master's machine runs a copy of both schedulers.
     pub(super) fn daemons(&self) -> impl Iterator<Item = Daemon> {
         Daemon::ALL.into_iter().filter(|daemon| match daemon {
             Daemon::Agent => self.is_agent,
+            Daemon::Router => self.is_router(),
             Daemon::Master | Daemon::Apps | Daemon::Services => self.is_master,
         })
     }
@@ -111,9 +157,30 @@ impl Node {
         self.daemons().map(Daemon::holder).chain(self.is_master.then_some(Holder::Admin))
     }
 
-    /// Returns whether this node is `previous` with an agent added.
+    /// Returns whether this node is the master `previous` with an agent added.
     pub(super) fn adds_agent_to(&self, previous: &Self) -> bool {
-        self.is_agent && Self { is_agent: false, ..self.clone() } == *previous
+        self.is_master && self.is_agent && Self { is_agent: false, ..self.clone() } == *previous
+    }
+
+    /// Returns whether this node is `previous`, apart from an added agent or router.
+    pub(super) fn continues(&self, previous: &Self) -> bool {
+        Self { is_agent: previous.is_agent, router: previous.router, ..self.clone() } == *previous
+    }
+
+    /// Redeems a token for the certificates of `identities`.
+    pub(super) async fn join(
+        &self,
+        token: &Token,
+        routes: &[String],
+        identities: &[(Holder, Directory)],
+    ) -> Result<Joined, Failure> {
+        let joined = mezzo_enrollment::join(token, Some(&self.names()), routes, identities).await;
+        joined.map_err(|error| match &error {
+            // A leader of an older release cannot parse a router's signing request.
+            EnrollmentError::Refused { status: StatusCode::BAD_REQUEST, .. } if self.is_router() => Failure::of(&error)
+                .hint("a router needs upgraded masters; until then, a master can join with --no-router"),
+            _ => Failure::of(&error),
+        })
     }
 
     pub(super) fn names(&self) -> Machine {
@@ -134,9 +201,14 @@ impl Node {
 impl fmt::Display for Node {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (self.is_master, self.is_agent) {
-            (true, true) => write!(f, "an agent and a master at {}", self.master_address()),
-            (true, false) => write!(f, "a master at {}", self.master_address()),
-            (false, _) => write!(f, "an agent at {}", self.hostname),
+            (true, true) => write!(f, "an agent and a master at {}", self.master_address())?,
+            (true, false) => write!(f, "a master at {}", self.master_address())?,
+            (false, true) => write!(f, "an agent at {}", self.hostname)?,
+            (false, false) => return write!(f, "a router at {}", self.hostname),
         }
+        if self.is_router() {
+            f.write_str(" with a router")?;
+        }
+        Ok(())
     }
 }

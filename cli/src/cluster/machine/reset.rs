@@ -169,7 +169,11 @@ impl Reset {
         if !self.tells_masters {
             return Ok(());
         }
-        let holder = if self.record.node.is_master { Holder::Master } else { Holder::Agent };
+        let holder = match (self.record.node.is_master, self.record.node.is_agent) {
+            (true, _) => Holder::Master,
+            (false, true) => Holder::Agent,
+            (false, false) => Holder::Router,
+        };
         if let Err(error) = mezzo_enrollment::leave(&self.config.identity(holder), step).await {
             let failure = Failure::from_error("cannot leave the cluster", &error);
             // The masters have just passed the check, so another attempt is safer than erasing a voter.
@@ -188,10 +192,10 @@ impl Reset {
         Ok(())
     }
 
-    /// Runs a step for the master and the agent. The schedulers have no local data.
+    /// Runs a step for each daemon but the schedulers, which have no local data.
     async fn run_step(&self, step: Step) -> Result<(), Failure> {
         let daemons = self.record.node.daemons();
-        for daemon in daemons.filter(|daemon| matches!(daemon, Daemon::Master | Daemon::Agent)) {
+        for daemon in daemons.filter(|daemon| !matches!(daemon, Daemon::Apps | Daemon::Services)) {
             let message = format!("could not reset the {daemon}");
             let status = self.command(step, daemon)?.status().await;
             if !status.map_err(|error| Failure::from_error(&message, &error))?.success() {

@@ -64,7 +64,7 @@ pub(crate) struct StepArguments {
 
 pub(crate) async fn run(arguments: StepArguments) -> Result<(), Failure> {
     let StepArguments { step, flags, daemon } = arguments;
-    let no_daemon = || Failure::new("the command after -- starts no master or agent");
+    let no_daemon = || Failure::new("the command after -- starts no master, agent or router");
     let Arguments { global, command } =
         Arguments::parse_from(["mezzo".to_owned()].into_iter().chain(daemon));
     match command {
@@ -75,6 +75,7 @@ pub(crate) async fn run(arguments: StepArguments) -> Result<(), Failure> {
             let agent = mezzo_agent::Flags { identity: global.identity, ..agent.agent };
             reset_agent(step, &flags, agent).await
         }
+        Command::Router(router) => reset_router(step, &router.router.work_dir),
         _ => Err(no_daemon()),
     }
 }
@@ -88,6 +89,18 @@ fn reset_master(step: Step, work_dir: &Path) -> Result<(), Failure> {
         Step::EndTasks => Ok(()),
         Step::Erase => mezzo_master::erase(work_dir)
             .map_err(|error| file_failure("delete the registry in", work_dir, &error)),
+    }
+}
+
+fn reset_router(step: Step, work_dir: &Path) -> Result<(), Failure> {
+    match step {
+        Step::Describe => print_text(&format!(
+            "  - stops the router, and deletes its copy of the routes and certificates in {}\n",
+            work_dir.display()
+        )),
+        Step::EndTasks => Ok(()),
+        Step::Erase => mezzo_router_daemon::erase(work_dir)
+            .map_err(|error| file_failure("delete the routes in", work_dir, &error)),
     }
 }
 

@@ -1,13 +1,11 @@
 //! Runs the daemons through the units of the Debian package.
 
-use std::os::unix::fs::lchown;
 use std::path::Path;
 use std::process::Command;
-use std::{fs, io};
 
-use nix::unistd::{User, geteuid};
+use nix::unistd::geteuid;
 
-use super::config_dir::{ConfigDir, DEFAULT_PATH, file_failure};
+use super::config_dir::{ConfigDir, DEFAULT_PATH, change_owner, file_failure};
 use super::daemon::{Daemon, Settings};
 use super::environment;
 use crate::output::failure::{Failure, note};
@@ -84,22 +82,22 @@ pub(super) fn stop(daemon: Daemon) -> Result<(), Failure> {
     if daemon == Daemon::Agent {
         systemctl(&["stop", "mezzo-shutdown"])?;
     }
+    if daemon == Daemon::Router {
+        // The command fails unless a worker is still draining.
+        let _ = systemctl(&["kill", "--signal=KILL", &unit(daemon)]);
+    }
     Ok(())
+}
+
+/// Stops a daemon, but leaves it enabled.
+pub(super) fn interrupt(daemon: Daemon) -> Result<(), Failure> {
+    systemctl(&["stop", &unit(daemon)]).map(drop)
 }
 
 /// Returns the operator's settings of a daemon, which override the generated settings.
 pub(super) fn overrides(daemon: Daemon) -> Result<Settings, Failure> {
     let path = Path::new("/etc/default").join(unit(daemon));
     if path.exists() { environment::read_file(&path) } else { Ok(Settings::new()) }
-}
-
-/// Gives a directory and its files to `user`. Follows no links, because that user may have created them.
-fn change_owner(directory: &Path, user: &str) -> io::Result<()> {
-    let unknown = || io::Error::other(format!("the user '{user}' does not exist"));
-    let User { uid, gid, .. } = User::from_name(user)?.ok_or_else(unknown)?;
-    let change = |path: &Path| lchown(path, Some(uid.as_raw()), Some(gid.as_raw()));
-    fs::read_dir(directory)?.try_for_each(|entry| change(&entry?.path()))?;
-    change(directory)
 }
 
 fn unit(daemon: Daemon) -> String {

@@ -104,7 +104,7 @@ fn join_problems(mut parts: Vec<String>) -> Option<String> {
 }
 
 /// Gets `path` from a scheduler, if that scheduler is among the `frameworks`.
-async fn ask<T: DeserializeOwned>(
+pub(super) async fn ask<T: DeserializeOwned>(
     global: &Global,
     frameworks: &GetFrameworks,
     check: Check,

@@ -1,6 +1,7 @@
 //! Checks one daemon. All connections use that daemon's identity.
 
 use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
 
 use mezzo_access::{SchedulerKind, ValidCertificate};
 use mezzo_agent::{advertised_ip, local_ip};
@@ -9,6 +10,7 @@ use tokio::net::TcpStream;
 
 use super::{host, masters};
 use crate::arguments::Global;
+use crate::daemon::router::becomes_current;
 use crate::output::failure::Failure;
 use crate::output::findings::{Check, Finding, Level, in_time};
 use crate::output::quantity::age;
@@ -18,6 +20,10 @@ const CERTIFICATE: Check = Check("certificate");
 const PORT: Check = Check("port");
 const LEADER: Check = Check("leader");
 const REGISTRATION: Check = Check("registration");
+const ROUTES: Check = Check("routes");
+
+/// Time for a router that has just started to get its routes.
+const ROUTES_PATIENCE: Duration = Duration::from_secs(5);
 
 /// A certificate expires soon in the last tenth of its lifetime. Automatic renewal begins much earlier.
 const EXPIRY_DIVISOR: u32 = 10;
@@ -79,6 +85,25 @@ pub(super) async fn scheduler(
     findings
 }
 
+pub(super) async fn router(global: &Global, flags: &mezzo_router_daemon::Flags) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for public_port in flags.http_port.iter().chain([&flags.https_port]) {
+        findings.push(port(flags.ip, *public_port).await);
+    }
+    if let Some(identity) = identity(&global.identity, &[], &mut findings) {
+        findings.extend(masters::check(&global.master, &identity).await);
+    }
+    let admin = SocketAddr::new(local_ip(flags.admin_ip), flags.admin_port);
+    findings.push(match becomes_current(admin, ROUTES_PATIENCE).await {
+        true => ROUTES.ok("the app scheduler confirms the routes"),
+        false => ROUTES.error(
+            "the router gets no updates from the app scheduler",
+            "read the router's log, and check the scheduler with `mezzo status`",
+        ),
+    });
+    findings
+}
+
 /// Loads an identity, and adds a finding about its certificate, which needs all `names`.
 fn identity(
     flags: &IdentityFlags,
@@ -103,8 +128,8 @@ fn identity(
 }
 
 fn expiry(ValidCertificate { names, remaining, lifetime }: &ValidCertificate) -> Finding {
-    let message =
-        format!("valid for {}; expires in {}", names.join(", "), age(remaining.as_secs_f64()));
+    let owner = if names.is_empty() { "a client".to_owned() } else { names.join(", ") };
+    let message = format!("valid for {owner}; expires in {}", age(remaining.as_secs_f64()));
     if *remaining >= *lifetime / EXPIRY_DIVISOR {
         return CERTIFICATE.ok(message);
     }

@@ -131,8 +131,12 @@ impl Batch {
         let mut reasons =
             all.filter(|reason| !matches!(reason, Mismatch::Constraint { .. })).peekable();
         reasons.peek().is_some()
-            && reasons
-                .all(|reason| matches!(reason, Mismatch::Problem { .. } | Mismatch::Policy(_)))
+            && reasons.all(|reason| {
+                matches!(
+                    reason,
+                    Mismatch::Problem { .. } | Mismatch::Policy(_) | Mismatch::VolumeDriver(_)
+                )
+            })
     }
 
     /// Spreads waiting tasks over the offers, and marks those tasks as launched. Returns the indexes of the tasks
@@ -167,7 +171,7 @@ impl Batch {
         let mut statement = Statement::new(&self.demand)?;
         statement.constrain(&self.placement, u32::try_from(self.len()).unwrap_or(u32::MAX));
         self.problems.restrict(&mut statement);
-        statement.into_message(preempt)
+        statement.into_message(preempt && !self.problems.needs_drivers())
     }
 
     /// Marks the waiting tasks as launched by a commit of `tasks`, which are in the same order.

@@ -2,6 +2,7 @@
 
 use mezzo_sdk::{Image, Secret, Task, Volume};
 
+use crate::arguments::external_volume::ExternalVolumeFlag;
 use crate::arguments::local_file::{FileFlagError, check_volume_source, read_file_flag};
 use crate::output::failure::Failure;
 
@@ -42,6 +43,7 @@ pub(crate) struct ContainerArguments {
     /// SOURCE is an absolute path on the agent, ./PATH in the sandbox, image://IMAGE, or the name of a volume that the
     /// agent keeps. A relative TARGET is in the sandbox; an absolute TARGET needs --image. Without SOURCE, the
     /// volume ends with the task. OPTIONS are ro and nocopy, separated by commas.
+    /// With driver=DRIVER, a volume plugin provides the named volume, and opt=KEY=VALUE passes an option to it.
     #[arg(short, long, value_name = "[SOURCE:]TARGET[:OPTIONS]", value_parser = parse_volume)]
     volume: Vec<Volume>,
 
@@ -121,6 +123,13 @@ fn read_file(text: &str) -> Result<Volume, FileFlagError> {
 }
 
 fn parse_volume(text: &str) -> Result<Volume, String> {
+    if let Some(flag) = ExternalVolumeFlag::parse(text).map_err(|error| error.to_string())? {
+        let mut volume = Volume::external(flag.driver, flag.name, flag.target);
+        for (key, value) in flag.options {
+            volume = volume.driver_option(key, value);
+        }
+        return Ok(if flag.read_only { volume.read_only() } else { volume });
+    }
     if text.starts_with('/') && !text.contains(':') {
         return Ok(Volume::anonymous(text));
     }

@@ -17,11 +17,16 @@ struct State {
     /// The network that must work.
     network: NetworkMode,
     conditions: AgentConditions,
+    /// The drivers of the task's external volumes.
+    drivers: Vec<String>,
 }
 
 impl ProblemFilter {
     pub(super) fn new(task: &Task) -> Self {
-        let state = State { network: network_of(task), conditions: AgentConditions::default() };
+        let request = container_of(task);
+        let drivers = request.external_volumes().map(|(_, volume)| volume.driver.clone()).collect();
+        let state =
+            State { network: request.network, drivers, conditions: AgentConditions::default() };
         ProblemFilter(Arc::new(Mutex::new(state)))
     }
 
@@ -39,28 +44,36 @@ impl ProblemFilter {
 
     /// Returns the problem that excludes `agent`.
     pub(super) fn check(&self, agent: &AgentId) -> Option<Mismatch> {
-        let State { network, conditions } = &*self.0.lock();
+        let State { network, conditions, .. } = &*self.0.lock();
         conditions.check(agent, network)
     }
 
-    /// Like [`check`](Self::check), but also excludes an agent that is too old for the task's network.
+    /// Like [`check`](Self::check), but also excludes an agent that is too old for the task's network, or lacks a
+    /// volume driver.
     pub(super) fn check_offer(&self, pool: &OfferPool) -> Option<Mismatch> {
         if pool.lacks_cluster_network() && self.0.lock().network.joins_cluster() {
             return Some(Mismatch::NO_CLUSTER_NETWORK);
         }
-        self.check(&pool.agent().id)
+        let missing =
+            self.0.lock().drivers.iter().find_map(|driver| pool.check_volume_driver(driver));
+        missing.or_else(|| self.check(&pool.agent().id))
+    }
+
+    /// Returns whether the tasks need volume drivers. The master cannot consider drivers when it evicts tasks.
+    pub(super) fn needs_drivers(&self) -> bool {
+        !self.0.lock().drivers.is_empty()
     }
 
     /// Returns the problem of any excluded agent.
     pub(super) fn example(&self) -> Option<Mismatch> {
-        let State { network, conditions } = &*self.0.lock();
+        let State { network, conditions, .. } = &*self.0.lock();
         let agent = conditions.excluded_agents(network).next()?;
         conditions.check(agent, network)
     }
 
     /// Keeps the master from making room on the excluded agents.
     pub(super) fn restrict(&self, statement: &mut Statement) {
-        let State { network, conditions } = &*self.0.lock();
+        let State { network, conditions, .. } = &*self.0.lock();
         statement.exclude_agents(conditions.excluded_agents(network));
     }
 
@@ -75,7 +88,7 @@ impl ProblemFilter {
     }
 }
 
-fn network_of(task: &Task) -> NetworkMode {
+fn container_of(task: &Task) -> ContainerRequest {
     let mut container = task.on(v1::AgentId::default(), Vec::new()).container;
     // The mappings are not valid until the task has its host ports.
     if let Some(container) = &mut container {
@@ -87,7 +100,7 @@ fn network_of(task: &Task) -> NetworkMode {
         }
     }
     // The master reports an invalid container at the launch.
-    ContainerRequest::parse(container.as_ref()).map(|request| request.network).unwrap_or_default()
+    ContainerRequest::parse(container.as_ref()).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -202,7 +202,9 @@ impl<'r> Runner<'r> {
         let waiting = WaitingTasks {
             count,
             demand,
-            is_constrained: self.arguments.placement.is_constrained() || problem.is_some(),
+            is_constrained: self.arguments.placement.is_constrained()
+                || problem.is_some()
+                || self.batch.problems().needs_drivers(),
         };
         let mut text = match self.gangs {
             Some(_) => format!(

@@ -1,0 +1,58 @@
+//! `mezzo app apply`, for Compose files and for definitions in Marathon's notation.
+
+use std::path::PathBuf;
+
+use mezzo_marathon_compose::is_compose;
+use mezzo_marathon_model::api::ApplyMode;
+use mezzo_marathon_model::ignored_settings;
+
+use super::client::Client;
+use super::compose::{self, ComposeFlags};
+use super::defaults::Defaults;
+use super::deploy::{self, DeployFlags};
+use super::file;
+use crate::output::failure::{Failure, warn};
+
+#[derive(Debug, clap::Args)]
+pub(super) struct ApplyArguments {
+    /// Compose file, or definitions in JSON or YAML, such as an export of Marathon's /v2/groups; - for stdin. May be
+    /// repeated for definitions.
+    #[arg(short, long, required = true)]
+    file: Vec<PathBuf>,
+    #[command(flatten)]
+    deploy: DeployFlags,
+    #[command(flatten)]
+    compose: ComposeFlags,
+}
+
+pub(super) async fn run(client: &Client, arguments: ApplyArguments) -> Result<(), Failure> {
+    let ApplyArguments { file, deploy, compose } = arguments;
+    let document = file::read(&file)?;
+    if let [path] = &file[..]
+        && is_compose(&document)
+    {
+        return compose::apply(client, path, document, &compose, &deploy).await;
+    }
+    if is_compose(&document)
+        || document.as_array().is_some_and(|documents| documents.iter().any(is_compose))
+    {
+        return Err(Failure::new(
+            "a Compose file cannot be combined with other files or documents",
+        )
+        .hint(
+            "let Docker merge Compose files: `docker compose -f A -f B config | \
+                 mezzo app apply -f -`",
+        ));
+    }
+    if compose != ComposeFlags::default() {
+        return Err(Failure::new(
+            "--group, --profile, --env-file and --prune need a Compose file, which has \
+             the key `services`",
+        ));
+    }
+    for detail in ignored_settings(&document) {
+        warn(&detail.to_string());
+    }
+    let definition = Defaults::of(&client.global).complete(document);
+    deploy::apply(client, definition, ApplyMode::Replace, &deploy).await
+}

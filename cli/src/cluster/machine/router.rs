@@ -1,0 +1,137 @@
+//! This machine's router, and its public ports.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr, TcpListener};
+
+use serde::{Deserialize, Serialize};
+
+use crate::output::failure::Failure;
+
+const HTTP_PORT: u16 = 80;
+const HTTPS_PORT: u16 = 443;
+
+/// The process that serves the routes on a machine.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum RouterMode {
+    /// The app scheduler, if the machine has one. Releases without `mezzo router` set up all machines this way.
+    #[default]
+    Embedded,
+    Separate(Ports),
+    Off,
+}
+
+/// The public address and ports of a separate router.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Ports {
+    ip: IpAddr,
+    http: u16,
+    https: u16,
+    /// The port of the embedded router that this router has replaced.
+    former_http: Option<u16>,
+}
+
+impl Ports {
+    /// Returns the names and values of the router's flags.
+    pub(super) fn flag_values(self) -> Vec<(&'static str, String)> {
+        let http = match self.former_http {
+            Some(former) if former != self.http => format!("{},{former}", self.http),
+            _ => self.http.to_string(),
+        };
+        vec![
+            ("ip", self.ip.to_string()),
+            ("http_port", http),
+            ("https_port", self.https.to_string()),
+        ]
+    }
+
+    fn check_free(self) -> Result<(), Failure> {
+        // The first socket stays open, so that equal ports fail too.
+        let is_taken_over = self.former_http == Some(self.http);
+        let _http = if is_taken_over { None } else { Some(self.bind(self.http, "--http-port")?) };
+        self.bind(self.https, "--https-port").map(drop)
+    }
+
+    fn bind(self, port: u16, flag: &str) -> Result<TcpListener, Failure> {
+        let address = SocketAddr::new(self.ip, port);
+        TcpListener::bind(address).map_err(|error| {
+            let hint = match error.kind() {
+                io::ErrorKind::AddrInUse => format!(
+                    "stop the program that `ss -ltnp sport = {port}` shows, or choose another \
+                     {flag}; a new master also accepts --no-router"
+                ),
+                io::ErrorKind::PermissionDenied => {
+                    format!("run this command as root, or choose a {flag} above 1023")
+                }
+                _ => "pass an address of this machine as --router-ip".to_owned(),
+            };
+            Failure::from_error(format!("the router cannot listen at {address}"), &error).hint(hint)
+        })
+    }
+}
+
+#[derive(Debug, Default, PartialEq, clap::Args)]
+pub(super) struct PortFlags {
+    /// IP address of the router; 0.0.0.0 stands for all addresses [default: the address of the other daemons]
+    #[arg(long, value_name = "IP")]
+    router_ip: Option<IpAddr>,
+
+    /// HTTP port of the router [default: 80]
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
+    http_port: Option<u16>,
+
+    /// HTTPS port of the router [default: 443]
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
+    https_port: Option<u16>,
+}
+
+impl PortFlags {
+    /// Chooses the ports of a new router, and checks that they are free.
+    pub(super) fn choose(&self, ip: IpAddr, former_http: Option<u16>) -> Result<Ports, Failure> {
+        let ports = self.apply_to(Ports { ip, http: HTTP_PORT, https: HTTPS_PORT, former_http });
+        ports.check_free()?;
+        Ok(ports)
+    }
+
+    /// Refuses flags that the command would have to ignore, because it sets up no new router.
+    pub(super) fn check_unchanged(&self, mode: RouterMode) -> Result<(), Failure> {
+        match mode {
+            _ if *self == Self::default() => Ok(()),
+            RouterMode::Separate(ports) if self.apply_to(ports) == ports => Ok(()),
+            RouterMode::Separate(_) => {
+                Err(Failure::new("this machine's router was set up with another address or port")
+                    .hint("change it in /etc/default/mezzo-router, or with --foreground in router.env"))
+            }
+            RouterMode::Embedded | RouterMode::Off => Err(Failure::new(
+                "--router-ip, --http-port and --https-port need a router, but this command starts none",
+            )
+            .hint("use a token for a router, or `mezzo cluster add-router` on a master")),
+        }
+    }
+
+    fn apply_to(&self, ports: Ports) -> Ports {
+        Ports {
+            ip: self.router_ip.unwrap_or(ports.ip),
+            http: self.http_port.unwrap_or(ports.http),
+            https: self.https_port.unwrap_or(ports.https),
+            ..ports
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refuses_busy_port_unless_the_embedded_router_has_it() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let busy = listener.local_addr().unwrap();
+        let flags =
+            PortFlags { router_ip: None, http_port: Some(busy.port()), https_port: Some(0) };
+        let failure = format!("{:?}", flags.choose(busy.ip(), None).unwrap_err());
+        assert!(failure.contains("another --http-port"), "{failure}");
+        let ports = flags.choose(busy.ip(), Some(busy.port())).unwrap();
+        assert!(ports.flag_values().contains(&("http_port", busy.port().to_string())));
+    }
+}

@@ -1,0 +1,89 @@
+//! Reports routers that are missing or silent, and routes that no router can serve.
+
+use mezzo_access::SchedulerKind;
+use mezzo_enrollment::Holder;
+use mezzo_marathon_model::api::{AppStatus, PREFIX};
+use mezzo_marathon_model::routing::RouterStatus;
+use mezzo_sdk::v1::master::response::GetFrameworks;
+
+use super::schedulers::ask;
+use crate::arguments::Global;
+use crate::cluster::client;
+use crate::output::failure::Failure;
+use crate::output::findings::{Check, Finding, in_time};
+
+const CHECK: Check = Check("routers");
+
+/// Returns `None` if no app has a route.
+pub(super) async fn finding(
+    global: &Global,
+    frameworks: &GetFrameworks,
+    apps: &[AppStatus],
+) -> Option<Finding> {
+    let mut routes = apps.iter().flat_map(|status| &status.routes).peekable();
+    routes.peek()?;
+    if let Some(route) = routes.find(|route| route.failed) {
+        return Some(CHECK.error(format!("no router serves {}", route.url), "see `mezzo routes`"));
+    }
+    // Only an administrator of a cluster from `mezzo cluster init` can list the machines.
+    let joined = in_time("the master", joined_routers(global)).await.unwrap_or(0);
+    let summarize = |routers: &[RouterStatus]| summarize(routers, joined);
+    let path = format!("{PREFIX}/routers");
+    Some(ask(global, frameworks, CHECK, SchedulerKind::APPS, &path, summarize).await.finding)
+}
+
+async fn joined_routers(global: &Global) -> Result<usize, Failure> {
+    let members = client(global)?.machines().await?;
+    Ok(members.iter().filter(|member| member.keys.contains_key(&Holder::Router)).count())
+}
+
+/// The scheduler does not know the routers that were stopped, or that never reached it. `joined` includes them.
+fn summarize(routers: &[RouterStatus], joined: usize) -> Finding {
+    let mut routers = Vec::from_iter(routers);
+    let separate = routers.iter().filter(|status| status.connected && !status.router.embedded);
+    if joined > 0 && separate.count() >= joined {
+        // The silent routers have been removed from the cluster.
+        routers.retain(|status| status.connected || status.router.embedded);
+    }
+    let connected = routers.iter().filter(|status| status.connected).count();
+    let embedded = routers.iter().filter(|status| status.router.embedded).count();
+    let expected = routers.len().max(joined + embedded);
+    let message = format!("{connected} of {expected} connected");
+    match routers.iter().find(|status| !status.connected || !status.problems.is_empty()) {
+        Some(status) => CHECK.warning(
+            message,
+            format!("check the router {}; see `mezzo routes`", status.router.name),
+        ),
+        None if connected < expected => CHECK
+            .warning(message, "start the routers of `mezzo cluster ls` that `mezzo routes` lacks"),
+        None if routers.is_empty() => {
+            CHECK.warning(message, "start `mezzo router`, unless another proxy serves the routes")
+        }
+        None => CHECK.ok(message),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::output::findings::Level;
+
+    #[test]
+    fn ignores_a_silent_router_whose_machine_was_removed() {
+        let routers = [true, false].map(|connected| RouterStatus {
+            router: Default::default(),
+            connected,
+            problems: Vec::new(),
+        });
+        assert!(matches!(summarize(&routers, 1).level, Level::Ok));
+        assert!(matches!(summarize(&routers, 0).level, Level::Warning));
+    }
+
+    #[test]
+    fn warns_about_a_joined_router_that_the_scheduler_does_not_know() {
+        let routers =
+            [RouterStatus { router: Default::default(), connected: true, problems: Vec::new() }];
+        assert!(matches!(summarize(&routers, 1).level, Level::Ok));
+        assert!(matches!(summarize(&routers, 2).level, Level::Warning));
+    }
+}
