@@ -21,6 +21,7 @@
 //! - `plugins`: the cost of agent plugins and of an allocation policy.
 //! - `recovery`: the time to recover from the power loss of a machine.
 //! - `rivals`: the same workload on Mezzo, Mesos and Nomad.
+//! - `router`: the router against nginx and Traefik.
 //! - `scheduling`: commits, resizes, lending and preemption.
 //! - `secrets`: launches with secrets.
 //! - `services`: the start and the throughput of Kafka.
@@ -53,6 +54,7 @@ mod plugins;
 mod recovery;
 mod result;
 mod rivals;
+mod router;
 mod scheduling;
 mod secrets;
 mod services;
@@ -74,7 +76,7 @@ use self::scheduling::lending;
 type Bench = fn(&Sizes, &mut dyn FnMut(Measurement)) -> Result<()>;
 
 /// All benchmarks. The argument `api` selects every name that starts with `api/`.
-const BENCHES: [(&str, Bench); 40] = [
+const BENCHES: [(&str, Bench); 41] = [
     ("allocator", allocator::run),
     ("api/state", api::state),
     ("api/watchers", api::watchers),
@@ -104,6 +106,7 @@ const BENCHES: [(&str, Bench); 40] = [
     ("recovery/two-agents", recovery::agents::two),
     ("recovery/leader", recovery::leader::run),
     ("rivals", rivals::run),
+    ("router", router::run),
     ("scheduling/commit/latency", scheduling::commits::latency),
     ("scheduling/commit/cost", scheduling::commits::cost),
     ("scheduling/commit/fairness", scheduling::commits::fairness),

@@ -52,7 +52,7 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     Ok(())
 }
 
-/// Installs Nomad, and returns the parent of its directory.
+/// Installs the rivals, and returns the parent of their directories `nomad` and `proxies`.
 pub fn install() -> Result<PathBuf> {
     install_with(INSTALL_SCRIPT, "rivals")
 }

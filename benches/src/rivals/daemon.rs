@@ -9,6 +9,7 @@ use anyhow::{Context, Result};
 use tempfile::TempDir;
 
 use super::system::TIMEOUT;
+use crate::counters;
 
 /// The shell script that runs as init of the daemon's PID namespace. It starts the daemon, and exits when stdin closes,
 /// which also happens if the benchmark is killed. The kernel then kills all other processes in the namespace.
@@ -57,6 +58,15 @@ impl Daemon {
             outcome = request();
         }
         outcome.with_context(|| format!("logs: {}\nthe daemon did not become ready", self.logs()))
+    }
+
+    /// Returns the daemon's processes, provided that they stay in their working directory.
+    pub fn processes(&self) -> Result<Vec<i32>> {
+        let is_inside = |pid: &i32| {
+            fs::read_link(format!("/proc/{pid}/cwd"))
+                .is_ok_and(|path| path == self.directory.path())
+        };
+        Ok(counters::processes()?.filter(is_inside).collect())
     }
 
     /// Returns the last lines of the daemon's output.
