@@ -4,6 +4,7 @@ mod lockout;
 mod network;
 mod renewal;
 mod reset;
+mod routers;
 mod tokens;
 
 use std::process::Command;

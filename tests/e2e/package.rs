@@ -4,6 +4,7 @@
 mod cluster;
 mod machine;
 mod reboot;
+mod router;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -93,6 +94,7 @@ fn wait_for_state(machine: &mut Machine, task: &str, expected: &str) {
 const AGENT: &str = "mezzo-agent.service";
 const MARATHON: &str = "mezzo-marathon.service";
 const MASTER: &str = "mezzo-master.service";
+const ROUTER: &str = "mezzo-router.service";
 const SERVICES: &str = "mezzo-services.service";
 const SHUTDOWN: &str = "mezzo-shutdown.service";
 
@@ -122,7 +124,7 @@ fn task_survives_package_restart_upgrade_and_removal() {
     // Install the package. That must neither start nor enable the master or the agent.
     machine.run_ok(&["dpkg", "--install", "/root/first.deb"]);
     machine.run_ok(&["dpkg", "--verify", "mezzo"]);
-    for unit in [AGENT, MARATHON, MASTER, SERVICES] {
+    for unit in [AGENT, MARATHON, MASTER, ROUTER, SERVICES] {
         let path = format!("/usr/lib/systemd/system/{unit}");
         assert_eq!(machine.run_ok(&["systemd-analyze", "verify", &path]), "");
         assert!(!is_active(&machine, unit));

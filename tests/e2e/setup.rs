@@ -75,7 +75,7 @@ fn five_commands_build_a_cluster_that_runs_the_app_of_a_developer() -> Result<()
     // During an election, `create` may fail whether or not it has created the app.
     retry("the app", || deploy("create").or_else(|error| deploy("update").context(error)))?;
     wait_for(&cluster.first, "ps", 2, "RUNNING")?;
-    let router = format!("{}:8088", machines[1].ip());
+    let router = machines[1].router_address();
     eventually("the route", || {
         let reply = laptop.host().run(|| http_request(&router, "web.example.org", "GET", "/", ""));
         reply.ok().filter(|reply| reply.status == 200)
@@ -210,8 +210,8 @@ fn daemons_end_with_a_killed_supervisor_and_tasks_survive() -> Result<()> {
     wait_for(&machine, "agents", 1, "active")?;
     machine.run(&words("run --detach --name nap -- sleep 1000"))?;
     wait_for(&machine, "ps", 1, "RUNNING")?;
-    let daemons =
-        ["master", "agent", "marathon", "service-scheduler"].map(|name| machine.pid(name).unwrap());
+    let daemons = ["master", "agent", "router", "marathon", "service-scheduler"]
+        .map(|name| machine.pid(name).unwrap());
     machine.signal(Signal::SIGKILL)?;
     for pid in daemons {
         eventually("a daemon to end", || {

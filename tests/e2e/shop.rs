@@ -1,4 +1,4 @@
-//! The suite `shop`: a web app writes orders into PostgreSQL, while a developer and an operator work on the cluster.
+//! The suite `shop`: `examples/shop` writes orders into PostgreSQL, while a developer and an operator work on the cluster.
 //!
 //! Each file in `steps` is a test that gets a new shop from [`run_step`], so each step can run alone. After the step,
 //! the shop must still take orders, and the database must contain every order that a customer saw confirmed.
@@ -14,8 +14,10 @@ mod fixture;
 mod images;
 mod machines;
 mod steps {
+    mod apply;
     mod growth;
     mod power_loss;
+    mod restarts;
     mod restore;
     mod rollback;
 }

@@ -26,6 +26,7 @@ const PURE: &[&str] = &[
     "mezzo-authorization",
     "mezzo-limits",
     "mezzo-toolkit",
+    "mezzo-marathon-certificates",
     "mezzo-marathon-core",
     "mezzo-status-updates",
     "mezzo-master-allocator",

@@ -26,7 +26,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use self::metrics::{AGENT, Catalog, MARATHON, MASTER, SERVICES};
+use self::metrics::{AGENT, Catalog, MARATHON, MASTER, ROUTER, SERVICES};
 use crate::cargo::{self, Cache};
 use crate::packages::{EXAMPLES, GUIDES, IMAGES};
 use crate::preflight::{Preflight, Requirement};
@@ -111,8 +111,9 @@ fn generate(
     let (master, agent) = (Catalog::read(MASTER)?, Catalog::read(AGENT)?);
     let scheduler = Catalog::parse(&read_source(MARATHON)?)?.table();
     let services = Catalog::parse(&read_source(SERVICES)?)?.table();
+    let router = Catalog::parse(&read_source(ROUTER)?)?.table();
     let metrics = format!(
-        "\n## Master\n{}\n## Agent\n{}\n## App scheduler\n{scheduler}\n## Service scheduler\n{services}",
+        "\n## Master\n{}\n## Agent\n{}\n## App scheduler\n{scheduler}\n## Service scheduler\n{services}\n## Router\n{router}",
         master.table(),
         agent.table()
     );

@@ -59,6 +59,7 @@ pub const FINCORE: Package =
 pub const ZOOKEEPER: Package =
     file("libzookeeper-java", "/usr/share/java/zookeeper.jar", "tests master discovery");
 pub const JAVA: Package = program("default-jre-headless", "java", "runs ZooKeeper");
+const PEBBLE: Package = program("pebble", "pebble", "is a certificate authority for tests of ACME");
 const IPROUTE: Package = program("iproute2", "ip", "sets up network namespaces");
 const IPERF: Package = program("iperf3", "iperf3", "sends traffic between tasks");
 const IPTABLES: Package = program("iptables", "iptables", "maps ports for CNI plugins and Podman");
@@ -112,6 +113,8 @@ pub const TESTS: &[Package] = &[
     FINCORE,
     OPENSSL,
     DIG,
+    program("rclone", "rclone", "is the plugin in the tests of external volumes"),
+    program("fuse3", "fusermount", "mounts rclone's volumes"),
     program("ufw", "ufw", "is the firewall in the tests of networks"),
     program("dnsmasq-base", "dnsmasq", "answers forwarded DNS queries"),
     program("musl-tools", "musl-gcc", "compiles a DNS client with musl"),
@@ -126,12 +129,21 @@ pub const TESTS: &[Package] = &[
 /// Packages for clients in Python and Java.
 pub const CLIENTS: &[Package] = &[
     JDK,
+    PEBBLE,
     custom("python3-venv", || runs_in_python("import venv, ensurepip"), "installs Python clients"),
     custom("python3-dev", || runs_in_python(PYTHON_HEADER), "compiles a dependency of pymesos"),
 ];
 
 /// Packages for the suite `network`.
 pub const NETWORK: &[Package] = &[JDK, IPERF];
+
+/// Packages for the suite `router`.
+pub const ROUTER: &[Package] = &[
+    PEBBLE,
+    program("haproxy", "haproxy", "ends TLS in front of the router"),
+    program("nghttp2-client", "nghttp", "sends requests with HTTP/2"),
+    program("testssl.sh", "testssl", "looks for weaknesses of TLS servers"),
+];
 
 pub const BROWSER: &[Package] = &[program("chromium", "chromium", "shows the web interface")];
 

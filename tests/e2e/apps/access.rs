@@ -206,6 +206,12 @@ fn caller_sees_and_changes_only_own_group() {
         ("POST", "/mezzo/v1/restart", json!({ "apps": ["/bank/missing"] })),
         ("PUT", "/mezzo/v1/domains/bank.test?role=shop", Null),
         ("DELETE", "/mezzo/v1/domains/bank.test", Null),
+        ("GET", "/mezzo/v1/acme", Null),
+        ("PUT", "/mezzo/v1/acme", Null),
+        ("DELETE", "/mezzo/v1/acme", Null),
+        ("POST", "/mezzo/v1/certificates?role=bank&secret=tls", Null),
+        ("GET", "/mezzo/v1/router/challenges/token?host=bank.test", Null),
+        ("PUT", "/mezzo/v1/router/settings?tcpPorts=22", Null),
     ] {
         secured.expect(403, "ann", method, path, &body);
     }
@@ -238,6 +244,21 @@ fn developer_cannot_route_names_of_the_masters_or_of_another_role() {
     assert_eq!(secured.expect(200, "ann", "GET", "/mezzo/v1/domains", &Null), json!([]));
     domain(&["rm", "bank.test"]);
     create(201, "pay.bank.test");
+}
+
+#[test]
+fn users_see_only_their_routes_and_cannot_act_as_routers() {
+    let secured = Secured::start();
+    let fields = json!({ "mezzo": { "routes": ["vault.test"] } });
+    secured.expect(201, "ops", "POST", "/v2/apps", &with(sleeper("/bank/vault", 0), fields));
+    for caller in ["ops", "ann"] {
+        for path in ["/mezzo/v1/routes", "/mezzo/v1/traefik"] {
+            let routes = secured.expect(200, caller, "GET", path, &Null).to_string();
+            assert_eq!(routes.contains("vault.test"), caller == "ops", "{path}");
+        }
+        secured.expect(403, caller, "GET", "/mezzo/v1/endpoints?router=true", &Null);
+        secured.expect(403, caller, "POST", "/mezzo/v1/router/reports", &json!({}));
+    }
 }
 
 #[test]

@@ -6,6 +6,7 @@ mod lifecycle;
 mod ports;
 mod problems;
 mod restore;
+mod routes;
 mod volumes;
 
 use std::io::{BufRead, BufReader};

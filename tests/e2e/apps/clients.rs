@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
-use mezzo_tests_harness::{http_request, installed, output, python, reserve_port};
+use mezzo_tests_harness::{Options, http_request, installed, output, python, reserve_port};
 use serde_json::{Value, json};
 
-use super::{Fixture, routed, wait, web_server, with};
+use super::{Fixture, WEB_SERVER, routed, wait, web_server, with};
 use crate::images::succeeded;
 
 fn file(name: &str) -> PathBuf {
@@ -23,8 +23,18 @@ pub(super) struct Tool {
 impl Tool {
     /// `listen_flag` gets a free address as its value.
     pub(super) fn start(name: &str, directory: &Path, listen_flag: &str, flags: &[&str]) -> Tool {
-        let tools = installed("marathon-tools", &file("install_tools.sh"))
-            .expect("the tools should be installed");
+        Tool::start_from("marathon-tools", name, directory, listen_flag, flags)
+    }
+
+    fn start_from(
+        set: &str,
+        name: &str,
+        directory: &Path,
+        listen_flag: &str,
+        flags: &[&str],
+    ) -> Tool {
+        let tools =
+            installed(set, &file("install_tools.sh")).expect("the tools should be installed");
         let reservation = reserve_port().expect("a port should be free");
         let address = reservation.local_addr().expect("the port should be bound").to_string();
         let mut command = Command::new(tools.join("bin").join(name));
@@ -56,7 +66,7 @@ fn python_client_manages_apps() {
 }
 
 #[test]
-fn traefik_follows_updates_of_app() {
+fn traefik_2_follows_the_events_of_marathons_api() {
     let fixture = Fixture::start();
     let labels = json!({ "traefik.enable": "true", "traefik.http.routers.web.rule": "Host(`web.example.org`)" });
     let endpoint = format!("--providers.marathon.endpoint=http://{}", fixture.marathon.address());
@@ -75,6 +85,45 @@ fn traefik_follows_updates_of_app() {
             routed(&traefik.address, "web.example.org").filter(|body| body == text)
         });
     }
+}
+
+#[test]
+fn traefik_3_serves_the_routes_of_apps() {
+    let fixture = Fixture::start_with(Options::default(), &["--no-router"]);
+    let reservation = reserve_port().expect("a port should be free");
+    let tcp = reservation.local_addr().expect("the port should be bound");
+    fixture.mezzo(&["cluster", "router", "--tcp-ports", &tcp.port().to_string()]);
+    let of_web = json!(["web.test", "https://safe.test", format!("tcp://:{}", tcp.port())]);
+    let of_api = json!([{ "host": "web.test", "path": "/api", "timeout": "5m" }]);
+    for (name, routes) in [("web", of_web), ("api", of_api)] {
+        let cmd = format!("ln -s . api; ln -s . apis; {WEB_SERVER}");
+        let fields = json!({ "cmd": cmd, "mezzo": { "routes": routes } });
+        fixture.deploy(&with(web_server(name, 1, name), fields));
+    }
+    let flags = [
+        &format!(
+            "--providers.http.endpoint=http://{}/mezzo/v1/traefik",
+            fixture.marathon.address()
+        ),
+        &format!("--entrypoints.tcp-{}.address={tcp}", tcp.port()),
+        "--entrypoints.websecure.address=127.0.0.1:0",
+        "--providers.http.pollInterval=100ms",
+        "--providers.providersThrottleDuration=0s",
+    ];
+    let directory = fixture.cluster.directory();
+    let traefik =
+        Tool::start_from("traefik3", "traefik", directory, "--entrypoints.web.address", &flags);
+    wait("the HTTP route", || routed(&traefik.address, "web.test"));
+    wait("the TCP route", || routed(&tcp.to_string(), "any"));
+    let request = |host: &str, path: &str| {
+        http_request(&traefik.address, host, "GET", path, "").expect("Traefik should respond")
+    };
+    assert_eq!(request("web.test", "/api/").body, "api");
+    assert_eq!(request("web.test", "/apis/").body, "web");
+    assert_eq!(request("safe.test", "/").header("location"), Some("https://safe.test/"));
+
+    fixture.expect(200, "PUT", "/v2/groups", &json!({ "apps": [] }));
+    wait("the end of the last route", || (request("web.test", "/").status == 404).then_some(()));
 }
 
 #[test]

@@ -74,8 +74,10 @@ fn apps_return_with_their_volumes_after_interrupt_and_crash() {
 
     let dev = Dev::start(&data);
     run(&format!(
-        "app create web --image {image} -p 80 --instances 3 --route web.localhost --wait"
+        "app create web --image {image} -p 80 --instances 3 --route web.localhost --route tcp://:8080 --wait"
     ));
+    assert!(run("routes").contains("tcp://127.0.0.2:8080"));
+    assert_eq!(routed("127.0.0.2:8080", "any").as_deref(), Some("hello"));
     assert_eq!(routed(ROUTER, "web.localhost:8088").as_deref(), Some("hello"));
     run(&format!("app apply -f {} --wait", file.display()));
     assert_eq!(routed(ROUTER, "db.localhost").as_deref(), Some("x"));

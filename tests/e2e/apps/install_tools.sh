@@ -1,7 +1,10 @@
 #!/bin/bash
-# Installs Traefik and Prometheus from conda-forge, once. Traefik 3 no longer supports Marathon.
+# Installs the tools that the directory's name selects from conda-forge, once. Traefik 2 is a client of Marathon's API; Traefik 3 is not.
 set -euo pipefail
 directory=$1 packages=(traefik=2.11 prometheus=2.34)
+[ "${directory##*/}" != traefik3 ] || packages=(traefik=3.7)
+[ "${directory##*/}" != grpc ] || packages=(grpcurl python=3.12 pip)
+[ "${directory##*/}" != compose ] || packages=(docker-compose=5.5)
 exec 9>"$directory.lock"
 flock 9
 [ "$(cat "$directory/installed" 2>/dev/null)" != "${packages[*]}" ] || exit 0
@@ -11,4 +14,5 @@ manager=$(command -v micromamba || command -v mamba || command -v conda) || {
 }
 rm -rf "$directory"
 "$manager" create --yes --quiet --override-channels --channel conda-forge --prefix "$directory" "${packages[@]}"
+[ "${directory##*/}" != grpc ] || "$directory/bin/pip" install --quiet grpcio-{health-checking,reflection}==1.85.1
 echo "${packages[*]}" > "$directory/installed"

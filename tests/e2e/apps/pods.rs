@@ -54,7 +54,7 @@ fn pod_serves_requests_and_is_replaced_when_a_container_fails() {
     fixture.expect(409, "POST", "/v2/pods", &site);
     serves("one");
     assert_eq!(fixture.get("/v2/apps")["apps"], json!([]));
-    assert_eq!(fixture.get("/v2/groups")["pods"][0], fixture.get("/v2/pods/site"));
+    assert_eq!(fixture.get("/v2/groups")["pods"][0]["spec"], fixture.get("/v2/pods/site"));
     assert!(fixture.mezzo(&["app", "ls"]).contains("pod: writer, server, sidecar"));
 
     let sidecar = stable_instance(&fixture, 1)["containers"][2]["containerId"].clone();

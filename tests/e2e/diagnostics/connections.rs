@@ -114,7 +114,7 @@ fn joined_machines_and_developers_need_no_flags() -> Result<()> {
     // A launch waits until the agent has registered and attached its eBPF programs.
     ann.run(&["run", "--", "true"])?;
     let doctor = ["doctor", "--output=json"];
-    let masters_daemons = ["master", "marathon", "services"];
+    let masters_daemons = ["router", "master", "marathon", "services"];
     for (machine, daemons, check) in
         [(&cluster.first, &masters_daemons[..], "leader"), (&agent, &["agent"], "registration")]
     {

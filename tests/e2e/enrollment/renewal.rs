@@ -51,7 +51,7 @@ fn tasks_survive_three_renewals_and_change_of_leader() -> Result<()> {
     let first_expiry = unix_time() + LIFETIME_S;
     let mut masters = [cluster.first, second, third];
 
-    let holders = [Holder::Master, Holder::AppScheduler, Holder::ServiceScheduler];
+    let holders = [Holder::Master, Holder::Router, Holder::AppScheduler, Holder::ServiceScheduler];
     let daemons = masters.iter().flat_map(|master| holders.map(|holder| (master, holder)));
     wait_until_after(first_expiry)?;
     for (machine, holder) in daemons.chain([(&agent, Holder::Agent)]) {

@@ -97,6 +97,9 @@ fn masters_leave_without_breaking_the_quorum_and_become_agents() -> Result<()> {
     let join = third.run(&["cluster", "token", "create", "agent"])?;
     first.start(&Vec::from_iter(join.split_whitespace().skip(1)))?;
     let machines = third.rows(&["cluster", "ls"])?;
-    assert_eq!(Vec::from_iter(machines.iter().map(|row| &row["kind"])), ["agent", "master,agent"]);
+    assert_eq!(
+        Vec::from_iter(machines.iter().map(|row| &row["kind"])),
+        ["agent", "master,agent,router"]
+    );
     eventually("two agents", || (third.rows(&["agents"]).ok()?.len() == 2).then_some(()))
 }

@@ -110,10 +110,13 @@ fn privileged_container_needs_consent_of_master_and_agent() {
     assert_eq!(fixture.registry.downloads().1, 0);
     fixture.assert_refused(&["--docker-option=pid=host"], "--allow-privileged");
     fixture.cluster.kill_agent().expect("the agent should be killed");
-    fixture.cluster.set_agent_flags(&["--allow-privileged"]);
+    fixture.cluster.set_agent_flags(&["--allow-privileged", "--allowed-host-paths=/:ro"]);
     fixture.cluster.start_agent().expect("the agent should start");
     let script = "mount -t tmpfs none /tmp; head -c 0 /dev/loop-control; xargs </proc/self/uid_map";
     assert_eq!(fixture.shell(&["--docker-option=privileged"], script), "0 0 4294967295");
+    let root = "--volume=/:/host:ro";
+    fixture.assert_refused(&[root], "only a privileged container");
+    fixture.shell(&["--docker-option=privileged", root], "test -f /host/etc/passwd");
 
     let agent = fixture.cluster.agent_pid().expect("the agent should be running");
     let script = format!(

@@ -352,3 +352,10 @@ fn device_parameter_mounts_only_devices() {
         fixture.assert_refused(&[&option], "is not a device in /dev");
     }
 }
+
+#[test]
+fn whole_sandbox_can_be_mounted() {
+    let fixture = Fixture::start(&[]);
+    // With a URI, `mezzo run` does not take the source for a local directory.
+    fixture.shell(&["--volume=.:/app", "--uri=/etc/passwd"], "test -f /app/passwd");
+}

@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::Result;
 
 use super::machine::{Machine, text};
-use super::{AGENT, MARATHON, MASTER, SERVICES, dist, is_active, property};
+use super::{AGENT, MARATHON, MASTER, ROUTER, SERVICES, dist, is_active, property};
 
 pub(super) fn boot_with(package: &Path) -> Result<Machine> {
     let machine = Machine::boot()?;
@@ -50,7 +50,7 @@ fn init_and_join_start_the_units() -> Result<()> {
 
     // Each daemon renews its certificate from inside its sandbox.
     shell(&second, "touch /root/marker");
-    for daemon in ["master", "marathon", "services", "agent"] {
+    for daemon in ["master", "marathon", "services", "agent", "router"] {
         wait_for(&mut second, &format!("test /etc/mezzo/{daemon}/cert.pem -nt /root/marker"))?;
     }
     shell(&second, "systemctl reload 'mezzo-*'");
@@ -83,7 +83,7 @@ fn reset_disables_the_units_and_keeps_volumes() -> Result<()> {
 
     let report = shell(&first, "mezzo cluster reset --yes");
     assert!(report.contains("/var/lib/tasks/volumes/named/"), "{report}");
-    for unit in [MASTER, MARATHON, SERVICES, AGENT] {
+    for unit in [MASTER, MARATHON, SERVICES, AGENT, ROUTER] {
         assert!(!is_active(&first, unit));
         assert_eq!(property(&first, unit, "UnitFileState"), "disabled");
     }

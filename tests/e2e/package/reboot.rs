@@ -7,7 +7,7 @@ use super::machine::Machine;
 use super::{SHUTDOWN, dist};
 
 /// Creates an app with one instance, so that requests fail unless its replacement starts first.
-const CREATE_WEB: &str = "mezzo app create web --cpus 0.1 --ports 1 --route web.test --health-http / --wait -- \
+pub(super) const CREATE_WEB: &str = "mezzo app create web --cpus 0.1 --ports 1 --route web.test --health-http / --wait -- \
     sh -c 'echo hello >index.html; exec busybox httpd -f -p $PORT0'";
 
 /// A database that needs time to stop, and keeps a journal in its volume. The look-up succeeds only while the agent
@@ -34,7 +34,6 @@ fn reboot_fails_no_request_and_stops_database_cleanly() -> Result<()> {
     let package = dist(1, directory.path());
     let (mut first, mut second) = (boot_with(&package)?, boot_with(&package)?);
     first.connect(&second)?;
-    first.write("/etc/default/mezzo-marathon", "MEZZO_MARATHON_ROUTER_PORT=80\n")?;
     shell(&first, "mezzo cluster init --agent");
     shell(&second, &shell(&first, "mezzo cluster token create agent"));
     wait_for(&mut first, "mezzo deactivate 10.79.0.1")?;

@@ -84,26 +84,26 @@ async fn rolling_upgrade_raises_format_and_keeps_tasks() {
         .wait("the cluster's format to be upgraded", |masters| {
             let rows = formats(masters)?;
             let is_upgraded = |(release, supported, format): &(Value, u64, u64)| {
-                release.is_string() && (*supported, *format) == (5, 5)
+                release.is_string() && (*supported, *format) == (6, 6)
             };
             (rows.len() == 3 && rows.iter().all(is_upgraded)).then_some(())
         })
         .expect("the wait should succeed");
 
-    // The cluster now uses registry format 5, so a master of the older release cannot rejoin, with or without its data.
+    // The cluster now uses registry format 6, so a master of the older release cannot rejoin, with or without its data.
     let leader = masters.leader().expect("a master should be leader");
     let old = (leader + 1) % 3;
     masters.signal_and_wait(old, Signal::SIGTERM).expect("the master should exit");
     masters.set_program(old, older.program.clone());
     let flags = [&common_flags[..], &older.flags].concat();
     let error = masters.startup_error(old, &[], &flags).expect("the master should refuse to start");
-    assert!(error.contains("format 5"), "{error}");
+    assert!(error.contains("format 6"), "{error}");
     masters.lose_disk(old).expect("the work directory should be deleted");
     let leader_address = masters.address(leader).to_owned();
     let error = masters
         .startup_error(old, &["join", &leader_address], &older.flags)
         .expect("the master should refuse to start");
-    assert!(error.contains("the cluster uses registry format 5"), "{error}");
+    assert!(error.contains("the cluster uses registry format 6"), "{error}");
 
     assert!(probe.terminal_status("sleeper").is_none(), "the task should still be running");
     std::fs::write(&go_file, "").expect("the write should succeed");

@@ -45,7 +45,8 @@ fn all_daemons_reload_acls_and_certificates_unless_they_are_invalid() -> Result<
     let mut cluster = JoinedCluster::init(&[])?;
     let agent = cluster.add_agent()?;
     let eve = cluster.add_user("eve", &["--permissions", "viewer"])?;
-    let machines = [(&cluster.first, 3), (&agent, 1)];
+    // The number of daemons, and of those with ACLs. A router has no ACLs.
+    let machines = [(&cluster.first, 4, 3), (&agent, 1, 1)];
     // One command for each daemon.
     let allowed = || {
         [
@@ -58,7 +59,7 @@ fn all_daemons_reload_acls_and_certificates_unless_they_are_invalid() -> Result<
     };
     assert_eq!(allowed(), [false; 4]);
 
-    for (machine, daemons) in machines {
+    for (machine, daemons, _) in machines {
         let path = machine.config_dir().join("acls.json");
         let mut acls: Value = serde_json::from_slice(&fs::read(&path)?)?;
         acls["administrators"] = json!({ "values": ["eve"] });
@@ -67,9 +68,9 @@ fn all_daemons_reload_acls_and_certificates_unless_they_are_invalid() -> Result<
     }
     eventually("the new ACLs", || (allowed() == [true; 4]).then_some(()))?;
 
-    for (machine, daemons) in machines {
+    for (machine, daemons, with_acls) in machines {
         fs::write(machine.config_dir().join("acls.json"), r#"{"run_task": []}"#)?;
-        assert_eq!(reload(machine, daemons)?.matches("unknown ACL action").count(), daemons);
+        assert_eq!(reload(machine, daemons)?.matches("unknown ACL action").count(), with_acls);
     }
     // With the old modification time, only the signal makes the agent read the file.
     let certificate = agent.config_dir().join("agent/cert.pem");

@@ -6,7 +6,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use mezzo_tests_harness::{Machine, eventually, http_request};
+use mezzo_tests_harness::{HttpsSite, Machine, eventually};
 use parking_lot::Mutex;
 
 /// The route of the web app.
@@ -34,12 +34,14 @@ pub(super) struct Mark(usize);
 
 impl Customers {
     /// Starts to send orders from `client` to each of the `routers` in turn.
-    pub(super) fn start(client: &Machine, routers: Vec<String>) -> Self {
+    pub(super) fn start(client: &Machine, site: HttpsSite, routers: Vec<String>) -> Self {
         let (sender, changes) = mpsc::channel();
         let orders = Arc::new(Mutex::new(Vec::new()));
         let shared = Arc::clone(&orders);
         // A thread inherits the network namespace of its parent.
-        client.host().run(|| thread::spawn(move || place_orders(routers, &shared, &changes)));
+        client
+            .host()
+            .run(|| thread::spawn(move || place_orders(&site, routers, &shared, &changes)));
         Self { orders, routers: sender }
     }
 
@@ -80,6 +82,7 @@ impl Customers {
 }
 
 fn place_orders(
+    site: &HttpsSite,
     mut routers: Vec<String>,
     orders: &Mutex<Vec<Order>>,
     changes: &Receiver<Vec<String>>,
@@ -87,7 +90,7 @@ fn place_orders(
     for number in 1.. {
         routers.rotate_left(1);
         let router = &routers[0];
-        let outcome = place_order(router, number);
+        let outcome = place_order(site, router, number);
         let error = outcome.err().map(|error| format!("order {number} at {router}: {error:#}"));
         orders.lock().push(Order { number, error });
         match changes.recv_timeout(ORDER_INTERVAL) {
@@ -98,8 +101,8 @@ fn place_orders(
     }
 }
 
-fn place_order(router: &str, number: u64) -> Result<()> {
-    let reply = http_request(router, HOST, "POST", &format!("/cgi-bin/order?{number}"), "")?;
+fn place_order(site: &HttpsSite, router: &str, number: u64) -> Result<()> {
+    let reply = site.request(router, "POST", &format!("/orders?{number}"))?;
     let is_confirmed = reply.status == 200 && reply.body == format!("confirmed {number}");
     ensure!(is_confirmed, "{} {}", reply.status, reply.body);
     Ok(())

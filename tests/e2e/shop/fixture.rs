@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, ensure};
-use mezzo_tests_harness::{Machine, retry};
+use mezzo_tests_harness::{HttpsSite, Machine, Visitors};
 use serde_json::Value;
 
 use super::customers::{Customers, HOST};
@@ -16,12 +16,14 @@ pub(super) const DATA_DIR: &str = "/var/lib/postgresql/data";
 /// The initial size of the database's volume.
 pub(super) const VOLUME_MB: u64 = 256;
 const DATABASE_PORT: u16 = 5432;
-const NGINX_CONF: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/shop/nginx.conf");
+pub(super) const PASSWORD: &str = "sesame";
+const COMPOSE_FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../examples/shop/compose.yaml");
 
-/// A cluster with the apps `db` and `web`, and customers who place orders.
+/// A cluster with the apps `db`, `orders` and `web`, and customers who place orders.
 pub(super) struct Shop {
     pub(super) customers: Customers,
     pub(super) machines: Machines,
+    site: HttpsSite,
     _images: Images,
 }
 
@@ -29,12 +31,23 @@ impl Shop {
     /// Returns when all routers confirm orders.
     pub(super) fn open() -> Result<Self> {
         let images = Images::publish()?;
-        let machines = Machines::start()?;
+        let mut machines = Machines::start()?;
         machines.agents.iter().try_for_each(|agent| images.registry.serve_to(agent))?;
-        deploy(&machines.laptop, &images).with_context(|| machines.diagnosis())?;
-        let customers = Customers::start(&machines.laptop, machines.routers());
+        let site = HttpsSite::generate(HOST)?;
+        machines.laptop.run_with_input(&words("secret set web/certificate"), site.pem())?;
+        export_variables(&mut machines.laptop, &images);
+        apply(&machines.laptop).with_context(|| machines.diagnosis())?;
+        let customers = Customers::start(&machines.laptop, site.clone(), machines.routers());
         customers.wait_until_served().with_context(|| machines.diagnosis())?;
-        Ok(Self { customers, machines, _images: images })
+        Ok(Self { customers, machines, site, _images: images })
+    }
+
+    /// Starts to request a static page from each of the `routers`.
+    pub(super) fn start_visitors(&self, routers: Vec<String>) -> Result<Visitors> {
+        let site = self.site.clone();
+        Visitors::start_with(&self.machines.laptop, routers, move |router| {
+            site.request(router, "GET", "/health")
+        })
     }
 
     /// Runs a `mezzo` command as the developer, and returns its stdout. Spaces separate the arguments.
@@ -93,27 +106,21 @@ impl Shop {
     }
 }
 
-/// Stores a new version of the password that both apps use.
-pub(super) fn set_password(laptop: &Machine, password: &str) -> Result<()> {
-    laptop.run_with_input(&words("secret set db/password"), &format!("{password}\n")).map(drop)
+/// Sets the variables of the Compose file in the developer's shell.
+fn export_variables(laptop: &mut Machine, images: &Images) {
+    laptop.set_variable("DB_IMAGE", &images.database);
+    laptop.set_variable("DB_PASSWORD", PASSWORD);
+    laptop.set_variable("DB_SIZE", &format!("{VOLUME_MB}M"));
+    laptop.set_variable("CLIENT_IMAGE", &images.web);
+    laptop.set_variable("WEB_IMAGE", &images.web);
+    laptop.set_variable("SHOP_HOST", HOST);
+    laptop.set_variable("SHOP_PROTOCOL", "https");
+    laptop.set_variable("SHOP_CERTIFICATE", "web/certificate");
 }
 
-fn deploy(laptop: &Machine, images: &Images) -> Result<()> {
-    let Images { database, web, .. } = images;
-    set_password(laptop, "sesame")?;
-    laptop.run(&words(&format!(
-        "app create db --image {database} --mem 256 --persistent-volume {DATA_DIR}:{VOLUME_MB}M \
-         --secret POSTGRES_PASSWORD=db/password --wait"
-    )))?;
-    // The app has no health check, so PostgreSQL may still be starting.
-    let schema = "create table if not exists orders (number bigint primary key)";
-    retry("the table of orders", || query(laptop, schema))?;
-    laptop.run(&words(&format!(
-        "app create web --image {web} --instances 3 -p 80 --route {HOST} --health-http /health \
-         --env DB=db:{DATABASE_PORT} --secret PGPASSWORD=db/password \
-         --file {NGINX_CONF}:/etc/nginx/nginx.conf --wait"
-    )))?;
-    Ok(())
+/// Applies the Compose file, and returns the plan.
+pub(super) fn apply(laptop: &Machine) -> Result<String> {
+    laptop.run(&["app", "apply", "-f", COMPOSE_FILE, "--wait"])
 }
 
 /// Runs an SQL statement in the database's container. Returns one line for each row.

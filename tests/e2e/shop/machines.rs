@@ -31,9 +31,9 @@ impl Machines {
         &self.cluster.first
     }
 
-    /// Returns the `host:port` of the router on each master's machine.
+    /// Returns the HTTPS address of the router on each master's machine.
     pub(super) fn routers(&self) -> Vec<String> {
-        self.masters().map(Machine::router_address).collect()
+        self.masters().map(Machine::https_address).collect()
     }
 
     /// Returns the master's machine that has this address.
@@ -57,6 +57,7 @@ impl Machines {
             master.kill();
             fs::remove_dir_all(work_dir(master))?;
             fs::remove_dir_all(master.config_dir())?;
+            fs::remove_dir_all(master.directory().join("router"))?;
         }
         Ok(())
     }
@@ -81,7 +82,7 @@ impl Machines {
         self.operator().diagnosis(self.masters().chain(&self.agents))
     }
 
-    fn masters(&self) -> impl Iterator<Item = &Machine> {
+    pub(super) fn masters(&self) -> impl Iterator<Item = &Machine> {
         [&self.cluster.first].into_iter().chain(&self.joined_masters)
     }
 

@@ -95,6 +95,13 @@ impl JoinedCluster {
         self.join(&self.token(&["master"])?)
     }
 
+    /// Joins a machine that runs only a router. The router may not have its routes yet.
+    pub fn add_router(&mut self) -> Result<Machine> {
+        let mut machine = self.machine()?;
+        machine.start(&["cluster", "join", &self.token(&["router"])?])?;
+        Ok(machine)
+    }
+
     /// Adds a user, and returns a laptop on which that user is logged in.
     pub fn add_user(&mut self, name: &str, flags: &[&str]) -> Result<Machine> {
         let laptop = self.machine()?;

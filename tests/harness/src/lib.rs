@@ -2,6 +2,7 @@
 
 mod cluster;
 mod disk;
+mod https;
 mod java;
 mod joined;
 mod leftovers;
@@ -26,6 +27,7 @@ pub mod zookeeper;
 
 pub use cluster::{Cluster, Options, binary, http_get};
 pub use disk::Disk;
+pub use https::HttpsSite;
 pub use java::{JavaProgram, MESOS_JARS_INSTALLER};
 pub use joined::{JoinedCluster, Machine, eventually, retry};
 pub use libmesos::{LIBMESOS_INSTALLER, python_with_libmesos};

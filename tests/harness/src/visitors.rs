@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use parking_lot::Mutex;
 
-use crate::{Machine, eventually, http_request};
+use crate::{Machine, Reply, eventually, http_request};
 
 /// Pause between two requests to the same router.
 const INTERVAL: Duration = Duration::from_millis(50);
@@ -50,14 +50,22 @@ impl Visitors {
         host: &'static str,
         path: &'static str,
     ) -> Result<Self> {
+        Self::start_with(client, routers, move |router| http_request(router, host, "GET", path, ""))
+    }
+
+    /// Like [`start`](Self::start). `request` sends one request to a router.
+    pub fn start_with(
+        client: &Machine,
+        routers: Vec<String>,
+        request: impl Fn(&str) -> Result<Reply> + Clone + Send + 'static,
+    ) -> Result<Self> {
         let started = Instant::now();
         let visits = Arc::default();
         for router in routers.clone() {
             let visits = Arc::downgrade(&visits);
+            let request = request.clone();
             // A thread inherits the network namespace of its parent.
-            client
-                .host()
-                .run(|| thread::spawn(move || keep_visiting(&router, host, path, &visits)));
+            client.host().run(|| thread::spawn(move || keep_visiting(&router, request, &visits)));
         }
         let mut visitors = Self { routers, visits, served_since: started };
         visitors.wait_for_fresh_visits(Visit::succeeded)?;
@@ -95,11 +103,15 @@ impl Visitors {
     }
 }
 
-fn keep_visiting(router: &str, host: &str, path: &str, visits: &Weak<Mutex<Vec<Visit>>>) {
+fn keep_visiting(
+    router: &str,
+    request: impl Fn(&str) -> Result<Reply>,
+    visits: &Weak<Mutex<Vec<Visit>>>,
+) {
     loop {
         thread::sleep(INTERVAL);
         let started = Instant::now();
-        let (status, text) = match http_request(router, host, "GET", path, "") {
+        let (status, text) = match request(router) {
             Ok(reply) => (Some(reply.status), reply.body),
             Err(error) => (None, format!("{error:#}")),
         };

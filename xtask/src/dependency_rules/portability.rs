@@ -17,6 +17,7 @@ const PORTABLE: &[&str] = &[
     "mezzo-enrollment",
     "mezzo-legacy-json",
     "mezzo-limits",
+    "mezzo-marathon-compose",
     "mezzo-marathon-model",
     "mezzo-net",
     "mezzo-proto",

@@ -37,3 +37,17 @@ tests:
         eval_time: 10m
         exp_alerts:
           - exp_annotations: {summary: "An agent stopped answering. Run: mezzo agents"}
+
+  - name: MezzoRouteRenewalFailed fires even if the leading scheduler changes
+    interval: 1m
+    input_series:
+      - series: mezzo_marathon_certificates_renewal_failed{instance="a"}
+        values: 1+0x19 0+0x20
+      - series: mezzo_marathon_certificates_renewal_failed{instance="b"}
+        values: 0+0x19 1+0x20
+    alert_rule_test:
+      - {alertname: MezzoRouteRenewalFailed, eval_time: 29m, exp_alerts: []}
+      - alertname: MezzoRouteRenewalFailed
+        eval_time: 31m
+        exp_alerts:
+          - exp_annotations: {summary: "The certificate of a route could not be renewed. Run: mezzo routes"}

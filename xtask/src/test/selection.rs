@@ -14,6 +14,7 @@ pub const ECOSYSTEM: &str = "binary(e2e) & (
     test(/^(conformance::pymesos|clients::python_sdk|languages::jni|plugins|services::zookeeper)::/)
     | test(/^(apps::dashboard|web::browser|zookeeper::(intruder|kazoo))::/)
     | test(/^apps::clients::(traefik|prometheus|python)_/)
+    | test(/^https::pebble_/)
     | test(/::(pymesos_|executor_crash_fails|open_or_read_only|web_pages_of_other)/))";
 
 /// Tests that share a requirement.

@@ -5,7 +5,7 @@ use clap::ValueEnum;
 
 use super::selection::ECOSYSTEM;
 use crate::packages::{
-    BROWSER, CLIENTS, DEBOOTSTRAP, GO, LIBMESOS, MUSL, NETWORK, PACKAGING, PODMAN, SAMPLES,
+    BROWSER, CLIENTS, DEBOOTSTRAP, GO, LIBMESOS, MUSL, NETWORK, PACKAGING, PODMAN, ROUTER, SAMPLES,
     SYSTEMD, WINE,
 };
 use crate::preflight::Requirement;
@@ -36,6 +36,10 @@ pub enum Suite {
     Shop,
     /// Test the cluster network with real programs, faults and attacks
     Network,
+    /// Test the router with Pebble, grpcurl, HAProxy, nghttp and testssl.sh
+    Router,
+    /// Compare the reading of Compose files with that of Docker Compose
+    Compose,
     /// Check that overload, paused daemons, packet loss and partitions harm no app
     FalseAlarms,
     /// Run Spark on two agents, with faults
@@ -116,6 +120,14 @@ impl Suite {
             }
             Suite::Package => host::prepare_to_test(&[PACKAGING, SYSTEMD, MUSL]),
             Suite::Network => host::prepare_to_test(&[NETWORK]),
+            Suite::Compose => {
+                prebuilt::require_manager().context("install micromamba first")?;
+                host::prepare_to_test(&[])
+            }
+            Suite::Router => {
+                prebuilt::require_manager().context("install micromamba first")?;
+                host::prepare_to_test(&[ROUTER])
+            }
             Suite::Samples => host::prepare_to_test(&[CLIENTS, SAMPLES]),
             Suite::Comparisons => host::prepare_to_test(&[CLIENTS, PODMAN]),
             Suite::Drivers => host::prepare_to_test(&[CLIENTS, LIBMESOS, GO]),
@@ -157,6 +169,8 @@ impl Suite {
             | Suite::DeliberateBugs
             | Suite::Shop
             | Suite::Network
+            | Suite::Router
+            | Suite::Compose
             | Suite::FalseAlarms
             | Suite::Spark
             | Suite::Samples

@@ -7,6 +7,7 @@ mkdir -p usr/share/zoneinfo
 ln --symbolic --relative --force usr/lib/postgresql/*/bin/* usr/bin/
 entrypoint <<'END'
 [ "$1" = postgres ] || exec "$@"
+[ -z "$POSTGRES_PASSWORD_FILE" ] || POSTGRES_PASSWORD=$(cat "$POSTGRES_PASSWORD_FILE")
 chown postgres "$PGDATA"
 chmod 700 "$PGDATA"
 if [ ! -e "$PGDATA/PG_VERSION" ]; then

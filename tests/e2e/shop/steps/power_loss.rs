@@ -1,19 +1,15 @@
 //! Machines lose power. Orders can fail meanwhile, because a router never repeats a POST; a static page must not fail.
 
 use anyhow::{Context, Result, ensure};
-use mezzo_tests_harness::{Machine, Visitors, retry};
+use mezzo_tests_harness::{Machine, retry};
 
-use crate::shop::customers::HOST;
 use crate::shop::fixture::Shop;
 use crate::shop::run_step;
-
-const STATIC_PAGE: &str = "/health";
 
 #[test]
 fn power_loss_of_agents_fails_no_page_and_loses_no_order() -> Result<()> {
     run_step(|shop| {
-        let visitors =
-            Visitors::start(&shop.machines.laptop, shop.machines.routers(), HOST, STATIC_PAGE)?;
+        let visitors = shop.start_visitors(shop.machines.routers())?;
         let database = shop.task_ids("db")?;
         let runs_database =
             |agent: &Machine| agent.inits().iter().any(|init| database.contains(&init.task));
@@ -45,11 +41,11 @@ fn power_loss_of_leader_fails_no_page_and_no_order() -> Result<()> {
         let (database, web) = (shop.task_ids("db")?, shop.task_ids("web")?);
         let mut routers = shop.machines.routers();
         let leader = shop.machines.laptop.leading_master()?;
-        let lost_router = shop.machines.master(leader)?.router_address();
+        let lost_router = shop.machines.master(leader)?.https_address();
         routers.retain(|router| *router != lost_router);
         shop.customers.switch_to(routers.clone())?;
         let mark = shop.customers.wait_until_served()?;
-        let visitors = Visitors::start(&shop.machines.laptop, routers, HOST, STATIC_PAGE)?;
+        let visitors = shop.start_visitors(routers)?;
 
         shop.machines.master(leader)?.power_off()?;
         shop.run("app scale web 4 --wait")?;

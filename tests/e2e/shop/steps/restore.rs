@@ -24,10 +24,10 @@ fn restore_of_an_old_backup_kills_no_task() -> Result<()> {
         };
         check_no_task_replaced()?;
 
-        // The database's task matches the backup, so only the web app stays held.
+        // The other tasks match the backup, so only the web app stays held.
         retry("the hold of the web app", || {
             let warning = shop.finding("apps", "warning")?;
-            ensure!(warning["message"] == "1 held (/shop/web), 1 running", "{warning}");
+            ensure!(warning["message"] == "1 held (/shop/web), 2 running", "{warning}");
             Ok(())
         })?;
         let explanation = shop.run("app explain web")?;

@@ -10,7 +10,7 @@ use std::process::{Child, Command, Output, Stdio};
 use std::sync::Arc;
 
 use anyhow::{Context, Result, ensure};
-use nix::sys::signal::{Signal, kill};
+use nix::sys::signal::{Signal, kill, killpg};
 use nix::unistd::Pid;
 use serde_json::Value;
 use tempfile::TempDir;
@@ -44,11 +44,12 @@ impl Machine {
         // Tasks of other users must be able to reach their sandboxes.
         fs::set_permissions(root, Permissions::from_mode(0o755))?;
         let cgroup = root.file_name().context("the directory has no name")?;
-        let environment: [(&str, OsString); 9] = [
+        let environment: [(&str, OsString); 10] = [
             ("HOME", root.into()),
             ("MEZZO_CONTEXTS_FILE", root.join("contexts.yaml").into()),
             ("MEZZO_CONFIG_DIR", root.join("etc").into()),
             ("MEZZO_MASTER_WORK_DIR", root.join("master").into()),
+            ("MEZZO_ROUTER_WORK_DIR", root.join("router").into()),
             ("MEZZO_WORK_DIR", root.join("agent").into()),
             ("MEZZO_RUNTIME_DIR", root.join("run").into()),
             ("MEZZO_CGROUPS_ROOT", cgroup.into()),
@@ -78,9 +79,14 @@ impl Machine {
         format!("{}:5050", self.ip())
     }
 
-    /// Returns the `host:port` of the router, which runs on each master's machine.
+    /// Returns the `host:port` at which this machine's router serves HTTP.
     pub fn router_address(&self) -> String {
-        format!("{}:8088", self.ip())
+        format!("{}:80", self.ip())
+    }
+
+    /// Returns the `host:port` at which this machine's router serves HTTPS.
+    pub fn https_address(&self) -> String {
+        format!("{}:443", self.ip())
     }
 
     /// Returns the network namespace. A test reaches the cluster only from inside [`Host::run`].
@@ -211,6 +217,8 @@ impl Machine {
         let _ = eventually("the daemons to end", || {
             let daemons = self.daemons();
             for (pid, _) in &daemons {
+                // The router leads a process group, which includes its worker.
+                let _ = killpg(*pid, Signal::SIGKILL);
                 let _ = kill(*pid, Signal::SIGKILL);
             }
             daemons.is_empty().then_some(())
@@ -262,9 +270,18 @@ impl Machine {
         Ok(kill(Pid::from_raw(i32::try_from(supervisor.id())?), signal)?)
     }
 
-    /// Returns the process of a daemon: `master`, `agent`, `marathon` or `service-scheduler`.
+    /// Returns the process of a daemon: `master`, `agent`, `router`, `marathon` or `service-scheduler`.
     pub fn pid(&self, daemon: &str) -> Option<Pid> {
         self.daemons().into_iter().find(|(_, name)| name == daemon).map(|(pid, _)| pid)
+    }
+
+    /// Ends a daemon with `signal`, and waits for its next process. SIGTERM restarts only the router; for another daemon,
+    /// it stops all daemons.
+    pub fn restart_daemon(&self, daemon: &str, signal: Signal) -> Result<()> {
+        let old = self.pid(daemon).with_context(|| format!("the {daemon} is not running"))?;
+        kill(old, signal)?;
+        eventually(&format!("a new {daemon}"), || self.pid(daemon).filter(|pid| *pid != old))?;
+        Ok(())
     }
 
     /// Returns the log of all daemons since the last start.

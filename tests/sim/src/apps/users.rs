@@ -114,7 +114,7 @@ fn define(scheduler: &Scheduler, app: Value) -> Change {
     let app = Parser::new(&settings, scheduler)
         .update(None, app)
         .unwrap_or_else(|error| panic!("a simulated user's app is invalid: {error}"));
-    Change::Define(Definitions { apps: vec![app], groups: Vec::new() })
+    Change::Define(Definitions { apps: vec![app], ..Definitions::default() })
 }
 
 impl World {

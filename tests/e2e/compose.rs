@@ -1,0 +1,4 @@
+//! Compose files. `reference` belongs to the suite `compose`.
+
+mod dev;
+mod reference;

@@ -1,0 +1,86 @@
+//! Compares our reading of the files in `files` with that of Docker Compose.
+//!
+//! `docker-compose config` resolves variables, anchors, files of variables and short notations. Its output must translate
+//! into the same definitions as the original. The main fields are also compared directly.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::Result;
+use mezzo_marathon_compose::{Options, Translation, translate, yaml_documents};
+use mezzo_tests_harness::{installed, output};
+use mezzo_types::ADDRESS_VARIABLES_SWITCH;
+use serde_json::{Value, json};
+
+use crate::images::succeeded;
+
+const SHELL: [(&str, &str); 3] =
+    [("FROM_SHELL", "shell"), ("OVERRIDDEN", "by shell"), ("EMPTY", "")];
+
+#[test]
+fn reading_agrees_with_docker_compose() -> Result<()> {
+    let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let program =
+        installed("compose", &tests.join("apps/install_tools.sh"))?.join("bin/docker-compose");
+    let environment = SHELL.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+    let options =
+        Options { directory: tests.join("compose/files"), environment, ..Options::default() };
+    let mut files =
+        Vec::from_iter(fs::read_dir(&options.directory)?.flatten().map(|entry| entry.path()));
+    files.retain(|file| file.extension().is_some_and(|ending| ending == "yaml"));
+    assert!(files.len() >= 20);
+    for file in files {
+        println!("{}", file.display());
+        let config = |format: &str| {
+            let mut command = Command::new(&program);
+            command
+                .env_clear()
+                .envs(SHELL)
+                .arg("-f")
+                .arg(&file)
+                .args(["config", "--format", format]);
+            output(&mut command).map(|output| succeeded(&output))
+        };
+        let ours = read(&fs::read_to_string(&file)?, &options)?;
+        let json = config("json")?;
+        for text in [&json, &config("yaml")?] {
+            let theirs = read(text, &options)?;
+            assert_eq!(ours.definitions, theirs.definitions);
+            assert_eq!(ours.secrets, theirs.secrets);
+        }
+        let reference: Value = serde_json::from_str(&json.replace("$$", "$"))?;
+        for app in &ours.definitions {
+            let name = app["labels"]["com.docker.compose.service"].as_str().unwrap_or_default();
+            compare(app, &reference["services"][name]);
+        }
+    }
+    Ok(())
+}
+
+fn read(text: &str, options: &Options) -> Result<Translation> {
+    let translation = translate(yaml_documents(text)?.remove(0), options);
+    assert!(translation.messages.errors.is_empty(), "{:#?}", translation.messages.errors);
+    Ok(translation)
+}
+
+fn compare(app: &Value, service: &Value) {
+    let items = |list: &Value| list.as_array().cloned().unwrap_or_default();
+    assert_eq!(app["container"]["docker"]["image"], service["image"]);
+    let arguments =
+        items(&service["entrypoint"]).into_iter().skip(1).chain(items(&service["command"]));
+    assert_eq!(app["args"], Value::from_iter(arguments));
+    let mut variables = service["environment"].as_object().cloned().unwrap_or_default();
+    variables.retain(|_, value| !value.is_null());
+    variables.insert(ADDRESS_VARIABLES_SWITCH.to_owned(), json!("false"));
+    assert_eq!(app["env"], json!(variables));
+    let mappings = items(&app["container"]["portMappings"]);
+    for port in items(&service["ports"]) {
+        assert!(
+            mappings.iter().any(|mapping| mapping["containerPort"] == port["target"]),
+            "{port}"
+        );
+    }
+    let dependencies = service["depends_on"].as_object().map_or(0, |entries| entries.len());
+    assert_eq!(items(&app["dependencies"]).len(), dependencies);
+}
