@@ -411,7 +411,12 @@ fn docker_config_comes_only_from_small_regular_files() {
     let link = archive("link.tar", TarBuilder::new().symlink(PATH, &plain));
     let large = archive("large.tar", TarBuilder::new().file(PATH, &vec![1; 2 << 20]));
     let renamed = Uri { output_file: Some(PATH.to_owned()), ..uri(&plain) };
+    let mut zip = zip::ZipWriter::new(Cursor::new(Vec::new()));
+    zip.start_file(PATH, zip::write::SimpleFileOptions::default()).unwrap();
+    zip.write_all(b"zipped").unwrap();
+    let zipped = uri(&fixture.source("login.zip", &zip.finish().unwrap().into_inner()));
 
+    assert_eq!(find(&[zipped]).unwrap().unwrap(), b"zipped");
     assert_eq!(find(&[login.clone(), large.clone()]).unwrap().unwrap(), b"login");
     assert_eq!(find(&[login.clone(), renamed]).unwrap().unwrap(), b"plain");
     assert_eq!(find(&[link, Uri { extract: Some(false), ..login }]).unwrap(), None);

@@ -75,6 +75,8 @@ fn scheduler_gives_up_after_the_allowed_restarts() {
     ));
     wait("the app to fail", || (fixture.cli_json("app ls")[0]["state"] == "failed").then_some(()));
     assert_contains(&fixture.cli("app explain crash"), "status 7");
+    let unchanged = fixture.try_cli("app update crash --max-restarts 1 --wait");
+    assert_failed(&unchanged, "has no ready instance");
     assert_eq!(fs::read_to_string(log).unwrap(), "0\n0\n");
 }
 

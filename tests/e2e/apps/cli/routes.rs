@@ -55,6 +55,9 @@ fn new_routes_work_after_wait_and_restart_no_instance() {
     assert!(fixture.cli("routes").contains("is not published"));
     expect(&fixture, &format!("cluster router --tcp-ports {port}"), true, "now leads to /web");
     expect(&fixture, "app update web --route https://web.test --wait", false, "no HTTPS port");
+    let (_, http_port) = router.rsplit_once(':').unwrap();
+    let own_port = format!("cluster router --tcp-ports {http_port}");
+    assert_eq!(fixture.cli(&own_port), "TCP ports: none");
 }
 
 #[test]
