@@ -259,6 +259,14 @@ impl OutOfSpace {
             .into_iter()
             .find_map(|(message, out_of_space)| text.contains(message).then_some(out_of_space))
     }
+
+    /// Classifies the text of an error, and takes `suspected` if the text only refers to an earlier error.
+    ///
+    /// RocksDB repeats its first error for all later writes. If a sync overtakes the append that has hit the full disk,
+    /// the first error is that of the sync, which names no cause.
+    pub(crate) fn of_repeated(text: &str, suspected: Option<Self>) -> Option<Self> {
+        if text.contains("Writer has previous error") { suspected } else { Self::of(text) }
+    }
 }
 
 /// Causes of RocksDB errors that have a dedicated message.
@@ -314,5 +322,14 @@ mod tests {
         for errno in [Errno::EIO, Errno::EROFS, Errno::ESTALE, Errno::EACCES] {
             assert_eq!(classify(errno), None, "{errno}");
         }
+    }
+
+    #[test]
+    fn error_without_a_cause_is_temporary_only_on_a_full_disk() {
+        let full = Some(OutOfSpace::Space);
+        let without_cause = "IO error: Writer has previous error.";
+        assert_eq!(OutOfSpace::of_repeated(without_cause, full), full);
+        assert_eq!(OutOfSpace::of_repeated(without_cause, None), None);
+        assert_eq!(OutOfSpace::of_repeated("IO error: Input/output error", full), None);
     }
 }

@@ -299,6 +299,12 @@ impl GroupCommit {
         if let Some(out_of_space) = probe.err().and_then(|cause| WriteError::out_of_space(&cause)) {
             return Ok(out_of_space);
         }
+        // The other writer may not have reported the full disk yet.
+        let reported = self.state.lock().out_of_space;
+        let suspected = reported.or(is_low_on_space(&self.dir).then_some(OutOfSpace::Space));
+        if let Some(out_of_space) = OutOfSpace::of_repeated(error.as_ref(), suspected) {
+            return Ok(out_of_space);
+        }
         let error = WriteError::from_engine(self.dir.clone(), error);
         Err(self.record_failure(&mut self.state.lock(), error))
     }
@@ -565,7 +571,7 @@ impl GroupCommit {
             Err(error) => {
                 let is_stuck = self.has_had_space_for_long();
                 let mut state = self.state.lock();
-                match WriteError::out_of_space(&error) {
+                match OutOfSpace::of_repeated(error.as_ref(), out_of_space) {
                     Some(OutOfSpace::Space) if is_stuck => {
                         self.record_failure(
                             &mut state,
