@@ -4,6 +4,7 @@ use mezzo_sdk::Master;
 use mezzo_sdk::v1::TaskState;
 use mezzo_tests_harness::{Cluster, Masters, Options};
 use nix::sys::signal::Signal;
+use serde_json::Value;
 
 use crate::clients::everyday::{mezzo, wait_for_output};
 use crate::framework::{Probe, task};
@@ -88,10 +89,15 @@ async fn clients_find_new_leader_from_master_list() {
 }
 
 /// Returns the output of `ps` and `explain task`, with all times, or `None` while a command fails.
-fn task_reports(cluster: &Cluster) -> Option<String> {
+fn task_reports(cluster: &Cluster) -> Option<Vec<Vec<Value>>> {
     let report = |command: &[&str]| {
         let output = cluster.mezzo(&[command, &["--output=json"]].concat()).ok()?;
-        output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
+        let mut rows: Vec<Value> = serde_json::from_slice(&output.stdout).ok()?;
+        // The agent measures the disk usage at its own pace.
+        for row in &mut rows {
+            row["disk_used_bytes"] = Value::Null;
+        }
+        output.status.success().then_some(rows)
     };
     let histories = ["web", "crashed"].map(|task| report(&["explain", "task", task]));
     histories.into_iter().chain([report(&["ps", "-a"])]).collect()
