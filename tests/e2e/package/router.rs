@@ -56,6 +56,8 @@ fn router_has_its_own_user_with_and_without_its_unit() -> Result<()> {
 
     shell(&machine, "systemctl stop 'mezzo-*'");
     wait_for(&mut machine, "! pgrep --uid mezzo-router")?;
+    // In the foreground, the master runs as root and refuses the directory of another user.
+    shell(&machine, "chown -hR 0 /var/lib/mezzo/master");
     shell(&machine, "systemd-run --setenv HOME=/root mezzo cluster init --foreground");
     wait_for(&mut machine, &format!("{REQUEST} && pgrep --uid mezzo-router"))
 }
