@@ -40,6 +40,8 @@ impl HttpsSite {
     /// Connects to the router at `address`. The first read or write performs the handshake.
     pub fn connect(&self, address: &str) -> Result<impl Read + Write + use<>> {
         let socket = TcpStream::connect(address)?;
+        // Otherwise the request can wait 40 ms for the acknowledgement of the handshake.
+        socket.set_nodelay(true)?;
         socket.set_read_timeout(Some(scaled_timeout(60)))?;
         let connection = ClientConnection::new(Arc::clone(&self.client), self.host.try_into()?)?;
         Ok(StreamOwned::new(connection, socket))
