@@ -89,6 +89,8 @@ impl PermissionSet {
                 Action::ViewFrameworks | Action::ViewRoles | Action::GetQuotas => Some(Scope::All),
                 // After a restore of the masters, a scheduler looks up the tasks that its records lack.
                 Action::ViewTasks | Action::ViewExecutors => Some(Scope::All),
+                // Autoscaling reads the CPU use of tasks from their agents.
+                Action::ViewContainers => Some(Scope::All),
                 _ => launching(action),
             },
         }

@@ -36,6 +36,8 @@ pub enum DurationError {
     Negative(String),
     #[error("`{0}` is too long; the longest duration is about 584 years")]
     TooLong(String),
+    #[error("must be greater than zero, such as 15secs")]
+    Zero,
 }
 
 /// Parses `30s`, `30secs` or `1.5h` with integer arithmetic, to whole nanoseconds.
@@ -79,6 +81,17 @@ pub fn parse_duration(text: &str) -> Result<Duration, DurationError> {
         .and_then(|nanos| u64::try_from(nanos).ok())
         .map(Duration::from_nanos)
         .ok_or_else(|| DurationError::TooLong(owned_text()))
+}
+
+/// Like [`parse_duration`], for a timeout or an interval.
+///
+/// # Errors
+/// The text is not a duration, or the duration is zero.
+pub fn parse_positive_duration(text: &str) -> Result<Duration, DurationError> {
+    match parse_duration(text)? {
+        Duration::ZERO => Err(DurationError::Zero),
+        duration => Ok(duration),
+    }
 }
 
 /// Like [`parse_duration`], but a bare number means seconds, and a duration beyond the maximum means the maximum.

@@ -11,6 +11,7 @@ mod agent_problems;
 mod attribute_sizes;
 mod attributes;
 mod backoff;
+mod certificate_name;
 mod cluster_names;
 mod cluster_range;
 mod container;
@@ -58,6 +59,7 @@ pub use attributes::{
     Attribute, AttributeError, AttributeFault, AttributeValue, Attributes, ParseAttributesError,
 };
 pub use backoff::{Backoff, Pauses};
+pub use certificate_name::certificate_name_matches;
 pub use cluster_names::{
     CLUSTER_DOMAIN, PRIMARY_ZONE, STABLE_BACKENDS_MAX, STABLE_PORTS_MAX, VIP_DOMAIN,
     cluster_domain, cluster_name_zone,
@@ -74,7 +76,10 @@ pub use container::{
     VolumeSource, capability_bit, is_cluster_network, parse_stop_signal, validate_volume_name,
 };
 pub use dns_label::dns_label;
-pub use duration::{DurationError, format_duration, format_silence, parse_duration, parse_seconds};
+pub use duration::{
+    DurationError, format_duration, format_silence, parse_duration, parse_positive_duration,
+    parse_seconds,
+};
 pub use fault_domain::{DomainError, format_domain, parse_domain};
 pub use id_map::IdMap;
 pub use id_source::{IdSource, Uuid16};
@@ -107,7 +112,9 @@ pub use role::{
     role_and_ancestors, top_level_role, validate_role,
 };
 pub use scalar::{Scalar, ScalarError};
-pub use secret_name::{SECRET_BYTES_MAX, SecretName, SecretNameError};
+pub use secret_name::{
+    SECRET_BYTES_MAX, SERVICE_SCHEME, SecretName, SecretNameError, service_role,
+};
 pub use secrets::{ATTACHED_LOGIN_KEY, HasSecrets, pull_secrets, restore_references};
 pub use size::{SizeError, format_size, parse_megabytes, parse_size};
 pub use syntax::SyntaxError;

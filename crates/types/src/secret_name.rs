@@ -12,6 +12,8 @@ use crate::registry_host::normalize_registry_host;
 pub const SECRET_BYTES_MAX: usize = 128 << 10;
 /// Maximum length of a name, without its version.
 const NAME_BYTES_MAX: usize = 255;
+/// Start of the names `service://SERVICE/ENDPOINT`. Earlier versions refuse these names, so no user's secret has such a name.
+pub const SERVICE_SCHEME: &str = "service://";
 
 /// `NAME` or `NAME@VERSION`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -35,6 +37,11 @@ pub enum SecretNameError {
     Syntax,
     #[error("invalid version of a secret: a positive number must follow '@', as in db/password@3")]
     Version,
+    #[error(
+        "invalid reference to a service: use service://SERVICE/ENDPOINT without a version, as in \
+         service://db/password"
+    )]
+    Service,
 }
 
 impl SecretName {
@@ -54,6 +61,16 @@ impl SecretName {
     pub fn of_registry_login(host: &str) -> Self {
         Self { name: format!("registries/{}", normalize_registry_host(host)), version: None }
     }
+
+    /// Returns the service, if the name is `service://SERVICE/ENDPOINT`.
+    pub fn service(&self) -> Option<&str> {
+        Some(self.name.strip_prefix(SERVICE_SCHEME)?.split_once('/')?.0)
+    }
+}
+
+/// Returns the role of a service's own tasks. `parent` is the role of the apps that may refer to the service.
+pub fn service_role(parent: &str, service: &str) -> String {
+    format!("{parent}/{service}")
 }
 
 impl FromStr for SecretName {
@@ -68,7 +85,12 @@ impl FromStr for SecretName {
         if name.len() > NAME_BYTES_MAX {
             return Err(SecretNameError::TooLong(name.len()));
         }
-        if !name.split('/').all(is_part) {
+        if let Some(path) = name.strip_prefix(SERVICE_SCHEME) {
+            let (service, endpoint) = path.split_once('/').unwrap_or_default();
+            if !is_part(service) || !is_part(endpoint) || version.is_some() {
+                return Err(SecretNameError::Service);
+            }
+        } else if !name.split('/').all(is_part) {
             return Err(SecretNameError::Syntax);
         }
         Ok(Self { name: name.to_owned(), version })
@@ -111,6 +133,20 @@ mod tests {
             assert_eq!(SecretName::from_reference(&reference).as_ref(), Ok(&expected));
         }
         assert_eq!(expected.to_string(), "db/password@3");
+    }
+
+    #[test]
+    fn reference_to_a_service_has_one_endpoint_and_no_version() {
+        let parse = |text: &str| text.parse::<SecretName>();
+        assert_eq!(parse("/service://db/password").unwrap().service(), Some("db"));
+        assert_eq!(parse("service:/db/password").unwrap().service(), None);
+        for path in ["", "db", "db/", "/password", "db/a/b", "../password", "db/password@1"] {
+            assert_eq!(
+                parse(&format!("service://{path}")),
+                Err(SecretNameError::Service),
+                "{path}"
+            );
+        }
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use mezzo_access::Caller;
 use mezzo_master_web::{
-    Agent, Cluster, Events, Framework, Masters, Query, Role, Source, Task, Totals,
+    Agent, Cluster, Events, Framework, Masters, Query, Role, RoleLoad, Source, Task, Totals,
 };
 use serde_json::Value;
 
@@ -37,6 +37,10 @@ impl Cluster for Roles {
         ["a", "a/é", "a\"b", "c"]
             .map(|name| Role { name: name.to_owned(), ..Role::default() })
             .into()
+    }
+
+    fn role_loads(&self, _: usize) -> Option<Vec<RoleLoad>> {
+        None
     }
 
     fn totals(&self) -> Totals {
