@@ -37,7 +37,7 @@ use mezzo_telemetry::Metrics;
 use tokio::sync::watch;
 
 pub(crate) use containers::{ContainerApi, accept_executor_tokens};
-pub(crate) use files::Files;
+pub(crate) use files::{Files, open_run};
 pub(crate) use namespaces::NamespaceServices;
 pub(crate) use open_files::OpenFiles;
 pub use routes::RoutesError;

@@ -6,6 +6,7 @@
 //! | `agent` | `last_launch` | `LastLaunch` |
 //! | `agent` | `drain` | `DrainRecord`, while the agent is drained |
 //! | `agent` | `completed/`, number in 20 digits | `CompletedTaskRecord` |
+//! | `agent` | `log/`, container id, `/stdout` or `/stderr` | `LogStreamRecord`, written by `log_shipping` |
 //! | `tasks` | framework id, a zero byte, task id | `TaskRecord` |
 //! | `updates` | framework id, a zero byte, task id, a zero byte, number in 8 bytes | `UpdateRecord` |
 //! | `containers` | container id | `ContainerRecord` |

@@ -40,6 +40,7 @@ use crate::event_loop::volume_creator::{CreationError, VolumeCreator};
 use crate::event_loop::volume_queue::VolumeQueue;
 use crate::event_loop::writes::{SyncProgress, UnwrittenChanges};
 use crate::link::{LinkEvent, LinkHandle};
+use crate::log_shipping::LogShipper;
 use crate::metrics::launch_times::LaunchTimes;
 use crate::shutdown::server::{Request, ShutdownServer};
 use crate::view::View;
@@ -105,6 +106,7 @@ pub(crate) struct Agent {
     pub(crate) view: View,
     pub(crate) statistics: watch::Sender<Statistics>,
     pub(crate) launch_times: LaunchTimes,
+    pub(crate) log_shipper: Option<LogShipper>,
     pub(crate) volumes: VolumeQueue,
     pub(crate) port_load: PortLoad,
     pub(crate) shutdown_server: ShutdownServer,
@@ -338,6 +340,9 @@ impl EventLoop {
             ContainerEvent::Started { container, .. } => {
                 mezzo_fault_points::hit!("agent.launch.started");
                 self.agent.launch_times.executed(container);
+                if let Some(shipper) = &self.agent.log_shipper {
+                    shipper.started(container);
+                }
             }
             ContainerEvent::LaunchFailed { container, .. } => {
                 self.agent.launch_times.forget(container);

@@ -7,6 +7,7 @@ mod executors;
 mod images;
 mod isolation;
 mod lending;
+pub(crate) mod log_sink;
 mod machine;
 mod networks;
 mod parsers;
@@ -30,6 +31,7 @@ use crate::flags::executors::ExecutorFlags;
 use crate::flags::images::ImageFlags;
 use crate::flags::isolation::IsolationFlags;
 use crate::flags::lending::LendingFlags;
+use crate::flags::log_sink::LogSinkFlags;
 use crate::flags::machine::MachineFlags;
 use crate::flags::networks::NetworkFlags;
 use crate::flags::parsers::{LocalUser, duration_at_least, local_user, parse_resolver};
@@ -108,6 +110,9 @@ pub struct Flags {
 
     #[command(flatten)]
     pub sandboxes: SandboxFlags,
+
+    #[command(flatten)]
+    pub log_sink: LogSinkFlags,
 
     #[command(flatten)]
     pub executors: ExecutorFlags,
@@ -220,6 +225,7 @@ impl Flags {
             |socket: PathBuf| socket.parent().map(Path::to_owned).unwrap_or_default();
         let paths = paths
             .map(|path| plugin_socket(&path).map_or(path, socket_directory))
+            .chain(self.log_sink.log_sink_identity.clone())
             .chain(authorizer.map(socket_directory))
             .chain(self.plugins.iter().map(|plugin| socket_directory(plugin.socket.clone())))
             // A `--master` file without a password stays visible, because tasks may use it to find the masters.
@@ -259,6 +265,7 @@ impl Flags {
             .chain(self.isolation.flag_values())
             .chain(self.ebpf.flag_values())
             .chain(self.sandboxes.flag_values())
+            .chain(self.log_sink.flag_values())
             .chain(self.executors.flag_values())
             .chain(self.disks.flag_values())
             .chain(self.lending.flag_values())

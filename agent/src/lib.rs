@@ -15,6 +15,7 @@
 //! | `api` | HTTP and gRPC for operators and executors |
 //! | `nested` | Nested and standalone containers, which API callers launch |
 //! | `view` | A copy of the state, so that reads never wait for the event loop |
+//! | `log_shipping` | Sends the output of tasks to a syslog collector |
 //! | `meter` | Resource usage of running tasks |
 //! | `metrics` | Counters and gauges |
 //! | `shutdown` | `mezzo agent prepare-shutdown` and its socket |
@@ -27,6 +28,7 @@ mod dns;
 mod event_loop;
 mod flags;
 mod link;
+mod log_shipping;
 mod meter;
 mod metrics;
 mod nested;
@@ -42,6 +44,7 @@ pub use event_loop::Shutdown;
 pub use flags::Flags;
 pub use flags::access::{AccessError, AccessFlags};
 pub use link::MasterAddressError;
+pub use log_shipping::{LogShippingError, SinkError};
 pub use nested::ReadRecordsError;
 pub use offline::repair::repair;
 pub use offline::reset::{Reset, ResetError};

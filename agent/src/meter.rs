@@ -1,5 +1,6 @@
-//! Measures the resource usage of running tasks on demand, from cgroup files and eBPF maps.
+//! Measures the resource usage of running tasks, from cgroup files and eBPF maps.
 
+mod history;
 mod kernel;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,6 +17,7 @@ use mezzo_proto::v1::agent::{Denial, FeatureOff, KernelStatistics};
 use mezzo_types::{ContainerId, FrameworkId, TaskId};
 use parking_lot::Mutex;
 
+use self::history::History;
 use crate::view::View;
 
 /// A running task or executor to measure.
@@ -103,11 +105,18 @@ pub(crate) struct Meter {
     clock: Clock,
     /// Serializes measurements, so that concurrent callers do not multiply the load.
     measuring: Arc<Mutex<()>>,
+    history: Arc<Mutex<History>>,
 }
 
 impl Meter {
     pub(crate) fn new(view: View, containers: Containerizer, clock: Clock) -> Self {
-        Meter { view, containers: Some(containers), clock, measuring: Arc::default() }
+        Meter {
+            view,
+            containers: Some(containers),
+            clock,
+            measuring: Arc::default(),
+            history: Arc::default(),
+        }
     }
 
     /// Creates a meter for an agent without containers.
@@ -118,6 +127,7 @@ impl Meter {
             containers: None,
             clock: Clock::start(),
             measuring: Arc::default(),
+            history: Arc::default(),
         }
     }
 

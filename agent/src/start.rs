@@ -64,6 +64,7 @@ use crate::flags::Flags;
 use crate::flags::access::{Access, AccessError, EXECUTOR_KEY, namespace_key};
 use crate::link::local_masters::LocalMasters;
 use crate::link::{self, MasterAddressError, Masters};
+use crate::log_shipping::{LogShipper, LogShippingError};
 use crate::meter::Meter;
 use crate::metrics;
 use crate::metrics::launch_times::LaunchTimes;
@@ -174,6 +175,8 @@ pub enum AgentError {
          fs.inotify.max_user_instances"
     )]
     Inotify(#[source] io::Error),
+    #[error("could not set up --log-sink")]
+    LogShipping(#[from] LogShippingError),
     #[error("could not set up the API")]
     Api(#[source] api::RoutesError),
     #[error(
@@ -344,6 +347,7 @@ impl PreparedAgent {
         let default_hostname = || advertised::hostname(flags.ip, advertised_ip, recorded_hostname);
         let info = v1::AgentInfo {
             hostname: flags.hostname.clone().unwrap_or_else(default_hostname),
+            machine_name: advertised::machine_name(),
             port: Some(i32::from(address.port())),
             resources: resources.to_proto(),
             attributes: attributes.to_proto(),
@@ -604,6 +608,14 @@ impl RecoveredAgent {
         let files = Files::new(view.clone(), &work_dir, locks, open_files);
         let files = files.map_err(AgentError::Inotify)?.with_nested(Arc::clone(&nested));
         let store = records.store().clone();
+        let log_shipper = LogShipper::start(
+            flags,
+            &prepared.info.hostname,
+            &store,
+            &containers,
+            &view,
+            &metrics,
+        )?;
         let connection_limit = connection_limit_for(raise_open_files(), Share::Half);
         let limits = Limits {
             peer: flags.peer_timeout,
@@ -630,6 +642,7 @@ impl RecoveredAgent {
         let budget = Budget::new(MEMORY_BYTES);
         let meter = Meter::new(view.clone(), containers.clone(), clock);
         metrics::register_tasks(&metrics, meter.clone());
+        let sampling = meter.clone().record_history();
         let (executors, executor_messages) = ExecutorHandle::new();
         let (host, master_hostname) = watch::channel(masters.first_host());
         let redacted_master = masters.redacted();
@@ -698,6 +711,7 @@ impl RecoveredAgent {
             view,
             statistics,
             launch_times,
+            log_shipper,
             volumes,
             port_load,
             shutdown_server: ShutdownServer::start(containers.runtime_dir(), containers.boot_id()),
@@ -721,6 +735,7 @@ impl RecoveredAgent {
             },
             error = ports_enforcement_failure(&containers) => Err(error),
             never = serving => match never {},
+            never = sampling => match never {},
         };
         drop(follower);
         prepared.dns.stop().await;

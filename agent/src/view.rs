@@ -6,6 +6,7 @@ mod overview;
 mod visibility;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 
 use mezzo_access::Caller;
@@ -339,10 +340,7 @@ impl View {
     pub(crate) fn meter_targets(&self, only: Option<&(FrameworkId, TaskId)>) -> Vec<MeterTarget> {
         let state = self.state.read();
         let Some(key) = only else {
-            // A pod has no process to measure.
-            let executors = state.executors.values().filter(|executor| !is_pod(&executor.info));
-            let executors = executors.map(|executor| executor_meter_target(executor));
-            return state.tasks.values().filter_map(Entry::meter_target).chain(executors).collect();
+            return state.meter_targets(0..usize::MAX);
         };
         let Some(entry) = state.tasks.get(key) else { return Vec::new() };
         match entry.task.executor_id.as_ref().filter(|_| !is_in_pod(&entry.task.info)) {
@@ -357,6 +355,17 @@ impl View {
                 target.into_iter().collect()
             }
         }
+    }
+
+    /// Returns the number of tasks and executors.
+    pub(crate) fn workload_count(&self) -> usize {
+        let state = self.state.read();
+        state.tasks.len() + state.executors.len()
+    }
+
+    /// Returns the measurable containers among a range of the tasks and executors.
+    pub(crate) fn meter_targets_in(&self, positions: Range<usize>) -> Vec<MeterTarget> {
+        self.state.read().meter_targets(positions)
     }
 
     pub(crate) fn counts(&self) -> Counts {
@@ -389,6 +398,19 @@ impl View {
 }
 
 impl State {
+    /// The positions count the tasks, and then the executors.
+    fn meter_targets(&self, positions: Range<usize>) -> Vec<MeterTarget> {
+        let tasks = self.tasks.values().take(positions.end).skip(positions.start);
+        let mut targets = Vec::from_iter(tasks.filter_map(Entry::meter_target));
+        for (position, executor) in (self.tasks.len()..positions.end).zip(self.executors.values()) {
+            // A pod has no process to measure.
+            if position >= positions.start && !is_pod(&executor.info) {
+                targets.push(executor_meter_target(executor));
+            }
+        }
+        targets
+    }
+
     fn tasks(&self) -> GetTasks {
         let mut response = GetTasks::default();
         for entry in self.tasks.values() {

@@ -110,8 +110,18 @@ impl ContainerSpec {
             || self.container().is_some_and(|container| !container.volumes.is_empty())
     }
 
+    /// Returns the files to fetch.
     pub fn uris(&self) -> &[v1::command_info::Uri] {
-        self.command().map(|command| command.uris.as_slice()).unwrap_or_default()
+        match self.command() {
+            Some(command) if self.has_shared_uris() => &command.shared_uris,
+            Some(command) => &command.uris,
+            None => &[],
+        }
+    }
+
+    /// Returns whether [`uris`](Self::uris) are mounted read-only, and not copied into the sandbox.
+    pub fn has_shared_uris(&self) -> bool {
+        self.command().is_some_and(|command| !command.shared_uris.is_empty())
     }
 }
 

@@ -15,6 +15,7 @@ mod environment;
 mod error;
 mod executor;
 mod external_volumes;
+mod fetch;
 mod hooks;
 mod inheritance;
 mod logs;

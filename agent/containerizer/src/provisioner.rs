@@ -79,15 +79,20 @@ impl Provisioner {
         &self.images
     }
 
+    /// Notes that the container needs a [`release`](Self::release).
+    pub(crate) fn register(&self, id: &ContainerId) {
+        self.containers.lock().insert(id.clone());
+    }
+
     /// Protects `images` from garbage collection, until [`release`](Self::release).
     pub(crate) fn hold(&self, id: &ContainerId, images: &[Image]) -> Result<(), ProvisionError> {
-        self.containers.lock().insert(id.clone());
+        self.register(id);
         Ok(self.images.hold(id.as_str(), images)?)
     }
 
     /// Creates the container's directory unless it exists. [`release`](Self::release) removes it.
     pub(crate) fn create_directory(&self, id: &ContainerId) -> Result<PathBuf, ProvisionError> {
-        self.containers.lock().insert(id.clone());
+        self.register(id);
         let directory = self.directory_of(id);
         DirBuilder::new()
             .recursive(true)

@@ -17,10 +17,11 @@
 //! differs in two ways:
 //! - A task queues no check results while it has `PENDING_UPDATES_MAX` unacknowledged status updates. The latest result
 //!   is reported after the next acknowledgement.
-//! - Two runs of a check are at least `INTERVAL_MIN` apart.
+//! - Two regular runs of a check are at least `INTERVAL_MIN` apart.
 //!
 //! `TaskInfo.lifecycle` adds further health checks, whose results are combined in `healthy`, and a readiness check, whose
-//! first success is reported as `ready`.
+//! first success is reported as `ready`. `HealthCheck.startup_delay_seconds` adds startup probes, which can only make a
+//! task healthy or ready sooner.
 //!
 //! Timeouts are enforced by the I/O layer around the core, which alone knows when a check really began and can stop it.
 
@@ -37,7 +38,7 @@ use mezzo_proto::v1::task_status::Reason;
 use mezzo_types::{FrameworkId, Now};
 
 use self::health::{Health, HealthAction};
-use self::schedule::Schedule;
+use self::schedule::{Run, Schedule};
 pub(crate) use self::status::empty_status;
 use self::status::status_of;
 
@@ -96,7 +97,13 @@ impl Checks {
                 (None, None) => continue,
             };
             if kind != CheckKind::Readiness || ready.is_none() {
-                schedules.push((kind, Schedule::new(command_start, delay, interval, timeout)));
+                let mut schedule = Schedule::new(command_start, delay, interval, timeout);
+                if let Some(check) = definition
+                    && (kind == CheckKind::Readiness || healthy.is_none())
+                {
+                    schedule.begin_startup(command_start, check);
+                }
+                schedules.push((kind, schedule));
             }
             if let Some(check) = definition.filter(|_| kind.is_health()) {
                 health.push((kind, Health::new(command_start, check, healthy, failures)));
@@ -142,7 +149,8 @@ impl Checks {
         Some(Check { framework: framework.clone(), kind, probe, timeout })
     }
 
-    /// Evaluates an outcome and schedules the next run. Returns `None` if the check was not running.
+    /// Evaluates an outcome and schedules the next run. Returns `None` if the outcome does not count: the check was not
+    /// running, or a startup probe of a health check has failed.
     pub(crate) fn finish(
         &mut self,
         now: Now,
@@ -150,10 +158,16 @@ impl Checks {
         kind: CheckKind,
         outcome: &CheckOutcome,
     ) -> Option<CheckAction> {
-        self.schedule_mut(kind)?.finish(now)?;
+        let schedule = self.schedule_mut(kind)?;
+        let run = schedule.finish(now)?;
         Some(match kind {
             CheckKind::Health | CheckKind::FurtherHealth(_) => {
-                self.evaluate_health(now, kind, outcome)
+                if outcome.verdict() == Some(Ok(())) {
+                    schedule.end_startup();
+                } else if run == Run::Startup {
+                    return None;
+                }
+                self.evaluate_health(now, kind, run, outcome)
             }
             CheckKind::Readiness => self.evaluate_readiness(info, outcome),
             CheckKind::PreStop => CheckAction::Unchanged,
@@ -165,18 +179,19 @@ impl Checks {
         &mut self,
         now: Now,
         kind: CheckKind,
+        run: Run,
         outcome: &CheckOutcome,
     ) -> CheckAction {
         let health = self.health.iter_mut().find(|(other, _)| *other == kind);
         let (Some(result), Some((_, health))) = (outcome.verdict(), health) else {
             return CheckAction::Unchanged;
         };
-        let action = health.evaluate(now, result.is_ok());
+        let action = if result.is_ok() { health.pass(run) } else { health.fail(now) };
         if action == HealthAction::Unchanged {
             return CheckAction::Unchanged;
         }
         let message = result.err().map(|cause| match health.failures() {
-            1 => format!("The health check failed: {cause}"),
+            0 | 1 => format!("The health check failed: {cause}"),
             failures => format!("The health check failed {failures} times in a row: {cause}"),
         });
         let all_pass = self.health.iter().all(|(_, health)| health.is_passing());
@@ -260,6 +275,11 @@ struct CommandStart {
 }
 
 impl CommandStart {
+    /// Returns the time for which the command has run.
+    fn age(self, now: Now) -> Duration {
+        self.elapsed.saturating_add(now.since(self.now.mono_ns))
+    }
+
     /// Returns the time on the monotonic clock that is `seconds` after the command's start. If that time has already
     /// passed, returns the current time.
     fn plus(self, seconds: f64) -> u64 {

@@ -14,6 +14,17 @@ pub struct FetchError {
     pub fault: FetchFault,
 }
 
+/// The directory of a task's shared URIs could not be filled.
+#[derive(Debug, thiserror::Error)]
+pub enum SharedError {
+    #[error(transparent)]
+    Fetch(#[from] FetchError),
+    #[error("the shared files need more than the limit of {limit} bytes; put them into an image")]
+    TooLarge { limit: u64 },
+    #[error("could not store the shared files")]
+    Io(#[from] io::Error),
+}
+
 /// The reason why a fetch failed. Each error message includes its underlying cause, because the message is sent to the
 /// framework in a task status update.
 #[derive(Debug, thiserror::Error)]

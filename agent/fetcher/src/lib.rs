@@ -5,6 +5,7 @@
 //! | `source` | reads a URI: where from, which checksum, which file name |
 //! | `download` | copies a local file or a web resource, hashing as it goes |
 //! | `cache` | downloads a URI with `cache: true` once for all tasks of a tenant and user |
+//! | `shared` | fetches a list of URIs once, into a directory that tasks mount read-only |
 //! | `local` | opens local files, as the task's user |
 //! | `web`, `pace` | makes HTTP requests, and aborts downloads that are too slow |
 //! | `archive`, `decoder` | unpacks what was fetched |
@@ -32,6 +33,7 @@ mod local;
 mod login;
 mod pace;
 mod page_cache;
+mod shared;
 mod source;
 mod sparse;
 mod tree;
@@ -52,7 +54,8 @@ use mezzo_proto::v1::command_info::Uri;
 use mezzo_telemetry::Counter;
 use tokio_util::sync::CancellationToken;
 
-pub use error::{FetchError, FetchFault, PathFault};
+pub use error::{FetchError, FetchFault, PathFault, SharedError};
+pub use shared::SharedRequest;
 
 use archive::Kind;
 use decoder::LargeArchives;
@@ -68,6 +71,8 @@ pub struct Limits {
     pub fetched_bytes: u64,
     /// Maximum number of bytes that an archive may unpack to.
     pub unpacked_bytes: u64,
+    /// Maximum number of bytes of all shared URIs of a task, whose disk limit does not cover them.
+    pub shared_bytes: u64,
     /// Maximum number of files, directories and links in an archive.
     pub entries: u64,
     /// Maximum time that a server may send nothing.
@@ -78,6 +83,8 @@ pub struct Limits {
 
 /// Minimum download speed in bytes per second. Without it, a trickling server could occupy the fetcher forever.
 const MINIMUM_SPEED: u64 = 1024;
+/// Default of [`Limits::shared_bytes`].
+const SHARED_BYTES_MAX: u64 = 4 << 30;
 
 impl Default for Limits {
     fn default() -> Self {
@@ -86,6 +93,7 @@ impl Default for Limits {
         Limits {
             fetched_bytes: 64 << 30,
             unpacked_bytes: 64 << 30,
+            shared_bytes: SHARED_BYTES_MAX,
             entries: 1_000_000,
             stall_timeout: Duration::from_secs(60),
             minimum_speed: MINIMUM_SPEED,

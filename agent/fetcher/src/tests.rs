@@ -1,6 +1,7 @@
 mod archives;
 mod caching;
 mod eviction;
+mod sharing;
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Read, Write};

@@ -26,6 +26,7 @@ const PERMISSIONS: u32 = 0o777;
 pub(crate) struct Tree {
     root: OwnedFd,
     owner: Option<(Uid, Gid)>,
+    follows_links: bool,
 }
 
 impl Tree {
@@ -33,7 +34,13 @@ impl Tree {
         let flags = OFlag::O_PATH | OFlag::O_DIRECTORY | OFlag::O_CLOEXEC;
         let root = open(path, flags, Mode::empty()).map_err(|errno| fault("open", path, errno))?;
         let owner = user.map(|user| (Uid::from_raw(user.uid), Gid::from_raw(user.gid)));
-        Ok(Tree { root, owner })
+        Ok(Tree { root, owner, follows_links: true })
+    }
+
+    /// Opens a directory of the cache. Paths through symbolic links are refused there, because they could nest
+    /// directories more deeply than the cache can delete.
+    pub(crate) fn open_shared(path: &Path) -> Result<Tree, FetchFault> {
+        Ok(Tree { follows_links: false, ..Tree::open(path, None)? })
     }
 
     /// Creates an empty file for reading and writing, replacing any file or link of that name. Creates missing parent
@@ -155,7 +162,12 @@ impl Tree {
     }
 
     fn open_directory(&self, parent: &OwnedFd, path: &Path) -> Result<OwnedFd, Errno> {
-        openat2(parent, path, beneath(OFlag::O_PATH | OFlag::O_DIRECTORY))
+        let mut how = beneath(OFlag::O_PATH | OFlag::O_DIRECTORY);
+        if !self.follows_links {
+            // `RESOLVE_NO_SYMLINKS` implies `RESOLVE_NO_MAGICLINKS`.
+            how = how.resolve(ResolveFlag::RESOLVE_BENEATH | ResolveFlag::RESOLVE_NO_SYMLINKS);
+        }
+        openat2(parent, path, how)
     }
 
     fn create_directory(

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::fs::File;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use mezzo_types::top_level_role;
@@ -177,6 +177,21 @@ impl Images {
         fill: impl FnOnce(&File) -> Result<(), E>,
     ) -> Result<CachedFile, CacheError<E>> {
         self.store()?.cached_file(key, is_cancelled, fill)
+    }
+
+    /// Like [`Images::cached_file`], but returns the resolved path of a directory. `fill` must sync the content, and
+    /// returns its size. A holder has one directory, which is protected like the images of [`Images::hold`].
+    ///
+    /// # Errors
+    /// Fails like [`Images::cached_file`], or if the disk is too full to keep the directory.
+    pub fn hold_directory<E>(
+        &self,
+        holder: &str,
+        key: &str,
+        is_cancelled: &dyn Fn() -> bool,
+        fill: impl FnOnce(&Path) -> Result<u64, E>,
+    ) -> Result<PathBuf, CacheError<E>> {
+        self.store()?.hold_directory(holder, key, is_cancelled, fill)
     }
 
     /// Returns the total length of the cached files, without any I/O. Returns 0 if the store was never opened.

@@ -11,6 +11,7 @@
 mod blobs;
 mod catalog;
 mod collection;
+mod directories;
 mod error;
 mod files;
 mod index;

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use http::StatusCode;
 use mezzo_access::{AuditGuard, Caller};
 use mezzo_agent_core::TaskStage;
-use mezzo_authorization::Action;
+use mezzo_authorization::{Action, Object};
 use mezzo_proto::v1;
 use mezzo_types::{ContainerId, validate_id};
 use tokio::sync::watch;
@@ -68,6 +68,15 @@ impl Target {
 
     fn check(&self, caller: &Caller, action: Action) -> Result<(), HttpError> {
         Ok(caller.check_on(action, self.owner.object())?)
+    }
+
+    /// Checks that the caller may read the passwords of services, which a command in the container could print.
+    fn check_services(&self, caller: &Caller) -> Result<(), HttpError> {
+        for service in &self.owner.services {
+            let role = mezzo_types::service_role(&self.owner.role, service);
+            caller.check_on(Action::ViewServiceSecrets, Object::new(service, &role))?;
+        }
+        Ok(())
     }
 
     /// Checks the action that fits the container. As in Mesos, the children of a standalone container are standalone.

@@ -331,7 +331,7 @@ fn unknown_task(caller: &Caller, task: &TaskId) -> FileError {
 }
 
 /// Opens the sandbox directory of an executor's run.
-pub(super) fn open_run(path: &Path) -> Result<OwnedFd, SandboxPathError> {
+pub(crate) fn open_run(path: &Path) -> Result<OwnedFd, SandboxPathError> {
     let flags = OFlag::O_RDONLY | OFlag::O_DIRECTORY | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
     Ok(open(path, flags, Mode::empty())?)
 }

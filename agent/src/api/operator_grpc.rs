@@ -9,7 +9,7 @@ use mezzo_http_server::send_messages;
 use mezzo_proto::v1::agent::operator_server::Operator;
 use mezzo_proto::v1::agent::{
     Call, FileChunk, ReadFileRequest, Response as OperatorResponse, StatisticsRequest,
-    StatisticsResponse,
+    StatisticsResponse, UsageHistoryRequest, UsageHistoryResponse,
 };
 use tonic::{Request, Response, Status};
 
@@ -70,6 +70,16 @@ impl Operator for Api {
         let _charge = self.context.charge(request.get_ref()).map_err(http_error_status)?;
         let answer =
             statistics::task_statistics(&self.context, &caller, request.into_inner()).await;
+        answer.map(Response::new).map_err(http_error_status)
+    }
+
+    async fn usage_history(
+        &self,
+        request: Request<UsageHistoryRequest>,
+    ) -> Result<Response<UsageHistoryResponse>, Status> {
+        let caller = Caller::of(request.extensions());
+        let _charge = self.context.charge(request.get_ref()).map_err(http_error_status)?;
+        let answer = statistics::usage_history(&self.context, caller, request.into_inner()).await;
         answer.map(Response::new).map_err(http_error_status)
     }
 }

@@ -8,7 +8,10 @@ use mezzo_http_server::{HeavyWork, query_value};
 use mezzo_proto::json;
 use mezzo_proto::v1;
 use mezzo_proto::v1::agent::response::{GetContainers, get_containers};
-use mezzo_proto::v1::agent::{StatisticsRequest, StatisticsResponse, TaskStatistics};
+use mezzo_proto::v1::agent::{
+    StatisticsRequest, StatisticsResponse, TaskStatistics, UsageHistoryRequest,
+    UsageHistoryResponse,
+};
 use mezzo_types::{FrameworkId, TaskId};
 use serde_json::{Value, json};
 
@@ -117,6 +120,26 @@ pub(super) async fn task_statistics(
     };
     let tasks = tasks.into_iter().map(statistics).collect();
     Ok(StatisticsResponse { tasks, features_off: features.disabled() })
+}
+
+/// Handles the gRPC call `UsageHistory`.
+pub(super) async fn usage_history(
+    context: &Context,
+    caller: Caller,
+    request: UsageHistoryRequest,
+) -> Result<UsageHistoryResponse, HttpError> {
+    let UsageHistoryRequest { framework_id, task_id_prefix, container_id, current_only } = request;
+    let (meter, view) = (context.meter.clone(), context.view.clone());
+    let read = move || {
+        let viewer = view.seen_by(&caller);
+        meter.usage_history(current_only, |target| {
+            target.framework.as_str() == framework_id
+                && target.task.as_str().starts_with(&task_id_prefix)
+                && (container_id.is_empty() || target.container.to_proto().value == container_id)
+                && viewer.sees_container(target)
+        })
+    };
+    run_blocking(read).await
 }
 
 /// The query's container filter: by container, by framework, by executor, or empty.

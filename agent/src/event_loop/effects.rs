@@ -25,7 +25,12 @@ pub(super) enum Action {
 impl EventLoop {
     pub(super) fn carry_out(&mut self, action: Action) {
         let effect = match action {
-            Action::Forget(container) => return self.agent.containers.forget(&container),
+            Action::Forget(container) => {
+                if let Some(shipper) = &mut self.agent.log_shipper {
+                    shipper.ended(&container);
+                }
+                return self.agent.containers.forget(&container);
+            }
             Action::MarkRuntimeDirectory => {
                 return marker::set(self.agent.containers.runtime_dir(), self.agent.id());
             }
@@ -60,6 +65,9 @@ impl EventLoop {
                 );
                 if self.full_disk.mark_launched(&spec.container_id) {
                     self.outbox.reset_review();
+                }
+                if let Some(shipper) = &mut self.agent.log_shipper {
+                    shipper.launching(&spec);
                 }
                 self.agent.containers.launch(*spec);
             }

@@ -32,6 +32,9 @@ pub(crate) struct Owner {
     /// True if no user of the task or executor has privileges on the host.
     #[prost(bool, tag = "7")]
     pub(crate) is_unprivileged: bool,
+    /// The services whose endpoints the task, its pod or its executor has received.
+    #[prost(string, repeated, tag = "8")]
+    pub(crate) services: Vec<String>,
 }
 
 impl Owner {
@@ -169,6 +172,7 @@ mod tests {
             user,
             is_standalone: true,
             is_unprivileged: false,
+            services: Vec::new(),
         };
         let container = ContainerRecord { container_id, boot_id, ..Default::default() };
         let record = Record {

@@ -46,6 +46,12 @@ pub fn local_ip(listening: IpAddr) -> IpAddr {
     }
 }
 
+/// Returns the machine's own host name, which commands accept instead of the address.
+pub(super) fn machine_name() -> Option<String> {
+    let name = nix::unistd::gethostname().ok()?.into_string().ok()?;
+    (!name.is_empty()).then(|| name.to_ascii_lowercase())
+}
+
 /// Returns the default of `--hostname`. An agent cannot recover its tasks under another name, so an agent that listens
 /// on all addresses keeps its `recorded` address for as long as the machine has that address.
 pub(super) fn hostname(listening: IpAddr, advertised: IpAddr, recorded: Option<&str>) -> String {

@@ -1,10 +1,13 @@
 //! Finds tasks and executors by their containers.
 
+use std::collections::BTreeSet;
+
 use mezzo_agent_container::short_principal;
 use mezzo_agent_core::TaskStage;
 use mezzo_proto::v1;
 use mezzo_types::{
-    ContainerId, ContainerRequest, ExecutorId, FrameworkId, UNRESERVED_ROLE, is_in_pod,
+    ContainerId, ContainerRequest, ExecutorId, FrameworkId, HasSecrets, SecretName,
+    UNRESERVED_ROLE, is_in_pod,
 };
 use tokio::sync::watch;
 
@@ -112,6 +115,31 @@ impl State {
             },
             is_standalone: false,
             is_unprivileged: request.has_user_namespace() && !is_root,
+            services: self.services_of(framework, executor),
         })
+    }
+
+    /// Returns the services that an executor or its tasks refer to. The tasks of a pod can see each other's data.
+    fn services_of(&self, framework: &FrameworkId, executor: &ExecutorId) -> Vec<String> {
+        let mut services = BTreeSet::new();
+        let mut collect = |secret: &mut v1::Secret| {
+            // The master inserts only stored values, which bounds the list.
+            if secret.r#type() == v1::secret::Type::Value
+                && let Some(Ok(name)) = secret.reference.as_ref().map(SecretName::from_reference)
+            {
+                services.extend(name.service().map(str::to_owned));
+            }
+        };
+        for entry in self.newest_tasks() {
+            if entry.task.framework_id == *framework && entry.executor_id() == *executor {
+                v1::TaskInfo::clone(&entry.task.info).each_secret(&mut collect);
+            }
+        }
+        for view in self.executors.values() {
+            if view.framework_id == *framework && view.executor_id == *executor {
+                v1::ExecutorInfo::clone(&view.info).each_secret(&mut collect);
+            }
+        }
+        services.into_iter().collect()
     }
 }

@@ -20,6 +20,7 @@
 //! - [`bring_loopback_up`]: activating the loopback interface of a new network namespace;
 //! - [`disable_checksum_offload`]: making the kernel compute the checksums of an interface's packets;
 //! - [`listen_queue`](fn@listen_queue): waiting and dropped connections of a listening socket;
+//! - [`send_queue_bytes`]: the data that a socket has not delivered yet;
 //! - [`in_mount_namespace`]: running code in the mount namespace of another process;
 //! - [`bound_capabilities`], [`limit_capabilities`], [`filter_system_calls`]: capabilities and seccomp filters;
 //! - [`join_new_session_keyring`]: giving up inherited kernel keys;
@@ -56,6 +57,7 @@ mod process;
 mod protection;
 mod quota;
 mod resource_limits;
+mod send_queue;
 mod signals;
 mod system_calls;
 mod user_namespace;
@@ -97,6 +99,7 @@ pub use quota::{
     project_id, project_quota, set_project_id,
 };
 pub use resource_limits::{hard_resource_limit, set_resource_limit};
+pub use send_queue::send_queue_bytes;
 pub use signals::default_signals;
 pub use system_calls::{filter_system_calls, filters_system_calls};
 pub use user_namespace::create_user_namespace;

@@ -9,7 +9,6 @@ use std::path::{Path, PathBuf};
 use mezzo_agent_container::{ContainerEvent, ContainerSpec, LaunchStage, SANDBOX_IN_IMAGE};
 use mezzo_agent_fetcher::Fetcher;
 use mezzo_agent_images::Image;
-use mezzo_agent_sys::FileAccess;
 use mezzo_types::{ContainerRequest, NetworkMode, SeccompRequest};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -18,9 +17,8 @@ use super::environment::{add_library_directory, environment, image_variables};
 use super::inheritance::Inheritance;
 use super::mounts::Sources;
 use super::parent::Parent;
-use super::pull::reporting_progress;
 use super::settings::{self, Policy};
-use super::{CommandLine, LaunchError, User, logs, network, rootfs, secret_files};
+use super::{CommandLine, LaunchError, User, fetch, logs, network, rootfs, secret_files};
 use crate::disks::Disks;
 use crate::gpus::{DriverFiles, Gpus};
 use crate::host::proc_mounts::ProcMounts;
@@ -166,17 +164,8 @@ pub(super) fn prepare(
         .collect();
 
     if !spec.uris().is_empty() {
-        let access = FileAccess { uid: user.uid, gid: user.gid, groups: &user.groups };
-        services
-            .fetcher
-            .fetch(
-                reporting_progress(spec, &services.events),
-                &sandbox.path,
-                Some(access),
-                &spec.tenant(),
-                cancellation,
-            )
-            .map_err(|e| LaunchError { stage: LaunchStage::Fetch, message: e.to_string() })?;
+        let shared = fetch::fetch(services, spec, &user, &sandbox.path, cancellation)?;
+        plan.process.mounts.extend(shared);
         mezzo_fault_points::hit!("agent.launch.fetched");
     }
     Ok(PreparedLaunch { demand, plan, sandbox })

@@ -9,7 +9,6 @@ use mezzo_agent_container::{ContainerEvent, ContainerSpec, HOST_ID_OF_ROOT, Laun
 use mezzo_agent_fetcher::Fetcher;
 use mezzo_agent_images::{Image, Images, Progress, PullError, PullRequest, Reference};
 use mezzo_agent_sys::FileAccess;
-use mezzo_proto::v1::command_info::Uri;
 use mezzo_proto::v1::container_status::ResolvedImage;
 use mezzo_telemetry::chain;
 use mezzo_types::{ContainerRequest, ImageRequest};
@@ -170,13 +169,13 @@ async fn report_progress(
     }
 }
 
-/// Yields the container's URIs. Between the files of a slow download for a task in a pod, reports the progress.
-pub(super) fn reporting_progress<'a>(
-    spec: &'a ContainerSpec,
-    events: &'a mpsc::Sender<ContainerEvent>,
-) -> impl Iterator<Item = &'a Uri> {
+/// Returns a function that takes the number of fetched URIs, and reports it during a slow download for a task in a pod.
+pub(super) fn fetch_reporter(
+    spec: &ContainerSpec,
+    events: &mpsc::Sender<ContainerEvent>,
+) -> impl FnMut(usize) {
     let (mut reported, mut pause) = (Instant::now(), PAUSE_MIN);
-    spec.uris().iter().enumerate().map(move |(done, uri)| {
+    move |done| {
         if spec.container_id.parent().is_some() && reported.elapsed() >= pause {
             let progress = format!("Fetching files: {done} of {} done", spec.uris().len());
             // A busy agent can do without this report.
@@ -186,8 +185,7 @@ pub(super) fn reporting_progress<'a>(
             });
             (reported, pause) = (Instant::now(), (pause * 2).min(PAUSE_MAX));
         }
-        uri
-    })
+    }
 }
 
 /// Describes the progress of a pull in one sentence.

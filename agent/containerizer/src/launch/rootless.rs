@@ -14,6 +14,7 @@ pub(super) fn check(
         ("an image", request.image.is_some()),
         ("a pod", spec.is_pod()),
         ("a mounted volume or secret file", !request.volumes.is_empty()),
+        ("a shared URI", spec.has_shared_uris()),
         ("a network of its own", request.network != NetworkMode::Host),
         ("a host name", request.hostname.is_some()),
         ("a limit on disk I/O", !request.io_limits.is_unlimited()),

@@ -49,10 +49,15 @@ impl AsyncInotify {
 
     /// Waits for events and returns them.
     pub(crate) async fn next(&self) -> io::Result<Vec<InotifyEvent>> {
+        // A task that never stops writing keeps the descriptor ready, and must not occupy this thread.
+        tokio::task::yield_now().await;
         let mut ready = self.ready.readable().await?;
-        // Clear the readiness before reading, so that an event that arrives in between makes the descriptor ready again.
-        ready.clear_ready();
-        self.read_pending()
+        let events = self.read_pending()?;
+        // One read takes only 4 KiB of events, and the remaining events would not make the descriptor ready again.
+        if events.is_empty() {
+            ready.clear_ready();
+        }
+        Ok(events)
     }
 
     /// Returns the pending events without waiting.
@@ -178,6 +183,18 @@ mod tests {
     use std::io::Write;
 
     use super::*;
+
+    #[tokio::test]
+    async fn notifies_quiet_file_after_burst_of_other_files() {
+        let changes = Changes::start().expect("inotify");
+        let mut files = [(); 3].map(|()| tempfile::tempfile().expect("a file"));
+        let mut followers = files.each_ref().map(|file| changes.follow(file).expect("follows"));
+        // The kernel does not merge the events of alternating files.
+        for index in [0, 1].repeat(300).into_iter().chain([2]) {
+            files[index].write_all(b"x").expect("writes");
+        }
+        followers[2].changed().await;
+    }
 
     #[tokio::test]
     async fn notifies_all_followers_and_removes_unused_watch() {

@@ -4,16 +4,17 @@ use mezzo_proto::v1;
 use mezzo_types::Now;
 
 use super::CommandStart;
+use super::schedule::Run;
 
 /// The health of a task.
 #[derive(Debug)]
 pub(crate) struct Health {
-    /// True once the check has passed. From then on, failures count even during the grace period.
-    has_passed: bool,
+    is_passing: bool,
     failures: u32,
     /// Number of consecutive failures that kills the task; at least 1.
     limit: u32,
-    /// Time on the monotonic clock at which the grace period ends; `None` if the check has no grace period.
+    /// Time on the monotonic clock at which the grace period ends; `None` if the check has no grace period, or a
+    /// regular run has passed.
     grace_end_ns: Option<u64>,
 }
 
@@ -39,14 +40,15 @@ impl Health {
         failures: u32,
     ) -> Health {
         let grace = check.grace_period_seconds();
+        // A task whose health was reported either has passed a check or is past its grace period. But the successful run
+        // may have been a startup probe, which does not end that period.
+        let has_grace =
+            grace > 0.0 && (reported.is_none() || check.startup_delay_seconds.is_some());
         Health {
-            // `reported` is the health that was reported before the agent restarted. If it is set, failures count at
-            // once: the task either has passed a check, or was reported unhealthy and so is past its grace period. An
-            // unhealthy task starts with at least one failure, so that its next success is reported as a change.
-            has_passed: reported.is_some(),
-            failures: if reported == Some(false) { failures.max(1) } else { 0 },
+            is_passing: reported == Some(true),
+            failures: if reported == Some(false) { failures } else { 0 },
             limit: check.consecutive_failures().max(1),
-            grace_end_ns: (grace > 0.0).then(|| command_start.plus(grace)),
+            grace_end_ns: has_grace.then(|| command_start.plus(grace)),
         }
     }
 
@@ -55,19 +57,24 @@ impl Health {
     }
 
     pub(super) fn is_passing(&self) -> bool {
-        self.has_passed && self.failures == 0
+        self.is_passing
     }
 
-    pub(super) fn evaluate(&mut self, now: Now, passed: bool) -> HealthAction {
-        if passed {
-            let already_reported = self.is_passing();
-            self.has_passed = true;
-            self.failures = 0;
-            return if already_reported { HealthAction::Unchanged } else { HealthAction::Healthy };
+    pub(super) fn pass(&mut self, run: Run) -> HealthAction {
+        if run == Run::Regular {
+            self.grace_end_ns = None;
         }
-        let in_grace = self.grace_end_ns.is_some_and(|end| now.mono_ns <= end);
-        if !self.has_passed && in_grace {
-            return HealthAction::Unchanged;
+        self.failures = 0;
+        let was_passing = std::mem::replace(&mut self.is_passing, true);
+        if was_passing { HealthAction::Unchanged } else { HealthAction::Healthy }
+    }
+
+    /// Evaluates the failure of a regular run.
+    pub(super) fn fail(&mut self, now: Now) -> HealthAction {
+        let was_passing = std::mem::replace(&mut self.is_passing, false);
+        if self.grace_end_ns.is_some_and(|end| now.mono_ns <= end) {
+            // Withdraw the success of a startup probe, so that the task gets no more requests.
+            return if was_passing { HealthAction::Unhealthy } else { HealthAction::Unchanged };
         }
         self.failures = self.failures.saturating_add(1);
         if self.failures >= self.limit { HealthAction::Kill } else { HealthAction::Unhealthy }

@@ -167,6 +167,64 @@ fn readiness_check_runs_until_it_gets_a_listed_status() {
     assert_eq!(requested_checks(&mut world), []);
 }
 
+/// Returns a world whose task has startup probes, a regular run after each second, and is killed by its first failure.
+fn world_with_startup_probes(grace_seconds: f64) -> (World, ContainerId) {
+    let check = v1::HealthCheck {
+        startup_delay_seconds: Some(0.0),
+        delay_seconds: Some(1.0),
+        grace_period_seconds: Some(grace_seconds),
+        consecutive_failures: Some(1),
+        ..quick_health()
+    };
+    world_with_running_task(&checked_task(Some(check), None))
+}
+
+/// Answers all probes of the next milliseconds with `outcome`, and returns their number.
+fn answer_probes(
+    world: &mut World,
+    container: &ContainerId,
+    duration_ms: u32,
+    outcome: &CheckOutcome,
+) -> usize {
+    let mut probes = 0;
+    for _ in 0..duration_ms {
+        world.advance(0.001);
+        probes += requested_checks(world).len();
+        finish_check(world, container, CheckKind::Health, outcome.clone());
+    }
+    probes
+}
+
+#[test]
+fn startup_probes_find_a_server_within_milliseconds_and_then_stop() {
+    let (mut world, container) = world_with_startup_probes(0.0);
+    answer_probes(&mut world, &container, 10, &FAIL);
+    answer_probes(&mut world, &container, 4, &PASS);
+    assert_eq!(take_updates(&mut world), [(TaskRunning, Some(true), HEALTH)]);
+    assert_eq!(answer_probes(&mut world, &container, 1500, &PASS), 1);
+}
+
+#[test]
+fn failed_startup_probes_neither_count_nor_move_the_regular_run() {
+    let (mut world, container) = world_with_startup_probes(0.0);
+    let probes = answer_probes(&mut world, &container, 995, &FAIL);
+    assert!((15..30).contains(&probes), "{probes}");
+    assert_eq!(take_updates(&mut world), []);
+    answer_probes(&mut world, &container, 10, &FAIL);
+    assert_eq!(take_updates(&mut world)[0], (TaskRunning, Some(false), HEALTH));
+}
+
+#[test]
+fn successful_startup_probe_does_not_end_the_grace_period() {
+    let (mut world, container) = world_with_startup_probes(60.0);
+    answer_probes(&mut world, &container, 1, &PASS);
+    for outcome in [FAIL, FAIL, PASS] {
+        run_health_check(&mut world, &container, outcome);
+    }
+    let expected = [true, false, true].map(|healthy| (TaskRunning, Some(healthy), HEALTH));
+    assert_eq!(take_updates(&mut world), expected);
+}
+
 #[test]
 fn check_runs_after_delay_and_then_at_intervals() {
     let (mut world, container) = world_with_running_task(&checked_task(Some(health()), None));

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use mezzo_store::Batch;
 
-use super::index::{FileEntry, is_leased, now_micros};
+use super::index::{FileEntry, Index, is_leased, now_micros};
 use super::paths::TemporaryPath;
 use super::records::{FILES, FileRecord, encode};
 use super::{CacheError, ImageStore, StoreError};
@@ -78,11 +78,21 @@ impl ImageStore {
         fill: impl FnOnce(&File) -> Result<(), E>,
     ) -> Result<CachedFile, CacheError<E>> {
         // Keep only a digest of the key, because a key is typically a URL, which may contain a token.
-        let key = Digest::of(key);
+        self.find_or_create(Digest::of(key), is_cancelled, || self.create_file(fill))
+    }
+
+    /// Returns the file or directory of `key`. Only one caller at a time runs `create` for a missing key.
+    pub(super) fn find_or_create<E>(
+        &self,
+        key: Digest,
+        is_cancelled: &dyn Fn() -> bool,
+        create: impl FnOnce() -> Result<CachedFile, CacheError<E>>,
+    ) -> Result<CachedFile, CacheError<E>> {
         let _filling = loop {
             let mut index = self.index.lock();
-            if let Some(entry) = index.files.get_mut(&key) {
-                return Ok(self.use_file(key, entry)?);
+            if let Some(file) = index.files.get(&key).map(|entry| entry.file.clone()) {
+                self.records.write(index.use_file(key, &file)).map_err(StoreError::from)?;
+                return Ok(file);
             }
             if index.filling.insert(key) {
                 break WriteGuard { store: self, key };
@@ -94,8 +104,10 @@ impl ImageStore {
             }
         };
         self.collect(0);
-        let entry = FileEntry { file: self.create_file(fill)?, last_used_micros: 0 };
-        let file = self.use_file(key, self.index.lock().files.entry(key).or_insert(entry))?;
+        let file = create()?;
+        let mut index = self.index.lock();
+        self.records.write(index.use_file(key, &file)).map_err(StoreError::from)?;
+        drop(index);
         self.collect(0);
         Ok(file)
     }
@@ -121,12 +133,17 @@ impl ImageStore {
         partial.publish(&path)?;
         Ok(CachedFile::new(number, path, metadata.len()))
     }
+}
 
-    fn use_file(&self, key: Digest, entry: &mut FileEntry) -> Result<CachedFile, StoreError> {
-        entry.last_used_micros = now_micros();
-        let StoredFile { number, size_bytes, .. } = *entry.file.0;
-        let record = FileRecord { number, size_bytes, last_used_micros: entry.last_used_micros };
-        self.records.write(Batch::new().put(FILES, key.to_string(), encode(&record)))?;
-        Ok(entry.file.clone())
+impl Index {
+    /// Enters `file` as just used, and returns the write of its record.
+    pub(super) fn use_file(&mut self, key: Digest, file: &CachedFile) -> Batch {
+        let last_used_micros = now_micros();
+        self.files.insert(key, FileEntry { file: file.clone(), last_used_micros });
+        let leases = self.directory_leases.iter().filter(|(_, (held, _))| *held == key);
+        let holders = leases.map(|(holder, _)| holder.clone()).collect();
+        let StoredFile { number, size_bytes, .. } = *file.0;
+        let record = FileRecord { number, size_bytes, last_used_micros, holders };
+        Batch::new().put(FILES, key.to_string(), encode(&record))
     }
 }

@@ -19,13 +19,15 @@ pub(super) struct Index {
     pub(super) layers: HashMap<Digest, LayerEntry>,
     pub(super) images: BTreeMap<ImageKey, ImageEntry>,
     pub(super) blobs: HashMap<Origin, BlobEntry>,
-    /// Cached files by the digest of their key.
+    /// Cached files and directories by the digest of their key.
     pub(super) files: HashMap<Digest, FileEntry>,
     /// The keys of the cached files that are being written.
     pub(super) filling: HashSet<Digest>,
     /// The images that each holder, such as a container, protects from garbage collection. These leases are stored on
     /// disk, so they survive a restart.
     pub(super) leases: BTreeMap<String, Vec<Image>>,
+    /// The cached directory of each holder, with the digest of its key. These leases survive a restart too.
+    pub(super) directory_leases: BTreeMap<String, (Digest, CachedFile)>,
 }
 
 pub(super) struct LayerEntry {

@@ -1,5 +1,5 @@
-//! Persistent leases: records that protect a container's images from garbage collection, even across a restart of the
-//! agent.
+//! Persistent leases: records that protect a container's images and cached directory from garbage collection, even
+//! across a restart of the agent.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
@@ -7,6 +7,7 @@ use std::sync::mpsc::sync_channel;
 use std::time::Duration;
 
 use mezzo_store::{Batch, Progress};
+use parking_lot::MutexGuard;
 
 use super::index::Index;
 use super::records::{LEASES, LeaseRecord, encode};
@@ -25,27 +26,51 @@ impl ImageStore {
         };
         let mut batch =
             Batch::new().put(LEASES, holder, encode(&Vec::from_iter(images.iter().map(record))));
-        let (sender, written) = sync_channel(1);
         let mut index = self.index.lock();
         index.touch(images, &mut batch);
-        let progress = self.records.write_or_hold(batch, move |result| _ = sender.send(result))?;
         index.leases.insert(holder.to_owned(), images.to_vec());
+        self.write_lease(holder, index, batch)
+    }
+
+    /// Stores a lease that is in the `index`, and waits without the lock. A failure ends the holder's leases.
+    pub(super) fn write_lease(
+        &self,
+        holder: &str,
+        index: MutexGuard<'_, Index>,
+        batch: Batch,
+    ) -> Result<(), StoreError> {
+        let (sender, written) = sync_channel(1);
+        let progress = self.records.write_or_hold(batch, move |result| _ = sender.send(result));
         drop(index);
-        if progress == Progress::Held {
-            written.recv_timeout(WRITE_TIMEOUT).map_err(|_| {
-                self.release(holder);
-                let directory = self.paths.root.clone();
-                StoreError::Stalled { directory, seconds: WRITE_TIMEOUT.as_secs() }
-            })??;
+        let outcome = match progress {
+            Ok(Progress::Held) => match written.recv_timeout(WRITE_TIMEOUT) {
+                Ok(result) => result.map_err(StoreError::from),
+                Err(_) => {
+                    let directory = self.paths.root.clone();
+                    Err(StoreError::Stalled { directory, seconds: WRITE_TIMEOUT.as_secs() })
+                }
+            },
+            progress => progress.map(drop).map_err(StoreError::from),
+        };
+        if outcome.is_err() {
+            self.release(holder);
         }
-        Ok(())
+        outcome
     }
 
     pub(crate) fn release(&self, holder: &str) {
         let mut index = self.index.lock();
-        let Some(images) = index.leases.remove(holder) else { return };
-        let mut batch = Batch::new().delete(LEASES, holder);
-        index.touch(&images, &mut batch);
+        let mut batch = match index.directory_leases.remove(holder) {
+            Some((key, directory)) => index.use_file(key, &directory),
+            None => Batch::new(),
+        };
+        if let Some(images) = index.leases.remove(holder) {
+            batch.add_delete(LEASES, holder);
+            index.touch(&images, &mut batch);
+        }
+        if batch.is_empty() {
+            return;
+        }
         if let Err(error) = self.records.write_derived(batch) {
             let error: &dyn Error = &error;
             tracing::warn!(
@@ -60,6 +85,9 @@ impl ImageStore {
     /// collected. Returns the images of each remaining holder.
     pub(crate) fn retain_leases(&self, live: &BTreeSet<String>) -> BTreeMap<String, Vec<Image>> {
         let mut leases = self.index.lock().leases.clone();
+        for holder in self.index.lock().directory_leases.keys() {
+            leases.entry(holder.clone()).or_default();
+        }
         for (holder, _) in leases.extract_if(.., |holder, _| !live.contains(holder)) {
             self.release(&holder);
         }

@@ -58,6 +58,9 @@ pub(super) struct FileRecord {
     pub(super) number: u64,
     pub(super) size_bytes: u64,
     pub(super) last_used_micros: u64,
+    /// The containers that have mounted this entry, which is then a directory.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) holders: Vec<String>,
 }
 
 pub(super) fn encode(record: &impl Serialize) -> Vec<u8> {

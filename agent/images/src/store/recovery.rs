@@ -163,11 +163,14 @@ impl Recovery<'_> {
     }
 
     fn restore_file(&mut self, key: &str, record: FileRecord) -> Option<()> {
-        let FileRecord { number, size_bytes, last_used_micros } = record;
+        let FileRecord { number, size_bytes, last_used_micros, holders } = record;
         let (key, path) = (key.parse().ok()?, self.paths.file(number));
         self.file_numbers.advance_past(number);
         require_exists(&path)?;
         let file = CachedFile::new(number, path, size_bytes);
+        for holder in holders {
+            self.index.directory_leases.insert(holder, (key, file.clone()));
+        }
         self.index.files.insert(key, FileEntry { file, last_used_micros });
         Some(())
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BinaryHeap;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use parking_lot::MutexGuard;
 
 use super::blobs::Origin;
 use super::index::{ImageEntry, Index, is_leased, now_micros};
-use super::paths::{Paths, TemporaryPath, delete, sync_directory};
+use super::paths::{TemporaryPath, delete, sync_directory};
 use super::records::{FILES, IMAGES, LAYERS, USES};
 use super::retention::Age;
 use super::{ImageStore, PruneSummary, Recent, StoreError};
@@ -213,22 +213,31 @@ impl Removal<'_> {
         let written = if batch.is_empty() { Ok(()) } else { store.records.write(batch) };
         drop(index);
         removed.bytes += blobs.iter().flat_map(fs::metadata).map(|blob| blob.len()).sum::<u64>();
-        blobs.iter().chain(&files).for_each(|path| delete(path));
-        delete_layers(&store.paths, &layers)?;
+        let (directories, files): (Vec<_>, Vec<_>) =
+            files.into_iter().partition(|path| path.is_dir());
+        for path in blobs.iter().chain(&files) {
+            delete(path);
+        }
+        delete_directories(&store.paths.layers, &layers)?;
+        delete_directories(&store.paths.files, &directories)?;
         written?;
         Ok(removed)
     }
 }
 
-/// Deletes layer directories. A crash can undo the deletion of a layer's database record, and that record must then not
+/// Deletes directories of `parent`. A crash can undo the deletion of a database record, and that record must then not
 /// point to a half-deleted directory. So this function renames the directories, and syncs the renames, before it
 /// deletes any content. Syncing the database instead could block forever on a full disk.
-fn delete_layers(paths: &Paths, layers: &[PathBuf]) -> Result<(), StoreError> {
-    if layers.is_empty() {
+fn delete_directories(parent: &Path, directories: &[PathBuf]) -> Result<(), StoreError> {
+    if directories.is_empty() {
         return Ok(());
     }
-    let retired = Vec::from_iter(layers.iter().map(|layer| TemporaryPath::retire(layer)));
-    sync_directory(&paths.layers)?;
-    tracing::debug!(layers = layers.len(), "deleting unused image layers");
+    let retired = Vec::from_iter(directories.iter().map(|path| TemporaryPath::retire(path)));
+    sync_directory(parent)?;
+    tracing::debug!(
+        ?parent,
+        count = directories.len(),
+        "deleting unused image layers or cached directories"
+    );
     retired.into_iter().try_for_each(|partial| partial.map(drop))
 }

@@ -1,7 +1,8 @@
 //! The fetcher's cache.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, Write};
+use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Barrier, Once};
 use std::thread;
@@ -89,4 +90,24 @@ fn files_survive_a_restart_and_are_collected_unless_leased() {
     agent.images.collect();
     assert_eq!((read(&leased), agent.list_store_dir("files").len()), ("first".to_owned(), 1));
     assert_eq!(read(&get(&agent, "unused", "second")), "second");
+}
+
+#[test]
+fn directory_survives_restart_and_pruning_until_its_last_holder_ends() {
+    let mut agent = Agent::new();
+    let paths = ["ended", "running"].map(|holder| {
+        let fill = |path: &Path| fs::write(path.join("file"), holder).map(|()| 5);
+        agent.images.hold_directory(holder, "key", &|| false, fill).unwrap()
+    });
+    assert_eq!(paths[0], paths[1]);
+
+    agent.restart();
+    let holders = agent.images.recover(&["running".to_owned()].into()).unwrap();
+    assert_eq!(Vec::from_iter(holders.into_keys()), ["running"]);
+    agent.images.prune(&[]).unwrap();
+    assert_eq!(fs::read_to_string(paths[0].join("file")).unwrap(), "ended");
+
+    agent.images.release("running");
+    assert_eq!(agent.images.prune(&[]).unwrap().bytes, 5);
+    assert!(agent.list_store_dir("files").is_empty());
 }

@@ -171,6 +171,7 @@ impl ContainerApi {
         let mut input = None;
         if attach.stdin {
             target.check(caller, Action::AttachContainersInput)?;
+            target.check_services(caller)?;
             input = self.input(target).await?;
         }
         let events = match attach.no_output {

@@ -155,6 +155,7 @@ impl ContainerApi {
             if parent.owner.is_standalone { Action::LaunchStandaloneContainers } else { as_user };
         let object = parent.owner.object();
         caller.check_on(as_user, Object { name: launch.user().or(object.name), ..object })?;
+        parent.check_services(caller)?;
         // The container of an ended task exists until it has been destroyed.
         let has_ended = *parent.stage.borrow() == TaskStage::Ended;
         let message = match self.nested.containerizer.container(&parent.id).filter(|_| !has_ended) {
@@ -191,6 +192,7 @@ impl ContainerApi {
             user: user.to_owned(),
             is_standalone: true,
             is_unprivileged: false,
+            services: Vec::new(),
         })
     }
 

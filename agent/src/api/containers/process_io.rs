@@ -137,6 +137,7 @@ impl ContainerApi {
         let attach = async {
             let target = self.find(&name)?;
             target.check(&caller, Action::AttachContainersInput)?;
+            target.check_services(&caller)?;
             Ok((self.input(&target).await?, target))
         };
         let (input, target) =

@@ -81,7 +81,11 @@ impl ContainerApi {
         let is_plain = launch.request
             == ContainerRequest { terminal, window_size, open_stdin, ..Default::default() }
             && launch.user().is_none_or(|user| user == parent.owner.user)
-            && launch.task.command.iter().all(|command| command.uris.is_empty());
+            && launch
+                .task
+                .command
+                .iter()
+                .all(|command| command.uris.is_empty() && command.shared_uris.is_empty());
         if launch.request.image.is_none() && !is_plain {
             let rule = "a session without an image has its parent's user and settings; set only the command and tty_info";
             return Err(HttpError::new(StatusCode::BAD_REQUEST, rule));

@@ -67,7 +67,7 @@ impl Task {
         Some(Effect::Check { container: self.container.clone()?, check })
     }
 
-    /// Evaluates the outcome of a check. Returns `None` if that check was not running.
+    /// Evaluates the outcome of a check. Returns `None` if the outcome does not count.
     pub(crate) fn finish_check(
         &mut self,
         now: Now,
