@@ -15,7 +15,9 @@ use mezzo_http_server::{PEER_TIMEOUT_MIN, PageFlags, PageRules};
 use mezzo_master_core::{CallRates, Config, FIRST_FORMAT, NEWEST_FORMAT, RateLimit, Refusal};
 use mezzo_proto::v1;
 use mezzo_replicated_log::Campaigns;
-use mezzo_types::{TUNNEL_PORTS, format_domain, format_duration, parse_duration};
+use mezzo_types::{
+    TUNNEL_PORTS, format_domain, format_duration, parse_duration, parse_positive_duration,
+};
 
 use crate::flags::access::AccessFlags;
 use crate::flags::allocation::AllocationFlags;
@@ -83,7 +85,7 @@ pub struct Flags {
     pub election: Election,
 
     /// Time after which ZooKeeper removes the node of an unresponsive master.
-    #[arg(long, alias = "zk_session_timeout", default_value = "10secs", value_parser = positive_duration)]
+    #[arg(long, alias = "zk_session_timeout", default_value = "10secs", value_parser = parse_positive_duration)]
     #[arg(value_name = "TIME", help_heading = "High availability")]
     pub zk_session_timeout: Duration,
 
@@ -151,12 +153,12 @@ pub struct Flags {
     pub single_user: bool,
 
     /// Time after which an unanswered offer is rescinded, such as 30secs [default: never]
-    #[arg(long, alias = "offer_timeout", value_parser = positive_duration)]
+    #[arg(long, alias = "offer_timeout", value_parser = parse_positive_duration)]
     #[arg(value_name = "TIME", help_heading = "Allocation")]
     pub offer_timeout: Option<Duration>,
 
     /// Time between pings of an agent, such as 15secs.
-    #[arg(long, alias = "agent_ping_timeout", default_value = "15secs", value_parser = positive_duration)]
+    #[arg(long, alias = "agent_ping_timeout", default_value = "15secs", value_parser = parse_positive_duration)]
     #[arg(value_name = "TIME", help_heading = "Agents")]
     pub agent_ping_timeout: Duration,
 
@@ -193,7 +195,7 @@ pub struct Flags {
     pub rate_limits: Option<CallRates>,
 
     /// Interval for pruning the lists of unreachable and gone agents.
-    #[arg(long, alias = "registry_gc_interval", default_value = "15mins", value_parser = positive_duration)]
+    #[arg(long, alias = "registry_gc_interval", default_value = "15mins", value_parser = parse_positive_duration)]
     #[arg(value_name = "TIME", help_heading = "Agents")]
     pub registry_gc_interval: Duration,
 
@@ -330,13 +332,6 @@ pub fn master_address(text: &str) -> Result<String, Refusal> {
     if has_port && is_plain { Ok(text.to_owned()) } else { Err(malformed()) }
 }
 
-fn positive_duration(text: &str) -> Result<Duration, String> {
-    match parse_duration(text).map_err(|error| error.to_string())? {
-        Duration::ZERO => Err("must be greater than zero, such as 15secs".to_owned()),
-        time => Ok(time),
-    }
-}
-
 fn peer_timeout(text: &str) -> Result<Duration, String> {
     match parse_duration(text).map_err(|error| error.to_string())? {
         time if time < PEER_TIMEOUT_MIN => {
@@ -350,7 +345,7 @@ fn rate_limit(text: &str) -> Result<RateLimit, String> {
     let malformed = || format!("`{text}` is not N/TIME, such as 1/10mins");
     let (permits, per) = text.split_once('/').ok_or_else(malformed)?;
     let permits = permits.trim().parse().map_err(|_| malformed())?;
-    let per = positive_duration(per)?;
+    let per = parse_positive_duration(per).map_err(|error| error.to_string())?;
     if permits == 0 {
         return Err(format!(
             "invalid rate limit `{text}`: the number before the slash must be at least 1, or the \

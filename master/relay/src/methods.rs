@@ -14,6 +14,7 @@ use futures::stream::BoxStream;
 use futures::{FutureExt, Stream, StreamExt, TryFutureExt};
 use http::Extensions;
 use mezzo_access::Caller;
+use mezzo_http_server::HeavyWork;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -23,6 +24,9 @@ use crate::{Relay, RelayError, TaskRoute};
 
 type Reply<T> = Result<T, RelayError>;
 type JsonTexts = BoxStream<'static, Reply<String>>;
+
+/// Keeps large responses away from the threads that also send the Raft heartbeats.
+static PARSING: HeavyWork = HeavyWork::new();
 
 /// The relay, acting for one caller.
 #[derive(Clone)]
@@ -56,6 +60,7 @@ impl Relay {
             "readFile" => flatten(client.call(params, files::read)),
             "listFiles" => once(client.call(params, files::list)),
             "usage" => flatten(client.call(params, agent::usage)),
+            "usageHistory" => flatten(client.call(params, agent::usage_history)),
             "terminal" => flatten(client.call(params, terminal::open)),
             "terminalInput" => once(client.call(params, terminal::input)),
             "agentFeatures" => once(client.call(params, agent::features)),

@@ -17,6 +17,7 @@ use ring::digest::{SHA256, digest};
 
 use crate::error::SecretError;
 use crate::records::Change;
+use crate::services::check_change;
 use crate::{KeyError, Secrets};
 
 /// Number of versions at which a page of a list ends.
@@ -78,7 +79,7 @@ impl Secrets {
         caller: &Caller,
         Set { role, name, value }: Set,
     ) -> Result<Stored, Refusal> {
-        caller.check(Action::ManageSecrets, Some(&role))?;
+        check_change(caller, &role, &name)?;
         let name = parse(&role, &name)?;
         if name.version.is_some() {
             return Err(SecretError::VersionGiven(name).into());
@@ -92,6 +93,12 @@ impl Secrets {
                 && contents.open(current).is_ok_and(|old| is_same_value(&old, &value))
             {
                 return Ok(Stored { version: current.version, changed: false });
+            }
+            // Apps always receive the current endpoint of a service, so earlier versions would only pile up.
+            if name.service().is_some() {
+                changes.extend(
+                    contents.catalog.matching(&role, &name).iter().cloned().map(Change::Delete),
+                );
             }
             let version = contents.catalog.next_version(&role, &name.name);
             let mut record = SecretVersionRecord {
@@ -114,7 +121,7 @@ impl Secrets {
         caller: &Caller,
         Remove { role, name }: Remove,
     ) -> Result<Vec<u64>, Refusal> {
-        caller.check(Action::ManageSecrets, Some(&role))?;
+        check_change(caller, &role, &name)?;
         let name = parse(&role, &name)?;
         self.commit(|contents, changes| {
             let records = contents.catalog.matching(&role, &name);

@@ -23,6 +23,9 @@ impl Secrets {
         }
         caller.check(Action::RegisterFrameworks, Some(&role))?;
         let name = parse(&role, &name)?;
+        if name.service().is_some() {
+            return Err(SecretError::NoCertificate(name).into());
+        }
         let contents = self.contents();
         let Some(record) = contents.catalog.find(&role, &name) else {
             return Err(SecretError::NotFound { role, name }.into());

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use crate::Secrets;
 use crate::launch::Launch;
+use crate::services::is_app_scheduler;
 
 /// Bytes of values for one top-level role and agent. The limits of the agent's queue count only the references, so
 /// small tasks with large values could otherwise delay the messages of other roles.
@@ -40,9 +41,9 @@ impl Delivery {
     }
 
     pub(crate) fn insert_values_at(&mut self, now_ns: u64, message: &mut Message) {
-        let role = match &*message {
-            Message::RunTask(run) => &run.role,
-            Message::RunTaskGroup(run) => &run.role,
+        let (role, framework) = match &*message {
+            Message::RunTask(run) => (&run.role, &run.framework_info),
+            Message::RunTaskGroup(run) => (&run.role, &run.framework_info),
             _ => return,
         };
         let contents = self.secrets.contents();
@@ -53,6 +54,7 @@ impl Delivery {
         let mut launch = Launch {
             contents: &contents,
             role: role.clone(),
+            is_app: framework.as_ref().is_some_and(is_app_scheduler),
             is_confidential: self.is_confidential,
             bucket: self.buckets.entry(top_level_role(role).to_owned()).or_default(),
             now_ns,

@@ -67,6 +67,16 @@ pub(crate) enum SecretError {
     #[error("only the app scheduler may read a certificate; run it with the principal 'marathon'")]
     NotAppScheduler,
     #[error(
+        "only the service scheduler, with the principal 'services', may change the endpoints of \
+         service '{0}'; use `mezzo service update {0}`"
+    )]
+    NotServiceScheduler(String),
+    #[error(
+        "only the apps and jobs of an up-to-date app scheduler with the principal 'marathon' \
+         receive '{0}'; use `mezzo app` or `mezzo job`"
+    )]
+    NotAnApp(SecretName),
+    #[error(
         "secret '{0}' must contain a certificate chain and one unencrypted private key in PEM; \
          store the output of `cat fullchain.pem privkey.pem`"
     )]
@@ -111,7 +121,9 @@ impl From<SecretError> for Refusal {
             | SecretError::TooManyVersions(_)
             | SecretError::LargeLaunch
             | SecretError::FastLaunches => RefusalKind::TooLarge,
-            SecretError::NotAppScheduler => RefusalKind::Denied,
+            SecretError::NotAppScheduler
+            | SecretError::NotServiceScheduler(_)
+            | SecretError::NotAnApp(_) => RefusalKind::Denied,
             SecretError::NotFound { .. } => RefusalKind::NotFound,
             SecretError::PlaintextCall
             | SecretError::KeyMatches

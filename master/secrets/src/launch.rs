@@ -24,6 +24,8 @@ const VALUE_OVERHEAD_BYTES: usize = 256;
 pub(crate) struct Launch<'a> {
     pub(crate) contents: &'a Contents,
     pub(crate) role: String,
+    /// True if the launch comes from the app scheduler.
+    pub(crate) is_app: bool,
     pub(crate) is_confidential: bool,
     pub(crate) bucket: &'a mut TokenBucket,
     pub(crate) now_ns: u64,
@@ -87,13 +89,29 @@ impl Launch<'_> {
     /// Keeps the reference beside the value; see [`mezzo_types::restore_references`].
     fn replace(&mut self, secret: &mut Secret) -> Result<(), SecretError> {
         if secret.r#type() == Type::Reference
-            && let Some(Ok(name)) = secret.reference.as_ref().map(SecretName::from_reference)
-            && let Some(value) = self.value(&name)?
+            && let Some(reference) = &secret.reference
+            && let Some(value) = self.referenced_value(reference)?
         {
             secret.set_type(Type::Value);
             secret.value = Some(value);
         }
         Ok(())
+    }
+
+    fn referenced_value(&mut self, reference: &Reference) -> Result<Option<Value>, SecretError> {
+        let Ok(name) = SecretName::from_reference(reference) else { return Ok(None) };
+        if name.service().is_none() {
+            return self.value(&name);
+        }
+        // The app scheduler passes the endpoint as the key only if it has checked the author's permission. Its earlier
+        // versions pass any name, but never a key.
+        if !self.is_app || reference.key().is_empty() {
+            return Err(SecretError::NotAnApp(name));
+        }
+        match self.value(&name)? {
+            None => Err(SecretError::NotFound { role: self.role.clone(), name }),
+            value => Ok(value),
+        }
     }
 
     fn attach_logins(&mut self, container: Option<&mut ContainerInfo>) -> Result<(), SecretError> {

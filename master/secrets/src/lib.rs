@@ -13,6 +13,7 @@
 //! | `calls` | the API, with permissions and the audit log |
 //! | `certificates` | certificates of routes, for the app scheduler |
 //! | `delivery`, `launch` | values and registry logins for tasks |
+//! | `services` | the rules for the names `service://SERVICE/ENDPOINT` |
 //! | `state_values` | encrypted values in the state of frameworks |
 
 mod calls;
@@ -25,6 +26,7 @@ mod keyring;
 mod launch;
 mod master_key;
 mod records;
+mod services;
 mod state_values;
 mod store;
 

@@ -3,6 +3,7 @@
 mod certificates;
 mod keys;
 mod launches;
+mod services;
 mod versions;
 
 use std::sync::Arc;

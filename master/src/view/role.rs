@@ -21,6 +21,8 @@ pub(super) struct RoleUse {
     pub(super) reserved: Quantities,
     /// The part of `reserved` that is allocated.
     pub(super) reserved_allocated: Quantities,
+    /// Number of tasks that hold resources.
+    pub(super) tasks: usize,
     /// Frameworks subscribed to the role.
     pub(super) frameworks: BTreeSet<FrameworkId>,
 }
@@ -70,6 +72,21 @@ impl Roles {
         if **usage == RoleUse::default() {
             self.by_name.remove(role);
         }
+    }
+
+    /// Returns the roles that hold resources, each without its subroles.
+    pub(super) fn with_allocations(&self) -> impl Iterator<Item = (&Arc<str>, &Arc<RoleUse>)> {
+        self.by_name.iter().filter(|(_, usage)| !usage.allocated.is_empty())
+    }
+
+    /// Adds or subtracts a task that holds `resources`.
+    pub(super) fn update_task(&mut self, resources: &Resources, direction: Direction) {
+        let role = resources.iter().find_map(|resource| resource.allocation_role.as_deref());
+        self.change(role.unwrap_or("*"), |usage| match direction {
+            Direction::Add => usage.tasks += 1,
+            Direction::Subtract => usage.tasks = usage.tasks.saturating_sub(1),
+        });
+        self.update_allocated(resources, direction);
     }
 
     pub(super) fn update_allocated(&mut self, resources: &Resources, direction: Direction) {
@@ -128,6 +145,7 @@ impl Roles {
             for name in role_and_ancestors(role) {
                 let sum = by_role.entry(name.to_owned()).or_default();
                 sum.allocated.add_all(&usage.allocated);
+                sum.tasks += usage.tasks;
                 sum.borrowed.add_all(&usage.borrowed);
                 sum.offered.add_all(&usage.offered);
                 sum.reserved.add_all(&usage.reserved);

@@ -64,6 +64,17 @@ impl web::Cluster for View {
         }))
     }
 
+    fn role_loads(&self, limit: usize) -> Option<Vec<web::RoleLoad>> {
+        let state = self.state.lock();
+        let loads = state.roles.with_allocations().take(limit + 1).map(|(role, usage)| {
+            let mut regular = usage.allocated.clone();
+            regular.subtract_all(&usage.borrowed);
+            web::RoleLoad { role: Arc::clone(role), load: web::Load::new(&regular, usage.tasks) }
+        });
+        let loads = Vec::from_iter(loads);
+        (loads.len() <= limit).then_some(loads)
+    }
+
     fn totals(&self) -> web::Totals {
         let totals = View::totals(self);
         web::Totals {

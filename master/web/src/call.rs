@@ -10,6 +10,8 @@ pub struct Permission {
     pub action: String,
     /// The object of the action, or `None` for all objects.
     pub object: Option<String>,
+    /// The role to which the object belongs, such as the role of a task.
+    pub role: Option<String>,
 }
 
 /// The task to kill.

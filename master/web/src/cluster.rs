@@ -27,6 +27,8 @@ pub trait Cluster: Send + Sync {
     fn task(&self, framework: &str, id: &str) -> Option<(Arc<dyn Framework>, Box<dyn Task>)>;
     /// Returns the roles that are in use or configured, and their ancestors.
     fn roles(&self) -> Vec<Role>;
+    /// Returns the roles that hold resources, or `None` if there are more than `limit` such roles.
+    fn role_loads(&self, limit: usize) -> Option<Vec<RoleLoad>>;
     fn totals(&self) -> Totals;
     fn events(&self) -> Events;
 }
@@ -131,6 +133,29 @@ pub struct Role {
     pub reserved: Quantities,
     pub consumed: Quantities,
     pub frameworks: Vec<FrameworkId>,
+}
+
+/// Allocated regular resources, and the number of tasks that hold resources.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Load {
+    pub(crate) cpus: f64,
+    pub(crate) mem: f64,
+    pub(crate) tasks: usize,
+}
+
+impl Load {
+    /// Keeps only the resources that the overview charts.
+    pub fn new(allocated: &Quantities, tasks: usize) -> Self {
+        let [cpus, mem] = ["cpus", "mem"].map(|name| allocated.get(&name.into()).to_f64());
+        Self { cpus, mem, tasks }
+    }
+}
+
+/// The load of a role, without its subroles.
+#[derive(Debug)]
+pub struct RoleLoad {
+    pub role: Arc<str>,
+    pub load: Load,
 }
 
 /// The resources of the registered agents.

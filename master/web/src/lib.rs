@@ -13,7 +13,7 @@
 //! | `reader` | the computation of lists, details, search results and the overview |
 //! | `viewer` | the objects that a user may see |
 //! | `cluster`, `source` | the data from which queries are answered |
-//! | `events` | the latest events |
+//! | `events`, `history` | the latest events, and the load of the last hour |
 
 mod call;
 mod cluster;
@@ -21,6 +21,7 @@ mod content;
 mod events;
 mod feeds;
 mod files;
+mod history;
 mod message;
 mod query;
 mod reader;
@@ -30,8 +31,8 @@ mod viewer;
 
 pub use call::{Explain, HandOver, KillTask, Permission};
 pub use cluster::{
-    Agent, AgentState, Cluster, Framework, FrameworkState, Iter, Master, Masters, Offer, Role,
-    Task, TaskPage, Totals,
+    Agent, AgentState, Cluster, Framework, FrameworkState, Iter, Load, Master, Masters, Offer,
+    Role, RoleLoad, Task, TaskPage, Totals,
 };
 pub use events::{Event, Events};
 pub use feeds::Feeds;

@@ -62,7 +62,10 @@ impl<'a> Reader<'a> {
         Content::Whole(match &query.0 {
             Subject::Window(window) => return self.window(window),
             Subject::Overview => encode(&overview::read(self, &self.cluster.events())),
-            Subject::History => self.source.history(self.viewer),
+            Subject::History => {
+                let history = self.source.history.lock().clone();
+                encode(&history.seen_by(self.viewer, self.task_count()))
+            }
             Subject::Map => encode(&map::read(self)),
             Subject::Masters => encode(&(self.source.masters)()),
             Subject::Task(ids) => encode(&tasks::detail(self, ids)),

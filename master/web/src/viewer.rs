@@ -43,7 +43,8 @@ impl Viewer {
         })
     }
 
-    pub(crate) fn sees_offers(&self, framework: &dyn Framework, role: &str) -> bool {
+    /// Returns whether the viewer sees the part of a framework that belongs to a role.
+    pub(crate) fn sees_framework_in(&self, framework: &dyn Framework, role: &str) -> bool {
         let object = Object::new(&framework.info().user, role);
         self.passes(|caller| caller.may_on(Action::ViewFrameworks, object))
     }
@@ -53,6 +54,11 @@ impl Viewer {
         self.passes(|caller| {
             caller.may_view_workload(Action::ViewTasks, user, task.user(), task.role())
         })
+    }
+
+    /// Returns whether the viewer sees the tasks of a role, whichever user they run as.
+    pub(crate) fn sees_all_tasks_in(&self, role: &str) -> bool {
+        self.passes(|caller| caller.may_view_workload(Action::ViewTasks, None, None, role))
     }
 
     /// Removes the resources that are reserved for a hidden role, or allocated to a hidden role.

@@ -42,13 +42,19 @@ impl Maintenance {
         self.schedule.windows.is_empty()
     }
 
-    /// Finds a machine's entry by hostname and IP address, or by either alone.
-    fn find(&self, hostname: &str, ip: &str) -> Option<(&MachineKey, &Machine)> {
+    /// Finds a machine's entry by hostname and IP address, or by either alone. The machine's own name need not be
+    /// unique, so it counts only together with the address that the agent has as its hostname.
+    fn find(&self, info: &v1::AgentInfo, ip: &str) -> Option<(&MachineKey, &Machine)> {
         if self.machines.is_empty() {
             return None;
         }
-        let hostname = hostname.to_lowercase();
-        let names = [(hostname.as_str(), ip), (hostname.as_str(), ""), ("", ip)];
+        let hostname = info.hostname.to_lowercase();
+        let names = [
+            (hostname.as_str(), ip),
+            (hostname.as_str(), ""),
+            ("", ip),
+            (info.machine_name(), hostname.as_str()),
+        ];
         names.into_iter().filter(|names| *names != ("", "")).find_map(|(hostname, ip)| {
             let key = MachineKey { hostname: hostname.to_owned(), ip: ip.to_owned() };
             self.machines.get_key_value(&key)
@@ -56,15 +62,15 @@ impl Maintenance {
     }
 
     pub(crate) fn machine_of(&self, agent: &Agent) -> Option<MachineKey> {
-        self.find(&agent.info().hostname, agent.ip()).map(|(key, _)| key.clone())
+        self.find(agent.info(), agent.ip()).map(|(key, _)| key.clone())
     }
 
     pub(crate) fn unavailability(&self, agent: &Agent) -> Option<v1::Unavailability> {
-        self.find(&agent.info().hostname, agent.ip()).map(|(_, machine)| machine.unavailability)
+        self.find(agent.info(), agent.ip()).map(|(_, machine)| machine.unavailability)
     }
 
-    fn is_down(&self, hostname: &str, ip: &str) -> bool {
-        self.find(hostname, ip).is_some_and(|(_, machine)| machine.down)
+    fn is_down(&self, info: &v1::AgentInfo, ip: &str) -> bool {
+        self.find(info, ip).is_some_and(|(_, machine)| machine.down)
     }
 
     fn to_record(&self) -> PutMaintenance {
@@ -131,7 +137,7 @@ impl Master {
             }
         }
         let mut position = self.put_maintenance();
-        let down = |agent: &&Agent| self.maintenance.is_down(&agent.info().hostname, agent.ip());
+        let down = |agent: &&Agent| self.maintenance.is_down(agent.info(), agent.ip());
         // Skip unreachable agents. They are removed when they try to reregister.
         let reachable = self.agents.iter().filter(|a| !a.is_unreachable());
         let agents: Vec<AgentId> = reachable.filter(down).map(|agent| agent.id().clone()).collect();
@@ -224,7 +230,7 @@ impl Master {
         ip: &str,
         known_id: Option<&AgentId>,
     ) -> bool {
-        if !self.maintenance.is_down(&info.hostname, ip) {
+        if !self.maintenance.is_down(info, ip) {
             return false;
         }
         let Some(id) = known_id else {

@@ -109,6 +109,7 @@ pub(crate) fn registration(
     let domain = info.and_then(|info| info.domain.as_ref()?.fault_domain.as_ref());
     for (field, text) in [
         ("hostname", info.map_or("", |info| &info.hostname)),
+        ("machine name", info.map_or("", |info| info.machine_name())),
         ("region", domain.map_or("", |domain| &domain.region.name)),
         ("zone", domain.map_or("", |domain| &domain.zone.name)),
         ("boot ID", &register.boot_id),

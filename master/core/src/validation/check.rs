@@ -75,6 +75,7 @@ fn validate_health_check(field: &str, check: &v1::HealthCheck) -> Result<(), Ref
     }
     for (name, value) in [
         ("delay_seconds", check.delay_seconds),
+        ("startup_delay_seconds", check.startup_delay_seconds),
         ("grace_period_seconds", check.grace_period_seconds),
         ("interval_seconds", check.interval_seconds),
         ("timeout_seconds", check.timeout_seconds),

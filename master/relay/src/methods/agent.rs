@@ -9,16 +9,17 @@ use mezzo_proto::v1::agent::operator_client::OperatorClient;
 use mezzo_proto::v1::agent::volumes_client::VolumesClient;
 use mezzo_proto::v1::agent::{
     ListImagesRequest, ListVolumesRequest, RemoveVolumeRequest, StatisticsRequest,
+    UsageHistoryRequest,
 };
 use mezzo_proto::v1::{FrameworkId, TaskId};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{Client, Reply, TaskRef};
+use super::{Client, PARSING, Reply, TaskRef};
 use crate::RelayError;
 
-/// Pause between two samples. Agents measure usage only on request.
-const SAMPLE_PAUSE: Duration = Duration::from_secs(2);
+/// Pause between two samples. Each sample costs a connection to the agent.
+const SAMPLE_PAUSE: Duration = Duration::from_secs(3);
 
 #[derive(Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
@@ -36,6 +37,17 @@ pub(super) struct VolumeRef {
     name: String,
 }
 
+/// The containers of an agent that match all fields.
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
+#[serde(rename_all = "camelCase")]
+pub(super) struct UsageFilter {
+    agent_id: String,
+    framework_id: String,
+    task_id_prefix: Option<String>,
+    container_id: Option<String>,
+}
+
 pub(super) async fn usage(
     client: Client,
     task: TaskRef,
@@ -51,6 +63,30 @@ pub(super) async fn usage(
                 tokio::time::sleep(SAMPLE_PAUSE).await;
             }
             to_json(agent.statistics(request).await?.get_ref())
+        },
+    ))
+}
+
+/// Returns the samples that the agent has recorded, and then new samples.
+pub(super) async fn usage_history(
+    client: Client,
+    filter: UsageFilter,
+) -> Result<impl Stream<Item = Reply<Value>>, RelayError> {
+    let agent = OperatorClient::new(client.agent(&filter.agent_id));
+    let request = UsageHistoryRequest {
+        framework_id: filter.framework_id,
+        task_id_prefix: filter.task_id_prefix.unwrap_or_default(),
+        container_id: filter.container_id.unwrap_or_default(),
+        current_only: false,
+    };
+    Ok(stream::repeat((agent, request)).enumerate().then(
+        |(index, (mut agent, mut request))| async move {
+            if index > 0 {
+                request.current_only = true;
+                tokio::time::sleep(SAMPLE_PAUSE).await;
+            }
+            let history = agent.usage_history(request).await?.into_inner();
+            PARSING.run(move || to_json(&history)).await.map_err(RelayError::unreadable)?
         },
     ))
 }

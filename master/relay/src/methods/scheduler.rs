@@ -9,14 +9,14 @@ use futures::{Stream, StreamExt, TryStreamExt, future, stream};
 use http::Request;
 use http::header::CONTENT_TYPE;
 use http_body_util::Limited;
-use mezzo_http_server::{HeavyWork, ResponseMemory};
+use mezzo_http_server::ResponseMemory;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::io::StreamReader;
 
-use super::{Client, Reply};
+use super::{Client, PARSING, Reply};
 use crate::RelayError;
 use crate::scheduler::Api;
 
@@ -28,9 +28,6 @@ const SILENCE_MAX: Duration = Duration::from_secs(60);
 const WATCH_PAUSE: Duration = Duration::from_millis(250);
 /// Maximum number of waiting changes that one repetition covers.
 const CHANGES_MAX: usize = 4096;
-
-/// Keeps large responses away from the threads that also send the Raft heartbeats.
-static PARSING: HeavyWork = HeavyWork::new();
 
 #[derive(Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS), ts(rename = "SchedulerCall"))]

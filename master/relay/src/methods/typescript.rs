@@ -10,6 +10,7 @@ fn generated_file_is_current() {
     Declarations::default()
         .with::<TaskRef>()
         .with::<agent::AgentRef>()
+        .with::<agent::UsageFilter>()
         .with::<agent::VolumeRef>()
         .with::<files::FileChunk>()
         .with::<files::FileEntry>()

@@ -17,7 +17,7 @@ fn reference(name: &str) -> v1::Secret {
     }
 }
 
-fn task(names: &[&str]) -> v1::TaskInfo {
+pub(super) fn task(names: &[&str]) -> v1::TaskInfo {
     let variable =
         |name| v1::environment::Variable { secret: Some(reference(name)), ..Default::default() };
     let variables = names.iter().copied().map(variable).collect();
@@ -32,7 +32,7 @@ fn container(image: &str, config: Option<v1::Secret>) -> v1::ContainerInfo {
     v1::ContainerInfo { docker: Some(docker), ..Default::default() }
 }
 
-fn run(task: &v1::TaskInfo) -> RunTask {
+pub(super) fn run(task: &v1::TaskInfo) -> RunTask {
     RunTask {
         role: "shop".to_owned(),
         task_info: task.encode_to_vec().into(),
@@ -40,7 +40,7 @@ fn run(task: &v1::TaskInfo) -> RunTask {
     }
 }
 
-fn send(secrets: &Secrets, run: RunTask, is_confidential: bool) -> RunTask {
+pub(super) fn send(secrets: &Secrets, run: RunTask, is_confidential: bool) -> RunTask {
     let mut message = Message::RunTask(Box::new(run));
     Delivery::new(secrets.clone(), is_confidential).insert_values(&mut message);
     let Message::RunTask(run) = message else { panic!("the message should keep its kind") };
@@ -48,7 +48,7 @@ fn send(secrets: &Secrets, run: RunTask, is_confidential: bool) -> RunTask {
 }
 
 /// Lists the values, with `-` for a secret without a value.
-fn values(mut message: impl HasSecrets) -> String {
+pub(super) fn values(mut message: impl HasSecrets) -> String {
     let mut values = Vec::new();
     message.each_secret(&mut |secret| {
         let value = secret.value.as_ref().map_or(&b"-"[..], |value| &value.data);

@@ -2,6 +2,7 @@
 
 use http::StatusCode;
 use mezzo_access::{Caller, SocketAddresses};
+use mezzo_authorization::Object;
 use mezzo_master_web::{Cluster, Explain, Failure, HandOver, KillTask, Permission, to_json};
 use mezzo_proto::v1::master::allocation_server::Allocation;
 use mezzo_proto::v1::master::explain_request::Subject;
@@ -22,7 +23,11 @@ pub(super) fn permission(
     permission: &Permission,
 ) -> Result<Option<String>, Failure> {
     let action = permission.action.parse().map_err(Failure::invalid)?;
-    let denied = caller.check(action, permission.object.as_deref()).err();
+    let object = permission.object.as_deref();
+    let denied = match &permission.role {
+        Some(role) => caller.check_on(action, Object::named(object).in_role(role)).err(),
+        None => caller.check(action, object).err(),
+    };
     Ok(denied.map(|denied| denied.to_string()))
 }
 

@@ -64,7 +64,7 @@ impl State {
         adjust_count(&mut entry.counts, state, true);
         if let Some(resources) = &resources {
             entry.allocated.add(resources);
-            self.roles.update_allocated(resources, Direction::Add);
+            self.roles.update_task(resources, Direction::Add);
         }
         self.update_load(&agent, |load| {
             load.add_task(&framework, state);
@@ -109,7 +109,7 @@ impl State {
             if let Some(entry) = index.and_then(|index| self.frameworks.get_mut(index.position)) {
                 Arc::make_mut(entry).allocated.change(&resources, direction);
             }
-            self.roles.update_allocated(&resources, direction);
+            self.roles.update_task(&resources, direction);
             self.update_load(&agent, |load| load.allocated.change(&resources, direction));
         }
     }
@@ -163,7 +163,7 @@ impl State {
         let direction = if holds_resources(state) { Direction::Add } else { Direction::Subtract };
         if let Some(resources) = &changed_resources {
             entry.allocated.change(resources, direction);
-            self.roles.update_allocated(resources, direction);
+            self.roles.update_task(resources, direction);
         }
         if old_state != state {
             self.update_load(&agent, |load| {
@@ -197,7 +197,7 @@ impl State {
         let held = holds_resources(task_index.state).then(|| task.resources());
         if let Some(held) = &held {
             entry.allocated.subtract(held);
-            self.roles.update_allocated(held, Direction::Subtract);
+            self.roles.update_task(held, Direction::Subtract);
         }
         let mut forgotten = None;
         let bytes_before = entry.completed_bytes;

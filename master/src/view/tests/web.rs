@@ -124,15 +124,38 @@ fn developer_sees_only_own_role_of_shared_framework() {
         let seen = ask_as(&ann, &source, method, &params).to_string();
         assert!(seen.contains("-ann") && !seen.contains("bob"), "{seen}");
     }
+    let row = ask_as(&ann, &source, "framework", &json!({"frameworkId": "ann"}));
+    assert_eq!((row["allocated"]["cpus"].as_f64(), row["offers"].as_u64()), (Some(1.0), Some(1)));
 }
 
 #[tokio::test]
-async fn history_is_hidden_from_restricted_user() {
+async fn history_has_only_roles_and_tasks_that_user_may_view() {
+    let view = View::default();
+    visibility::add_shared_framework(&view);
+    let source = source(&view);
+    futures::FutureExt::now_or_never(Arc::clone(&source).record_history());
+    let ended = task("ann", "task-ann", "a", TaskState::TaskFinished);
+    view.apply(ViewChange::Task(v1::Task {
+        resources: resources("cpus:1", Some("role-ann")),
+        ..ended
+    }));
+    futures::FutureExt::now_or_never(Arc::clone(&source).record_history());
+    for (caller, cpus, tasks) in [
+        (unrestricted(), json!([2.0, 1.0]), json!([2, 1])),
+        (visibility::developer(), json!([1.0, 0.0]), json!([1, 0])),
+        (caller_with_acls("ann", visibility::ACLS), json!([1.0, 0.0]), json!([0, 0])),
+    ] {
+        let history = ask_as(&caller, &source, "history", &json!({}));
+        assert_eq!([column(&history, "cpus"), column(&history, "tasks")], [cpus, tasks]);
+    }
+}
+
+#[tokio::test]
+async fn history_has_no_task_count_if_acls_select_tasks_by_user() {
     let source = source(&visibility::view());
     futures::FutureExt::now_or_never(Arc::clone(&source).record_history());
-    assert_eq!(column(&ask(&source, "history", &json!({})), "tasks"), json!([3]));
     let ann = caller_with_acls("ann", visibility::ACLS);
-    assert_eq!(ask_as(&ann, &source, "history", &json!({})), json!([]));
+    assert_eq!(column(&ask_as(&ann, &source, "history", &json!({})), "tasks"), json!([null]));
 }
 
 #[test]
@@ -144,11 +167,9 @@ fn overview_reports_problems_and_events() {
     assert_eq!(overview()["summary"], "The cluster is healthy and runs 2 tasks on 2 agents.");
     view.apply(timed_task(1, TaskState::TaskFailed, u32::MAX));
     view.apply(agent("a1", AgentState::Unreachable));
-    assert_eq!(overview()["summary"], "The cluster runs 1 task on 1 agent and has 2 problems.");
-    assert_eq!(
-        column(&overview()["problems"], "message"),
-        json!(["1 agent is unreachable", "Task name of t1 failed"])
-    );
+    assert_eq!(overview()["summary"], "The cluster runs 1 task on 1 agent and has 1 problem.");
+    assert_eq!(column(&overview()["problems"], "message"), json!(["1 agent is unreachable"]));
+    assert_eq!(overview()["events"][1]["message"], "Task name of t1 failed");
     assert_eq!(overview()["events"][0]["target"], json!({"kind": "agent", "agentId": "a1"}));
 }
 

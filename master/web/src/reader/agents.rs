@@ -19,6 +19,8 @@ pub(super) struct AgentRow {
     pub(super) key: String,
     pub(super) agent_id: String,
     pub(super) hostname: String,
+    /// The machine's own host name. `hostname` is often an IP address.
+    machine_name: Option<String>,
     port: i32,
     pub(super) state: AgentState,
     /// See [`Agent::since`].
@@ -84,8 +86,12 @@ fn matches(filter: &Filter, agent: &dyn Agent) -> bool {
     filter.state.accepts(agent.state().name())
         && filter.agent_id.accepts(agent.id())
         && filter.zone.accepts(zone)
-        && (filter.text.is_in(&[agent.id(), &agent.info().hostname, zone])
-            || filter.text.is_in(&[&attributes(agent).to_string()]))
+        && (filter.text.is_in(&[
+            agent.id(),
+            &agent.info().hostname,
+            agent.info().machine_name(),
+            zone,
+        ]) || filter.text.is_in(&[&attributes(agent).to_string()]))
 }
 
 fn sort_key<'a>(reader: &Reader<'_>, agent: &'a dyn Agent, column: Column) -> SortKey<'a> {
@@ -112,6 +118,7 @@ fn row(reader: &Reader<'_>, agent: &dyn Agent) -> AgentRow {
         key: agent.id().to_owned(),
         agent_id: agent.id().to_owned(),
         hostname: info.hostname.clone(),
+        machine_name: info.machine_name.clone(),
         port: info.port(),
         state: agent.state(),
         since: agent.since(),

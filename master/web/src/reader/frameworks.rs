@@ -1,9 +1,10 @@
 //! The table of frameworks, and the details of a framework.
 
+use mezzo_types::{Quantities, Resources};
 use serde::Serialize;
 
 use super::selection::{Selection, SortKey};
-use super::{Reader, roles};
+use super::{Reader, allocation_role, roles};
 use crate::cluster::{Framework, FrameworkState};
 use crate::content::{Amounts, shortened};
 use crate::query::{Column, Filter, Window};
@@ -48,8 +49,9 @@ pub(super) struct FrameworkDetail {
 }
 
 pub(super) fn select(reader: &Reader<'_>, window: &Window) -> Selection<FrameworkRow> {
-    let frameworks =
-        Vec::from_iter(reader.frameworks().filter(|framework| matches(&window.filter, *framework)));
+    let frameworks = Vec::from_iter(
+        reader.frameworks().filter(|framework| matches(reader, &window.filter, *framework)),
+    );
     Selection::new(
         window,
         &frameworks,
@@ -58,11 +60,31 @@ pub(super) fn select(reader: &Reader<'_>, window: &Window) -> Selection<Framewor
     )
 }
 
-fn matches(filter: &Filter, framework: &dyn Framework) -> bool {
+fn matches(reader: &Reader<'_>, filter: &Filter, framework: &dyn Framework) -> bool {
     filter.state.accepts(framework.state().name())
         && filter.framework_id.accepts(framework.id())
-        && (filter.role.is_empty() || framework.roles().contains(&filter.role.0.as_str()))
+        && (filter.role.is_empty()
+            || visible_roles(reader, framework).contains(&filter.role.0.as_str()))
         && filter.text.is_in(&[framework.id(), shortened(&framework.info().name)])
+}
+
+fn visible_roles<'a>(reader: &Reader<'_>, framework: &'a dyn Framework) -> Vec<&'a str> {
+    let mut roles = framework.roles();
+    roles.retain(|role| reader.viewer.sees_framework_in(framework, role));
+    roles
+}
+
+/// Leaves out the resources that a shared scheduler holds for other tenants.
+fn visible_amounts(
+    reader: &Reader<'_>,
+    framework: &dyn Framework,
+    resources: &Resources,
+) -> Quantities {
+    let visible = resources.filter(|resource| {
+        let role = resource.allocation_role.as_deref().unwrap_or("*");
+        reader.viewer.sees_framework_in(framework, role)
+    });
+    visible.quantities()
 }
 
 fn sort_key<'a>(reader: &Reader<'_>, framework: &'a dyn Framework, column: Column) -> SortKey<'a> {
@@ -71,12 +93,16 @@ fn sort_key<'a>(reader: &Reader<'_>, framework: &'a dyn Framework, column: Colum
         Column::Name => SortKey::Text(&framework.info().name),
         Column::State => SortKey::Text(framework.state().name()),
         Column::Tasks => SortKey::Number(reader.tasks_of(framework) as f64),
-        _ => SortKey::amount(column, &framework.allocated().quantities()),
+        _ => SortKey::amount(column, &visible_amounts(reader, framework, &framework.allocated())),
     }
 }
 
 fn row(reader: &Reader<'_>, framework: &dyn Framework) -> FrameworkRow {
-    let (info, allocated) = (framework.info(), framework.allocated().quantities());
+    let info = framework.info();
+    let allocated = visible_amounts(reader, framework, &framework.allocated());
+    let offers = framework.offers().filter(|offer| {
+        reader.viewer.sees_framework_in(framework, allocation_role(offer.resources))
+    });
     FrameworkRow {
         key: framework.id().to_owned(),
         framework_id: framework.id().to_owned(),
@@ -84,21 +110,25 @@ fn row(reader: &Reader<'_>, framework: &dyn Framework) -> FrameworkRow {
         state: framework.state(),
         user: shortened(&info.user).to_owned(),
         principal: shortened(info.principal()).to_owned(),
-        roles: framework.roles().into_iter().take(ROLES_MAX).map(str::to_owned).collect(),
+        roles: visible_roles(reader, framework)
+            .into_iter()
+            .take(ROLES_MAX)
+            .map(str::to_owned)
+            .collect(),
         registered_at: framework.registered_at(),
         ended_at: framework.ended_at(),
         allocated: Amounts(allocated.clone()),
-        offered: Amounts(framework.offered().quantities()),
+        offered: Amounts(visible_amounts(reader, framework, &framework.offered())),
         share: reader.dominant_share(&allocated),
         tasks: reader.tasks_of(framework),
-        offers: framework.offers().count(),
+        offers: offers.count(),
     }
 }
 
 pub(super) fn detail(reader: &Reader<'_>, id: &str) -> Option<FrameworkDetail> {
     let framework = reader.frameworks().find(|framework| framework.id() == id)?;
     let info = framework.info();
-    let all_roles = framework.roles().into_iter().map(str::to_owned).collect();
+    let all_roles = visible_roles(reader, framework).into_iter().map(str::to_owned).collect();
     let capabilities = info.capabilities.iter().map(|capability| capability.r#type().as_str_name());
     Some(FrameworkDetail {
         row: FrameworkRow { roles: all_roles, ..row(reader, framework) },

@@ -30,7 +30,7 @@ pub(super) fn select(reader: &Reader<'_>, window: &Window) -> Selection<OfferRow
         .filter(|(_, offer)| filter.agent_id.accepts(offer.agent_id))
         .filter(|(_, offer)| filter.role.accepts(allocation_role(offer.resources)))
         .filter(|(framework, offer)| {
-            reader.viewer.sees_offers(*framework, allocation_role(offer.resources))
+            reader.viewer.sees_framework_in(*framework, allocation_role(offer.resources))
         })
         .collect();
     Selection::new(

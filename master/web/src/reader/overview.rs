@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use mezzo_authorization::Action;
 use mezzo_types::format_silence;
 use serde::Serialize;
 
@@ -14,8 +15,6 @@ use crate::query::Table;
 use crate::source::unix_time;
 
 const EVENTS_SHOWN: usize = 30;
-/// Time for which the latest failure of a task counts as a problem.
-const FAILURE_SECS: f64 = 300.0;
 /// Allocated percentage of CPUs or memory from which new tasks are likely to wait.
 const FULL_PERCENT: f64 = 95.0;
 /// Maximum number of suspect agents that each get their own line. More agents are only counted.
@@ -33,7 +32,7 @@ pub(super) struct Overview<'a> {
     version: &'static str,
     /// The cluster's health in one sentence.
     summary: String,
-    /// Most severe first.
+    /// Most severe first. A failed task is only an event, because its framework may have recovered.
     problems: Vec<Notice>,
     /// Newest first.
     events: Vec<&'a Event>,
@@ -42,6 +41,8 @@ pub(super) struct Overview<'a> {
     frameworks: usize,
     /// Number of tasks that hold resources.
     tasks: usize,
+    /// True if the amounts leave out the roles that the viewer may not see.
+    partial: bool,
     total: Amounts,
     allocated: Amounts,
     offered: Amounts,
@@ -63,7 +64,6 @@ pub(super) fn read<'a>(reader: &Reader<'_>, events: &'a Events) -> Overview<'a> 
     problems.extend(machine_problems(&all_agents));
     problems.extend(framework_problems(reader));
     problems.extend(shortages(totals));
-    problems.extend(latest_failure(&events));
     problems.sort_by_key(|problem| problem.severity);
     Overview {
         cluster: reader.source.name.clone(),
@@ -74,6 +74,7 @@ pub(super) fn read<'a>(reader: &Reader<'_>, events: &'a Events) -> Overview<'a> 
         agents,
         frameworks: reader.frameworks().filter(|found| found.ended_at().is_none()).count(),
         tasks,
+        partial: !reader.viewer.passes(|caller| caller.may_all(Action::ViewRoles)),
         total: Amounts(totals.total.clone()),
         allocated: Amounts(totals.allocated.clone()),
         offered: Amounts(totals.offered.clone()),
@@ -206,20 +207,6 @@ fn shortages(totals: &Totals) -> impl Iterator<Item = Notice> {
             target: Target::List { table: Table::Agents, state: "" },
         })
     })
-}
-
-fn latest_failure(events: &[&Event]) -> Option<Notice> {
-    let since = unix_time() - FAILURE_SECS;
-    let mut recent =
-        events.iter().take_while(|event| event.time > since).map(|event| &event.notice);
-    recent
-        .find(|notice| {
-            matches!(
-                notice,
-                Notice { severity: Severity::Warning, target: Target::Task { .. }, .. }
-            )
-        })
-        .cloned()
 }
 
 fn counted(count: usize, noun: &str) -> String {

@@ -7,7 +7,7 @@ use ts_rs::TS;
 
 use super::{agents, frameworks, map, offers, overview, roles, search, tasks, volumes};
 use crate::content::{Content, encode};
-use crate::{call, cluster, message, query, source};
+use crate::{call, cluster, history, message, query};
 
 /// The message that [`message::envelopes`] builds around an encoded reply.
 #[derive(Serialize, TS)]
@@ -53,6 +53,7 @@ fn generated_file_is_current() {
         .with::<cluster::Masters>()
         .with::<frameworks::FrameworkDetail>()
         .with::<frameworks::FrameworkRow>()
+        .with::<history::Sample>()
         .with::<map::MapCell>()
         .with::<message::ClientMessage>()
         .with::<message::ControlMessage>()
@@ -63,7 +64,6 @@ fn generated_file_is_current() {
         .with::<query::Window>()
         .with::<roles::RoleRow>()
         .with::<search::SearchResult>()
-        .with::<source::Sample>()
         .with::<tasks::TaskDetail>()
         .with::<tasks::TaskRow>()
         .with::<volumes::VolumeRow>()

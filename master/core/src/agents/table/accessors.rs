@@ -16,7 +16,7 @@ impl Agent {
         &self.id
     }
 
-    /// Returns the `AgentInfo`. For an unreachable agent it has only the hostname, port and id.
+    /// Returns the `AgentInfo`. For an unreachable agent it has only the names, port and id.
     pub(crate) fn info(&self) -> &v1::AgentInfo {
         &self.info
     }

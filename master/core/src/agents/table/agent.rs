@@ -24,7 +24,7 @@ use crate::tasks::{Executor, ExecutorKey, LaunchPosition};
 #[derive(Debug)]
 pub(crate) struct Agent {
     pub(in crate::agents) id: AgentId,
-    /// The `AgentInfo` that the agent reported. For an unreachable agent it has only the hostname, port and id.
+    /// The `AgentInfo` that the agent reported. For an unreachable agent it has only the names, port and id.
     pub(in crate::agents) info: v1::AgentInfo,
     /// Number of bytes that this record counts against the memory budget of the agent's principal.
     pub(super) bytes: usize,
@@ -269,6 +269,7 @@ impl Agent {
 pub(crate) fn identifying_info(info: &v1::AgentInfo) -> v1::AgentInfo {
     v1::AgentInfo {
         hostname: info.hostname.clone(),
+        machine_name: info.machine_name.clone(),
         port: info.port,
         id: info.id.clone(),
         ..v1::AgentInfo::default()
