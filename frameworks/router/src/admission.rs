@@ -9,7 +9,7 @@ use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use crate::router::Shared;
-use crate::shares::Shares;
+use crate::shares::{Shares, holder_of};
 
 #[derive(Debug)]
 pub(crate) struct Admission {
@@ -52,7 +52,7 @@ impl Slot {
         let worker =
             (0..workers.len()).min_by_key(|index| workers[*index].connections.load(Relaxed))?;
         let is_trusted = shared.config.trusts(address);
-        if !is_trusted && !shared.admission.shares.lock().try_take(address) {
+        if !is_trusted && !shared.admission.shares.lock().try_take(&holder_of(address)) {
             return None;
         }
         workers[worker].connections.fetch_add(1, Relaxed);
@@ -70,7 +70,7 @@ impl Slot {
 impl Drop for Slot {
     fn drop(&mut self) {
         if !self.is_trusted {
-            self.shared.admission.shares.lock().release(self.address);
+            self.shared.admission.shares.lock().release(&holder_of(self.address));
         }
         self.shared.workers[self.worker].connections.fetch_sub(1, Relaxed);
     }

@@ -14,19 +14,22 @@ use hyper::body::Body;
 use tokio::time::{Instant, timeout};
 
 use crate::alarm::Alarm;
-use crate::balancer::{Balancer, Lease};
+use crate::balancer::Lease;
 use crate::connection::{Answer, Connection, Exchange, Failure};
 use crate::dial::dial;
 use crate::error::ProxyError;
 use crate::health::Rank;
+use crate::hold::hold;
 use crate::limits::{ATTEMPTS_MAX, PROBE_INTERVAL, RESPONSE_PATIENCE};
 use crate::link::Link;
+use crate::socket::Socket;
+use crate::table::Entry;
 use crate::transfer::Transfer;
 use crate::upload::Upload;
 
 /// The attempts to get a response to one request. The rare steps are boxed, to keep each request's future small.
 pub(crate) struct Attempts<'a> {
-    balancer: &'a Balancer,
+    route: &'a Entry,
     transfer: &'a Rc<Transfer>,
     patience: &'a mut Alarm,
     head: &'a Parts,
@@ -48,7 +51,7 @@ enum Outcome {
 
 impl<'a> Attempts<'a> {
     pub(crate) fn new(
-        balancer: &'a Balancer,
+        route: &'a Entry,
         transfer: &'a Rc<Transfer>,
         patience: &'a mut Alarm,
         head: &'a Parts,
@@ -56,7 +59,7 @@ impl<'a> Attempts<'a> {
     ) -> Self {
         let is_repeatable = body.is_end_stream() && head.method.is_idempotent();
         Attempts {
-            balancer,
+            route,
             transfer,
             patience,
             head,
@@ -107,9 +110,10 @@ impl<'a> Attempts<'a> {
     /// Sends the request once. Fails if no backend accepts a connection, or if the client has given up.
     async fn attempt(&mut self) -> Result<Outcome, ProxyError> {
         let now = Instant::now();
-        let lease = self.balancer.lease(&self.silent, now)?;
-        let (lease, link, sent_at) = match self.reuse(&lease, now) {
-            Some(link) => (lease, link, now),
+        let lease = self.route.balancer.lease(&self.silent, now);
+        let pooled = lease.as_ref().ok().and_then(|lease| self.reuse(lease, now));
+        let (lease, link, sent_at) = match pooled {
+            Some(link) => (lease?, link, now),
             None => {
                 let (lease, link) = Box::pin(self.open(lease)).await?;
                 (lease, link, Instant::now())
@@ -159,10 +163,32 @@ impl<'a> Attempts<'a> {
         (self.is_repeatable || link.socket.is_quiet()).then_some(link)
     }
 
-    async fn open(&self, first: Lease) -> Result<(Lease, Box<Link>), ProxyError> {
-        let (lease, socket) = dial(self.balancer, first, self.silent.clone()).await?;
+    async fn open(
+        &self,
+        first: Result<Lease, ProxyError>,
+    ) -> Result<(Lease, Box<Link>), ProxyError> {
+        let dialing = async { dial(&self.route.balancer, first?, self.silent.clone()).await };
+        let (lease, socket) = match dialing.await {
+            Err(error) if self.silent.is_empty() => Box::pin(self.wait_for_backend(error)).await?,
+            result => result?,
+        };
         let link = Link::start(socket, self.head.version, &self.transfer.client).await;
         Ok((lease, link.map_err(|_| ProxyError::Backend)?))
+    }
+
+    async fn wait_for_backend(&self, error: ProxyError) -> Result<(Lease, Socket), ProxyError> {
+        let transfer = self.transfer;
+        let connection = tokio::select! {
+            biased;
+            result = hold(transfer.client.shared(), self.route, transfer.active_at(), error) => result?,
+            // Clients that have left must not fill the queue, and they look like clients that only half-close.
+            () = transfer.half_closed() => {
+                return Err(ProxyError::NotStarted("the client has closed its side of the connection"));
+            }
+        };
+        // The app gets the full time for its response.
+        transfer.record_progress();
+        Ok(connection)
     }
 }
 

@@ -32,6 +32,10 @@ impl Balancer {
         self.backends.read().clone()
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.backends.read().is_empty()
+    }
+
     /// Replaces the backends, and calls `create` for each new address.
     pub(crate) fn replace(
         &self,

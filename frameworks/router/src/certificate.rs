@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use jiff::Timestamp;
+use mezzo_types::certificate_name_matches;
 use tokio_rustls::rustls::crypto::ring::sign::any_supported_type;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -120,8 +121,7 @@ impl Certificate {
     /// Returns whether a name of the certificate matches `host`. A wildcard stands for exactly one label.
     pub fn covers(&self, host: &str) -> bool {
         let host = normalize_host(host);
-        self.names.contains(&host)
-            || wildcard_of(&host).is_some_and(|name| self.names.contains(&name))
+        self.names.iter().any(|name| certificate_name_matches(name, &host))
     }
 
     /// Returns the DNS names in lower case.
@@ -144,11 +144,6 @@ impl fmt::Debug for Certificate {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_struct("Certificate").field("names", &self.names).finish_non_exhaustive()
     }
-}
-
-/// Returns the wildcard name that matches `host`.
-fn wildcard_of(host: &str) -> Option<String> {
-    host.split_once('.').map(|(_, domain)| format!("*.{domain}"))
 }
 
 fn server_names(leaf: &X509Certificate<'_>) -> Result<Vec<String>, InvalidCertificate> {

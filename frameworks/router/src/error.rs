@@ -27,6 +27,10 @@ pub(crate) enum ProxyError {
     NoRoute,
     #[error("the app has no ready instance")]
     NoBackend,
+    #[error("the app did not start in time: {0}")]
+    NotStarted(&'static str),
+    #[error("too many requests are waiting for the app to start")]
+    TooManyHeld,
     #[error("the app did not send a valid response")]
     Backend,
     #[error("the app did not complete its response")]
@@ -47,7 +51,9 @@ impl ProxyError {
             Self::SlowClient => StatusCode::REQUEST_TIMEOUT,
             Self::TooManyRequests => StatusCode::TOO_MANY_REQUESTS,
             Self::NoRoute => StatusCode::NOT_FOUND,
-            Self::NoBackend => StatusCode::SERVICE_UNAVAILABLE,
+            Self::NoBackend | Self::NotStarted(_) | Self::TooManyHeld => {
+                StatusCode::SERVICE_UNAVAILABLE
+            }
             Self::Backend | Self::Truncated => StatusCode::BAD_GATEWAY,
             Self::Timeout => StatusCode::GATEWAY_TIMEOUT,
         }

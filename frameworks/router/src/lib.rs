@@ -17,14 +17,16 @@
 //! | `certificate`, `tls`, `challenges` | certificates, their selection, and ACME challenges |
 //! | `listener`, `admission`, `shares`, `worker` | accepting connections, and the threads that serve them |
 //! | `client`, `http1`, `http2`, `tunnel` | the lifetime of a client's connection, by protocol |
-//! | `proxy`, `attempts`, `error` | forwarding, repeating and refusing one request |
+//! | `proxy`, `attempts`, `hold`, `error` | forwarding, repeating, holding and refusing one request |
 //! | `headers`, `forwarded` | the headers that a proxy removes and adds |
 //! | `transfer`, `upload`, `download` | the progress of a request, its body, and the response's body |
 //! | `dial`, `connection`, `link`, `pool` | the race for a connection to a backend, its use, its protocol, its reuse |
 //! | `record`, `statistics`, `access_log` | counting and logging requests |
+//! | `activity`, `concurrency` | the routes with recent traffic, and their load |
 //! | `socket`, `batch`, `alarm`, `subtask` | sockets, their writes, timers and wake-ups |
 
 mod access_log;
+mod activity;
 mod admission;
 mod alarm;
 mod attempts;
@@ -34,6 +36,7 @@ mod batch;
 mod certificate;
 mod challenges;
 mod client;
+mod concurrency;
 mod config;
 mod connection;
 mod dial;
@@ -43,6 +46,7 @@ mod error;
 mod forwarded;
 mod headers;
 mod health;
+mod hold;
 mod http1;
 mod http2;
 mod limits;
@@ -67,11 +71,12 @@ mod upload;
 mod worker;
 
 pub use access_log::AccessLog;
+pub use activity::Activity;
 pub use certificate::{Certificate, InvalidCertificate};
 pub use challenges::Challenges;
 pub use config::Config;
 pub use limits::Limits;
 pub use listener::{Listening, Protocol};
-pub use route::{InvalidRoute, Route, RouteKey};
+pub use route::{InvalidRoute, OnDemand, Route, RouteKey};
 pub use router::Router;
 pub use statistics::{LATENCY_BOUNDS, Statistics, Totals};

@@ -25,6 +25,28 @@ pub(crate) const CONNECTS_MAX: usize = 8;
 /// request to a large app that has crashed would cost thousands of connects.
 pub(crate) const DOWN_BACKENDS_MAX: usize = 16;
 
+/// Maximum time for which a request waits for its app to start, even if the route has a longer timeout.
+pub(crate) const HOLD_MAX: Duration = Duration::from_secs(300);
+
+/// The held requests of all apps may use one in this many client connections.
+pub(crate) const HELD_DIVISOR: usize = 2;
+
+/// The held requests of one app may use one in this many client connections.
+pub(crate) const HELD_PER_APP_DIVISOR: usize = 16;
+
+/// Time after which a held request first repeats its connect; it doubles each time. A server whose accept queue is full
+/// drops the SYN, which the kernel would repeat only after 1 s.
+pub(crate) const HELD_CONNECT_PATIENCE: Duration = Duration::from_millis(20);
+
+/// First pause between the connects to a new backend that does not listen yet. Each pause is an eighth longer.
+pub(crate) const LISTEN_PAUSE_MIN: Duration = Duration::from_micros(500);
+
+/// Longest pause between the connects to a backend that does not listen.
+pub(crate) const LISTEN_PAUSE_MAX: Duration = Duration::from_millis(100);
+
+/// Minimum time over which the number of requests in progress is averaged.
+pub(crate) const CONCURRENCY_WINDOW: Duration = Duration::from_secs(1);
+
 /// Time without a response after which the backend is probed. It doubles with each probe, because probes fill the
 /// accept queue of a server that handles one request at a time.
 pub(crate) const RESPONSE_PATIENCE: Duration = Duration::from_millis(500);
@@ -52,7 +74,8 @@ pub(crate) const POOL_SWEEP_PAUSE: Duration = Duration::from_millis(100);
 /// Pause after a failed `accept`. The kernel does not signal when a file descriptor is free again.
 pub(crate) const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Number of connections or HTTP/2 streams that a client gets even if half of the limit is in use.
+/// Number of connections or HTTP/2 streams that a client gets even if half of the limit is in use. The same applies to
+/// the held requests of an app.
 pub(crate) const SMALL_SHARE: usize = 32;
 
 /// Prefix length of the IPv6 network that counts as one client. Providers commonly assign this size to a household.

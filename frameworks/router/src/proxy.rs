@@ -11,14 +11,13 @@ use hyper::body::{Body, Incoming};
 use hyper::upgrade::OnUpgrade;
 
 use crate::attempts::Attempts;
-use crate::balancer::Balancer;
 use crate::client::Client;
 use crate::connection::Answer;
 use crate::download::{Download, Source};
 use crate::error::ProxyError;
 use crate::limits::{FOREVER, HEADERS_MAX};
 use crate::record::Record;
-use crate::table::Options;
+use crate::table::{Entry, Options};
 use crate::transfer::{Transfer, UploadState};
 use crate::upload::Upload;
 use crate::{forwarded, headers};
@@ -103,8 +102,7 @@ async fn route(
     let is_websocket = may_upgrade && headers::is_websocket(&head.headers);
     headers::rewrite_request(head, upload.size_hint().exact(), is_websocket)?;
     address_to_backend(head, authority, client, is_secure, options.is_grpc)?;
-    let (mut response, connection) =
-        forward(transfer, &route.balancer, options, head, upload).await?;
+    let (mut response, connection) = forward(transfer, route, options, head, upload).await?;
     record.set_backend(&connection.lease);
     rewrite_response(&mut response, is_websocket)?;
     Ok(response.map(|body| Source::Backend(body, connection)))
@@ -142,7 +140,7 @@ fn address_to_backend(
 /// Gets a backend's response within the route's time limit.
 async fn forward(
     transfer: &Rc<Transfer>,
-    balancer: &Balancer,
+    route: &Entry,
     options: Options,
     head: &Parts,
     upload: Upload,
@@ -155,7 +153,7 @@ async fn forward(
     // The idle limit must not abort a request that is about to get 504.
     transfer.idle_limit.set(timeout + limits.idle);
     let [mut patience, mut alarm] = transfer.client.alarms.take();
-    let mut attempts = Attempts::new(balancer, transfer, &mut patience, head, upload);
+    let mut attempts = Attempts::new(route, transfer, &mut patience, head, upload);
     let overdue = async {
         alarm.until(|| transfer.active_at() + timeout).await;
         match transfer.upload.get() {
@@ -163,6 +161,7 @@ async fn forward(
             _ => ProxyError::Timeout,
         }
     };
+    // A held request may have the same deadline, and gets the more precise error from the first arm.
     let result = tokio::select! {
         biased;
         result = attempts.run() => result,

@@ -48,7 +48,8 @@ impl Record {
     }
 
     pub(crate) fn set_route(&mut self, route: Arc<Entry>) -> &Entry {
-        route.counters.start_request();
+        route.counters.start_request(self.started_at);
+        self.client.shared().table.active.insert(&route, self.started_at);
         self.route.insert(route)
     }
 
@@ -70,7 +71,8 @@ impl Drop for Record {
     fn drop(&mut self) {
         if let Some(route) = &self.route {
             let statuses = [self.status, self.error.map(ProxyError::status)];
-            route.counters.end_request(statuses.iter().flatten().any(StatusCode::is_server_error));
+            let has_failed = statuses.iter().flatten().any(StatusCode::is_server_error);
+            route.counters.end_request(Instant::now(), has_failed);
         }
         if let Some(mut line) = self.line.take()
             && let Some(log) = &self.client.config().access_log

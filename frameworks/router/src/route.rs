@@ -27,7 +27,7 @@ pub enum RouteKey {
 /// The destination of a route's traffic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Route {
-    /// Addresses as `HOST:PORT`. Without backends, requests get 503.
+    /// Addresses as `HOST:PORT`. Without backends, requests get 503, unless `on_demand` is set.
     pub backends: Vec<String>,
     /// Redirects plain requests to HTTPS.
     pub requires_tls: bool,
@@ -36,6 +36,17 @@ pub struct Route {
     /// Replaces [`Limits::response`](crate::Limits::response), and raises [`Limits::idle`](crate::Limits::idle). For TCP,
     /// it is the allowed time without traffic. gRPC and TCP routes have no time limit by default.
     pub timeout: Option<Duration>,
+    /// Holds the HTTP requests that no backend accepts, for up to the time that a response may take.
+    pub on_demand: Option<OnDemand>,
+}
+
+/// The settings of a route whose backends start when requests arrive.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OnDemand {
+    /// The routes of an app share one limit on held requests.
+    pub app: String,
+    /// The explanation for a client whose request has waited in vain for a backend.
+    pub reason: &'static str,
 }
 
 /// The reason why a route is refused.

@@ -8,18 +8,22 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::thread::available_parallelism;
 use std::time::{Duration, SystemTime};
 
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
+use tokio::time::Instant;
 use tokio_rustls::rustls::ServerConfig;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
 use crate::admission::Admission;
+use crate::limits::{HELD_DIVISOR, HELD_PER_APP_DIVISOR};
+use crate::shares::Shares;
 use crate::table::Table;
 use crate::tls::Certificates;
 use crate::worker::WorkerThread;
 use crate::{
-    Certificate, Config, InvalidCertificate, InvalidRoute, Listening, Protocol, Route, RouteKey,
-    Statistics, Totals, listener,
+    Activity, Certificate, Config, InvalidCertificate, InvalidRoute, Listening, Protocol, Route,
+    RouteKey, Statistics, Totals, listener,
 };
 
 /// A running proxy. Clones share it, and dropping the last clone closes all listeners and connections.
@@ -37,6 +41,8 @@ pub(crate) struct Shared {
     certificates: Arc<Certificates>,
     pub(crate) tls: Arc<ServerConfig>,
     pub(crate) admission: Admission,
+    /// The held requests by app.
+    pub(crate) held: Mutex<Shares<String>>,
     pub(crate) workers: Vec<WorkerThread>,
     /// The first worker's runtime, which also accepts connections and probes backends.
     pub(crate) runtime: Handle,
@@ -63,11 +69,17 @@ impl Router {
             .collect::<io::Result<Vec<_>>>()?;
         let runtime = workers[0].runtime.clone();
         let certificates = Arc::<Certificates>::default();
+        let connections = config.limits.connections;
+        let held = Shares::new(
+            connections.div_ceil(HELD_DIVISOR),
+            connections.div_ceil(HELD_PER_APP_DIVISOR),
+        );
         let shared = Arc::new(Shared {
             table: Table::new(runtime.clone()),
             tls: certificates.server_config().map_err(io::Error::other)?,
             certificates,
-            admission: Admission::new(config.limits.connections),
+            admission: Admission::new(connections),
+            held: Mutex::new(held),
             config,
             workers,
             runtime: runtime.clone(),
@@ -159,6 +171,18 @@ impl Router {
     /// Returns the statistics of the routes that have had a request, in no particular order.
     pub fn statistics(&self) -> Vec<(RouteKey, Statistics)> {
         self.shared.table.statistics()
+    }
+
+    /// Returns the routes that have a request in progress, or had one since the previous call or about a second before.
+    /// Idle routes add nothing to the cost.
+    pub fn take_activity(&self) -> Vec<Activity> {
+        self.shared.table.active.take(Instant::now())
+    }
+
+    /// Waits until an [on-demand](Route::on_demand) route gets a request after being idle, or begins to hold requests.
+    /// [`take_activity`](Self::take_activity) then includes the route. Cancel-safe.
+    pub async fn demanded(&self) {
+        self.shared.table.active.announced().await;
     }
 
     /// Returns the numbers that belong to no route.

@@ -1,9 +1,14 @@
 //! Counts of requests, errors and latencies.
 
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::array;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::time::Duration;
 
 use http::StatusCode;
+use tokio::time::Instant;
+
+use crate::concurrency::Gauge;
 
 /// Inclusive upper bounds of the buckets in [`Statistics::latency`].
 pub const LATENCY_BOUNDS: [Duration; 14] = {
@@ -43,6 +48,20 @@ pub struct Statistics {
     pub latency_sum: Duration,
 }
 
+impl Statistics {
+    /// Subtracts an earlier reading of the same counters. `in_flight` keeps its current value.
+    pub(crate) fn since(&self, earlier: &Statistics) -> Statistics {
+        Statistics {
+            requests: self.requests - earlier.requests,
+            in_flight: self.in_flight,
+            responses: array::from_fn(|class| self.responses[class] - earlier.responses[class]),
+            errors: self.errors - earlier.errors,
+            latency: array::from_fn(|bucket| self.latency[bucket] - earlier.latency[bucket]),
+            latency_sum: self.latency_sum.saturating_sub(earlier.latency_sum),
+        }
+    }
+}
+
 /// The numbers of a router that belong to no route.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Totals {
@@ -60,7 +79,7 @@ pub struct Totals {
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
     requests: AtomicU64,
-    in_flight: AtomicU64,
+    pub(crate) concurrency: Gauge,
     responses: [AtomicU64; 5],
     errors: AtomicU64,
     latency: [AtomicU64; LATENCY_BOUNDS.len() + 1],
@@ -68,9 +87,10 @@ pub(crate) struct Counters {
 }
 
 impl Counters {
-    pub(crate) fn start_request(&self) {
-        self.requests.fetch_add(1, Relaxed);
-        self.in_flight.fetch_add(1, Relaxed);
+    pub(crate) fn start_request(&self, now: Instant) {
+        // In this order, a reader that sees the request also sees that it is in progress.
+        self.concurrency.start(now);
+        self.requests.fetch_add(1, SeqCst);
     }
 
     pub(crate) fn count_response(&self, status: StatusCode, latency: Duration) {
@@ -82,22 +102,22 @@ impl Counters {
         self.latency_sum_us.fetch_add(latency.as_micros() as u64, Relaxed);
     }
 
-    pub(crate) fn end_request(&self, has_failed: bool) {
+    pub(crate) fn end_request(&self, now: Instant, has_failed: bool) {
         if has_failed {
             self.errors.fetch_add(1, Relaxed);
         }
-        self.in_flight.fetch_sub(1, Relaxed);
+        self.concurrency.end(now);
     }
 
-    pub(crate) fn is_used(&self) -> bool {
-        self.requests.load(Relaxed) > 0
+    pub(crate) fn requests(&self) -> u64 {
+        self.requests.load(SeqCst)
     }
 
     pub(crate) fn read(&self) -> Statistics {
         let load = |counter: &AtomicU64| counter.load(Relaxed);
         Statistics {
-            requests: load(&self.requests),
-            in_flight: load(&self.in_flight),
+            requests: self.requests(),
+            in_flight: self.concurrency.in_flight(),
             responses: self.responses.each_ref().map(load),
             errors: load(&self.errors),
             latency: self.latency.each_ref().map(load),

@@ -11,10 +11,12 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
+use crate::activity::{ActiveRoutes, Tracking};
 use crate::backend::{Backend, Probes};
 use crate::balancer::Balancer;
 use crate::endpoint::{Endpoint, Endpoints};
 use crate::error::ProxyError;
+use crate::hold::Queue;
 use crate::limits::FOREVER;
 use crate::statistics::Counters;
 use crate::{InvalidRoute, Route, RouteKey, Statistics, path};
@@ -27,6 +29,7 @@ pub(crate) struct Table {
     changes: Mutex<Changes>,
     confirmed_at: watch::Sender<Instant>,
     probes: Arc<Probes>,
+    pub(crate) active: ActiveRoutes,
 }
 
 #[derive(Debug, Default)]
@@ -49,10 +52,12 @@ pub(crate) struct Entry {
     pub(crate) key: RouteKey,
     pub(crate) options: RwLock<Options>,
     pub(crate) balancer: Balancer,
+    pub(crate) queue: Queue,
     pub(crate) counters: Counters,
+    pub(crate) tracking: Tracking,
 }
 
-/// The fields of [`Route`] other than its backends.
+/// The fields of [`Route`] that each request needs.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Options {
     pub(crate) requires_tls: bool,
@@ -67,6 +72,7 @@ impl Table {
             changes: Mutex::default(),
             confirmed_at: watch::Sender::new(Instant::now()),
             probes: Arc::new(Probes::new(runtime)),
+            active: ActiveRoutes::default(),
         }
     }
 
@@ -75,6 +81,7 @@ impl Table {
         let addresses = route.addresses()?;
         let timeout = route.timeout.map(|timeout| timeout.min(FOREVER));
         let options = Options { requires_tls: route.requires_tls, is_grpc: route.is_grpc, timeout };
+        let on_demand = route.on_demand.clone();
         let mut changes = self.changes.lock();
         let new_backend = |address| {
             let backend = Backend::new(changes.endpoints.intern(address), Arc::clone(&self.probes));
@@ -83,16 +90,18 @@ impl Table {
         };
         if let Some(entry) = self.get(key) {
             *entry.options.write() = options;
-            entry.balancer.replace(addresses, new_backend);
+            entry.queue.update(on_demand, || entry.balancer.replace(addresses, new_backend));
             return Ok(());
         }
         let entry = Entry {
             key: key.clone(),
             options: RwLock::new(options),
             balancer: Balancer::default(),
+            queue: Queue::default(),
             counters: Counters::default(),
+            tracking: Tracking::default(),
         };
-        entry.balancer.replace(addresses, new_backend);
+        entry.queue.update(on_demand, || entry.balancer.replace(addresses, new_backend));
         let text = key.to_string().into_bytes();
         let mut index = self.index.write();
         index.key_bytes_max = index.key_bytes_max.max(text.len());
@@ -105,7 +114,8 @@ impl Table {
         let removed = self.index.write().routes.remove(key.to_string().as_bytes());
         if let Some(entry) = removed {
             // A request that has already found the route must not reach a backend that counts as idle.
-            entry.balancer.clear();
+            entry.queue.update(None, || entry.balancer.clear());
+            self.active.remove(&entry);
         }
     }
 
@@ -138,7 +148,7 @@ impl Table {
         // A waiting writer of the index would block all requests during the scan.
         let _changes = self.changes.lock();
         let index = self.index.read();
-        let used = index.routes.values().filter(|entry| entry.counters.is_used());
+        let used = index.routes.values().filter(|entry| entry.counters.requests() > 0);
         used.map(|entry| (entry.key.clone(), entry.counters.read())).collect()
     }
 

@@ -1,7 +1,9 @@
 //! The progress of one request, which its two bodies and its two connections share.
 
 use std::cell::Cell;
+use std::future::poll_fn;
 use std::rc::Rc;
+use std::task::Poll;
 use std::time::Duration;
 
 use http::Version;
@@ -10,6 +12,7 @@ use tokio::time::Instant;
 use crate::alarm::Alarm;
 use crate::client::Client;
 use crate::error::ProxyError;
+use crate::shares::holder_of;
 
 /// Keeps the client's connection busy until both bodies have ended.
 pub(crate) struct Transfer {
@@ -63,7 +66,8 @@ impl Transfer {
     /// Charges an HTTP/2 stream to its client's share.
     pub(crate) fn admit(&self) -> Result<(), ProxyError> {
         if self.version == Version::HTTP_2 && !self.client.is_trusted() {
-            if !self.client.worker.streams.borrow_mut().try_take(self.client.address()) {
+            if !self.client.worker.streams.borrow_mut().try_take(&holder_of(self.client.address()))
+            {
                 return Err(ProxyError::TooManyRequests);
             }
             self.is_charged.set(true);
@@ -85,6 +89,11 @@ impl Transfer {
         Alarm::default().until(|| self.active_at() + self.idle_limit.get()).await;
     }
 
+    /// Completes when an HTTP/1 client has ended its output. The connection's watchdog wakes the task.
+    pub(crate) async fn half_closed(&self) {
+        poll_fn(|_| if self.is_half_closed.get() { Poll::Ready(()) } else { Poll::Pending }).await;
+    }
+
     /// Returns whether the client has given the backend a reason to close. Such a failure must not count against the
     /// backend, or any client could take backends out of the rotation.
     pub(crate) fn is_abandoned(&self) -> bool {
@@ -95,7 +104,7 @@ impl Transfer {
 impl Drop for Transfer {
     fn drop(&mut self) {
         if self.is_charged.get() {
-            self.client.worker.streams.borrow_mut().release(self.client.address());
+            self.client.worker.streams.borrow_mut().release(&holder_of(self.client.address()));
         }
         self.client.remove_transfer();
     }

@@ -8,16 +8,13 @@ use std::time::Duration;
 use ipnet::IpNet;
 use mezzo_access::IdentityFlags;
 use mezzo_router::Limits;
-use mezzo_types::{parse_duration, parse_size};
+use mezzo_types::{parse_positive_duration, parse_size};
 
 /// The default of `--work-dir`.
 pub const DEFAULT_WORK_DIR: &str = "/var/lib/mezzo-router";
 
 /// The default of `--admin-port`.
 pub const DEFAULT_ADMIN_PORT: u16 = 8089;
-
-/// Keeps sums of times and timeouts from overflowing.
-const TIMEOUT_MAX: Duration = Duration::from_secs(52 * 7 * 86_400);
 
 // A doc comment would replace the description of the command.
 #[derive(Debug, Clone, clap::Args)]
@@ -58,13 +55,13 @@ pub struct Flags {
     pub work_dir: PathBuf,
 
     /// Time for which open requests and connections may continue after SIGTERM.
-    #[arg(long, value_name = "TIME", default_value = "5mins", value_parser = parse_timeout)]
+    #[arg(long, value_name = "TIME", default_value = "5mins", value_parser = parse_positive_duration)]
     #[arg(help_heading = "Availability")]
     pub drain_timeout: Duration,
 
     /// Time without contact to the app scheduler after which the router probes all instances. Use 3/5 of the
     /// scheduler's --lease-timeout.
-    #[arg(long, value_name = "TIME", default_value = "3secs", value_parser = parse_timeout)]
+    #[arg(long, value_name = "TIME", default_value = "3secs", value_parser = parse_positive_duration)]
     #[arg(help_heading = "Availability")]
     pub stale_after: Duration,
 
@@ -82,22 +79,22 @@ pub struct Flags {
     pub max_streams: NonZeroU32,
 
     /// Time for a client's TLS handshake.
-    #[arg(long, value_name = "TIME", default_value = "10secs", value_parser = parse_timeout)]
+    #[arg(long, value_name = "TIME", default_value = "10secs", value_parser = parse_positive_duration)]
     #[arg(help_heading = "Limits")]
     pub handshake_timeout: Duration,
 
     /// Time for a client to send the headers of its next request. Must exceed a load balancer's keep-alive timeout.
-    #[arg(long, value_name = "TIME", default_value = "60secs", value_parser = parse_timeout)]
+    #[arg(long, value_name = "TIME", default_value = "60secs", value_parser = parse_positive_duration)]
     #[arg(help_heading = "Limits")]
     pub header_timeout: Duration,
 
     /// Time for an app to begin its response, unless the route has a timeout.
-    #[arg(long, value_name = "TIME", default_value = "60secs", value_parser = parse_timeout)]
+    #[arg(long, value_name = "TIME", default_value = "60secs", value_parser = parse_positive_duration)]
     #[arg(help_heading = "Limits")]
     pub response_timeout: Duration,
 
     /// Time without traffic after which a response or a WebSocket is aborted.
-    #[arg(long, value_name = "TIME", default_value = "5mins", value_parser = parse_timeout)]
+    #[arg(long, value_name = "TIME", default_value = "5mins", value_parser = parse_positive_duration)]
     #[arg(help_heading = "Limits")]
     pub idle_timeout: Duration,
 
@@ -140,14 +137,6 @@ impl Flags {
 fn parse_network(text: &str) -> Result<IpNet, String> {
     let network = text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
     network.map_err(|_| "must be an IP address, or a network such as 10.0.0.0/24".to_owned())
-}
-
-fn parse_timeout(text: &str) -> Result<Duration, String> {
-    let timeout = parse_duration(text).map_err(|error| error.to_string())?;
-    if timeout.is_zero() || timeout > TIMEOUT_MAX {
-        return Err("must be more than 0 and at most 52weeks".to_owned());
-    }
-    Ok(timeout)
 }
 
 fn parse_header_size(text: &str) -> Result<usize, String> {

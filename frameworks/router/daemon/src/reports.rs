@@ -1,6 +1,6 @@
-//! Reports to the leader, which waits for them before it finishes a deployment or stops an instance.
+//! Reports to the leader, which waits for them before it finishes a deployment or stops an instance. Their traffic
+//! wakes and scales apps.
 
-use std::collections::BTreeMap;
 use std::convert::Infallible;
 
 use http::Method;
@@ -8,12 +8,12 @@ use mezzo_marathon_model::RouteKey;
 use mezzo_marathon_model::routing::{
     Checkpoint, REPORT_INTERVAL, REPORTS_PATH, Report, RouteTraffic, Traffic,
 };
-use mezzo_router::{RouteKey as TableKey, Statistics};
+use mezzo_router::{Activity, RouteKey as TableKey};
 use mezzo_telemetry::chain;
 use parking_lot::Mutex;
 use serde_json::json;
 use tokio::sync::Notify;
-use tokio::time::timeout;
+use tokio::time::sleep;
 use uuid::Uuid;
 
 use crate::leader::{Connection, FollowError, Leader};
@@ -32,8 +32,6 @@ pub(crate) struct Reports {
 struct Progress {
     applied: Option<Checkpoint>,
     is_draining: bool,
-    /// The totals of each route at the previous report.
-    reported: BTreeMap<TableKey, Traffic>,
 }
 
 impl Reports {
@@ -54,31 +52,14 @@ impl Reports {
     }
 }
 
-impl Progress {
-    /// Returns the traffic since the previous call.
-    fn take_traffic(&mut self, totals: Vec<(TableKey, Statistics)>) -> Vec<RouteTraffic> {
-        let reported = std::mem::take(&mut self.reported);
-        let mut changes = Vec::new();
-        for (key, Statistics { requests, errors, latency_sum, .. }) in totals {
-            let total =
-                Traffic { requests, errors, latency_micros: latency_sum.as_micros() as u64 };
-            let traffic = reported.get(&key).and_then(|old| increase(*old, total)).unwrap_or(total);
-            if traffic != Traffic::default() {
-                changes.push(RouteTraffic { route: route_key(&key), traffic });
-            }
-            self.reported.insert(key, total);
-        }
-        changes
-    }
-}
-
-/// Returns `None` if the counters have started again, because the route was removed in between.
-fn increase(old: Traffic, new: Traffic) -> Option<Traffic> {
-    Some(Traffic {
-        requests: new.requests.checked_sub(old.requests)?,
-        errors: new.errors.checked_sub(old.errors)?,
-        latency_micros: new.latency_micros.checked_sub(old.latency_micros)?,
-    })
+fn route_traffic(Activity { route, increase, concurrency }: Activity) -> RouteTraffic {
+    let traffic = Traffic {
+        requests: increase.requests,
+        errors: increase.errors,
+        latency_micros: increase.latency_sum.as_micros() as u64,
+    };
+    let latencies = increase.latency.map(|count| u32::try_from(count).unwrap_or(u32::MAX));
+    RouteTraffic { route: route_key(&route), traffic, concurrency, latencies }
 }
 
 fn route_key(key: &TableKey) -> RouteKey {
@@ -90,11 +71,16 @@ fn route_key(key: &TableKey) -> RouteKey {
     }
 }
 
-/// Reports after each checkpoint, and at least every [`REPORT_INTERVAL`].
+/// Reports after each checkpoint, when an app may need waking, and at least every [`REPORT_INTERVAL`]. A held request
+/// appears in every report, so a new leader learns of it too.
 pub(crate) async fn keep_sending(node: &Node, leader: &Leader) -> Infallible {
     let mut connection = None;
     loop {
-        let _ = timeout(REPORT_INTERVAL, node.reports.due.notified()).await;
+        tokio::select! {
+            () = node.reports.due.notified() => {}
+            () = node.router.demanded() => {}
+            () = sleep(REPORT_INTERVAL) => {}
+        }
         // A leader of an earlier release accepts no reports.
         if let Err(error) = send(leader, &mut connection, next_report(node)).await {
             tracing::debug!(error = %chain(&error), "could not report to the app scheduler");
@@ -127,7 +113,7 @@ async fn send(
 fn next_report(node: &Node) -> Report {
     let mut problems = node.problems();
     problems.truncate(PROBLEMS_MAX);
-    let mut progress = node.reports.progress.lock();
+    let progress = node.reports.progress.lock();
     let busy = node.routes.lock().table.busy_backends(progress.is_draining);
     Report {
         process: node.reports.process,
@@ -136,27 +122,21 @@ fn next_report(node: &Node) -> Report {
         draining: progress.is_draining,
         busy,
         problems,
-        traffic: progress.take_traffic(node.router.statistics()),
+        traffic: node.router.take_activity().into_iter().map(route_traffic).collect(),
+        holds_requests: true,
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use mezzo_marathon_model::routing::LATENCY_BOUNDS_MS;
+    use mezzo_router::LATENCY_BOUNDS;
 
     #[test]
-    fn reports_only_increases_also_after_a_route_was_recreated() {
-        let mut progress = Progress::default();
-        let report = |requests| {
-            let statistics = Statistics { requests, ..Statistics::default() };
-            let change =
-                progress.take_traffic(vec![(TableKey::http("web", "/"), statistics)]).pop()?;
-            assert_eq!(
-                change.route,
-                RouteKey::Http { host: "web".to_owned(), path: String::new() }
-            );
-            Some(change.traffic.requests)
-        };
-        assert_eq!([5, 5, 7, 1].map(report), [Some(5), None, Some(2), Some(1)]);
+    fn router_counts_latencies_in_the_buckets_of_reports() {
+        assert_eq!(
+            LATENCY_BOUNDS.map(|bound| bound.as_millis()),
+            LATENCY_BOUNDS_MS.map(u128::from)
+        );
     }
 }

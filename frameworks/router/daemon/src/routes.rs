@@ -4,7 +4,7 @@ mod table;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use mezzo_marathon_model::routing::{Rule, Update};
+use mezzo_marathon_model::routing::{Rule, Update, WakeState};
 use mezzo_marathon_model::{PathId, RouteKey};
 use mezzo_router::Router;
 use serde::{Deserialize, Serialize};
@@ -18,6 +18,9 @@ pub(crate) struct AppRoutes {
     /// The backends whose agents do not answer.
     #[serde(default)]
     suspects: BTreeSet<String>,
+    /// Set if the app may sleep.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    wake: Option<WakeState>,
 }
 
 impl AppRoutes {
@@ -71,10 +74,8 @@ impl Routes {
         let version = self.table.version();
         match update {
             Update::App(app) => {
-                self.set(
-                    &app.id,
-                    AppRoutes { rules: app.all_rules(), suspects: app.suspects.clone() },
-                );
+                let suspects = app.suspects.clone();
+                self.set(&app.id, AppRoutes { rules: app.all_rules(), suspects, wake: app.wake });
             }
             Update::Removed { id } => self.set(id, AppRoutes::default()),
             Update::Synced => self.finish_snapshot(),
@@ -90,6 +91,7 @@ impl Routes {
                 let mut app = self.table.apps().get(id).cloned().unwrap_or_default();
                 app.retain_backends(|_, backend| addresses.contains(backend));
                 app.suspects.clear();
+                app.wake = None;
                 self.set(id, app);
             }
             Update::Checkpoint(_) | Update::Tls { .. } | Update::Unknown => {}

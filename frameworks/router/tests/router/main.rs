@@ -3,6 +3,7 @@
 mod dead_backends;
 mod drain;
 mod fixture;
+mod holding;
 mod http2;
 mod routing;
 mod smuggling;

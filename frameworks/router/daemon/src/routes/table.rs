@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::FutureExt;
-use mezzo_marathon_model::routing::RouteProblem;
+use mezzo_marathon_model::routing::{RouteProblem, WakeState};
 use mezzo_marathon_model::{PathId, RouteKey, RouteProtocol};
-use mezzo_router::{InvalidRoute, Route, RouteKey as TableKey, Router};
+use mezzo_router::{InvalidRoute, OnDemand, Route, RouteKey as TableKey, Router};
 use tokio::task::unconstrained;
 
 use super::AppRoutes;
@@ -86,7 +86,7 @@ impl Table {
             return self.router.remove(&table_key);
         }
         // The settings of the apps differ only while an update of their group arrives.
-        let mut route = Route::default();
+        let mut route = Route { on_demand: self.on_demand(&key), ..Route::default() };
         for rule in apps.iter().filter_map(|app| app.rule(&key)) {
             route.backends.extend_from_slice(&rule.backends);
             route.requires_tls |= rule.protocol == RouteProtocol::Https;
@@ -102,6 +102,18 @@ impl Table {
                 self.refused.insert(key, error);
             }
         }
+    }
+
+    /// A shared route holds requests if any of its apps may sleep.
+    fn on_demand(&self, key: &RouteKey) -> Option<OnDemand> {
+        self.owners.get(key)?.iter().find_map(|id| {
+            let reason = match self.apps.get(id)?.wake? {
+                WakeState::Starting => "no instance is ready yet",
+                WakeState::NoCapacity => "it is waiting for resources",
+                WakeState::Failing => "its instances fail",
+            };
+            Some(OnDemand { app: id.to_string(), reason })
+        })
     }
 
     pub(super) fn backends(&self) -> impl Iterator<Item = &String> {

@@ -1,0 +1,117 @@
+//! Holds the requests of an [`OnDemand`] route until a backend accepts them. Their bodies stay unread meanwhile.
+
+use std::collections::HashSet;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use tokio::sync::{Mutex, watch};
+use tokio::time::{Instant, timeout, timeout_at};
+
+use crate::OnDemand;
+use crate::balancer::{Balancer, Lease};
+use crate::dial::dial;
+use crate::error::ProxyError;
+use crate::limits::{FOREVER, HELD_CONNECT_PATIENCE, HOLD_MAX, LISTEN_PAUSE_MAX, LISTEN_PAUSE_MIN};
+use crate::router::Shared;
+use crate::socket::Socket;
+use crate::table::Entry;
+
+/// The held requests of one route.
+#[derive(Debug, Default)]
+pub(crate) struct Queue {
+    /// Also signals each change of the route's backends.
+    settings: watch::Sender<Option<OnDemand>>,
+    /// Only the oldest request connects. All requests at once would overflow the accept queue of a small server.
+    turn: Mutex<()>,
+    /// True if a request has been held since the last change of the route.
+    is_announced: AtomicBool,
+}
+
+/// Counts as one held request of an app until it is dropped.
+struct Charge<'a> {
+    shared: &'a Shared,
+    app: String,
+}
+
+/// Waits for a connection to a backend. Returns `error` at once if the route holds no requests.
+pub(crate) async fn hold(
+    shared: &Shared,
+    route: &Entry,
+    arrived_at: Instant,
+    error: ProxyError,
+) -> Result<(Lease, Socket), ProxyError> {
+    let queue = &route.queue;
+    let app = queue.settings.borrow().as_ref().ok_or(error)?.app.clone();
+    if !queue.is_announced.swap(true, Relaxed) {
+        shared.table.active.announce();
+    }
+    let _charge = Charge::take(shared, app)?;
+    let limits = &shared.config.limits;
+    let limit = route.options.read().timeout.unwrap_or(limits.response).min(HOLD_MAX);
+    if let Ok(result) = timeout_at(arrived_at + limit, queue.connect(&route.balancer)).await {
+        return result;
+    }
+    let reason = if limits.table_age.is_some_and(|age_max| shared.table.age() > age_max) {
+        "the router cannot ask for an instance"
+    } else if !route.balancer.is_empty() {
+        "its instances accept no connections"
+    } else {
+        queue.settings.borrow().as_ref().ok_or(error)?.reason
+    };
+    Err(ProxyError::NotStarted(reason))
+}
+
+impl Queue {
+    /// Calls `replace_backends`, and makes the held requests look at the route again.
+    pub(crate) fn update(&self, settings: Option<OnDemand>, replace_backends: impl FnOnce()) {
+        // Under the lock, so that a request that misses the old backends gets the new settings.
+        self.settings.send_modify(|current| {
+            *current = settings;
+            self.is_announced.store(false, Relaxed);
+            replace_backends();
+        });
+    }
+
+    pub(crate) fn is_enabled(&self) -> bool {
+        self.settings.borrow().is_some()
+    }
+
+    async fn connect(&self, balancer: &Balancer) -> Result<(Lease, Socket), ProxyError> {
+        let _turn = self.turn.lock().await;
+        let mut settings = self.settings.subscribe();
+        let mut patience = HELD_CONNECT_PATIENCE;
+        let mut pause = LISTEN_PAUSE_MIN;
+        loop {
+            if let Ok(lease) = balancer.lease(&HashSet::new(), Instant::now()) {
+                match timeout(patience, dial(balancer, lease, HashSet::new())).await {
+                    Ok(Ok(connection)) => return Ok(connection),
+                    Ok(Err(_)) => {}
+                    Err(_) => patience *= 2,
+                }
+            }
+            if !self.is_enabled() {
+                return Err(ProxyError::NoBackend);
+            }
+            // No event tells another machine that a process has begun to listen.
+            let wait = if balancer.is_empty() { FOREVER } else { pause };
+            pause = match timeout(wait, settings.changed()).await {
+                Ok(_) => LISTEN_PAUSE_MIN,
+                Err(_) => LISTEN_PAUSE_MAX.min(pause + pause / 8),
+            };
+        }
+    }
+}
+
+impl<'a> Charge<'a> {
+    fn take(shared: &'a Shared, app: String) -> Result<Self, ProxyError> {
+        if !shared.held.lock().try_take(&app) {
+            return Err(ProxyError::TooManyHeld);
+        }
+        Ok(Charge { shared, app })
+    }
+}
+
+impl Drop for Charge<'_> {
+    fn drop(&mut self) {
+        self.shared.held.lock().release(&self.app);
+    }
+}
