@@ -99,7 +99,7 @@ async fn answer(
             node.routers.catch_up().await;
             Ok(response)
         }
-        Handler::Report => routes::report(node, call, &head.headers, body).await,
+        Handler::Report => routes::report(node, leader, call, &head.headers, body).await,
         Handler::Network => network::status(leader, call).await,
         Handler::Explain => explain::explain(leader, call).await,
         Handler::Write(change) => {

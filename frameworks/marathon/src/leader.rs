@@ -3,6 +3,8 @@
 mod quotas;
 mod state;
 mod subscribers;
+mod usage;
+mod wake;
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -14,7 +16,7 @@ use futures::StreamExt;
 use mezzo_access::SchedulerLeader;
 use mezzo_marathon_core::{Effect, Input, InstanceId};
 use mezzo_marathon_model::PathId;
-use mezzo_marathon_model::routing::{ENDPOINTS_PATH, KEEP_ALIVE, Update};
+use mezzo_marathon_model::routing::{KEEP_ALIVE, Update};
 use mezzo_scheduler_shell::{Framework, ShellError, Term, get_from_leader};
 use mezzo_sdk::state::{Entry, StateError};
 use mezzo_sdk::v1::framework_info::capability::Type as Capability;
@@ -73,6 +75,10 @@ impl Framework for Apps {
 
     async fn finish_round(&mut self, state: &mut State, term: &mut Term) -> Result<(), StateError> {
         self.decide_labels(state, term).await;
+        state.wake_apps();
+        if let Some(usage) = state.usage_reader.take() {
+            state.core.handle(state.now(), Input::Usage(usage));
+        }
         state.core.handle_timeout(state.now());
         while let Some(effect) = state.core.poll_effect() {
             self.carry_out(state, effect, term).await?;
@@ -103,8 +109,9 @@ impl Framework for Apps {
         leader: &SchedulerLeader,
         synced: &(dyn Fn() + Sync),
     ) -> io::Result<Infallible> {
-        let mut events =
-            get_from_leader(leader, &self.node.replica, ENDPOINTS_PATH).await?.into_data_stream();
+        let mut events = get_from_leader(leader, &self.node.replica, "/mezzo/v1/changes")
+            .await?
+            .into_data_stream();
         synced();
         while let Some(event) = timeout(3 * KEEP_ALIVE, events.next()).await? {
             event.map_err(io::Error::other)?;
@@ -132,10 +139,16 @@ impl Apps {
             Effect::Roles { roles, suppressed } => term.connection.push_roles(roles, suppressed),
             Effect::EndpointsChanged(id) => self.publish_endpoints(state, &id, term),
             Effect::TakeInventory => self.take_inventory(state, term).await,
+            Effect::ReadRequests(id) => state.read_requests(id),
             Effect::ReadQuotas => match quotas::read(&term.master).await {
                 Ok(quotas) => state.core.handle(state.now(), Input::Quotas(quotas)),
                 Err(error) => tracing::warn!(error = %chain(&error), "could not read the quotas"),
             },
+            Effect::ReadUsage(agents) => {
+                if let Some(framework) = state.core.framework_id() {
+                    state.usage_reader.start(framework.clone(), agents, term);
+                }
+            }
             Effect::Event(event) => {
                 state.node.metrics.count(&event);
                 if state.subscribers.want_events() {

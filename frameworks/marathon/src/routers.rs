@@ -1,12 +1,15 @@
 //! The leader's knowledge of the routers. Reports bypass the leader's loop, so a slow round makes no router look dead.
 
 mod fleet;
+mod history;
 mod traffic;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use mezzo_marathon_model::PathId;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -25,6 +28,15 @@ impl Routers {
 
     pub(crate) fn change(&self, change: impl FnOnce(&mut Fleet)) {
         self.0.send_modify(change);
+    }
+
+    /// Returns the sleeping apps for which routers have reported requests since the previous call.
+    pub(crate) fn take_woken(&self) -> BTreeSet<PathId> {
+        let mut woken = BTreeSet::new();
+        if self.read(Fleet::has_woken) {
+            self.change(|fleet| woken = fleet.take_woken());
+        }
+        woken
     }
 
     /// Returns a future that ends when the live routers have applied the last checkpoint and have no requests to

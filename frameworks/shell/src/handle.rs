@@ -7,7 +7,7 @@ use mezzo_access::SchedulerLeader;
 use mezzo_http_server::HeavyWork;
 use mezzo_sdk::Master;
 use mezzo_sdk::state::Lease;
-use tokio::sync::{RwLock, mpsc, oneshot};
+use tokio::sync::{Notify, RwLock, mpsc, oneshot};
 use tokio::time::timeout;
 
 use crate::DispatchError;
@@ -33,6 +33,7 @@ pub struct Handle<S> {
     pub(crate) peer: Arc<SchedulerLeader>,
     pub(crate) shared: Arc<RwLock<Shared<S>>>,
     pub(crate) jobs: mpsc::Sender<Job<S>>,
+    pub(crate) wakeup: Arc<Notify>,
     pub(crate) lease: Lease,
     /// The master's description of its full disk, in a read-only term.
     pub(crate) read_only_cause: Option<String>,
@@ -90,6 +91,11 @@ impl<S: Send + Sync + 'static> Handle<S> {
         };
         let reply = timeout(TIMEOUT, writing).await.unwrap_or(Err(DispatchError::Interrupted));
         reply.map_err(|error| self.explain(error))
+    }
+
+    /// Starts a round without waiting for it.
+    pub fn start_round(&self) {
+        self.wakeup.notify_one();
     }
 
     /// Names the full disk, if that is why a round has not finished.

@@ -104,11 +104,13 @@ impl<'a, F: Framework> Leader<'a, F> {
 
         let shared = Arc::new(RwLock::new(Shared { state, is_stored: true }));
         let (sender, jobs) = mpsc::channel(JOBS_PER_ROUND);
+        let wakeup = Arc::new(Notify::new());
         let handle = Handle {
             peer: Arc::new(peer),
             master: master.clone(),
             shared: Arc::clone(&shared),
             jobs: sender,
+            wakeup: Arc::clone(&wakeup),
             lease: lease.clone(),
             read_only_cause: disk_shortage,
         };
@@ -117,7 +119,7 @@ impl<'a, F: Framework> Leader<'a, F> {
             shared,
             jobs,
             network: None,
-            term: Term { lease, master, connection, names, wakeup: Arc::default() },
+            term: Term { lease, master, connection, names, wakeup },
         };
         let subscribed = leader.term.connection.events.next().await?;
         leader.round(Some(subscribed), None).await?;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use mezzo_marathon_model::Timestamp;
 use mezzo_marathon_model::certificates::Pem;
+use mezzo_types::certificate_name_matches;
 use serde::{Deserialize, Serialize};
 
 /// Maximum size of a chain with its key.
@@ -23,12 +24,8 @@ pub struct Certificate {
 }
 
 impl Certificate {
-    /// A wildcard stands for exactly one label.
     pub(crate) fn covers(&self, host: &str) -> bool {
-        self.names.iter().any(|name| match (name.strip_prefix("*."), host.split_once('.')) {
-            (Some(domain), Some((_, parent))) => domain.eq_ignore_ascii_case(parent),
-            _ => name.eq_ignore_ascii_case(host),
-        })
+        self.names.iter().any(|name| certificate_name_matches(name, host))
     }
 
     /// Returns the time after two thirds of the lifetime. The lower bound keeps a backdated certificate, or a wrong

@@ -36,6 +36,11 @@ impl Agents {
         self.instances.get(agent).into_iter().flatten().cloned().collect()
     }
 
+    /// Returns the number of [`instances`](Self::instances) of all apps.
+    pub fn count(&self, agent: &AgentId) -> usize {
+        self.instances.get(agent).map_or(0, BTreeSet::len)
+    }
+
     pub fn is_draining(&self, agent: &AgentId) -> bool {
         self.drains.contains_key(agent)
     }

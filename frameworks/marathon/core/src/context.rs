@@ -118,6 +118,11 @@ impl Context {
         self.subscribed
     }
 
+    /// Returns whether an agent is draining or shutting down.
+    pub fn is_evacuating(&self, agent: &AgentId) -> bool {
+        self.agents.is_draining(agent) || self.conditions.get(agent).shutting_down
+    }
+
     /// Returns whether the current round has room for another launch in `role`.
     pub fn has_room_for_launch(&self, role: &str) -> bool {
         self.launch_bytes.fits(&role.to_owned(), 1)
@@ -177,6 +182,11 @@ impl Context {
 
     pub fn call(&mut self, call: Call) {
         self.effects.push_back(Effect::Call(call));
+    }
+
+    /// Queues an effect that the shell answers with an input.
+    pub fn ask(&mut self, question: Effect) {
+        self.effects.push_back(question);
     }
 
     pub fn emit(&mut self, event: Event) {

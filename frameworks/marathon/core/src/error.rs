@@ -50,6 +50,8 @@ pub enum Error {
     NotAdoptable(PathId, Misfit),
     #[error("App '{0}' has no canaries and no paused deployment")]
     NothingToPromote(PathId),
+    #[error("'{0}' cannot be rebalanced: {1}")]
+    NotRebalanceable(PathId, Immovable),
     #[error("'{0}' is not a job, or its deployment has not reached it yet")]
     NotAJob(PathId),
     #[error("Job '{0}' has too many active runs; wait until a run ends, or stop the runs")]
@@ -74,6 +76,23 @@ pub enum Error {
         "The role '{0}' does not fit: all apps together may have {ROLES_MAX} roles, whose names have {ROLE_LIST_BYTES_MAX} bytes; use the role of an existing app"
     )]
     TooManyRoles(String),
+}
+
+/// The reason why an app's instances cannot be spread again.
+#[derive(Clone, Copy, Debug, PartialEq, thiserror::Error)]
+pub enum Immovable {
+    #[error("a job's tasks would start again from the beginning")]
+    Job,
+    #[error("it already has one instance on each agent")]
+    PerAgent,
+    #[error("its instances write to volumes, so they stay on their agents")]
+    Volumes,
+    #[error("a deployment is changing it; wait until the deployment ends")]
+    Deploying,
+    #[error(
+        "some instances are starting, stopping or failing, or launches are off; see `mezzo app explain`"
+    )]
+    Unsettled,
 }
 
 /// The reason why a running task cannot become an instance of its app.

@@ -1,11 +1,13 @@
 //! Inputs and effects of the scheduler.
 
+use std::collections::BTreeSet;
+
 use mezzo_marathon_model::routing::RouterSettings;
 use mezzo_marathon_model::{Definitions, PathId, Timestamp};
 use mezzo_proto::v1;
 use mezzo_types::{AgentId, FrameworkId, OfferId};
 
-use crate::{DeploymentId, Event, InstanceId, Quotas};
+use crate::{DeploymentId, Event, InstanceId, Quotas, RequestLoad, Usage};
 
 /// An event of the subscription. The framework needs the capabilities `PARTITION_AWARE`, `MULTI_ROLE`,
 /// `TASK_KILLING_STATE`, `RESERVATION_REFINEMENT` and `AGENT_CONDITIONS`.
@@ -29,6 +31,12 @@ pub enum Input {
     Inventory(Box<v1::master::response::GetState>),
     /// The answer to [`Effect::ReadQuotas`]. It must be newer than all earlier inputs.
     Quotas(Quotas),
+    /// The answer to [`Effect::ReadRequests`].
+    Requests(PathId, RequestLoad),
+    /// The answer to [`Effect::ReadUsage`], without the agents that did not answer.
+    Usage(Usage),
+    /// A router holds a request for the app. This starts one instance of a sleeping app, and changes no other app.
+    Wake(PathId),
 }
 
 /// A request that changes definitions; see [`Scheduler::plan`](crate::Scheduler::plan).
@@ -71,6 +79,8 @@ pub enum Command {
     ResetDelay(PathId),
     /// Continues an app's update after its canaries or a pause.
     Promote(PathId),
+    /// Moves instances from crowded agents to agents with fewer instances of the app.
+    Rebalance(PathId),
     /// Starts a run of a job.
     StartRun(PathId),
     /// Stops the active runs of a job.
@@ -104,6 +114,10 @@ pub enum Effect {
     TakeInventory,
     /// Asks the master for the quota limits and their usage. The scheduler asks again if no [`Input::Quotas`] follows.
     ReadQuotas,
+    /// Asks for the routers' view of an autoscaled app that is awake.
+    ReadRequests(PathId),
+    /// Asks agents for the counters of their tasks. The answer may follow in a later round, or never.
+    ReadUsage(BTreeSet<AgentId>),
     /// Informs the subscribers of the event stream.
     Event(Event),
 }

@@ -9,6 +9,7 @@
 //! | `plan` | None; turns a change into the steps of a deployment, and chooses the versions of secrets |
 //! | `deployments` | Running plans, and their locks on apps |
 //! | `workload` | The instances of one app; decides which instances to start and to stop |
+//! | `autoscaler` | The recent load of one app; chooses its number of instances |
 //! | `queue` | Apps that wait for offers |
 //! | `roles` | Roles for which the master sends offers, and their demands |
 //! | `quota` | None; finds the limit that blocks a launch |
@@ -21,6 +22,7 @@
 //! | `store` | Changed records, and the stored bytes of each `tenant` |
 
 mod agents;
+mod autoscaler;
 mod catalog;
 mod config;
 mod context;
@@ -49,10 +51,11 @@ mod writers;
 
 use mezzo_toolkit::calls;
 
+pub use autoscaler::{RequestLoad, TaskUsage, Usage};
 pub use catalog::{Catalog, DomainError, Group, GroupSettings};
 pub use config::Config;
 pub use deployments::Deployment;
-pub use error::{Error, InvalidInstanceId, Misfit, RestoreError, Violation};
+pub use error::{Error, Immovable, InvalidInstanceId, Misfit, RestoreError, Violation};
 pub use event::Event;
 pub use instance::{ContainerTask, Goal, Health, Instance, InstanceId, Task};
 pub use io::{Batch, Change, Command, Effect, Input};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use mezzo_proto::v1;
 use mezzo_toolkit::{AgentProfile, Allocation, Demand, Mismatch, OfferPool, OwnedVolume, Owner};
-use mezzo_types::FrameworkId;
+use mezzo_types::{FrameworkId, Scalar};
 
 use crate::context::Context;
 use crate::{InstanceId, calls};
@@ -84,6 +84,16 @@ impl Offer {
 
     pub fn launches(&self) -> usize {
         self.launches
+    }
+
+    /// Returns the CPUs and the memory that are left.
+    pub fn room(&self) -> (Scalar, Scalar) {
+        (self.pool.remaining().cpus(), self.pool.remaining().mem_mb())
+    }
+
+    /// Returns whether the offer has the resources for a task without persistent volumes.
+    pub fn fits(&self, demand: &Demand) -> bool {
+        self.pool.clone().take(demand).is_ok()
     }
 
     pub fn is_full(&self) -> bool {

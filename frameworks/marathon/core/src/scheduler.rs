@@ -2,6 +2,7 @@
 
 mod admission;
 mod agents;
+mod autoscaling;
 mod demands;
 mod domains;
 mod effects;
@@ -26,6 +27,7 @@ use mezzo_proto::v1::scheduler::event::AgentConditions;
 use mezzo_proto::v1::{self, TaskState};
 use mezzo_types::{FrameworkId, Now, TaskId, is_terminal};
 
+use self::autoscaling::Measured;
 use crate::catalog::VersionCache;
 use crate::context::Context;
 use crate::deployments::Deployments;
@@ -56,6 +58,7 @@ pub struct Scheduler {
     deployments: Deployments,
     workloads: Workloads,
     queue: Queue,
+    measured: Measured,
     /// Apps whose demands are computed at the end of the round, so that several changes cost one computation.
     stale_demands: BTreeSet<PathId>,
     unreadable: Vec<RestoreError>,
@@ -89,6 +92,7 @@ impl Scheduler {
             workloads: Workloads::restore(&mut snapshot, &mut versions, &mut cx),
             catalog,
             queue: Queue::default(),
+            measured: Measured::default(),
             stale_demands: BTreeSet::new(),
             unreadable: Vec::new(),
             cx,
@@ -129,6 +133,12 @@ impl Scheduler {
             Input::Update(status) => self.update(status),
             Input::Inventory(state) => self.take_inventory(*state),
             Input::Quotas(quotas) => self.check_quotas(&quotas),
+            Input::Requests(id, load) => self.apply_requests(&id, load),
+            Input::Usage(usage) => self.apply_usage(&usage),
+            Input::Wake(id) if self.can_wake(&id) => {
+                self.workloads.change(&id, |workload| workload.wake(&mut self.cx));
+            }
+            Input::Wake(_) => {}
             Input::AgentRemoved(agent) => self.agent_removed(&agent),
             Input::AgentConditions(event) => self.apply_conditions(&event),
         }
@@ -179,6 +189,7 @@ impl Scheduler {
             }
             let Some(id) = self.workloads.pop_changed(&mut self.cx) else { return };
             let is_held = self.review_hold(&id);
+            self.review_measurements(&id);
             let cx = &mut self.cx;
             let (progress, need) = match self.workloads.get_mut(&id) {
                 // Without launches, an update must not stop the instances that it cannot replace.
@@ -232,6 +243,8 @@ impl Scheduler {
                 self.review_demands();
             }
             Timer::Quotas => self.ask_for_quotas(),
+            Timer::Requests => self.ask_for_requests(),
+            Timer::Usage => self.ask_for_usage(),
         }
     }
 

@@ -19,12 +19,17 @@ pub(crate) enum Timer {
     Reconciliation,
     /// The next check of the quota limits.
     Quotas,
+    /// The next measurement of autoscaled apps by the routers.
+    Requests,
+    /// The next measurement of autoscaled apps by the agents.
+    Usage,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum AppTimer {
     Backoff,
     ProgressDeadline,
+    Rebalance,
     Resize,
     Schedule,
 }

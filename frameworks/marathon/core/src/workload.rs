@@ -13,10 +13,12 @@ mod instances;
 mod launch;
 mod problems;
 mod quota;
+mod rebalance;
 mod report;
 mod resize;
 mod rollout;
 mod runs;
+mod scaling;
 mod silence;
 mod slots;
 mod spares;
@@ -37,11 +39,14 @@ pub use failures::Failure;
 use failures::Failures;
 use instances::Instances;
 use quota::QuotaState;
+use rebalance::Rebalance;
 pub(crate) use report::counted;
 use rollout::Capacity;
 use runs::Runs;
+use scaling::Scaling;
 use target::{Kind, Mark, Target};
 
+use crate::autoscaler::Autoscaler;
 use crate::catalog::VersionCache;
 use crate::context::Context;
 use crate::store::Table;
@@ -72,6 +77,11 @@ pub(crate) struct WorkloadRecord {
     pause: Option<Pause>,
     failures: Failures,
     runs: Runs,
+    /// Set while the app is autoscaled and not stopped.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    scaling: Option<Scaling>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rebalance: Option<Rebalance>,
 }
 
 /// The reason why an update waits for its promotion.
@@ -107,13 +117,14 @@ pub(crate) struct Workload {
     failed_starts: FailedStarts,
     quota: QuotaState,
     awaited_writer: Option<Writer>,
+    autoscaler: Autoscaler,
 }
 
 impl Workload {
     /// Creates a workload that counts as removed until [`set_target`](Self::set_target).
     pub fn new(app: &Arc<App>) -> Workload {
         let record = WorkloadRecord { id: app.id.clone(), removed: true, ..Default::default() };
-        let instances = Instances::new(Target::new(app.clone(), None));
+        let instances = Instances::new(Target::new(app.clone(), app.instances, None));
         let resize = resize::Attempt::of(app);
         let failed_starts = FailedStarts::default();
         let quota = QuotaState::default();
@@ -126,6 +137,7 @@ impl Workload {
             failed_starts,
             quota,
             awaited_writer: None,
+            autoscaler: Autoscaler::default(),
         }
     }
 
@@ -160,6 +172,9 @@ impl Workload {
         if !is_new && app.version == self.app().version {
             return;
         }
+        self.end_rebalance(None, cx);
+        self.record.rebalance = None;
+        self.carry_count_over(app, is_new, cx);
         if restores.is_some() || !app.same_configuration(self.app()) {
             self.record.restores = restores;
         }
@@ -272,6 +287,7 @@ impl Workload {
         {
             self.aim_at(self.app().clone(), cx);
         }
+        self.advance_rebalance(cx);
         if self.kind() != Kind::Job {
             let mut capacity = self.capacity();
             if self.must_stop_first(cx) {
@@ -284,7 +300,7 @@ impl Workload {
         self.forget_past_limits(cx.now);
         let is_complete = match self.kind() {
             Kind::Job => !self.lacks_deploy_run(),
-            _ => self.capacity().is_reached(&self.instances),
+            _ => self.capacity().is_reached(&self.instances) || self.is_within_bounds(),
         };
         let done = self.instances.count(Mark::Done);
         if is_complete {
@@ -304,6 +320,7 @@ impl Workload {
 
     pub fn handle_timer(&mut self, timer: AppTimer, cx: &mut Context) {
         match timer {
+            AppTimer::Rebalance => self.handle_rebalance_timeout(cx),
             _ if self.is_frozen(cx) => {}
             AppTimer::Backoff => {}
             AppTimer::Resize => {
@@ -320,7 +337,7 @@ impl Workload {
                     || self.resize.as_ref().is_some_and(resize::Attempt::awaits_agents)
                     || self.instances.counts().unconfirmed > 0
                     || self.instances.count(Mark::Done)
-                        >= self.capacity().desired.max(self.app().instances.min(1));
+                        >= self.capacity().desired.max(self.instances.target().count.min(1));
                 match &mut self.watch {
                     Some(watch) if !is_excused => watch.is_overdue = true,
                     _ => self.restart_deadline(cx),
@@ -387,7 +404,8 @@ impl Workload {
         } else {
             None
         };
-        self.instances.set_target(Target::new(app, fallback), min_healthy_time);
+        let count = self.autoscaled_count().unwrap_or(app.instances);
+        self.instances.set_target(Target::new(app, count, fallback), min_healthy_time);
         self.set_schedule_timer(cx);
     }
 

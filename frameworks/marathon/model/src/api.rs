@@ -11,6 +11,7 @@
 //! | `GET /deployments/ID` | [`Deployment`], also if it has recently ended |
 //! | `POST /promote/ID` | [`Deployment`] that continues after its canaries or a pause |
 //! | `POST /rollback/ID` with [`Rollback`] | [`Plan`] |
+//! | `POST /rebalance/ID` | [`Rebalance`] that has started |
 //! | `POST /restart` with [`Restart`] | [`Plan`] |
 //! | `GET /secrets?role=ROLE` | List of [`SecretUse`] |
 //! | `GET /defaults` | [`Defaults`] |
@@ -32,6 +33,7 @@
 //! | `GET /certificates` | List of [`CertificateStatus`](crate::certificates::CertificateStatus) |
 //! | `POST /certificates?role=ROLE&secret=NAME[&dryRun=true]` | 204; routes get the secret's latest version |
 //! | `GET /routes` | [`Overview`](crate::routing::Overview) |
+//! | `GET /traffic/ID` | [`TrafficHistory`](crate::routing::TrafficHistory) |
 //! | `GET /routers` | List of [`RouterStatus`](crate::routing::RouterStatus) |
 //! | `GET /router/settings`, `PUT /router/settings?tcpPorts=RANGES` | [`RouterSettings`](crate::routing::RouterSettings) |
 //! | `POST /router/reports` with [`Report`](crate::routing::Report) | 204; only for routers |
@@ -191,6 +193,7 @@ pub struct ForeignRoute {
 
 /// The state of the cluster network, and the names that one app has there.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct NetworkStatus {
     pub enabled: bool,
@@ -201,6 +204,7 @@ pub struct NetworkStatus {
 
 /// A DNS name or a literal address under which tasks reach an app.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 pub struct NameStatus {
     pub kind: NameKind,
     pub name: String,
@@ -221,6 +225,7 @@ impl NameStatus {
 
 /// The target of a [`NameStatus`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub enum NameKind {
     /// The ready instances.
@@ -300,6 +305,13 @@ pub struct AppStatus {
     pub waiting: Option<String>,
     /// One sentence about the quota limit that slows or blocks the move of instances from a draining agent.
     pub drain_warning: Option<String>,
+    /// True if the app has scaled to zero, and a routed request wakes it.
+    #[serde(default)]
+    #[cfg_attr(test, ts(as = "Option<_>", optional))]
+    pub sleeping: bool,
+    pub autoscale: Option<AutoscaleStatus>,
+    /// The latest rebalancing of this version.
+    pub rebalance: Option<Rebalance>,
     /// True if the app is [`Held`].
     #[serde(default)]
     pub held: bool,
@@ -314,6 +326,39 @@ pub struct AppStatus {
     pub routes: Vec<AppRoute>,
     pub last_run: Option<Run>,
     pub next_run_at: Option<Timestamp>,
+}
+
+/// The state of an app's autoscaling.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub struct AutoscaleStatus {
+    /// The current load and its targets, or the reason why the number of instances stays.
+    pub summary: String,
+    /// The latest decisions, oldest first.
+    pub decisions: Vec<ScalingDecision>,
+}
+
+/// A change of an autoscaled app's number of instances.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub struct ScalingDecision {
+    pub time: Timestamp,
+    pub from: u32,
+    pub to: u32,
+    /// A clause with the numbers that led to the decision.
+    pub reason: String,
+}
+
+/// The progress or the result of spreading an app's instances again.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+pub struct Rebalance {
+    pub active: bool,
+    /// Number of instances that have moved.
+    pub moved: u32,
+    pub summary: String,
+    /// The reason why the instances are less evenly spread than they could be.
+    pub problem: Option<String>,
 }
 
 /// An address at which the routers serve an app.
@@ -354,6 +399,7 @@ pub struct PinnedInstance {
 /// A part of the list of apps and jobs, ordered by id.
 ///
 /// The parameters `kind` (`app` or `job`) and `text` (part of the id) filter the list, and `first` skips entries.
+/// With `order=attention`, the apps that lack ready instances come first, and then the latest versions.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
 pub struct AppPage {
@@ -456,6 +502,7 @@ pub struct Explanation {
     /// One sentence with numbers, also if all instances run.
     pub summary: String,
     pub agents: Vec<AgentReason>,
+    pub autoscale: Option<AutoscaleStatus>,
 }
 
 /// The reason why an agent cannot take an instance.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{AllowFrom, ConfigFile, FileMode, Job, Route, Seconds};
+use crate::{AllowFrom, Autoscale, ConfigFile, FileMode, Job, Route, Seconds};
 
 /// The key `mezzo` of an app. With the default value, the app behaves as in Marathon.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -59,6 +59,8 @@ pub struct Extensions {
     /// Overrides the app's `instances`, unless that is 0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub instances: Option<Instances>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub autoscale: Option<Autoscale>,
     /// Makes the definition a job, whose tasks run to completion. Its `instances` is then 0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub job: Option<Job>,

@@ -13,6 +13,7 @@
 
 pub mod api;
 mod app;
+mod autoscale;
 pub mod certificates;
 mod change;
 mod check;
@@ -45,6 +46,7 @@ mod validation;
 mod vip;
 
 pub use app::{App, Labels, VersionInfo};
+pub use autoscale::{Autoscale, AutoscaleTarget, LoadMetric};
 pub use change::{AppChange, ChangeKind, FieldChange};
 pub use check::{
     Check, CommandLine, ExecCheck, HealthCheck, HealthCommand, HealthProtocol, HttpCheck,
@@ -79,7 +81,7 @@ pub use process::{
     Artifact, EnvValue, ExecutorResources, Limit, ResourceLimits, Secret, SecretRef,
 };
 pub use route::{Route, RouteKey, RouteProtocol, RouteUrlError};
-pub use secrets::{MissingSecret, role_flag};
+pub use secrets::{MissingSecret, referenced_service, role_flag};
 pub use spare::NoSpares;
 pub use strategy::{
     KillSelection, Residency, TaskLostBehavior, UnreachableStrategy, UpgradeStrategy,

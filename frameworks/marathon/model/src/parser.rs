@@ -26,6 +26,9 @@ const APP_BYTES_MAX: usize = 256 << 10;
 /// Maximum number of dependencies of an app or group. A plan visits those of a group once for each of its apps.
 const DEPENDENCIES_MAX: usize = 256;
 
+const MANUAL_SCALING_RULE: &str = "can only be set to 0 while the app is autoscaled; change the bounds with \
+    `mezzo app update --autoscale MIN-MAX`, or fix the number with `--autoscale off --instances N`";
+
 /// The scheduler's flags that affect definitions.
 #[derive(Clone, Debug)]
 pub struct Settings {
@@ -54,6 +57,11 @@ pub trait Stored {
 
     /// Returns `enforceRole` of a top-level group, or `None` if the group does not exist.
     fn enforces_role(&self, group: &PathId) -> Option<bool>;
+
+    /// Returns an app's number of instances, if autoscaling chooses it.
+    fn autoscaled_count(&self, _: &PathId) -> Option<u32> {
+        None
+    }
 }
 
 /// At most one app, and no groups.
@@ -143,6 +151,9 @@ impl<'a> Parser<'a> {
             (None, _) => Some(member_id(group, &body)?),
         };
         let old = id.as_ref().and_then(|id| self.stored.app(id));
+        let sets_instances = !body["instances"].is_null();
+        let mut keys = body.as_object().into_iter().flat_map(serde_json::Map::keys);
+        let only_scales = sets_instances && keys.all(|key| key == "id" || key == "instances");
         let mut body = merged(old, body, merge)?;
         body["id"] = id.as_ref().map_or("/", PathId::as_str).into();
         let dependencies = findings.read::<Paths>(&mut body)?.dependencies.unwrap_or_default();
@@ -154,6 +165,18 @@ impl<'a> Parser<'a> {
         let old_notation: OldNotation = findings.read(&mut body)?;
         findings.take(old_notation.translate(&mut app));
         defaults::fill_in(&mut app, &body, old, self.settings);
+        if let Some(count) = self.stored.autoscaled_count(&app.id)
+            && let Some(old) = old.filter(|old| old.autoscale().is_some())
+            && !matches!(merge, Merge::Nothing)
+        {
+            if app.mezzo.autoscale.is_none() && !sets_instances {
+                app.instances = count.max(1);
+            }
+            // Clients write back whole responses, so an unchanged number beside other fields is no request to scale.
+            if app.autoscale().is_some() && (only_scales || app.instances != old.instances) {
+                findings.check(Err(Invalid::at("/instances", MANUAL_SCALING_RULE)));
+            }
+        }
         if body["role"].is_null() {
             app.role.clone_from(&self.settings.default_role);
         }

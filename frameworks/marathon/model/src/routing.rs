@@ -9,12 +9,13 @@ mod report;
 mod settings;
 mod stream;
 
-pub use overview::{Overview, RouteStatus, RouterStatus};
+pub use overview::{Overview, RouteStatus, RouterStatus, TrafficHistory, TrafficSample};
 pub use report::{
-    REPORT_INTERVAL, REPORTS_PATH, Report, RouteProblem, RouteTraffic, RouterInfo, Traffic,
+    LATENCY_BOUNDS_MS, LatencyCounts, REPORT_INTERVAL, REPORTS_PATH, Report, RouteProblem,
+    RouteTraffic, RouterInfo, Traffic,
 };
 pub use settings::{PortRanges, PortRangesError, RESERVED_PORTS, RouterSettings};
 pub use stream::{
     CONFIRMATION, Checkpoint, ENDPOINTS_PATH, Endpoint, Endpoints, GREETING, KEEP_ALIVE,
-    ROUTER_STREAM, Rule, Update,
+    ROUTER_STREAM, Rule, Update, WakeState,
 };

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use mezzo_proto::v1::secret::Reference;
 use mezzo_types::{DOCKER_HUB, SecretName, split_registry_host};
 
 use crate::{App, EnvValue, SecretRef};
@@ -56,13 +57,31 @@ impl App {
         }
     }
 
-    /// Returns the name under which tasks ask for a `source`: `NAME@VERSION` if the secret is pinned.
+    /// Returns the name under which tasks ask for a `source`: `NAME@VERSION` if the secret is pinned. Tasks get the
+    /// current endpoint of a service, because an earlier password or address may not work any more.
     pub fn secret_reference(&self, source: &str) -> String {
         match self.pinned_version(source) {
-            Some(version) => format!("{source}@{version}"),
-            None => source.to_owned(),
+            Some(version) if referenced_service(source).is_none() => format!("{source}@{version}"),
+            _ => source.to_owned(),
         }
     }
+
+    /// Returns the reference for a task. The master delivers the endpoint of a service only if it is given as the key.
+    /// Only an authorized deployment pins a version, so a definition from before that check never gets the value.
+    pub(crate) fn task_reference(&self, source: &str) -> Reference {
+        if referenced_service(source).is_some()
+            && self.pinned_version(source).is_some()
+            && let Some((service, endpoint)) = source.rsplit_once('/')
+        {
+            return Reference { name: service.to_owned(), key: Some(endpoint.to_owned()) };
+        }
+        Reference { name: self.secret_reference(source), key: None }
+    }
+}
+
+/// Returns the service if the `source` of a secret is `service://SERVICE/ENDPOINT`.
+pub fn referenced_service(source: &str) -> Option<String> {
+    Some(source.parse::<SecretName>().ok()?.service()?.to_owned())
 }
 
 /// A secret that the masters do not store. Its text includes the remedy.
@@ -77,6 +96,13 @@ impl fmt::Display for MissingSecret<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let MissingSecret { role, reference } = self;
         let flag = role_flag(role);
+        if let Some(service) = referenced_service(reference) {
+            return write!(
+                formatter,
+                "the role '{role}' has no '{reference}'; the service '{service}' must be deployed with `--set role={role}`, \
+                 and offers no password but `password`; `mezzo secret ls {flag}` lists the references"
+            );
+        }
         match reference.parse() {
             Ok(SecretName { name, version: None }) => write!(
                 formatter,
@@ -100,4 +126,18 @@ pub fn role_flag(role: &str) -> String {
         return format!("--role {role}");
     }
     format!("--role '{}'", role.replace('\'', r"'\''"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_deployed_reference_to_a_service_has_a_key() {
+        let source = "service://db/password";
+        let mut app = App::default();
+        assert_eq!(app.task_reference(source).key, None);
+        app.secret_versions.insert(source.to_owned(), 3);
+        assert_eq!(app.task_reference(source).key(), "password");
+    }
 }

@@ -61,7 +61,7 @@ impl App {
             (self.is_sole_writer(), NoSpares::SoleWriter),
             (self.mezzo.spare == Some(false), NoSpares::TurnedOff),
             (self.writes_outside_sandbox(), NoSpares::WritableVolume),
-            (self.instances < 2, NoSpares::OneInstance),
+            (self.max_instances() < 2, NoSpares::OneInstance),
             (self.upgrade_strategy.maximum_over_capacity <= 0.0, NoSpares::NoOverCapacity),
             (has_own_strategy, NoSpares::UnreachableStrategy),
         ];
@@ -85,7 +85,8 @@ impl App {
             || (self.instances == 1 && self.writes_outside_sandbox())
     }
 
-    fn writes_outside_sandbox(&self) -> bool {
+    /// Returns whether the app has a writable host volume or external volume.
+    pub fn writes_outside_sandbox(&self) -> bool {
         let app_writes = self.volumes().iter().any(|volume| {
             let is_on_host = volume.host_path.as_ref().is_some_and(|path| path.starts_with('/'));
             volume.mode == Some(VolumeMode::Rw) && (is_on_host || volume.external.is_some())

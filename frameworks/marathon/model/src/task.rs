@@ -86,6 +86,7 @@ fn command(app: &App, environment: v1::Environment) -> v1::CommandInfo {
     });
     v1::CommandInfo {
         uris: uris.collect(),
+        shared_uris: Vec::new(),
         environment: Some(environment),
         shell: Some(app.cmd.is_some()),
         value: app.cmd.as_ref().or(program).cloned(),
@@ -171,8 +172,7 @@ fn labels(labels: &Labels) -> Option<v1::Labels> {
 
 /// Returns a reference that the master or the agent resolves, so the scheduler never sees the secret's value.
 fn secret(app: &App, name: &str) -> Option<v1::Secret> {
-    let name = app.secret_reference(&app.secrets.get(name)?.source);
-    let reference = v1::secret::Reference { name, key: None };
+    let reference = app.task_reference(&app.secrets.get(name)?.source);
     Some(v1::Secret {
         r#type: Some(v1::secret::Type::Reference as i32),
         reference: Some(reference),

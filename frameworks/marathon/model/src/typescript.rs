@@ -2,7 +2,7 @@
 
 use mezzo_tests_typescript::Declarations;
 
-use crate::{DeploymentPlan, Detail, api};
+use crate::{DeploymentPlan, Detail, api, routing};
 
 #[test]
 fn generated_file_is_current() {
@@ -10,11 +10,13 @@ fn generated_file_is_current() {
         .with::<api::AppPage>()
         .with::<api::Apply>()
         .with::<api::Explanation>()
+        .with::<api::NetworkStatus>()
         .with::<api::PinnedInstance>()
         .with::<api::Plan>()
         .with::<api::Restart>()
         .with::<api::Rollback>()
         .with::<api::SecretUse>()
+        .with::<routing::TrafficHistory>()
         .with::<DeploymentPlan>()
         .with::<Detail>()
         .assert_recorded("apps.ts");

@@ -1,6 +1,7 @@
 //! The rules for a single app. They include the master's rules for tasks, so that a mistake is reported to the author
 //! of the definition, and not as a failed task.
 
+mod autoscale;
 mod checks;
 mod container;
 mod extensions;
@@ -12,7 +13,7 @@ mod routes;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use mezzo_types::UNRESERVED_ROLE;
+use mezzo_types::{SecretName, SecretNameError, UNRESERVED_ROLE};
 
 pub use self::files::FILES_MAX;
 use crate::demand::parse_constraint;
@@ -43,6 +44,7 @@ impl App {
             checks::validate,
             routes::validate,
             extensions::validate,
+            autoscale::validate,
             files::contents,
             files::secret_modes,
             expansion,
@@ -125,7 +127,12 @@ fn environment(app: &App, errors: &mut Invalid) {
         no_zero_byte(errors, &format!("/labels/{name}"), value);
     }
     for (name, secret) in &app.secrets {
-        text(errors, &format!("/secrets/{name}/source"), &secret.source);
+        let path = format!("/secrets/{name}/source");
+        text(errors, &path, &secret.source);
+        // Other invalid names may be those of the agents' own secrets.
+        if let Err(error @ SecretNameError::Service) = secret.source.parse::<SecretName>() {
+            errors.add(path, error.to_string());
+        }
     }
 }
 

@@ -24,6 +24,10 @@ impl Stored for Managed<'_> {
         if self.1.check_manage(id).is_ok() { self.0.core.app(id) } else { None }
     }
 
+    fn autoscaled_count(&self, id: &PathId) -> Option<u32> {
+        self.0.core.autoscaled_count(id)
+    }
+
     fn enforces_role(&self, group: &PathId) -> Option<bool> {
         self.0.core.enforces_role(group)
     }
@@ -97,6 +101,7 @@ fn scheduler(state: &State) -> Option<Caller> {
 
 /// Checks that the caller may run `app`, and that the master will let the scheduler run it.
 pub(super) fn check_run(state: &State, call: &Call, app: &App) -> Result<(), ApiError> {
+    call.caller.check_services(app)?;
     // An earlier version may have stored an app that is too large to translate. It can be scaled down, but never starts.
     if app.check_expansion().is_err() {
         return Ok(call.caller.check(Action::RegisterFrameworks, Some(&app.role))?);

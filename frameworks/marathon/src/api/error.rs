@@ -147,6 +147,7 @@ fn core_status(error: &Error) -> StatusCode {
         | Error::Defined(_)
         | Error::Undefined(_)
         | Error::NotAdoptable(..)
+        | Error::NotRebalanceable(..)
         | Error::NothingToPromote(_)
         | Error::NothingToRollBack(_)
         | Error::RollingBack(_)

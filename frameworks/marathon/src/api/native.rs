@@ -1,5 +1,7 @@
 //! `/mezzo/v1`, which [`mezzo_marathon_model::api`] describes.
 
+use std::cmp::Reverse;
+
 use axum::response::IntoResponse;
 use http::StatusCode;
 use mezzo_marathon_core::{Change, Command, DeploymentId, Error, Plan, Transition};
@@ -133,6 +135,10 @@ pub(super) fn page(state: &State, call: &Call) -> Reply {
         wants_jobs.is_none_or(|jobs| jobs == app.mezzo.job.is_some())
             && app.id.as_str().contains(&text)
     });
+    if call.parameter("order").is_some_and(|order| order == "attention") {
+        matches
+            .sort_by_cached_key(|app| Reverse((state.core.needs_attention(&app.id), app.version)));
+    }
     let routes = RouteView::new(state);
     let apps = matches.iter().skip(first).take(AppPage::SIZE).filter_map(|app| {
         Some(AppStatus { instances: Vec::new(), ..status(state, call, &routes, &app.id)? })
@@ -184,6 +190,13 @@ pub(super) fn promote(state: &mut State, call: &mut Call) -> Reply {
     }
     state.core.execute(state.now(), Command::Promote(id))?;
     Ok(response::json(&state.core.deployment_status(plan.id)))
+}
+
+pub(super) fn rebalance(state: &mut State, call: &mut Call) -> Reply {
+    let id = call.managed_app(state)?.id.clone();
+    state.core.execute(state.now(), Command::Rebalance(id.clone()))?;
+    let status = state.core.status(state.now(), &id, |other| call.caller.may_view(other));
+    Ok(response::json(&status.and_then(|status| status.rebalance)))
 }
 
 pub(super) fn volumes(state: &State, call: &Call) -> Reply {

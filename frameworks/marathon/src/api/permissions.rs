@@ -5,7 +5,8 @@
 
 use mezzo_access::{Caller, SchedulerKind};
 use mezzo_authorization::{AccessDenied, Action, Object};
-use mezzo_marathon_model::{App, PathId};
+use mezzo_marathon_model::{App, PathId, referenced_service};
+use mezzo_types::service_role;
 
 use crate::view::Audience;
 
@@ -20,6 +21,9 @@ pub(crate) trait Permissions {
     /// Applies the checks that the master would apply if the caller ran `app` with its own framework. The role also
     /// decides which secrets and named volumes the app gets.
     fn check_run(&self, app: &App, default_user: &str) -> Result<(), AccessDenied>;
+
+    /// Checks that the caller may read the passwords of the services that `app` refers to.
+    fn check_services(&self, app: &App) -> Result<(), AccessDenied>;
 }
 
 impl Permissions for Caller {
@@ -64,6 +68,14 @@ impl Permissions for Caller {
         }
         for &action in SchedulerKind::role_actions(app.is_resident()) {
             self.check(action, Some(&app.role))?;
+        }
+        Ok(())
+    }
+
+    fn check_services(&self, app: &App) -> Result<(), AccessDenied> {
+        for service in app.secret_sources().into_iter().filter_map(referenced_service) {
+            let role = service_role(&app.role, &service);
+            self.check_on(Action::ViewServiceSecrets, Object::new(&service, &role))?;
         }
         Ok(())
     }

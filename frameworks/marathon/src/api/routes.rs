@@ -1,4 +1,4 @@
-//! `/mezzo/v1/routes`, `/mezzo/v1/traefik`, and the settings and reports of routers.
+//! `/mezzo/v1/routes`, `/mezzo/v1/traffic`, `/mezzo/v1/traefik`, and the settings and reports of routers.
 
 use axum::body::Body;
 use axum::response::IntoResponse;
@@ -15,17 +15,24 @@ use tokio::time::Instant;
 
 use super::{ApiError, Call, Reply, response};
 use crate::endpoints;
-use crate::leader::State;
+use crate::leader::{Handle, State};
+use crate::routers::Fleet;
 use crate::server::Node;
 use crate::view::{self, RouteView};
 
-/// Maximum size of a router's report; enough for traffic on 50,000 routes.
+/// Maximum size of a router's report; enough for traffic on 40,000 routes.
 const REPORT_BYTES_MAX: usize = 8 << 20;
 
 pub(super) fn overview(state: &State, call: &Call) -> Reply {
     let view = visible(state, call)?;
     let routes = view.of_apps(call.visible_apps(state)?.into_iter().map(|app| &app.id));
     Ok(response::json(&Overview { routes, routers: view.routers }))
+}
+
+pub(super) fn traffic(state: &State, call: &Call) -> Reply {
+    let app = call.visible_app(state)?;
+    let history = state.node.routers.read(|fleet| fleet.counters.history(Instant::now(), &app.id));
+    Ok(response::json(&history))
 }
 
 pub(super) fn routers(state: &State, call: &Call) -> Reply {
@@ -89,11 +96,20 @@ fn usable_ports(state: &State, ranges: &str) -> Result<PortRanges, PortRangesErr
     Ok(ports)
 }
 
-pub(super) async fn report(node: &Node, call: Call, headers: &HeaderMap, body: Body) -> Reply {
+pub(super) async fn report(
+    node: &Node,
+    leader: &Handle,
+    call: Call,
+    headers: &HeaderMap,
+    body: Body,
+) -> Reply {
     call.check_router(node)?;
     let replica = &node.replica;
     let text = read_body(headers, body, REPORT_BYTES_MAX, &replica.limits, &replica.budget).await?;
     let report = text.parse(|bytes| serde_json::from_slice::<Report>(&bytes)).await?;
     node.routers.change(|fleet| fleet.record(Instant::now(), call.caller.name(), report));
+    if node.routers.read(Fleet::has_woken) {
+        leader.start_round();
+    }
     Ok(StatusCode::NO_CONTENT.into_response())
 }

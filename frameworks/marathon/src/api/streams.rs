@@ -47,8 +47,7 @@ pub(super) fn endpoints(state: &mut State, call: &Call) -> Reply {
 fn for_router(state: &mut State, call: &Call) -> Reply {
     call.check_router(&state.node)?;
     let apps = all_apps(state);
-    let mut snapshot =
-        Vec::from_iter(apps.iter().map(|id| endpoints::update_for_routers(&state.core, id)));
+    let mut snapshot = Vec::from_iter(apps.iter().map(|id| state.update_for_routers(id)));
     add_recovery(state, &mut snapshot);
     let is_confidential = call.is_confidential;
     let certificates = state.certificates.published();

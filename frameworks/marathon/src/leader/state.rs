@@ -1,11 +1,11 @@
 //! The state that the leader's loop shares with request handlers.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use mezzo_marathon_certificates::Certificates;
 use mezzo_marathon_core::{Config, Input, RestoreError, Scheduler};
-use mezzo_marathon_model::routing::{PortRanges, RouterSettings, Update};
+use mezzo_marathon_model::routing::{PortRanges, RouterSettings, Update, WakeState};
 use mezzo_marathon_model::{PathId, Route, Settings};
 use mezzo_scheduler_shell::{Clock, Term, join_host_port};
 use mezzo_sdk::state::{Entry, StateError};
@@ -16,6 +16,7 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use super::subscribers::Subscribers;
+use super::usage::UsageReader;
 use crate::endpoints;
 use crate::routers::Fleet;
 use crate::server::Node;
@@ -27,6 +28,7 @@ pub(crate) struct State {
     pub(crate) core: Scheduler,
     pub(crate) certificates: Certificates,
     certificate_driver: Driver,
+    pub(super) usage_reader: UsageReader,
     pub(crate) settings: Settings,
     /// `host:port` of the master while the scheduler is subscribed.
     pub(crate) master: Option<String>,
@@ -37,6 +39,8 @@ pub(crate) struct State {
     pub(crate) is_recovering: bool,
     /// The agents whose tasks the core has seen since a restore of the masters.
     pub(crate) verified_hosts: BTreeSet<String>,
+    /// The states that the routers were last given, for the apps that may sleep.
+    pub(super) wake_states: BTreeMap<PathId, WakeState>,
     /// Events of the current round.
     pub(crate) events: Vec<Notification>,
     /// True if the leadership ends after the current round.
@@ -92,11 +96,13 @@ impl State {
             core,
             certificates,
             certificate_driver,
+            usage_reader: UsageReader::default(),
             verified_hosts: BTreeSet::new(),
             node,
             settings,
             master: None,
             subscribers: Subscribers::new(),
+            wake_states: BTreeMap::new(),
             events: Vec::new(),
             abdicates: false,
             clock,
@@ -151,13 +157,20 @@ impl State {
 
     /// Sends the routes and instances of an app to the routers and the other subscribers.
     pub(super) fn send_endpoints(&mut self, id: &PathId) {
+        let is_sleeping = self.core.is_sleeping(id);
+        if is_sleeping || !self.core.can_wake(id) {
+            self.wake_states.remove(id);
+        }
         let routers = &self.node.routers;
         let keys = Vec::from_iter(self.core.catalog().published_routes(id).map(Route::key));
         if !keys.is_empty() || routers.read(|fleet| fleet.counters.has_routes(id)) {
-            routers.change(|fleet| fleet.counters.set_routes(id, keys));
+            routers.change(|fleet| {
+                fleet.set_sleeping(id, is_sleeping && !keys.is_empty());
+                fleet.counters.set_routes(id, keys);
+            });
             self.needs_checkpoint = true;
         }
-        self.subscribers.send_to_routers(&endpoints::update_for_routers(&self.core, id));
+        self.subscribers.send_to_routers(&self.update_for_routers(id));
         self.subscribers.send_endpoints(id, || endpoints::update(&self.core, id));
     }
 

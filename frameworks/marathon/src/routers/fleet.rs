@@ -1,9 +1,12 @@
 //! The last report of each router, and the decision whether the leader waits for a router.
 
-use std::collections::BTreeMap;
+mod load;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use mezzo_marathon_model::routing::{Checkpoint, REPORT_INTERVAL, Report, RouterInfo};
+use mezzo_marathon_model::{PathId, RouteKey};
 use tokio::time::Instant;
 
 use super::traffic::Counters;
@@ -14,10 +17,20 @@ const SILENCE_MAX: Duration = REPORT_INTERVAL.saturating_mul(3);
 const LISTED_MAX: Duration = Duration::from_secs(3600);
 /// Maximum number of processes of one principal, including the ended processes that are still listed.
 const PROCESSES_MAX: usize = 64;
+/// Maximum concurrency that counts for a route of one router. It keeps the sums finite.
+const CONCURRENCY_MAX: f64 = 1e9;
 
 struct Process {
     report: Report,
     reported_at: Instant,
+    /// The mean number of open requests of each route in the report.
+    concurrency: BTreeMap<RouteKey, f64>,
+}
+
+impl Process {
+    fn is_live(&self, now: Instant) -> bool {
+        now < self.reported_at + SILENCE_MAX
+    }
 }
 
 /// The routers of one term.
@@ -29,6 +42,9 @@ pub(crate) struct Fleet {
     /// The processes by principal, so that a router cannot displace the reports of another router. The latest report comes last.
     processes: BTreeMap<Option<String>, Vec<Process>>,
     pub(crate) counters: Counters,
+    sleeping: BTreeSet<PathId>,
+    /// The sleeping apps that have had a request since the last round.
+    woken: BTreeSet<PathId>,
 }
 
 impl Fleet {
@@ -50,17 +66,26 @@ impl Fleet {
     }
 
     pub(crate) fn record(&mut self, now: Instant, principal: Option<&str>, mut report: Report) {
-        self.counters.record(std::mem::take(&mut report.traffic));
+        self.counters.record(now, &report.traffic);
+        let mut concurrency = BTreeMap::new();
+        for active in std::mem::take(&mut report.traffic) {
+            let apps = self.counters.apps_of(&active.route);
+            self.woken.extend(apps.filter(|app| self.sleeping.contains(*app)).cloned());
+            concurrency.insert(active.route, active.concurrency.clamp(0.0, CONCURRENCY_MAX));
+        }
         self.processes.retain(|_, processes| {
             processes.retain(|process| now < process.reported_at + LISTED_MAX);
             !processes.is_empty()
         });
         let processes = self.processes.entry(principal.map(str::to_owned)).or_default();
-        processes.retain(|process| process.report.process != report.process);
+        processes.retain(|process| {
+            let has_crashed = process.report.router == report.router && !process.is_live(now);
+            process.report.process != report.process && !has_crashed
+        });
         if processes.len() == PROCESSES_MAX {
             processes.remove(0);
         }
-        processes.push(Process { report, reported_at: now });
+        processes.push(Process { report, reported_at: now, concurrency });
     }
 
     /// Returns `None` if all live routers have applied `wanted` and have no requests to `backends`. Otherwise returns
@@ -84,15 +109,17 @@ impl Fleet {
 
     /// Returns the latest report of each router that has not been stopped, and whether the router still reports.
     pub(crate) fn routers(&self, now: Instant) -> Vec<(Report, bool)> {
+        let processes = self.latest_processes(now).into_iter();
+        processes.map(|process| (process.report.clone(), process.is_live(now))).collect()
+    }
+
+    fn latest_processes(&self, now: Instant) -> Vec<&Process> {
         let mut latest: BTreeMap<&RouterInfo, &Process> = BTreeMap::new();
         for process in self.processes.values().flatten().filter(|process| !process.report.draining)
         {
             latest.insert(&process.report.router, process);
         }
-        let listed = latest.into_values().filter(|process| now < process.reported_at + LISTED_MAX);
-        listed
-            .map(|process| (process.report.clone(), now < process.reported_at + SILENCE_MAX))
-            .collect()
+        latest.into_values().filter(|process| now < process.reported_at + LISTED_MAX).collect()
     }
 }
 

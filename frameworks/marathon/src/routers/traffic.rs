@@ -1,23 +1,31 @@
 //! The sums of the routers' counters.
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 
-use mezzo_marathon_model::routing::{RouteTraffic, Traffic};
+use mezzo_marathon_model::routing::{RouteTraffic, Traffic, TrafficHistory};
 use mezzo_marathon_model::{PathId, RouteKey};
+use tokio::time::Instant;
+
+use super::history::History;
 
 /// Counters exist only while an app has their route. That bounds the memory, and hides them from the next owner.
 #[derive(Default)]
 pub(crate) struct Counters {
     by_app: BTreeMap<PathId, Vec<RouteKey>>,
     by_route: BTreeMap<RouteKey, Counter>,
+    /// The time of the term's first report, at which the histories begin.
+    started_at: Option<Instant>,
 }
 
 #[derive(Default)]
 struct Counter {
-    /// Number of apps that share the route.
-    apps: usize,
+    /// The apps that share the route.
+    apps: BTreeSet<PathId>,
+    /// The time of the last report with traffic on the route.
+    active_at: Option<Instant>,
     traffic: Traffic,
+    history: History,
 }
 
 impl Counters {
@@ -27,12 +35,14 @@ impl Counters {
 
     pub(crate) fn set_routes(&mut self, app: &PathId, keys: Vec<RouteKey>) {
         for key in &keys {
-            self.by_route.entry(key.clone()).or_default().apps += 1;
+            self.by_route.entry(key.clone()).or_default().apps.insert(app.clone());
         }
         for key in self.by_app.remove(app).unwrap_or_default() {
-            if let Entry::Occupied(mut counter) = self.by_route.entry(key) {
-                counter.get_mut().apps -= 1;
-                if counter.get().apps == 0 {
+            if !keys.contains(&key)
+                && let Entry::Occupied(mut counter) = self.by_route.entry(key)
+            {
+                counter.get_mut().apps.remove(app);
+                if counter.get().apps.is_empty() {
                     counter.remove();
                 }
             }
@@ -42,12 +52,33 @@ impl Counters {
         }
     }
 
-    pub(super) fn record(&mut self, changes: Vec<RouteTraffic>) {
-        for RouteTraffic { route, traffic } in changes {
-            if let Some(counter) = self.by_route.get_mut(&route) {
-                counter.traffic.merge(traffic);
+    pub(super) fn record(&mut self, now: Instant, changes: &[RouteTraffic]) {
+        let elapsed = now - *self.started_at.get_or_insert(now);
+        for change in changes {
+            if let Some(counter) = self.by_route.get_mut(&change.route) {
+                counter.traffic.merge(change.traffic);
+                counter.history.record(elapsed, change);
+                counter.active_at = Some(now);
             }
         }
+    }
+
+    pub(super) fn routes_of(&self, app: &PathId) -> &[RouteKey] {
+        self.by_app.get(app).map_or(&[], Vec::as_slice)
+    }
+
+    pub(super) fn apps_of(&self, key: &RouteKey) -> impl Iterator<Item = &PathId> {
+        self.by_route.get(key).into_iter().flat_map(|counter| &counter.apps)
+    }
+
+    pub(super) fn active_at(&self, key: &RouteKey) -> Option<Instant> {
+        self.by_route.get(key)?.active_at
+    }
+
+    pub(crate) fn history(&self, now: Instant, app: &PathId) -> TrafficHistory {
+        let keys = BTreeSet::from_iter(self.routes_of(app));
+        let routes = keys.into_iter().filter_map(|key| Some(&self.by_route.get(key)?.history));
+        History::sum(now - self.started_at.unwrap_or(now), routes)
     }
 
     pub(crate) fn of(&self, key: &RouteKey) -> Traffic {
@@ -66,7 +97,13 @@ mod tests {
         let mut counters = Counters::default();
         for app in [&apps[0], &apps[0], &apps[1]] {
             let traffic = Traffic { requests: 1, ..Traffic::default() };
-            counters.record(vec![RouteTraffic { route: route.clone(), traffic }]);
+            let change = RouteTraffic {
+                route: route.clone(),
+                traffic,
+                concurrency: 0.0,
+                latencies: Default::default(),
+            };
+            counters.record(Instant::now(), &[change]);
             counters.set_routes(app, vec![route.clone()]);
         }
         for (app, requests) in apps.iter().zip([2, 0]) {

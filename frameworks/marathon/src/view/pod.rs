@@ -1,7 +1,7 @@
 //! The status of a pod.
 
 use mezzo_marathon_core::{ContainerTask, Failure, Instance, InstanceId};
-use mezzo_marathon_model::{App, PodContainer, Timestamp};
+use mezzo_marathon_model::{App, PodContainer, Stored, Timestamp};
 use mezzo_sdk::is_terminal;
 use mezzo_sdk::v1::TaskState;
 use serde_json::{Value, json};
@@ -14,11 +14,12 @@ pub(crate) fn pod_status(state: &State, pod: &App) -> Value {
     let core = &state.core;
     let instances = Vec::from_iter(core.instances(&pod.id).chain(core.reservations(&pod.id)));
     let ready = instances.iter().filter(|instance| instance.is_ready()).count();
+    let wanted = core.autoscaled_count(&pod.id).unwrap_or(pod.instances);
     let since = instances.iter().copied().map(last_change).fold(pod.version, Ord::max);
     let fields = json!({
         "id": pod.id,
         "spec": pod.to_pod_json(false),
-        "status": if ready >= pod.instances as usize { "STABLE" } else { "DEGRADED" },
+        "status": if ready >= wanted as usize { "STABLE" } else { "DEGRADED" },
         "instances": Value::from_iter(instances.into_iter().map(pod_instance)),
         "terminationHistory": Value::from_iter(core.last_failure(&pod.id).map(termination)),
     });

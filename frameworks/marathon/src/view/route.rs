@@ -91,6 +91,7 @@ impl RouteView<'_> {
             for rule in endpoints::rules(&self.state.core, id) {
                 if let Some(status) = published.get_mut(&rule.key) {
                     status.backends.extend(rule.backends);
+                    status.sleeping = status.apps.iter().all(|id| self.state.core.is_sleeping(id));
                     status.traffic =
                         self.state.node.routers.read(|fleet| fleet.counters.of(&rule.key));
                 }
@@ -134,6 +135,7 @@ impl RouteView<'_> {
             apps: Vec::new(),
             published: true,
             backends: Vec::new(),
+            sleeping: false,
             traffic: Traffic::default(),
             certificate,
             problems,

@@ -8,9 +8,10 @@ use super::Service;
 use crate::report::EXTENSION;
 
 /// The settings that belong below the definition's key `mezzo`. Users need not repeat that key.
-const SETTINGS: [&str; 16] = [
+const SETTINGS: [&str; 17] = [
     "aliases",
     "allowFrom",
+    "autoscale",
     "canary",
     "files",
     "job",

@@ -131,6 +131,13 @@ impl<'a> Draft<'a> {
         self.group(id).ok_or_else(|| Error::UnknownGroup(id.clone()))?;
         for app in self.catalog.apps(id) {
             let instances = (f64::from(app.instances) * factor).ceil() as u32;
+            if app.autoscale().is_some() && instances > 0 {
+                let rule = format!(
+                    "must be 0, because '{}' is autoscaled; scale the other apps one by one",
+                    app.id
+                );
+                return Err(Invalid::at("/scaleBy", rule).into());
+            }
             let scaled = App { instances, ..App::clone(app) };
             if instances > app.instances {
                 scaled.validate().map_err(|error| {

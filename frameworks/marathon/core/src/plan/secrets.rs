@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use mezzo_marathon_model::{App, Invalid, MissingSecret, role_flag};
+use mezzo_marathon_model::{App, Invalid, MissingSecret, referenced_service, role_flag};
 use mezzo_types::SecretName;
 
 use super::Plan;
@@ -99,7 +99,10 @@ impl Plan {
                 if rule != SecretRule::Latest {
                     self.warnings.extend(version_warning(app, source, found));
                 }
-            } else if found.agents_may_resolve && app.pinned_version(source).is_none() {
+            } else if found.agents_may_resolve
+                && app.pinned_version(source).is_none()
+                && referenced_service(source).is_none()
+            {
                 if rule != SecretRule::Kept {
                     self.warnings.push(format!("{id} relies on the agents' --secrets: {missing}"));
                 }
@@ -136,6 +139,9 @@ fn version_warning(app: &App, source: &str, found: &FoundSecrets) -> Option<Stri
     let latest = found.version(app, source)?;
     let used = match app.pinned_version(source) {
         Some(pinned) if pinned >= latest => return None,
+        Some(pinned) if referenced_service(source).is_some() => {
+            format!("may still run with version {pinned}")
+        }
         Some(pinned) => format!("uses version {pinned}"),
         None => "gives each new task the latest stored version".to_owned(),
     };

@@ -45,7 +45,8 @@ impl Scheduler {
         for (id, Transition { old, new, .. }) in &plan.apps {
             let Some(new) = new.as_deref() else { continue };
             let old = old.as_deref();
-            let added = new.instances.saturating_sub(old.map_or(0, |old| old.instances)) as usize;
+            let added =
+                new.max_instances().saturating_sub(old.map_or(0, App::max_instances)) as usize;
             // An app has records for its version, its workload and each instance.
             *growths.entry(tenant::of_app(id)).or_default() +=
                 encode(new).len() + (2 + added) * RECORD_BYTES;
@@ -75,5 +76,5 @@ fn only_reduces(transition: &Transition) -> bool {
 
 fn is_smaller(new: &App, old: &App) -> bool {
     new.only_scales_down(old)
-        || (new.instances <= old.instances && encode(new).len() < encode(old).len())
+        || (new.max_instances() <= old.max_instances() && encode(new).len() < encode(old).len())
 }

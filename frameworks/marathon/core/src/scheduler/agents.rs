@@ -109,7 +109,7 @@ impl Scheduler {
 
     /// Lets an agent's instances stay, unless the agent is still draining or shutting down.
     fn end_evacuation(&mut self, agent: &AgentId) {
-        if !self.cx.agents.is_draining(agent) && !self.cx.conditions.get(agent).shutting_down {
+        if !self.cx.is_evacuating(agent) {
             self.for_instances_on(agent, Workload::cancel_evacuation);
         }
     }

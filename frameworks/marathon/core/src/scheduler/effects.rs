@@ -49,6 +49,7 @@ impl Scheduler {
                     effects
                         .push(format!("{id} runs once, and the deployment waits for its success"));
                 }
+                effects.extend(self.effect_on_autoscaling(transition.old.as_deref(), app));
                 effects.extend(self.effects_on_volumes(transition.old.as_deref(), app));
                 if app.config_version() == plan.version {
                     effects.extend(app.template_warning().map(|text| format!("warning: {text}")));

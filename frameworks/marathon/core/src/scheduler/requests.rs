@@ -12,7 +12,8 @@ use crate::holds::Hold;
 use crate::plan::Draft;
 use crate::workload::Workload;
 use crate::{
-    Change, Command, DeploymentId, Error, Event, Goal, Instance, InstanceId, Plan, Transition,
+    Change, Command, DeploymentId, Error, Event, Goal, Immovable, Instance, InstanceId, Plan,
+    Transition,
 };
 
 impl Scheduler {
@@ -124,6 +125,15 @@ impl Scheduler {
             Command::Promote(id) => {
                 self.command(&id, Workload::promote)?.ok_or(Error::NothingToPromote(id))??
             }
+            Command::Rebalance(id) => {
+                let outcome = match self.deployments.of(&id) {
+                    Some(_) => Err(Immovable::Deploying),
+                    None => {
+                        self.command(&id, Workload::rebalance)?.unwrap_or(Err(Immovable::Unsettled))
+                    }
+                };
+                outcome.map_err(|reason| Error::NotRebalanceable(id, reason))?
+            }
             Command::StartRun(id) if self.is_held(&id) => return Err(Error::Held(id)),
             Command::StartRun(id) => {
                 self.command(&id, Workload::start_run)?.ok_or(Error::NotAJob(id))??
@@ -150,7 +160,8 @@ impl Scheduler {
         for id in ids {
             let instance = self.existing_instance(&id)?;
             let app = draft.existing_app(&id.app)?;
-            if app.mezzo.job.is_some() || app.mezzo.instances.is_some() {
+            if app.mezzo.job.is_some() || app.mezzo.instances.is_some() || app.autoscale().is_some()
+            {
                 let message =
                     format!("'{}' has no fixed number of instances; kill without scale", app.id);
                 return Err(Invalid::at("/instances", message).into());

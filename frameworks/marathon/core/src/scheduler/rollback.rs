@@ -42,7 +42,7 @@ impl Scheduler {
             .ok_or_else(|| Error::NothingToRollBack(id.clone()))?;
         let former = self.catalog.app_version(id, wanted);
         let former = former.ok_or_else(|| Error::UnknownVersion(id.clone(), wanted))?;
-        draft.put_back(&former, current.instances);
+        draft.put_back(&former, self.instances_after_rollback(&current, &former));
 
         let undone = running.filter(|plan| {
             let old = plan.apps[id].old.as_ref();
@@ -96,7 +96,7 @@ impl Scheduler {
         let Some(stable) = workload.stable() else { return Ok(None) };
         let Some(app) = self.catalog.app(workload.id()) else { return Ok(None) };
         let mut draft = Draft::new(&self.catalog, &self.cx.config, self.cx.time());
-        draft.put_back(stable, app.instances);
+        draft.put_back(stable, self.instances_after_rollback(app, stable));
         Ok(Some(Plan { reverts: Some(failed.plan().id), ..self.finish(draft)? }))
     }
 

@@ -64,6 +64,13 @@ impl Scheduler {
         pinned
     }
 
+    /// Returns whether an app is held, or has fewer ready instances than it should.
+    pub fn needs_attention(&self, app: &PathId) -> bool {
+        let expected = self.workloads.get(app).map_or(0, Workload::expected);
+        let ready = self.instances(app).filter(|instance| instance.is_ready()).count();
+        self.is_held(app) || ready < expected as usize
+    }
+
     /// Returns the latest failure of an app's tasks.
     pub fn last_failure(&self, app: &PathId) -> Option<&Failure> {
         self.workloads.get(app)?.last_failure()
@@ -137,6 +144,9 @@ impl Scheduler {
             silent_agents: workload.map(Workload::silent_agents).unwrap_or_default(),
             waiting: self.obstacle(now, app, may_view),
             drain_warning: workload.and_then(Workload::drain_warning),
+            sleeping: self.is_sleeping(id),
+            autoscale: workload.and_then(|workload| workload.autoscale_status(now, &self.cx)),
+            rebalance: workload.and_then(Workload::rebalance_status),
             held: self.is_held(id),
             gave_up: workload.is_some_and(Workload::gave_up),
             last_failure: last_failure.map(|Failure { task_id, host, message, time, .. }| {
@@ -172,7 +182,9 @@ impl Scheduler {
             reason: Vec::from_iter(rejection.mismatches.iter().map(Mismatch::to_string)).join("; "),
             causes: rejection.mismatches.iter().map(cause).collect(),
         });
-        Some(api::Explanation { summary, agents: agents.collect() })
+        let autoscale =
+            self.workloads.get(id).and_then(|workload| workload.autoscale_status(now, &self.cx));
+        Some(api::Explanation { summary, agents: agents.collect(), autoscale })
     }
 
     fn obstacle(&self, now: Now, app: &App, may_view: impl Fn(&PathId) -> bool) -> Option<String> {
@@ -261,6 +273,10 @@ impl Scheduler {
 impl Stored for Scheduler {
     fn app(&self, id: &PathId) -> Option<&App> {
         self.catalog.app(id).map(Arc::as_ref)
+    }
+
+    fn autoscaled_count(&self, id: &PathId) -> Option<u32> {
+        self.workloads.get(id)?.autoscaled_count()
     }
 
     fn enforces_role(&self, group: &PathId) -> Option<bool> {

@@ -140,7 +140,7 @@ impl Workload {
             return steps;
         }
         let running = self.instances.counts().tasks;
-        let desired = self.desired();
+        let desired = self.count_after_adoption();
         let surplus = running.saturating_sub(desired);
         let outdated = self.instances.count(Mark::Stale).saturating_sub(surplus);
         let update = match self.record.pause {
@@ -174,6 +174,7 @@ impl Workload {
         for id in self.instances.ids(|instance| instance.is_foreign) {
             self.claim_slot(&id, cx);
         }
+        self.scale_to(self.count_after_adoption(), "running tasks were adopted", cx);
         self.resume(cx);
     }
 

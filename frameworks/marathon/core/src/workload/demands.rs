@@ -32,6 +32,9 @@ impl Workload {
             // framework.
             demands.extend(self.demands_on_any_agent(&need.app, true, rejections, cx));
         }
+        if self.seeks_move() {
+            demands.extend(self.demand_for_move(&need.app));
+        }
         if need.count > 0 && self.instances.target().is_pinned() {
             let vacant = self.instances.marked(Mark::Vacant);
             for instance in vacant.filter_map(|key| self.idle_instance(key)) {
@@ -48,6 +51,18 @@ impl Workload {
             }
         }
         demands
+    }
+
+    /// Asks for the agents to which a rebalancing could move an instance, which may be on offer to an idle framework.
+    fn demand_for_move(&self, app: &App) -> Option<scheduler::Demand> {
+        let placement = self.instances.placement(app);
+        let most = placement.agents().map(|agent| placement.instances_on(agent)).max()?;
+        let mut statement = Statement::new(&app.demand())?;
+        statement.constrain(&Placement::new(app.pattern_constraints()), self.desired());
+        statement.exclude_agents(
+            placement.agents().filter(|agent| placement.instances_on(agent) + 1 >= most),
+        );
+        statement.into_message(false)
     }
 
     /// Returns whether an instance that is not bound to an agent waits for an offer.

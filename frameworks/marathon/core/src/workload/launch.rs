@@ -20,9 +20,9 @@ use crate::queue::Need;
 use crate::{Goal, Instance, InstanceId, OfferStatistics, Task, tenant};
 
 /// The launches of one definition on one set of offers.
-struct Attempt<'a> {
+pub(super) struct Attempt<'a> {
     app: &'a Arc<App>,
-    demand: Demand,
+    pub demand: Demand,
     network: NetworkMode,
     patterns: Placement,
     enforce_role: bool,
@@ -53,8 +53,11 @@ impl Workload {
         let (app, count) = self.next_launches();
         let watches_agents = self.kind() == Kind::PerAgent && self.app().instances > 0;
         let has_lost_tasks = self.kind() == Kind::Job && self.instances.count(Mark::Lost) > 0;
-        let wants_offers =
-            count > 0 || watches_agents || has_lost_tasks || self.misfits().next().is_some();
+        let wants_offers = count > 0
+            || watches_agents
+            || has_lost_tasks
+            || self.seeks_move()
+            || self.misfits().next().is_some();
         if !wants_offers || app.check_expansion().is_err() {
             return None;
         }
@@ -81,6 +84,7 @@ impl Workload {
     }
 
     /// Launches each needed instance on the least crowded offer that fits, and avoids the agents where starts fail.
+    /// Among equally crowded agents, the agent with the fewest instances of all apps wins, and then the largest offer.
     pub fn launch(
         &mut self,
         need: &Need,
@@ -92,6 +96,9 @@ impl Workload {
         let app = &need.app;
         let is_per_agent = self.kind() == Kind::PerAgent;
         let mut attempt = Attempt::new(app, enforce_role);
+        if self.seeks_move() {
+            return self.start_move(&mut attempt, offers, cx);
+        }
         if is_per_agent {
             let idle =
                 self.instances.marked(Mark::Vacant).filter_map(|key| self.idle_instance(key));
@@ -99,12 +106,13 @@ impl Workload {
                 idle.map(|idle| (idle.agent.id.clone(), idle.id.clone())).collect();
         }
 
-        let now = cx.now;
-        let rank = |workload: &Workload, offer: &Offer| {
-            let penalty = workload.failed_starts.penalty(&offer.agent().id, now);
-            (penalty, workload.instances.placement(app).crowding(offer.agent()), offer.launches())
+        let rank = |workload: &Workload, offer: &Offer, cx: &Context| {
+            let agent = offer.agent();
+            let penalty = workload.failed_starts.penalty(&agent.id, cx.now);
+            let crowding = workload.instances.placement(app).crowding(agent);
+            (penalty, crowding, offer.launches(), cx.agents.count(&agent.id), Reverse(offer.room()))
         };
-        let ranks = offers.iter().map(|offer| rank(self, offer));
+        let ranks = offers.iter().map(|offer| rank(self, offer, cx));
         let mut candidates = BinaryHeap::from_iter(ranks.zip(0_usize..).map(Reverse));
         let mut launched = 0;
         let mut is_constrained = false;
@@ -116,11 +124,15 @@ impl Workload {
             let is_covered = is_per_agent
                 && self.instances.occupancy().instances_on(&agent.id) > 0
                 && !attempt.idle_by_agent.contains_key(&agent.id);
-            if is_covered || offer.is_full() || !cx.has_room_for_launch(&app.role) {
+            if is_covered
+                || self.is_vacating(&agent.id)
+                || offer.is_full()
+                || !cx.has_room_for_launch(&app.role)
+            {
                 continue;
             }
             // Ranks only grow, so it is enough to correct a rank when it reaches the front.
-            if rank(self, offer) <= queued {
+            if rank(self, offer, cx) <= queued {
                 if let Err(mismatches) = self.launch_one(&mut attempt, offer, cx) {
                     is_constrained |= matches!(mismatches[..], [Mismatch::Constraint { .. }, ..]);
                     statistics.record_unused(cx.time(), offer.message(), &agent, mismatches);
@@ -129,7 +141,7 @@ impl Workload {
                 statistics.record_used(cx.time(), &agent.id);
                 launched += 1;
             }
-            candidates.push(Reverse((rank(self, offer), index)));
+            candidates.push(Reverse((rank(self, offer, cx), index)));
         }
         // With GROUP_BY, a launch in one group can make room in a group whose offer was declined.
         if (1..need.count).contains(&launched) && is_constrained {
@@ -149,7 +161,7 @@ impl Workload {
         }
     }
 
-    fn launch_one(
+    pub(super) fn launch_one(
         &mut self,
         attempt: &mut Attempt,
         offer: &mut Offer,
@@ -245,15 +257,33 @@ impl Workload {
         if mismatches.is_empty() && self.instances.target().matches(app) {
             mismatches = self.instances.occupancy().check(offer.agent(), capacity.desired);
         }
-        mismatches.extend(attempt.patterns.check(offer.agent(), capacity.desired));
+        mismatches.extend(self.check_agent_itself(attempt, offer, cx));
+        if mismatches.is_empty() { Ok(()) } else { Err(mismatches) }
+    }
+
+    /// Checks the rules that do not depend on the places of the other instances.
+    fn check_agent_itself(&self, attempt: &Attempt, offer: &Offer, cx: &Context) -> Vec<Mismatch> {
+        let mut mismatches = attempt.patterns.check(offer.agent(), self.capacity().desired);
         mismatches.extend(offer.check_maintenance(cx));
         mismatches.extend(cx.conditions.check(&offer.agent().id, &attempt.network));
         mismatches.extend(self.bans(cx));
         let is_remote = offer.agent().region.is_some() && offer.agent().region != cx.region;
-        if is_remote && !app.may_leave_region() {
+        if is_remote && !attempt.app.may_leave_region() {
             mismatches.push(Mismatch::Policy("a remote region needs a constraint for @region"));
         }
-        if mismatches.is_empty() { Ok(()) } else { Err(mismatches) }
+        mismatches
+    }
+
+    /// Returns whether a working instance may move to the offer's agent, given room and a place within its constraints.
+    pub(super) fn accepts_move(&self, attempt: &Attempt, offer: &Offer, cx: &Context) -> bool {
+        let agent = &offer.agent().id;
+        !offer.is_full()
+            && cx.has_room_for_launch(&attempt.app.role)
+            && !cx.is_evacuating(agent)
+            && self.failed_starts.penalty(agent, cx.now) == 0
+            && cx.check_network_support(attempt.app, agent).is_none()
+            && check_external_volumes(attempt.app, offer, cx).is_none()
+            && self.check_agent_itself(attempt, offer, cx).is_empty()
     }
 
     /// The volumes of a removed app return when its tasks have ended, so they are worth the wait.

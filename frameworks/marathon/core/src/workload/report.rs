@@ -190,6 +190,9 @@ impl Workload {
     }
 
     fn numbers_phrase(&self) -> String {
+        if self.is_sleeping() {
+            return "sleeping".to_owned();
+        }
         if self.kind() == Kind::Job {
             let running = self.instances.counts().tasks - self.unknown().count() as u32;
             return format!("{} running", counted(running, "task"));

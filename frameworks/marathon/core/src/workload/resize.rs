@@ -52,7 +52,7 @@ impl Attempt {
             || instances.count(Mark::Current) > instances.count(Mark::Done);
         let step = match shrinks(&first.app, app) {
             true if is_last_step_unproven => return true,
-            true => shrink_step(app),
+            true => shrink_step(app, instances.target().count),
             false => usize::MAX,
         };
         for instance in due.take(step) {
@@ -65,9 +65,9 @@ impl Attempt {
 }
 
 /// Returns the number of instances that the upgrade strategy allows to be unhealthy, but at least 1.
-fn shrink_step(app: &App) -> usize {
+fn shrink_step(app: &App, count: u32) -> usize {
     let share = 1.0 - app.upgrade_strategy.minimum_health_capacity;
-    ((f64::from(app.instances) * share) as usize).max(1)
+    ((f64::from(count) * share) as usize).max(1)
 }
 
 /// Handles the size that a task reports.

@@ -29,8 +29,8 @@ pub(super) struct Capacity {
 impl Capacity {
     pub fn new(slots: &Slots, canaries: u32) -> Capacity {
         let target = slots.target();
-        let follows_agents = target.kind == Kind::PerAgent && target.app.instances > 0;
-        let desired = if follows_agents { slots.count(Mark::Member) } else { target.app.instances };
+        let follows_agents = target.kind == Kind::PerAgent && target.count > 0;
+        let desired = if follows_agents { slots.count(Mark::Member) } else { target.count };
         let strategy = target.app.upgrade_strategy;
         let mut min_healthy = (f64::from(desired) * strategy.minimum_health_capacity).ceil() as u32;
         let mut max_tasks = (f64::from(desired) * (1.0 + strategy.maximum_over_capacity)) as u32;
@@ -71,8 +71,12 @@ impl Capacity {
             ),
         };
         let is_scaling_down = slots.count(Mark::Member) > self.desired;
-        let room =
-            if is_scaling_down { 0 } else { self.max_tasks.saturating_sub(slots.counts().tasks) };
+        let tasks = slots.counts().tasks;
+        let mut room = if is_scaling_down { 0 } else { self.max_tasks.saturating_sub(tasks) };
+        // Requests wait for an app that wakes up, so only a singleton waits for the end of its last tasks.
+        if target.app.may_sleep() && slots.count(Mark::Member) == 0 && tasks > 0 {
+            room = if target.app.is_singleton() { 0 } else { room.max(1) };
+        }
         (app, count.min(room))
     }
 
@@ -82,7 +86,7 @@ impl Capacity {
         let tasks = counts.tasks - counts.stopping_later - slots.count(Mark::Doubled);
         counts.unconfirmed == 0
             && [slots.count(Mark::Member), slots.count(Mark::Done), tasks] == [self.desired; 3]
-            && (self.desired > 0 || slots.target().app.instances == 0)
+            && (self.desired > 0 || slots.target().count == 0)
     }
 }
 
@@ -106,7 +110,7 @@ pub(super) fn converge(instances: &mut Instances, capacity: Capacity, cx: &mut C
     for key in surplus_slots(instances, capacity.desired) {
         retire(instances, key, cx);
     }
-    if instances.target().app.instances == 0 {
+    if instances.target().count == 0 {
         for id in instances.lost() {
             instances.stop(&id, Goal::Stopped, cx);
         }
@@ -162,7 +166,8 @@ fn next_to_stop<'a>(slots: &'a Slots, capacity: Capacity, cx: &Context) -> Optio
     order.into_iter().filter(|(_, is_allowed)| *is_allowed).find_map(|(mark, _)| first(mark))
 }
 
-/// Chooses the slots for scaling down: by health, then by the balance of `GROUP_BY`, then by `killSelection`.
+/// Chooses the slots for scaling down: by health, then by the balance of `GROUP_BY`, then by `killSelection`. An
+/// autoscaled app also keeps the balance of its agents.
 fn surplus_slots(slots: &Slots, desired: u32) -> Vec<SlotKey> {
     let surplus = slots.count(Mark::Member).saturating_sub(desired) as usize;
     if surplus == 0 {
@@ -179,7 +184,7 @@ fn surplus_slots(slots: &Slots, desired: u32) -> Vec<SlotKey> {
 
     let mut groups = app.plain_constraints();
     groups.retain(|constraint| matches!(constraint.operator(), Operator::GroupBy(_)));
-    if !groups.is_empty() && desired > 0 {
+    if (!groups.is_empty() || app.autoscale().is_some()) && desired > 0 {
         candidates = balanced(candidates, &groups).take(surplus).collect();
     }
     candidates[..surplus].iter().map(|instance| instance.slot()).collect()

@@ -72,7 +72,7 @@ impl Workload {
         }
         let done = self.instances.count(Mark::Done);
         let Some(stable) = &self.stable else { return done > 0 };
-        let needed = stable.instances.min(self.capacity().desired).max(1);
+        let needed = stable.max_instances().min(self.capacity().desired).max(1);
         let is_waiting =
             self.record.pause.is_some() && !self.capacity().is_reached(&self.instances);
         done >= needed && self.instances.count(Mark::Stale) == 0 && !is_waiting

@@ -78,6 +78,8 @@ enum Tier {
 #[derive(Clone)]
 pub(super) struct Target {
     pub app: Arc<App>,
+    /// The app's `instances`, or the number that autoscaling has chosen.
+    pub count: u32,
     pub kind: Kind,
     /// Set while an update waits for its promotion or for resizes. Outdated instances then stay, and this definition replaces the
     /// instances that fail.
@@ -87,7 +89,7 @@ pub(super) struct Target {
 }
 
 impl Target {
-    pub fn new(app: Arc<App>, fallback: Option<Arc<App>>) -> Target {
+    pub fn new(app: Arc<App>, count: u32, fallback: Option<Arc<App>>) -> Target {
         let kind = match &app.mezzo {
             mezzo if mezzo.job.is_some() => Kind::Job,
             mezzo if mezzo.instances.is_some() => Kind::PerAgent,
@@ -95,7 +97,7 @@ impl Target {
             _ => Kind::Movable,
         };
         let spares = app.check_spares().and(fallback.as_deref().map_or(Ok(()), App::check_spares));
-        Target { app, kind, fallback, spares }
+        Target { app, count, kind, fallback, spares }
     }
 
     /// Returns whether a relaunch must use the same agent.

@@ -51,9 +51,10 @@ impl Checker {
     pub fn definition(&mut self, id: &str, app: Option<&App>, is_deploying: bool) {
         let has_minimum = |app: &&App| app.mezzo.instances.is_none() && !app.is_sole_writer();
         let minimum = app.filter(has_minimum).map_or(0, |app| {
+            let instances = app.autoscale().map_or(app.instances, |settings| settings.min);
             let share =
-                (f64::from(app.instances) * app.upgrade_strategy.minimum_health_capacity).ceil();
-            (share as usize).min((app.instances as usize).saturating_sub(app.is_resident().into()))
+                (f64::from(instances) * app.upgrade_strategy.minimum_health_capacity).ceil();
+            (share as usize).min((instances as usize).saturating_sub(app.is_resident().into()))
         });
         let known = self.minimums.entry(id.to_owned()).or_insert(minimum);
         *known = if is_deploying { minimum.min(*known) } else { minimum };

@@ -69,6 +69,13 @@ impl Cluster {
         self.agents.push(Agent { id, free: free.allocate(ROLE), ..Agent::default() });
     }
 
+    /// Gives each agent host ports.
+    pub fn add_ports(&mut self) {
+        for agent in &mut self.agents {
+            agent.free += "ports:[31000-31999]".parse::<Resources>().unwrap().allocate(ROLE);
+        }
+    }
+
     pub fn live_tasks(&self) -> impl Iterator<Item = &Task> {
         self.tasks.values().filter(|task| task.is_live())
     }

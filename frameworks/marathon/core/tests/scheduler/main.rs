@@ -1,6 +1,7 @@
 //! Tests of the scheduler against a simulated cluster. The [`checker`] watches all of them.
 
 mod admission;
+mod autoscaling;
 mod checker;
 mod cluster;
 mod definitions;
@@ -15,6 +16,7 @@ mod network;
 mod outages;
 mod problems;
 mod quotas;
+mod rebalance;
 mod records;
 mod requests;
 mod resize;

@@ -11,12 +11,13 @@ use serde_json::{Value, json};
 
 use crate::world::{Records, World, app, id, job, resident};
 
-const SAMPLES: [&str; 5] = [
+const SAMPLES: [&str; 6] = [
     include_str!("records/1.tsv"),
     include_str!("records/2.tsv"),
     include_str!("records/3.tsv"),
     include_str!("records/4.tsv"),
     include_str!("records/5.tsv"),
+    include_str!("records/6.tsv"),
 ];
 
 fn parse(sample: &str) -> Records {
@@ -83,7 +84,32 @@ fn scenario() -> Records {
     world.records.retain(|key, _| {
         ["hold", "recovery", "abandoned"].iter().any(|table| key.starts_with(table))
     });
-    records_of_silent_agents().into_iter().chain(world.records).chain(backup).collect()
+    let special = records_of_silent_agents().into_iter().chain(records_of_scaling());
+    special.chain(world.records).chain(backup).collect()
+}
+
+/// Returns the records of an autoscaled app, one of whose instances is moving.
+fn records_of_scaling() -> Records {
+    let mut world = World::new(1);
+    world.cluster.add_ports();
+    for max in [3, 2] {
+        let target = json!({"cpu": 70, "concurrency": 10, "runQueueDelay": 20});
+        let autoscale =
+            json!({"min": 0, "max": max, "target": target, "idleAfter": 60, "scaleDownAfter": 60});
+        let settings = json!({"autoscale": autoscale, "routes": ["scaled"]});
+        world.put(&[app(
+            "/scaled",
+            3,
+            json!({"portDefinitions": [{"port": 9999}], "mezzo": settings}),
+        )]);
+        world.run(5.0);
+    }
+    world.cluster.add_agent();
+    world.cluster.add_ports();
+    world.execute(Command::Rebalance(id("/scaled"))).unwrap();
+    world.run(0.0);
+    world.records.retain(|key, _| key.contains("scaled"));
+    world.records
 }
 
 /// Returns the records of an app with a spare, whose original is unreachable.

@@ -188,3 +188,19 @@ fn pod_pins_variables_volumes_and_pull_configs() {
     assert!(["a@4", "b@4", "c@4"].iter().all(|name| launch.contains(name)), "{launch}");
     assert_eq!(uses(&world)[2..], [(Some(4), Pinned), (None, Login)]);
 }
+
+#[test]
+fn reference_to_a_service_needs_a_stored_value_and_names_no_version() {
+    const SOURCE: &str = "service://db/password";
+    let mut world = World::new(2);
+    world.secrets.agents_may_resolve = true;
+    let definition = [with_secret(app(WEB, 1, json!({})), SOURCE)];
+    let refusal = world.try_change(world.define(&definition), false).unwrap_err().to_string();
+    assert!(refusal.contains("--set role="), "{refusal}");
+
+    world.set_secret(ROLE, SOURCE, 1);
+    world.put(&definition);
+    // The endpoint is in the reference's key.
+    assert_eq!(references(&mut world, WEB), ["service://db"]);
+    assert_eq!(uses(&world), [(Some(1), Pinned)]);
+}

@@ -57,6 +57,9 @@ fn simulate(seed: u64) -> World {
         if action == backup_at {
             backup = Some(world.records.clone());
         }
+        if seed.is_multiple_of(3) {
+            _ = world.execute(Command::Rebalance(id("/web")));
+        }
         if world.below(2) == 0 {
             user.request(&mut world, &apps)
         } else {

@@ -16,6 +16,7 @@ use mezzo_proto::v1::scheduler::Call;
 use mezzo_types::{IdSource, Now};
 use serde_json::{Value, json};
 
+use crate::autoscaling::Load;
 use crate::checker::Checker;
 use crate::cluster::{Cluster, ROLE};
 use crate::task::Task;
@@ -59,6 +60,7 @@ pub struct World {
     pub scheduler: Scheduler,
     pub cluster: Cluster,
     pub checker: Checker,
+    pub load: Load,
     pub records: Records,
     pub written_bytes: usize,
     pub events: Vec<Event>,
@@ -89,6 +91,7 @@ impl World {
             scheduler: Scheduler::restore(config.clone(), START, [seed, 1], [], false).unwrap(),
             cluster: Cluster::default(),
             checker: Checker::default(),
+            load: Load::default(),
             records: BTreeMap::new(),
             written_bytes: 0,
             events: Vec::new(),
@@ -295,7 +298,7 @@ impl World {
         }
     }
 
-    fn deliver(&mut self, input: Input) {
+    pub fn deliver(&mut self, input: Input) {
         self.trace(&input);
         self.checker.input(&input);
         self.scheduler.handle(self.now(), input);
@@ -347,6 +350,15 @@ impl World {
             }
             Effect::TakeInventory => self.deliver(Input::Inventory(Box::new(self.cluster.state()))),
             Effect::ReadQuotas => self.deliver(Input::Quotas(self.cluster.quotas())),
+            Effect::ReadRequests(app) => {
+                let load = self.load.read_requests(&self.cluster);
+                self.deliver(Input::Requests(app, load));
+            }
+            Effect::ReadUsage(_) => {
+                let routed = self.checker.published.get("/web").cloned().unwrap_or_default();
+                let usage = self.load.read_usage(&self.cluster, &routed);
+                self.cluster.events.push_back(Input::Usage(usage));
+            }
             Effect::Event(event) => {
                 if let Event::DeploymentSucceeded(plan) = &event {
                     for (app, transition) in &plan.apps {

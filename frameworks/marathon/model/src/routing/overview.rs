@@ -23,6 +23,9 @@ pub struct RouteStatus {
     /// False if the scheduler does not give the route to the routers.
     pub published: bool,
     pub backends: Vec<String>,
+    /// True if all apps of the route sleep.
+    #[serde(default)]
+    pub sleeping: bool,
     /// The traffic of all routers since the leading scheduler was elected.
     pub traffic: Traffic,
     pub certificate: Option<CertificateStatus>,
@@ -38,4 +41,26 @@ pub struct RouterStatus {
     pub connected: bool,
     /// The problems that concern no single route.
     pub problems: Vec<String>,
+}
+
+/// The recent traffic of an app's routes, over all routers. A shared route counts fully for each of its apps.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "camelCase")]
+pub struct TrafficHistory {
+    pub interval_seconds: u64,
+    /// Consecutive intervals under the current leader, up to the last complete interval.
+    pub samples: Vec<TrafficSample>,
+}
+
+/// The [`Traffic`] of one interval. The latencies are `None` if no HTTP response began.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(rename_all = "camelCase")]
+pub struct TrafficSample {
+    pub requests: u64,
+    pub errors: u64,
+    pub mean_ms: Option<f64>,
+    /// The 95th percentile, estimated from a histogram.
+    pub p95_ms: Option<f64>,
 }

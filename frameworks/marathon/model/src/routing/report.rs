@@ -11,8 +11,15 @@ use crate::RouteKey;
 /// Path to which a router posts its [`Report`]s, one at a time.
 pub const REPORTS_PATH: &str = "/mezzo/v1/router/reports";
 
-/// Maximum time between two reports. A router also reports after each checkpoint.
+/// Maximum time between two reports. A router also reports after each checkpoint, and to wake an app.
 pub const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Inclusive upper bounds of the buckets of [`LatencyCounts`]. They must be the same in all releases.
+pub const LATENCY_BOUNDS_MS: [u32; 14] =
+    [1, 2, 5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000, 10_000, 60_000];
+
+/// Numbers of HTTP responses by the time until they began; not cumulative. The last bucket has no upper bound.
+pub type LatencyCounts = [u32; LATENCY_BOUNDS_MS.len() + 1];
 
 /// The state of a router's process. It replaces the previous report of that process.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -29,8 +36,10 @@ pub struct Report {
     /// backends that it still uses.
     pub busy: BTreeSet<String>,
     pub problems: Vec<RouteProblem>,
-    /// The traffic since the previous report, without the idle routes.
+    /// The traffic since the previous report, without the idle routes. Each entry wakes the apps of its route.
     pub traffic: Vec<RouteTraffic>,
+    /// False for a router of an earlier release, which neither holds requests nor reports open requests.
+    pub holds_requests: bool,
 }
 
 /// The name and ports of a router.
@@ -59,6 +68,11 @@ pub struct RouteProblem {
 pub struct RouteTraffic {
     pub route: RouteKey,
     pub traffic: Traffic,
+    /// Mean number of requests in progress during about a second, including held requests and WebSockets.
+    #[serde(default)]
+    pub concurrency: f64,
+    #[serde(default)]
+    pub latencies: LatencyCounts,
 }
 
 /// Counters of requests. For a TCP route, each connection counts as a request.

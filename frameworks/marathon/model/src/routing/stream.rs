@@ -77,7 +77,24 @@ pub struct Endpoints {
     /// The backends whose agents do not answer.
     #[serde(default)]
     pub suspects: BTreeSet<String>,
+    /// Set if the app may sleep, also while it is awake. Routers then hold the requests that no backend accepts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub wake: Option<WakeState>,
     pub instances: Vec<Endpoint>,
+}
+
+/// The prospects of a request that waits for an instance. Routers show them to the public, so they have no details.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum WakeState {
+    /// No agent has room for an instance, the quota is used up, or launches are off.
+    NoCapacity,
+    /// The latest instance has failed.
+    Failing,
+    /// No obstacle is known. Also stands for the states of newer releases.
+    #[default]
+    #[serde(other)]
+    Starting,
 }
 
 impl Endpoints {
@@ -97,6 +114,7 @@ impl Endpoints {
             routes,
             rules: Some(rules),
             suspects: BTreeSet::new(),
+            wake: None,
             instances: Vec::new(),
         }
     }

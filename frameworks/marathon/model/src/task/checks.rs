@@ -6,25 +6,38 @@ use v1::health_check::{HttpCheckInfo, TcpCheckInfo, Type};
 use v1::network_info::Protocol;
 use v1::task_info::Lifecycle;
 
-use crate::{App, Check, CommandLine, HealthCheck, IpProtocol, Port, ReadinessCheck, Scheme};
+use crate::{
+    App, Check, CommandLine, Extensions, HealthCheck, IpProtocol, Port, ReadinessCheck, Scheme,
+};
 
 /// Maximum delay of the first run of a check that has no `delaySeconds`. A run right after the start would fail, and
 /// the next run is a whole interval later.
 const FIRST_RUN_SECONDS_MAX: u32 = 5;
+/// Longest delay that startup probes do not wait for: the default of `mezzo app create`. A longer delay was chosen by
+/// the user, perhaps because the check passes too early.
+const SKIPPED_DELAY_SECONDS_MAX: f64 = 1.0;
 
 pub(super) fn add(app: &App, ports: &[Port<'_>], task: &mut v1::TaskInfo) {
-    let mut health_checks = app.health_checks.iter().map(|check| health(check, ports));
+    let mut health_checks = app.health_checks.iter().map(|check| health(app, check, ports));
     task.health_check = health_checks.next();
     task.check = app.check.as_ref().map(|check| general(check, ports));
     let lifecycle = Lifecycle {
         health_checks: health_checks.collect(),
-        readiness_check: app.readiness_checks.first().map(|check| readiness(check, ports)),
+        readiness_check: app.readiness_checks.first().map(|check| readiness(app, check, ports)),
         pre_stop: app.mezzo.pre_stop_command().map(shell),
     };
     task.lifecycle = (lifecycle != Lifecycle::default()).then(|| Box::new(lifecycle));
 }
 
-fn health(check: &HealthCheck, ports: &[Port<'_>]) -> v1::HealthCheck {
+/// Returns the start of a check's startup probes. A definition without the key `mezzo` keeps Marathon's timing.
+pub(super) fn startup_delay(app: &App, delay_seconds: f64) -> Option<f64> {
+    if app.mezzo == Extensions::default() {
+        return None;
+    }
+    Some(if delay_seconds <= SKIPPED_DELAY_SECONDS_MAX { 0.0 } else { delay_seconds })
+}
+
+fn health(app: &App, check: &HealthCheck, ports: &[Port<'_>]) -> v1::HealthCheck {
     let mut delay = check.delay_seconds;
     let mut number = check.port;
     if check.protocol.is_legacy() {
@@ -35,6 +48,7 @@ fn health(check: &HealthCheck, ports: &[Port<'_>]) -> v1::HealthCheck {
     }
     let mut message = v1::HealthCheck {
         delay_seconds: Some(delay.into()),
+        startup_delay_seconds: startup_delay(app, delay.into()),
         interval_seconds: Some(check.interval_seconds.into()),
         timeout_seconds: Some(check.timeout_seconds.into()),
         grace_period_seconds: Some(check.grace_period_seconds.into()),
@@ -64,7 +78,7 @@ fn health(check: &HealthCheck, ports: &[Port<'_>]) -> v1::HealthCheck {
     message
 }
 
-fn readiness(check: &ReadinessCheck, ports: &[Port<'_>]) -> v1::HealthCheck {
+fn readiness(app: &App, check: &ReadinessCheck, ports: &[Port<'_>]) -> v1::HealthCheck {
     let index = ports.iter().position(|port| port.name == Some(&check.port_name));
     let request = http(check.protocol, port(ports, None, index), Some(&check.path));
     let statuses = check.http_status_codes_for_ready.iter().copied().collect();
@@ -72,6 +86,7 @@ fn readiness(check: &ReadinessCheck, ports: &[Port<'_>]) -> v1::HealthCheck {
         r#type: Some(Type::Http as i32),
         http: Some(HttpCheckInfo { statuses, follow_redirects: Some(false), ..request }),
         delay_seconds: Some(check.interval_seconds.min(FIRST_RUN_SECONDS_MAX).into()),
+        startup_delay_seconds: startup_delay(app, 0.0),
         interval_seconds: Some(check.interval_seconds.into()),
         timeout_seconds: Some(check.timeout_seconds.into()),
         ..v1::HealthCheck::default()

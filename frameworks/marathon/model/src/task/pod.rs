@@ -66,6 +66,7 @@ fn task(pod: &App, container: &PodContainer, ports: &[Port<'_>], launch: &Launch
     if let Some(message) = &mut task.health_check
         && let Some(check) = &container.health_check
     {
+        message.startup_delay_seconds = checks::startup_delay(pod, message.delay_seconds());
         message.command = check.exec.as_ref().map(|exec| checks::command(&exec.command));
     }
     for volume in task.container.iter_mut().flat_map(|container| &mut container.volumes) {

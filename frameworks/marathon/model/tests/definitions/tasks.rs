@@ -44,6 +44,20 @@ fn environment_describes_ports_labels_and_secrets() {
 }
 
 #[test]
+fn startup_probes_need_the_key_mezzo_and_respect_a_chosen_delay() {
+    for (canary, delay, expected) in
+        [(None, 1, None), (Some(1), 1, Some(0.0)), (Some(1), 30, Some(30.0))]
+    {
+        let check = serde_json::json!({ "protocol": "MESOS_TCP", "delaySeconds": delay });
+        let health_checks = vec![serde_json::from_value(check).unwrap()];
+        let mut app = App { health_checks, ..App::default() };
+        app.mezzo.canary = canary;
+        let check = app.task_info(&Launch::default()).health_check.unwrap();
+        assert_eq!(check.startup_delay_seconds, expected);
+    }
+}
+
+#[test]
 fn container_has_mappings_volumes_and_an_indexed_host_name() {
     let request = ContainerRequest::parse(web_task().container.as_ref()).unwrap();
     assert_eq!(request.hostname.unwrap(), "web-2");
