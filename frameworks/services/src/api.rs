@@ -3,6 +3,7 @@
 mod error;
 mod explain;
 mod reads;
+mod secrets;
 mod writes;
 
 use std::net::IpAddr;

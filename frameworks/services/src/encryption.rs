@@ -53,6 +53,11 @@ impl Encryption {
         self.key() == Some(KeyState::Ready)
     }
 
+    /// Returns whether the master accepts secrets, which needs TLS or loopback.
+    pub(crate) fn accepts_secrets(&self) -> bool {
+        self.is_ready() && self.status.as_ref().is_some_and(|status| status.confidential)
+    }
+
     /// Returns the master's description of its wrong key, with the remedy.
     pub(crate) fn key_problem(&self) -> Option<&str> {
         let status = self.status.as_ref()?;

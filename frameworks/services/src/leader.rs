@@ -18,6 +18,7 @@ use tokio::time::Instant;
 
 use crate::encryption::Encryption;
 use crate::packages;
+use crate::references::References;
 use crate::server::Daemon;
 
 /// The state that the leader's loop shares with request handlers.
@@ -26,6 +27,7 @@ pub(crate) struct State {
     pub(crate) core: Scheduler,
     pub(crate) clock: Clock,
     pub(crate) encryption: Encryption,
+    pub(crate) references: References,
     /// Signals the end of each round.
     pub(crate) rounds: watch::Sender<()>,
 }
@@ -72,13 +74,24 @@ impl Framework for Services {
             ..framework.into()
         };
         let encryption = Encryption::default();
-        Ok((State { daemon, core, clock, encryption, rounds: watch::Sender::new(()) }, info))
+        Ok((
+            State {
+                daemon,
+                core,
+                clock,
+                encryption,
+                references: References::default(),
+                rounds: watch::Sender::new(()),
+            },
+            info,
+        ))
     }
 
     fn handle(state: &mut State, event: Event) {
         let input = match event {
             Event::Subscribed { framework_id, master } => {
                 state.encryption.subscribed();
+                state.references = References::default();
                 let ip: Option<IpAddr> = master.and_then(|master| master.address?.ip?.parse().ok());
                 Input::Subscribed {
                     id: framework_id.into(),
@@ -111,7 +124,12 @@ impl Framework for Services {
         state.encryption.check(&mut state.core, term).await?;
         while let Some(effect) = state.core.poll_effect() {
             match effect {
-                Effect::Persist(changes) => term.write(state.encryption.batch(changes)).await?,
+                Effect::Persist(changes) => {
+                    for (key, _) in &changes {
+                        state.references.record_changed(&state.core, key);
+                    }
+                    term.write(state.encryption.batch(changes)).await?;
+                }
                 Effect::Call(call) => term.connection.push_call(call),
                 Effect::Roles { roles, suppressed } => {
                     term.connection.push_roles(roles, suppressed)
@@ -123,13 +141,23 @@ impl Framework for Services {
                 ),
             }
         }
+        if state.core.is_subscribed() && state.encryption.accepts_secrets() && !term.is_read_only()
+        {
+            state.references.publish(&state.core, &term.master).await;
+        } else {
+            // A reset of the key makes the stored values unreadable.
+            state.references = References::default();
+        }
         state.rounds.send_replace(());
         Ok(())
     }
 
     fn deadline(state: &State) -> Option<Instant> {
         let of_core = state.core.poll_timeout().map(|deadline| state.clock.instant(deadline));
-        of_core.into_iter().chain(state.encryption.deadline()).min()
+        [of_core, state.encryption.deadline(), state.references.deadline()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     fn abdicates(state: &State) -> bool {

@@ -7,6 +7,7 @@
 //! | `server` | settings and startup |
 //! | `leader` | the core's inputs and effects |
 //! | `encryption` | encryption of the records that contain passwords |
+//! | `references` | copies of the endpoints in the secret store, for apps |
 //! | `api` | the REST API and its permissions |
 //! | `metrics` | gauges of each service |
 //! | `packages` | the built-in packages |
@@ -16,6 +17,7 @@ mod encryption;
 mod leader;
 mod metrics;
 mod packages;
+mod references;
 mod server;
 
 pub use server::{Flags, Server};

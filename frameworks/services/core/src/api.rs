@@ -21,6 +21,12 @@ pub struct Changes {
     pub package: Option<PackageSource>,
     pub profile: Option<String>,
     pub parameters: Values,
+    /// Passwords that get random values.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub generate: Vec<String>,
+    /// Passwords whose old values stop working.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub retire: Vec<String>,
 }
 
 /// Nodes to add.
@@ -232,6 +238,9 @@ pub struct StepStatus {
 pub struct Endpoints {
     pub endpoints: BTreeMap<String, String>,
     pub files: Files,
+    /// Sentences that the users of these values should read.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

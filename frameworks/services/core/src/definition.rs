@@ -2,18 +2,21 @@
 
 mod rehearsal;
 mod rendering;
+mod rotation;
 mod secrets;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use mezzo_toolkit::Constraint;
-use mezzo_types::validate_role;
+use mezzo_types::{service_role, validate_role};
 use minijinja::context;
 use minijinja::value::Serde;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 pub(crate) use self::rendering::{Setup, Sizes};
+pub(crate) use self::rotation::{Rotation, RotationStage};
 pub(crate) use self::secrets::{MASK, mask_urls, passwords, redact};
 use crate::ids::ServiceId;
 use crate::node::Node;
@@ -26,6 +29,12 @@ pub(crate) struct Definition {
     pub id: ServiceId,
     /// Has a value for each parameter of the package.
     pub parameters: Values,
+    /// The passwords that have a second value.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub rotations: BTreeMap<String, Rotation>,
+    /// The passwords that a rollback has dropped. The data may still contain them, so the next update reuses them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub dropped_passwords: Values,
     /// Has its own record, because it rarely changes.
     #[serde(skip)]
     pub package: Arc<Package>,
@@ -39,7 +48,11 @@ impl Definition {
         for (name, value) in accept_all(declared, changes)? {
             let old = self.parameters.insert(name.clone(), value.clone());
             if declared[&name].is_fixed() && old.is_some_and(|old| old != value) {
-                return Err(Error::Parameter(name, ValueError::Fixed));
+                let error = match declared[&name].r#type {
+                    ParameterType::Password => ValueError::FixedPassword,
+                    _ => ValueError::Fixed,
+                };
+                return Err(Error::Parameter(name, error));
             }
         }
         self.parameters = complete(declared, &self.parameters)?;
@@ -60,7 +73,7 @@ impl Definition {
         let is_shared = |name: &&String| {
             let parameter = &spec.parameters[*name];
             parameter.is_fixed()
-                || parameter.r#type == ParameterType::Service
+                || matches!(parameter.r#type, ParameterType::Service | ParameterType::Secret)
                 || self.package.is_count(name)
         };
         match settings.keys().find(is_shared) {
@@ -76,7 +89,7 @@ impl Definition {
     }
 
     pub fn role(&self) -> String {
-        format!("{}/{}", self.text("role", None), self.name)
+        service_role(self.text("role", None), &self.name)
     }
 
     pub fn domain(&self) -> String {
@@ -101,11 +114,13 @@ impl Definition {
 
     /// Returns the parameters that name a service, each with that name.
     pub fn uses(&self) -> impl Iterator<Item = (&String, &str)> {
-        let all = self
-            .package
-            .parameters_of(ParameterType::Service)
-            .map(|(name, _)| (name, self.text(name, None)));
-        all.filter(|(_, service)| !service.is_empty())
+        self.given(ParameterType::Service)
+    }
+
+    /// Returns the parameters of a type that are not empty, with their values.
+    pub fn given(&self, kind: ParameterType) -> impl Iterator<Item = (&String, &str)> {
+        let all = self.package.parameters_of(kind).map(|(name, _)| (name, self.text(name, None)));
+        all.filter(|(_, value)| !value.is_empty())
     }
 
     /// Returns the variables that do not depend on a node. `endpoint` looks up an endpoint of a used service.
@@ -131,6 +146,7 @@ impl Definition {
         context! {
             service => context! { name => self.name.clone(), id => self.id.to_string(), domain => self.domain() },
             parameters => Serde(&self.parameters),
+            passwords => Serde(self.accepted_passwords()),
             nodes => Serde(Value::from_iter(self.package.types.iter().map(|kind| (kind, of_type(kind.as_str()))))),
             uses => Serde(Value::from_iter(uses)),
         }
@@ -143,6 +159,15 @@ impl Definition {
         context! { node => Serde(self.view(node)), parameters => Serde(parameters), ..scope.clone() }
     }
 
+    /// Returns a node's ports. A port that an update adds is 0 until the node starts with that update.
+    fn ports(&self, node: &Node) -> BTreeMap<String, u16> {
+        let mut ports = node.ports.clone();
+        for name in self.type_of(node).ports.keys() {
+            ports.entry(name.clone()).or_insert(0);
+        }
+        ports
+    }
+
     /// Returns a node as templates see it.
     pub fn view(&self, node: &Node) -> Value {
         let agent = node.location().map(|volume| &volume.agent);
@@ -151,7 +176,7 @@ impl Definition {
             "name": node.name,
             "type": node.kind,
             "index": node.index,
-            "ports": node.ports,
+            "ports": self.ports(node),
             "host": format!("{}.{}", node.name, self.domain()),
             "address": node.location().map(|volume| volume.address()),
             "id": node.location().map(|volume| &volume.id),

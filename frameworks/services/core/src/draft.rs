@@ -2,13 +2,15 @@
 
 use std::sync::Arc;
 
+use serde_json::Value;
+
 use crate::api::{Changes, NodeAction, PackageSource};
 use crate::context::Context;
 use crate::definition::Definition;
 use crate::ids::ServiceId;
 use crate::package::{default_image, text_of};
 use crate::plan::Origin;
-use crate::{Command, Error, Package, ParameterType, Service, ValueError, Values};
+use crate::{Command, Error, Package, ParameterType, PasswordError, Service, ValueError, Values};
 
 /// Maximum length of a chain of services that use each other. Rendering follows the chain recursively.
 const USES_DEPTH_MAX: usize = 4;
@@ -83,7 +85,7 @@ impl Draft {
             }
             _ if service.is_deleted() => return Err(Error::Deleted(name.to_owned())),
             Command::Create(changes) | Command::Update(changes) => {
-                if !only_scales(&changes, &service.definition().package) {
+                if !keeps_release(&changes, &service.definition().package) {
                     service.releases_mut().is_cancelled = false;
                 }
                 drafter.configure(&mut service, changes)?
@@ -97,6 +99,9 @@ impl Draft {
                 service.act_on_nodes(action, &selection, force)?
             }
             Command::Run { plan, arguments } => {
+                if let Some(password) = service.definition().package.password_of_plan(&plan) {
+                    return Err(PasswordError::ManualRun(password.clone()).into());
+                }
                 service.run_plan(&plan, Origin::Manual, &arguments)?
             }
             Command::Plan { action, plan, force } => {
@@ -164,13 +169,11 @@ impl Drafter<'_> {
         let stored = &service.definition().parameters;
         values.retain(|name, _| !stored.contains_key(name));
         values.extend(changes.parameters.clone());
-        for (name, parameter) in package.parameters_of(ParameterType::Password) {
-            if parameter.default.is_none() && !stored.contains_key(name) {
-                values
-                    .entry(name.clone())
-                    .or_insert_with(|| format!("{:032x}", (self.random)()).into());
-            }
-        }
+        values.extend(service.inheritance(&changes.parameters, &self.cx.services)?);
+        self.generate_passwords(service.definition_mut(), &changes.generate, &mut values)?;
+        let new_passwords = Values::from_iter(values.extract_if(.., |name, _| {
+            package.can_change(name) && before.parameters.contains_key(name)
+        }));
         if changes.profile.as_deref() == Some("dev") {
             if self.is_local {
                 values.entry("insecure".to_owned()).or_insert(true.into());
@@ -179,13 +182,61 @@ impl Drafter<'_> {
         }
         service.configure(&values)?;
         check_counts(&before, service.definition(), &changes.parameters)?;
-        self.check_uses(service.definition(), 0)
+        self.check_uses(service.definition(), 0)?;
+        service.check_join(&self.cx.services)?;
+        service.change_passwords(&new_passwords, &changes.retire)
+    }
+
+    /// Adds the `requested` passwords to `values`, and the passwords that the definition lacks.
+    fn generate_passwords(
+        &mut self,
+        definition: &mut Definition,
+        requested: &[String],
+        values: &mut Values,
+    ) -> Result<(), Error> {
+        let mut generate = || Value::from(format!("{:032x}", (self.random)()));
+        for name in requested {
+            definition.package.check_changeable(name)?;
+            if values.insert(name.clone(), generate()).is_some() {
+                return Err(Error::Parameter(name.clone(), ValueError::SetAndGenerated));
+            }
+        }
+        for (name, parameter) in definition.package.parameters_of(ParameterType::Password) {
+            let dropped = definition.dropped_passwords.remove(name);
+            let is_missing =
+                !definition.parameters.contains_key(name) && !values.contains_key(name);
+            if is_missing && (dropped.is_some() || parameter.default.is_none()) {
+                values.insert(name.clone(), dropped.unwrap_or_else(&mut generate));
+            }
+        }
+        Ok(())
     }
 
     fn roll_back(&self, service: &mut Service) -> Result<(), Error> {
+        let has_undone_password = service.roll_back_rotations();
+        // The user means the change of the password, and not an earlier update that has succeeded.
+        if service.releases().is_stable() {
+            if has_undone_password {
+                return Ok(());
+            }
+            service.check_no_retirement()?;
+        }
         let before = service.definition().clone();
-        let (package, parameters) = service.begin_rollback()?;
-        check_successor(&before.package, &package)?;
+        let (package, mut parameters) = service.begin_rollback()?;
+        let mut dropped = Values::new();
+        for (name, password) in before.given(ParameterType::Password) {
+            if !package.spec.parameters.contains_key(name) {
+                dropped.insert(name.clone(), password.into());
+            }
+        }
+        check_successor(&before.package, &package, &dropped)?;
+        service.definition_mut().dropped_passwords.extend(dropped);
+        // A dropped link stays dropped, because an unrelated service may have the joined service's name by now.
+        for (name, parameter) in package.parameters_of(ParameterType::Service) {
+            if !parameter.inherit.is_empty() {
+                parameters.remove(name);
+            }
+        }
         service.definition_mut().package = package;
         service.configure(&parameters)?;
         check_counts(&before, service.definition(), &Values::new())?;
@@ -209,7 +260,7 @@ impl Drafter<'_> {
                 .ok_or_else(|| Error::unknown("package", &name, built_in.keys()))?,
         })?;
         if !is_new {
-            check_successor(current, &package)?;
+            check_successor(current, &package, &Values::new())?;
         }
         Ok(Arc::new(package))
     }
@@ -248,7 +299,8 @@ impl Drafter<'_> {
                     parameters.remove("image");
                 }
                 let profile = Some("dev".to_owned());
-                self.configure(&mut service, Changes { package, profile, parameters })?;
+                let changes = Changes { package, profile, parameters, ..Changes::default() };
+                self.configure(&mut service, changes)?;
                 self.dependencies.push(service);
             }
             values.insert(key.clone(), name.into());
@@ -276,17 +328,21 @@ impl Drafter<'_> {
     }
 }
 
-/// Returns whether `changes` names numbers of nodes, and nothing else.
-fn only_scales(changes: &Changes, package: &Package) -> bool {
+/// Returns whether `changes` names numbers of nodes or passwords, and nothing else.
+fn keeps_release(changes: &Changes, package: &Package) -> bool {
+    let mut names =
+        changes.parameters.keys().chain(&changes.generate).chain(&changes.retire).peekable();
     changes.package.is_none()
-        && !changes.parameters.is_empty()
-        && changes.parameters.keys().all(|name| package.is_count(name))
+        && names.peek().is_some()
+        && names.all(|name| package.is_count(name) || package.can_change(name))
 }
 
-fn check_successor(current: &Package, new: &Package) -> Result<(), Error> {
+/// The new package may only lack the passwords in `saved`.
+fn check_successor(current: &Package, new: &Package, saved: &Values) -> Result<(), Error> {
     // Under another type, the status would show a password. A dropped password would be lost for a rollback.
     let keeps_passwords = current.parameters_of(ParameterType::Password).all(|(name, _)| {
-        new.parameters_of(ParameterType::Password).any(|(other, _)| other == name)
+        saved.contains_key(name)
+            || new.parameters_of(ParameterType::Password).any(|(other, _)| other == name)
     });
     let keeps_types = current.types.iter().all(|kind| new.types.contains(kind));
     if keeps_passwords && keeps_types && new.spec.name == current.spec.name {

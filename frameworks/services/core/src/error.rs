@@ -2,7 +2,7 @@
 
 use mezzo_toolkit::master_limits::SizeError;
 use mezzo_toolkit::{ConstraintError, Excess};
-use mezzo_types::RoleError;
+use mezzo_types::{RoleError, SecretNameError};
 use serde_json::Value;
 
 use crate::ParameterType;
@@ -14,6 +14,8 @@ pub enum Error {
     Package(#[from] PackageError),
     #[error(transparent)]
     Adoption(#[from] AdoptionError),
+    #[error(transparent)]
+    Password(#[from] PasswordError),
     #[error(
         "the service '{0}' is held after a restore of the masters; run `mezzo service adopt` first"
     )]
@@ -66,7 +68,7 @@ pub enum Error {
     )]
     FewerNodes(String),
     #[error(
-        "the package has a new port, which the existing node {0} cannot get; create a new service instead"
+        "the package has a new port with a fixed number, which the existing node {0} cannot get; first add the port as `auto`"
     )]
     Ports(String),
     #[error("the package fixes the number of nodes of the type '{0}'")]
@@ -130,6 +132,25 @@ pub enum AdoptionError {
     OtherService(String),
 }
 
+/// The reason why a password cannot change now.
+#[derive(Debug, thiserror::Error)]
+pub enum PasswordError {
+    #[error("the last change of '{0}' has not ended; wait, or use `mezzo service plan cancel`")]
+    Unfinished(String),
+    #[error(
+        "'{0}' already has two valid values; first run `mezzo service update` with --retire {0}"
+    )]
+    Overlapping(String),
+    #[error(
+        "{0} runs a package that cannot change this password; first finish `mezzo service update --package`"
+    )]
+    OldPackage(String),
+    #[error(
+        "this plan runs only when '{0}' changes; use `mezzo service update` with --generate {0}"
+    )]
+    ManualRun(String),
+}
+
 /// The reason why a parameter cannot have a value.
 #[derive(Debug, thiserror::Error)]
 pub enum ValueError {
@@ -152,6 +173,18 @@ pub enum ValueError {
     Location,
     #[error("it cannot change after the service is created")]
     Fixed,
+    #[error(
+        "the service's package cannot change this password; if a newer package can, first run `mezzo service update --package`"
+    )]
+    FixedPassword,
+    #[error("it cannot be both set and generated")]
+    SetAndGenerated,
+    #[error("it comes from the joined service '{0}'; leave it out")]
+    Inherited(String),
+    #[error("only a new service can join another service")]
+    LateJoin,
+    #[error(transparent)]
+    Secret(#[from] SecretNameError),
     #[error("it must be the same for all nodes")]
     NotPerNode,
     #[error(

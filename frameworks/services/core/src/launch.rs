@@ -14,7 +14,7 @@ use crate::node::Node;
 use crate::package::{NodeType, TaskSpec};
 use crate::pod::TaskRole;
 
-/// The resources of the pod itself. Its sandbox holds the unpacked software.
+/// The resources of the pod itself. On agents that cannot share software, its sandbox holds a copy.
 const POD_CPUS: Scalar = Scalar::from_thousandths(10);
 const POD_MEM_MB: Scalar = Scalar::from_units(32);
 const POD_DISK_MB: Scalar = Scalar::from_units(512);
@@ -102,7 +102,7 @@ pub(crate) fn servers(
         interval_seconds: Some(CHECK_INTERVAL_SECONDS),
         ..Default::default()
     };
-    let command = v1::CommandInfo { uris: downloads(setup), ..runner("server", &kind.run) };
+    let command = v1::CommandInfo { uris: copied_downloads(setup), ..runner("server", &kind.run) };
     let info =
         v1::TaskInfo { check: Some(check), kill_policy, ..task(node.name.clone(), command, setup) };
     let server =
@@ -122,15 +122,15 @@ pub(crate) fn servers(
     Ok(group)
 }
 
-/// Estimates the size of a group without building it. Each sidecar repeats the server's files and variables.
+/// Estimates the size of a group without building it. Each sidecar repeats the server's files, variables and downloads.
 fn group_bytes(kind: &NodeType, setup: &Setup) -> usize {
     let entries = setup.env.iter().chain(&setup.files);
     let repeated: usize = entries.map(|(name, text)| ENTRY_BYTES + name.len() + text.len()).sum();
     let downloads: usize = setup.software.uris.iter().map(|uri| ENTRY_BYTES + uri.len()).sum();
-    (1 + kind.sidecars.len()) * (RUNNER.len() + repeated) + downloads
+    (1 + kind.sidecars.len()) * (RUNNER.len() + repeated + downloads) + downloads
 }
 
-/// Returns a hook. It uses the downloads of the node's server if it can.
+/// Returns a hook. On agents that cannot share software, it uses the copy of the node's server if it can.
 pub(crate) fn hook(
     node: &Node,
     name: &str,
@@ -141,7 +141,7 @@ pub(crate) fn hook(
     let command = if node.pod.is_some() && spec.software.is_none() {
         runner("hook", &spec.run)
     } else {
-        v1::CommandInfo { uris: downloads(setup), ..runner("standalone-hook", &spec.run) }
+        v1::CommandInfo { uris: copied_downloads(setup), ..runner("standalone-hook", &spec.run) }
     };
     let max_completion_time = Some(duration(spec.timeout.map_or(TIMEOUT, |timeout| timeout.0)));
     let info = v1::TaskInfo {
@@ -177,17 +177,23 @@ fn runner(role: &str, command: &str) -> v1::CommandInfo {
 }
 
 fn downloads(setup: &Setup) -> Vec<v1::command_info::Uri> {
-    let download = |uri: &String| {
-        let name = uri.split(['#', '?']).next().and_then(|path| path.rsplit('/').next());
-        let output_file = name.map(|name| format!("software/{name}"));
-        v1::command_info::Uri {
-            value: uri.clone(),
-            cache: Some(true),
-            output_file,
-            ..Default::default()
-        }
+    // With `cache`, a failed download or a new version does not fetch the other files again.
+    let download = |uri: &String| v1::command_info::Uri {
+        value: uri.clone(),
+        cache: Some(true),
+        ..Default::default()
     };
     setup.software.uris.iter().map(download).collect()
+}
+
+/// Returns the downloads for agents of earlier versions, which ignore `shared_uris`.
+fn copied_downloads(setup: &Setup) -> Vec<v1::command_info::Uri> {
+    let mut uris = downloads(setup);
+    for uri in &mut uris {
+        let name = uri.value.split(['#', '?']).next().and_then(|path| path.rsplit('/').next());
+        uri.output_file = name.map(|name| format!("software/{name}"));
+    }
+    uris
 }
 
 /// Passes all files and variables as secrets, which neither the API nor the sandbox reveals.
@@ -199,8 +205,10 @@ fn task(name: String, command: v1::CommandInfo, setup: &Setup) -> v1::TaskInfo {
         value: None,
     });
     let environment = Some(v1::Environment { variables: variables.collect() });
-    let mut volumes = vec![pod_directory(DATA), pod_directory("pod"), file(".runner", RUNNER)];
-    volumes.extend(setup.files.iter().map(|(path, text)| file(path, text)));
+    let mut volumes =
+        vec![pod_directory(DATA), pod_directory("pod"), file(".runner", secret(RUNNER))];
+    volumes.extend(setup.files.iter().map(|(path, text)| file(path, secret(text))));
+    volumes.extend(setup.secrets.iter().map(|(path, name)| file(path, stored_secret(name))));
     let image = setup.software.image.clone().map(|name| v1::Image {
         r#type: v1::image::Type::Docker as i32,
         docker: Some(v1::image::Docker { name, ..Default::default() }),
@@ -215,7 +223,7 @@ fn task(name: String, command: v1::CommandInfo, setup: &Setup) -> v1::TaskInfo {
     };
     v1::TaskInfo {
         name,
-        command: Some(v1::CommandInfo { environment, ..command }),
+        command: Some(v1::CommandInfo { environment, shared_uris: downloads(setup), ..command }),
         container: Some(container),
         limits: [("cpus".to_owned(), v1::value::Scalar { value: f64::INFINITY })].into(),
         ..Default::default()
@@ -227,10 +235,15 @@ fn secret(text: &str) -> v1::Secret {
     v1::Secret { r#type: Some(v1::secret::Type::Value as i32), value, reference: None }
 }
 
-fn file(path: &str, text: &str) -> v1::Volume {
+fn stored_secret(name: &str) -> v1::Secret {
+    let reference = Some(v1::secret::Reference { name: name.to_owned(), key: None });
+    v1::Secret { r#type: Some(v1::secret::Type::Reference as i32), value: None, reference }
+}
+
+fn file(path: &str, content: v1::Secret) -> v1::Volume {
     let source = v1::volume::Source {
         r#type: Some(source::Type::Secret as i32),
-        secret: Some(secret(text)),
+        secret: Some(content),
         // The default in an image is 0444, but Java refuses a JMX password file that other users can read.
         file_mode: Some(0o400),
         ..Default::default()

@@ -22,7 +22,7 @@ pub(crate) use self::parameter::{accept_all, complete, text_of};
 pub(crate) use self::software::{Software, default_image};
 pub(crate) use self::spec::{Hook, NodeType, Spec, TaskSpec, Texts};
 use crate::api::PackageSummary;
-use crate::{Error, PackageError};
+use crate::{Error, PackageError, ValueError};
 
 const MANIFEST: &str = "package.yaml";
 
@@ -109,9 +109,18 @@ impl Package {
             parameters: parameters.clone(),
             plans: plans
                 .iter()
+                .filter(|(name, _)| self.password_of_plan(name).is_none())
                 .map(|(name, plan)| (name.clone(), plan.description.clone()))
                 .collect(),
         }
+    }
+
+    /// Returns the names of the services that a service with these parameters would join.
+    pub fn joins(&self, values: &Values) -> Vec<String> {
+        let links =
+            self.spec.parameters.iter().filter(|(_, parameter)| !parameter.inherit.is_empty());
+        let names = links.filter_map(|(key, _)| values.get(key)).map(text_of);
+        names.filter(|name| !name.is_empty()).collect()
     }
 
     pub(crate) fn parameters_of(
@@ -119,6 +128,33 @@ impl Package {
         kind: ParameterType,
     ) -> impl Iterator<Item = (&String, &Parameter)> {
         self.spec.parameters.iter().filter(move |(_, parameter)| parameter.r#type == kind)
+    }
+
+    /// Returns the passwords that can change, each with the name of its plan.
+    pub(crate) fn password_plans(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.spec
+            .parameters
+            .iter()
+            .filter_map(|(name, parameter)| Some((name, parameter.plan.as_ref()?)))
+    }
+
+    pub(crate) fn password_of_plan(&self, plan: &str) -> Option<&String> {
+        self.password_plans().find(|(_, other)| *other == plan).map(|(name, _)| name)
+    }
+
+    pub(crate) fn can_change(&self, password: &str) -> bool {
+        self.password_plans().any(|(name, _)| name == password)
+    }
+
+    pub(crate) fn check_changeable(&self, password: &str) -> Result<(), Error> {
+        let passwords = || self.parameters_of(ParameterType::Password).map(|(name, _)| name);
+        if !passwords().any(|name| name == password) {
+            return Err(Error::unknown("password", password, passwords()));
+        }
+        if !self.can_change(password) {
+            return Err(Error::Parameter(password.to_owned(), ValueError::FixedPassword));
+        }
+        Ok(())
     }
 
     /// Returns whether a parameter is the number of nodes of a type.

@@ -48,7 +48,7 @@ pub(crate) enum Origin {
     #[default]
     Nodes,
     Configuration,
-    /// A plan of the package that follows an operation.
+    /// A plan of the package that follows an operation, or that changes a password.
     Sequel,
     /// A plan of the package that the user has started.
     Manual,
@@ -95,7 +95,7 @@ pub enum Operation {
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Step {
-    /// A node, or the node type of a task with `any` or `add`.
+    /// A node, or the node type of a task with `any`, `add` or `remove`.
     pub node: String,
     pub state: StepState,
     pub operation: Option<Operation>,

@@ -1,7 +1,7 @@
 # Runs a command of a package: `bash runner.sh ROLE COMMAND`. See docs/services/package-format.md.
 set -euo pipefail
 cd "$MESOS_SANDBOX"
-export DATA=$PWD/data CONF=$PWD/conf PACKAGE=$PWD/package USES=$PWD/uses SOFTWARE=$PWD/pod/software
+export DATA=$PWD/data CONF=$PWD/conf PACKAGE=$PWD/package USES=$PWD/uses SOFTWARE=$PWD/shared-files
 PATH=${PATH_PREFIX:+$PATH_PREFIX:}$PATH
 # The agent sends this file to the scheduler when the task ends.
 _report=$PWD/.termination-log
@@ -14,6 +14,16 @@ fail() {
 
 again() {
   (fail "$@") || exit 75
+}
+
+# Bash's own message begins with the long path of the script.
+command_not_found_handle() {
+  echo "the program $1 was not found; install it, or name its directory in the parameter path" >&2
+  return 127
+}
+
+require_program() {
+  type -P "$1" >/dev/null || fail "$(command_not_found_handle "$1" 2>&1)"
 }
 
 # The request passes through a pipe, because arguments would reveal passwords.
@@ -31,6 +41,7 @@ http_request() {
 }
 
 java_server() {
+  require_program java
   # shellcheck disable=SC2086 # The options are separate words.
   exec java -cp "$CONF:$SOFTWARE/*${CLASSPATH:+:$CLASSPATH}" -XX:-UsePerfData -XX:+ExitOnOutOfMemoryError \
     -Dsun.net.inetaddr.ttl=2 -Dsun.net.inetaddr.negative.ttl=0 ${JAVA_OPTIONS:-} "$@"
@@ -38,6 +49,21 @@ java_server() {
 
 java_tool() {
   (JAVA_OPTIONS='-Xmx96m -XX:+UseSerialGC -XX:TieredStopAtLevel=1' java_server "$@")
+}
+
+pem_chain() {
+  sed -n '/^-----BEGIN CERTIFICATE-----/,/^-----END CERTIFICATE-----/p' "$CONF/$1"
+}
+
+# Servers accept a key that does not fit their certificate, and then fail every handshake.
+pem_key() {
+  local key certified
+  require_program openssl
+  key=$(openssl pkey -passin pass: -in "$CONF/$1") || fail "the secret of the parameter $1 has no unencrypted PEM key"
+  certified=$(openssl x509 -noout -pubkey -in "$CONF/$1") || fail "the secret of the parameter $1 has no PEM certificate"
+  [[ $certified == "$(echo "$key" | openssl pkey -pubout)" ]] ||
+    fail "the key in the secret of the parameter $1 does not belong to the first certificate"
+  echo "$key"
 }
 
 # The agent unpacks archives into the sandbox itself.
@@ -49,8 +75,15 @@ _collect_software() {
   done
 }
 
-# Sets $SOFTWARE up. A server shares its downloads with the other tasks of its pod.
+# Sets $SOFTWARE up if the agent has not mounted it: the package has no downloads, or an agent of an earlier version
+# has copied them. The server then passes its copy to the other tasks of its pod.
 _install_software() {
+  if [[ -d $SOFTWARE ]]; then
+    # The hooks of a later package without downloads wait for this directory.
+    [[ $_role != server ]] || mkdir -p pod/software
+    return
+  fi
+  SOFTWARE=$PWD/pod/software
   case $_role in
     server) _collect_software && mv software pod/incomplete && mv pod/incomplete "$SOFTWARE" ;;
     standalone-hook)

@@ -203,6 +203,18 @@ impl Scheduler {
         Ok(service.endpoints(with_secrets.then_some(&self.cx.services))?)
     }
 
+    /// Returns the endpoints that apps may refer to, by role and name in the secret store. A deleted service has no
+    /// such endpoints.
+    ///
+    /// # Errors
+    /// The service's record is unreadable, or a template fails.
+    pub fn references(&self, name: &str) -> Result<BTreeMap<(String, String), String>, Error> {
+        if !self.cx.services.contains_key(name) && !self.cx.unreadable.contains_key(name) {
+            return Ok(BTreeMap::new());
+        }
+        Ok(self.service(name)?.references(&self.cx.services)?)
+    }
+
     /// Validates a command for the service `name`, and changes nothing. `random` returns secret random numbers.
     pub fn draft(
         &self,

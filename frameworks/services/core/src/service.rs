@@ -3,9 +3,11 @@
 //! | Module | Contents |
 //! |---|---|
 //! | `commands`, `planning`, `schedules` | turn requests, drains and schedules into plans |
+//! | `passwords`, `joining` | change passwords, and join the cluster of another service |
+//! | `references` | selects the endpoints that apps may refer to |
 //! | `turns` | decides which step may begin |
 //! | `rollout` | decides which release each node runs |
-//! | `steps`, `hooks`, `starts` | carry out the actions of a step |
+//! | `steps`, `hooks`, `scaling`, `starts` | carry out the actions of a step |
 //! | `offers`, `placement`, `sizing`, `launches` | use offers to reserve and resize nodes, and to launch tasks |
 //! | `demands` | tells the master which offers the service waits for |
 //! | `supervision`, `blame`, `volumes`, `audit` | follow tasks and volumes, and repeat lost calls |
@@ -25,14 +27,18 @@ mod demands;
 mod footprint;
 mod hold;
 mod hooks;
+mod joining;
 mod launches;
 mod names;
 mod offers;
+mod passwords;
 mod placement;
 mod planning;
 mod preview;
 mod problems;
+mod references;
 mod rollout;
+mod scaling;
 mod schedules;
 mod sizing;
 mod starts;
@@ -45,7 +51,7 @@ mod volumes;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::IpAddr;
 
-use mezzo_types::AgentId;
+use mezzo_types::{AgentId, SecretName};
 use serde::{Deserialize, Serialize};
 
 pub use self::adoption::Executor;
@@ -62,7 +68,7 @@ use crate::node::{Node, Volume};
 use crate::package::Scope;
 use crate::plan::{Origin, Plan, Step};
 use crate::release::Releases;
-use crate::{Operation, PackageError};
+use crate::{Operation, PackageError, ParameterType};
 
 /// The state of a service, which is stored as one record.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -109,8 +115,12 @@ struct Session {
     recoveries: BTreeMap<String, u64>,
     /// The time at which unanswered calls are repeated.
     audit_at_ns: Option<u64>,
-    /// True if a step has added a node, which needs a plan.
-    has_grown: bool,
+    /// True if a step has added or removed a node, which needs a plan.
+    has_scaled: bool,
+    /// True while a plan changes nodes, or follows such a change. Steps cannot see the other plans.
+    is_changing: bool,
+    /// True if an agent could not create a container, and no task has started since.
+    has_failed_launch: bool,
     inventory: Inventory,
 }
 
@@ -131,6 +141,12 @@ impl Service {
     /// Returns the names of the services whose endpoints this service reads.
     pub fn uses(&self) -> impl Iterator<Item = &str> {
         self.definition.uses().map(|(_, service)| service)
+    }
+
+    /// Returns the stored secrets that the service's tasks receive, by parameter.
+    pub fn secrets(&self) -> BTreeMap<String, SecretName> {
+        let secrets = self.definition.given(ParameterType::Secret);
+        secrets.filter_map(|(name, secret)| Some((name.clone(), secret.parse().ok()?))).collect()
     }
 
     pub(crate) fn definition(&self) -> &Definition {
@@ -214,12 +230,14 @@ impl Service {
 
     /// Renders the endpoints. Unless `services` is given, passwords and the endpoints of used services are masked.
     pub(crate) fn endpoints(&self, services: Option<&Services>) -> Result<Endpoints, PackageError> {
-        self.definition.endpoints(&match services {
+        let mut endpoints = self.definition.endpoints(&match services {
             Some(services) => self.scope(services),
             None => {
                 self.definition.masked().scope(self.nodes.values(), |_, _| Some(MASK.to_owned()))
             }
-        })
+        })?;
+        endpoints.warnings.extend(self.rotation_warnings());
+        Ok(endpoints)
     }
 
     fn scope(&self, services: &Services) -> Scope {

@@ -1,4 +1,5 @@
-# An element of $RING is NAME,ADDRESS:PORT. The output of nodetool decides, because it exits with 0 when nodes are down.
+# $RING lists the nodes of this data center. An element is NAME,ADDRESS:PORT.
+# The output of nodetool decides, because it exits with 0 when nodes are down.
 
 ring_size() {
   wc -w <<<"$RING"
@@ -24,18 +25,62 @@ schema_allows_operation() {
   [[ $SUBJECT_MODE != restart ]] || check_replication "$description"
 }
 
+# Prints each keyspace of the description $1 with its number of replicas in this data center.
+local_replicas() {
+  local line
+  while read -r line; do
+    [[ $line =~ ^([^ ]+)\ -\>.*[{\ ]("$DATACENTER"|replication_factor)=([1-9][0-9]*) ]] || continue
+    echo "${BASH_REMATCH[1]} ${BASH_REMATCH[3]}"
+  done <<<"$1"
+}
+
 check_replication() {
   local keyspace copies
-  sed -nE 's/^\s*(\w+) -> Replication class: .*=([0-9]+)\}$/\1 \2/p' <<<"$1" | sort -k2nr | while read -r keyspace copies; do
+  local_replicas "$1" | sort -k2nr | while read -r keyspace copies; do
     case $OPERATION in
       remove) ((copies < $(ring_size))) || fail "the keyspace $keyspace needs $copies nodes" ;;
-      replace) ((copies > 1)) || fail "the keyspace $keyspace has no second replica" ;;
+      replace) ((copies > 1)) || fail "the keyspace $keyspace has no second replica in $DATACENTER" ;;
     esac
   done
 }
 
 repair() {
   nodetool repair --full "$@" || again "the repair failed; it needs all replicas"
+}
+
+# Works while other data centers are cut off.
+repair_locally() {
+  repair --in-local-dc --ignore-unreplicated-keyspaces "$@"
+}
+
+# A ring with one data center can still have servers of an older package, which lack AdminMBean.
+repair_share() {
+  local status
+  status=$(nodetool status) || again "$NODE_NAME does not answer"
+  if [[ $status != *Datacenter:*Datacenter:* ]]; then
+    repair --partitioner-range
+  elif [[ $status =~ $'\n'D.\ +([^ ]+) ]]; then
+    again "the repair needs ${BASH_REMATCH[1]}, which is down; if its whole data center is gone, run the plan forget"
+  else
+    admin repairShare
+  fi
+}
+
+# The first three nodes each add one replica, so that every quorum includes a node that already has the accounts.
+replicate_accounts() {
+  admin replicateSystemKeyspaces
+  if (($(ring_size) == 1)); then repair system_auth; else repair_locally system_auth; fi
+}
+
+# Prints whether this data center's superuser exists. After a cancelled update, a node restarts with the older package.
+create_account() {
+  if [[ ! -e $ADMIN_MARKER && ! $OPERATION =~ deploy|add ]]; then
+    echo false
+    return
+  fi
+  replicate_accounts
+  if [[ $JOINED_RING ]]; then admin changePassword "$PASSWORD"; else admin copyAccount; fi
+  echo true
 }
 
 # A repeated command can return while the first command still moves data.

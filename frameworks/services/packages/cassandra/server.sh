@@ -3,17 +3,35 @@ JAVA_FLAGS=(
   # Otherwise Netty probes for IPv6 by binding a port that is not allocated.
   -Djava.net.preferIPv4Stack=true
 )
+# Exists if the running server has AdminMBean.
+ADMIN_MARKER=$PWD/pod/admin
 
 # JMX listens only on loopback, but other tasks share that interface.
 run_server() {
-  local jmx=-Dcom.sun.management.jmxremote main=org.apache.cassandra.service.CassandraDaemon
-  [[ $RING ]] || main=$PACKAGE/FirstNode.java
+  local jmx=-Dcom.sun.management.jmxremote
+  touch "$ADMIN_MARKER"
+  if [[ $CREATES == datacenter ]] && grep -q 'seeds: ""' "$CONF/cassandra.yaml"; then
+    fail 'cluster_name names a ring to join; set join_seeds, or delete the service with --data and create it without cluster_name'
+  fi
   create_certificate
+  convert_client_certificate
   finish_transactions
-  java_server "${JAVA_FLAGS[@]}" "-javaagent:$(echo "$SOFTWARE"/jamm-*.jar)" -Dlog.level=INFO "-Djava.io.tmpdir=$PWD" \
+  compile_classes
+  CLASSPATH=$DATA/classes java_server "${JAVA_FLAGS[@]}" "-javaagent:$(echo "$SOFTWARE"/jamm-*.jar)" -Dlog.level=INFO "-Djava.io.tmpdir=$PWD" \
     -Dcassandra-foreground=yes "-Dcassandra.storagedir=$DATA" \
     "-Dcassandra.jmx.local.port=$NODE_PORT_JMX" "$jmx.rmi.port=$NODE_PORT_JMX" "$jmx.authenticate=true" \
-    "$jmx.password.file=$CONF/jmx.password" "$jmx.access.file=$PACKAGE/jmx.access" "$main"
+    "$jmx.password.file=$CONF/jmx.password" "$jmx.access.file=$PACKAGE/jmx.access" Server "$CREATES"
+}
+
+# A restart after a crash reuses the classes.
+compile_classes() {
+  local marker
+  marker=$DATA/classes/$({ cat "$PACKAGE"/*.java && ls "$SOFTWARE/"; } | cksum | tr ' ' -)
+  [[ ! -e $marker ]] || return 0
+  rm -rf "$DATA/classes"
+  java_tool com.sun.tools.javac.Main -proc:none -d "$DATA/classes" "$PACKAGE"/*.java
+  sync "$DATA"/classes/*
+  touch "$marker"
 }
 
 # All nodes derive the same P-256 key (RFC 5915), so each node trusts the self-signed certificates of its peers.
@@ -25,6 +43,13 @@ create_certificate() {
   } | openssl pkey -inform DER -out "$DATA/gossip.pem"
   openssl req -x509 -key "$DATA/gossip.pem" -subj /CN=node -days 36500 -out "$DATA/gossip.crt"
   cat "$DATA/gossip.crt" >>"$DATA/gossip.pem"
+}
+
+convert_client_certificate() {
+  rm -f "$DATA/client.pem"
+  [[ -e $CONF/certificate ]] || return 0
+  pem_key certificate >"$DATA/client.pem"
+  pem_chain certificate >>"$DATA/client.pem"
 }
 
 # After a crash, Cassandra deletes the output of unfinished compactions and flushes, and the input of finished
@@ -43,6 +68,12 @@ finish_transactions() {
 nodetool() {
   java_tool "${JAVA_FLAGS[@]}" org.apache.cassandra.tools.NodeTool \
     --port "$NODE_PORT_JMX" --username mezzo --password-file "$CONF/jmx.password" --print-port "$@"
+}
+
+# `admin OPERATION [ARGUMENT...]` calls AdminMBean. The arguments pass through a pipe, because they can be passwords.
+admin() {
+  [[ -e $ADMIN_MARKER ]] || fail "$NODE_NAME runs an older package; finish the update of the package, or roll it back"
+  if (($# > 1)); then printf '%s\0' "${@:2}"; fi | CLASSPATH=$DATA/classes java_tool "${JAVA_FLAGS[@]}" Call "$1"
 }
 
 # A node opens this port after it has joined the ring. `nodetool statusbinary` says the same, but needs a JVM.

@@ -1,10 +1,33 @@
-# Sends METHOD PATH [BODY] to $SERVER or to this node. `http_request` cannot decode the chunked responses.
+own_url() {
+  local scheme=http
+  [[ ! -e $DATA/config/http.crt ]] || scheme=https
+  echo "$scheme://$NODE_ADDRESS:$NODE_PORT_HTTP"
+}
+
+# Prints the URL of the peer ADDRESS:PORT. The nodes differ while an update turns TLS on or off.
+peer_url() {
+  local scheme=http
+  curl --silent --noproxy '*' --max-time 15 --output /dev/null "http://$1" || scheme=https
+  echo "$scheme://$1"
+}
+
+# Takes USER:PASSWORD METHOD URL [BODY]. `http_request` cannot decode the chunked responses.
+# The certificate is not checked: it need not name the address, and its expiry must not block its renewal.
+request() {
+  printf 'Authorization: Basic %s' "$(printf %s "$1" | base64 -w0)" |
+    curl --silent --show-error --fail --insecure --noproxy '*' --max-time 15 --header @- \
+      --header 'Content-Type: application/json' --header 'Accept: text/plain' --request "$2" ${4:+--data "$4"} "$3"
+}
+
+# Sends METHOD PATH [BODY] to the URL $SERVER or to this node.
 api() {
-  local server=${SERVER:-$NODE_ADDRESS:$NODE_PORT_HTTP}
-  printf 'Authorization: Basic %s' "$(printf admin:%s "$PASSWORD" | base64 -w0)" |
-    curl --silent --show-error --fail --noproxy '*' --max-time 15 --header @- --header 'Content-Type: application/json' \
-      --header 'Accept: text/plain' --request "$1" ${3:+--data "$3"} "http://$server/$2" ||
-    again "$1 /$2 failed on $server"
+  local server=${SERVER:-$(own_url)} http_error=22 status=0
+  request "mezzo:$HOOK_PASSWORD" "$1" "$server/$2" "${3:-}" || status=$?
+  # A node with an older package has only the user admin.
+  if ((status == http_error)) && request "admin:$PASSWORD" "$1" "$server/$2" "${3:-}"; then
+    return 0
+  fi
+  ((status == 0)) || again "$1 /$2 failed on $server"
 }
 
 knows_master() {
@@ -48,7 +71,7 @@ gate() {
 peers_answer() {
   local peer
   for peer; do
-    (SERVER=${peer#*,} api GET _cat/master >/dev/null) || fail "${peer%,*} is not in the cluster"
+    (SERVER=$(peer_url "${peer#*,}") api GET _cat/master >/dev/null) || fail "${peer%,*} is not in the cluster"
   done
 }
 

@@ -5,7 +5,9 @@ software: "{{ 'maven.lock' if parameters.runtime == 'host' else 'software.lock' 
 
 parameters:
   nodes: {type: integer, default: 3, min: 1, description: "Number of nodes, which all hold data and can be the master"}
-  password: {type: password, description: Password of the superuser admin}
+  password: {type: password, plan: set-password, description: Password of the superuser admin}
+  certificate: {type: secret, default: "", description: "Secret with a PEM certificate chain and key; clients must then use HTTPS"}
+  hook_password: {type: password, description: Password of the checks and hooks}
   transport_secret: {type: password, description: Source of the key for TLS between the nodes}
   port: {default: auto, description: HTTP port}
   cpus: {type: number, default: 2, min: 0.01, description: CPUs of each node}
@@ -44,7 +46,8 @@ nodes:
     env:
       ES_JAVA_OPTS: "-Xms{{ parameters.heap }}m -Xmx{{ parameters.heap }}m {{ parameters.java_options }}"
       CLI_JAVA_OPTS: -XX:TieredStopAtLevel=1 -XX:-UsePerfData
-      PASSWORD: "{{ parameters.password }}"
+      PASSWORD: "{{ passwords.password[0] }}"
+      HOOK_PASSWORD: "{{ parameters.hook_password }}"
       TRANSPORT_SECRET: "{{ parameters.transport_secret }}"
     files: {elasticsearch.yml: elasticsearch.yml.j2, jvm.options: jvm.options, log4j2.properties: log4j2.properties}
     run: serve
@@ -63,8 +66,16 @@ nodes:
         - {run: decommission, any: node}
       removed: confirm_removal
 
+plans:
+  set-password:
+    description: Change the password of admin
+    phases:
+      # Clients cannot use all nodes during the change, so it begins only when it can finish. An undo does not wait.
+      - {each: node, run: await_server, when: "passwords.password[0] != parameters.password"}
+      - {each: node, run: set_password}
+
 endpoints:
-  urls: "{% for peer in nodes.node %}http://{{ peer.host }}:{{ peer.ports.http }}{{ '' if loop.last else ',' }}{% endfor %}"
-  addresses: "{% for peer in nodes.node %}http://{{ peer.address }}:{{ peer.ports.http }}{{ '' if loop.last else ',' }}{% endfor %}"
+  urls: "{% for peer in nodes.node %}{{ 'https' if parameters.certificate else 'http' }}://{{ peer.host }}:{{ peer.ports.http }}{{ '' if loop.last else ',' }}{% endfor %}"
+  addresses: "{% for peer in nodes.node %}{{ 'https' if parameters.certificate else 'http' }}://{{ peer.address }}:{{ peer.ports.http }}{{ '' if loop.last else ',' }}{% endfor %}"
   user: admin
   password: "{{ parameters.password }}"

@@ -6,9 +6,14 @@ serve() {
   [[ -d $ES_HOME/modules/analysis-common ]] || ES_JAVA_OPTS+=' -Des.queryable_built_in_roles_enabled=false'
   mkdir -p "$ES_TMPDIR" logs
   # Elasticsearch writes to its configuration. Unlike the sandbox, the volume is private and keeps the keystore.
+  rm -f "$ES_PATH_CONF"/{certificate,http.key,http.crt}
   install -D -m 600 -t "$ES_PATH_CONF" "$CONF"/*
   create_certificate
-  [[ -s $ES_PATH_CONF/users_roles ]] || create_user
+  if [[ -e $CONF/certificate ]]; then
+    (umask 077 && pem_key certificate >"$ES_PATH_CONF/http.key")
+    pem_chain certificate >"$ES_PATH_CONF/http.crt"
+  fi
+  create_users
   exec "$ES_HOME/bin/elasticsearch"
 }
 
@@ -30,10 +35,4 @@ create_certificate() {
     printf '\xa0\x0a\x06\x08\x2a\x86\x48\xce\x3d\x03\x01\x07'
   } | openssl ec -inform DER -out "$ES_PATH_CONF/transport.key"
   openssl req -x509 -key "$ES_PATH_CONF/transport.key" -subj /CN=node -days 36500 -out "$ES_PATH_CONF/transport.crt"
-}
-
-# A user in a file can log in even while the security index is unavailable.
-create_user() {
-  truncate --size 0 "$ES_PATH_CONF"/{users,users_roles,roles.yml}
-  printf '%s\n' "$PASSWORD" "$PASSWORD" | "$ES_HOME/bin/elasticsearch-users" useradd admin --roles superuser
 }

@@ -31,14 +31,17 @@ final class Main {
 
   private static Command parse(String[] args) throws Exception {
     var isForQuorum = List.of("quorum-gate", "await-voter").contains(args[0]);
-    var admin = isForQuorum ? connect("bootstrap.controllers", "CONTROLLERS") : connect("bootstrap.servers", "BROKERS");
+    var admin = isForQuorum ? connect("bootstrap.controllers", "CONTROLLERS") : connect("bootstrap.servers", "BROKER");
     var quorum = new Quorum(admin);
     var brokers = new Brokers(admin);
     var moves = new Moves(admin, brokers);
+    var removal = new Removal(admin, brokers);
     return switch (args[0]) {
       case "quorum-gate" -> () -> quorum.gate(Integer.parseInt(args[1]));
       case "await-voter" -> () -> quorum.awaitVoter(args[1]);
       case "gate" -> () -> brokers.gate(Integer.parseInt(args[1]), System.getenv("OPERATION"));
+      case "removal-gate" -> () -> removal.gate(Integer.parseInt(args[1]));
+      case "require-spare" -> () -> removal.requireSpare(Integer.parseInt(args[1]), Integer.parseInt(args[2]));
       case "restore-leaders" -> () -> brokers.restoreLeaders(Integer.parseInt(args[1]));
       case "evacuate" -> () -> moves.evacuate(Integer.parseInt(args[1]));
       case "unregister" -> () -> moves.unregister(Integer.parseInt(args[1]));
@@ -65,6 +68,7 @@ final class Main {
   private static Admin connect(String setting, String variable) throws Exception {
     var settings = Utils.loadProps(System.getenv("CONF") + "/login.properties");
     settings.put(setting, System.getenv(variable));
+    settings.put("security.protocol", "SASL_PLAINTEXT");
     settings.put("socket.connection.setup.timeout.ms", "3000");
     return Admin.create(settings);
   }

@@ -13,7 +13,7 @@ directory_id() {
   sed -n 's/^directory.id=//p' "$DATA/log/meta.properties"
 }
 
-format_volume() {
+format_controller() {
   local founder index endpoint volume voters='' quorum=--no-initial-controllers
   for founder in ${FOUNDERS:-}; do
     IFS=, read -r index endpoint volume <<<"$founder"
@@ -21,8 +21,18 @@ format_volume() {
   done
   [[ ! $voters ]] || quorum=--initial-controllers=${voters#,}
   rm -rf "$DATA/log"
+  compile plugin "$PACKAGE/Passwords.java"
   kafka_tool kafka.tools.StorageTool format --config "$CONF/server.properties" \
     --cluster-id "$(kafka_uuid "$SERVICE_ID")" "$quorum"
+}
+
+# A broker needs only this file of StorageTool, which would take a third of the time of the broker's start.
+format_broker() {
+  rm -rf "$DATA/log"
+  mkdir "$DATA/log"
+  printf '%s\n' version=1 "cluster.id=$(kafka_uuid "$SERVICE_ID")" "node.id=$NODE_INDEX" \
+    "directory.id=$(kafka_uuid "$NODE_ID")" >"$DATA/log/meta.properties"
+  sync "$DATA/log/meta.properties" "$DATA/log" "$DATA"
 }
 
 # Kafka 4.3 fails at every start if it has stored the quorum's leader, but no metadata with the leader's address.
@@ -38,6 +48,12 @@ forget_unknown_leader() {
 # The compression libraries unpack their native code into the temporary directory.
 serve() {
   forget_unknown_leader
+  store_passwords <"$CONF/passwords"
+  rm -f "$DATA/keystore.pem"
+  if [[ -e $CONF/certificate ]]; then
+    (umask 077 && { pem_key certificate && pem_chain certificate; } >"$DATA/keystore.pem")
+  fi
+  compile plugin "$PACKAGE/Passwords.java"
   java_server "-Djava.io.tmpdir=$PWD" kafka.Kafka "$CONF/server.properties"
 }
 
@@ -52,13 +68,6 @@ knows_leader() {
   [[ ${BASH_REMATCH[1]} != "$(controller_id "$NODE_INDEX")" ]] || exit 10
 }
 
-# Rounds up. Kafka can delete a segment while `du` runs.
-volume_percent() {
-  local used size=$VOLUME_MB
-  read -r used _ < <(du -sm "$DATA/log")
-  echo $(((used * 100 + size - 1) / size))
-}
-
 rebalance() {
   admin rebalance "${ARG_TOPICS:-}" "${ARG_BROKERS:-$BROKER_IDS}" "${ARG_REPLICAS:-0}"
 }
@@ -68,15 +77,26 @@ kafka_tool() {
   java_tool -Dlog4j2.loggerContextFactory=org.apache.logging.log4j.simple.SimpleLoggerContextFactory "$@"
 }
 
-# Runs a command of Main.java. The volume keeps the compiled classes.
-admin() {
+# Compiles the Java files $2… and sets $CLASSPATH. The volume keeps the classes under the name $1.
+compile() {
   local classes
-  classes=$DATA/classes-$(cat "$PACKAGE"/*.java | cksum | tr ' ' -)
+  classes=$DATA/$1-$(cat "${@:2}" | cksum | tr ' ' -)
   if [[ ! -d $classes ]]; then
-    rm -rf "$DATA"/classes-*
-    java_tool com.sun.tools.javac.Main -proc:none -cp "$(echo "$SOFTWARE"/kafka-clients-*.jar)" \
-      -d "$classes.incomplete" "$PACKAGE"/*.java
+    rm -rf "$DATA/$1"-*
+    java_tool com.sun.tools.javac.Main -proc:none --release 17 -cp "$(echo "$SOFTWARE"/kafka-clients-*.jar)" \
+      -d "$classes.incomplete" "${@:2}" || return
+    sync "$classes.incomplete"/*
     mv "$classes.incomplete" "$classes"
   fi
-  CLASSPATH=$classes kafka_tool Main "$@"
+  CLASSPATH=$classes
+}
+
+# Runs a command of Main.java. Connects like a peer, so that an expired certificate blocks no gate.
+admin() {
+  local port=$NODE_PORT_KAFKA
+  if [[ ${NODE_PORT_PEER:-} && -e $DATA/keystore.pem ]]; then
+    port=$NODE_PORT_PEER
+  fi
+  compile classes "$PACKAGE"/*.java
+  BROKER=$NODE_ADDRESS:$port kafka_tool Main "$@"
 }

@@ -25,8 +25,9 @@ is_serving() {
   esac
 }
 
+# `members_seen_by MEMBER [CONDITION]`
 members_seen_by() {
-  sql "$1" "SELECT CONCAT(member_host, ':', member_port) FROM $MEMBERS"
+  sql "$1" "SELECT CONCAT(member_host, ':', member_port) FROM $MEMBERS WHERE ${2:-TRUE}"
 }
 
 # Succeeds if the member $1 is in a working group that lacks the member $2.

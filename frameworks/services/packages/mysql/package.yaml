@@ -1,5 +1,5 @@
 name: mysql
-version: 8.4.2
+version: 8.4.13
 description: MySQL with Group Replication, automatic failover and backups to HDFS
 
 parameters:
@@ -11,8 +11,8 @@ parameters:
   port: {type: integer, default: 3306, min: 0, max: 65535, description: "Port of all servers, or 0 for any free ports"}
   expel_timeout: {type: integer, default: 5, min: 0, max: 3600, description: Seconds until the group expels a member that it suspects}
   settings: {default: "", description: "Further options of mysqld, as NAME=VALUE;NAME=VALUE"}
-  password: {type: password, description: Password of the user app}
-  root_password: {type: password, description: Password of the user root}
+  password: {type: password, plan: set-password, overlap: true, description: Password of the user app}
+  root_password: {type: password, plan: set-root-password, overlap: true, description: Password of the user root}
   group_password: {type: password, description: "Password of the user mezzo, for replication and hooks"}
   hdfs: {type: service, package: hdfs, endpoints: [url], default: "", description: Service that stores the backups}
   backup_schedule: {default: "0 3 * * *", description: "Cron expression for backups in UTC, or empty"}
@@ -81,6 +81,14 @@ plans:
     delay: 10secs
     phases:
       - {any: server, run: recover_group}
+  set-password:
+    description: Change the password of the user app
+    phases:
+      - {any: server, where: node.ready, run: set_password app}
+  set-root-password:
+    description: Change the password of the user root
+    phases:
+      - {any: server, where: node.ready, run: set_password root}
   backup:
     description: Copy a secondary's data to HDFS
     schedule: "{{ parameters.backup_schedule if parameters.hdfs else '' }}"
@@ -109,3 +117,9 @@ endpoints:
   password: "{{ parameters.password }}"
   root_password: "{{ parameters.root_password }}"
   last_backup: "{{ nodes.server | map(attribute='outputs.backup') | select | max | default('') }}"
+
+warnings:
+  - >-
+    {% if nodes.server | map(attribute='ports.sql') | unique | list | length > 1 -%}
+    the port of `primary` changes at a failover, because the servers have different ports;
+    use `members`, or run the servers on different agents and set the parameter port{% endif %}

@@ -15,6 +15,7 @@ relocate_cloned_files() {
 }
 
 run_server() {
+  require_program mysqld
   relocate_cloned_files
   # After a crash, another process can have the recorded process id.
   rm -f "$DATA/mysql/mysqld.sock.lock"
@@ -26,15 +27,6 @@ run_server() {
 sql() {
   timeout "${3:-10s}" mysql --no-defaults --host="${1%:*}" --port="${1##*:}" --user=mezzo --ssl-mode=REQUIRED \
     --connect-timeout=5 --batch --skip-column-names <<<"$2"
-}
-
-create_accounts() {
-  sql "$SELF" "
-    CREATE DATABASE IF NOT EXISTS app;
-    CREATE USER IF NOT EXISTS root, app ACCOUNT LOCK;
-    ALTER USER root IDENTIFIED BY '$ROOT_PASSWORD', app IDENTIFIED BY '$APP_PASSWORD' ACCOUNT UNLOCK;
-    GRANT ALL ON *.* TO root WITH GRANT OPTION;
-    GRANT ALL ON app.* TO app" 1m
 }
 
 # Prints the GTIDs of the transactions that the member $1 has executed or received.

@@ -8,6 +8,8 @@ use mezzo_scheduler_shell::{DispatchError, refusal};
 use mezzo_sdk::OperatorError;
 use mezzo_services_core::Error;
 
+use super::secrets::SecretError;
+
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ApiError {
     #[error(transparent)]
@@ -18,6 +20,8 @@ pub(super) enum ApiError {
     Body(#[from] BodyError),
     #[error(transparent)]
     Dispatch(#[from] DispatchError),
+    #[error(transparent)]
+    Secret(#[from] SecretError),
     #[error("could not list the pods on the master: {0}")]
     Master(#[from] OperatorError),
     #[error("services cannot be changed, because their passwords cannot be encrypted: {0}")]
@@ -43,6 +47,7 @@ impl IntoResponse for ApiError {
                 | Error::Deleted(_)
                 | Error::InUse(_)
                 | Error::Adoption(_)
+                | Error::Password(_)
                 | Error::Held(_)
                 | Error::Cancelled(_)
                 | Error::Unmanaged(_)
@@ -53,8 +58,10 @@ impl IntoResponse for ApiError {
                 | Error::NotStopped,
             ) => StatusCode::CONFLICT,
             Self::WrongKey(_) => StatusCode::CONFLICT,
-            Self::Core(_) => StatusCode::UNPROCESSABLE_ENTITY,
-            Self::Master(_) => StatusCode::SERVICE_UNAVAILABLE,
+            Self::Core(_) | Self::Secret(SecretError::Missing { .. }) => {
+                StatusCode::UNPROCESSABLE_ENTITY
+            }
+            Self::Master(_) | Self::Secret(_) => StatusCode::SERVICE_UNAVAILABLE,
             Self::Denied(_) => StatusCode::FORBIDDEN,
             Self::Body(error) => error.status(),
             Self::Dispatch(error) => error.status(),

@@ -53,7 +53,9 @@ pub(super) fn answer(state: &State, caller: &Caller, uri: &Uri) -> Reply {
                 AuditGuard::new(caller, format!("GET {uri}")).log_outcome(&permission);
                 permission?;
             }
-            json(&core.endpoints(service, with_secrets)?)
+            let mut endpoints = core.endpoints(service, with_secrets)?;
+            endpoints.warnings.extend(state.references.warning(name));
+            json(&endpoints)
         }
         _ => Err(ApiError::UnknownEndpoint),
     }

@@ -1,16 +1,18 @@
 //! Requests that change a service, and their permissions.
 
 use axum::extract::Request;
+use axum::response::Response;
 use http::{Method, Uri};
 use mezzo_access::{Caller, SchedulerKind};
 use mezzo_authorization::{AccessDenied, Action, Object};
 use mezzo_http_server::{BodyError, query_value, read_body};
 use mezzo_scheduler_shell::{DispatchError, Handle};
 use mezzo_services_core::api::{Changes, PackageSource};
-use mezzo_services_core::{Command, Draft, Scheduler};
+use mezzo_services_core::{Command, Draft, Package, Scheduler};
 use serde_json::{from_slice, from_value};
 use uuid::Uuid;
 
+use super::secrets::NewSecrets;
 use super::{ApiError, Reply, check, flag, json, segments};
 use crate::leader::State;
 use crate::server::Daemon;
@@ -20,6 +22,22 @@ const BODY_BYTES_MAX: usize = 512 << 10;
 
 /// Estimated memory of parsed JSON, for each byte of its text.
 const MEMORY_PER_BYTE: usize = 64;
+
+/// A command on its way to the leader's loop.
+#[derive(Clone)]
+struct Submission {
+    caller: Caller,
+    name: String,
+    command: Command,
+    is_dry_run: bool,
+    has_pinned_secrets: bool,
+}
+
+enum Outcome {
+    Answered(Response),
+    /// The command is valid and permitted, but the leader's loop must not wait for the versions of these secrets.
+    NeedsSecrets(NewSecrets),
+}
 
 pub(super) async fn answer(
     daemon: &Daemon,
@@ -50,7 +68,18 @@ pub(super) async fn answer(
         *executors = leader.master.executors().await?.executors;
     }
     let caller = caller.refreshed();
-    leader.write(move |state| apply(state, &caller, &name, command, is_dry_run)).await?
+    let mut submission =
+        Submission { caller, name, command, is_dry_run, has_pinned_secrets: false };
+    loop {
+        let attempt = submission.clone();
+        match leader.write(move |state| apply(state, attempt)).await?? {
+            Outcome::Answered(response) => return Ok(response),
+            Outcome::NeedsSecrets(secrets) => {
+                secrets.pin(&leader.master, &mut submission.command).await?
+            }
+        }
+        submission.has_pinned_secrets = true;
+    }
 }
 
 /// Refuses unknown names, so that `dryRun`, as the app scheduler spells it, does not make a real change.
@@ -91,13 +120,8 @@ fn parse(method: &Method, uri: &Uri, body: &[u8]) -> Result<Command, ApiError> {
     })
 }
 
-fn apply(
-    state: &mut State,
-    caller: &Caller,
-    name: &str,
-    command: Command,
-    is_dry_run: bool,
-) -> Reply {
+fn apply(state: &mut State, submission: Submission) -> Result<Outcome, ApiError> {
+    let Submission { ref caller, ref name, command, is_dry_run, has_pinned_secrets } = submission;
     let State { core, daemon, clock, encryption, .. } = state;
     check_command(core, caller, name, &command)?;
     if !core.is_subscribed() {
@@ -122,7 +146,15 @@ fn apply(
             core.kill_unmanaged(name);
             core.forget_undecryptable(name);
         }
-        return json(&status);
+        return json(&status).map(Outcome::Answered);
+    }
+    // An uploaded package could reveal an inherited password in the error of a template, so this precedes the draft.
+    if let Command::Create(changes) | Command::Update(changes) = &command
+        && let Some(PackageSource::Files(files)) = &changes.package
+    {
+        for joined in Package::try_from(files.clone())?.joins(&changes.parameters) {
+            check_join(core, caller, &joined)?;
+        }
     }
     let is_deletion = matches!(command, Command::Delete { .. });
     let draft = core.draft(name, command, &mut || Uuid::new_v4().as_u128())?;
@@ -131,12 +163,17 @@ fn apply(
     } else {
         check_draft(daemon, core, caller, &draft)?;
     }
+    if !has_pinned_secrets
+        && let Some(secrets) = NewSecrets::of(&draft.service, core.service(name).ok())
+    {
+        return Ok(Outcome::NeedsSecrets(secrets));
+    }
     if is_dry_run {
-        return json(&core.preview(&draft));
+        return json(&core.preview(&draft)).map(Outcome::Answered);
     }
     let status = core.status(&draft.service);
     core.commit(clock.now(), draft);
-    json(&status)
+    json(&status).map(Outcome::Answered)
 }
 
 fn check_command(
@@ -170,6 +207,14 @@ fn check_command(
     }
 }
 
+/// Checks the right to add nodes to the cluster of the service `name`.
+fn check_join(core: &Scheduler, caller: &Caller, name: &str) -> Result<(), AccessDenied> {
+    match core.service(name) {
+        Ok(joined) => check(caller, Action::ManageServices, joined),
+        Err(_) => caller.check(Action::ManageServices, Some(name)),
+    }
+}
+
 /// Applies the checks that the master would apply if the caller ran the services with its own framework. The
 /// scheduler's principal must pass them too, because the services could otherwise never start.
 fn check_draft(
@@ -195,6 +240,9 @@ fn check_draft(
                 Some(used) => check(caller, Action::ViewServiceSecrets, used)?,
                 None => caller.check(Action::ViewServiceSecrets, Some(name))?,
             }
+        }
+        for name in service.joins() {
+            check_join(core, caller, &name)?;
         }
         let resizes =
             core.service(service.name()).is_ok_and(|old| service.enlarges_volumes_of(old));

@@ -28,7 +28,13 @@ impl Package {
             let name = "sample".to_owned();
             let id = SAMPLE_ID;
             let parameters = Values::from([("insecure".to_owned(), true.into())]);
-            let mut definition = Definition { name, id, parameters, package: Arc::clone(&package) };
+            let mut definition = Definition {
+                name,
+                id,
+                parameters,
+                package: Arc::clone(&package),
+                ..Definition::default()
+            };
             definition.set(&samples.clone().into_iter().chain(profile.clone()).collect())?;
             definition.rehearse()?;
             for (name, kind) in &package.spec.nodes {
@@ -82,7 +88,8 @@ impl Definition {
         self.constraints(node)?;
         let sizes = self.sizes(&sample, &scope)?;
         let has_ports = node.volume.is_some() || !node.ports.is_empty();
-        if has_ports && !sizes.ports.keys().all(|name| node.ports.contains_key(name)) {
+        let mut new_ports = sizes.ports.iter().filter(|(name, _)| !node.ports.contains_key(*name));
+        if has_ports && new_ports.any(|(_, fixed)| fixed.is_some()) {
             return Err(Error::Ports(node.name.clone()));
         }
         let amounts = Vec::from_iter(
@@ -92,6 +99,7 @@ impl Definition {
                 .map(|amount| amount.thousandths()),
         );
         let sidecars = Vec::from_iter(kind.sidecars.values().map(|sidecar| &sidecar.run));
+        let (_, scope) = self.without_changeable_passwords().stand_in(node);
         let settings = json!([
             self.setup(&sample, &scope)?,
             amounts,
@@ -140,7 +148,7 @@ impl Definition {
         }
     }
 
-    fn check_rules(&self, scope: &Scope) -> Result<(), Error> {
+    pub fn check_rules(&self, scope: &Scope) -> Result<(), Error> {
         let package = &self.package;
         for rule in &package.spec.rules {
             if !package.holds(&rule.require, scope)? {

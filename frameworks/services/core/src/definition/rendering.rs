@@ -9,7 +9,7 @@ use super::Definition;
 use crate::api::Endpoints;
 use crate::node::Node;
 use crate::package::{Scope, Software, Texts, text_of};
-use crate::{Files, PackageError};
+use crate::{Files, PackageError, ParameterType};
 
 /// The resources of a node.
 #[derive(Debug)]
@@ -36,6 +36,9 @@ pub(crate) struct Setup {
     pub env: Texts,
     /// Contents by path in the sandbox.
     pub files: Files,
+    /// Names of stored secrets by path in the sandbox. Omitted if empty, so that earlier fingerprints stay valid.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub secrets: Texts,
 }
 
 impl Setup {
@@ -95,8 +98,16 @@ impl Definition {
         env.insert("PATH_PREFIX".to_owned(), self.text("path", Some(node)).to_owned());
         env.extend(package.render_all(&["env"], &package.spec.env, scope)?);
         env.extend(package.render_all(&["nodes", &node.kind, "env"], &kind.env, scope)?);
-        let mut setup =
-            Setup { software: self.software(Some(node), scope)?, env, files: Files::new() };
+        let secrets = self
+            .given(ParameterType::Secret)
+            .map(|(name, secret)| (format!("conf/{name}"), secret.to_owned()))
+            .collect();
+        let mut setup = Setup {
+            software: self.software(Some(node), scope)?,
+            env,
+            files: Files::new(),
+            secrets,
+        };
         setup.add_files("package", package.scripts());
         setup.add_files("conf", &package.render_files(&package.spec.files, scope)?);
         setup.add_files("conf", &package.render_files(&kind.files, scope)?);
@@ -131,8 +142,10 @@ impl Definition {
         let view = self.view(node);
         let fields = ["name", "type", "index", "host", "address", "id", "mode"]
             .map(|field| (field.to_owned(), text_of(&view[field])));
-        let ports =
-            node.ports.iter().map(|(name, port)| (format!("port_{name}"), port.to_string()));
+        let ports = self
+            .ports(node)
+            .into_iter()
+            .map(|(name, port)| (format!("port_{name}"), port.to_string()));
         fields
             .into_iter()
             .chain(ports)
@@ -141,7 +154,13 @@ impl Definition {
     }
 
     pub fn endpoints(&self, scope: &Scope) -> Result<Endpoints, PackageError> {
+        let mut warnings = Vec::new();
+        for source in &self.package.spec.warnings {
+            warnings.push(self.package.render(&["warnings"], source, scope)?.trim().to_owned());
+        }
+        warnings.retain(|warning| !warning.is_empty());
         Ok(Endpoints {
+            warnings,
             endpoints: self.package.render_all(
                 &["endpoints"],
                 &self.package.spec.endpoints,

@@ -17,7 +17,15 @@ impl Definition {
         let mut masked = Definition { parameters: mask_urls(&self.parameters), ..self.clone() };
         let passwords = self.package.parameters_of(ParameterType::Password);
         masked.parameters.extend(passwords.map(|(name, _)| (name.clone(), MASK.into())));
+        masked.rotations.clear();
         masked
+    }
+
+    /// Returns all passwords that the service's tasks may know.
+    pub fn known_passwords(&self) -> impl Iterator<Item = &str> {
+        passwords(&self.package.spec.parameters, &self.parameters)
+            .chain(self.rotations.values().map(|rotation| rotation.second_password.as_str()))
+            .chain(self.dropped_passwords.values().filter_map(Value::as_str))
     }
 }
 

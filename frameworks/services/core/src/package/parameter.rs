@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use mezzo_types::SecretName;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -28,6 +29,12 @@ pub struct Parameter {
     pub package: String,
     /// The endpoints of a used service that templates can read.
     pub endpoints: Vec<String>,
+    /// The parameters that get their values from a used service, whose cluster the service joins.
+    pub inherit: Vec<String>,
+    /// The plan that changes a password.
+    pub plan: Option<String>,
+    /// True if the system can accept an old password beside the new password.
+    pub overlap: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,6 +46,7 @@ pub enum ParameterType {
     Number,
     Boolean,
     Password,
+    Secret,
     Service,
 }
 
@@ -53,6 +61,11 @@ impl Parameter {
         let value = match self.r#type {
             _ if given.is_null() || text.contains('\0') => None,
             ParameterType::Password if text.is_empty() => return Err(ValueError::EmptyPassword),
+            ParameterType::Secret if !text.is_empty() => {
+                let secret: SecretName = text.parse()?;
+                // Only apps receive the endpoints of a service as secrets.
+                secret.service().is_none().then(|| secret.to_string().into())
+            }
             ParameterType::Integer => text.parse::<i64>().ok().map(Value::from),
             ParameterType::Number => text.parse().ok().map(Value::Number),
             ParameterType::Boolean => text.parse().ok().map(Value::Bool),

@@ -32,6 +32,7 @@ pub(crate) struct Spec {
     pub plans: BTreeMap<String, PlanSpec>,
     pub endpoints: Texts,
     pub client_files: Texts,
+    pub warnings: Vec<String>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -97,6 +98,9 @@ pub(crate) struct TaskSpec {
     pub each: Option<String>,
     pub any: Option<String>,
     pub add: Option<String>,
+    /// Omitted from records if absent, because earlier versions refuse unknown fields.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub remove: Option<String>,
     pub r#where: Option<String>,
     pub when: Option<String>,
     pub env: Texts,
@@ -109,7 +113,11 @@ pub(crate) struct TaskSpec {
 impl TaskSpec {
     /// Returns the node types that the task names. A valid task names at most one type.
     pub fn types(&self) -> impl Iterator<Item = &String> {
-        [&self.each, &self.any, &self.add].into_iter().flatten()
+        [&self.each, &self.any, &self.add, &self.remove].into_iter().flatten()
+    }
+
+    pub fn scales(&self) -> bool {
+        self.add.is_some() || self.remove.is_some()
     }
 }
 
@@ -123,6 +131,12 @@ pub(crate) struct PlanSpec {
     pub schedule: String,
     pub recover: Option<String>,
     pub delay: Option<Period>,
+}
+
+impl PlanSpec {
+    pub fn starts_by_itself(&self) -> bool {
+        self.recover.is_some() || !self.after.is_empty() || !self.schedule.is_empty()
+    }
 }
 
 impl Spec {

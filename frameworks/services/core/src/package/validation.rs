@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use super::spec::PlanSpec;
 use super::{
-    NodeType, Package, ParameterType, TaskSpec, Texts, accept_all, complete, complexity, describe,
+    NodeType, Package, Parameter, ParameterType, TaskSpec, Texts, accept_all, complete, complexity,
+    describe,
 };
 use crate::{PackageError, Values};
 
@@ -12,9 +13,10 @@ use crate::{PackageError, Values};
 const OUTPUTS_MAX: usize = 4;
 const TASKS_MAX: usize = 128;
 
-const VARIABLES: [&str; 9] = [
+const VARIABLES: [&str; 10] = [
     "service",
     "parameters",
+    "passwords",
     "nodes",
     "node",
     "subject",
@@ -54,16 +56,7 @@ pub(super) fn validate(package: &Package) -> Outcome {
     root.at("files").files(&spec.files)?;
     root.at("client_files").files(&spec.client_files)?;
     for (name, parameter) in &spec.parameters {
-        let place = root.at("parameters").at(name);
-        let is_service = parameter.r#type == ParameterType::Service;
-        place.require(is_name(name, "_"), "a name needs letters, digits or underscores")?;
-        place.require(
-            is_service != parameter.package.is_empty(),
-            "`package` and the type service go together",
-        )?;
-        if let Some(default) = &parameter.default {
-            place.succeed(parameter.accept(default))?;
-        }
+        root.at("parameters").at(name).parameter(name, parameter)?;
     }
     for (name, values) in &spec.profiles {
         root.at("profiles").at(name).succeed(accept_all(&spec.parameters, values))?;
@@ -111,6 +104,51 @@ impl<'a> Place<'a> {
         Ok(())
     }
 
+    fn parameter(&self, name: &str, parameter: &Parameter) -> Outcome {
+        let spec = &self.package.spec;
+        let is_service = parameter.r#type == ParameterType::Service;
+        self.require(is_name(name, "_"), "a name needs letters, digits or underscores")?;
+        self.require(
+            is_service != parameter.package.is_empty(),
+            "`package` and the type service go together",
+        )?;
+        if let Some(default) = &parameter.default {
+            self.succeed(parameter.accept(default))?;
+        }
+        for inherited in &parameter.inherit {
+            let is_optional = parameter.default.as_ref().is_some_and(|default| default == "");
+            self.require(
+                is_service && is_optional,
+                "`inherit` needs the type service, and an empty default",
+            )?;
+            let is_fixed = spec.parameters.get(inherited).is_some_and(Parameter::is_fixed)
+                && !self.package.can_change(inherited);
+            self.require(
+                is_fixed,
+                "`inherit` must name fixed parameters, or passwords without `plan`",
+            )?;
+        }
+        if parameter.r#type == ParameterType::Secret {
+            let mut sections = spec.nodes.values().map(|kind| &kind.files).chain([&spec.files]);
+            self.require(
+                !sections.any(|files| files.contains_key(name)),
+                "a secret and a file cannot have the same name",
+            )?;
+        }
+        let Some(plan) = &parameter.plan else {
+            return self.require(!parameter.overlap, "`overlap` needs `plan`");
+        };
+        let is_password = parameter.r#type == ParameterType::Password;
+        self.require(is_password && !parameter.fixed, "`plan` needs a password that is not fixed")?;
+        let is_own = self.package.password_of_plan(plan).is_some_and(|owner| owner == name);
+        self.require(is_own, "each password needs its own plan")?;
+        let is_plain = |plan: &PlanSpec| plan.parameters.is_empty() && !plan.starts_by_itself();
+        self.require(
+            spec.plans.get(plan).is_some_and(is_plain),
+            "`plan` must name a plan without `parameters`, `after`, `schedule` and `recover`",
+        )
+    }
+
     fn node_type(&self, name: &str, kind: &'a NodeType) -> Outcome {
         // DNS treats dots like dashes, so a dash would let two services claim the same name.
         let is_word = |word: &str| {
@@ -138,8 +176,8 @@ impl<'a> Place<'a> {
             let hook = hook.to_string();
             let place = self.at("hooks").at(&hook);
             place.require(
-                tasks.0.iter().all(|task| task.add.is_none()),
-                "only a plan can add nodes",
+                !tasks.0.iter().any(TaskSpec::scales),
+                "only a plan can add or remove nodes",
             )?;
             for task in &tasks.0 {
                 place.task(task)?;
@@ -150,14 +188,15 @@ impl<'a> Place<'a> {
 
     fn plan(&self, plan: &'a PlanSpec) -> Outcome {
         self.at("parameters").names(plan.parameters.keys(), "_")?;
-        if plan.recover.is_some() || !plan.after.is_empty() || !plan.schedule.is_empty() {
+        if plan.starts_by_itself() {
             self.at("parameters").succeed(complete(&plan.parameters, &Values::new()))?;
         }
         if let Some(source) = &plan.recover {
             self.at("recover").expression(source)?;
         }
         let has_types = plan.phases.iter().all(|task| task.types().next().is_some());
-        self.at("phases").require(has_types, "each phase needs `each`, `any` or `add`")?;
+        self.at("phases")
+            .require(has_types, "each phase needs `each`, `any`, `add` or `remove`")?;
         for task in &plan.phases {
             self.task(task)?;
         }
@@ -165,10 +204,13 @@ impl<'a> Place<'a> {
     }
 
     fn task(&self, task: &'a TaskSpec) -> Outcome {
-        self.require(task.types().count() <= 1, "`each`, `any` and `add` exclude each other")?;
         self.require(
-            task.run.is_empty() == task.add.is_some(),
-            "a task needs either `run` or `add`",
+            task.types().count() <= 1,
+            "`each`, `any`, `add` and `remove` exclude each other",
+        )?;
+        self.require(
+            task.run.is_empty() == task.scales(),
+            "a task needs exactly one of `run`, `add` and `remove`",
         )?;
         for kind in task.types() {
             self.at(kind).require(self.package.types.contains(kind), "unknown node type")?;
@@ -206,6 +248,7 @@ impl<'a> Place<'a> {
         for name in BTreeSet::from_iter(names) {
             let is_known = match Vec::from_iter(name.split('.'))[..] {
                 ["parameters" | "uses", key, ..] => spec.parameters.contains_key(key),
+                ["passwords", key, ..] => self.package.can_change(key),
                 ["nodes", key, ..] => spec.nodes.contains_key(key),
                 [root, ..] => {
                     VARIABLES.contains(&root)

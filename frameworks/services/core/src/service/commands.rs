@@ -36,7 +36,8 @@ impl Service {
         Ok(())
     }
 
-    fn redefine(&mut self, changes: &Values) -> Result<(), Error> {
+    pub(super) fn redefine(&mut self, changes: &Values) -> Result<(), Error> {
+        self.check_rotations()?;
         self.definition.set(changes)?;
         let schedules = self.definition.rehearse()?;
         self.schedules.retain(|plan, schedule| schedules.get(plan) == Some(&schedule.cron));
@@ -268,6 +269,9 @@ impl Service {
     /// started instead, so that `after_start` can undo the preparations for the stop. A server that has failed to start
     /// is not awaited again.
     fn cancel(&mut self, plan: &mut Plan, force: bool) {
+        if !plan.is_cancelled {
+            self.cancel_rotation(&plan.header);
+        }
         plan.is_cancelled = true;
         if plan.header.origin == Origin::Configuration {
             self.releases.is_cancelled = true;

@@ -57,7 +57,10 @@ impl Service {
             }
             Need::Server { .. } | Need::Hook { .. } | Need::Return { .. } => {
                 let sizes = self.applied_sizes(node, &cx.services)?;
-                Demand { volumes: Vec::new(), ..self.reservation(node, &sizes) }
+                let mut demand = Demand { volumes: Vec::new(), ..self.reservation(node, &sizes) };
+                let added = sizes.ports.keys().filter(|name| !node.ports.contains_key(*name));
+                demand.ports.extend(added.map(|_| PortDemand::Any));
+                demand
             }
             // Giving resources back is never urgent.
             Need::Surplus { .. } | Need::Destruction { .. } | Need::Inventory => return Ok(None),

@@ -9,7 +9,6 @@ use serde_json::Value;
 use super::Service;
 use super::steps::{Obstacle, Progress};
 use crate::action::{Action, Invocation};
-use crate::api::NewNodes;
 use crate::context::Context;
 use crate::definition::{Definition, Setup, Sizes};
 use crate::launch::{self, Blueprint};
@@ -55,18 +54,24 @@ impl Service {
             return Ok(Progress::Done);
         }
         if let Some(kind) = invocation.task.add {
-            let mut grown = self.clone();
-            grown.add_nodes(&NewNodes { r#type: kind, ..NewNodes::default() })?;
-            cx.ledger.check_record(&grown)?;
-            cx.ledger.check_shares(&grown, &[])?;
-            grown.session.has_grown = true;
-            *self = grown;
+            self.scale_up(kind, cx)?;
+            return Ok(Progress::Done);
+        }
+        if let Some(kind) = &invocation.task.remove {
+            let candidates = self.candidates(kind, &invocation, plan, step, cx)?;
+            if let Some(name) = candidates.last().map(|node| node.name.clone()) {
+                self.scale_down(&name)?;
+            }
             return Ok(Progress::Done);
         }
         if let Some(kind) = &invocation.task.each {
             let mut nodes = self.candidates(kind, &invocation, plan, step, cx)?;
+            // A server on a draining agent still checks passwords, so their plans wait until it has stopped.
+            let awaits_drains = self.password_of(plan).is_some();
+            let is_present = |node: &&Node| {
+                node.goal != Goal::Maintenance && (awaits_drains || !cx.is_draining(node))
+            };
             // A hook must not succeed just because all its nodes are away.
-            let is_present = |node: &&Node| node.goal != Goal::Maintenance && !cx.is_draining(node);
             if nodes.iter().any(is_present) {
                 nodes.retain(is_present);
             }
@@ -229,6 +234,9 @@ impl Service {
                 .iter()
                 .map(|(name, value)| (format!("ARG_{}", name.to_uppercase()), text_of(value))),
         );
+        if let Some(password) = self.password_of(plan) {
+            setup.env.extend(definition.rotation_variables(password));
+        }
         setup.env.extend(definition.package.render_all(&[], &invocation.task.env, &scope)?);
         if let Some(parameter) = &invocation.task.software {
             let missing = || Error::Parameter(parameter.clone(), ValueError::Missing);

@@ -6,6 +6,7 @@ use mezzo_toolkit::{Demand, Mismatch, OfferPool, Owner};
 
 use super::Service;
 use super::offers::Offer;
+use super::sizing::has_hook;
 use crate::Error;
 use crate::context::Context;
 use crate::definition::Sizes;
@@ -28,7 +29,8 @@ impl Service {
         if !self.fit_reservation(name, offer, cx)? {
             return Ok(());
         }
-        let (definition, node) = self.as_applied(&self.nodes[name]);
+        let (mut definition, node) = self.as_applied(&self.nodes[name]);
+        self.postpone_rotations(&mut definition, name);
         let scope = definition.focus(&self.scope_of(&definition, &cx.services), &node);
         let (sizes, setup) = self.render(&definition, &node, &scope, cx)?;
         let group = launch::servers(&node, definition.type_of(&node), &sizes, &setup)
@@ -90,11 +92,14 @@ impl Service {
     ) -> Option<String> {
         let mut pool = offer.pool.clone();
         let node = self.nodes.get(name)?;
-        let owner = cx.owner(node.volume.as_ref()?.id);
+        let volume = node.volume.as_ref()?.id;
+        let owner = cx.owner(volume);
         let fitted = self.fit_group(node, sizes, group, &mut pool, &owner, cx);
         let node = self.nodes.get_mut(name)?;
         let (pod, tasks) = match fitted {
             Ok(fitted) => fitted,
+            // The reserved resources of the previous hook arrive with a later offer, so this is no shortage.
+            Err(_) if !offer.has_reservation(volume) && !has_hook(node) => return None,
             Err(mismatches) => {
                 node.rejections.record(pool.agent(), mismatches);
                 return None;

@@ -35,7 +35,7 @@ impl Service {
             let mut pool = offer.pool.clone();
             let agent = pool.agent().as_ref().clone();
             let ports = if node.ports.is_empty() {
-                choose_ports(&sizes, &pool, &self.taken_ports(cx))
+                choose_ports(&sizes.ports, &pool, &self.taken_ports(cx))
             } else {
                 node.ports.clone()
             };
@@ -43,7 +43,7 @@ impl Service {
             let mut mismatches = placement.check(&agent, count as u32);
             mismatches.extend(pool.check_maintenance(cx.now, MAINTENANCE_LEAD));
             mismatches.extend(cx.conditions.check(&agent.id, &NetworkMode::Host));
-            if ports.len() < sizes.ports.len() {
+            if node.ports.is_empty() && ports.len() < sizes.ports.len() {
                 let needed = sizes.ports.len() as u64;
                 mismatches.push(Mismatch::Ports { needed, offered: ports.len() as u64 });
             }
@@ -71,6 +71,31 @@ impl Service {
         }
         self.nodes.insert(name.to_owned(), node);
         Ok(())
+    }
+
+    /// Chooses the ports that an update has added. Returns false if the offer has too few ports.
+    pub(super) fn add_ports(
+        &mut self,
+        name: &str,
+        sizes: &Sizes,
+        pool: &OfferPool,
+        cx: &Context,
+    ) -> bool {
+        let mut missing = sizes.ports.clone();
+        missing.retain(|port, _| !self.nodes[name].ports.contains_key(port));
+        if missing.is_empty() {
+            return true;
+        }
+        let ports = choose_ports(&missing, pool, &self.taken_ports(cx));
+        let Some(node) = self.nodes.get_mut(name) else { return false };
+        if ports.len() < missing.len() {
+            let mismatch =
+                Mismatch::Ports { needed: missing.len() as u64, offered: ports.len() as u64 };
+            node.rejections.record(pool.agent(), vec![mismatch]);
+            return false;
+        }
+        node.ports.extend(ports);
+        true
     }
 
     /// A replacement can move a node to an agent that has room for an update. No replacement is smaller than the data.
@@ -120,7 +145,11 @@ impl Service {
 
 /// A replacement needs the same ports on another agent. So this prefers ports that no other node has `taken`, and
 /// begins with the highest port, whereas other frameworks begin with the lowest.
-fn choose_ports(sizes: &Sizes, pool: &OfferPool, taken: &BTreeSet<u16>) -> Ports {
+fn choose_ports(
+    wanted: &BTreeMap<String, Option<u16>>,
+    pool: &OfferPool,
+    taken: &BTreeSet<u16>,
+) -> Ports {
     let unreserved =
         pool.remaining().filter(|resource| resource.reservation_role() != Some(pool.role()));
     let ranges = Vec::from_iter(unreserved.ports().iter());
@@ -128,12 +157,12 @@ fn choose_ports(sizes: &Sizes, pool: &OfferPool, taken: &BTreeSet<u16>) -> Ports
         let last = u64::from(u16::MAX).min(*last);
         (*first..=last).rev().map(|port| port as u16)
     });
-    let free = offered.filter(|port| !sizes.ports.values().any(|fixed| *fixed == Some(*port)));
+    let free = offered.filter(|port| !wanted.values().any(|fixed| *fixed == Some(*port)));
     let preferred = free.clone().filter(|port| !taken.contains(port));
     let mut candidates = preferred.chain(free.filter(|port| taken.contains(port)));
 
     let mut ports = Ports::new();
-    for (name, fixed) in &sizes.ports {
+    for (name, fixed) in wanted {
         if let Some(port) = fixed.or_else(|| candidates.next()) {
             ports.insert(name.clone(), port);
         }

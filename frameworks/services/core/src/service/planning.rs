@@ -146,7 +146,7 @@ impl Service {
                 .run
                 .lines()
                 .next()
-                .unwrap_or("add")
+                .unwrap_or(if task.add.is_some() { "add" } else { "remove" })
                 .chars()
                 .take(PHASE_NAME_CHARS_MAX)
                 .collect();
@@ -163,7 +163,7 @@ impl Service {
     }
 
     pub(super) fn trigger_plans(&mut self, cx: &Context) {
-        if std::mem::take(&mut self.session.has_grown) || self.needs_update() {
+        if std::mem::take(&mut self.session.has_scaled) || self.needs_update() {
             self.plan_configuration();
         }
         for agent in cx.drains.keys() {
@@ -178,6 +178,7 @@ impl Service {
                     && !planned.contains(&node.name)
             });
         }
+        self.trigger_rotations();
         if self.is_deployed {
             self.trigger_schedules(cx);
         }

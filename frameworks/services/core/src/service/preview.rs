@@ -25,6 +25,7 @@ impl Service {
         }
         let before = old.definition.masked().parameters;
         effects.extend(changes(&before, &self.definition.masked().parameters, ""));
+        effects.extend(self.rotation_effects(old));
         if !self.is_deleted() && !self.is_held() {
             let strays = old.session.inventory.strays.keys();
             effects.extend(strays.map(|id| format!("adopt the task {id}")));

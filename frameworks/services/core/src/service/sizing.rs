@@ -134,7 +134,11 @@ impl Service {
             return Ok(true);
         }
         let owner = cx.owner(volume.id);
-        let mut demand = self.reservation(node, &self.applied_sizes(node, &cx.services)?);
+        let sizes = self.applied_sizes(node, &cx.services)?;
+        if !self.add_ports(name, &sizes, &offer.pool, cx) {
+            return Ok(false);
+        }
+        let mut demand = self.reservation(&self.nodes[name], &sizes);
         let Some(node) = self.nodes.get_mut(name) else { return Ok(false) };
         let mut pool = offer.pool.clone();
         match pool.take_grown(&demand, &owner) {
@@ -212,6 +216,6 @@ fn owned_volumes(node: &Node) -> Vec<OwnedVolume> {
     Vec::from_iter(node.volume_mb.map(volume))
 }
 
-fn has_hook(node: &Node) -> bool {
+pub(super) fn has_hook(node: &Node) -> bool {
     node.tasks().any(|(_, task)| task.role == TaskRole::Hook)
 }

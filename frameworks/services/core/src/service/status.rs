@@ -85,8 +85,9 @@ impl Service {
         if !self.is_deleted()
             && let Some(name) = self.awaited_service(&cx.services)
         {
+            let progress = cx.services.get(name).map(Service::progress).unwrap_or_default();
             return vec![format!(
-                "waiting for the service {name}; `mezzo service explain {name}` shows its progress"
+                "waiting for the service {name}{progress}; `mezzo service explain {name}` shows its progress"
             )];
         }
         let volumes = self
@@ -107,7 +108,25 @@ impl Service {
             .chain(nodes)
             .chain(volumes)
             .chain(self.single_agent_hint())
+            .chain(self.image_hint())
             .collect()
+    }
+
+    fn progress(&self) -> String {
+        let ready = self.nodes.values().filter(|node| node.is_ready()).count();
+        format!(" ({ready} of {} nodes ready)", self.nodes.len())
+    }
+
+    /// Names the alternatives to the package's registry if the containers of a new service cannot be created.
+    fn image_hint(&self) -> Option<String> {
+        let applies = self.session.has_failed_launch
+            && !self.is_deployed
+            && !self.is_deleted()
+            && self.definition.text("runtime", None) == "image";
+        applies.then(|| format!(
+            "if the agents cannot pull the image, name a copy with `mezzo service update {} --set image=IMAGE`, or create a service with --set runtime=host to use the agents' programs",
+            self.name()
+        ))
     }
 
     /// Suggests the profile `dev` if a new service does not fit the only agent. That profile clears `placement`.

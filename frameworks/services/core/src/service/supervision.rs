@@ -70,6 +70,7 @@ impl Service {
             _ => {}
         }
         if transition == Transition::Running {
+            self.session.has_failed_launch = false;
             node.download.clear();
         }
         if pod.readiness > Readiness::Starting {
@@ -88,8 +89,12 @@ impl Service {
         let output = status.data.as_ref().map(|data| self.line(data, cx));
         let cause = match &output {
             Some(line) if !line.is_empty() && status.reason.is_none() => line.clone(),
+            _ if has_vanished(status) => {
+                "the task ended while its agent or the master was down".to_owned()
+            }
             _ => self.line(status.message().as_bytes(), cx),
         };
+        self.session.has_failed_launch |= status.reason() == Reason::ContainerLaunchFailed;
         let pod = self.nodes.get(name).and_then(|node| node.pod.as_ref());
         let Some(task) = pod.and_then(|pod| pod.tasks.get(id)).cloned() else { return };
         self.blame_step(name, &task, status, &cause, cx.now);
@@ -135,7 +140,8 @@ impl Service {
             Some(passwords(&spec.plans.get(&header.name)?.parameters, &header.arguments))
         });
         let used = self.uses().filter_map(|name| cx.services.get(name));
-        passwords(&spec.parameters, &self.definition.parameters)
+        self.definition
+            .known_passwords()
             .chain(of_plans.flatten())
             .chain(used.flat_map(|service| service.passwords(cx)))
             .collect()
@@ -190,10 +196,21 @@ fn server_ended(node: &mut Node, status: &v1::TaskStatus, cause: &str, cx: &Cont
     {
         return;
     }
-    node.message = format!("its task ended: {cause}; see `mezzo logs {}`", status.task_id.value);
+    if has_vanished(status) {
+        node.message = format!("starting again, because {cause}");
+    } else {
+        node.message =
+            format!("its task ended: {cause}; see `mezzo logs {}`", status.task_id.value);
+        node.starts.failed_task = Some(status.task_id.value.clone());
+    }
     node.starts.failures += 1;
-    node.starts.failed_task = Some(status.task_id.value.clone());
     node.backoff.fail(cx.now, &CRASH_BACKOFF);
+}
+
+/// Returns whether the master has no record of the task, as after a restart of `mezzo dev`.
+fn has_vanished(status: &v1::TaskStatus) -> bool {
+    status.reason() == Reason::Reconciliation
+        && matches!(status.state(), TaskState::TaskUnknown | TaskState::TaskGone)
 }
 
 /// Returns whether a command reported an error or exceeded a limit, and so would probably fail again.

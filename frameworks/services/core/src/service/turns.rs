@@ -25,6 +25,8 @@ impl Service {
     /// Returns true if a step or a plan has changed its state, so that another call may get further.
     pub(super) fn advance_plans(&mut self, cx: &Context) -> bool {
         self.match_claims();
+        self.session.is_changing =
+            self.plans.iter().any(|plan| plan.header.origin <= Origin::Sequel);
         let mut plans = std::mem::take(&mut self.plans);
         let mut has_changed = false;
         for plan in &mut plans {
@@ -157,6 +159,7 @@ impl Service {
             }
             // The step only reserves resources, and starts may follow it.
             None if plan.origin == Origin::Configuration => true,
+            None if self.password_of(plan).is_some() => has_turn && !self.is_running_hook(),
             _ => has_turn || plan.origin == Origin::Recovery,
         }
     }
@@ -194,8 +197,9 @@ impl Service {
     }
 
     fn finish(&mut self, plan: Plan, cx: &Context) {
-        let Header { id, name, origin, .. } = plan.header;
+        let Header { id, name, origin, .. } = plan.header.clone();
         if !plan.is_cancelled {
+            self.finish_rotation(&plan.header);
             if origin.is_package() {
                 self.last_success.insert(name.clone(), cx.now.unix_ns / 1_000_000_000);
                 if let Some(schedule) = self.schedules.get_mut(&name) {

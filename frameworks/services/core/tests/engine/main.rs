@@ -7,6 +7,7 @@ mod demands;
 mod faults;
 mod machines;
 mod packages;
+mod passwords;
 mod plans;
 mod records;
 mod releases;

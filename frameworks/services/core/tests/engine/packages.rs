@@ -94,6 +94,7 @@ fn used_service_inherits_the_image_only_if_the_default_images_match() {
             package: Some(PackageSource::Files(package)),
             profile: Some("dev".to_owned()),
             parameters: [("image".to_owned(), "copy".into())].into_iter().collect(),
+            ..Changes::default()
         });
         scheduler.commit(now, scheduler.draft(name, create, &mut || 7).unwrap());
         let used = scheduler.service(&format!("{name}-model")).unwrap();
@@ -138,4 +139,49 @@ fn output_hides_password_arguments() {
     let arguments = [("key".to_owned(), "now".into())].into();
     world.command(Command::Run { plan: "save".to_owned(), arguments }).unwrap();
     world.wait_because("not ********");
+}
+
+#[test]
+fn update_adds_an_automatic_port_and_can_be_rolled_back() {
+    let with_port = |port: &str| {
+        let manifest = MANIFEST
+            .replace("ports: {", &format!("ports: {{peer: {port}, "))
+            .replace("nodes.data | length", "node.ports.peer");
+        Command::Update(creation(&manifest))
+    };
+    let mut world = World::deployed();
+    assert!(world.command(with_port("31005")).is_err());
+    world.command(with_port("auto")).unwrap();
+    world.finish();
+    let env = &world.cluster.tasks[&world.cluster.find("server", "data-1").unwrap()].env;
+    assert!(env["PEERS"].starts_with("310") && env["PEERS"] != env["NODE_PORT_CLIENT"]);
+    world.command(Command::Rollback).unwrap();
+    world.finish();
+}
+
+#[test]
+fn joiner_inherits_the_password_and_keeps_it_without_the_link() {
+    let parameters = "parameters:
+  site: {default: east}
+  join: {type: service, package: model, default: '', endpoints: [site], inherit: [password]}";
+    let manifest = MANIFEST
+        .replace("parameters:", parameters)
+        .replace("endpoints: {", "endpoints: {site: '{{ parameters.site }}', ")
+        + "rules: [{require: not uses.join or uses.join.site != parameters.site, message: same site}]";
+    let World { mut scheduler, now, .. } = World::new(0, &manifest);
+    let mut send = |command: fn(Changes) -> Command, join: &str, site: &str| {
+        let parameters =
+            [("join".to_owned(), join.into()), ("site".to_owned(), site.into())].into();
+        let command = command(Changes { parameters, ..creation(&manifest) });
+        scheduler.draft("west", command, &mut || 7).map(|draft| scheduler.commit(now, draft))
+    };
+    assert!(send(Command::Create, "db", "east").unwrap_err().to_string().contains("same site"));
+    send(Command::Create, "db", "west").unwrap();
+    send(Command::Update, "", "west").unwrap();
+    assert!(send(Command::Update, "db", "west").unwrap_err().to_string().contains("only a new"));
+
+    let [first, second] = ["db", "west"]
+        .map(|name| scheduler.endpoints(scheduler.service(name).unwrap(), true).unwrap());
+    assert_eq!(first.endpoints["password"], second.endpoints["password"]);
+    assert!(scheduler.draft("db", Command::Delete { data: true, force: false }, &mut || 0).is_ok());
 }

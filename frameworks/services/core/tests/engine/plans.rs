@@ -173,3 +173,22 @@ fn deleted_service_returns_with_its_data() {
     world.command(Command::Create(creation(MANIFEST))).unwrap();
     assert_eq!(world.finish().matches("restart").count(), 5);
 }
+
+#[test]
+fn plan_removes_one_chosen_node_at_a_time() {
+    let plan = "plans:\n  shrink: {phases: [{remove: data, where: node.index < 2}]}";
+    let mut world = World::new(0, &MANIFEST.replace("plans:", plan));
+    world.finish();
+    let shrink = Command::Run { plan: "shrink".to_owned(), arguments: Values::new() };
+    world.exit_codes.insert("gate", 1);
+    world.command(shrink.clone()).unwrap();
+    world.wait_because("not now");
+    world.command(shrink).unwrap();
+    world.wait(20);
+    world.exit_codes.clear();
+    assert_eq!(
+        world.finish(),
+        "gate data-1, decommission data-1, stop data-1, removed data-1, destroy data-1"
+    );
+    assert_eq!(world.status().parameters["nodes"], 2);
+}
