@@ -1,9 +1,11 @@
-//! Errors of the drivers.
+//! Errors of the native methods.
 
 use std::fmt::Display;
 use std::io::Write;
 
 use mezzo_sdk::{ConnectError, EnvironmentError, IdentityError, SubscriptionEnd};
+
+use crate::log::LogError;
 
 pub(crate) type Result<T> = std::result::Result<T, Error>;
 
@@ -11,7 +13,7 @@ pub(crate) type Result<T> = std::result::Result<T, Error>;
 pub(crate) enum Error {
     #[error(transparent)]
     Jni(#[from] jni::errors::Error),
-    #[error("an argument of the driver is null; pass a value or an empty collection")]
+    #[error("an argument is null; pass a value or an empty collection")]
     NullArgument,
     #[error("invalid protobuf message: {0}")]
     Decode(#[from] prost::DecodeError),
@@ -29,6 +31,8 @@ pub(crate) enum Error {
     Connect(#[from] ConnectError),
     #[error(transparent)]
     Ended(#[from] SubscriptionEnd),
+    #[error(transparent)]
+    Log(#[from] LogError),
 }
 
 /// Writes a problem to stderr. The Java API has no way to report problems that do not abort the driver.

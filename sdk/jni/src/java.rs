@@ -2,6 +2,7 @@
 
 use jni::errors::ThrowRuntimeExAndDefault;
 use jni::objects::{JByteArray, JObject, JObjectArray, JString};
+use jni::strings::JNIStr;
 use jni::{Env, EnvUnowned, jni_sig, jni_str};
 use prost::Message;
 
@@ -57,6 +58,11 @@ pub(crate) fn collection<T>(
     (0..array.len(env)?).map(read_element).collect()
 }
 
-fn not_null(object: JObject) -> Result<JObject> {
+/// Returns whether the `long` field of `object` holds a Rust value. The field is 0 if the constructor has failed.
+pub(crate) fn has_handle(env: &mut Env, object: &JObject, field: &JNIStr) -> Result<bool> {
+    Ok(env.get_field(object, field, jni_sig!("J"))?.j()? != 0)
+}
+
+pub(crate) fn not_null(object: JObject) -> Result<JObject> {
     if object.is_null() { Err(Error::NullArgument) } else { Ok(object) }
 }

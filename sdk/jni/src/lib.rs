@@ -1,4 +1,4 @@
-//! The native methods of Mesos' Java classes `MesosSchedulerDriver` and `MesosExecutorDriver`, on the Rust SDK.
+//! The native methods of Mesos' Java classes `MesosSchedulerDriver`, `MesosExecutorDriver` and `Log`, on the Rust SDK.
 //!
 //! ```text
 //!   any Java thread ── native method ──▶ Calls  ──▶ one Tokio thread ◀──▶ master or agent
@@ -15,7 +15,9 @@ mod callback;
 mod driver;
 mod error;
 mod executor;
+mod identity;
 mod java;
+mod log;
 mod scheduler;
 
 use std::ffi::c_void;

@@ -37,16 +37,28 @@ pub struct Namespace {
     pub(super) fence: Fence,
     /// Number of the last write under the lease. It is locked during a write, which keeps the writes in order.
     sequence: Arc<Mutex<u64>>,
+    retries: bool,
 }
 
 impl Namespace {
     pub(crate) fn new(master: Master, namespace: String) -> Self {
-        Self { master, fence: Fence { namespace, epoch: 0 }, sequence: Arc::default() }
+        Self {
+            master,
+            fence: Fence { namespace, epoch: 0 },
+            sequence: Arc::default(),
+            retries: false,
+        }
+    }
+
+    /// Repeats each call until a master answers, as with a lease. A write may still be applied twice or conflict with itself.
+    #[must_use]
+    pub fn retrying(self) -> Self {
+        Self { retries: true, ..self }
     }
 
     pub(super) fn with_epoch(&self, epoch: u64) -> Self {
         let fence = Fence { epoch, ..self.fence.clone() };
-        Self { master: self.master.clone(), fence, sequence: Arc::default() }
+        Self { master: self.master.clone(), fence, sequence: Arc::default(), retries: epoch != 0 }
     }
 
     /// Creates a candidate for the lease. While it leads, the other candidates see `address`. They take over if it is
@@ -136,9 +148,10 @@ impl Namespace {
     }
 
     async fn call(&self, kind: Kind) -> Result<Response, StateError> {
-        match self.fence.epoch {
-            0 => self.call_once(kind, CALL_TIMEOUT_MAX).await,
-            _ => self.call_until_answered(kind, CALL_TIMEOUT).await,
+        if self.retries {
+            self.call_until_answered(kind, CALL_TIMEOUT).await
+        } else {
+            self.call_once(kind, CALL_TIMEOUT_MAX).await
         }
     }
 

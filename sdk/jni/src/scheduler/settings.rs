@@ -1,14 +1,13 @@
 //! The arguments of `MesosSchedulerDriver`'s constructor.
 
-use std::path::PathBuf;
-
 use jni::errors::Error::FieldNotFound;
 use jni::objects::JObject;
 use jni::{Env, jni_sig, jni_str};
-use mezzo_sdk::{Acknowledgement, Credential, Identity, IdentityFlags, Scheduler, v1};
+use mezzo_sdk::{Acknowledgement, Credential, Identity, Scheduler, v1};
 use nix::unistd::{Uid, User, gethostname};
 
 use crate::error::Result;
+use crate::identity;
 use crate::java;
 
 pub(super) struct Settings {
@@ -48,7 +47,7 @@ impl Settings {
     }
 
     pub(super) fn into_scheduler(self) -> Result<Scheduler> {
-        let mut identity = identity_from_environment()?;
+        let mut identity = identity::from_environment()?;
         if let Some(v1::Credential { principal, secret }) = self.credential {
             let credential = Identity::from(Credential::new(principal, secret.unwrap_or_default()));
             identity = identity.with_auth_header(credential.auth_header().clone());
@@ -76,17 +75,4 @@ pub(super) fn with_defaults(mut framework: v1::FrameworkInfo) -> v1::FrameworkIn
     }
     framework.id.take_if(|id| id.value.is_empty());
     framework
-}
-
-/// The Java API has no settings for TLS or tokens, so they come from the same variables as for the command line.
-fn identity_from_environment() -> Result<Identity> {
-    let path = |name| std::env::var_os(name).map(PathBuf::from);
-    Ok(Identity::read(&IdentityFlags {
-        credential: path("MEZZO_CREDENTIAL"),
-        token: path("MEZZO_TOKEN"),
-        tls_ca: path("MEZZO_TLS_CA"),
-        tls_cert: path("MEZZO_TLS_CERT"),
-        tls_key: path("MEZZO_TLS_KEY"),
-        tls_master_name: std::env::var("MEZZO_TLS_MASTER_NAME").ok(),
-    })?)
 }
