@@ -17,9 +17,11 @@ mod list;
 mod logs;
 mod network;
 mod progress;
+mod rebalance;
 mod routes;
 mod secret;
 mod show;
+mod tasks;
 mod versions;
 mod volumes;
 
@@ -36,12 +38,15 @@ pub(crate) use self::flags::persistent_volume_name;
 use self::flags::{Draft, NetworkFlags, ServiceFlags, TaskFlags};
 pub(crate) use self::job::{JobArguments, job};
 pub(crate) use self::list::{AppRow, readiness};
+pub(crate) use self::logs::short_task_id;
 pub(crate) use self::routes::settings::{RouterSettingsArguments, router_settings};
 pub(crate) use self::routes::{RoutesArguments, routes};
 pub(crate) use self::secret::{SecretArguments, default_role_of_apps, secret};
+pub(crate) use self::tasks::{AppTasks, instance_of};
 use crate::arguments::Global;
 use crate::output::failure::Failure;
 use crate::task::logs::LogOptions;
+use crate::task::session::{self, ExecArguments};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -87,6 +92,13 @@ enum AppCommand {
         #[command(flatten)]
         deploy: DeployFlags,
     },
+    /// Spread the instances evenly again, for example after a machine has returned.
+    Rebalance {
+        #[command(flatten)]
+        app: Name,
+        #[command(flatten)]
+        wait: WaitFlags,
+    },
     /// List the stored versions of an app, and their changes.
     Versions(Name),
     /// Return to the last configuration that worked. Other apps, volumes and the number of instances stay.
@@ -106,6 +118,8 @@ enum AppCommand {
         #[command(flatten)]
         wait: WaitFlags,
     },
+    /// Run a command in an instance, like `mezzo exec`.
+    Exec(ExecArguments),
     /// List persistent volumes, or delete kept volumes.
     #[command(subcommand)]
     Volumes(volumes::VolumesCommand),
@@ -126,7 +140,7 @@ enum CommonCommand {
         #[arg(long)]
         definition: bool,
     },
-    /// Explain why instances do not start.
+    /// Explain why instances do not start, and the last decision of autoscaling.
     Explain(Name),
     /// Print the output of the instances, or of the tasks that ended last.
     Logs {
@@ -218,9 +232,18 @@ impl<F: clap::Args> Definition<F> {
     }
 }
 
-pub(crate) async fn app(global: &Global, arguments: AppArguments) -> Result<(), Failure> {
+/// Runs a subcommand of `mezzo app`, and returns the exit code.
+pub(crate) async fn app(global: &Global, arguments: AppArguments) -> Result<u8, Failure> {
+    if matches!(arguments.command, AppCommand::Exec(_))
+        && arguments.scheduler != SchedulerFlag::from_environment()
+    {
+        return Err(
+            Failure::new("`exec` does not accept --scheduler").hint("set MEZZO_SCHEDULER instead")
+        );
+    }
     let client = &Client::for_apps(global, arguments.scheduler).await?;
-    match arguments.command {
+    let result = match arguments.command {
+        AppCommand::Exec(arguments) => return session::exec(global, arguments).await,
         AppCommand::Create(flags) => {
             flags.apply(client, ApplyMode::Create, ServiceFlags::write).await
         }
@@ -234,6 +257,9 @@ pub(crate) async fn app(global: &Global, arguments: AppArguments) -> Result<(), 
         AppCommand::Restart { app, deploy } => {
             deploy::restart(client, &app.id(client)?, &deploy).await
         }
+        AppCommand::Rebalance { app, wait } => {
+            rebalance::run(client, &app.id(client)?, &wait).await
+        }
         AppCommand::Versions(app) => versions::list(client, &app.id(client)?).await,
         AppCommand::Rollback { app, to, deploy } => {
             versions::roll_back(client, &app.id(client)?, to, deploy).await
@@ -241,7 +267,8 @@ pub(crate) async fn app(global: &Global, arguments: AppArguments) -> Result<(), 
         AppCommand::Promote { app, wait } => deploy::promote(client, &app.id(client)?, &wait).await,
         AppCommand::Volumes(command) => volumes::run(client, command).await,
         AppCommand::Common(command) => common(client, command).await,
-    }
+    };
+    result.map(|()| 0)
 }
 
 async fn common(client: &Client, command: CommonCommand) -> Result<(), Failure> {

@@ -40,7 +40,7 @@ use crate::service::ServiceArguments;
 use crate::task::explain::ExplainCommand;
 use crate::task::files::{CpArguments, FsArguments};
 use crate::task::kill::KillArguments;
-use crate::task::list::{FrameworksArguments, PsArguments};
+use crate::task::list::{AgentsArguments, FrameworksArguments, PsArguments};
 use crate::task::logs::LogsArguments;
 use crate::task::resize::ResizeArguments;
 use crate::task::run::RunArguments;
@@ -205,7 +205,7 @@ pub(crate) enum Command {
     /// List tasks.
     Ps(PsArguments),
     /// List agents.
-    Agents,
+    Agents(AgentsArguments),
     /// List masters.
     Masters,
     /// Inspect, verify, back up or restore the masters' replicated log. For task output, see `logs`.

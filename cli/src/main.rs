@@ -122,7 +122,7 @@ async fn dispatch(arguments: Arguments, matches: &ArgMatches) -> Result<u8, Fail
         Command::Cluster(command) => cluster::cluster(&global, command).await,
         Command::Users(command) => cluster::users(&global, command).await,
         Command::Login(arguments) => cluster::login(arguments).await,
-        Command::App(arguments) => app::app(&global, arguments).await,
+        Command::App(arguments) => return app::app(&global, arguments).await,
         Command::Job(arguments) => app::job(&global, arguments).await,
         Command::Routes(arguments) => app::routes(&global, arguments).await,
         Command::Domain(arguments) => app::domain(&global, arguments).await,
@@ -135,7 +135,7 @@ async fn dispatch(arguments: Arguments, matches: &ArgMatches) -> Result<u8, Fail
         Command::Status => return cluster::status::status(&global).await,
         #[cfg(feature = "daemons")]
         Command::Doctor(arguments) => return daemon::doctor::doctor(&global, arguments).await,
-        Command::Agents => task::list::agents(&global).await,
+        Command::Agents(arguments) => task::list::agents(&global, &arguments).await,
         Command::Masters => cluster::masters::list(&global).await,
         #[cfg(feature = "daemons")]
         Command::Log(command) => daemon::registry::run(&global, command).await,

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `failure` | error messages and exit codes |
 //! | `findings` | the report of `mezzo status` and `mezzo doctor` |
+//! | `narrow` | tables that fit into 100 columns |
 //! | `quantity` | amounts of resources, and ages |
 //! | `terminal` | escaping of untrusted text |
 //! | `completion` | `mezzo completion` |
@@ -11,6 +12,7 @@
 pub(crate) mod completion;
 pub(crate) mod failure;
 pub(crate) mod findings;
+pub(crate) mod narrow;
 pub(crate) mod quantity;
 pub(crate) mod terminal;
 

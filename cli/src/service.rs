@@ -4,6 +4,7 @@ mod change;
 mod flags;
 mod last_error;
 mod package;
+mod settings;
 mod show;
 
 use hyper::Method;
@@ -16,7 +17,9 @@ use serde_json::{Value, json};
 
 use self::change::Change;
 pub(crate) use self::flags::ServiceArguments;
-use self::flags::{Create, Name, NodeCommand, PlanCommand, ServiceCommand, Stop, Target};
+use self::flags::{
+    Create, Delete, Mode, Name, NodeCommand, PlanCommand, ServiceCommand, Stop, Target, Update,
+};
 use crate::arguments::Global;
 use crate::client::scheduler::Client;
 use crate::output::Format;
@@ -36,27 +39,20 @@ pub(crate) async fn service(global: &Global, arguments: ServiceArguments) -> Res
             return show::endpoints(&client.await?, &name.service, item, secrets).await;
         }
         ServiceCommand::Create(flags) => return create(&client.await?, flags).await,
-        ServiceCommand::Update { target, package, settings } => {
-            let package = package.map(package::source).transpose()?;
-            let changes = Changes { package, profile: None, parameters: settings.values() };
-            Change::new(target, Method::PATCH, "", json!(changes))
-        }
+        ServiceCommand::Update(flags) => return update(&client.await?, flags).await,
         ServiceCommand::Rollback(target) => {
             Change::new(target, Method::POST, "/rollback", json!({}))
         }
         ServiceCommand::Adopt { target, force } => {
             Change::new(target, Method::POST, "/adopt", json!({})).with("force", force)
         }
-        ServiceCommand::Delete { target, data, force } => {
-            Change::new(target, Method::DELETE, "", json!({}))
-                .with("data", data)
-                .with("force", force)
-        }
+        ServiceCommand::Delete(flags) => return delete(&client.await?, flags).await,
         ServiceCommand::Run { target, plan, settings } => {
-            Change::new(target, Method::POST, &format!("/run/{plan}"), json!(settings.values()))
+            Change::new(target, Method::POST, &format!("/run/{plan}"), json!(settings.values()?))
+                .starting(plan)
         }
         ServiceCommand::Plan(command) => change_plans(command),
-        ServiceCommand::Node(command) => change_nodes(command),
+        ServiceCommand::Node(command) => change_nodes(command)?,
     };
     change.send(&client.await?).await
 }
@@ -72,17 +68,46 @@ async fn create(client: &Client, flags: Create) -> Result<(), Failure> {
         (None, PackageSource::BuiltIn(name)) => name.clone(),
         (None, PackageSource::Files(files)) => package::parse(files.clone())?.summary().name,
     };
-    let mut parameters = flags.settings.values();
+    let mut parameters = flags.settings.values()?;
     if let Some(role) = &client.global.default_role {
         parameters.entry("role".to_owned()).or_insert_with(|| json!(role));
     }
     parameters.extend(flags.insecure.then(|| ("insecure".to_owned(), true.into())));
-    let changes = Changes { package: Some(source), profile: flags.profile, parameters };
+    let changes =
+        Changes { package: Some(source), profile: flags.profile, parameters, ..Changes::default() };
     let shows_endpoints = flags.mode.wait && client.global.output == Format::Table;
     let target = Target { name: Name { service: service.clone() }, mode: flags.mode };
     Change::new(target, Method::POST, "", json!(changes)).send(client).await?;
     if shows_endpoints {
         show::endpoints(client, &service, None, flags.secrets).await?;
+    }
+    Ok(())
+}
+
+async fn update(client: &Client, flags: Update) -> Result<(), Failure> {
+    let Update { target, package, settings, generate, retire } = flags;
+    let package = package.map(package::source).transpose()?;
+    let changes =
+        Changes { package, profile: None, parameters: settings.values()?, generate, retire };
+    let service = target.name.service.clone();
+    let shows_warnings = target.mode.wait && client.global.output == Format::Table;
+    Change::new(target, Method::PATCH, "", json!(changes)).send(client).await?;
+    if shows_warnings {
+        // The update has succeeded, even if this request fails.
+        let _ = show::fetch_endpoints(client, &service, false).await;
+    }
+    Ok(())
+}
+
+async fn delete(client: &Client, flags: Delete) -> Result<(), Failure> {
+    let dry_run = flags.mode.dry_run;
+    let mut services = flags.services.into_iter().peekable();
+    while let Some(service) = services.next() {
+        // The next service may be in use until this deletion has ended.
+        let wait = flags.mode.wait || (services.peek().is_some() && !dry_run);
+        let target = Target { name: Name { service }, mode: Mode { wait, dry_run } };
+        let change = Change::new(target, Method::DELETE, "", json!({}));
+        change.with("data", flags.data).with("force", flags.force).send(client).await?;
     }
     Ok(())
 }
@@ -102,16 +127,17 @@ fn change_plans(command: PlanCommand) -> Change {
     }
 }
 
-fn change_nodes(command: NodeCommand) -> Change {
+fn change_nodes(command: NodeCommand) -> Result<Change, Failure> {
     let mut parameters = Values::new();
     let (action, Stop { nodes, force }) = match command {
         NodeCommand::Add { target, kind, indexes, settings } => {
-            let nodes = NewNodes { r#type: kind, indexes, parameters: settings.values() };
-            return Change::new(target, Method::POST, "/nodes/add", json!(nodes));
+            let nodes = NewNodes { r#type: kind, indexes, parameters: settings.values()? };
+            return Ok(Change::new(target, Method::POST, "/nodes/add", json!(nodes)));
         }
         NodeCommand::Update { nodes, settings, unset } => {
-            parameters
-                .extend(unset.into_iter().map(|name| (name, Value::Null)).chain(settings.values()));
+            parameters.extend(
+                unset.into_iter().map(|name| (name, Value::Null)).chain(settings.values()?),
+            );
             (NodeAction::Update, Stop { nodes, force: false })
         }
         NodeCommand::Start(nodes) => (NodeAction::Start, Stop { nodes, force: false }),
@@ -121,6 +147,6 @@ fn change_nodes(command: NodeCommand) -> Change {
         NodeCommand::Replace(stop) => (NodeAction::Replace, stop),
     };
     let selection = NodeSelection { nodes: nodes.names, parameters };
-    Change::new(nodes.target, Method::POST, &format!("/nodes/{action}"), json!(selection))
-        .with("force", force)
+    let path = format!("/nodes/{action}");
+    Ok(Change::new(nodes.target, Method::POST, &path, json!(selection)).with("force", force))
 }

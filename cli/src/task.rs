@@ -11,6 +11,7 @@
 //! | `usage` | `mezzo stats`, `mezzo top` |
 //! | `explain` | offer decisions and task histories |
 //! | `waiting` | tasks that wait for an offer, and why |
+//! | `lookup` | finding the task or app that a command names |
 //! | `instances` | lookup of all instances that share a name |
 
 pub(crate) mod explain;
@@ -21,6 +22,7 @@ pub(crate) mod instances;
 pub(crate) mod kill;
 pub(crate) mod list;
 pub(crate) mod logs;
+pub(crate) mod lookup;
 pub(crate) mod resize;
 pub(crate) mod run;
 pub(crate) mod session;

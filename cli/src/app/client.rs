@@ -9,17 +9,27 @@ use crate::arguments::Global;
 pub(super) use crate::client::scheduler::{Client, RequestError};
 use crate::output::failure::Failure;
 
-#[derive(Clone, Debug, clap::Args)]
+const SCHEDULER_VARIABLE: &str = "MEZZO_SCHEDULER";
+
+#[derive(Clone, Debug, PartialEq, clap::Args)]
 pub(super) struct SchedulerFlag {
     /// Address of the app scheduler [default: ask the master]
     #[arg(
         long,
         value_name = "HOST:PORT",
         global = true,
-        env = "MEZZO_SCHEDULER",
+        env = SCHEDULER_VARIABLE,
         help_heading = "Connection"
     )]
     pub(super) scheduler: Option<Uri>,
+}
+
+impl SchedulerFlag {
+    /// Returns the flag's default, for the commands that lack the flag.
+    pub(super) fn from_environment() -> Self {
+        let value = std::env::var(SCHEDULER_VARIABLE).ok();
+        Self { scheduler: value.and_then(|address| address.parse().ok()) }
+    }
 }
 
 impl Client {

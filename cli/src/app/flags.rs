@@ -1,6 +1,7 @@
 //! The flags of `create` and `update`. They have the names and notations of `mezzo run`. The scheduler validates the
 //! definition that they produce.
 
+mod autoscale;
 mod container;
 mod files;
 mod job;

@@ -43,6 +43,7 @@ impl AppRow {
             _ if *unknown > 0 => "degraded",
             _ if status.waiting.is_some() => "waiting",
             Some(_) => "deploying",
+            None if status.sleeping => "sleeping",
             None if *target == 0 => "stopped",
             None if *ready < *target as usize => "degraded",
             None => "running",

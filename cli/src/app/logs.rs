@@ -1,17 +1,18 @@
 //! `mezzo app logs` and `mezzo job logs`.
 
 use mezzo_marathon_model::PathId;
+use mezzo_marathon_model::api::InstanceState;
 use mezzo_sdk::is_terminal;
 use mezzo_sdk::v1::Task;
 use serde_json::Value;
 
 use super::client::Client;
+use super::progress;
+use super::tasks::{SEPARATOR, instance_of};
 use crate::client::find::last_status_time;
-use crate::output::failure::Failure;
+use crate::output::failure::{Failure, note};
 use crate::task::logs::{LogOptions, print_instances};
 
-/// The text between the app's name and the UUID in a task id.
-const SEPARATOR: &str = ".instance-";
 /// Number of characters of the UUID in a short task id.
 const UUID_CHARS: usize = 8;
 
@@ -22,11 +23,14 @@ pub(super) async fn print(
     options: &LogOptions,
 ) -> Result<(), Failure> {
     let status = client.status(id).await?;
+    if status.sleeping && options.follow && !failed {
+        wait_for_instance(client, id).await?;
+    }
     let info: Value = client.get("/v2/info").await?;
     let master = client.global.connect().await?;
     let (all, name) = (master.tasks().await?, id.safe_name());
     let is_own = |task: &&Task| {
-        let app = task.task_id.value.rsplit_once(SEPARATOR).map(|(app, _)| app);
+        let app = instance_of(&task.task_id.value).map(|(app, _)| app);
         info["frameworkId"] == task.framework_id.value && app == Some(&name)
     };
     let own = all.tasks.iter().chain(&all.completed_tasks).filter(is_own);
@@ -49,9 +53,20 @@ pub(super) async fn print(
     print_instances(&master, &tasks, options, short_task_id).await
 }
 
+/// Waits until a request has woken a sleeping app, and an instance has started.
+pub(super) async fn wait_for_instance(client: &Client, id: &PathId) -> Result<(), Failure> {
+    note(&format!("{id} is sleeping; waiting for a request to wake it"));
+    progress::watch(client, async |client| {
+        let instances = client.status(id).await?.instances;
+        let mut started = instances.iter().filter(|instance| instance.started_at.is_some());
+        Ok(started.any(|instance| instance.state != InstanceState::Stopping).then_some(()))
+    })
+    .await
+}
+
 /// Returns the beginning of a task id, which commands such as `mezzo logs` accept: `web.instance-1f0c3a9e`. The tasks
 /// of a pod differ only at the end, so their ids stay whole.
-pub(super) fn short_task_id(id: &str) -> &str {
+pub(crate) fn short_task_id(id: &str) -> &str {
     id.rfind(SEPARATOR)
         .filter(|&start| {
             id[start + SEPARATOR.len()..]

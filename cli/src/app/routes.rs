@@ -80,10 +80,12 @@ impl Row for RouteStatus {
 
     fn cells(&self) -> Vec<String> {
         let latency = self.traffic.mean_latency().filter(|time| !time.is_zero());
+        let backends =
+            if self.sleeping { "sleeping".to_owned() } else { self.backends.len().to_string() };
         vec![
             self.url.clone(),
             app_names(self),
-            or_dash(self.published.then(|| self.backends.len().to_string())),
+            or_dash(self.published.then_some(backends)),
             self.traffic.requests.to_string(),
             self.traffic.errors.to_string(),
             or_dash(latency.map(|time| format!("{:.1}ms", time.as_secs_f64() * 1e3))),

@@ -3,7 +3,8 @@
 use std::net::IpAddr;
 
 use mezzo_marathon_model::api::{
-    AgentReason, AppStatus, Explanation, Instance, NetworkStatus, PREFIX,
+    AgentReason, AppStatus, AutoscaleStatus, Explanation, Instance, NetworkStatus, PREFIX,
+    Rebalance, ScalingDecision,
 };
 use mezzo_marathon_model::{App, PathId};
 use serde::Serialize;
@@ -44,18 +45,37 @@ pub(super) async fn status(client: &Client, id: &PathId) -> Result<(), Failure> 
 }
 
 pub(super) async fn explain(client: &Client, id: &PathId) -> Result<(), Failure> {
-    let explanation = match client.get(&format!("{PREFIX}/explain{id}")).await {
+    let explanation: Explanation = match client.get(&format!("{PREFIX}/explain{id}")).await {
         Ok(explanation) => explanation,
         Err(error) => {
             let summary = holds::undefined(client, id, error).await?.reason;
-            Explanation { summary, agents: Vec::new() }
+            Explanation { summary, agents: Vec::new(), autoscale: None }
         }
     };
-    print(
-        client,
-        &explanation,
-        &with_table(format!("{}\n", explanation.summary), &explanation.agents),
-    )
+    let mut text = format!("{}\n", explanation.summary);
+    if let Some(autoscale) = &explanation.autoscale {
+        text += &format!("autoscaling: {}\n", autoscale.summary);
+        text.extend(last_decision(autoscale).map(|decision| format!("scaled {decision}\n")));
+    }
+    print(client, &explanation, &with_table(text, &explanation.agents))
+}
+
+fn last_decision(autoscale: &AutoscaleStatus) -> Option<String> {
+    let ScalingDecision { time, from, to, reason } = autoscale.decisions.last()?;
+    Some(format!("{} from {from} to {to}: {reason}", relative(*time)))
+}
+
+fn autoscaling(status: &AppStatus) -> Option<String> {
+    let settings = status.app.mezzo.autoscale?;
+    let summary = &status.autoscale.as_ref()?.summary;
+    Some(format!("{}-{} instances; {summary}", settings.min, settings.max))
+}
+
+fn rebalancing(rebalance: &Rebalance) -> String {
+    match &rebalance.problem {
+        Some(problem) => format!("{}; {problem}", rebalance.summary),
+        None => rebalance.summary.clone(),
+    }
 }
 
 fn facts(status: &AppStatus, network: &NetworkStatus) -> Vec<(&'static str, Option<String>)> {
@@ -80,6 +100,9 @@ fn facts(status: &AppStatus, network: &NetworkStatus) -> Vec<(&'static str, Opti
         ("State:", Some(state)),
         ("Waiting:", status.waiting.clone()),
         ("Paused:", deployment.as_ref().and_then(|deployment| deployment.reason.clone())),
+        ("Autoscaling:", autoscaling(status)),
+        ("Scaled:", status.autoscale.as_ref().and_then(last_decision)),
+        ("Rebalancing:", status.rebalance.as_ref().map(rebalancing)),
         ("Containers:", Some(list::containers(app))),
         ("Image:", app.image().map(str::to_owned)),
         ("Command:", Some(list::command(app))),

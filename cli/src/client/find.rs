@@ -1,5 +1,6 @@
 //! Looks up tasks, agents and frameworks by id, partial id, name or host.
 
+mod machines;
 mod owners;
 
 use mezzo_sdk::v1::master::response::{GetFrameworks, GetTasks, get_agents, get_frameworks};
@@ -8,7 +9,9 @@ use mezzo_sdk::{Master, is_terminal};
 use mezzo_types::Uuid16;
 use tokio::task::JoinSet;
 
-pub(crate) use self::owners::{check_one_owner, visible_tasks};
+pub(crate) use self::machines::{agent_on, host, known_agents, machine_names};
+pub(crate) use self::owners::{check_one_owner, rival, visible_tasks};
+use crate::app::instance_of;
 use crate::output::failure::{Failure, note};
 
 /// Number of agents queried concurrently for a task that the master has forgotten.
@@ -40,7 +43,12 @@ fn task_and_matches<'t>(
         listed_tasks(tasks, framework).partition(|task| is_terminal(task.state()));
     let is_id = |task: &&&Task| task.task_id.value == wanted;
     let is_name = |task: &&&Task| task.name == wanted;
-    let is_prefix = |task: &&&Task| has_id_prefix(&task.task_id.value, wanted);
+    let is_prefix = |task: &&&Task| {
+        let id = &task.task_id.value;
+        // While the app `db` has no task, its name must not select the app `db-prod`.
+        has_id_prefix(id, wanted)
+            && instance_of(id).is_none_or(|(app, _)| wanted.len() >= app.len())
+    };
     let matchers: [&dyn Fn(&&&Task) -> bool; 3] = [&is_id, &is_name, &is_prefix];
     for matcher in matchers {
         let active: Vec<&Task> = active.iter().filter(matcher).copied().collect();
@@ -66,7 +74,7 @@ fn task_and_matches<'t>(
 }
 
 /// Returns the tasks of `framework` or of all frameworks. Ended tasks come last.
-fn listed_tasks<'t>(
+pub(crate) fn listed_tasks<'t>(
     tasks: &'t GetTasks,
     framework: Option<&str>,
 ) -> impl Iterator<Item = &'t Task> {
@@ -125,41 +133,15 @@ pub(crate) fn last_status_time(task: &Task) -> f64 {
     task.statuses.iter().filter_map(|status| status.timestamp).fold(0.0, f64::max)
 }
 
-/// Returns the task as [`task`] does, and the agent that has its sandbox.
-pub(crate) async fn sandbox(
-    master: &Master,
-    wanted: &str,
-    framework: Option<&str>,
-) -> Result<(Task, get_agents::Agent), Failure> {
-    match task_in_cluster(master, wanted, framework).await? {
-        (task, Some(agent)) => Ok((task, agent)),
-        (task, None) => {
-            let agent = agent(master, &task.agent_id).await?;
-            Ok((task, agent))
-        }
-    }
-}
-
 /// Finds a task as [`task`] does, and asks the agents if the master does not know the task. Agents remember ended tasks
 /// that the master's history has dropped. If an agent knew the task, that agent is returned too. If several tasks match,
 /// prints a note that names the chosen task.
-pub(crate) async fn task_in_cluster(
-    master: &Master,
-    wanted: &str,
-    framework: Option<&str>,
-) -> Result<(Task, Option<get_agents::Agent>), Failure> {
-    let framework = given_framework(master, framework).await?;
-    task_in_list_or_agents(master, &master.tasks().await?, wanted, framework).await
-}
-
-/// Like [`task_in_cluster`], for a list that was already fetched and a full framework id.
 pub(crate) async fn task_in_list_or_agents(
     master: &Master,
     tasks: &GetTasks,
     wanted: &str,
-    framework: Option<String>,
+    framework: Option<&str>,
 ) -> Result<(Task, Option<get_agents::Agent>), Failure> {
-    let framework = framework.as_deref();
     let (mut reported, mut agents) = (GetTasks::default(), Vec::new());
     if !listed_tasks(tasks, framework).any(|task| owners::matches(task, wanted)) {
         (reported.tasks, agents) =
@@ -227,24 +209,32 @@ pub(crate) async fn agent(
 /// Finds an agent by id, host, id prefix or id suffix. A host name can also match agents that ran on that host earlier,
 /// so registered agents take precedence over recovered and unreachable agents.
 pub(crate) async fn agent_id(master: &Master, wanted: &str) -> Result<v1::AgentId, Failure> {
-    let (registered, unregistered) = agents(master).await?;
+    let (registered, unregistered) = agents(master, wanted).await?;
     Ok(v1::AgentId { value: choose_from("agent", wanted, &[registered, unregistered])? })
 }
 
 /// Like [`agent_id`], but fails if several agents match, even if only one of them is registered. Irreversible commands
 /// use this function, so that they never pick the wrong agent of a host.
 pub(crate) async fn only_agent_id(master: &Master, wanted: &str) -> Result<v1::AgentId, Failure> {
-    let (mut all, unregistered) = agents(master).await?;
+    let (mut all, unregistered) = agents(master, wanted).await?;
     all.extend(unregistered);
     Ok(v1::AgentId { value: choose_from("agent", wanted, &[all])? })
 }
 
-/// Returns the registered agents, and the recovered or unreachable agents.
-async fn agents(master: &Master) -> Result<(Vec<MatchCandidate>, Vec<MatchCandidate>), Failure> {
+/// Returns the registered agents, and the recovered or unreachable agents. The agents on the machine with the host name
+/// `wanted` get that name too.
+async fn agents(
+    master: &Master,
+    wanted: &str,
+) -> Result<(Vec<MatchCandidate>, Vec<MatchCandidate>), Failure> {
     let all = master.agents().await?;
+    let machine = agent_on(&all, wanted)?;
     let to_candidate = |info: &v1::AgentInfo| {
-        let names = [info.hostname.clone(), format!("{}:{}", info.hostname, info.port())];
-        Some(MatchCandidate { id: info.id.as_ref()?.value.clone(), names: names.to_vec() })
+        let mut names = vec![info.hostname.clone(), format!("{}:{}", info.hostname, info.port())];
+        if machine.is_some_and(|named| named.hostname == info.hostname) {
+            names.push(wanted.to_owned());
+        }
+        Some(MatchCandidate { id: info.id.as_ref()?.value.clone(), names })
     };
     let registered = all.agents.iter().map(|agent| &agent.agent_info);
     let unreachable = all.unreachable_agents.iter().map(|agent| &agent.agent_info);
@@ -435,6 +425,14 @@ mod tests {
         choose("framework", "marathon", &frameworks).unwrap_err();
         choose("framework", "0007", &frameworks).unwrap_err();
         assert_eq!(choose("framework", issued, &frameworks).unwrap().as_deref(), Some(issued));
+    }
+
+    #[test]
+    fn prefix_does_not_split_name_of_app() {
+        let mut tasks = cluster();
+        tasks.tasks[0].task_id.value = "db-prod.instance-1f._app.1".to_owned();
+        task(&tasks, "db", None).unwrap_err();
+        task(&tasks, "db-prod", None).unwrap();
     }
 
     #[test]

@@ -7,6 +7,7 @@ use mezzo_sdk::v1::master::MasterStatus;
 use serde::Serialize;
 
 use crate::arguments::Global;
+use crate::client::find;
 use crate::output::failure::{Failure, note};
 use crate::output::{self, Row};
 
@@ -15,7 +16,7 @@ use crate::output::{self, Row};
 pub(crate) enum MembershipCommand {
     /// Remove a master from the cluster permanently. A leader transfers its leadership first.
     Leave {
-        /// Number or address of the master, as `mezzo masters` shows them.
+        /// Number or address of the master, as `mezzo masters` shows them, or its host name.
         // The id is "member" because the global `--master` already has the id "master".
         #[arg(id = "member", value_name = "MASTER")]
         master: String,
@@ -23,7 +24,7 @@ pub(crate) enum MembershipCommand {
 
     /// Transfer the leadership to another master, for example before maintenance.
     HandOver {
-        /// Number or address of the new leader [default: the most up-to-date follower]
+        /// Number, address or host name of the new leader [default: the most up-to-date follower]
         #[arg(long, value_name = "MASTER")]
         to: Option<String>,
     },
@@ -141,17 +142,27 @@ async fn leader_address(master: &Master) -> Option<String> {
     }
 }
 
-/// Resolves a master's number or address to its node id.
+/// Resolves a master's number, address or host name to its node id.
 async fn resolve_node_id(leader: &Master, master: &str) -> Result<u64, Failure> {
     if let Ok(number) = master.parse() {
         return Ok(number);
     }
     let masters = leader.masters().await?.masters;
-    let found = masters.iter().find(|status| status.address == master);
-    found.map(|status| status.node_id).ok_or_else(|| {
-        Failure::new(format!("no master has the address {master}"))
-            .hint("`mezzo masters` lists the masters with their numbers and addresses")
-    })
+    let masters_at = |host: &str| Vec::from_iter(masters.iter().filter(|it| is_at(it, host)));
+    let host = find::host(leader, master, |host| !masters_at(host).is_empty()).await?;
+    let problem = match host.as_deref().map(masters_at).unwrap_or_default()[..] {
+        [found] => return Ok(found.node_id),
+        [] => format!("no master has the address or name {master}"),
+        _ => format!("several masters run on {master}"),
+    };
+    Err(Failure::new(problem)
+        .hint("`mezzo masters` lists the masters with their numbers and addresses"))
+}
+
+/// Returns whether `address` is the master's address, with or without the port.
+fn is_at(master: &MasterStatus, address: &str) -> bool {
+    let host = master.address.rsplit_once(':').map(|(host, _)| host.trim_matches(['[', ']']));
+    master.address == address || host == Some(address)
 }
 
 #[cfg(test)]

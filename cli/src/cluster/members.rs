@@ -5,6 +5,7 @@ use serde::Serialize;
 
 use super::{client, now};
 use crate::arguments::Global;
+use crate::client::find;
 use crate::cluster::masters;
 use crate::output::failure::{Failure, note, warn};
 use crate::output::quantity::age;
@@ -53,7 +54,9 @@ pub(super) async fn list(global: &Global) -> Result<(), Failure> {
 pub(super) async fn remove(global: &Global, name: &str) -> Result<(), Failure> {
     let client = client(global)?;
     let (members, tokens) = (client.machines().await?, client.tokens().await?);
-    let member = members.iter().find(|member| has_name(member, name)).ok_or_else(|| {
+    let member_at = |host: &str| members.iter().find(|member| has_name(member, host));
+    let host = find::host(&global.connect().await?, name, |host| member_at(host).is_some()).await?;
+    let member = host.as_deref().and_then(member_at).ok_or_else(|| {
         Failure::new(format!("machine {name:?} was not found"))
             .hint("`mezzo cluster ls` lists the machines")
     })?;
@@ -64,7 +67,7 @@ pub(super) async fn remove(global: &Global, name: &str) -> Result<(), Failure> {
     if is_agent(member) {
         mark_gone(global, member).await?;
     }
-    client.remove_machine(name).await?;
+    client.remove_machine(&member.machine.name).await?;
     note(&format!("machine {name} is removed and locked out"));
     if member.keys.contains_key(&Holder::Router) {
         warn(
@@ -96,10 +99,7 @@ async fn move_leadership(global: &Global, member: &Member) -> Result<(), Failure
 async fn mark_gone(global: &Global, member: &Member) -> Result<(), Failure> {
     let master = global.connect().await?;
     let all = master.agents().await?;
-    let registered = all.agents.iter().map(|agent| &agent.agent_info);
-    let unreachable = all.unreachable_agents.iter().map(|agent| &agent.agent_info);
-    let agents = registered.chain(unreachable).chain(&all.recovered_agents);
-    let own_agents = agents.filter(|agent| has_name(member, &agent.hostname));
+    let own_agents = find::known_agents(&all).filter(|agent| has_name(member, &agent.hostname));
     for id in own_agents.filter_map(|agent| agent.id.clone()) {
         master.mark_agent_gone(id).await?;
     }

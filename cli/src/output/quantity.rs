@@ -30,18 +30,16 @@ pub(crate) fn port_count(resources: &[v1::Resource]) -> u64 {
 
 /// Formats the port ranges, as in `31000-31005,31010`.
 pub(crate) fn ports(resources: &[v1::Resource]) -> String {
-    let ranges: Vec<String> = resources
-        .iter()
-        .filter(|resource| resource.name == "ports")
-        .flat_map(|resource| resource.ranges.iter().flat_map(|ranges| &ranges.range))
-        .map(|range| {
-            if range.begin == range.end {
-                range.begin.to_string()
-            } else {
-                format!("{}-{}", range.begin, range.end)
-            }
-        })
-        .collect();
+    let ports = resources.iter().filter(|resource| resource.name == "ports");
+    let ranges = ports.flat_map(|resource| resource.ranges.iter().flat_map(|ranges| &ranges.range));
+    let mut ranges = Vec::from_iter(ranges.map(|range| (range.begin, range.end)));
+    ranges.sort_unstable();
+    // Reservations split the ports into several resources.
+    let adjacent = ranges.chunk_by(|left, right| left.1.checked_add(1) == Some(right.0));
+    let ranges = Vec::from_iter(adjacent.map(|run| match (run[0].0, run[run.len() - 1].1) {
+        (first, last) if first == last => first.to_string(),
+        (first, last) => format!("{first}-{last}"),
+    }));
     ranges.join(",")
 }
 
@@ -69,6 +67,16 @@ mod tests {
             ..v1::Resource::default()
         };
         assert_eq!(super::scalar(&vec![cpus; 20], "cpus"), i64::MAX as f64 / 1000.0);
+    }
+
+    #[test]
+    fn joins_ports_that_a_reservation_has_split() {
+        let resources = [(1, 3), (9, 9), (5, 7), (4, 4)].map(|(begin, end)| v1::Resource {
+            name: "ports".to_owned(),
+            ranges: Some(v1::value::Ranges { range: vec![v1::value::Range { begin, end }] }),
+            ..v1::Resource::default()
+        });
+        assert_eq!(ports(&resources), "1-7,9");
     }
 
     #[test]

@@ -26,13 +26,20 @@ pub(super) struct Change {
     method: Method,
     uri: String,
     body: Value,
+    /// The plan of the package that the request starts.
+    plan: Option<String>,
 }
 
 impl Change {
     pub(super) fn new(target: Target, method: Method, path: &str, body: Value) -> Change {
         let uri =
             format!("/v1/services/{}{path}?dry_run={}", target.name.service, target.mode.dry_run);
-        Change { target, method, uri, body }
+        Change { target, method, uri, body, plan: None }
+    }
+
+    /// Makes `--wait` report the result of a plan of the package.
+    pub(super) fn starting(self, plan: String) -> Change {
+        Change { plan: Some(plan), ..self }
     }
 
     /// Adds a query parameter.
@@ -46,7 +53,18 @@ impl Change {
         let mut status: ServiceStatus =
             client.call(self.method, &self.uri, Some(self.body)).await?;
         if mode.wait {
+            let started = status.plans.iter().find(|plan| Some(&plan.name) == self.plan.as_ref());
+            let started = started.map(|plan| plan.id);
             wait(client, &mut status, is_deletion).await?;
+            match status.plans.iter().find(|plan| Some(plan.id) == started) {
+                Some(plan) if plan.state == PlanState::Cancelled => {
+                    return Err(Failure::new(format!("{} was cancelled", plan.name)));
+                }
+                Some(plan) if client.global.output == Format::Table => {
+                    note(&format!("{} has succeeded", plan.name))
+                }
+                _ => {}
+            }
         }
         match client.global.output {
             Format::Json => return show::print_json(&status),

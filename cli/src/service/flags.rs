@@ -4,7 +4,8 @@ use std::num::ParseIntError;
 use std::path::PathBuf;
 
 use hyper::Uri;
-use mezzo_services_core::Values;
+
+use super::settings::Settings;
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -37,15 +38,7 @@ pub(super) enum ServiceCommand {
     /// Create a service, or start a deleted service with its data.
     Create(Create),
     /// Change parameters or the package, and restart the affected nodes one at a time.
-    Update {
-        #[command(flatten)]
-        target: Target,
-        /// New version of the package: the name of a built-in package, or a path with a slash.
-        #[arg(long)]
-        package: Option<String>,
-        #[command(flatten)]
-        settings: Settings,
-    },
+    Update(Update),
     /// Return to the last configuration that worked. Nodes and volumes are kept.
     Rollback(Target),
     /// Take over the running tasks of a service that is held after a restore of the masters.
@@ -74,16 +67,7 @@ pub(super) enum ServiceCommand {
         secrets: bool,
     },
     /// Stop all nodes of a service. Volumes and reservations are kept unless you pass --data.
-    Delete {
-        #[command(flatten)]
-        target: Target,
-        /// Also delete the volumes with all data. This cannot be undone.
-        #[arg(long)]
-        data: bool,
-        /// Forget a service whose deletion waits for an agent, or whose key is lost. Its remaining volumes stay on their agents.
-        #[arg(long, requires = "data")]
-        force: bool,
-    },
+    Delete(Delete),
     /// Start a plan of the package, such as a backup.
     Run {
         #[command(flatten)]
@@ -127,6 +111,38 @@ pub(super) struct Create {
     pub(super) settings: Settings,
     #[command(flatten)]
     pub(super) mode: Mode,
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Update {
+    #[command(flatten)]
+    pub(super) target: Target,
+    /// New version of the package: the name of a built-in package, or a path with a slash.
+    #[arg(long)]
+    pub(super) package: Option<String>,
+    #[command(flatten)]
+    pub(super) settings: Settings,
+    /// Password parameter that gets a random value. May be repeated.
+    #[arg(long, value_name = "NAME")]
+    pub(super) generate: Vec<String>,
+    /// Password parameter whose old value stops working. May be repeated.
+    #[arg(long, value_name = "NAME")]
+    pub(super) retire: Vec<String>,
+}
+
+#[derive(Debug, clap::Args)]
+pub(super) struct Delete {
+    /// Services to delete in turn. Name a service before the services that it uses.
+    #[arg(value_name = "SERVICE", required = true, value_parser = parse_name)]
+    pub(super) services: Vec<String>,
+    #[command(flatten)]
+    pub(super) mode: Mode,
+    /// Also delete the volumes with all data. This cannot be undone.
+    #[arg(long)]
+    pub(super) data: bool,
+    /// Forget a service whose deletion waits for an agent, or whose key is lost. Its remaining volumes stay on their agents.
+    #[arg(long, requires = "data")]
+    pub(super) force: bool,
 }
 
 #[derive(Debug, clap::Subcommand)]
@@ -242,29 +258,11 @@ pub(super) struct Stop {
     pub(super) force: bool,
 }
 
-#[derive(Debug, clap::Args)]
-pub(super) struct Settings {
-    /// Value of a parameter. May be repeated.
-    #[arg(long, value_name = "NAME=VALUE", value_parser = parse_setting)]
-    set: Vec<(String, String)>,
-}
-
-impl Settings {
-    pub(super) fn values(self) -> Values {
-        self.set.into_iter().map(|(name, value)| (name, value.into())).collect()
-    }
-}
-
 /// Keeps a name from changing the meaning of a URL. The scheduler checks the exact rules.
 fn parse_name(text: &str) -> Result<String, &'static str> {
     let is_plain = !text.is_empty()
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
     is_plain.then(|| text.to_owned()).ok_or("use lower-case letters, digits and dashes")
-}
-
-fn parse_setting(text: &str) -> Result<(String, String), &'static str> {
-    let (name, value) = text.split_once('=').ok_or("use NAME=VALUE, for example brokers=3")?;
-    Ok((name.to_owned(), value.to_owned()))
 }
 
 fn parse_range(text: &str) -> Result<(u32, u32), ParseIntError> {

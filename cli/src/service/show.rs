@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::last_error;
 use crate::client::scheduler::{Client, RequestError};
-use crate::output::failure::{Failure, note};
+use crate::output::failure::{Failure, note, warn};
 use crate::output::{self, Format, Row, print_text, table};
 
 #[derive(Serialize)]
@@ -126,14 +126,29 @@ pub(super) fn steps(status: &ServiceStatus) -> String {
     if rows.is_empty() { String::new() } else { table(&rows) }
 }
 
+/// Returns the endpoints. Prints their warnings, unless the output is JSON.
+pub(super) async fn fetch_endpoints(
+    client: &Client,
+    name: &str,
+    secrets: bool,
+) -> Result<Endpoints, RequestError> {
+    let all: Endpoints =
+        client.get(&format!("/v1/services/{name}/endpoints?secrets={secrets}")).await?;
+    if client.global.output == Format::Table {
+        for warning in &all.warnings {
+            warn(warning);
+        }
+    }
+    Ok(all)
+}
+
 pub(super) async fn endpoints(
     client: &Client,
     name: &str,
     item: Option<String>,
     secrets: bool,
 ) -> Result<(), Failure> {
-    let all: Endpoints =
-        client.get(&format!("/v1/services/{name}/endpoints?secrets={secrets}")).await?;
+    let all = fetch_endpoints(client, name, secrets).await?;
     if let Some(item) = item {
         let missing = || {
             Failure::new(format!("{name} has no endpoint or file '{item}'"))

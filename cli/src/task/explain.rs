@@ -22,6 +22,7 @@ use crate::client::conditions::warn_if_unknown;
 use crate::client::find;
 use crate::output::failure::Failure;
 use crate::output::{self, Row};
+use crate::task::lookup::{Lookup, TaskArguments};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum ExplainCommand {
@@ -50,14 +51,7 @@ pub(crate) enum ExplainCommand {
         framework: Option<String>,
     },
     /// Show what happened to a task, and why.
-    Task {
-        /// Id or name of the task, or the beginning of its id.
-        task: String,
-
-        /// Id or name of the task's framework; needed if tasks of several frameworks or roles match.
-        #[arg(long, value_name = "ID")]
-        framework: Option<String>,
-    },
+    Task(TaskArguments),
 }
 
 pub(crate) async fn explain(global: &Global, command: ExplainCommand) -> Result<(), Failure> {
@@ -77,8 +71,8 @@ pub(crate) async fn explain(global: &Global, command: ExplainCommand) -> Result<
             warn_if_unknown(&master, &members).await;
             return output::print(global.output, &pod::rows(&members));
         }
-        ExplainCommand::Task { task, framework } => {
-            let (task, _) = find::task_in_cluster(&master, &task, framework.as_deref()).await?;
+        ExplainCommand::Task(TaskArguments { name, filter }) => {
+            let (task, _) = Lookup::new(global, &filter).await?.task(&name).await?;
             warn_if_unknown(&master, &[&task]).await;
             return output::print(global.output, &history::status_rows(&task));
         }

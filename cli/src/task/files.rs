@@ -17,24 +17,23 @@ use crate::output::{self, Row, quantity};
 use crate::platform;
 use crate::platform::interrupt::Interrupts;
 use crate::task::gaps::Cursor;
+use crate::task::lookup::{Lookup, TaskArguments, TaskFilter};
 use crate::task::session::archive;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct FsArguments {
-    /// Id or name of the task, or the beginning of its id.
-    task: String,
+    #[command(flatten)]
+    task: TaskArguments,
 
     /// Directory or file in the task's sandbox.
     #[arg(default_value = "")]
     path: String,
-
-    /// Id or name of the task's framework; needed if tasks of several frameworks or roles match.
-    #[arg(long, value_name = "ID")]
-    framework: Option<String>,
 }
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
+TASK is an app such as web, one of its instances such as web.2, or a task's id, name or id prefix.
+
 A relative PATH is in the task's sandbox. A single file can be copied from there even after the task \
 has ended. Every other copy needs a running task, and has the permissions of the task's user.")]
 pub(crate) struct CpArguments {
@@ -46,14 +45,14 @@ pub(crate) struct CpArguments {
     #[arg(value_name = "DESTINATION", default_value = ".")]
     to: String,
 
-    /// Id or name of the task's framework; needed if tasks of several frameworks or roles match.
-    #[arg(long, value_name = "ID")]
-    framework: Option<String>,
+    #[command(flatten)]
+    filter: TaskFilter,
 }
 
 /// Lists a directory, or prints a file.
 pub(crate) async fn fs(global: &Global, arguments: &FsArguments) -> Result<(), Failure> {
-    let (agent, task) = open(global, &arguments.task, arguments.framework.as_deref()).await?;
+    let lookup = Lookup::new(global, &arguments.task.filter).await?;
+    let (agent, task) = open(&lookup, &arguments.task.name).await?;
     let listing = agent.list_files(virtual_path(&task, &arguments.path)).await;
     let list_error = match listing {
         Ok(infos) => {
@@ -82,19 +81,21 @@ pub(crate) async fn fs(global: &Global, arguments: &FsArguments) -> Result<(), F
 
 /// Copies a file or directory from or to a task.
 pub(crate) async fn cp(global: &Global, arguments: &CpArguments) -> Result<(), Failure> {
-    let CpArguments { from, to, framework } = arguments;
+    let CpArguments { from, to, filter } = arguments;
+    // One side must be remote. So after a local source, `/shop/web:PATH` names an app despite its slashes.
+    let is_upload = !is_remote(from) && Path::new(from).exists() && to.contains(':');
     // As in scp, `TASK:` means the default directory.
-    let to =
-        if to.ends_with(':') && !to.contains(is_separator) { format!("{to}.") } else { to.clone() };
-    if is_remote(&to) {
+    let lacks_path = to.ends_with(':') && (is_upload || !to.contains(is_separator));
+    let to = if lacks_path { format!("{to}.") } else { to.clone() };
+    if is_upload || is_remote(&to) {
         if is_remote(from) && !Path::new(from).exists() {
             return Err(Failure::new("cannot copy from one task to another")
                 .hint(format!("copy to a local file first; for a local name, write ./{to}")));
         }
-        let (agent, task, path) = open_file(global, &to, framework.as_deref()).await?;
+        let (agent, task, path) = open_file(global, &to, filter).await?;
         return archive::upload(&agent, &task, Path::new(from), path).await;
     }
-    let (agent, task, path) = open_file(global, from, framework.as_deref()).await?;
+    let (agent, task, path) = open_file(global, from, filter).await?;
     let local = destination(Path::new(&to), path);
     let is_stdout = to == "-" || to == "/dev/stdout";
     // The finished copy is renamed, which would replace a device such as /dev/null.
@@ -150,14 +151,9 @@ async fn save(agent: &Agent, request: FileRequest, to: &Path) -> Result<(), Fail
     Ok(())
 }
 
-async fn open(
-    global: &Global,
-    id: &str,
-    framework: Option<&str>,
-) -> Result<(Agent, Task), Failure> {
-    let master = global.connect().await?;
-    let (task, agent) = find::sandbox(&master, id, framework).await?;
-    Ok((master.agent(&agent).await?, task))
+async fn open(lookup: &Lookup<'_>, word: &str) -> Result<(Agent, Task), Failure> {
+    let (task, agent) = lookup.sandbox(word).await?;
+    Ok((lookup.master.agent(&agent).await?, task))
 }
 
 /// Splits `TASK:PATH` and opens the task's sandbox. Both parts may contain colons, so several splits are possible. A
@@ -165,28 +161,31 @@ async fn open(
 async fn open_file<'a>(
     global: &Global,
     from: &'a str,
-    framework: Option<&str>,
+    filter: &TaskFilter,
 ) -> Result<(Agent, Task, &'a str), Failure> {
-    let mut first_failure = None;
     let mut parts = Vec::from_iter(splits(from));
-    if parts.len() > 1 {
-        let master = global.connect().await?;
-        let framework = find::given_framework(&master, framework).await?;
-        let (tasks, words) =
-            (master.tasks().await?, Vec::from_iter(parts.iter().map(|(id, _)| *id)));
-        find::check_one_owner(&tasks, &words, framework.as_deref())?;
-        parts.sort_by_key(|(id, _)| !find::has_exact_match(&tasks, id));
+    if parts.is_empty() {
+        return Err(Failure::new(format!("{from:?} is not of the form TASK:PATH"))
+            .hint("name a task and a file in its sandbox, for example web:stdout"));
     }
+    let lookup = Lookup::new(global, filter).await?;
+    // The name of an app has no colon, so no task can claim a part of the path after it.
+    if parts.len() > 1 && lookup.app(parts[0].0).await?.is_some() {
+        parts.truncate(1);
+    }
+    if parts.len() > 1 {
+        let words = Vec::from_iter(parts.iter().map(|(id, _)| *id));
+        find::check_one_owner(&lookup.tasks, &words, lookup.framework.as_deref())?;
+        parts.sort_by_key(|(id, _)| !find::has_exact_match(&lookup.tasks, id));
+    }
+    let mut failures = Vec::new();
     for (id, path) in parts {
-        match open(global, id, framework).await {
+        match open(&lookup, id).await {
             Ok((agent, task)) => return Ok((agent, task, path)),
-            Err(failure) => first_failure = first_failure.or(Some(failure)),
+            Err(failure) => failures.push(failure),
         }
     }
-    Err(first_failure.unwrap_or_else(|| {
-        Failure::new(format!("{from:?} is not of the form TASK:PATH"))
-            .hint("name a task and a file in its sandbox, for example web:stdout")
-    }))
+    Err(failures.swap_remove(0))
 }
 
 /// Returns every possible split of `TASK:PATH`.

@@ -3,6 +3,7 @@
 mod agent_row;
 mod disk_usage;
 mod framework_row;
+mod short_names;
 mod task_network;
 mod task_row;
 
@@ -15,8 +16,8 @@ use mezzo_sdk::{is_terminal, v1};
 use crate::arguments::Global;
 use crate::client::conditions::Conditions;
 use crate::client::find;
-use crate::output;
 use crate::output::failure::{Failure, note, warn};
+use crate::output::{self, Format};
 use crate::task::list::agent_row::AgentRow;
 pub(crate) use crate::task::list::agent_row::{agent_state, seconds};
 use crate::task::list::disk_usage::DiskUsage;
@@ -37,6 +38,17 @@ pub(crate) struct PsArguments {
     /// List only the tasks of this pod.
     #[arg(long, value_name = "ID")]
     pod: Option<String>,
+
+    /// Also show full ids, pods, resources, addresses and images.
+    #[arg(short, long)]
+    wide: bool,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct AgentsArguments {
+    /// Also show full ids, exact amounts and ports.
+    #[arg(short, long)]
+    wide: bool,
 }
 
 #[derive(Debug, clap::Args)]
@@ -85,7 +97,12 @@ pub(crate) async fn tasks(global: &Global, arguments: &PsArguments) -> Result<()
         warn(&unlisted);
     }
     let answering = agents.agents.iter().filter(|agent| !conditions.is_suspect(&agent.agent_info));
-    let usage = DiskUsage::fetch(&master, answering, &listed).await;
+    let is_narrow = global.output == Format::Table && !arguments.wide;
+    let usage = if is_narrow {
+        DiskUsage::default()
+    } else {
+        DiskUsage::fetch(&master, answering, &listed).await
+    };
     let mut rows = Vec::from_iter(listed.into_iter().map(|task| {
         let hostname = hostnames.get(task.agent_id.value.as_str()).copied();
         TaskRow::new(task, hostname, now)
@@ -103,6 +120,9 @@ pub(crate) async fn tasks(global: &Global, arguments: &PsArguments) -> Result<()
         Some(TaskRow::waiting(info, &waiting, waiting.reason(&agents.agents)))
     }));
     rows.sort_by(|a, b| a.sort_key().cmp(&b.sort_key()));
+    if is_narrow {
+        return output::print_text(&TaskRow::narrow_table(&rows, &short_names::machines(&agents)));
+    }
     output::print(global.output, &rows)
 }
 
@@ -124,7 +144,7 @@ pub(crate) fn all_tasks(tasks: &GetTasks) -> impl Iterator<Item = &v1::Task> {
     rest.filter(move |task| !orphan_keys.contains(&key(task))).chain(orphans)
 }
 
-pub(crate) async fn agents(global: &Global) -> Result<(), Failure> {
+pub(crate) async fn agents(global: &Global, arguments: &AgentsArguments) -> Result<(), Failure> {
     let master = global.connect().await?;
     let agents = master.agents().await?;
     let now = now_seconds();
@@ -147,6 +167,9 @@ pub(crate) async fn agents(global: &Global) -> Result<(), Failure> {
         .chain(agents.gone_agents.iter().map(|a| AgentRow::unreachable_or_gone(a, "gone", now)))
         .collect();
     rows.sort_by(|a, b| a.sort_key().cmp(&b.sort_key()));
+    if global.output == Format::Table && !arguments.wide {
+        return output::print_text(&AgentRow::narrow_table(&rows));
+    }
     output::print(global.output, &rows)
 }
 

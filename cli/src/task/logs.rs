@@ -10,12 +10,14 @@ use mezzo_sdk::{Agent, FileRequest, Master, OperatorError, is_terminal};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader, DuplexStream};
 use tokio::sync::watch;
 
+use crate::app::short_task_id;
 use crate::arguments::Global;
 use crate::client::find;
 use crate::output::failure::{BROKEN_PIPE, Failure, note};
 use crate::platform;
 use crate::task::follow::{self, CopyError, Source};
 use crate::task::instances;
+use crate::task::lookup::{Lookup, TaskFilter};
 use crate::task::run::failure_message;
 
 /// Initial estimate of a line's length in bytes, for `--tail`.
@@ -29,15 +31,14 @@ const FOLLOWED_MAX: usize = 100;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct LogsArguments {
-    /// Id or name of the task, or the beginning of its id. A name selects all instances.
+    /// An app such as web, one of its instances such as web.2, or a task's id, name or id prefix. A name selects all instances.
     task: String,
 
     #[command(flatten)]
     options: LogOptions,
 
-    /// Id or name of the task's framework; needed if tasks of several frameworks or roles match.
-    #[arg(long, value_name = "ID")]
-    framework: Option<String>,
+    #[command(flatten)]
+    filter: TaskFilter,
 }
 
 /// The part of a task's output to print.
@@ -45,7 +46,7 @@ pub(crate) struct LogsArguments {
 pub(crate) struct LogOptions {
     /// Keep printing new output until the task ends.
     #[arg(short, long)]
-    follow: bool,
+    pub(crate) follow: bool,
 
     /// Print only the task's stdout.
     #[arg(long)]
@@ -78,16 +79,21 @@ impl LogOptions {
 
 /// Prints the output of a task, or of all instances with a name.
 pub(crate) async fn logs(global: &Global, arguments: &LogsArguments) -> Result<(), Failure> {
-    let LogsArguments { task: wanted, options, framework } = arguments;
-    let master = global.connect().await?;
-    let framework = find::given_framework(&master, framework.as_deref()).await?;
-    let tasks = master.tasks().await?;
-    find::check_one_owner(&tasks, &[wanted], framework.as_deref())?;
-    if let Some(instances) = instances::named(&tasks, wanted, framework.as_deref()) {
-        return print_instances(&master, &instances, options, |id| id).await;
+    let LogsArguments { task: wanted, options, filter } = arguments;
+    let mut lookup = Lookup::new(global, filter).await?;
+    if options.follow && lookup.wait_for_sleeping_app(wanted).await? {
+        lookup = Lookup::new(global, filter).await?;
     }
-    let (task, agent) = find::task_in_list_or_agents(&master, &tasks, wanted, framework).await?;
-    print_task(&master, &task, agent, options, None).await
+    let Lookup { master, tasks, framework, .. } = &lookup;
+    if let Some(app) = lookup.app(wanted).await? {
+        return print_instances(master, &app.all().await?, options, short_task_id).await;
+    }
+    find::check_one_owner(tasks, &[wanted], framework.as_deref())?;
+    if let Some(instances) = instances::named(tasks, wanted, framework.as_deref()) {
+        return print_instances(master, &instances, options, |id| id).await;
+    }
+    let (task, agent) = lookup.task(wanted).await?;
+    print_task(master, &task, agent, options, None).await
 }
 
 /// Prints the output of several tasks, with the task's id before each line. A task whose output cannot be read does not

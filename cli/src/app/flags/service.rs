@@ -7,6 +7,7 @@ use mezzo_sdk::{CheckPort, Port};
 use mezzo_types::parse_seconds;
 use serde_json::{Value, json};
 
+use super::autoscale::AutoscaleFlags;
 use super::routes::RouteFlags;
 use super::{Draft, network, ports, whole_seconds};
 use crate::arguments::values::{positive_duration, positive_megabytes};
@@ -15,7 +16,7 @@ use crate::task::run::{HealthArguments, parse_published_port};
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Service")]
-#[command(mut_arg("health_delay", |flag| flag.help("Time before the first check [default: 1s]")))]
+#[command(mut_arg("health_delay", |flag| flag.help("Time before the first check. With up to 1s, an instance can become healthy at once [default: 1s]")))]
 #[command(mut_arg("health_interval", |flag| flag.help("Time between checks [default: 2s]")))]
 #[command(mut_arg("health_start_period", |flag| flag.help("Time that an instance has to become healthy [default: 60s]")))]
 pub(crate) struct ServiceFlags {
@@ -56,6 +57,9 @@ pub(crate) struct ServiceFlags {
 
     #[command(flatten)]
     routes: RouteFlags,
+
+    #[command(flatten)]
+    autoscale: AutoscaleFlags,
 
     #[command(flatten)]
     updates: UpdateFlags,
@@ -117,6 +121,7 @@ impl ServiceFlags {
             Some(Instances::Every) => draft.set("mezzo/instances", "every"),
             None => {}
         }
+        self.autoscale.write(draft);
         self.routes.write(draft);
         draft.set("mezzo/restart/attempts", self.max_restarts);
         draft.set("mezzo/spare", self.spare);

@@ -47,6 +47,19 @@ pub(crate) fn check_one_owner(
     Ok(())
 }
 
+/// Returns a task outside `own` that `word` names too, unless that task has ended and had the same role.
+pub(crate) fn rival<'t>(tasks: &'t GetTasks, word: &str, own: &[&Task]) -> Option<&'t Task> {
+    let role = role_of(own.first()?);
+    let own =
+        BTreeSet::from_iter(own.iter().map(|task| (&task.framework_id.value, &task.task_id.value)));
+    listed_tasks(tasks, None).find(|task| {
+        let is_harmless = role_of(task) == role && is_terminal(task.state());
+        (task.name == word || task.task_id.value == word)
+            && !is_harmless
+            && !own.contains(&(&task.framework_id.value, &task.task_id.value))
+    })
+}
+
 /// Lists the tasks for a command that also works with an id that the user may not list.
 pub(crate) async fn visible_tasks(master: &Master) -> Result<GetTasks, Failure> {
     match master.tasks().await {
@@ -139,6 +152,16 @@ mod tests {
         let real = ended(running("bank_db.1", "db.bank", "apps", "bank"));
         let tasks = list(&[&real, &running("db.bank", "x", "ann", "shop")]);
         find::task(&tasks, "db.bank", None).unwrap_err();
+    }
+
+    #[test]
+    fn app_has_rival_only_in_active_task_or_other_role() {
+        let own = running("db.instance-1f", "db", "apps", "shop");
+        let has_rival = |other: Task| rival(&list(&[&own, &other]), "db", &[&own]).is_some();
+        assert!(has_rival(running("db", "x", "ann", "shop")));
+        assert!(has_rival(ended(running("x", "db", "bob", "bank"))));
+        assert!(!has_rival(ended(running("db", "db", "ann", "shop"))));
+        assert!(!has_rival(running("db-2.instance-3a", "db-2", "apps", "shop")));
     }
 
     #[test]

@@ -13,6 +13,7 @@ use serde::Serialize;
 use super::{call_of, invoke};
 use crate::arguments::Global;
 use crate::arguments::values::positive_duration;
+use crate::client::find;
 use crate::output::failure::{Failure, note};
 use crate::output::quantity;
 use crate::output::{self, Row};
@@ -62,6 +63,7 @@ pub(crate) async fn maintenance(
         MaintenanceCommand::Schedule(arguments) => schedule(global, arguments).await,
         MaintenanceCommand::Status => status(global).await,
         MaintenanceCommand::Start { machines } => {
+            let machines = resolve(global, &current_schedule(global).await?, machines).await?;
             let start = Some(call::StartMaintenance { machines });
             let call = Call { start_maintenance: start, ..call_of(call::Type::StartMaintenance) };
             invoke(global, call).await?;
@@ -69,6 +71,7 @@ pub(crate) async fn maintenance(
             Ok(())
         }
         MaintenanceCommand::Stop { machines } => {
+            let machines = resolve(global, &current_schedule(global).await?, machines).await?;
             let stop = Some(call::StopMaintenance { machines });
             let call = Call { stop_maintenance: stop, ..call_of(call::Type::StopMaintenance) };
             invoke(global, call).await?;
@@ -78,9 +81,42 @@ pub(crate) async fn maintenance(
     }
 }
 
-async fn schedule(global: &Global, arguments: ScheduleArguments) -> Result<(), Failure> {
+async fn current_schedule(global: &Global) -> Result<Schedule, Failure> {
     let response = invoke(global, call_of(call::Type::GetMaintenanceSchedule)).await?;
-    let current = response.get_maintenance_schedule.unwrap_or_default().schedule;
+    Ok(response.get_maintenance_schedule.unwrap_or_default().schedule)
+}
+
+/// Adds the address to each machine that is given only by its own host name. The schedule comes first, because a
+/// machine that is down has no agent.
+async fn resolve(
+    global: &Global,
+    schedule: &Schedule,
+    mut machines: Vec<v1::MachineId>,
+) -> Result<Vec<v1::MachineId>, Failure> {
+    let agents = global.connect().await?.agents().await?;
+    for machine in machines.iter_mut().filter(|machine| machine.ip.is_none()) {
+        let name = machine.hostname().to_lowercase();
+        let scheduled = schedule.windows.iter().flat_map(|window| &window.machine_ids);
+        let named = scheduled
+            .filter(|id| id.hostname() == name || id.hostname().split('.').next() == Some(&name));
+        if find::known_agents(&agents).any(|info| info.hostname == name) {
+            continue;
+        }
+        if let [id] = Vec::from_iter(named)[..] {
+            *machine = id.clone();
+        } else if let Some(info) = find::agent_on(&agents, &name)? {
+            let host = Some(info.hostname.clone());
+            *machine = match info.hostname.parse::<std::net::IpAddr>() {
+                Ok(_) => v1::MachineId { hostname: info.machine_name.clone(), ip: host },
+                Err(_) => v1::MachineId { hostname: host, ip: None },
+            };
+        }
+    }
+    Ok(machines)
+}
+
+async fn schedule(global: &Global, arguments: ScheduleArguments) -> Result<(), Failure> {
+    let current = current_schedule(global).await?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     if arguments.machines.is_empty() {
         return output::print(global.output, &schedule_rows(&current, now.as_secs_f64()));
@@ -91,7 +127,8 @@ async fn schedule(global: &Global, arguments: ScheduleArguments) -> Result<(), F
         },
         duration: arguments.lasts.map(|lasts| v1::DurationInfo { nanoseconds: nanoseconds(lasts) }),
     });
-    let schedule = reschedule(current, arguments.machines, window);
+    let machines = resolve(global, &current, arguments.machines).await?;
+    let schedule = reschedule(current, machines, window);
     let update = Some(call::UpdateMaintenanceSchedule { schedule });
     let base_call = call_of(call::Type::UpdateMaintenanceSchedule);
     invoke(global, Call { update_maintenance_schedule: update, ..base_call }).await?;

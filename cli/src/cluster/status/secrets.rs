@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use mezzo_marathon_model::api::AppStatus;
+use mezzo_marathon_model::referenced_service;
 use mezzo_sdk::v1::secrets::{KeyState, Status};
 use mezzo_sdk::{Master, OperatorError};
 
@@ -55,8 +56,8 @@ pub(super) fn finding(
 pub(super) async fn missing_version(master: &Master, apps: &[AppStatus]) -> Option<Finding> {
     let mut roles: BTreeMap<&str, BTreeMap<String, _>> = BTreeMap::new();
     for AppStatus { app, .. } in apps {
-        for (name, version) in &app.secret_versions {
-            roles.entry(&app.role).or_default().insert(format!("{name}@{version}"), &app.id);
+        for name in app.secret_versions.keys() {
+            roles.entry(&app.role).or_default().insert(app.secret_reference(name), &app.id);
         }
     }
     for (role, users) in roles {
@@ -64,9 +65,13 @@ pub(super) async fn missing_version(master: &Master, apps: &[AppStatus]) -> Opti
         let Ok(found) = master.find_secrets(role, &references).await else { continue };
         for ((reference, id), version) in users.iter().zip(found.versions) {
             if version == 0 {
+                let remedy = match referenced_service(reference) {
+                    Some(_) => "create the service again, or remove the reference from the app",
+                    None => "store a value with `mezzo secret set NAME --deploy`",
+                };
                 return Some(Check("secrets").warning(
                     format!("{id} cannot start new tasks, because the secret {reference} is gone"),
-                    "store a value with `mezzo secret set NAME --deploy`",
+                    remedy,
                 ));
             }
         }

@@ -6,14 +6,18 @@ use mezzo_types::AgentProblems;
 use serde::Serialize;
 
 use crate::client::conditions::{Condition, Suspect};
+use crate::output::narrow::{self, NarrowRow};
 use crate::output::{Row, quantity};
 use crate::task::list::amount;
+use crate::task::list::short_names::agent_id_suffix;
 
 /// The JSON form of an agent. Times are seconds since 1970.
 #[derive(Debug, Serialize)]
 pub(crate) struct AgentRow {
     agent_id: String,
     hostname: String,
+    /// The machine's own host name; null for an agent of an earlier release.
+    machine_name: Option<String>,
     port: i32,
     /// True if the leader could not connect to `port` when the agent registered.
     port_blocked: bool,
@@ -107,6 +111,7 @@ impl AgentRow {
         AgentRow {
             agent_id: info.id.as_ref().map(|id| id.value.clone()).unwrap_or_default(),
             hostname: info.hostname.clone(),
+            machine_name: info.machine_name.clone(),
             port: info.port(),
             port_blocked: false,
             state: "recovering",
@@ -169,6 +174,51 @@ impl AgentRow {
     pub(crate) fn sort_key(&self) -> (&str, i32) {
         (&self.hostname, self.port)
     }
+
+    /// Formats the default table.
+    pub(crate) fn narrow_table(rows: &[Self]) -> String {
+        let headings = ["NAME", "ID", "ADDRESS", "STATE", "SINCE", "CPUS", "MEM GB", "DISK GB"];
+        narrow::table(headings, &Vec::from_iter(rows.iter().map(Self::narrow_row)))
+    }
+
+    fn narrow_row(&self) -> NarrowRow<8> {
+        let cells = [
+            self.machine_name.as_ref().unwrap_or(&self.hostname).clone(),
+            agent_id_suffix(&self.agent_id).to_owned(),
+            self.hostname.clone(),
+            self.state_words(),
+            self.age_seconds.map_or_else(|| "-".to_owned(), quantity::age),
+            format!("{}/{}", amount(self.cpus_allocated), amount(self.cpus)),
+            format!("{:.1}/{:.1}", self.mem_mb_allocated / 1024.0, self.mem_mb / 1024.0),
+            format!("{:.0}/{:.0}", self.disk_mb_allocated / 1024.0, self.disk_mb / 1024.0),
+        ];
+        let mut details = self.problem_summaries();
+        details.extend(self.lent().map(|lent| format!("lends {lent}")));
+        NarrowRow { cells, details: details.join("; ") }
+    }
+
+    fn state_words(&self) -> String {
+        match self.cause {
+            Some(cause) => format!("{} ({cause})", self.state),
+            None => self.state.replace('_', " "),
+        }
+    }
+
+    /// Formats the use of the resources that the agent can lend, if there are any.
+    fn lent(&self) -> Option<String> {
+        let cpus = usage(self.cpus_revocable_allocated, self.cpus_revocable);
+        let memory = usage(self.mem_mb_revocable_allocated, self.mem_mb_revocable);
+        (self.cpus_revocable + self.mem_mb_revocable > 0.0)
+            .then(|| format!("{cpus} CPUs, {memory} MB"))
+    }
+
+    fn problem_summaries(&self) -> Vec<String> {
+        self.problems.iter().map(|problem| problem.summary.clone()).collect()
+    }
+}
+
+fn usage(used: f64, total: f64) -> String {
+    format!("{} of {}", amount(used), amount(total))
 }
 
 /// Returns the state of a registered agent, without regard to its [`Condition`].
@@ -198,28 +248,17 @@ impl Row for AgentRow {
     const OPTIONAL_HEADINGS: &'static [&'static str] = &["LENT", "PROBLEMS"];
 
     fn cells(&self) -> Vec<String> {
-        let usage = |used: f64, total: f64| format!("{} of {}", amount(used), amount(total));
         vec![
             self.agent_id.clone(),
             format!("{}:{}", self.hostname, self.port),
-            match self.cause {
-                Some(cause) => format!("{} ({cause})", self.state),
-                None => self.state.replace('_', " "),
-            },
+            self.state_words(),
             self.age_seconds.map_or_else(|| "-".to_owned(), quantity::age),
             usage(self.cpus_allocated, self.cpus),
             format!("{} MB", usage(self.mem_mb_allocated, self.mem_mb)),
             format!("{} MB", usage(self.disk_mb_allocated, self.disk_mb)),
             self.ports.clone(),
-            match self.cpus_revocable + self.mem_mb_revocable > 0.0 {
-                true => format!(
-                    "{} CPUs, {} MB",
-                    usage(self.cpus_revocable_allocated, self.cpus_revocable),
-                    usage(self.mem_mb_revocable_allocated, self.mem_mb_revocable)
-                ),
-                false => String::new(),
-            },
-            Vec::from_iter(self.problems.iter().map(|problem| problem.summary.as_str())).join("; "),
+            self.lent().unwrap_or_default(),
+            self.problem_summaries().join("; "),
         ]
     }
 }

@@ -1,17 +1,23 @@
 //! A line of `mezzo ps`.
 
+use std::collections::HashMap;
+
 use mezzo_sdk::v1::task_status::Reason;
 use mezzo_sdk::v1::{CheckStatusInfo, FrameworkInfo, ResourceStatistics, Task, TaskState};
 use mezzo_sdk::{ProcessExit, is_terminal, state_name};
 use mezzo_types::MesosPhrase;
 use serde::Serialize;
 
+use crate::app::instance_of;
 use crate::client::conditions::Silence;
 use crate::client::find::last_status_time;
 use crate::cluster::images::short_digest;
+use crate::output::narrow::{self, NarrowRow};
 use crate::output::{Row, quantity, truncated};
+use crate::task::list::short_names::{ShortNames, agent_id_suffix, task_id_prefix};
 use crate::task::list::task_network::TaskNetwork;
 use crate::task::list::{amount, pod_of};
+use crate::task::lookup::container_name;
 use crate::task::waiting::WaitingTasks;
 
 /// Maximum length of a message in the table, in characters. `mezzo explain task` shows the full text.
@@ -181,6 +187,45 @@ impl TaskRow {
         (ended_us, &self.task_id, &self.framework_id)
     }
 
+    /// Formats the default table. `machines` has the name of the machine for each agent id.
+    pub(crate) fn narrow_table(rows: &[Self], machines: &HashMap<&str, &str>) -> String {
+        let ids = ShortNames::new(rows.iter().map(|row| (row.short_key(), row.task_id.as_str())));
+        let rows = Vec::from_iter(rows.iter().map(|row| {
+            let (prefix, name) = row.short_key();
+            let id = if ids.is_unique(&(prefix, name)) { prefix } else { &row.task_id };
+            let machine = machines.get(row.agent_id.as_str()).copied();
+            let cells = [
+                id.to_owned(),
+                name.to_owned(),
+                row.state_word(),
+                row.health(),
+                row.age_seconds.map_or_else(|| "-".to_owned(), quantity::age),
+                machine.unwrap_or(agent_id_suffix(&row.agent_id)).to_owned(),
+                row.network.port_mappings().unwrap_or_else(|| row.ports.clone()),
+            ];
+            NarrowRow { cells, details: row.details() }
+        }));
+        narrow::table(["TASK", "NAME", "STATE", "HEALTH", "SINCE", "AGENT", "PORTS"], &rows)
+    }
+
+    /// Returns the beginning of the id, and the name unless the id already shows it.
+    fn short_key(&self) -> (&str, &str) {
+        let prefix = task_id_prefix(&self.task_id);
+        let name = match instance_of(prefix) {
+            Some(_) if self.pod.is_some() => container_name(&self.name),
+            None if !prefix.starts_with(&self.name) => &self.name,
+            _ => "",
+        };
+        (prefix, name)
+    }
+
+    fn state_word(&self) -> String {
+        match self.silent_since {
+            Some(_) => "unknown".to_owned(),
+            None => self.state.trim_start_matches("TASK_").to_lowercase(),
+        }
+    }
+
     /// Formats the result of the health check: `healthy`, `unhealthy` or, before the first result, `starting`. Appends
     /// the result of the task's `CheckInfo` check, a separate Mesos check that only reports and never kills the task.
     fn health(&self) -> String {
@@ -220,7 +265,7 @@ impl TaskRow {
         }
     }
 
-    /// Returns why the task waits or is unknown, which image it runs, or how it ended.
+    /// Returns why the task waits or is unknown, or how it ended.
     fn details(&self) -> String {
         let message = || shortened(self.message.as_deref().unwrap_or_default());
         let has_ended = TaskState::from_str_name(self.state).is_some_and(is_terminal);
@@ -236,12 +281,18 @@ impl TaskRow {
             (None, None) if has_ended || matches!(self.state, "waiting" | "TASK_STARTING") => {
                 message()
             }
-            (None, None) => match self.image.as_ref().zip(self.image_digest.as_ref()) {
-                Some((name, digest)) => {
-                    format!("{}@{}", name.split('@').next().unwrap_or(name), short_digest(digest))
-                }
-                None => String::new(),
-            },
+            (None, None) => String::new(),
+        }
+    }
+
+    /// Returns the details, or else the image with its digest.
+    fn details_or_image(&self) -> String {
+        let details = self.details();
+        match self.image.as_ref().zip(self.image_digest.as_ref()) {
+            Some((name, digest)) if details.is_empty() => {
+                format!("{}@{}", name.split('@').next().unwrap_or(name), short_digest(digest))
+            }
+            _ => details,
         }
     }
 }
@@ -276,10 +327,7 @@ impl Row for TaskRow {
             self.task_id.clone(),
             self.name.clone(),
             self.pod.clone().unwrap_or_default(),
-            match self.silent_since {
-                Some(_) => "unknown".to_owned(),
-                None => self.state.trim_start_matches("TASK_").to_lowercase(),
-            },
+            self.state_word(),
             self.health(),
             self.age_seconds.map_or_else(|| "-".to_owned(), quantity::age),
             self.agent.clone().unwrap_or_else(|| self.agent_id.clone()),
@@ -288,7 +336,7 @@ impl Row for TaskRow {
             self.disk(),
             self.network.addresses(),
             self.network.port_mappings().unwrap_or_else(|| self.ports.clone()),
-            self.details(),
+            self.details_or_image(),
         ]
     }
 }

@@ -1,7 +1,7 @@
 //! Checks the secrets of `mezzo run` before it waits for offers.
 
 use mezzo_access::SchedulerKind;
-use mezzo_marathon_model::MissingSecret;
+use mezzo_marathon_model::{MissingSecret, referenced_service};
 use mezzo_sdk::Master;
 
 use super::RunArguments;
@@ -15,6 +15,10 @@ pub(super) async fn check(global: &Global, arguments: &mut RunArguments) -> Resu
     let references = arguments.secret_references();
     if references.is_empty() {
         return Ok(());
+    }
+    if let Some(reference) = references.iter().find(|name| referenced_service(name).is_some()) {
+        let failure = Failure::new(format!("only apps and jobs can refer to '{reference}'"));
+        return Err(failure.hint("run the command with `mezzo job create`"));
     }
     let master = global.connect().await?;
     let role = arguments.role(global).to_owned();

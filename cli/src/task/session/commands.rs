@@ -6,12 +6,12 @@ use mezzo_sdk::v1::agent::start_session::{Attach, Exec, Kind};
 use mezzo_sdk::v1::environment::Variable;
 use mezzo_sdk::{SessionInput, SessionOutput, v1};
 
-use super::target::TaskArguments;
 use super::{Console, TERM, window_size};
 use crate::arguments::Global;
 use crate::output::failure::{Failure, note};
 use crate::platform;
 use crate::platform::interrupt::Interrupts;
+use crate::task::lookup::TaskArguments;
 use crate::task::run::parse_variable;
 
 #[derive(Debug, clap::Args)]

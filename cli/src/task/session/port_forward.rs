@@ -8,11 +8,11 @@ use mezzo_sdk::OperatorError;
 use mezzo_sdk::v1::agent::start_session::{Kind, PortForward};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::target::TaskArguments;
 use super::{Target, streams};
 use crate::arguments::Global;
 use crate::output::failure::{Failure, warn};
 use crate::output::print_text;
+use crate::task::lookup::TaskArguments;
 
 /// Maximum number of open connections, each of which takes a process in the task. Further connections wait.
 const CONNECTIONS_MAX: usize = 64;

@@ -3,21 +3,11 @@
 use mezzo_sdk::v1::agent::start_session::Kind;
 use mezzo_sdk::v1::master::response::get_agents;
 use mezzo_sdk::v1::{FrameworkId, TaskId};
-use mezzo_sdk::{Master, OperatorError, SessionInput, SessionOutput, is_terminal};
+use mezzo_sdk::{Master, OperatorError, SessionInput, SessionOutput};
 
 use crate::arguments::Global;
-use crate::client::find;
 use crate::output::failure::Failure;
-
-#[derive(Debug, clap::Args)]
-pub(super) struct TaskArguments {
-    /// Id or name of the task, or the beginning of its id.
-    task: String,
-
-    /// Id or name of the task's framework; needed if tasks of several frameworks or roles match.
-    #[arg(long, value_name = "ID")]
-    framework: Option<String>,
-}
+use crate::task::lookup::{Lookup, TaskArguments};
 
 /// A task, and the way to its agent.
 pub(crate) struct Target {
@@ -30,14 +20,14 @@ pub(crate) struct Target {
 impl TaskArguments {
     /// Finds the task, which must not have ended.
     pub(super) async fn find(&self, global: &Global) -> Result<Target, Failure> {
-        let master = global.connect().await?;
-        let (task, agent) = find::sandbox(&master, &self.task, self.framework.as_deref()).await?;
-        if is_terminal(task.state()) {
-            let (id, state) = (&task.task_id.value, task.state().as_str_name());
-            return Err(Failure::new(format!("task {id:?} has ended with {state}"))
-                .hint(format!("`mezzo logs {id}` and `mezzo fs {id}` show what it left behind")));
-        }
-        Ok(Target { master, agent, framework_id: task.framework_id, task_id: task.task_id })
+        let lookup = Lookup::new(global, &self.filter).await?;
+        let (task, agent) = lookup.active(&self.name).await?;
+        Ok(Target {
+            master: lookup.master,
+            agent,
+            framework_id: task.framework_id,
+            task_id: task.task_id,
+        })
     }
 }
 

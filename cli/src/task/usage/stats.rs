@@ -2,46 +2,31 @@
 
 use std::time::Duration;
 
-use mezzo_sdk::is_terminal;
 use mezzo_sdk::v1::agent::{FeatureOff, StatisticsResponse, TaskStatistics};
 use serde::Serialize;
 
 use crate::arguments::Global;
 use crate::arguments::values::positive_duration;
-use crate::client::find;
 use crate::output::failure::Failure;
 use crate::output::{self, Format};
+use crate::task::lookup::{Lookup, TaskArguments};
 use crate::task::usage::denial::DenialJson;
 use crate::task::usage::figures::{AgentRef, Figure, Figures};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct StatsArguments {
-    /// Id or name of the task, or the beginning of its id.
-    task: String,
+    #[command(flatten)]
+    task: TaskArguments,
 
     /// Time over which rates are measured.
     #[arg(long, value_name = "TIME", default_value = "1s", value_parser = positive_duration)]
     interval: Duration,
-
-    /// Id or name of the task's framework; needed if tasks of several frameworks or roles match.
-    #[arg(long, value_name = "ID")]
-    framework: Option<String>,
 }
 
 pub(crate) async fn stats(global: &Global, arguments: &StatsArguments) -> Result<(), Failure> {
-    let master = global.connect().await?;
-    let framework = find::given_framework(&master, arguments.framework.as_deref()).await?;
-    let tasks = master.tasks().await?;
-    let task = find::task(&tasks, &arguments.task, framework.as_deref())?;
-    if is_terminal(task.state()) {
-        return Err(Failure::new(format!(
-            "task {} has ended and uses no resources",
-            arguments.task
-        ))
-        .hint("`mezzo ps --all` shows how it ended"));
-    }
-    let agent_entry = find::agent(&master, &task.agent_id).await?;
-    let agent = master.agent(&agent_entry).await?;
+    let lookup = Lookup::new(global, &arguments.task.filter).await?;
+    let (task, agent_entry) = lookup.active(&arguments.task.name).await?;
+    let agent = lookup.master.agent(&agent_entry).await?;
     let task_filter = || Some((task.framework_id.clone(), task.task_id.clone()));
     let before = agent.statistics(task_filter()).await?;
     tokio::time::sleep(arguments.interval).await;
@@ -52,7 +37,10 @@ pub(crate) async fn stats(global: &Global, arguments: &StatsArguments) -> Result
     };
     let report = Report::new(&current, before.tasks.first(), &agent_ref);
     let Some(report) = report else {
-        return Err(Failure::new(format!("task {} ended during the measurement", arguments.task)));
+        return Err(Failure::new(format!(
+            "task {} ended during the measurement",
+            task.task_id.value
+        )));
     };
     match global.output {
         Format::Json => output::print_text(&output::json(&[report])?),

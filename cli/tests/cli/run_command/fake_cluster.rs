@@ -332,6 +332,13 @@ impl agent::operator_server::Operator for FakeAgent {
         Err(Status::unimplemented("only ReadFile here"))
     }
 
+    async fn usage_history(
+        &self,
+        _: Request<agent::UsageHistoryRequest>,
+    ) -> Result<Response<agent::UsageHistoryResponse>, Status> {
+        Err(Status::unimplemented("only ReadFile here"))
+    }
+
     async fn statistics(
         &self,
         _: Request<agent::StatisticsRequest>,

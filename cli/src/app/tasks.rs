@@ -1,0 +1,230 @@
+//! Finds the tasks of an app by the app's name, for commands such as `mezzo exec web`.
+//!
+//! The task ids tell which app a task belongs to. The scheduler is needed only to choose among instances, so
+//! `mezzo logs web` also works while the scheduler is down.
+
+use mezzo_access::SchedulerKind;
+use mezzo_marathon_model::PathId;
+use mezzo_marathon_model::api::{Instance, InstanceState};
+use mezzo_sdk::v1::Task;
+use mezzo_sdk::v1::master::response::GetTasks;
+use mezzo_sdk::{Master, is_terminal, scheduler_candidates};
+
+use super::client::{Client, SchedulerFlag};
+use super::defaults::Defaults;
+use super::logs::wait_for_instance;
+use crate::arguments::Global;
+use crate::client::find::{self, last_status_time};
+use crate::output::failure::{Failure, note};
+
+/// The text between the app's name and the UUID in a task id.
+pub(super) const SEPARATOR: &str = ".instance-";
+
+/// The app or job that a user has named, and its tasks.
+pub(crate) struct AppTasks<'a> {
+    global: &'a Global,
+    /// The name as the user has typed it.
+    word: &'a str,
+    id: PathId,
+    index: Option<u32>,
+    tasks: Vec<&'a Task>,
+}
+
+impl<'a> AppTasks<'a> {
+    /// Looks up `word`, such as `web`, `/shop/web` or `web.2`. Returns `None` if `all` has no task of such an app.
+    ///
+    /// Fails if `word` also names another task, because either could be a decoy for the other.
+    pub(crate) async fn find(
+        global: &'a Global,
+        master: &Master,
+        all: &'a GetTasks,
+        word: &'a str,
+    ) -> Result<Option<Self>, Failure> {
+        for (id, index) in readings(&Defaults::of(global).group(), word) {
+            let name = id.safe_name();
+            let mut tasks = Vec::from_iter(find::listed_tasks(all, None));
+            tasks.retain(|task| {
+                instance_of(&task.task_id.value).is_some_and(|(app, _)| app == name)
+            });
+            if tasks.is_empty() {
+                continue;
+            }
+            let frameworks = master.frameworks().await?;
+            let [scheduler] = scheduler_candidates(SchedulerKind::APPS, &frameworks)[..] else {
+                return Ok(None);
+            };
+            tasks.retain(|task| Some(&task.framework_id) == scheduler.framework_info.id.as_ref());
+            if tasks.is_empty() {
+                continue;
+            }
+            if !word.starts_with('/')
+                && let Some(other) = find::rival(all, word, &tasks)
+            {
+                let (task, framework) = (&other.task_id.value, &other.framework_id.value);
+                let message = format!("{word:?} matches both the app {id} and the task {task}");
+                return Err(Failure::new(message)
+                    .hint(format!("write {id} for the app, or `{task} --framework {framework}`")));
+            }
+            return Ok(Some(AppTasks { global, word, id, index, tasks }));
+        }
+        Ok(None)
+    }
+
+    /// Fails if `word` names an app without instances, whose ended tasks the master may have forgotten.
+    pub(crate) async fn check_no_app(global: &Global, word: &str) -> Result<(), Failure> {
+        for (id, _) in readings(&Defaults::of(global).group(), word) {
+            if instances(global, &id).await.is_ok_and(|instances| instances.is_empty()) {
+                return Err(not_running(&id));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns true after waiting for an instance, if `word` names a sleeping app.
+    pub(crate) async fn wait_if_sleeping(global: &Global, word: &str) -> Result<bool, Failure> {
+        if let Ok(id) = Defaults::of(global).group().join(word)
+            && let Ok(client) = Client::for_apps(global, SchedulerFlag::from_environment()).await
+            && client.status(&id).await.is_ok_and(|status| status.sleeping)
+        {
+            wait_for_instance(&client, &id).await?;
+            return Ok(true);
+        }
+        Ok(false)
+    }
+
+    /// Fails if all tasks have ended.
+    pub(crate) fn check_running(&self) -> Result<(), Failure> {
+        if self.tasks.iter().all(|task| is_terminal(task.state())) {
+            return Err(not_running(&self.id));
+        }
+        Ok(())
+    }
+
+    /// Returns the active tasks of the named instance or of all instances, or else the task that ended last.
+    pub(crate) async fn all(mut self) -> Result<Vec<&'a Task>, Failure> {
+        if self.index.is_some() {
+            self.keep_one_instance().await?;
+        }
+        Ok(self.current())
+    }
+
+    /// Returns a task of the named instance, or else of the first ready instance.
+    pub(crate) async fn one(mut self) -> Result<&'a Task, Failure> {
+        if self.index.is_some() || self.current().len() > 1 {
+            let instance = self.keep_one_instance().await?;
+            // In a pod, this is the first container.
+            let main = self.tasks.iter().find(|task| task.task_id.value == instance.task_id);
+            if let Some(task) = main {
+                return Ok(task);
+            }
+        }
+        self.current().first().copied().ok_or_else(|| not_running(&self.id))
+    }
+
+    fn current(&self) -> Vec<&'a Task> {
+        let (ended, mut current): (Vec<&Task>, Vec<&Task>) =
+            self.tasks.iter().partition(|task| is_terminal(task.state()));
+        if current.is_empty() {
+            let by_end = |a: &&Task, b: &&Task| last_status_time(a).total_cmp(&last_status_time(b));
+            current.extend(ended.into_iter().max_by(by_end));
+        }
+        current
+    }
+
+    /// Asks the scheduler for the instances, chooses an instance, and keeps only its tasks.
+    async fn keep_one_instance(&mut self) -> Result<Instance, Failure> {
+        let (id, word) = (&self.id, self.word);
+        let instances = instances(self.global, id)
+            .await
+            .map_err(|failure| failure.hint("give a task's id instead, which `mezzo ps` shows"))?;
+        let chosen = choose(&instances, self.index).ok_or_else(|| match self.index {
+            Some(index) => Failure::new(format!("{id} has no instance {index}"))
+                .hint(format!("`mezzo app show {id}` lists the instances")),
+            None => not_running(id),
+        })?;
+        if self.index.is_none() && instances.len() > 1 {
+            let index = chosen.index;
+            note(&format!("using instance {index} of {id}; {word}.INDEX selects another instance"));
+        }
+        self.tasks.retain(|task| instance_of(&task.task_id.value) == instance_of(&chosen.task_id));
+        if self.tasks.is_empty() {
+            let message = format!("instance {} of {id} has no task yet", chosen.index);
+            return Err(Failure::new(message).hint("try again"));
+        }
+        Ok(chosen.clone())
+    }
+}
+
+/// Splits the id of an app's task into the app's [safe name](PathId::safe_name) and the instance's UUID.
+pub(crate) fn instance_of(task_id: &str) -> Option<(&str, &str)> {
+    let (app, rest) = task_id.rsplit_once(SEPARATOR)?;
+    Some((app, rest.split('.').next()?))
+}
+
+/// Returns the app and index that `word` can mean. An app's name may itself end in a dot and a number.
+fn readings(group: &PathId, word: &str) -> Vec<(PathId, Option<u32>)> {
+    let mut names = vec![(word, None)];
+    if let Some((name, index)) = word.rsplit_once('.')
+        && let Ok(index) = index.parse()
+    {
+        names.push((name, Some(index)));
+    }
+    names.into_iter().filter_map(|(name, index)| Some((group.join(name).ok()?, index))).collect()
+}
+
+/// Prefers an instance that answers. During a deployment or an outage, several instances have the same index.
+fn choose(instances: &[Instance], index: Option<u32>) -> Option<&Instance> {
+    let candidates = instances.iter().filter(|it| index.is_none_or(|index| it.index == index));
+    candidates.min_by_key(|instance| {
+        let rank = match instance.state {
+            InstanceState::Ready => 0,
+            InstanceState::Unhealthy | InstanceState::Starting => 1,
+            InstanceState::Stopping => 2,
+            InstanceState::Unknown | InstanceState::Unreachable => 3,
+        };
+        (rank, instance.index, instance.outdated)
+    })
+}
+
+async fn instances(global: &Global, id: &PathId) -> Result<Vec<Instance>, Failure> {
+    let client = Client::for_apps(global, SchedulerFlag::from_environment()).await?;
+    Ok(client.status(id).await?.instances)
+}
+
+fn not_running(id: &PathId) -> Failure {
+    Failure::new(format!("{id} has no running instance")).hint(format!(
+        "`mezzo app explain {id}` says why; if the app is sleeping, a request to its route wakes it"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    #[test]
+    fn reads_number_as_part_of_name_before_index() {
+        let id = |text: &str| text.parse::<PathId>().unwrap();
+        let read = |word| readings(&id("/shop"), word);
+        assert_eq!(read("web.2"), [(id("/shop/web.2"), None), (id("/shop/web"), Some(2))]);
+        assert_eq!(read("/bank/db"), [(id("/bank/db"), None)]);
+        assert_eq!(read("shop_web.instance-1f"), []);
+    }
+
+    #[test]
+    fn chooses_first_instance_that_answers() {
+        let states = [(0, "unknown"), (2, "ready"), (1, "ready"), (0, "starting")];
+        let instances = states.map(|(index, state)| {
+            let instance = json!({
+                "index": index, "state": state, "taskId": format!("{index} {state}"),
+                "version": "2026-01-01T00:00:00.000Z", "outdated": false, "host": "a", "ports": [],
+            });
+            from_value(instance).unwrap()
+        });
+        let chosen = |index| choose(&instances, index).map(|instance| instance.task_id.as_str());
+        assert_eq!(chosen(None), Some("1 ready"));
+        assert_eq!(chosen(Some(0)), Some("0 starting"));
+        assert_eq!(chosen(Some(3)), None);
+    }
+}
