@@ -17,7 +17,7 @@ const SCREENS = {
   editor: { path: "apps/new" },
   jobs: { path: "jobs" },
   tasks: { path: "tasks" },
-  task: { path: "tasks?q=gateway", links: ["gateway"], text: /Last [3-5]\d s/ },
+  task: { path: "tasks?q=gateway", links: ["gateway"], text: /Last \d+ min/ },
   "failed-task": { path: "tasks?q=import", links: ["import-catalog"] },
   logs: { path: "tasks?q=gateway", links: ["gateway", "Logs"], text: "GET" },
   files: { path: "tasks?q=gateway", links: ["gateway", "Files"] },

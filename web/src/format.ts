@@ -25,6 +25,19 @@ export function formatPercent(fraction: number): string {
   return `${Number((fraction * 100).toFixed(fraction < 0.1 ? 1 : 0))}%`;
 }
 
+export function formatRate(perSecond: number): string {
+  return `${ROUNDED.format(perSecond)}/s`;
+}
+
+export function formatMilliseconds(ms: number): string {
+  return ms < 1000 ? `${ROUNDED.format(ms)} ms` : `${ROUNDED.format(ms / 1000)} s`;
+}
+
+/** Formats a measured use of CPUs, with a width that does not change between samples. */
+export function formatCores(cpus: number): string {
+  return cpus.toFixed(3);
+}
+
 export function formatBytes(bytes: number): string {
   const power = Math.min(Math.floor(Math.log2(Math.max(bytes, 1)) / 10), BYTE_UNITS.length - 1);
   return `${ROUNDED.format(bytes / 1024 ** power)} ${BYTE_UNITS[power]}`;
@@ -44,7 +57,11 @@ export function formatDuration(seconds: number): string {
 /** Turns a constant such as `TASK_GONE_BY_OPERATOR` into "Gone by operator". */
 export function formatConstant(name: string): string {
   const words = name.replace(/^(TASK|REASON|SOURCE)_/, "").replaceAll("_", " ");
-  return words.charAt(0).toUpperCase() + words.slice(1).toLowerCase();
+  return capitalize(words.toLowerCase());
+}
+
+export function capitalize(text: string): string {
+  return text.charAt(0).toUpperCase() + text.slice(1);
 }
 
 /** Quotes an argument for a shell, so that a copied command with a hostile name executes nothing else. */

@@ -103,6 +103,7 @@ function Details({ agent }: { agent: AgentDetail }) {
         <Fact label="Id">
           <Copy text={agent.agentId} />
         </Fact>
+        <Fact label="Machine">{agent.machineName}</Fact>
         <Fact label="Address">
           <Copy text={`${agent.hostname}:${agent.port}`} />
         </Fact>

@@ -13,7 +13,16 @@ import { CPUS, MEMORY, type Resource } from "../resources";
 import { AgentState } from "./AgentState";
 
 const COLUMNS: WindowColumn<AgentRow>[] = [
-  { title: "Agent", sortBy: "name", cell: (agent) => agent.hostname },
+  {
+    title: "Agent",
+    sortBy: "name",
+    cell: (agent) => (
+      <>
+        {agent.hostname}{" "}
+        {agent.machineName !== agent.hostname && <span className="muted">{agent.machineName}</span>}
+      </>
+    ),
+  },
   {
     title: "State",
     sortBy: "state",

@@ -24,8 +24,8 @@ export function useCall<M extends keyof Calls>(method: M, params: Params<M>) {
 }
 
 /** Returns the reason why the ACLs deny an action, if they do. */
-export function usePermission(action: string, object?: string): string | undefined {
-  return useCall("permission", { action, object }).data ?? undefined;
+export function usePermission(action: string, object?: string, role?: string): string | undefined {
+  return useCall("permission", { action, object, role }).data ?? undefined;
 }
 
 function useRead<M extends keyof (Watches & Calls)>(

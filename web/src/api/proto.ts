@@ -79,10 +79,11 @@ export interface StoredVolume {
 export type Usage = { tasks?: TaskStatistics[]; features_off?: FeatureOff[] };
 
 export interface TaskStatistics {
+  container_id: { value: string };
   /** The numbers of `ResourceStatistics`, such as `cpus_user_time_secs` and `mem_limit_bytes`. */
   statistics?: { timestamp: number } & Partial<Record<string, number>>;
   kernel?: {
-    network?: { ipv4?: Traffic; ipv6?: Traffic; tcp_rtt_mean_us?: number };
+    network?: { tcp_rtt_mean_us?: number };
     tcp_retransmits?: number;
     scheduler?: { run_delay_ns?: number; run_delay_p50_ns?: number; run_delay_p99_ns?: number };
     block?: { read_bytes?: number; written_bytes?: number };
@@ -93,9 +94,31 @@ export interface TaskStatistics {
   denials?: Denial[];
 }
 
-export type Traffic = Partial<
-  Record<"tcp" | "udp" | "other", { bytes_in?: number; bytes_out?: number }>
->;
+/** `UsageHistoryResponse`. */
+export interface UsageHistory {
+  timestamp: number;
+  containers?: {
+    container_id: string;
+    task_id: string;
+    running?: boolean;
+    samples: UsageSample[];
+  }[];
+}
+
+export interface UsageSample {
+  timestamp: number;
+  memory_bytes?: number;
+  cpu_ns?: number;
+  run_delay_ns?: number;
+  bytes_in?: number;
+  bytes_out?: number;
+  tcp_retransmits?: number;
+  read_bytes?: number;
+  written_bytes?: number;
+  denied_connections?: number;
+  denied_ports?: number;
+  denied_devices?: number;
+}
 
 export interface Denial {
   timestamp: number;

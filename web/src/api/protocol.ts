@@ -37,14 +37,14 @@ type NoParams = Record<string, never>;
  */
 export interface Watches {
   overview: Method<NoParams, master.Overview>;
-  /** A sample every 10 s since the election, for up to an hour. Empty if the ACLs hide anything. */
+  /** A sample every 10 s since the election, for up to an hour. Hidden roles are left out. */
   history: Method<NoParams, master.Sample[]>;
   map: Method<NoParams, master.MapCell[]>;
   task: Method<Pick<master.Ids, "frameworkId" | "taskId">, master.TaskDetail | null>;
   agent: Method<Pick<master.Ids, "agentId">, master.AgentDetail | null>;
   framework: Method<Pick<master.Ids, "frameworkId">, master.FrameworkDetail | null>;
   masters: Method<NoParams, master.Masters>;
-  /** A sample from the task's agent every 2 s. Counters are cumulative. */
+  /** A sample from the task's agent every 3 s. Counters are cumulative. */
   usage: Method<relay.TaskRef, proto.Usage>;
   /** Repeats a `GET` on the app scheduler after each change of its apps. */
   schedulerWatch: Method<relay.SchedulerWatch, relay.SchedulerResponse>;
@@ -54,6 +54,8 @@ export interface Watches {
 export interface Streams {
   window: Method<WindowQuery, master.WindowUpdate<Rows[master.Table]>>;
   readFile: Method<relay.ReadFile, relay.FileChunk>;
+  /** The samples that an agent has recorded, and then new samples every 3 s. */
+  usageHistory: Method<relay.UsageFilter, proto.UsageHistory>;
   /** Runs a command in a task until the request is cancelled. It must not be repeated. */
   terminal: Method<relay.OpenTerminal, relay.TerminalEvent>;
 }

@@ -1,41 +1,58 @@
+import { Notice } from "../components/Notice";
 import { Stat, Stats } from "../components/Stats";
 import { Time } from "../components/Time";
 import { AppExplanation } from "../explain/AppExplanation";
-import { formatMebibytes, formatNumber } from "../format";
+import { capitalize, formatMebibytes, formatNumber } from "../format";
 import type { AppProps } from "./api";
 import { Configuration } from "./Configuration";
 import { DeploymentProgress } from "./DeploymentProgress";
 import { Instances } from "./Instances";
-import { amountOf } from "./model";
+import { type AppStatus, amountOf } from "./model";
+import { Scaling } from "./Scaling";
+import { TrafficCharts } from "./TrafficCharts";
+import { UsageCharts } from "./UsageCharts";
+import { useAppUsage } from "./useAppUsage";
 
 export function AppOverview(props: AppProps) {
   const { status } = props;
-  const { app, ready, unknown, target, deployment } = status;
+  const { app, ready, target, deployment, rebalance, routes = [] } = status;
   const [cpus, mem] = [amountOf(app, "cpus"), amountOf(app, "mem")];
-  const isChecked = app.healthChecks ?? app.containers?.some(({ healthCheck }) => healthCheck);
-  const criterion = isChecked ? "Passing their health check" : "No health check";
+  const usage = useAppUsage(props);
   return (
     <>
       <AppExplanation status={status} />
       {deployment && <DeploymentProgress status={status} deployment={deployment} />}
+      {rebalance?.active && <Notice tone="busy">{capitalize(rebalance.summary)}</Notice>}
       <Stats>
-        <Stat label="Ready instances" detail={unknown ? `${unknown} unknown` : criterion}>
+        <Stat label="Ready instances" detail={readiness(status)}>
           {ready} / {target}
         </Stat>
-        <Stat label="CPUs" detail={`${formatNumber(cpus)} per instance`}>
+        <Stat label="Requested CPUs" detail={`${formatNumber(cpus)} per instance`}>
           {formatNumber(cpus * target)}
         </Stat>
-        <Stat label="Memory" detail={`${formatMebibytes(mem)} per instance`}>
+        <Stat label="Requested memory" detail={`${formatMebibytes(mem)} per instance`}>
           {formatMebibytes(mem * target)}
         </Stat>
         <Stat label="Changed" detail={<Time at={app.version} absolute />}>
           <Time at={app.version} />
         </Stat>
       </Stats>
+      {routes.length > 0 && <TrafficCharts id={app.id} />}
+      <UsageCharts status={status} usage={usage} />
       <div className="split">
-        <Instances {...props} />
+        <div className="stack">
+          <Instances {...props} usage={usage.byInstance} />
+          <Scaling status={status} />
+        </div>
         <Configuration {...props} />
       </div>
     </>
   );
+}
+
+function readiness({ app, unknown, sleeping }: AppStatus): string {
+  if (sleeping) return "Sleeping until a request arrives";
+  if (unknown) return `${unknown} unknown`;
+  const isChecked = app.healthChecks ?? app.containers?.some(({ healthCheck }) => healthCheck);
+  return isChecked ? "Passing their health check" : "No health check";
 }

@@ -6,8 +6,10 @@ import { Fact, Facts } from "../components/Facts";
 import { Time } from "../components/Time";
 import { formatCount, formatDuration, formatMebibytes } from "../format";
 import { rolePath, taskPath } from "../paths";
+import { Addresses } from "./Addresses";
 import type { AppProps } from "./api";
 import { amountOf, commandOf, containersOf, type HealthCheck } from "./model";
+import { Variables } from "./Variables";
 
 /** The narrow column of an app's or job's overview. */
 export function Configuration(props: AppProps) {
@@ -17,17 +19,12 @@ export function Configuration(props: AppProps) {
   return (
     <div className="stack">
       <LastFailure {...props} />
+      <Addresses status={props.status} />
       <Card title="Configuration">
         <Facts>
           <Fact label="Id">
             <Copy text={app.id} />
           </Fact>
-          {props.status.routes?.map(({ url, problem }) => (
-            <Fact key={url} label="Route">
-              <Copy text={url} />
-              {problem && <div>{problem}</div>}
-            </Fact>
-          ))}
           <Fact label="Containers">{containersOf(app)}</Fact>
           <Fact label="Image">{image && <Copy text={image} />}</Fact>
           <Fact label="Command">{command && <Copy text={command} />}</Fact>
@@ -45,6 +42,7 @@ export function Configuration(props: AppProps) {
           </Fact>
         </Facts>
       </Card>
+      <Variables app={app} />
     </div>
   );
 }

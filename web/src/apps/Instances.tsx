@@ -1,21 +1,25 @@
-import { Box } from "lucide-react";
+import { Box, Moon } from "lucide-react";
 import { useState } from "react";
 import { Card } from "../components/Card";
 import { Copy } from "../components/Copy";
 import { Empty } from "../components/Placeholder";
 import { type Column, Table } from "../components/Table";
 import { Time } from "../components/Time";
+import { formatBytes, formatCores } from "../format";
 import { taskPath } from "../paths";
+import type { Total } from "../usage/series";
 import { type AppProps, PAGE_SIZE } from "./api";
 import type { Instance } from "./model";
 import { Pager } from "./Pager";
-import { shortInstanceId } from "./paths";
+import { instanceIdOf, shortInstanceId } from "./paths";
 import { StateBadge } from "./states";
 
-const COLUMNS: Column<Instance>[] = [
+type Row = Instance & { usage?: Total };
+
+const COLUMNS: Column<Row>[] = [
   {
     title: "Instance",
-    width: 150,
+    width: 125,
     cell: ({ index, taskId }) => (
       <code>
         #{index} <span className="muted">{shortInstanceId(taskId)}</span>
@@ -24,7 +28,6 @@ const COLUMNS: Column<Instance>[] = [
   },
   {
     title: "State",
-    width: 170,
     cell: ({ state, silentSince, spare }) => (
       <>
         <StateBadge state={state} silentSince={silentSince} />{" "}
@@ -38,8 +41,22 @@ const COLUMNS: Column<Instance>[] = [
     cell: ({ host, ports: [port] }) => <Copy text={port ? `${host}:${port}` : host} />,
   },
   {
+    title: "CPU",
+    width: 65,
+    align: "right",
+    from: "medium",
+    cell: ({ usage }) => usage && formatCores(usage.cpus),
+  },
+  {
+    title: "Memory",
+    width: 85,
+    align: "right",
+    from: "medium",
+    cell: ({ usage }) => usage && formatBytes(usage.memory),
+  },
+  {
     title: "Started",
-    width: 110,
+    width: 105,
     align: "right",
     from: "medium",
     cell: ({ startedAt }) => startedAt && <Time at={startedAt} />,
@@ -47,14 +64,31 @@ const COLUMNS: Column<Instance>[] = [
 ];
 
 /** Shows a table for each version that has instances, newest first. */
-export function Instances({ status: { instances, target }, frameworkId }: AppProps) {
+export function Instances({
+  status,
+  frameworkId,
+  usage,
+}: AppProps & { usage: Map<string, Total> }) {
+  const instances = status.instances.map((instance) => ({
+    ...instance,
+    usage: usage.get(instanceIdOf(instance.taskId)),
+  }));
   const versions = [...new Set(instances.map(({ version }) => version))].sort().reverse();
   if (versions.length === 0) {
     return (
       <Card title="Instances">
-        <Empty icon={Box} title="No instance runs">
-          {target === 0 && "Scale the app to start it again."}
-        </Empty>
+        {status.sleeping ? (
+          <Empty icon={Moon} title="The app sleeps">
+            The next request to its route starts an instance.
+          </Empty>
+        ) : (
+          <Empty icon={Box} title="No instance runs">
+            {status.target === 0 &&
+              (status.autoscale
+                ? "Requests do not start a suspended app."
+                : "Scale the app to start it again.")}
+          </Empty>
+        )}
       </Card>
     );
   }
@@ -75,7 +109,7 @@ export function Instances({ status: { instances, target }, frameworkId }: AppPro
 interface VersionInstancesProps {
   version: string;
   frameworkId: string;
-  instances: Instance[];
+  instances: Row[];
 }
 
 function VersionInstances({ version, frameworkId, instances }: VersionInstancesProps) {

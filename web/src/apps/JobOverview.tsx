@@ -14,6 +14,7 @@ import { Configuration } from "./Configuration";
 import { Instances } from "./Instances";
 import type { Job, Run } from "./model";
 import { StateBadge } from "./states";
+import { useAppUsage } from "./useAppUsage";
 
 export function JobOverview({ job, ...props }: AppProps & { job: Job }) {
   const { app, instances, lastRun, nextRunAt } = props.status;
@@ -40,13 +41,17 @@ export function JobOverview({ job, ...props }: AppProps & { job: Job }) {
       </Stats>
       <div className="split">
         <div className="stack">
-          {instances.length > 0 && <Instances {...props} />}
+          {instances.length > 0 && <JobInstances {...props} />}
           <Runs id={app.id} completions={job.completions} />
         </div>
         <Configuration {...props} />
       </div>
     </>
   );
+}
+
+function JobInstances(props: AppProps) {
+  return <Instances {...props} usage={useAppUsage(props).byInstance} />;
 }
 
 function Runs({ id, completions }: { id: string; completions: number }) {

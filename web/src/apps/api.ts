@@ -66,6 +66,7 @@ interface PageQuery {
   group?: string;
   kind?: Kind;
   text: string;
+  order?: "attention";
   first?: number;
 }
 

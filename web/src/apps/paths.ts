@@ -50,9 +50,14 @@ export function appOfTask(taskId: string): string | undefined {
   return end > 0 ? idOfSafeName(taskId.slice(0, end)) : undefined;
 }
 
+/** Returns the UUID that the tasks of one instance share. */
+export function instanceIdOf(taskId: string): string {
+  return taskId.split(INSTANCE_SEPARATOR).at(-1)?.split(".")[0] ?? taskId;
+}
+
 /** Returns the beginning of the instance's UUID, as `mezzo app show` prints it. */
 export function shortInstanceId(taskId: string): string {
-  return taskId.split(INSTANCE_SEPARATOR).at(-1)?.slice(0, 8) ?? taskId;
+  return instanceIdOf(taskId).slice(0, 8);
 }
 
 /** Like `shortInstanceId`, with the name of the container if the task is part of a pod. */

@@ -5,6 +5,9 @@ import type { AppStatus, Instance, Run } from "./model";
 
 type State = Instance["state"] | Run["state"];
 
+/** Time after which an app is degraded if the instances that it has added are not ready. */
+const SCALING_MS = 120_000;
+
 const TONES: Record<State, Tone> = {
   starting: "busy",
   ready: "good",
@@ -37,6 +40,11 @@ export function AppBadge({ status }: { status: AppStatus }) {
   return <Badge tone={tone}>{word}</Badge>;
 }
 
+export function needsAttention(status: AppStatus): boolean {
+  const [tone] = appState(status);
+  return status.held || tone === "bad" || tone === "warning";
+}
+
 function appState(status: AppStatus): [Tone, string] {
   const { app, target, ready, unknown, deployment, waiting, gaveUp } = status;
   if (gaveUp) return ["bad", "Failed"];
@@ -45,8 +53,17 @@ function appState(status: AppStatus): [Tone, string] {
   if (deployment?.state === "awaitingPromotion") return ["busy", "Canary"];
   if (waiting) return ["warning", ready > 0 && ready < target ? "Degraded" : "Waiting"];
   if (deployment) return ["busy", "Deploying"];
+  if (status.sleeping) return ["idle", "Sleeping"];
   if (app.instances === 0) return ["idle", "Suspended"];
+  if (ready < target && isScalingUp(status)) return ["busy", ready > 0 ? "Scaling" : "Waking"];
   return ready < target ? ["warning", "Degraded"] : ["good", "Running"];
+}
+
+/** Returns whether only the instances that the autoscaler has just added are missing. */
+function isScalingUp({ autoscale, ready, lastFailure }: AppStatus): boolean {
+  const decision = autoscale?.decisions.at(-1);
+  if (!decision || (lastFailure && lastFailure.time > decision.time)) return false;
+  return ready >= decision.from && Date.now() - Date.parse(decision.time) < SCALING_MS;
 }
 
 function jobState({ app, lastRun, unknown, waiting }: AppStatus): [Tone, string] {

@@ -57,6 +57,17 @@ function adjusting(binding: Binding, adjust: Binding["write"]): Binding {
 
 export const schedule = mainField(text("mezzo", "job", "schedule", "cron"));
 
+const AUTOSCALE = ["mezzo", "autoscale"];
+
+/** Binds a setting of the autoscaler. Emptying both bounds turns it off. */
+export function autoscale(...path: Path): Binding {
+  return adjusting(number(...AUTOSCALE, ...path), (definition, input) => {
+    const { min, max } = asObject(valueAt(definition, AUTOSCALE));
+    const isOff = !input && min === undefined && max === undefined;
+    return isOff ? withValue(definition, AUTOSCALE, undefined) : definition;
+  });
+}
+
 export const healthPath = mainField(text("healthChecks", 0, "path"), {
   protocol: "MESOS_HTTP",
   delaySeconds: 1,

@@ -95,6 +95,20 @@ export const SECTIONS: Record<Kind, Record<string, Input[]>> = {
         isHidden: isPod,
       },
     ],
+    Autoscaling: [
+      { label: "Minimum", binding: bind.autoscale("min"), hint: "With 0, an idle app sleeps" },
+      { label: "Maximum", binding: bind.autoscale("max") },
+      {
+        label: "CPU target (%)",
+        binding: bind.autoscale("target", "cpu"),
+        hint: "Of the requested CPUs",
+      },
+      {
+        label: "Concurrency target",
+        binding: bind.autoscale("target", "concurrency"),
+        hint: "Open requests per instance",
+      },
+    ],
     Updates: [
       {
         label: "Canaries",

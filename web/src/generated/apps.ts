@@ -78,6 +78,9 @@ export type AppStatus = {
   deployment: Deployment | null;
   waiting: string | null;
   drainWarning: string | null;
+  sleeping?: boolean;
+  autoscale: AutoscaleStatus | null;
+  rebalance: Rebalance | null;
   held: boolean;
   gaveUp: boolean;
   lastFailure: TaskFailure | null;
@@ -105,6 +108,25 @@ export type Artifact = {
   executable: boolean;
   cache: boolean;
   destPath?: string;
+};
+
+export type Autoscale = {
+  min: number;
+  max: number;
+  target?: AutoscaleTarget;
+  idleAfter?: Seconds;
+  scaleDownAfter?: Seconds;
+};
+
+export type AutoscaleStatus = {
+  summary: string;
+  decisions: Array<ScalingDecision>;
+};
+
+export type AutoscaleTarget = {
+  cpu?: number;
+  concurrency?: number;
+  runQueueDelay?: number;
 };
 
 export type Cause = {
@@ -220,6 +242,7 @@ export type ExecutorResources = {
 export type Explanation = {
   summary: string;
   agents: Array<AgentReason>;
+  autoscale: AutoscaleStatus | null;
 };
 
 export type Extensions = {
@@ -239,6 +262,7 @@ export type Extensions = {
   restart?: RestartPolicy;
   preStop?: PreStop;
   instances?: Instances;
+  autoscale?: Autoscale;
   job?: Job;
 };
 
@@ -333,6 +357,16 @@ export type LinuxInfo = {
   ipcInfo?: IpcInfo;
 };
 
+export type NameKind = "app" | "firstInstance" | "allInstances" | "vip";
+
+export type NameStatus = {
+  kind: NameKind;
+  name: string;
+  port: number | null;
+  address: string | null;
+  problem: string | null;
+};
+
 export type Network = {
   name?: string;
   mode: NetworkMode;
@@ -340,6 +374,12 @@ export type Network = {
 };
 
 export type NetworkMode = "container" | "container/bridge" | "host";
+
+export type NetworkStatus = {
+  enabled: boolean;
+  isolateRoles: boolean;
+  names: Array<NameStatus>;
+};
 
 export type OnFailure = "rollback" | "pause";
 
@@ -477,6 +517,13 @@ export type ReadinessResult = {
   ready: boolean;
 };
 
+export type Rebalance = {
+  active: boolean;
+  moved: number;
+  summary: string;
+  problem: string | null;
+};
+
 export type Residency = {
   relaunchEscalationTimeoutSeconds: number;
   taskLostBehavior: TaskLostBehavior;
@@ -527,6 +574,13 @@ export type Run = {
 };
 
 export type RunState = "active" | "succeeded" | "failed" | "stopped";
+
+export type ScalingDecision = {
+  time: Timestamp;
+  from: number;
+  to: number;
+  reason: string;
+};
 
 export type Schedule = {
   cron: string;
@@ -581,6 +635,18 @@ export type TcpCheck = {
 };
 
 export type Timestamp = string;
+
+export type TrafficHistory = {
+  intervalSeconds: number;
+  samples: Array<TrafficSample>;
+};
+
+export type TrafficSample = {
+  requests: number;
+  errors: number;
+  meanMs: number | null;
+  p95Ms: number | null;
+};
 
 export type UnreachableStrategy = "disabled" | { inactiveAfterSeconds: number, expungeAfterSeconds: number };
 

@@ -10,6 +10,7 @@ export type AgentDetail = {
   key: string;
   agentId: string;
   hostname: string;
+  machineName: string | null;
   port: number;
   state: AgentState;
   since: number;
@@ -27,6 +28,7 @@ export type AgentRow = {
   key: string;
   agentId: string;
   hostname: string;
+  machineName: string | null;
   port: number;
   state: AgentState;
   since: number;
@@ -226,6 +228,7 @@ export type Overview = {
   agents: { [key in AgentState]?: number };
   frameworks: number;
   tasks: number;
+  partial: boolean;
   total: Amounts;
   allocated: Amounts;
   offered: Amounts;
@@ -234,6 +237,7 @@ export type Overview = {
 export type Permission = {
   action: string;
   object?: string;
+  role?: string;
 };
 
 export type RoleOnAgent = {
@@ -260,9 +264,9 @@ export type RoleRow = {
 
 export type Sample = {
   time: number;
-  total: Amounts;
-  allocated: Amounts;
-  tasks: number;
+  cpus: number;
+  mem: number;
+  tasks: number | null;
 };
 
 export type SearchResult = {

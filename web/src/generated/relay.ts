@@ -78,6 +78,13 @@ export type TerminalEvent = { "type": "started", id: string } | { "type": "outpu
 
 export type TerminalInput = { id: string } & ({ "type": "keys", text: string } | { "type": "resize", rows: number, columns: number } | { "type": "resume" });
 
+export type UsageFilter = {
+  agentId: string;
+  frameworkId: string;
+  taskIdPrefix?: string;
+  containerId?: string;
+};
+
 export type VolumeRef = {
   agentId: string;
   role: string;

@@ -3,6 +3,7 @@
 export type Endpoints = {
   endpoints: { [key in string]: string };
   files: { [key in string]: string };
+  warnings?: Array<string>;
 };
 
 export type JsonValue = number | string | boolean | Array<JsonValue> | { [key in string]: JsonValue } | null;

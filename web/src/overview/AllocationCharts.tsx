@@ -5,11 +5,11 @@ import { formatCount, formatNumber } from "../format";
 import { CPUS, MEMORY } from "../resources";
 
 export function AllocationCharts({ overview }: { overview: Overview }) {
-  const { total, allocated, tasks, agents, frameworks } = overview;
+  const { total, allocated, tasks, agents, frameworks, partial } = overview;
   const history = useWatch("history", {}).data ?? [];
   // The current values are newer than the last sample, even if the browser's clock is behind.
   const time = Math.max(Date.now() / 1000, history.at(-1)?.time ?? 0);
-  const points = [...history, { time, total, allocated, tasks }];
+  const points = [...history, { time, cpus: allocated.cpus ?? 0, mem: allocated.mem ?? 0, tasks }];
 
   return (
     <div className="grid">
@@ -19,15 +19,15 @@ export function AllocationCharts({ overview }: { overview: Overview }) {
           <Chart
             key={name}
             title={label}
-            note={`${format(capacity - (allocated[name] ?? 0))} free`}
+            note={partial ? "In your roles" : `${format(capacity - (allocated[name] ?? 0))} free`}
             points={points}
             series={[
               {
                 label: `of ${format(capacity)} allocated`,
-                value: (point) => point.allocated[name] ?? 0,
+                value: (point) => point[name],
               },
             ]}
-            limit={capacity}
+            limit={partial ? undefined : capacity}
             format={format}
           />
         );

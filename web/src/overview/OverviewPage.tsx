@@ -1,16 +1,20 @@
 import { Link } from "wouter";
 import { useWatch } from "../api/hooks";
 import type { ClusterEvent, Overview, Severity } from "../api/protocol";
+import { useAppPage } from "../apps/api";
 import { Deployments } from "../apps/Deployments";
+import type { AppStatus } from "../apps/model";
+import { needsAttention } from "../apps/states";
 import { type Tone, ToneIcon } from "../components/Badge";
 import { Card } from "../components/Card";
 import { Loaded } from "../components/Loaded";
 import { Page } from "../components/Page";
 import { Empty } from "../components/Placeholder";
 import { Time } from "../components/Time";
-import { firstLine } from "../format";
+import { firstLine, formatCount } from "../format";
 import { targetPath } from "../paths";
 import { AllocationCharts } from "./AllocationCharts";
+import { Apps } from "./Apps";
 import { ClusterMap } from "./ClusterMap";
 import "./OverviewPage.css";
 
@@ -19,6 +23,9 @@ const TONES: Record<Severity, Tone> = { info: "idle", warning: "warning", critic
 export function OverviewPage() {
   const remote = useWatch("overview", {});
   const { cluster, version } = remote.data ?? {};
+  // Errors stay hidden, because the app scheduler is optional.
+  const { data, error } = useAppPage({ kind: "app", text: "", order: "attention" });
+  const page = error ? undefined : data;
   return (
     <Page
       title="Overview"
@@ -29,10 +36,13 @@ export function OverviewPage() {
       <Loaded remote={remote}>
         {(overview) => (
           <>
-            <Health overview={overview} />
+            <Health overview={overview} apps={page?.apps ?? []} />
             <AllocationCharts overview={overview} />
             <div className="split">
-              <ClusterMap />
+              <div className="stack">
+                {page && <Apps page={page} />}
+                <ClusterMap />
+              </div>
               <div className="stack">
                 <Deployments />
                 <Events events={overview.events} />
@@ -45,13 +55,25 @@ export function OverviewPage() {
   );
 }
 
-function Health({ overview: { summary, problems } }: { overview: Overview }) {
+function Health({
+  overview: { summary, problems },
+  apps,
+}: {
+  overview: Overview;
+  apps: AppStatus[];
+}) {
   const worst = problems.find(({ severity }) => severity !== "info");
+  const troubled = apps.filter(needsAttention).length;
+  const verb = troubled === 1 ? "needs" : "need";
+  const toneOfApps = troubled > 0 ? "warning" : "good";
   return (
     <section className="card health" aria-label="Health">
       <p>
-        <ToneIcon tone={worst ? TONES[worst.severity] : "good"} />
-        <strong>{summary}</strong>
+        <ToneIcon tone={worst ? TONES[worst.severity] : toneOfApps} />
+        <strong>
+          {summary}
+          {troubled > 0 && ` ${formatCount(troubled, "app")} ${verb} attention.`}
+        </strong>
       </p>
       {problems.map(({ message, target }, index) => (
         <Link key={index} className="truncate" href={targetPath(target)}>

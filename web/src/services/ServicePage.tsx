@@ -76,6 +76,11 @@ function Details({ name, state, reasons, plans, nodes, parameters }: ServiceStat
           href={(node) => `/tasks?q=${name}.${node.name}.`}
         />
       </Card>
+      {clients.data?.warnings?.map((warning) => (
+        <Notice key={warning} tone={TONES.degraded}>
+          {warning}
+        </Notice>
+      ))}
       {clients.data && <Values title="Endpoints" values={clients.data.endpoints} />}
       <Values title="Parameters" values={parameters} />
       <Card title="Ended plans" flush>

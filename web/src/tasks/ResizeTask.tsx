@@ -28,7 +28,7 @@ export function ResizeTask({ task }: { task: TaskDetail }) {
       label="Resize"
       title={`Resize ${task.name}`}
       command={`mezzo resize ${shellQuote(task.taskId)} --cpus N --mem SIZE`}
-      denied={usePermission("resize_tasks", task.frameworkPrincipal)}
+      denied={usePermission("resize_tasks", task.frameworkPrincipal, task.role)}
       run={run}
     >
       <p>The task keeps running. Its memory cannot shrink below what it uses.</p>

@@ -102,7 +102,7 @@ function Kill({ task }: { task: TaskDetail }) {
       variant="danger"
       title={`Kill ${task.name}?`}
       command={`mezzo kill ${shellQuote(taskId)}`}
-      denied={usePermission("teardown_frameworks", task.frameworkPrincipal)}
+      denied={usePermission("teardown_frameworks", task.frameworkPrincipal, task.role)}
       run={() => connection.call("killTask", { frameworkId, taskId })}
     >
       <p>

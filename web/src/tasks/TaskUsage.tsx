@@ -1,33 +1,26 @@
-import { useEffect, useState } from "react";
 import { useWatch } from "../api/hooks";
 import type { TaskDetail, TaskStatistics } from "../api/protocol";
 import { Chart } from "../components/Chart";
 import { Loaded } from "../components/Loaded";
-import { formatBytes, formatNumber, MEBIBYTE } from "../format";
+import { formatBytes, formatCores, formatNumber, formatRate, MEBIBYTE } from "../format";
+import type { UsagePoint } from "../usage/series";
+import { useUsage } from "../usage/useUsage";
 import { Denials } from "./Denials";
-import { type UsagePoint, usagePoints } from "./usage";
 
-/** Ten minutes, at one sample every 2 s. */
-const MAX_SAMPLES = 300;
-
-const formatRate = (count: number) => `${formatNumber(count)}/s`;
 const total = (count = 0) => `${formatNumber(count)} in total`;
 const formatThroughput = (bytes: number) => `${formatBytes(bytes)}/s`;
 
-/** Charts the samples that the task's agent has sent since the page was opened. */
+/** Charts the recent usage of a task's container. */
 export function TaskUsage({ task }: { task: TaskDetail }) {
-  const remote = useWatch("usage", { frameworkId: task.frameworkId, taskId: task.taskId });
+  const { agentId, frameworkId, taskId } = task;
+  const remote = useWatch("usage", { frameworkId, taskId });
   const latest = remote.data?.tasks?.[0];
-  const [samples, setSamples] = useState<TaskStatistics[]>([]);
-
-  useEffect(() => {
-    if (latest) setSamples((old) => [...old, latest].slice(-MAX_SAMPLES));
-  }, [latest]);
-
-  const points = usagePoints(samples);
+  const containerId = latest?.container_id.value;
+  const [history] = useUsage(containerId ? [{ agentId, frameworkId, containerId }] : []);
+  const points = history?.series[0]?.points ?? [];
   const deniedConnections = latest?.statistics?.net_denied_connections;
   return (
-    <Loaded remote={remote}>
+    <Loaded remote={{ ...remote, error: remote.error ?? history?.error }}>
       {({ features_off = [] }) => (
         <>
           <div className="grid">
@@ -68,7 +61,7 @@ function LimitCharts({ task, points }: { task: TaskDetail; points: UsagePoint[] 
           { label: `of ${formatNumber(cpus)} ${kind("cpus")}`, value: (point) => point.cpus },
         ]}
         limit={cpus}
-        format={(used) => used.toFixed(3)}
+        format={formatCores}
       />
       <Chart
         title="Memory"
