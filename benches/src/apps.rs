@@ -2,13 +2,15 @@
 //!
 //! - `start`: many instances of one app, compared with a bare framework.
 //! - `updates`: rolling updates and replacements, compared with Nomad.
-//! - `scale`: many apps on simulated agents.
+//! - `scale`: many apps on simulated agents, running or sleeping.
+//! - `wake`: the first request to a sleeping app, compared with Podman.
 //! - `deployer`: the client of the scheduler.
 
 mod deployer;
 pub mod scale;
 pub mod start;
 pub mod updates;
+pub mod wake;
 
 use crate::conditions::Conditions;
 use crate::result::{Baseline, Goal, Measurement, median};

@@ -76,7 +76,7 @@ use self::scheduling::lending;
 type Bench = fn(&Sizes, &mut dyn FnMut(Measurement)) -> Result<()>;
 
 /// All benchmarks. The argument `api` selects every name that starts with `api/`.
-const BENCHES: [(&str, Bench); 41] = [
+const BENCHES: [(&str, Bench); 43] = [
     ("allocator", allocator::run),
     ("api/state", api::state),
     ("api/watchers", api::watchers),
@@ -87,6 +87,8 @@ const BENCHES: [(&str, Bench); 41] = [
     ("apps/start", apps::start::run),
     ("apps/updates", apps::updates::run),
     ("apps/scale", apps::scale::run),
+    ("apps/sleeping", apps::scale::run_sleeping),
+    ("apps/wake", apps::wake::run),
     ("disks", disks::run),
     ("drivers", drivers::run),
     ("ebpf", ebpf::run),

@@ -1,6 +1,7 @@
 //! Apps: `mezzo marathon` with real masters, agents and clients.
 
 mod access;
+mod autoscaling;
 mod cli;
 mod clients;
 mod dashboard;

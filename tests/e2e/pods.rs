@@ -201,7 +201,7 @@ async fn command_line_and_web_interface_show_each_task_of_a_pod() {
     mezzo(&cluster, &["exec", "left", "--", "sh", "-c", "echo left > shared/file"]);
     assert_eq!(mezzo(&cluster, &["cp", "right:shared/file", "-"]), "left");
     assert!(mezzo(&cluster, &["stats", "left"]).contains("left"));
-    assert!(mezzo(&cluster, &["ps"]).contains(" POD "));
+    assert!(mezzo(&cluster, &["ps", "--wide"]).contains(" POD "));
     let rows: Vec<Value> =
         serde_json::from_str(&mezzo(&cluster, &["ps", "--pod=pair", "--output=json"])).unwrap();
     assert_eq!(Vec::from_iter(rows.iter().map(|row| &row["pod"])), ["pair", "pair"]);

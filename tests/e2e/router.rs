@@ -1,6 +1,7 @@
 //! `mezzo router` on a machine that `mezzo cluster init` has set up.
 
 mod restarts;
+mod sleep;
 mod suite;
 
 use std::fs;

@@ -4,7 +4,7 @@ pub mod access;
 mod agent_tokens;
 mod endpoint_access;
 mod plugins;
-mod reload;
+pub(crate) mod reload;
 mod roles;
 mod secrets;
 pub mod secrets_key;

@@ -2,6 +2,8 @@
 
 mod access;
 mod cassandra;
+mod certificates;
+mod credentials;
 mod elasticsearch;
 mod encryption;
 mod faults;
@@ -10,10 +12,14 @@ mod kafka;
 mod ledger;
 mod mysql;
 mod packages;
+mod references;
+mod software;
 mod updates;
 mod yarn;
 mod zookeeper;
 
+use anyhow::{Result, ensure};
+use mezzo_tests_harness::ServiceCluster;
 use serde_json::Value;
 
 pub const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../frameworks/services/example");
@@ -33,6 +39,17 @@ fn all_nodes(status: &Value) -> &[Value] {
 fn leader(status: &Value, kind: &str) -> Value {
     let leader = nodes(status, kind).into_iter().min_by_key(|node| node["leader"] != true);
     leader.expect("the type should have nodes")
+}
+
+/// Sets the parameter `PLAN_schedule` until the plan has succeeded.
+fn run_on_schedule(cluster: &ServiceCluster, service: &str, plan: &str) -> Result<()> {
+    let setting = format!("--set={plan}_schedule=*/20 * * * * *");
+    let result =
+        cluster.as_client(|| cluster.master.mezzo(&["service", "update", service, &setting]))?;
+    ensure!(result.status.success(), "{result:?}");
+    cluster.wait_for(service, |status| status["last_success"][plan].is_number())?;
+    cluster.mezzo(&format!("service update {service} --set {plan}_schedule="))?;
+    cluster.wait_until_ready(service).map(drop)
 }
 
 /// Returns whether one of the reasons why a service waits contains `text`.

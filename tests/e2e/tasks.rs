@@ -7,6 +7,7 @@ mod guards;
 mod health;
 mod lifecycle;
 mod limits;
+mod log_shipping;
 mod placement;
 mod resize;
 pub mod sandbox;

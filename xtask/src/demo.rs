@@ -58,6 +58,7 @@ const SCENARIOS: &[Scenario] = &[
         requirement: WEB_SERVER,
         run: app::roll_back,
     },
+    Scenario { title: "a request wakes a sleeping app", requirement: WEB_SERVER, run: app::wake },
     Scenario {
         title: "a CPU burner is limited to its share",
         requirement: ISOLATION,

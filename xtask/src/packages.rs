@@ -114,6 +114,8 @@ pub const TESTS: &[Package] = &[
     OPENSSL,
     DIG,
     program("rclone", "rclone", "is the plugin in the tests of external volumes"),
+    program("rsyslog", "rsyslogd", "is the collector in the tests of log shipping"),
+    file("rsyslog-openssl", "/var/lib/dpkg/info/rsyslog-openssl.list", "lets rsyslog accept TLS"),
     program("fuse3", "fusermount", "mounts rclone's volumes"),
     program("ufw", "ufw", "is the firewall in the tests of networks"),
     program("dnsmasq-base", "dnsmasq", "answers forwarded DNS queries"),

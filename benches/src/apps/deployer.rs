@@ -1,7 +1,7 @@
 //! Runs the app scheduler, and deploys apps through `/v2`.
 
 use anyhow::{Context, Result, ensure};
-use mezzo_tests_harness::{Cluster, Marathon};
+use mezzo_tests_harness::{Cluster, Marathon, retry};
 use serde_json::Value;
 
 pub struct Deployer {
@@ -20,6 +20,18 @@ impl Deployer {
 
     pub fn pid(&self) -> i32 {
         self.marathon.pid()
+    }
+
+    pub fn router_address(&self) -> &str {
+        self.marathon.router_address()
+    }
+
+    pub fn wait_for_no_task(&self) -> Result<()> {
+        retry("the end of all tasks", || {
+            let tasks = self.marathon.request("GET", "/v2/tasks", &Value::Null)?.json();
+            ensure!(tasks["tasks"].as_array().is_some_and(Vec::is_empty), "tasks still run");
+            Ok(())
+        })
     }
 
     /// Creates or updates apps, and waits until their deployment has succeeded.

@@ -1,4 +1,6 @@
-//! Measures how the cost of a change and the scheduler's memory depend on the number of apps.
+//! Measures how the cost of a change, the scheduler's memory and its idle work depend on the number of apps.
+
+use std::time::Duration;
 
 use anyhow::Result;
 use mezzo_tests_harness::{Cluster, Options};
@@ -15,6 +17,7 @@ use crate::simulators::{SimulatorOptions, Simulators};
 const FEW_APPS: usize = 10;
 const APPS_PER_REQUEST: usize = 500;
 const AGENTS: u32 = 100;
+const IDLE_WINDOW: Duration = Duration::from_secs(3);
 
 /// A master, simulated agents and a scheduler with running apps.
 struct Installation {
@@ -27,7 +30,7 @@ struct Installation {
 pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     let count = if sizes.quick { 1000 } else { 10_000 };
     let conditions = Conditions::now()?;
-    let mut installations = [Installation::start(count)?, Installation::start(FEW_APPS)?];
+    let mut installations = Installation::start_pair(count, |number| app(number, 0))?;
     let mut times_ms = [Vec::new(), Vec::new()];
     for version in 1..=sizes.rounds / 3 {
         for (installation, times_ms) in installations.iter_mut().zip(&mut times_ms) {
@@ -56,8 +59,38 @@ pub fn run(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
     Ok(())
 }
 
+/// Runs `apps/sleeping`. The scheduler's process contains the router.
+pub fn run_sleeping(sizes: &Sizes, report: &mut dyn FnMut(Measurement)) -> Result<()> {
+    let count = if sizes.quick { 500 } else { 2000 };
+    let installations = Installation::start_pair(count, sleeping_app)?;
+    for installation in &installations {
+        installation.deployer.wait_for_no_task()?;
+    }
+    let conditions = Conditions::now()?;
+    let mut times_ms = [Vec::new(), Vec::new()];
+    for _ in 0..5 {
+        for (installation, times_ms) in installations.iter().zip(&mut times_ms) {
+            let pid = installation.deployer.pid();
+            let before = counters::cpu_nanoseconds(pid)?;
+            std::thread::sleep(IDLE_WINDOW);
+            times_ms.push(counters::cpu_nanoseconds(pid)?.saturating_sub(before) as f64 / 1e6);
+        }
+    }
+    let note = format!(
+        "CPU time of scheduler and router in {IDLE_WINDOW:?}, with {count} sleeping apps and no \
+         task; baseline: {FEW_APPS} sleeping apps"
+    );
+    report(compare("apps/sleeping", &times_ms, 1.5, &conditions, &note));
+    Ok(())
+}
+
 impl Installation {
-    fn start(apps: usize) -> Result<Installation> {
+    /// Starts an installation with this number of apps, and a small installation.
+    fn start_pair(apps: usize, define: fn(usize) -> Value) -> Result<[Installation; 2]> {
+        Ok([Installation::start(apps, define)?, Installation::start(FEW_APPS, define)?])
+    }
+
+    fn start(apps: usize, define: fn(usize) -> Value) -> Result<Installation> {
         let mut cluster = Cluster::prepare(Options::default())?;
         cluster.start_master()?;
         let resources = "cpus:32;mem:131072;ports:[31000-32000]";
@@ -65,10 +98,19 @@ impl Installation {
         let agents = Simulators::start(cluster.address(), &options, cluster.directory())?;
         let mut deployer = Deployer::start(&cluster)?;
         for numbers in Vec::from_iter(0..apps).chunks(APPS_PER_REQUEST) {
-            deployer.deploy(numbers.iter().map(|number| app(*number, 0)))?;
+            deployer.deploy(numbers.iter().copied().map(define))?;
         }
         Ok(Installation { deployer, _agents: agents, _cluster: cluster })
     }
+}
+
+fn sleeping_app(number: usize) -> Value {
+    let mut app = app(number, 0);
+    app["mezzo"] = json!({
+        "routes": [{"host": format!("app{number}.localhost")}],
+        "autoscale": {"min": 0, "max": 1, "idleAfter": 1},
+    });
+    app
 }
 
 fn app(number: usize, version: usize) -> Value {

@@ -7,10 +7,9 @@ JAVA=(java -cp "$CLASSPATH" -XX:-UsePerfData -XX:+UseSerialGC -XX:TieredStopAtLe
 LOGIN='org.apache.kafka.common.security.plain.PlainLoginModule required username=admin password=benchmark user_admin=benchmark;'
 # A server's id is its port.
 CONTROLLER=19090
-BROKERS=(19091 19092 19093)
 
 settings() {
-  local role=$1 port=$2
+  local role=$1 port=$2 heap=$3
   cat <<END
 node.id=$port
 process.roles=$role
@@ -29,13 +28,14 @@ default.replication.factor=3
 min.insync.replicas=2
 num.partitions=3
 metadata.max.idle.interval.ms=5000
-log.cleaner.dedupe.buffer.size=16777216
+log.cleaner.dedupe.buffer.size=$((${heap%m} * 65536))
+initial.broker.registration.timeout.ms=300000
 END
 }
 
 serve() {
   local role=$1 port=$2 heap=$3 quorum=$4
-  settings "$role" "$port" >"$port.properties"
+  settings "$role" "$port" "$heap" >"$port.properties"
   exec >"$port.log"
   "${JAVA[@]}" -Xmx96m -Dlog4j2.loggerContextFactory=org.apache.logging.log4j.simple.SimpleLoggerContextFactory \
     kafka.tools.StorageTool format --config "$port.properties" --cluster-id benchmark "$quorum"
@@ -51,23 +51,28 @@ produce() {
     sed -n "s|^$1 records sent, \([0-9.]*\) records/sec.*99th.*|\1|p"
 }
 
-# Prints the milliseconds until all brokers are ready, and their rate for $1 records.
-baseline() {
-  local port begin
+# Starts $1 brokers with the heap $2, and prints the milliseconds until all are ready.
+start() {
+  local ports port begin
+  ports=$(seq $((CONTROLLER + 1)) $((CONTROLLER + $1)))
   begin=$(date +%s%3N)
   trap 'kill -KILL $(jobs -p); wait' EXIT
   serve controller "$CONTROLLER" 96m --standalone &
-  for port in "${BROKERS[@]}"; do
-    serve broker "$port" 256m --no-initial-controllers &
+  for port in $ports; do
+    serve broker "$port" "$2" --no-initial-controllers &
   done
-  for port in "${BROKERS[@]}"; do
+  for port in $ports; do
     until : 2>/dev/null <>"/dev/tcp/127.0.0.1/$port"; do
-      ((SECONDS < 200)) || { tail ./*.log >&2 && exit 1; }
+      ((SECONDS < 280)) || { tail ./*.log >&2 && exit 1; }
       sleep 0.1
     done
   done
   echo $(($(date +%s%3N) - begin))
-  produce "$1" "127.0.0.1:${BROKERS[0]}"
+}
+
+start_and_produce() {
+  start 3 256m >/dev/null
+  produce "$1" "127.0.0.1:$((CONTROLLER + 1))"
 }
 
 "$@"

@@ -188,6 +188,7 @@ fn caller_sees_and_changes_only_own_group() {
         "/v2/groups/bank",
         "/mezzo/v1/explain/bank/vault",
         "/mezzo/v1/network/bank/vault",
+        "/mezzo/v1/traffic/bank/vault",
     ] {
         secured.expect(404, "ann", "GET", path, &Null);
     }
@@ -203,6 +204,7 @@ fn caller_sees_and_changes_only_own_group() {
             Null,
         ),
         ("DELETE", "/v2/leader", Null),
+        ("POST", "/mezzo/v1/rebalance/bank/missing", json!({})),
         ("POST", "/mezzo/v1/restart", json!({ "apps": ["/bank/missing"] })),
         ("PUT", "/mezzo/v1/domains/bank.test?role=shop", Null),
         ("DELETE", "/mezzo/v1/domains/bank.test", Null),

@@ -7,6 +7,7 @@ mod ports;
 mod problems;
 mod restore;
 mod routes;
+mod sleep;
 mod volumes;
 
 use std::io::{BufRead, BufReader};

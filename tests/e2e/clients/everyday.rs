@@ -155,7 +155,7 @@ fn ps_lists_ended_tasks_in_order_with_their_cause() {
     stderr_of_failure(&cluster, &Vec::from_iter(run.split(' ')));
     mezzo(&cluster, &["drain", "127.0.0.1"]);
     wait_for_output(&mut cluster, &["explain", "task", "a"], "killed");
-    let listed = mezzo(&cluster, &["ps", "-a"]);
+    let listed = mezzo(&cluster, &["ps", "-a", "--wide"]);
     let rows: Vec<&str> = listed.lines().collect();
     assert!(
         rows[1].contains("health check failed") && rows[2].contains("agent drained"),

@@ -148,7 +148,7 @@ fn inspect_cluster(laptop: &mut Laptop, agent: &Machine) {
     let agent = agent.ip().to_string();
     for (line, text) in [
         ("status", "agents"),
-        ("agents", &agent),
+        ("agents --wide", &agent),
         ("cluster ls", &agent),
         ("masters", ":5050"),
         ("frameworks", "marathon"),

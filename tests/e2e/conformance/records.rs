@@ -41,7 +41,7 @@ records! {
     CommandBatch Command PutAgent RemoveAgent PutFramework RemoveFramework PlaceTasks ForgetTasks PutCounters AgentRecord
     FrameworkRecord TaskKey Placement Counters PutOperations ForgetOperations OperationPlacement PutWeights PutQuotas
     PutMaintenance PutMasters RemoveMaster MasterRecord PutFormat DescriptionRecord LimitationRecord CompletedTaskRecord
-    PutState StateRecord EntryRecord LeaseRecord ZoneRecord NameRecord EndResize PropertyNames
+    PutState StateRecord EntryRecord LeaseRecord ZoneRecord NameRecord EndResize PropertyNames LogStreamRecord
     SecretRecord DataKeyRecord SecretVersionRecord VersionFloorRecord SubnetRecord StableAddressRecord TaskAddressRecord
 }
 

@@ -109,7 +109,8 @@ impl Placeholders {
             "uuid" => "uuid",
             "container_id" => "container",
             "id" if text.len() == 36 => "cluster",
-            "hostname" | "ip" | "pid" | "sandbox_path" | "version" | "ip_address" => {
+            "hostname" | "machine_name" | "ip" | "pid" | "sandbox_path" | "version"
+            | "ip_address" => {
                 return "…".to_owned();
             }
             "command" => return mask_command(&text),

@@ -66,7 +66,7 @@ async fn shows_usage_without_logs_and_host_paths() -> Result<()> {
     let stats = fixture.mezzo(&["stats", "logs", "--interval=10ms"])?;
     assert!(stats.contains("2.0 MiB of 3.0 MiB"), "{stats}");
     fixture.cluster.wait("`mezzo ps` to show the usage", |cluster| {
-        String::from_utf8_lossy(&cluster.mezzo(&["ps"]).ok()?.stdout)
+        String::from_utf8_lossy(&cluster.mezzo(&["ps", "--wide"]).ok()?.stdout)
             .contains(" 2/3 MB")
             .then_some(())
     })?;

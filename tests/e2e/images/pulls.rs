@@ -53,7 +53,11 @@ fn image_in_use_survives_restart_and_prune() {
         .as_str()
         .expect("the digest should be a string")
         .to_owned();
-    assert!(fixture.mezzo(&["ps"]).contains(&format!("{}@{}", fixture.busybox, &digest[..19])));
+    assert!(fixture.mezzo(&["ps", "--wide"]).contains(&format!(
+        "{}@{}",
+        fixture.busybox,
+        &digest[..19]
+    )));
 
     fixture.cluster.kill_agent().expect("the agent should be killed");
     let stale = fixture.cluster.agent_work_dir().join("rootfs/from-before-a-reboot/upper");

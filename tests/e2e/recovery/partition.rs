@@ -176,7 +176,7 @@ async fn agent_resources_may_grow_but_not_shrink() {
     cluster.start_agent().expect("the agent should start with more resources");
     let output = cluster.mezzo(&["agents"]).expect("mezzo should run");
     let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
-    assert!(stdout.contains("0.1 of 65"), "{stdout}");
+    assert!(stdout.contains("0.1/65"), "{stdout}");
     signal_exit(&file);
     let status = probe.until_ended("waits").await;
     assert_eq!(

@@ -11,7 +11,7 @@ use mezzo_proto::internal::v1::{AgentToMaster, Pong, Register, RunTask, StatusUp
 use mezzo_proto::v1::agent::operator_server::{Operator, OperatorServer};
 use mezzo_proto::v1::agent::{
     Call, FileChunk, ReadFileRequest, Response as AgentResponse, StatisticsRequest,
-    StatisticsResponse,
+    StatisticsResponse, UsageHistoryRequest, UsageHistoryResponse,
 };
 use mezzo_proto::v1::{self, TaskState};
 use mezzo_sdk::resource::scalar;
@@ -140,6 +140,13 @@ impl Operator for Spy {
     ) -> Result<Response<Self::ReadFileStream>, Status> {
         self.record_authorization(&request);
         Ok(Response::new(tokio_stream::empty()))
+    }
+
+    async fn usage_history(
+        &self,
+        _: Request<UsageHistoryRequest>,
+    ) -> Result<Response<UsageHistoryResponse>, Status> {
+        Err(Status::unimplemented("the test does not ask for a history"))
     }
 
     async fn statistics(

@@ -623,6 +623,7 @@ fn agent_table(fixture: &Fixture) -> Vec<String> {
         ("mezzo.v1.agent.Operator/Invoke", framed(&flags)),
         ("mezzo.v1.agent.Operator/ReadFile", framed(&read)),
         ("mezzo.v1.agent.Operator/Statistics", framed(&())),
+        ("mezzo.v1.agent.Operator/UsageHistory", framed(&())),
         ("mezzo.v1.agent.Sessions/Connect", framed(&attach)),
         ("mezzo.v1.agent.Images/List", framed(&())),
         ("mezzo.v1.agent.Images/Pull", framed(&())),

@@ -32,7 +32,7 @@ fn master_reloads_credentials_unless_they_are_invalid() -> Result<()> {
 }
 
 /// Signals the machine's daemons, and returns the lines that they have logged since.
-fn reload(machine: &Machine, daemons: usize) -> Result<String> {
+pub(crate) fn reload(machine: &Machine, daemons: usize) -> Result<String> {
     let start = machine.log().len();
     machine.signal(Signal::SIGHUP)?;
     eventually("the reload", || {

@@ -58,6 +58,45 @@ fn running(user: &Machine, count: usize) -> Result<Vec<[String; 2]>> {
 }
 
 #[test]
+fn commands_accept_names_of_apps_and_machines() -> Result<()> {
+    let mut cluster = JoinedCluster::init(&[])?;
+    let _agent = cluster.add_agent()?;
+    let ann = add_developer(&mut cluster, "ann", "shop")?;
+    let script = "echo number $MEZZO_INSTANCE_INDEX; sleep 1000";
+    shell(&ann, "app create web --instances 2 --wait", script)?;
+    for (command, expected) in
+        [("exec web", "0"), ("exec web.1", "1"), ("app exec /shop/web.1", "1")]
+    {
+        assert_eq!(shell(&ann, command, "echo $MEZZO_INSTANCE_INDEX")?.trim(), expected);
+    }
+    assert_eq!(run(&ann, "logs web")?.lines().count(), 2);
+    assert_eq!(run(&ann, "logs web.1")?.trim(), "number 1");
+    assert!(run(&ann, "stats web.1 --interval 10ms --output json")?.contains("shop_web"));
+    run(&ann, "cp /etc/passwd /shop/web.1:copy")?;
+    assert!(run(&ann, "cp web.1:copy -")?.contains("root:"));
+    assert_fails(&ann, "port-forward web.2 80", "/shop/web has no instance 2");
+    for command in ["ps", "agents"] {
+        let table = run(&cluster.first, command)?;
+        assert!(table.lines().all(|line| line.chars().count() <= 100), "{table}");
+    }
+
+    run(&ann, "app scale web 0 --wait")?;
+    assert_fails(&ann, "exec web -- true", "/shop/web has no running instance");
+    run(&ann, "run --detach --cpus 0.1 --name web -- sleep 1000")?;
+    assert_fails(&ann, "logs web", "matches both the app /shop/web and the task web");
+
+    let name = std::fs::read_to_string("/proc/sys/kernel/hostname")?.trim().to_lowercase();
+    run(&cluster.first, &format!("drain {name}"))?;
+    running(&ann, 0)?;
+    run(&cluster.first, &format!("maintenance schedule {name}"))?;
+    run(&cluster.first, &format!("maintenance start {name}"))?;
+    eventually("the agent to leave", || {
+        cluster.first.rows(&["agents"]).ok()?.is_empty().then_some(())
+    })?;
+    run(&cluster.first, &format!("maintenance stop {name}")).map(drop)
+}
+
+#[test]
 fn developers_cannot_see_enter_or_stop_tasks_of_other_roles() -> Result<()> {
     let mut cluster = JoinedCluster::init(&[])?;
     let agent = cluster.add_agent()?;

@@ -15,6 +15,7 @@ fn acls() -> Value {
         "permissive": false,
         "administrators": { "values": ["ops"] },
         "view_services": services,
+        "view_service_secrets": ann("services", &["east"]),
         "manage_services": services,
         "run_tasks": ann("users", &["nobody"]),
         "register_frameworks": roles,
@@ -57,6 +58,9 @@ fn passwords_force_and_own_packages_need_their_own_permissions() -> Result<()> {
         (json!({ "package": files, "parameters": { "password": "sesame" } }), Value::Null);
     let (zookeeper, nodes) =
         (json!({ "package": "zookeeper", "profile": "dev" }), json!({ "nodes": ["main"] }));
+    let east = json!({ "package": "cassandra" });
+    let west =
+        json!({ "package": "cassandra", "parameters": { "join": "east", "datacenter": "west" } });
     for (caller, method, path, body, status, text) in [
         ("eve", "GET", "", &none, 401, ""),
         ("ann", "POST", "/shop", &own, 403, "upload_service_packages"),
@@ -66,6 +70,8 @@ fn passwords_force_and_own_packages_need_their_own_permissions() -> Result<()> {
         ("ops", "POST", "/bank", &zookeeper, 200, "server-1"),
         ("ann", "GET", "/bank", &none, 404, "does not exist"),
         ("ann", "GET", "", &none, 200, "[]"),
+        ("ops", "POST", "/east", &east, 200, "server-1"),
+        ("ann", "POST", "/shop", &west, 403, "manage_services"),
         ("ops", "POST", "/shop", &own, 200, "********"),
         ("ann", "GET", "/shop/endpoints", &none, 200, "********"),
         ("ann", "GET", "/shop/endpoints?secrets=true", &none, 403, "view_service_secrets"),

@@ -1,27 +1,142 @@
 //! The package `cassandra`, with cassandra-driver as the client.
 
 mod suite {
-    use std::path::Path;
+    use std::path::{Path, PathBuf};
+    use std::process::Command;
 
-    use anyhow::Result;
-    use mezzo_tests_harness::{ServiceCluster, ServiceOptions, python};
+    use anyhow::{Context, Result, ensure};
+    use mezzo_tests_harness::{ServiceCluster, ServiceOptions, output, python};
+    use serde_json::Value;
 
     use crate::services::ledger::Ledger;
-    use crate::services::{faults, nodes, waits_because};
+    use crate::services::{certificates, faults, nodes, run_on_schedule, waits_because};
+
+    const DIRECTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/services");
+    const CLIENT: &str = "cassandra_client.py";
+    /// The fixed port gives each node its own agent. Without hints, only a repair delivers missed writes.
+    const DATACENTER: &str = "--set cql_port=9042 --set settings=hinted_handoff_enabled=false";
+
+    fn interpreter() -> Result<PathBuf> {
+        python("cassandra-driver", &Path::new(DIRECTORY).join("cassandra_install.sh"))
+    }
 
     fn start() -> Result<(ServiceCluster, Ledger)> {
-        let install = Path::new(env!("CARGO_MANIFEST_DIR")).join("services/cassandra_install.sh");
-        let python = python("cassandra-driver", &install)?;
+        start_with(5, "--set nodes=3")
+    }
+
+    fn start_with(agents: usize, flags: &str) -> Result<(ServiceCluster, Ledger)> {
+        let python = interpreter()?;
         let cluster = ServiceCluster::start(ServiceOptions {
-            agents: 5,
-            separate_hosts: true,
+            agents,
+            separate_hosts: agents > 1,
             packages: vec!["cassandra"],
             agent_flags: vec!["--ports-policy=enforce".to_owned()],
             ..Default::default()
         })?;
-        cluster.create("cassandra", "ring", "--set nodes=3")?;
-        let ledger = Ledger::start(&cluster, "ring", &python, "cassandra_client.py")?;
+        cluster.create("cassandra", "ring", flags)?;
+        let ledger = Ledger::start(&cluster, "ring", &python, CLIENT)?;
         Ok((cluster, ledger))
+    }
+
+    /// Logs in, and returns the sorted records of the endpoints' data center.
+    fn read(cluster: &ServiceCluster, endpoints: &Value) -> Result<Vec<u64>> {
+        let mut command = Command::new(interpreter()?);
+        command.arg("-B").arg(Path::new(DIRECTORY).join(CLIENT)).arg(endpoints.to_string());
+        command.env("TRUSTED_FILE", certificates::trusted_file(cluster));
+        let result = cluster.as_client(|| output(&mut command))?;
+        ensure!(result.status.success(), "{}", String::from_utf8_lossy(&result.stderr));
+        Ok(serde_json::from_slice(&result.stdout)?)
+    }
+
+    fn records(cluster: &ServiceCluster, service: &str) -> Result<Vec<u64>> {
+        read(cluster, &cluster.endpoints(service)?)
+    }
+
+    fn changed(endpoints: &Value, name: &str, value: &str) -> Value {
+        let mut changed = endpoints.clone();
+        changed["endpoints"][name] = value.into();
+        changed
+    }
+
+    #[test]
+    fn data_center_works_while_the_other_is_cut_off_or_deleted() -> Result<()> {
+        let (cluster, mut ledger) = start_with(2, DATACENTER)?;
+        let early = records(&cluster, "ring")?;
+        let flags = format!("{DATACENTER} --set join=ring --set datacenter=west");
+        let west = &nodes(&cluster.create("cassandra", "west", &flags)?, "server")[0];
+        assert!(records(&cluster, "west")?.starts_with(&early));
+
+        cluster.isolate(west, true)?;
+        ledger.progress(&cluster)?;
+        ledger.operate(&cluster, "update ring --generate password")?;
+        // The restart needs a gate, and the client must log in again.
+        ledger.operate(&cluster, "node restart ring server")?;
+        ledger.verify(&cluster)?;
+        cluster.isolate(west, false)?;
+        let all = records(&cluster, "ring")?;
+        cluster.wait_until_ready("west")?;
+        assert_ne!(records(&cluster, "west")?, all);
+        run_on_schedule(&cluster, "west", "repair")?;
+        assert_eq!(records(&cluster, "west")?, all);
+
+        cluster.mezzo("service update west --set join=")?;
+        cluster.wait_until_ready("west")?;
+        cluster.mezzo("service delete ring --data")?;
+        cluster.wait_for("west", |_| cluster.status("ring").is_err())?;
+        // A repair needs all replicas, so its success shows that the ring has forgotten them.
+        for plan in ["forget --set datacenter=datacenter1", "repair"] {
+            cluster.mezzo(&format!("service run west {plan}"))?;
+            cluster.wait_until_ready("west")?;
+        }
+        assert_eq!(records(&cluster, "west")?, all);
+        Ok(())
+    }
+
+    #[test]
+    fn data_center_joins_by_seeds() -> Result<()> {
+        let (cluster, ledger) = start_with(3, DATACENTER)?;
+        assert_eq!(cluster.endpoints("ring")?["endpoints"]["gossip_secret"], "");
+        cluster.mezzo("service update ring --set publish_secret=true")?;
+        let ring = cluster.endpoints("ring")?;
+        let mut flags =
+            format!("{DATACENTER} --set datacenter=west --set nodes=2 --set keyspaces=");
+        for name in ["join_seeds", "cluster_name", "gossip_secret"] {
+            let value = ring["endpoints"][name].as_str().context(name)?;
+            flags += &format!(" --set {name}={value}");
+        }
+        cluster.create("cassandra", "west", &flags)?;
+        cluster.mezzo("service run west forget --set datacenter=datacenter1")?;
+        cluster.wait_for("west", |status| waits_because(status, "ledger has replicas only in"))?;
+        for line in ["plan cancel west", "update west --set keyspaces=ledger", "run west replicate"]
+        {
+            cluster.mezzo(&format!("service {line}"))?;
+            cluster.wait_until_ready("west")?;
+        }
+        ledger.verify(&cluster)?;
+        let all = read(&cluster, &ring)?;
+        assert_eq!(records(&cluster, "west")?, all);
+
+        // The gate counts the replicas and the nodes of its own data center.
+        cluster.mezzo("service update west --set nodes=1")?;
+        cluster.wait_for("west", |status| waits_because(status, "needs 2 nodes")).map(drop)
+    }
+
+    #[test]
+    fn changes_the_password_and_requires_tls() -> Result<()> {
+        let (cluster, mut ledger) = start_with(1, "")?;
+        certificates::store(&cluster, "ring")?;
+        ledger.operate(&cluster, "update ring --set certificate=tls")?;
+        let old = cluster.endpoints("ring")?;
+        assert!(read(&cluster, &changed(&old, "tls", "false")).is_err());
+
+        ledger.operate(&cluster, r"update ring --set password=it's\new")?;
+        let new = cluster.endpoints("ring")?;
+        for user in ["cassandra", "cassandra_datacenter1"] {
+            read(&cluster, &changed(&new, "user", user))?;
+            let error = read(&cluster, &changed(&old, "user", user)).unwrap_err().to_string();
+            assert!(error.contains("Bad credentials"), "{error}");
+        }
+        ledger.verify(&cluster)
     }
 
     #[test]

@@ -1,7 +1,13 @@
-"""Stores each record as a row with three replicas. Reads and writes need a quorum."""
+"""Stores each record as a row with up to three replicas. Reads and writes need a quorum of the local data center.
 
+With a service's endpoints as its argument, the script only prints the records.
+"""
+
+import json
+import os
 import socket
 import ssl
+import sys
 
 from cassandra import ConsistencyLevel
 from cassandra.auth import PlainTextAuthProvider
@@ -24,19 +30,20 @@ def requires_certificate(address):
 
 class Client:
     def __init__(self, endpoints, files):
-        nodes = (node.split(":") for node in endpoints["addresses"].split(","))
+        nodes = [node.split(":") for node in endpoints["addresses"].split(",")]
         policy = DCAwareRoundRobinPolicy(endpoints["datacenter"])
         self.session = Cluster(
             [(host, int(port)) for host, port in nodes],
             auth_provider=PlainTextAuthProvider(endpoints["user"], endpoints["password"]),
-            execution_profiles={EXEC_PROFILE_DEFAULT: ExecutionProfile(policy, consistency_level=ConsistencyLevel.QUORUM)},
+            execution_profiles={EXEC_PROFILE_DEFAULT: ExecutionProfile(policy, consistency_level=ConsistencyLevel.LOCAL_QUORUM)},
+            ssl_context=ssl.create_default_context(cafile=os.environ["TRUSTED_FILE"]) if endpoints["tls"] == "true" else None,
             protocol_version=5,
             schema_metadata_enabled=False,
             connect_timeout=20,
             control_connection_timeout=20,
         ).connect()
         try:
-            replication = {"class": "NetworkTopologyStrategy", endpoints["datacenter"]: 3}
+            replication = {"class": "NetworkTopologyStrategy", endpoints["datacenter"]: min(3, len(nodes))}
             self.session.execute(f"CREATE KEYSPACE IF NOT EXISTS ledger WITH replication = {replication}")
             self.session.execute("CREATE TABLE IF NOT EXISTS ledger.records (number int PRIMARY KEY)", timeout=60)
         except Exception:
@@ -58,4 +65,7 @@ class Client:
         self.session.cluster.shutdown()
 
 
-ledger.run(Client, pause=1)
+if len(sys.argv) > 1:
+    print(sorted(Client(**json.loads(sys.argv[1])).read()))
+else:
+    ledger.run(Client, pause=1)

@@ -1,12 +1,13 @@
 //! The package `elasticsearch`, with Elastic's Python client.
 
 use std::path::Path;
+use std::process::Command;
 
 use anyhow::Result;
-use mezzo_tests_harness::{ServiceCluster, ServiceOptions, python};
+use mezzo_tests_harness::{ServiceCluster, ServiceOptions, output, python};
 
 use super::ledger::Ledger;
-use super::{faults, nodes, waits_because};
+use super::{certificates, faults, nodes, waits_because};
 
 /// The agents share loopback. On other addresses, Elasticsearch demands more open files than some test machines allow.
 fn start(flags: &str) -> Result<(ServiceCluster, Ledger)> {
@@ -20,6 +21,22 @@ fn start(flags: &str) -> Result<(ServiceCluster, Ledger)> {
     cluster.create("elasticsearch", "search", flags)?;
     let ledger = Ledger::start(&cluster, "search", &python, "elasticsearch_client.py")?;
     Ok((cluster, ledger))
+}
+
+/// Returns the HTTP status of a login at each node, or `000` if the node does not answer.
+fn log_in(cluster: &ServiceCluster, scheme: &str, password: &str) -> Result<Vec<String>> {
+    let mut codes = Vec::new();
+    for node in nodes(&cluster.status("search")?, "node") {
+        let mut curl = Command::new("curl");
+        curl.args(["--noproxy", "*", "--output", "/dev/null", "--write-out", "%{http_code}"]);
+        if scheme == "https" {
+            curl.arg("--cacert").arg(certificates::trusted_file(cluster));
+        }
+        let port = &node["ports"]["http"];
+        curl.arg(format!("{scheme}://admin:{password}@127.0.0.1:{port}/_cat/master"));
+        codes.push(String::from_utf8(output(&mut curl)?.stdout)?);
+    }
+    Ok(codes)
 }
 
 mod suite {
@@ -36,6 +53,20 @@ mod suite {
         cluster.mezzo("service update search --set nodes=1")?;
         cluster.wait_for("search", |status| waits_because(status, "needs 2 nodes"))?;
         ledger.operate(&cluster, "plan cancel search")?;
+        ledger.verify(&cluster)
+    }
+
+    #[test]
+    fn changes_the_password_and_turns_tls_on() -> Result<()> {
+        let (cluster, mut ledger) = start("--set nodes=2 --set password=former")?;
+        ledger.operate(&cluster, "update search --set password=latter")?;
+        assert_eq!(log_in(&cluster, "http", "former")?, ["401"; 2]);
+        assert_eq!(log_in(&cluster, "http", "latter")?, ["200"; 2]);
+
+        certificates::store(&cluster, "search")?;
+        ledger.operate(&cluster, "update search --set certificate=tls")?;
+        assert_eq!(log_in(&cluster, "http", "latter")?, ["000"; 2]);
+        assert_eq!(log_in(&cluster, "https", "latter")?, ["200"; 2]);
         ledger.verify(&cluster)
     }
 

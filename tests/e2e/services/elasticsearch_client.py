@@ -1,5 +1,6 @@
 """Stores each record in several indices with one replica, so that a write involves every node."""
 
+import os
 from unittest import TestCase
 
 from elasticsearch import AuthenticationException, Elasticsearch, helpers
@@ -17,7 +18,8 @@ class Client:
         addresses = endpoints["addresses"].split(",")
         # By default, the primary alone acknowledges a write while its replica recovers. That write is lost with the disk.
         self.copies = min(2, len(addresses))
-        anonymous = Elasticsearch(addresses, **OPTIONS)
+        trust = {"ca_certs": os.environ["TRUSTED_FILE"]} if addresses[0].startswith("https:") else {}
+        anonymous = Elasticsearch(addresses, **OPTIONS, **trust)
         with TestCase().assertRaises(AuthenticationException):
             anonymous.info()
         self.session = anonymous.options(basic_auth=(endpoints["user"], endpoints["password"]))

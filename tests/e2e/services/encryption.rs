@@ -33,7 +33,8 @@ async fn is_encrypted(address: &str) -> Result<bool> {
 
 #[test]
 fn password_is_encrypted_once_there_is_a_key_and_survives_a_wrong_key() -> Result<()> {
-    let mut cluster = ServiceCluster::start(ServiceOptions { agents: 1, ..Default::default() })?;
+    let options = ServiceOptions { agents: 1, without_secrets_key: true, ..Default::default() };
+    let mut cluster = ServiceCluster::start(options)?;
     let package = cluster.master.directory().join("vault");
     fs::create_dir(&package)?;
     fs::write(package.join("package.yaml"), VAULT)?;

@@ -2,15 +2,18 @@
 
 use std::collections::BTreeSet;
 use std::fs::Permissions;
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Result, ensure};
 use mezzo_tests_harness::{Mirror, ServiceCluster, ServiceOptions, output, python};
+use serde_json::Value;
 
 use super::ledger::Ledger;
-use super::{faults, leader, nodes, waits_because};
+use super::{certificates, faults, leader, nodes, waits_because};
 use crate::apps::dev::{Dev, mezzo};
 use crate::images::succeeded;
 
@@ -32,6 +35,31 @@ fn start(flags: &str) -> Result<(ServiceCluster, Ledger)> {
     cluster.create("kafka", "events", flags)?;
     let ledger = Ledger::start(&cluster, "events", &python, CLIENT)?;
     Ok((cluster, ledger))
+}
+
+/// Starts two brokers on one agent.
+fn start_small(flags: &str) -> Result<(ServiceCluster, Ledger)> {
+    let options = ServiceOptions { agents: 1, packages: vec!["kafka"], ..Default::default() };
+    let cluster = ServiceCluster::start(options)?;
+    cluster.create("kafka", "events", &format!("--set brokers=2 {flags}"))?;
+    let ledger = Ledger::start(&cluster, "events", &interpreter()?, CLIENT)?;
+    Ok((cluster, ledger))
+}
+
+/// Returns whether the first broker answers the request ApiVersions without TLS.
+fn answers_plain_text(cluster: &ServiceCluster) -> Result<bool> {
+    let port = &nodes(&cluster.status("events")?, "broker")[0]["ports"]["kafka"];
+    let mut stream = TcpStream::connect(format!("127.0.0.1:{port}"))?;
+    stream.write_all(b"\0\0\0\x0a\0\x12\0\0ping\0\0")?;
+    let mut header = [0; 8];
+    Ok(stream.read_exact(&mut header).is_ok() && header.ends_with(b"ping"))
+}
+
+/// Runs the plan `autoscale` without waiting for its schedule, and returns the brokers.
+fn autoscale(cluster: &ServiceCluster, ledger: &mut Ledger, flags: &str) -> Result<Vec<Value>> {
+    cluster.mezzo(&format!("service update events {flags}"))?;
+    ledger.operate(cluster, "run events autoscale")?;
+    Ok(nodes(&cluster.status("events")?, "broker"))
 }
 
 /// Returns the id and the rack of each replica, for each partition of the client's topic.
@@ -108,6 +136,49 @@ mod suite {
         assert_placement(&cluster, &[0, 2, 1000, 1001], 3)?;
         ledger.operate(&cluster, "run events rebalance --set brokers=0,2,1001")?;
         assert_placement(&cluster, &[0, 2, 1001], 3)?;
+        ledger.verify(&cluster)
+    }
+
+    #[test]
+    fn shrinks_only_if_the_data_fits() -> Result<()> {
+        let (cluster, mut ledger) = start_small("--set replicas=1 --set autoscale_max=2")?;
+        ledger.operate(&cluster, "run events rebalance --set replicas=2")?;
+        for (flags, reason) in [
+            ("--set autoscale_min=1", "of 1440 minutes"),
+            ("--set autoscale_delay=1 --set autoscale_percent=2", "the limit is 1 %"),
+            ("--set autoscale_percent=70", "needs 2 brokers"),
+        ] {
+            let brokers = autoscale(&cluster, &mut ledger, flags)?;
+            assert_eq!(brokers.len(), 2);
+            assert!(brokers[0]["outputs"].to_string().contains(reason), "{brokers:?}");
+        }
+
+        // High usage resets the count of checks, so the next check asks Kafka again.
+        autoscale(&cluster, &mut ledger, "--set autoscale_percent=2")?;
+        ledger.operate(&cluster, "run events rebalance --set replicas=1")?;
+        cluster.mezzo("service update events --set autoscale_percent=70")?;
+        cluster.wait_for("events", |status| nodes(status, "broker").len() == 1)?;
+        ledger.progress(&cluster)?;
+        ledger.verify(&cluster)
+    }
+
+    #[test]
+    fn changes_the_password_and_turns_tls_on() -> Result<()> {
+        let (cluster, mut ledger) =
+            start_small("--set replicas=2 --set certificate_for=addresses")?;
+        let old = cluster.endpoints("events")?.to_string();
+        ledger.operate(&cluster, "update events --generate password")?;
+        partitions(&old)?;
+        partitions(&cluster.endpoints("events")?.to_string())?;
+        ledger.operate(&cluster, "update events --retire password")?;
+        let error = partitions(&old).unwrap_err().to_string();
+        assert!(error.contains("Invalid username or password"), "{error}");
+
+        // The restarts also make the running peers log in with the new password.
+        assert!(answers_plain_text(&cluster)?);
+        certificates::store(&cluster, "events")?;
+        ledger.operate(&cluster, "update events --set certificate=tls")?;
+        assert!(!answers_plain_text(&cluster)?);
         ledger.verify(&cluster)
     }
 

@@ -5,6 +5,7 @@ With the service's endpoints as its argument, the script prints the brokers and 
 
 import contextlib
 import json
+import os
 import sys
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer, TopicPartition
@@ -21,12 +22,14 @@ class Client:
     def __init__(self, endpoints, files):
         self.settings = {
             "bootstrap.servers": endpoints["addresses"],
-            "security.protocol": "SASL_PLAINTEXT",
+            "security.protocol": endpoints["security"].split()[0],
             "sasl.mechanism": "PLAIN",
             "sasl.username": endpoints["user"],
             "sasl.password": endpoints["password"],
             "log_level": 3,
         }
+        if self.settings["security.protocol"] == "SASL_SSL":
+            self.settings["ssl.ca.location"] = os.environ["TRUSTED_FILE"]
         self.admin = AdminClient(self.settings)
         while TOPIC not in self.admin.list_topics(timeout=TIMEOUT_SECONDS).topics:
             self.admin.create_topics([NewTopic(TOPIC, len(PARTITIONS))])[TOPIC].exception(TIMEOUT_SECONDS)
@@ -75,6 +78,7 @@ class Client:
 
 
 if len(sys.argv) > 1:
-    print(json.dumps(Client(**json.loads(sys.argv[1])).placement()))
+    service = json.loads(sys.argv[1])
+    print(json.dumps(Client(service["endpoints"], service["files"]).placement()))
 else:
     ledger.run(Client, pause=1)

@@ -33,7 +33,7 @@ class Ledger:
     def retry(self, action):
         while True:
             try:
-                self.client = self.client or self.connect(**self.service)
+                self.client = self.client or self.connect(self.service["endpoints"], self.service["files"])
                 return action(self.client)
             except AssertionError:
                 raise

@@ -8,6 +8,8 @@ use anyhow::{Context, Result};
 use mezzo_tests_harness::ServiceCluster;
 use serde_json::json;
 
+use super::certificates;
+
 pub struct Ledger {
     pub service: String,
     client: Child,
@@ -23,6 +25,7 @@ impl Ledger {
     ) -> Result<Ledger> {
         let mut command = Command::new(python);
         command.arg("-B").arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("services").join(script));
+        command.env("TRUSTED_FILE", certificates::trusted_file(cluster));
         let client =
             cluster.as_client(|| command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn())?;
         let mut ledger = Ledger { service: service.to_owned(), client };

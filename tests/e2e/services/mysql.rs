@@ -8,7 +8,7 @@ mod suite {
     use mezzo_tests_harness::{ServiceCluster, ServiceOptions, installed, output};
 
     use crate::services::ledger::Ledger;
-    use crate::services::{faults, nodes, waits_because};
+    use crate::services::{faults, nodes, run_on_schedule, waits_because};
 
     const RECORDS: &str = "SELECT number FROM app.records ORDER BY number";
 
@@ -45,12 +45,22 @@ mod suite {
 
     /// Runs `sql` as root on the newest member.
     fn query(cluster: &ServiceCluster, service: &str, sql: &str) -> Result<String> {
+        query_as(cluster, service, "root", &endpoint(cluster, service, "root_password")?, sql)
+    }
+
+    fn query_as(
+        cluster: &ServiceCluster,
+        service: &str,
+        user: &str,
+        password: &str,
+        sql: &str,
+    ) -> Result<String> {
         let addresses = endpoint(cluster, service, "addresses")?;
         let newest = addresses.rsplit(',').next().and_then(|member| member.split_once(':'));
         let (host, port) = newest.context("no member")?;
         let mut command = Command::new(software("server/bin/mysql")?);
-        command.args(["--no-defaults", "-N", "-u", "root", "-h", host, "-P", port, "-e", sql]);
-        command.env("MYSQL_PWD", endpoint(cluster, service, "root_password")?);
+        command.args(["--no-defaults", "-N", "-u", user, "-h", host, "-P", port, "-e", sql]);
+        command.env("MYSQL_PWD", password);
         let result = cluster.as_client(|| output(&mut command))?;
         ensure!(result.status.success(), "{sql}: {result:?}");
         Ok(String::from_utf8(result.stdout)?)
@@ -90,7 +100,28 @@ mod suite {
     }
 
     #[test]
-    fn restores_a_backup_from_hdfs() -> Result<()> {
+    fn accepts_the_old_password_until_it_is_retired() -> Result<()> {
+        let cluster = start(1, Vec::new())?;
+        let mut ledger = create_and_write(&cluster, "--set servers=2")?;
+        let warning = String::from_utf8(cluster.try_mezzo("service endpoints db")?.stderr)?;
+        assert!(warning.contains("the port of `primary` changes"), "{warning}");
+
+        for (user, parameter) in [("app", "password"), ("root", "root_password")] {
+            let log_in = |password: &str| query_as(&cluster, "db", user, password, RECORDS);
+            let old = endpoint(&cluster, "db", parameter)?;
+            ledger.operate(&cluster, &format!("update db --generate {parameter}"))?;
+            let new = endpoint(&cluster, "db", parameter)?;
+            log_in(&new)?;
+            log_in(&old)?;
+            ledger.operate(&cluster, &format!("update db --retire {parameter}"))?;
+            assert!(log_in(&old).unwrap_err().to_string().contains("Access denied"));
+            log_in(&new)?;
+        }
+        ledger.verify(&cluster)
+    }
+
+    #[test]
+    fn restores_a_scheduled_backup_from_hdfs() -> Result<()> {
         let cluster = start(2, vec!["zookeeper", "hdfs"])?;
         let small = "--set journalnodes=1 --set datanodes=1 --set replication=1";
         cluster.create("hdfs", "files", small)?;
@@ -100,7 +131,9 @@ mod suite {
             query(&cluster, "db", RECORDS).is_ok_and(|rows| !rows.is_empty())
         })?;
         let saved = query(&cluster, "db", RECORDS)?;
-        ledger.operate(&cluster, "run db backup")?;
+        let old = endpoint(&cluster, "db", "password")?;
+        ledger.operate(&cluster, "update db --generate password")?;
+        run_on_schedule(&cluster, "db", "backup")?;
         let url = endpoint(&cluster, "db", "last_backup")?;
         ledger.verify(&cluster)?;
         cluster.mezzo("service delete db --data")?;
@@ -109,6 +142,7 @@ mod suite {
         create(&cluster, "copy", &format!("{flags} --set restore={url}"))?;
         let restored = query(&cluster, "copy", RECORDS)?;
         assert!(restored.starts_with(&saved), "saved {saved:?}, restored {restored:?}");
+        assert!(query_as(&cluster, "copy", "app", &old, RECORDS).is_err());
         Ok(())
     }
 }

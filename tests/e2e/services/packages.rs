@@ -10,7 +10,7 @@ use serde_json::json;
 use super::{EXAMPLE, PROBE, nodes, waits_because};
 
 /// Adds the host's Bash and getent to an image.
-const COPY_PROGRAMS: &str = r"programs='/bin/bash /usr/bin/getent'
+pub(super) const COPY_PROGRAMS: &str = r"programs='/bin/bash /usr/bin/getent'
     cp --parents --dereference $programs $(ldd $programs | grep -o '/lib[^ ]*' | sort -u) .
     echo nobody:x:65534:65534::/:/bin/sh >> etc/passwd";
 

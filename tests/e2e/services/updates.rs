@@ -60,9 +60,10 @@ fn restore_of_the_masters_holds_a_service_until_it_is_adopted() -> Result<()> {
     let work_dir = cluster.master.master_work_dir();
     fs::remove_dir_all(&work_dir)?;
     cluster.mezzo(&format!(
-        "log restore {} --work-dir {}",
+        "log restore {} --work-dir {} --secrets-key {}",
         backup.display(),
-        work_dir.display()
+        work_dir.display(),
+        cluster.master.directory().join("secrets-key").display()
     ))?;
     cluster.master.start_master()?;
     cluster.start_scheduler()?;

@@ -1,7 +1,9 @@
 //! The clusters and faults for the browser tests. The files in `web/e2e` contain the steps and expectations.
 
 use anyhow::Result;
-use mezzo_tests_harness::{Cluster, Marathon, Masters, Options, ServiceCluster, ServiceOptions};
+use mezzo_tests_harness::{
+    Cluster, JoinedCluster, Marathon, Masters, Options, ServiceCluster, ServiceOptions,
+};
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
@@ -106,11 +108,25 @@ fn page_works_through_the_proxy_of_a_cluster_with_tls() -> Result<()> {
     cluster.start_master()?;
     cluster.start_agent_alone()?;
     let variables = [
+        ("MEZZO_MASTER", cluster.address().to_owned()),
         ("MEZZO_TLS_CA", certificates.path("ca.pem")),
         ("MEZZO_TLS_CERT", certificates.path("ops.pem")),
         ("MEZZO_TLS_KEY", certificates.path("ops-key.pem")),
     ];
-    Playwright::start_with("proxy", cluster.address(), &variables).expect_success();
+    Playwright::start_with("proxy", &variables).expect_success();
+    Ok(())
+}
+
+#[test]
+fn developer_watches_her_app_and_sees_no_other_role() -> Result<()> {
+    let mut cluster = JoinedCluster::init(&["--agent"])?;
+    let laptop = cluster.add_user("ann", &["--role", "shop"])?;
+    cluster.first.run(&["app", "create", "/bank/vault", "--role=bank", "--", "sleep", "1000"])?;
+    let variables = [
+        ("MEZZO_CONTEXTS_FILE", laptop.directory().join("contexts.yaml").display().to_string()),
+        ("TEST_ROUTER", cluster.first.router_address()),
+    ];
+    laptop.host().run(|| Playwright::start_with("developer", &variables)).expect_success();
     Ok(())
 }
 

@@ -18,20 +18,16 @@ impl Playwright {
     /// Starts `web/e2e/NAME.spec.ts` against the master at `address`. Screenshots of failures go to
     /// `web/test-results/NAME`.
     pub(super) fn start(name: &str, address: &str) -> Playwright {
-        Playwright::start_with(name, address, &[])
+        Playwright::start_with(name, &[("MEZZO_MASTER", address.to_owned())])
     }
 
-    /// Like [`start`](Self::start), with variables for the `mezzo` commands of the browser test.
-    pub(super) fn start_with(
-        name: &str,
-        address: &str,
-        variables: &[(&str, String)],
-    ) -> Playwright {
+    /// Like [`start`](Self::start), with the variables by which the browser test finds its cluster.
+    pub(super) fn start_with(name: &str, variables: &[(&str, String)]) -> Playwright {
         let mut child = Command::new("node")
             .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../web"))
             .args(["node_modules/@playwright/test/cli.js", "test"])
             .args([format!("e2e/{name}.spec.ts"), format!("--output=test-results/{name}")])
-            .env("MEZZO_MASTER", address)
+            .env_remove("MEZZO_MASTER")
             .envs(variables.iter().cloned())
             .env("TEST_PROGRAM", binary("mezzo").expect("the binary should be built"))
             .env("TEST_TIMEOUT_MS", scaled_timeout(90).as_millis().to_string())

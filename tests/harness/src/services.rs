@@ -25,6 +25,8 @@ pub struct ServiceOptions {
     pub packages: Vec<&'static str>,
     pub agent_flags: Vec<String>,
     pub scheduler_flags: Vec<String>,
+    /// Starts the master without a key, so that it cannot store secrets or encrypt records.
+    pub without_secrets_key: bool,
 }
 
 /// A master, agents, the service scheduler and a mirror. Dropping the cluster kills all their processes.
@@ -51,6 +53,11 @@ impl ServiceCluster {
         let master_options =
             Options { master_flags: listen(0), root_submissions: false, ..Options::default() };
         let mut master = Cluster::prepare(master_options)?;
+        if !options.without_secrets_key {
+            let key = master.directory().join("secrets-key");
+            std::fs::write(&key, "key".repeat(32))?;
+            master.options().master_flags.push(format!("--secrets-key={}", key.display()));
+        }
         on_host(&network, 0, || master.start_master())?;
 
         let mut agents = Vec::new();
@@ -139,8 +146,9 @@ impl ServiceCluster {
     /// `package` is a directory, absolute or in `frameworks/services/packages`. Returns the status.
     pub fn create(&self, package: &str, name: &str, flags: &str) -> Result<Value> {
         let placement = if self.agents.len() > 1 { "--set placement=@agent:UNIQUE" } else { "" };
+        let runtime = if flags.contains("runtime=") { "" } else { "--set runtime=host" };
         self.mezzo(&format!(
-            "service create {} --name {name} --profile dev --insecure --set runtime=host --set mirror={} {placement} {flags}",
+            "service create {} --name {name} --profile dev --insecure {runtime} --set mirror={} {placement} {flags}",
             Mirror::packages().join(package).display(),
             self.mirror.url()
         ))?;

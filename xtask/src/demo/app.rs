@@ -3,8 +3,10 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::process::Stdio;
+use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
+use serde_json::Value;
 
 use super::cluster::Cluster;
 
@@ -14,9 +16,7 @@ const SERVER: &str = "echo $TEXT > index.html; exec busybox httpd -f -p 127.0.0.
 /// Creates the app.
 pub fn create(cluster: &mut Cluster) -> Result<String> {
     let flags = "app create web --instances 3 -e TEXT=one --min-healthy-time 1s --wait --route";
-    let create = cluster.mezzo(flags.split(' ').chain([HOST, "--", "sh", "-c", SERVER]));
-    let output = cluster.output(create, cluster.timeout())?;
-    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());
+    run(cluster, flags.split(' ').chain([HOST, "--", "sh", "-c", SERVER]))?;
     Ok(format!("3 instances answer {:?} at http://{HOST}:{}", get(cluster)?, cluster.router_port()))
 }
 
@@ -25,14 +25,38 @@ pub fn update(cluster: &mut Cluster) -> Result<String> {
     update_under_load(cluster, &["-e", "TEXT=two"], true)
 }
 
-/// Deploys a version that crashes, and then removes the app.
+/// Deploys a version that crashes.
 pub fn roll_back(cluster: &mut Cluster) -> Result<String> {
     println!("  This version exits at once, so the update is expected to report an error.");
-    let outcome = update_under_load(cluster, &["--", "false"], false);
-    let output =
-        cluster.output(cluster.mezzo(["app", "rm", "web", "--wait"]), cluster.timeout())?;
-    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());
+    update_under_load(cluster, &["--", "false"], false)
+}
+
+/// Lets the app fall asleep, sends a request, and then removes the app.
+pub fn wake(cluster: &mut Cluster) -> Result<String> {
+    let outcome = sleep_and_wake(cluster);
+    run(cluster, ["app", "rm", "web", "--wait"])?;
     outcome
+}
+
+fn sleep_and_wake(cluster: &mut Cluster) -> Result<String> {
+    let command = "app update web --wait --autoscale 0-1 --idle-after 1s";
+    println!("  $ mezzo {command}");
+    run(cluster, command.split(' '))?;
+    cluster.wait("the app to fall asleep", |cluster| {
+        let status = run(cluster, ["app", "show", "web", "--output", "json"])?;
+        let status: Value = serde_json::from_slice(&status)?;
+        Ok(status["instances"].as_array().is_some_and(Vec::is_empty).then_some(()))
+    })?;
+    let start = Instant::now();
+    let page = get(cluster)?;
+    Ok(format!("from no instance to the answer {page:?} in {} ms", start.elapsed().as_millis()))
+}
+
+/// Runs `mezzo`, and returns its stdout.
+fn run<'a>(cluster: &mut Cluster, arguments: impl IntoIterator<Item = &'a str>) -> Result<Vec<u8>> {
+    let output = cluster.output(cluster.mezzo(arguments), cluster.timeout())?;
+    ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr).trim());
+    Ok(output.stdout)
 }
 
 /// Shows the progress of `mezzo app update`, and sends requests until it ends.

@@ -239,6 +239,8 @@ impl World {
                 let quotas = Capacity::new(self).quota_usage();
                 apps.core.handle(now(self.now_ns), Input::Quotas(quotas));
             }
+            // The simulation of the core alone covers autoscaling.
+            Effect::ReadRequests(_) | Effect::ReadUsage(_) => {}
             // The simulation has no router, no event stream and no restores from backups.
             Effect::EndpointsChanged(_) | Effect::Event(_) | Effect::TakeInventory => {}
         }
