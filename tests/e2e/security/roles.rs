@@ -103,7 +103,7 @@ fn developers_cannot_see_enter_or_stop_tasks_of_other_roles() -> Result<()> {
     let ann = add_developer(&mut cluster, "ann", "shop")?;
     let bob = add_developer(&mut cluster, "bob", "bank")?;
     let viewer = cluster.add_user("eve", &["--permissions", "viewer"])?;
-    shell(&ann, "run --detach --cpus 0.1 --name checkout", SCRIPT)?;
+    shell(&ann, "run --detach --cpus 0.1 --name checkout-trial", SCRIPT)?;
     shell(&ann, "app create checkout --wait", SCRIPT)?;
     run(&bob, "app create ledger --wait -- sleep 1000")?;
     let (tasks, [_, ledger]) = (running(&ann, 2)?, running(&bob, 1)?.remove(0));
