@@ -118,10 +118,9 @@ fn route_belongs_to_one_group_and_ends_with_its_apps() {
     assert!((0..4).all(|_| routed(router, HOST).as_deref() == Some("green")));
 
     fixture.expect(200, "DELETE", "/v2/groups/shop?force=true", &Value::Null);
-    assert_eq!(
-        http_request(router, HOST, "GET", "/", "").expect("the router should respond").status,
-        404
-    );
+    wait("the router to drop the route", || {
+        http_request(router, HOST, "GET", "/", "").ok().filter(|reply| reply.status == 404)
+    });
 }
 
 #[test]
