@@ -109,8 +109,7 @@ impl Placeholders {
             "uuid" => "uuid",
             "container_id" => "container",
             "id" if text.len() == 36 => "cluster",
-            "hostname" | "machine_name" | "ip" | "pid" | "sandbox_path" | "version"
-            | "ip_address" => {
+            "hostname" | "ip" | "pid" | "sandbox_path" | "version" | "ip_address" => {
                 return "…".to_owned();
             }
             "command" => return mask_command(&text),
