@@ -1,7 +1,9 @@
 //! Finds the tasks of an app by the app's name, for commands such as `mezzo exec web`.
 //!
-//! The task ids tell which app a task belongs to. The scheduler is needed only to choose among instances, so
-//! `mezzo logs web` also works while the scheduler is down.
+//! The task ids tell which app a task belongs to. The scheduler is needed only to choose among instances and to find an
+//! app without tasks, so `mezzo logs web` also works while the scheduler is down.
+
+use std::time::Duration;
 
 use mezzo_access::SchedulerKind;
 use mezzo_marathon_model::PathId;
@@ -9,6 +11,7 @@ use mezzo_marathon_model::api::{Instance, InstanceState};
 use mezzo_sdk::v1::Task;
 use mezzo_sdk::v1::master::response::GetTasks;
 use mezzo_sdk::{Master, is_terminal, scheduler_candidates};
+use tokio::time::timeout;
 
 use super::client::{Client, SchedulerFlag};
 use super::defaults::Defaults;
@@ -16,9 +19,13 @@ use super::logs::wait_for_instance;
 use crate::arguments::Global;
 use crate::client::find::{self, last_status_time};
 use crate::output::failure::{Failure, note};
+use crate::task::lookup::container_name;
 
 /// The text between the app's name and the UUID in a task id.
 pub(super) const SEPARATOR: &str = ".instance-";
+
+/// Time for the scheduler to say whether an app exists. A scheduler that hangs must not block access to other tasks.
+const EXISTENCE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The app or job that a user has named, and its tasks.
 pub(crate) struct AppTasks<'a> {
@@ -31,7 +38,7 @@ pub(crate) struct AppTasks<'a> {
 }
 
 impl<'a> AppTasks<'a> {
-    /// Looks up `word`, such as `web`, `/shop/web` or `web.2`. Returns `None` if `all` has no task of such an app.
+    /// Looks up `word`, such as `web`, `/shop/web` or `web.2`. Returns `None` if there is no such app.
     ///
     /// Fails if `word` also names another task, because either could be a decoy for the other.
     pub(crate) async fn find(
@@ -40,21 +47,24 @@ impl<'a> AppTasks<'a> {
         all: &'a GetTasks,
         word: &'a str,
     ) -> Result<Option<Self>, Failure> {
-        for (id, index) in readings(&Defaults::of(global).group(), word) {
+        let readings = readings(&Defaults::of(global).group(), word);
+        if readings.is_empty() {
+            return Ok(None);
+        }
+        let frameworks = master.frameworks().await?;
+        let [scheduler] = scheduler_candidates(SchedulerKind::APPS, &frameworks)[..] else {
+            return Ok(None);
+        };
+        for (id, index) in readings {
             let name = id.safe_name();
             let mut tasks = Vec::from_iter(find::listed_tasks(all, None));
             tasks.retain(|task| {
-                instance_of(&task.task_id.value).is_some_and(|(app, _)| app == name)
+                Some(&task.framework_id) == scheduler.framework_info.id.as_ref()
+                    && instance_of(&task.task_id.value).is_some_and(|(app, _)| app == name)
             });
-            if tasks.is_empty() {
-                continue;
-            }
-            let frameworks = master.frameworks().await?;
-            let [scheduler] = scheduler_candidates(SchedulerKind::APPS, &frameworks)[..] else {
-                return Ok(None);
-            };
-            tasks.retain(|task| Some(&task.framework_id) == scheduler.framework_info.id.as_ref());
-            if tasks.is_empty() {
+            // The master forgets the ended tasks of an app that sleeps or is stopped.
+            let is_app = !tasks.is_empty() || (scheduler.connected && exists(global, &id).await);
+            if !is_app {
                 continue;
             }
             if !word.starts_with('/')
@@ -70,23 +80,25 @@ impl<'a> AppTasks<'a> {
         Ok(None)
     }
 
-    /// Fails if `word` names an app without instances, whose ended tasks the master may have forgotten.
-    pub(crate) async fn check_no_app(global: &Global, word: &str) -> Result<(), Failure> {
-        for (id, _) in readings(&Defaults::of(global).group(), word) {
-            if instances(global, &id).await.is_ok_and(|instances| instances.is_empty()) {
-                return Err(not_running(&id));
-            }
+    /// Keeps only the tasks of a pod's container. Fails if the app's tasks all belong to other containers.
+    pub(crate) fn keep_container(&mut self, name: &str) -> Result<(), Failure> {
+        let had_tasks = !self.tasks.is_empty();
+        self.tasks.retain(|task| container_name(&task.name) == name);
+        if had_tasks && self.tasks.is_empty() {
+            return Err(Failure::new(format!("{} has no container {name:?}", self.id))
+                .hint("`mezzo ps` shows the names"));
         }
         Ok(())
     }
 
-    /// Returns true after waiting for an instance, if `word` names a sleeping app.
-    pub(crate) async fn wait_if_sleeping(global: &Global, word: &str) -> Result<bool, Failure> {
-        if let Ok(id) = Defaults::of(global).group().join(word)
-            && let Ok(client) = Client::for_apps(global, SchedulerFlag::from_environment()).await
-            && client.status(&id).await.is_ok_and(|status| status.sleeping)
+    /// Waits for an instance if the app is sleeping. Returns true if it has waited, which makes the tasks outdated.
+    pub(crate) async fn wait_if_sleeping(&self) -> Result<bool, Failure> {
+        if self.check_running().is_err()
+            && let Ok(client) =
+                Client::for_apps(self.global, SchedulerFlag::from_environment()).await
+            && client.status(&self.id).await.is_ok_and(|status| status.sleeping)
         {
-            wait_for_instance(&client, &id).await?;
+            wait_for_instance(&client, &self.id).await?;
             return Ok(true);
         }
         Ok(false)
@@ -102,6 +114,9 @@ impl<'a> AppTasks<'a> {
 
     /// Returns the active tasks of the named instance or of all instances, or else the task that ended last.
     pub(crate) async fn all(mut self) -> Result<Vec<&'a Task>, Failure> {
+        if self.tasks.is_empty() {
+            return Err(not_running(&self.id));
+        }
         if self.index.is_some() {
             self.keep_one_instance().await?;
         }
@@ -189,6 +204,10 @@ fn choose(instances: &[Instance], index: Option<u32>) -> Option<&Instance> {
 async fn instances(global: &Global, id: &PathId) -> Result<Vec<Instance>, Failure> {
     let client = Client::for_apps(global, SchedulerFlag::from_environment()).await?;
     Ok(client.status(id).await?.instances)
+}
+
+async fn exists(global: &Global, id: &PathId) -> bool {
+    matches!(timeout(EXISTENCE_TIMEOUT, instances(global, id)).await, Ok(Ok(_)))
 }
 
 fn not_running(id: &PathId) -> Failure {

@@ -80,19 +80,21 @@ impl LogOptions {
 /// Prints the output of a task, or of all instances with a name.
 pub(crate) async fn logs(global: &Global, arguments: &LogsArguments) -> Result<(), Failure> {
     let LogsArguments { task: wanted, options, filter } = arguments;
-    let mut lookup = Lookup::new(global, filter).await?;
-    if options.follow && lookup.wait_for_sleeping_app(wanted).await? {
-        lookup = Lookup::new(global, filter).await?;
-    }
-    let Lookup { master, tasks, framework, .. } = &lookup;
+    let lookup = Lookup::new(global, filter).await?;
+    let Lookup { master, tasks, framework, container, .. } = &lookup;
     if let Some(app) = lookup.app(wanted).await? {
+        if options.follow && app.wait_if_sleeping().await? {
+            return Box::pin(logs(global, arguments)).await;
+        }
         return print_instances(master, &app.all().await?, options, short_task_id).await;
     }
     find::check_one_owner(tasks, &[wanted], framework.as_deref())?;
-    if let Some(instances) = instances::named(tasks, wanted, framework.as_deref()) {
+    if container.is_none()
+        && let Some(instances) = instances::named(tasks, wanted, framework.as_deref())
+    {
         return print_instances(master, &instances, options, |id| id).await;
     }
-    let (task, agent) = lookup.task(wanted).await?;
+    let (task, agent) = lookup.plain_task(wanted).await?;
     print_task(master, &task, agent, options, None).await
 }
 

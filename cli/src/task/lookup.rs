@@ -4,7 +4,7 @@ use mezzo_sdk::v1::Task;
 use mezzo_sdk::v1::master::response::{GetTasks, get_agents};
 use mezzo_sdk::{Master, is_terminal};
 
-use crate::app::{AppTasks, instance_of};
+use crate::app::AppTasks;
 use crate::arguments::Global;
 use crate::client::find;
 use crate::output::failure::Failure;
@@ -38,7 +38,7 @@ pub(crate) fn container_name(task_name: &str) -> &str {
 /// The tasks among which a command looks.
 pub(crate) struct Lookup<'a> {
     global: &'a Global,
-    container: Option<&'a str>,
+    pub(crate) container: Option<&'a str>,
     pub(crate) master: Master,
     pub(crate) tasks: GetTasks,
     /// The full id for `--framework`.
@@ -49,11 +49,8 @@ impl<'a> Lookup<'a> {
     pub(crate) async fn new(global: &'a Global, filter: &'a TaskFilter) -> Result<Self, Failure> {
         let master = global.connect().await?;
         let framework = find::given_framework(&master, filter.framework.as_deref()).await?;
-        let mut tasks = master.tasks().await?;
+        let tasks = master.tasks().await?;
         let container = filter.container.as_deref();
-        for list in [&mut tasks.tasks, &mut tasks.unreachable_tasks, &mut tasks.completed_tasks] {
-            list.retain(|task| container.is_none_or(|name| container_name(&task.name) == name));
-        }
         Ok(Lookup { global, container, master, tasks, framework })
     }
 
@@ -62,16 +59,13 @@ impl<'a> Lookup<'a> {
         if self.framework.is_some() {
             return Ok(None);
         }
-        AppTasks::find(self.global, &self.master, &self.tasks, word).await
-    }
-
-    /// Waits for an instance if `word` names a sleeping app. Returns true if the list of tasks is then outdated.
-    pub(crate) async fn wait_for_sleeping_app(&self, word: &str) -> Result<bool, Failure> {
-        let has_task = match self.app(word).await? {
-            Some(app) => app.check_running().is_ok(),
-            None => self.framework.is_some() || find::has_exact_match(&self.tasks, word),
-        };
-        Ok(!has_task && AppTasks::wait_if_sleeping(self.global, word).await?)
+        let mut app = AppTasks::find(self.global, &self.master, &self.tasks, word).await?;
+        if let Some(app) = &mut app
+            && let Some(name) = self.container
+        {
+            app.keep_container(name)?;
+        }
+        Ok(app)
     }
 
     /// Finds a task, which may have ended. Also returns its agent if only the agent remembers the task.
@@ -82,20 +76,27 @@ impl<'a> Lookup<'a> {
         if let Some(app) = self.app(word).await? {
             return Ok((app.one().await?.clone(), None));
         }
+        self.plain_task(word).await
+    }
+
+    /// Like [`Self::task`], for a word that names no app.
+    pub(crate) async fn plain_task(
+        &self,
+        word: &str,
+    ) -> Result<(Task, Option<get_agents::Agent>), Failure> {
         let framework = self.framework.as_deref();
-        if let Some(name) = self.container {
-            let task = find::task(&self.tasks, word, framework).map_err(|failure| {
-                failure.hint(format!("check --container {name}; `mezzo ps` shows the names"))
-            })?;
-            return Ok((task.clone(), None));
-        }
-        let found = find::task_in_list_or_agents(&self.master, &self.tasks, word, framework).await;
-        let is_exact =
-            found.as_ref().is_ok_and(|(task, _)| task.name == word || task.task_id.value == word);
-        if !is_exact && framework.is_none() && instance_of(word).is_none() {
-            AppTasks::check_no_app(self.global, word).await?;
-        }
-        found
+        let Some(name) = self.container else {
+            return find::task_in_list_or_agents(&self.master, &self.tasks, word, framework).await;
+        };
+        // Check all tasks, because only a decoy may have a container with this name.
+        find::check_one_owner(&self.tasks, &[word], framework)?;
+        let listed = find::listed_tasks(&self.tasks, framework);
+        let tasks = listed.filter(|task| container_name(&task.name) == name).cloned().collect();
+        let containers = GetTasks { tasks, ..GetTasks::default() };
+        let task = find::task(&containers, word, framework).map_err(|failure| {
+            failure.hint(format!("check --container {name}; `mezzo ps` shows the names"))
+        })?;
+        Ok((task.clone(), None))
     }
 
     /// Finds a task, which may have ended, and the agent that has its sandbox.

@@ -84,6 +84,13 @@ fn commands_accept_names_of_apps_and_machines() -> Result<()> {
     assert_fails(&ann, "exec web -- true", "/shop/web has no running instance");
     run(&ann, "run --detach --cpus 0.1 --name web -- sleep 1000")?;
     assert_fails(&ann, "logs web", "matches both the app /shop/web and the task web");
+    // A decoy wins neither through its container's name, nor against an app without tasks.
+    run(&ann, "run --detach --cpus 0.1 --name proxy -- sleep 1000")?;
+    assert_fails(&ann, "logs /shop/web --container proxy", "/shop/web has no container");
+    run(&ann, "app create proxy --instances 0 -- sleep 1000")?;
+    for command in ["logs proxy", "exec proxy --container proxy -- true"] {
+        assert_fails(&ann, command, "matches both the app /shop/proxy and the task proxy");
+    }
 
     let name = std::fs::read_to_string("/proc/sys/kernel/hostname")?.trim().to_lowercase();
     run(&cluster.first, &format!("drain {name}"))?;

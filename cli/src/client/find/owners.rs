@@ -49,11 +49,11 @@ pub(crate) fn check_one_owner(
 
 /// Returns a task outside `own` that `word` names too, unless that task has ended and had the same role.
 pub(crate) fn rival<'t>(tasks: &'t GetTasks, word: &str, own: &[&Task]) -> Option<&'t Task> {
-    let role = role_of(own.first()?);
+    let role = own.first().map(|task| role_of(task));
     let own =
         BTreeSet::from_iter(own.iter().map(|task| (&task.framework_id.value, &task.task_id.value)));
     listed_tasks(tasks, None).find(|task| {
-        let is_harmless = role_of(task) == role && is_terminal(task.state());
+        let is_harmless = Some(role_of(task)) == role && is_terminal(task.state());
         (task.name == word || task.task_id.value == word)
             && !is_harmless
             && !own.contains(&(&task.framework_id.value, &task.task_id.value))
