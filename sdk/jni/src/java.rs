@@ -16,7 +16,17 @@ pub(crate) fn native_method<'a, T: Default>(
     mut env: EnvUnowned<'a>,
     body: impl FnOnce(&mut Env<'a>) -> Result<T>,
 ) -> T {
-    env.with_env(body).resolve::<ThrowRuntimeExAndDefault>()
+    let outcome = env.with_env(|env| {
+        let result = body(env);
+        // The policy below would begin the message with "Rust error".
+        if let Err(error) = &result
+            && !env.exception_check()
+        {
+            _ = env.throw(error.to_string());
+        }
+        result
+    });
+    outcome.resolve::<ThrowRuntimeExAndDefault>()
 }
 
 /// Reads a `byte[]`.

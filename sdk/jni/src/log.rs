@@ -18,12 +18,14 @@ mod writer;
 mod writer_methods;
 
 use std::path::Path;
+use std::time::Duration;
 
 use jni::objects::JObject;
 use jni::strings::JNIStr;
 use jni::sys::{jint, jlong};
 use jni::{Env, EnvUnowned, jni_mangle, jni_str};
 use mezzo_sdk::{Master, Transport};
+use tokio::time::timeout;
 use uuid::Uuid;
 
 pub(crate) use self::error::LogError;
@@ -35,6 +37,9 @@ use crate::java::{collection, has_handle, native_method, string};
 
 /// The private field of `Log` that holds the [`Store`].
 const STORE_FIELD: &JNIStr = jni_str!("__log");
+
+/// Time for a constructor to reach the leading master. It covers an election.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Opens a log whose replicas are listed. Each copy may list other replicas, so the list cannot name the log.
 #[jni_mangle("org.apache.mesos.Log", "initialize", "(ILjava/lang/String;Ljava/util/Set;)V")]
@@ -112,7 +117,9 @@ fn open_znode(env: EnvUnowned, this: &JObject, path: JObject, znode: JObject) {
 }
 
 fn open(env: &mut Env, this: &JObject, path: JObject, name: Option<String>) -> Result<()> {
-    let store = RUNTIME.block_on(connect(Path::new(&string(env, path)?), name))?;
+    let path = string(env, path)?;
+    let connecting = async { timeout(OPEN_TIMEOUT, connect(Path::new(&path), name)).await };
+    let store = RUNTIME.block_on(connecting).map_err(|_| LogError::NoAnswer(OPEN_TIMEOUT))??;
     // SAFETY: Only this module uses the field, and always with the type `Store`.
     Ok(unsafe { env.set_rust_field(this, STORE_FIELD, store) }?)
 }

@@ -11,6 +11,10 @@ pub(crate) enum LogError {
     #[error("Mezzo keeps the log on its masters; set MEZZO_MASTER to their addresses")]
     NoMasters,
     #[error(
+        "no leading master answered within {0:?}; check MEZZO_MASTER, and set MEZZO_TLS_CA if the masters use TLS"
+    )]
+    NoAnswer(Duration),
+    #[error(
         "a list of replicas does not identify a log; set MEZZO_LOG_NAME to the same name for all copies"
     )]
     NoName,
