@@ -41,7 +41,7 @@ pub(crate) use self::list::{AppRow, readiness};
 pub(crate) use self::logs::short_task_id;
 pub(crate) use self::routes::settings::{RouterSettingsArguments, router_settings};
 pub(crate) use self::routes::{RoutesArguments, routes};
-pub(crate) use self::secret::{SecretArguments, default_role_of_apps, secret};
+pub(crate) use self::secret::{SecretArguments, default_role_of_apps, secret, service_references};
 pub(crate) use self::tasks::{AppTasks, instance_of};
 use crate::arguments::Global;
 use crate::output::failure::Failure;

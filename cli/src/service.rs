@@ -1,6 +1,7 @@
 //! `mezzo service`, the client of the service scheduler.
 
 mod change;
+mod delete;
 mod flags;
 mod last_error;
 mod package;
@@ -17,9 +18,8 @@ use serde_json::{Value, json};
 
 use self::change::Change;
 pub(crate) use self::flags::ServiceArguments;
-use self::flags::{
-    Create, Delete, Mode, Name, NodeCommand, PlanCommand, ServiceCommand, Stop, Target, Update,
-};
+use self::flags::{Create, Name, NodeCommand, PlanCommand, ServiceCommand, Stop, Target, Update};
+use crate::app::service_references;
 use crate::arguments::Global;
 use crate::client::scheduler::Client;
 use crate::output::Format;
@@ -46,7 +46,7 @@ pub(crate) async fn service(global: &Global, arguments: ServiceArguments) -> Res
         ServiceCommand::Adopt { target, force } => {
             Change::new(target, Method::POST, "/adopt", json!({})).with("force", force)
         }
-        ServiceCommand::Delete(flags) => return delete(&client.await?, flags).await,
+        ServiceCommand::Delete(flags) => return delete::delete(&client.await?, flags).await,
         ServiceCommand::Run { target, plan, settings } => {
             Change::new(target, Method::POST, &format!("/run/{plan}"), json!(settings.values()?))
                 .starting(plan)
@@ -54,7 +54,7 @@ pub(crate) async fn service(global: &Global, arguments: ServiceArguments) -> Res
         ServiceCommand::Plan(command) => change_plans(command),
         ServiceCommand::Node(command) => change_nodes(command)?,
     };
-    change.send(&client.await?).await
+    change.send(&client.await?).await.map(drop)
 }
 
 async fn create(client: &Client, flags: Create) -> Result<(), Failure> {
@@ -91,23 +91,11 @@ async fn update(client: &Client, flags: Update) -> Result<(), Failure> {
         Changes { package, profile: None, parameters: settings.values()?, generate, retire };
     let service = target.name.service.clone();
     let shows_warnings = target.mode.wait && client.global.output == Format::Table;
-    Change::new(target, Method::PATCH, "", json!(changes)).send(client).await?;
+    let status = Change::new(target, Method::PATCH, "", json!(changes)).send(client).await?;
     if shows_warnings {
         // The update has succeeded, even if this request fails.
         let _ = show::fetch_endpoints(client, &service, false).await;
-    }
-    Ok(())
-}
-
-async fn delete(client: &Client, flags: Delete) -> Result<(), Failure> {
-    let dry_run = flags.mode.dry_run;
-    let mut services = flags.services.into_iter().peekable();
-    while let Some(service) = services.next() {
-        // The next service may be in use until this deletion has ended.
-        let wait = flags.mode.wait || (services.peek().is_some() && !dry_run);
-        let target = Target { name: Name { service }, mode: Mode { wait, dry_run } };
-        let change = Change::new(target, Method::DELETE, "", json!({}));
-        change.with("data", flags.data).with("force", flags.force).send(client).await?;
+        service_references::note_outdated_apps(&client.global, &status).await;
     }
     Ok(())
 }

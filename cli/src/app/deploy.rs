@@ -284,9 +284,30 @@ fn describe(change: &AppChange) -> String {
 }
 
 pub(super) fn describe_field(FieldChange { path, old, new }: &FieldChange) -> String {
+    let is_reference = path
+        .strip_prefix("secretVersions.")
+        .is_some_and(|name| name.starts_with(mezzo_types::SERVICE_SCHEME));
     match (old, new) {
         (Value::Null, _) => format!("+ {path}: {new}"),
         (_, Value::Null) => format!("- {path}: {old}"),
+        // A rollback cannot bring back an earlier value of a service.
+        _ if is_reference && new.as_u64() < old.as_u64() => {
+            format!("~ {path}: new tasks get the current value")
+        }
         _ => format!("~ {path}: {old} -> {new}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rollback_promises_no_earlier_password_of_a_service() {
+        for (name, expected) in [("service://db/password", "current value"), ("key", "2 -> 1")] {
+            let path = format!("secretVersions.{name}");
+            let line = describe_field(&FieldChange { path, old: 2.into(), new: 1.into() });
+            assert!(line.ends_with(expected), "{line}");
+        }
     }
 }

@@ -3,11 +3,13 @@
 //! - `input`: reads a value from stdin or the terminal.
 //! - `list`: `mezzo secret ls`.
 //! - `role`: the commands that change the secrets of one role.
+//! - `service_references`: the apps that a change of a service affects.
 //! - `uses`: the questions to the app scheduler.
 
 mod input;
 mod list;
 mod role;
+pub(crate) mod service_references;
 mod uses;
 
 use mezzo_marathon_model::role_flag;

@@ -6,7 +6,7 @@
 //! - `problems`: broken networks and nearly full disks of agents.
 //! - `routers`: silent routers, and failed routes.
 //! - `schedulers`: apps and services.
-//! - `secrets`: the masters' key, and secrets that apps miss.
+//! - `secrets`: the masters' key, and secrets that apps or services miss.
 //! - `tally`: counts by state, whose length does not depend on the size of the cluster.
 //! - `volumes`, `volume_owner`: persistent volumes that are almost full, and their apps and services.
 
@@ -60,6 +60,9 @@ pub(crate) async fn status(global: &Global) -> Result<u8, Failure> {
     findings.extend(routers::finding(global, &frameworks, &apps.items).await);
     findings.extend(https);
     findings.extend(secrets::missing_version(&master, &apps.items).await);
+    if !services.items.is_empty() {
+        findings.extend(secrets::missing_version_of_service(global, &master).await);
+    }
     findings.extend(volumes.findings(|volume| Owner::find(volume, &apps.items, &services.items)));
     findings.extend(cluster::certificate(&metrics));
     findings::print(global.output, &findings)

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use hyper::{Method, StatusCode};
-use mezzo_services_core::api::{PlanState, ServiceState, ServiceStatus};
+use mezzo_services_core::api::{PlanState, ServiceSecrets, ServiceState, ServiceStatus};
 use serde_json::Value;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::flags::Target;
 use super::{last_error, show};
@@ -20,6 +20,9 @@ const RECONNECT_PAUSE: Duration = Duration::from_secs(2);
 
 /// Pause after a change, so that a burst of changes causes one request.
 const MERGE_PAUSE: Duration = Duration::from_millis(100);
+
+/// Maximum time for which `--wait` waits until apps can refer to the new endpoints.
+const COPY_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) struct Change {
     target: Target,
@@ -47,15 +50,22 @@ impl Change {
         Change { uri: format!("{}&{name}={value}", self.uri), ..self }
     }
 
-    pub(super) async fn send(self, client: &Client) -> Result<(), Failure> {
+    /// Sends the request, and prints nothing.
+    pub(super) async fn submit(&self, client: &Client) -> Result<ServiceStatus, RequestError> {
+        client.call(self.method.clone(), &self.uri, Some(self.body.clone())).await
+    }
+
+    /// Sends the request, and reports its result. Returns the latest status.
+    pub(super) async fn send(self, client: &Client) -> Result<ServiceStatus, Failure> {
         let (name, mode) = (&self.target.name.service, &self.target.mode);
         let is_deletion = self.method == Method::DELETE;
-        let mut status: ServiceStatus =
-            client.call(self.method, &self.uri, Some(self.body)).await?;
+        let mut status = self.submit(client).await?;
         if mode.wait {
             let started = status.plans.iter().find(|plan| Some(&plan.name) == self.plan.as_ref());
             let started = started.map(|plan| plan.id);
             wait(client, &mut status, is_deletion).await?;
+            // The change has succeeded in any case, and the endpoints warn of a missing copy.
+            let _ = timeout(COPY_TIMEOUT, wait_for_copy(client, name)).await;
             match status.plans.iter().find(|plan| Some(plan.id) == started) {
                 Some(plan) if plan.state == PlanState::Cancelled => {
                     return Err(Failure::new(format!("{} was cancelled", plan.name)));
@@ -67,7 +77,7 @@ impl Change {
             }
         }
         match client.global.output {
-            Format::Json => return show::print_json(&status),
+            Format::Json => show::print_json(&status)?,
             Format::Table if mode.wait => note(&format!("{name} is {}", status.state)),
             Format::Table if mode.dry_run => {
                 for effect in &status.effects {
@@ -80,7 +90,7 @@ impl Change {
                 note(&format!("accepted; `mezzo service status {name}` shows the progress"))
             }
         }
-        Ok(())
+        Ok(status)
     }
 }
 
@@ -134,6 +144,18 @@ async fn wait(
         return Err(Failure::new(format!("a step of {} has failed", status.name)).hint(hint));
     }
     Ok(())
+}
+
+/// Waits until the scheduler has copied the service's endpoints into the secret store.
+async fn wait_for_copy(client: &Client, name: &str) -> Result<(), RequestError> {
+    let mut changes = client.events("/v1/changes").await?;
+    loop {
+        let all: Vec<ServiceSecrets> = client.get("/v1/secrets").await?;
+        if !all.iter().any(|secrets| secrets.service == name && secrets.copying) {
+            return Ok(());
+        }
+        changes.next().await?;
+    }
 }
 
 async fn follow(

@@ -132,7 +132,7 @@ pub(super) struct Update {
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Delete {
-    /// Services to delete in turn. Name a service before the services that it uses.
+    /// Services to delete, in any order. All names are checked before the first deletion.
     #[arg(value_name = "SERVICE", required = true, value_parser = parse_name)]
     pub(super) services: Vec<String>,
     #[command(flatten)]

@@ -1,7 +1,7 @@
 //! Copies the endpoints of services into the masters' secret store, from which apps receive them.
 //!
-//! Apps can thus start while this scheduler is down. The copy is made in the round that changes an endpoint, so a client
-//! that sees the change can deploy an app at once.
+//! Apps can thus start while this scheduler is down. The copy is made in the round that changes an endpoint, unless the
+//! master is slow.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -54,6 +54,11 @@ impl References {
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
         self.retry_at
+    }
+
+    /// Returns whether a slow master delays the copy of a service's endpoints.
+    pub(crate) fn is_copying(&self, service: &str) -> bool {
+        self.stored.is_some() && self.changed.contains(service)
     }
 
     /// Returns a warning if apps may receive outdated endpoints of a service.
@@ -160,6 +165,15 @@ async fn copy(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn clients_wait_only_for_a_copy_that_can_proceed() {
+        let mut references =
+            References { changed: ["db".to_owned()].into(), ..References::default() };
+        assert!(!references.is_copying("db"));
+        references.stored = Some(BTreeMap::new());
+        assert!(references.is_copying("db") && !references.is_copying("other"));
+    }
 
     #[test]
     fn warns_only_of_failed_and_waiting_copies() {

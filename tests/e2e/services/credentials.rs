@@ -6,15 +6,22 @@ use anyhow::Result;
 use mezzo_sdk::Master;
 use mezzo_tests_harness::{ServiceCluster, ServiceOptions};
 
+use super::waits_because;
+
 const PACKAGE: &str = r#"
 name: safe
 parameters:
   password: {type: password, plan: set, overlap: true}
   certificate: {type: secret}
-nodes: {main: {count: 1, resources: {cpus: 0.1, mem: 64, volume: 64, hook_mem: 32}, run: exec sleep 3600}}
+nodes:
+  main:
+    count: 1
+    resources: {cpus: 0.1, mem: 64, volume: 64, hook_mem: 32}
+    run: exec sleep 3600
+    hooks: {gate: pem_gate certificate}
 plans:
   set: {phases: [{any: main, run: test "$NEW_PASSWORD" = sesame}]}
-  read: {phases: [{any: main, run: cat "$CONF/certificate", output: certificate}]}
+  read: {phases: [{any: main, run: tail -n 1 "$CONF/certificate", output: certificate}]}
 endpoints: {password: '{{ parameters.password }}'}
 "#;
 
@@ -28,7 +35,7 @@ fn update_renews_a_certificate_and_changes_a_password() -> Result<()> {
     let runtime = tokio::runtime::Runtime::new()?;
     let master = runtime.block_on(Master::connect(cluster.master.address()))?;
     let store =
-        |value: &'static str| runtime.block_on(master.set_secret("services/safe", "tls", value));
+        |value: &str| runtime.block_on(master.set_secret("services/safe", "tls", value.to_owned()));
     let read = || {
         cluster.mezzo("service run safe read --wait")?;
         anyhow::Ok(cluster.status("safe")?["nodes"][0]["outputs"]["certificate"].clone())
@@ -39,8 +46,19 @@ fn update_renews_a_certificate_and_changes_a_password() -> Result<()> {
     cluster.mezzo(&format!("service create {} {flags}", package.display()))?;
     let refusal = cluster.mezzo("service update safe --set certificate=typo").unwrap_err();
     assert!(refusal.to_string().contains("secret set typo --role services/safe"), "{refusal}");
-    store("second")?;
+    let issued = rcgen::generate_simple_self_signed(["safe".to_owned()])?;
+    store(&(issued.cert.pem() + &rcgen::KeyPair::generate()?.serialize_pem()))?;
     assert_eq!(read()?, "first");
+
+    runtime.block_on(master.remove_secret("services/safe", "tls@1"))?;
+    let report = String::from_utf8(cluster.try_mezzo("status")?.stdout)?;
+    assert!(report.contains("tls@1 is gone"), "{report}");
+
+    let before = cluster.status("safe")?;
+    cluster.mezzo("service update safe --set certificate=tls")?;
+    let after = cluster.wait_for("safe", |status| waits_because(status, "does not belong"))?;
+    assert_eq!(after["nodes"], before["nodes"]);
+    store(&(issued.cert.pem() + &issued.signing_key.serialize_pem() + "second"))?;
     cluster.mezzo("service update safe --set certificate=tls --wait")?;
     assert_eq!(read()?, "second");
 

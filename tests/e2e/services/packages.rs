@@ -17,7 +17,7 @@ pub(super) const COPY_PROGRAMS: &str = r"programs='/bin/bash /usr/bin/getent'
 /// A package whose endpoint is its password.
 pub(super) const VAULT: &str = "
 name: vault
-parameters: {password: {type: password}}
+parameters: {password: {type: password}, store: {type: service, package: vault, default: ''}}
 nodes: {main: {count: 1, resources: {cpus: 0.1, mem: 64, volume: 64, hook_mem: 32}, run: exec sleep 3600}}
 endpoints: {password: '{{ parameters.password }}'}
 ";
@@ -64,7 +64,7 @@ fn example_keeps_its_data_until_asked() -> Result<()> {
 }
 
 #[test]
-fn creation_prints_passwords_only_with_secrets() -> Result<()> {
+fn creation_masks_passwords_and_deletion_checks_all_names() -> Result<()> {
     let cluster = start()?;
     let package = cluster.master.directory().join("vault");
     std::fs::create_dir(&package)?;
@@ -74,7 +74,21 @@ fn creation_prints_passwords_only_with_secrets() -> Result<()> {
     let create = format!("service create {} {flags} --name", package.display());
     let printed = cluster.mezzo(&format!("{create} masked"))?;
     assert!(printed.contains("password: ********") && !printed.contains("sesame"), "{printed}");
-    assert!(cluster.mezzo(&format!("{create} shown --secrets"))?.contains("password: sesame"));
+    let printed = cluster.mezzo(&format!("{create} shown --secrets --set store=masked"))?;
+    assert!(printed.contains("password: sesame"), "{printed}");
+
+    for (names, expected) in [
+        ("shown typo masked", "'typo' does not exist"),
+        ("masked masked", "'shown' uses the service 'masked'"),
+    ] {
+        let refusal = cluster.mezzo(&format!("service delete {names} --data")).unwrap_err();
+        assert!(refusal.to_string().contains(expected), "{refusal}");
+    }
+    let printed = cluster.mezzo("service delete masked shown --data --dry-run")?;
+    assert!(printed.starts_with("shown:\nstop") && printed.contains("masked:\nstop"), "{printed}");
+    assert_eq!(cluster.status("shown")?["state"], "ready");
+    cluster.mezzo("service delete masked shown --data --wait")?;
+    assert!(cluster.status("masked").is_err() && cluster.status("shown").is_err());
     Ok(())
 }
 

@@ -17,6 +17,7 @@ plans: {set-password: {phases: [{any: main, run: 'true'}]}}
 endpoints:
   host: '{% for peer in nodes.main %}{{ peer.host }}{% endfor %}'
   password: '{{ parameters.password }}'
+  root_password: ''
   root_url: 'db://root:{{ parameters.root_password | upper }}@db'
 ";
 const REFERENCES: &str = "--secret HOST=service://db/host --secret PASSWORD=service://db/password";
@@ -43,6 +44,7 @@ fn only_permitted_authors_give_the_current_client_password_to_an_app() -> Result
     assert_contains(&bob.error_of(&words(&create))?, "--set role=bank");
     let root = "app update web --secret ROOT=service://db/root_url";
     assert_contains(&ann.error_of(&words(root))?, "has no 'service://db/root_url'");
+    assert!(!ann.run(&words("secret ls"))?.contains("root_password"));
     let guess = eve.run_with_input(&words("secret set service://db/password"), "sesame-one");
     assert_contains(&guess.unwrap_err().to_string(), "only the service scheduler");
     check_denials(&ann, &eve)?;

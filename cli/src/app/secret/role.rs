@@ -235,6 +235,6 @@ impl<'a> RoleSecrets<'a> {
     }
 }
 
-fn outdated(uses: &[SecretUse], kind: SecretUseKind, latest: u64) -> Vec<&SecretUse> {
+pub(super) fn outdated(uses: &[SecretUse], kind: SecretUseKind, latest: u64) -> Vec<&SecretUse> {
     uses.iter().filter(|entry| entry.kind == kind && entry.version != Some(latest)).collect()
 }

@@ -2,13 +2,17 @@
 
 use std::collections::BTreeMap;
 
+use mezzo_access::SchedulerKind;
 use mezzo_marathon_model::api::AppStatus;
 use mezzo_marathon_model::referenced_service;
 use mezzo_sdk::v1::secrets::{KeyState, Status};
 use mezzo_sdk::{Master, OperatorError};
+use mezzo_services_core::api::ServiceSecrets;
 
+use crate::arguments::Global;
+use crate::client::scheduler::Client;
 use crate::output::failure::Failure;
-use crate::output::findings::{Check, Finding, Level};
+use crate::output::findings::{Check, Finding, Level, in_time};
 
 /// Returns the state of the key, and the number of visible secrets whose latest version is unreadable.
 pub(super) async fn fetch(master: &Master) -> Result<(Status, usize), OperatorError> {
@@ -72,6 +76,31 @@ pub(super) async fn missing_version(master: &Master, apps: &[AppStatus]) -> Opti
                 return Some(Check("secrets").warning(
                     format!("{id} cannot start new tasks, because the secret {reference} is gone"),
                     remedy,
+                ));
+            }
+        }
+    }
+    None
+}
+
+/// Warns of the first service whose version of a secret is gone. Skips the roles that the caller may not look up.
+pub(super) async fn missing_version_of_service(
+    global: &Global,
+    master: &Master,
+) -> Option<Finding> {
+    let request = async {
+        let client = Client::new(global, SchedulerKind::SERVICES, None).await?;
+        Ok(client.get("/v1/secrets").await?)
+    };
+    let services: Vec<ServiceSecrets> = in_time("the service scheduler", request).await.ok()?;
+    for ServiceSecrets { service, role, pinned, .. } in services {
+        let names = Vec::from_iter(pinned.values().cloned());
+        let Ok(found) = master.find_secrets(&role, &names).await else { continue };
+        for ((parameter, secret), version) in pinned.iter().zip(found.versions) {
+            if version == 0 {
+                return Some(Check("secrets").warning(
+                    format!("{service} cannot start new tasks, because the secret {secret} is gone"),
+                    format!("run `mezzo secret set NAME --role {role}` and `mezzo service update {service} --set {parameter}=NAME`"),
                 ));
             }
         }

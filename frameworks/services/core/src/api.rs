@@ -243,6 +243,17 @@ pub struct Endpoints {
     pub warnings: Vec<String>,
 }
 
+/// A service's use of the masters' secret store.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ServiceSecrets {
+    pub service: String,
+    pub role: String,
+    /// The versions that tasks need, such as `tls@1`, by parameter.
+    pub pinned: BTreeMap<String, String>,
+    /// True while the scheduler copies changed endpoints for apps.
+    pub copying: bool,
+}
+
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct PackageSummary {
     pub name: String,

@@ -17,7 +17,8 @@ use serde_json::{Value, json};
 
 pub(crate) use self::rendering::{Setup, Sizes};
 pub(crate) use self::rotation::{Rotation, RotationStage};
-pub(crate) use self::secrets::{MASK, mask_urls, passwords, redact};
+use self::secrets::MASK;
+pub(crate) use self::secrets::{mask_urls, passwords, redact};
 use crate::ids::ServiceId;
 use crate::node::Node;
 use crate::package::{NodeType, Scope, accept_all, complete};

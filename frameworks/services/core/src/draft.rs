@@ -40,6 +40,7 @@ impl Draft {
         is_local: bool,
         name: &str,
         command: Command,
+        deleted: &[String],
         random: &mut dyn FnMut() -> u128,
     ) -> Result<Draft, Error> {
         if let Some(unreadable) = cx.unreadable.get(name) {
@@ -68,13 +69,7 @@ impl Draft {
         );
         match command {
             Command::Delete { data, force } => {
-                let mut users = cx.services.values().filter(|other| other.depends_on(name));
-                if let Some(user) = users.find(|user| data || !user.is_deleted()) {
-                    return Err(Error::InUse(user.name().to_owned()));
-                }
-                if let Some((user, _)) = cx.unreadable.iter().find(|(_, user)| user.may_use(name)) {
-                    return Err(Error::InUse(user.clone()));
-                }
+                check_unused(cx, name, data, deleted)?;
                 service.delete(data, force);
             }
             Command::Adopt { executors, force } => service.adopt(&executors, force, cx)?,
@@ -88,7 +83,8 @@ impl Draft {
                 if !keeps_release(&changes, &service.definition().package) {
                     service.releases_mut().is_cancelled = false;
                 }
-                drafter.configure(&mut service, changes)?
+                let outcome = drafter.configure(&mut service, changes);
+                outcome.map_err(|refusal| suggest_built_in_package(cx, name, refusal))?
             }
             Command::Rollback => drafter.roll_back(&mut service)?,
             Command::AddNodes(new) => {
@@ -312,19 +308,53 @@ impl Drafter<'_> {
         Error::check_limit("levels of services that use each other", depth, USES_DEPTH_MAX)?;
         for (key, name) in definition.uses() {
             let wanted = &definition.package.spec.parameters[key];
-            let used = self.find(name).map(Service::definition).filter(|used| {
+            let found = if name == self.root { None } else { self.find(name) };
+            let used = found.map(Service::definition).filter(|used| {
                 let spec = &used.package.spec;
-                name != self.root
-                    && spec.name == wanted.package
+                spec.name == wanted.package
                     && wanted.endpoints.iter().all(|key| spec.endpoints.contains_key(key))
             });
             let Some(used) = used else {
-                let error = ValueError::Service(name.to_owned(), wanted.package.clone());
+                let error = ValueError::unusable_service(name, found, &wanted.package);
                 return Err(Error::Parameter(key.clone(), error));
             };
             self.check_uses(used, depth + 1)?;
         }
         Ok(())
+    }
+}
+
+/// Refuses the deletion of a service that has a user outside `deleted`.
+fn check_unused(cx: &Context, name: &str, data: bool, deleted: &[String]) -> Result<(), Error> {
+    let readable = cx
+        .services
+        .iter()
+        .filter(|(_, user)| user.depends_on(name) && (data || !user.is_deleted()));
+    let unreadable = cx.unreadable.iter().filter(|(_, user)| user.may_use(name));
+    let mut users = readable.map(|(user, _)| user).chain(unreadable.map(|(user, _)| user));
+    match users.find(|user| !deleted.contains(user)) {
+        Some(user) => Err(Error::InUse { user: user.clone(), used: name.to_owned() }),
+        None => Ok(()),
+    }
+}
+
+/// Adds advice to a refusal that an older copy of a built-in package may have caused.
+fn suggest_built_in_package(cx: &Context, name: &str, refusal: Error) -> Error {
+    let Some(service) = cx.services.get(name) else { return refusal };
+    let copy = &service.definition().package;
+    let differs = cx.config.packages.get(&copy.spec.name).is_some_and(|files| *files != copy.files);
+    match refusal {
+        Error::Unknown { kind: "parameter", .. }
+        | Error::Parameter(_, ValueError::FixedPassword)
+            if differs =>
+        {
+            Error::OlderPackage {
+                refusal: Box::new(refusal),
+                service: name.to_owned(),
+                package: copy.spec.name.clone(),
+            }
+        }
+        _ => refusal,
     }
 }
 

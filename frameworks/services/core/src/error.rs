@@ -5,7 +5,7 @@ use mezzo_toolkit::{ConstraintError, Excess};
 use mezzo_types::{RoleError, SecretNameError};
 use serde_json::Value;
 
-use crate::ParameterType;
+use crate::{ParameterType, Service};
 
 /// The reason why a request changed nothing.
 #[derive(Debug, thiserror::Error)]
@@ -55,8 +55,12 @@ pub enum Error {
          `mezzo service delete {0} --data --force`"
     )]
     Undecryptable(String),
-    #[error("the service '{0}' uses this service; delete or change it first")]
-    InUse(String),
+    #[error("the service '{user}' uses the service '{used}'; first delete or change '{user}'")]
+    InUse { user: String, used: String },
+    #[error(
+        "{refusal}; the built-in package differs from the service's copy, so first try `mezzo service update {service} --package {package}`"
+    )]
+    OlderPackage { refusal: Box<Error>, service: String, package: String },
     #[error("{0} accepts clients without a password; pass --insecure if you trust the network")]
     Insecure(String),
     #[error(
@@ -173,9 +177,7 @@ pub enum ValueError {
     Location,
     #[error("it cannot change after the service is created")]
     Fixed,
-    #[error(
-        "the service's package cannot change this password; if a newer package can, first run `mezzo service update --package`"
-    )]
+    #[error("the service's package cannot change this password")]
     FixedPassword,
     #[error("it cannot be both set and generated")]
     SetAndGenerated,
@@ -187,14 +189,27 @@ pub enum ValueError {
     Secret(#[from] SecretNameError),
     #[error("it must be the same for all nodes")]
     NotPerNode,
-    #[error(
-        "'{0}' is not a service of the package {1} with the needed endpoints; create that service first"
-    )]
+    #[error("'{0}' is not a service of the package {1}; create that service first")]
     Service(String, String),
+    #[error(
+        "the package of the service '{0}' lacks a needed value; first run `mezzo service update {0} --package {1}`"
+    )]
+    OlderService(String, String),
     #[error(transparent)]
     Placement(#[from] ConstraintError),
     #[error(transparent)]
     Role(#[from] RoleError),
+}
+
+impl ValueError {
+    /// Explains why the service `name` does not supply the values of `package`.
+    pub(crate) fn unusable_service(name: &str, found: Option<&Service>, package: &str) -> Self {
+        if found.is_some_and(|service| service.definition().package.spec.name == package) {
+            Self::OlderService(name.to_owned(), package.to_owned())
+        } else {
+            Self::Service(name.to_owned(), package.to_owned())
+        }
+    }
 }
 
 /// A mistake in a file of a package. Lines count from 1.

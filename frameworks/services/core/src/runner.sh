@@ -66,6 +66,11 @@ pem_key() {
   echo "$key"
 }
 
+# A bad certificate must not block a drain or a replacement.
+pem_gate() {
+  [[ $OPERATION != restart || ! -e $CONF/$1 ]] || pem_key "$1" >/dev/null
+}
+
 # The agent unpacks archives into the sandbox itself.
 _collect_software() {
   local directory

@@ -200,7 +200,7 @@ impl Scheduler {
 
     /// Renders the values and files for clients. Passwords are masked unless `with_secrets` is true.
     pub fn endpoints(&self, service: &Service, with_secrets: bool) -> Result<Endpoints, Error> {
-        Ok(service.endpoints(with_secrets.then_some(&self.cx.services))?)
+        Ok(service.endpoints(&self.cx.services, with_secrets)?)
     }
 
     /// Returns the endpoints that apps may refer to, by role and name in the secret store. A deleted service has no
@@ -222,7 +222,21 @@ impl Scheduler {
         command: Command,
         random: &mut dyn FnMut() -> u128,
     ) -> Result<Draft, Error> {
-        Draft::new(&self.cx, self.is_local, name, command, random)
+        self.draft_after(&[], name, command, random)
+    }
+
+    /// Drafts a command as if the services `deleted` used no other service. Only a dry run may name such services.
+    ///
+    /// # Errors
+    /// The command is invalid, or conflicts with the state of the services.
+    pub fn draft_after(
+        &self,
+        deleted: &[String],
+        name: &str,
+        command: Command,
+        random: &mut dyn FnMut() -> u128,
+    ) -> Result<Draft, Error> {
+        Draft::new(&self.cx, self.is_local, name, command, deleted, random)
     }
 
     /// Applies a draft. No other input may come between [`draft`](Self::draft) and this call.

@@ -63,7 +63,7 @@ pub(crate) use self::offers::REFUSAL;
 use self::schedules::Schedule;
 use crate::api::{Endpoints, PlanStatus};
 use crate::context::{Context, Services};
-use crate::definition::{Definition, MASK};
+use crate::definition::Definition;
 use crate::node::{Node, Volume};
 use crate::package::Scope;
 use crate::plan::{Origin, Plan, Step};
@@ -174,7 +174,7 @@ impl Service {
         self.is_deployed
     }
 
-    pub(crate) fn is_deleted(&self) -> bool {
+    pub fn is_deleted(&self) -> bool {
         self.deletion.is_some()
     }
 
@@ -228,16 +228,27 @@ impl Service {
         self.kill_unwanted_tasks(cx);
     }
 
-    /// Renders the endpoints. Unless `services` is given, passwords and the endpoints of used services are masked.
-    pub(crate) fn endpoints(&self, services: Option<&Services>) -> Result<Endpoints, PackageError> {
-        let mut endpoints = self.definition.endpoints(&match services {
-            Some(services) => self.scope(services),
-            None => {
-                self.definition.masked().scope(self.nodes.values(), |_, _| Some(MASK.to_owned()))
-            }
-        })?;
+    /// Renders the values and files for clients. Passwords are masked unless `with_secrets` is true.
+    pub(crate) fn endpoints(
+        &self,
+        services: &Services,
+        with_secrets: bool,
+    ) -> Result<Endpoints, PackageError> {
+        let scope = if with_secrets { self.scope(services) } else { self.masked_scope(services) };
+        let mut endpoints = self.definition.endpoints(&scope)?;
         endpoints.warnings.extend(self.rotation_warnings());
         Ok(endpoints)
+    }
+
+    fn masked_endpoint(&self, services: &Services, key: &str) -> Option<String> {
+        let package = &self.definition.package;
+        let source = package.spec.endpoints.get(key)?;
+        package.render(&["endpoints", key], source, &self.masked_scope(services)).ok()
+    }
+
+    fn masked_scope(&self, services: &Services) -> Scope {
+        let endpoint = |name: &str, key: &str| services.get(name)?.masked_endpoint(services, key);
+        self.definition.masked().scope(self.nodes.values(), endpoint)
     }
 
     fn scope(&self, services: &Services) -> Scope {

@@ -94,7 +94,7 @@ nodes:
       init: [{run: echo "$RACK", env: {RACK: "{{ (node.outputs.rack or node.rack) | string | tojson }}"}, output: rack}]
       gate:
         - {each: server, run: peers_are_up}
-        - {run: schema_allows_operation}
+        - {run: pem_gate certificate; schema_allows_operation}
       after_start:
         - {run: echo true, when: not node.outputs.has_tokens, output: has_tokens}
         - run: replicate_accounts
@@ -147,7 +147,7 @@ plans:
   set-password:
     description: Change the password of this data center's superuser
     phases:
-      - {any: server, where: node.ready, run: admin changePassword "$NEW_PASSWORD"}
+      - {any: server, where: node.ready, run: set_password}
   resume:
     description: Continue a join that has failed, for example because a peer crashed
     recover: nodes.server | selectattr('running') | rejectattr('mode', 'eq', 'restart') | list

@@ -104,3 +104,7 @@ subject_has_left() {
   [[ $status == *"UN  $NODE_ADDRESS:$NODE_PORT_GOSSIP "* ]] || fail "$NODE_NAME does not see the ring"
   [[ $status != *" $SUBJECT_ADDRESS:$SUBJECT_PORT_GOSSIP "* ]] || fail "$SUBJECT_NAME is still in the ring"
 }
+
+set_password() {
+  admin changePassword "$NEW_PASSWORD"
+}

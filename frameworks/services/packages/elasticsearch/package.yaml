@@ -54,7 +54,7 @@ nodes:
     ready: knows_master
     hooks:
       gate:
-        - run: gate
+        - run: pem_gate certificate; gate
           env:
             PEERS: "{% for peer in nodes.node if peer.name != subject.name and peer.mode == 'restart' %}{{ peer.name }},{{ peer.address }}:{{ peer.ports.http }} {% endfor %}"
       # During a longer stop, the other nodes should restore the missing copies.

@@ -83,7 +83,7 @@ nodes:
           env:
             SERVICE_ID: "{{ service.id }}"
             FOUNDERS: "{% for peer in nodes.controller if node.mode == 'bootstrap' %}{{ peer.index }},{{ peer.host }}:{{ peer.ports.kafka }},{{ peer.id }} {% endfor %}"
-      gate: admin quorum-gate "$(controller_id "$SUBJECT_INDEX")"
+      gate: pem_gate certificate; admin quorum-gate "$(controller_id "$SUBJECT_INDEX")"
       after_start:
         - run: admin await-voter "$(directory_id)"
           when: operation != "deploy"
@@ -106,7 +106,7 @@ nodes:
         - run: format_broker
           env: {SERVICE_ID: "{{ service.id }}"}
       gate:
-        - run: admin gate "$SUBJECT_INDEX"
+        - run: pem_gate certificate; admin gate "$SUBJECT_INDEX"
           when: operation != "remove"
         - run: admin removal-gate "$SUBJECT_INDEX"
           when: operation == "remove"

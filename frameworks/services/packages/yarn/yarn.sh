@@ -93,7 +93,7 @@ active_resourcemanager() {
   for peer in $RESOURCEMANAGERS; do
     [[ $(ha_state "$peer") == ACTIVE ]] && echo "$peer" && return
   done
-  again "no ResourceManager is active"
+  again "the ResourceManagers have not elected a leader yet"
 }
 
 ha_state() {

@@ -30,7 +30,7 @@ pub(super) enum ApiError {
     Json(#[from] serde_json::Error),
     #[error("invalid query parameter '{0}': must be true or false")]
     Flag(&'static str),
-    #[error("unknown query parameter '{0}'; available: data, dry_run, force, plan")]
+    #[error("unknown query parameter '{0}'; available: after, data, dry_run, force, plan")]
     UnknownQuery(String),
     #[error(
         "the service scheduler has no such method and path; GET /v1/services lists the services"
@@ -45,7 +45,7 @@ impl IntoResponse for ApiError {
             Self::Core(
                 Error::Exists(_)
                 | Error::Deleted(_)
-                | Error::InUse(_)
+                | Error::InUse { .. }
                 | Error::Adoption(_)
                 | Error::Password(_)
                 | Error::Held(_)
@@ -58,7 +58,8 @@ impl IntoResponse for ApiError {
                 | Error::NotStopped,
             ) => StatusCode::CONFLICT,
             Self::WrongKey(_) => StatusCode::CONFLICT,
-            Self::Core(_) | Self::Secret(SecretError::Missing { .. }) => {
+            Self::Core(_)
+            | Self::Secret(SecretError::Missing { .. } | SecretError::MissingVersion { .. }) => {
                 StatusCode::UNPROCESSABLE_ENTITY
             }
             Self::Master(_) | Self::Secret(_) => StatusCode::SERVICE_UNAVAILABLE,

@@ -10,7 +10,7 @@ use http::Uri;
 use http::header::CONTENT_TYPE;
 use mezzo_access::{AuditGuard, Caller};
 use mezzo_authorization::{Action, Object};
-use mezzo_services_core::api::ServiceStatus;
+use mezzo_services_core::api::{ServiceSecrets, ServiceStatus};
 use mezzo_services_core::{Error, Package, Service};
 use tokio::time::timeout;
 
@@ -41,6 +41,11 @@ pub(super) fn answer(state: &State, caller: &Caller, uri: &Uri) -> Reply {
             caller.acls().check_each(caller.name(), Action::ViewServices, [])?;
             Ok(changes(state))
         }
+        ["v1", "secrets"] => {
+            let services =
+                core.services().filter(|service| may_view(service) && !service.is_deleted());
+            json(&Vec::from_iter(services.map(|service| secrets(state, service))))
+        }
         ["v1", "services"] => json(&Vec::from_iter(core.names().into_iter().filter_map(status))),
         ["v1", "services", name] => {
             json(&status(name).ok_or_else(|| Error::UnknownService(name.to_owned()))?)
@@ -66,6 +71,16 @@ pub(super) fn visible_status(state: &State, caller: &Caller, name: &str) -> Opti
     let status = state.core.status_of(state.clock.now(), name)?;
     caller.check_on(Action::ViewServices, Object::new(name, &status.role)).ok()?;
     Some(status)
+}
+
+fn secrets(state: &State, service: &Service) -> ServiceSecrets {
+    let pinned = service.secrets().into_iter().filter(|(_, secret)| secret.version.is_some());
+    ServiceSecrets {
+        service: service.name().to_owned(),
+        role: service.role(),
+        pinned: pinned.map(|(parameter, secret)| (parameter, secret.to_string())).collect(),
+        copying: state.references.is_copying(service.name()),
+    }
 }
 
 /// Returns a stream with an empty event after each round. It queues nothing, and ends with the leadership.

@@ -20,6 +20,11 @@ pub(super) enum SecretError {
         .secret.name
     )]
     Missing { role: String, secret: SecretName },
+    #[error(
+        "the role '{role}' has no secret '{secret}', and a deleted version cannot return; choose the latest version with `--set {parameter}={}`",
+        .secret.name
+    )]
+    MissingVersion { role: String, secret: SecretName, parameter: String },
     #[error("could not look up the secrets: the master did not answer; try again")]
     Timeout,
     #[error("could not look up the secrets: {0}")]
@@ -54,7 +59,9 @@ impl NewSecrets {
         {
             if version != 0 {
                 secret.version = Some(version);
-            } else if secret.version.is_some() || !found.agents_may_resolve {
+            } else if secret.version.is_some() {
+                return Err(SecretError::MissingVersion { role: self.role, secret, parameter });
+            } else if !found.agents_may_resolve {
                 return Err(SecretError::Missing { role: self.role, secret });
             }
             if let Command::Create(changes) | Command::Update(changes) = command {

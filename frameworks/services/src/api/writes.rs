@@ -5,7 +5,7 @@ use axum::response::Response;
 use http::{Method, Uri};
 use mezzo_access::{Caller, SchedulerKind};
 use mezzo_authorization::{AccessDenied, Action, Object};
-use mezzo_http_server::{BodyError, query_value, read_body};
+use mezzo_http_server::{BodyError, query_value, query_values, read_body};
 use mezzo_scheduler_shell::{DispatchError, Handle};
 use mezzo_services_core::api::{Changes, PackageSource};
 use mezzo_services_core::{Command, Draft, Package, Scheduler};
@@ -30,6 +30,8 @@ struct Submission {
     name: String,
     command: Command,
     is_dry_run: bool,
+    /// The services that a dry run regards as deleted.
+    after: Vec<String>,
     has_pinned_secrets: bool,
 }
 
@@ -54,6 +56,8 @@ pub(super) async fn answer(
     check_query(&head.uri)?;
     let name = name.to_owned();
     let is_dry_run = flag(&head.uri, "dry_run")?;
+    let after =
+        if is_dry_run { query_values(head.uri.query(), "after").collect() } else { Vec::new() };
     let budget = daemon.replica.budget.clone();
     let body =
         read_body(&head.headers, body, BODY_BYTES_MAX, &daemon.replica.limits, &budget).await?;
@@ -69,7 +73,7 @@ pub(super) async fn answer(
     }
     let caller = caller.refreshed();
     let mut submission =
-        Submission { caller, name, command, is_dry_run, has_pinned_secrets: false };
+        Submission { caller, name, command, is_dry_run, after, has_pinned_secrets: false };
     loop {
         let attempt = submission.clone();
         match leader.write(move |state| apply(state, attempt)).await?? {
@@ -86,7 +90,7 @@ pub(super) async fn answer(
 fn check_query(uri: &Uri) -> Result<(), ApiError> {
     let pairs = uri.query().unwrap_or_default().split('&');
     for name in pairs.filter_map(|pair| pair.split('=').next()) {
-        if !matches!(name, "" | "data" | "dry_run" | "force" | "plan") {
+        if !matches!(name, "" | "after" | "data" | "dry_run" | "force" | "plan") {
             return Err(ApiError::UnknownQuery(name.to_owned()));
         }
     }
@@ -121,7 +125,8 @@ fn parse(method: &Method, uri: &Uri, body: &[u8]) -> Result<Command, ApiError> {
 }
 
 fn apply(state: &mut State, submission: Submission) -> Result<Outcome, ApiError> {
-    let Submission { ref caller, ref name, command, is_dry_run, has_pinned_secrets } = submission;
+    let Submission { ref caller, ref name, command, is_dry_run, after, has_pinned_secrets } =
+        submission;
     let State { core, daemon, clock, encryption, .. } = state;
     check_command(core, caller, name, &command)?;
     if !core.is_subscribed() {
@@ -157,7 +162,7 @@ fn apply(state: &mut State, submission: Submission) -> Result<Outcome, ApiError>
         }
     }
     let is_deletion = matches!(command, Command::Delete { .. });
-    let draft = core.draft(name, command, &mut || Uuid::new_v4().as_u128())?;
+    let draft = core.draft_after(&after, name, command, &mut || Uuid::new_v4().as_u128())?;
     if is_deletion {
         caller.check(Action::RegisterFrameworks, Some(&draft.service.role()))?;
     } else {

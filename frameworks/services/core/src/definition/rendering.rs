@@ -98,20 +98,22 @@ impl Definition {
         env.insert("PATH_PREFIX".to_owned(), self.text("path", Some(node)).to_owned());
         env.extend(package.render_all(&["env"], &package.spec.env, scope)?);
         env.extend(package.render_all(&["nodes", &node.kind, "env"], &kind.env, scope)?);
-        let secrets = self
-            .given(ParameterType::Secret)
-            .map(|(name, secret)| (format!("conf/{name}"), secret.to_owned()))
-            .collect();
         let mut setup = Setup {
             software: self.software(Some(node), scope)?,
             env,
             files: Files::new(),
-            secrets,
+            secrets: self.secret_files(),
         };
         setup.add_files("package", package.scripts());
         setup.add_files("conf", &package.render_files(&package.spec.files, scope)?);
         setup.add_files("conf", &package.render_files(&kind.files, scope)?);
         Ok(setup)
+    }
+
+    /// Returns the names of stored secrets by path in the sandbox.
+    pub fn secret_files(&self) -> Texts {
+        let secrets = self.given(ParameterType::Secret);
+        secrets.map(|(name, secret)| (format!("conf/{name}"), secret.to_owned())).collect()
     }
 
     pub fn software(&self, node: Option<&Node>, scope: &Scope) -> Result<Software, PackageError> {

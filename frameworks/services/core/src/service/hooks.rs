@@ -203,7 +203,7 @@ impl Service {
             let used = cx.services.get(name).ok_or_else(|| Error::Unreadable(name.to_owned()))?;
             setup.add_files(
                 &format!("uses/{parameter}"),
-                &used.endpoints(Some(&cx.services))?.files,
+                &used.endpoints(&cx.services, true)?.files,
             );
         }
         Ok((definition.sizes(node, scope)?, setup))
@@ -225,6 +225,10 @@ impl Service {
             if is_same_package { (&applied, &applied_host) } else { (&self.definition, host) };
         let scope = self.task_scope_of(definition, plan, step, Some(host), cx);
         let (_, mut setup) = self.render(definition, host, &scope, cx)?;
+        // A gate can thus refuse a new secret before the node stops, and an update can replace a deleted secret.
+        if step.actions.iter().any(|action| matches!(action, Action::ApplyRelease)) {
+            setup.secrets = self.definition.secret_files();
+        }
         setup.env.insert("OPERATION".to_owned(), operation_name(plan, step));
         setup.env.extend(
             self.subject(step).into_iter().flat_map(|node| definition.variables("SUBJECT", node)),

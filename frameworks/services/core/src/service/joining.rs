@@ -35,7 +35,11 @@ impl Service {
                     return Err(Error::Parameter(key.clone(), ValueError::LateJoin));
                 }
                 let Some(value) = inherited_value(&self.definition, name, &source, services) else {
-                    let error = ValueError::Service(source, parameter.package.clone());
+                    let error = ValueError::unusable_service(
+                        &source,
+                        services.get(&source),
+                        &parameter.package,
+                    );
                     return Err(Error::Parameter(key.clone(), error));
                 };
                 inherited.insert(name.clone(), value);
@@ -49,7 +53,8 @@ impl Service {
         if self.joins().is_empty() {
             return Ok(());
         }
-        let endpoint = |service: &str, key: &str| masked_endpoint(services.get(service)?, key);
+        let endpoint =
+            |service: &str, key: &str| services.get(service)?.masked_endpoint(services, key);
         self.definition.check_rules(&self.definition.scope(self.nodes.values(), endpoint))
     }
 }
@@ -63,10 +68,6 @@ fn inherited_value(
     let source = services.get(source)?;
     match joiner.package.spec.parameters[name].r#type {
         ParameterType::Password => source.definition.parameters.get(name).cloned(),
-        _ => masked_endpoint(source, name).map(Value::from),
+        _ => source.masked_endpoint(services, name).map(Value::from),
     }
-}
-
-fn masked_endpoint(service: &Service, key: &str) -> Option<String> {
-    service.endpoints(None).ok()?.endpoints.remove(key)
 }

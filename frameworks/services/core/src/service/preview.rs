@@ -21,7 +21,11 @@ impl Service {
         let mut effects = Vec::new();
         if self.definition.package.hash != old.definition.package.hash {
             let version = &old.definition.package.spec.version;
-            effects.push(format!("change the package from version {version} to {}", spec.version));
+            effects.push(if *version == spec.version {
+                format!("change the package's files; the version stays {version}")
+            } else {
+                format!("change the package from version {version} to {}", spec.version)
+            });
         }
         let before = old.definition.masked().parameters;
         effects.extend(changes(&before, &self.definition.masked().parameters, ""));

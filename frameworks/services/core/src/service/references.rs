@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use mezzo_types::{SERVICE_SCHEME, SecretName};
 
 use super::Service;
-use crate::PackageError;
 use crate::context::Services;
+use crate::{PackageError, ParameterType};
 
 /// The only confidential endpoint that apps can receive.
 const CLIENT_PASSWORD: &str = "password";
@@ -22,10 +22,13 @@ impl Service {
             return Ok(references);
         }
         let role = self.definition.text("role", None);
-        let masked = self.endpoints(None)?.endpoints;
-        for (endpoint, value) in self.endpoints(Some(services))?.endpoints {
+        let masked = self.endpoints(services, false)?.endpoints;
+        for (endpoint, value) in self.endpoints(services, true)?.endpoints {
             let reference = format!("{SERVICE_SCHEME}{}/{endpoint}", self.name());
-            let is_public = masked.get(&endpoint) == Some(&value);
+            // An endpoint that withholds its password is empty, but its name would look like a leak.
+            let mut passwords = self.definition.package.parameters_of(ParameterType::Password);
+            let is_public = masked.get(&endpoint) == Some(&value)
+                && passwords.all(|(name, _)| *name != endpoint);
             if (is_public || endpoint == CLIENT_PASSWORD) && reference.parse::<SecretName>().is_ok()
             {
                 references.insert((role.to_owned(), reference), value);

@@ -75,10 +75,40 @@ fn dev_profile_creates_the_used_service() {
         scheduler.endpoints(app, with_secrets).unwrap().endpoints["password"].clone()
     };
     assert_eq!([password(true), password(false)], [format!("{:032}", 7), "*".repeat(8)]);
-    assert!(
-        scheduler
-            .draft("app-model", Command::Delete { data: true, force: false }, &mut || 0)
-            .is_err()
+    for (deleted, is_valid) in [("other", false), ("app", true)] {
+        let delete = Command::Delete { data: true, force: false };
+        let draft = scheduler.draft_after(&[deleted.to_owned()], "app-model", delete, &mut || 0);
+        assert_eq!(draft.is_ok(), is_valid);
+    }
+}
+
+#[test]
+fn refusal_suggests_the_built_in_package_only_for_another_copy() {
+    for (manifest, differs) in [(MANIFEST.to_owned(), false), (format!("{MANIFEST}# Old"), true)] {
+        let mut world = World::new(0, &manifest);
+        for name in ["certificate", "password"] {
+            let message = world.set(name, "x").unwrap_err().to_string();
+            assert_eq!(message.contains("update db --package model"), differs, "{message}");
+        }
+    }
+}
+
+#[test]
+fn used_service_must_have_the_endpoint_which_then_stays_public() {
+    let parameter =
+        "parameters:\n  store: {type: service, package: model, default: db, endpoints: [site]}";
+    let user = MANIFEST
+        .replace("parameters:", parameter)
+        .replace("endpoints: {", "endpoints: {site: '{{ uses.store.site }}', ");
+    let site = |used: &str| {
+        let World { scheduler, .. } = World::new(0, used);
+        let draft = scheduler.draft("app", Command::Create(creation(&user)), &mut || 7)?;
+        scheduler.endpoints(&draft.service, false).map(|all| all.endpoints["site"].clone())
+    };
+    assert!(site(MANIFEST).unwrap_err().to_string().contains("update db --package model"));
+    assert_eq!(
+        site(&MANIFEST.replace("endpoints: {", "endpoints: {site: east, ")).unwrap(),
+        "east"
     );
 }
 

@@ -1,0 +1,69 @@
+//! `mezzo service delete`.
+
+use hyper::{Method, StatusCode};
+use serde_json::json;
+
+use super::change::Change;
+use super::flags::{Delete, Mode, Name, Target};
+use crate::app::service_references;
+use crate::client::scheduler::{Client, RequestError};
+use crate::output::failure::{Failure, note};
+use crate::output::{Format, print_text};
+
+pub(super) async fn delete(client: &Client, flags: Delete) -> Result<(), Failure> {
+    let dry_run = flags.mode.dry_run;
+    let has_several = flags.services.len() > 1;
+    let order =
+        if has_several { checked_order(client, &flags).await? } else { flags.services.clone() };
+    for (index, service) in order.iter().enumerate() {
+        if has_several && dry_run && client.global.output == Format::Table {
+            print_text(&format!("{service}:\n"))?;
+        }
+        let later = &order[index + 1..];
+        // The next service may be in use until this deletion has ended.
+        let wait = flags.mode.wait || !(later.is_empty() || dry_run);
+        let change = deletion(&flags, service, Mode { wait, dry_run }, &order[..index]);
+        let outcome = change.send(client).await;
+        if outcome.is_err() && !later.is_empty() {
+            note(&format!("skipped {}", later.join(", ")));
+        }
+        service_references::warn_of_deletion(&client.global, &outcome?).await;
+    }
+    Ok(())
+}
+
+/// Checks all deletions with dry runs. Returns each service before the services that it uses.
+async fn checked_order(client: &Client, flags: &Delete) -> Result<Vec<String>, RequestError> {
+    let mut order = Vec::new();
+    loop {
+        let checked = order.len();
+        let mut conflict = None;
+        for service in &flags.services {
+            if order.contains(service) {
+                continue;
+            }
+            let change = deletion(flags, service, Mode { wait: false, dry_run: true }, &order);
+            match change.submit(client).await {
+                Ok(_) => order.push(service.clone()),
+                Err(error @ RequestError::Refused(StatusCode::CONFLICT, _)) => {
+                    conflict = Some(error)
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        match conflict {
+            None => return Ok(order),
+            Some(error) if order.len() == checked => return Err(error),
+            Some(_) => {}
+        }
+    }
+}
+
+fn deletion(flags: &Delete, service: &str, mode: Mode, earlier: &[String]) -> Change {
+    let target = Target { name: Name { service: service.to_owned() }, mode };
+    let mut change = Change::new(target, Method::DELETE, "", json!({}));
+    for name in earlier {
+        change = change.with("after", name);
+    }
+    change.with("data", flags.data).with("force", flags.force)
+}
