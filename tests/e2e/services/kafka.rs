@@ -1,14 +1,15 @@
 //! The package `kafka`, with confluent-kafka as the client.
 
 use std::collections::BTreeSet;
-use std::fs::Permissions;
+use std::fs::{self, Permissions};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use mezzo_tests_harness::{Mirror, ServiceCluster, ServiceOptions, output, python};
 use serde_json::Value;
 
@@ -88,6 +89,14 @@ fn assert_placement(cluster: &ServiceCluster, brokers: &[u32], replicas: usize) 
     Ok(())
 }
 
+/// Returns the directory in `/proc` of the thread with which the first broker follows the controllers.
+fn raft_thread(cluster: &ServiceCluster, status: &Value) -> Option<PathBuf> {
+    let pids = cluster.processes(nodes(status, "broker").first()?).ok()?;
+    let threads = pids.into_iter().flat_map(|pid| fs::read_dir(format!("/proc/{pid}/task")));
+    let mut paths = threads.flatten().flatten().map(|thread| thread.path());
+    paths.find(|path| fs::read(path.join("comm")).is_ok_and(|name| name == b"kafka-0-raft-io\n"))
+}
+
 mod suite {
     use super::*;
 
@@ -95,7 +104,7 @@ mod suite {
     fn runs_on_mezzo_dev() -> Result<()> {
         let mirror = Mirror::serve(&Mirror::download(&["kafka"])?, [127, 0, 0, 1].into())?;
         let directory = tempfile::tempdir()?;
-        std::fs::set_permissions(directory.path(), Permissions::from_mode(0o755))?;
+        fs::set_permissions(directory.path(), Permissions::from_mode(0o755))?;
         let _dev = Dev::start(&directory.path().join("data"));
         let run = |line: &str| {
             output(&mut mezzo(&Vec::from_iter(line.split(' ')))).map(|output| succeeded(&output))
@@ -114,6 +123,31 @@ mod suite {
 
         // Brokers whose controller has stopped before them would exceed the command's timeout.
         run("service delete events --data --wait").map(drop)
+    }
+
+    #[test]
+    fn broker_is_idle_while_it_waits_for_a_controller() -> Result<()> {
+        let options = ServiceOptions { agents: 1, packages: vec!["kafka"], ..Default::default() };
+        let cluster = ServiceCluster::start(options)?;
+        cluster.mezzo(&format!(
+            "service create {} --profile dev --set runtime=host --set mirror={} --set brokers=1 --set replicas=1 \
+             --set settings=controller.quorum.bootstrap.servers=127.0.0.1:1",
+            Mirror::packages().join("kafka").display(),
+            cluster.mirror.url()
+        ))?;
+        let status = cluster.wait_for("kafka", |status| raft_thread(&cluster, status).is_some())?;
+        let thread = raft_thread(&cluster, &status).context("the broker has exited")?;
+
+        // The broker logs this text ten times a second.
+        cluster.wait_for("kafka", |_| {
+            let log = fs::read_to_string(thread.join("cwd/stdout")).unwrap_or_default();
+            log.matches("still catching up").count() >= 150
+        })?;
+        let statistics = fs::read_to_string(thread.join("schedstat"))?;
+        let (cpu_ns, _) = statistics.split_once(' ').context("invalid schedstat")?;
+        let cpu_time = Duration::from_nanos(cpu_ns.parse()?);
+        assert!(cpu_time < Duration::from_secs(2), "{cpu_time:?}");
+        Ok(())
     }
 
     #[test]

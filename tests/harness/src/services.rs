@@ -191,14 +191,19 @@ impl ServiceCluster {
         self.wait_for(name, |status| status["state"] == "ready")
     }
 
-    /// Sends a signal to all processes of a node, which is an element of the status' `nodes`.
-    pub fn signal(&self, node: &Value, signal: Signal) -> Result<()> {
+    /// Returns the processes of a node, which is an element of the status' `nodes`.
+    pub fn processes(&self, node: &Value) -> Result<Vec<Pid>> {
         let marker = format!("NODE_ID={}", node["id"].as_str().context("the node has no volume")?);
-        let pids = Vec::from_iter(std::fs::read_dir("/proc")?.flatten().filter_map(|entry| {
+        Ok(Vec::from_iter(std::fs::read_dir("/proc")?.flatten().filter_map(|entry| {
             let environment = std::fs::read(entry.path().join("environ")).ok()?;
             environment.split(|byte| *byte == 0).find(|variable| *variable == marker.as_bytes())?;
             entry.file_name().to_str()?.parse().ok().map(Pid::from_raw)
-        }));
+        })))
+    }
+
+    /// Sends a signal to all processes of a node.
+    pub fn signal(&self, node: &Value, signal: Signal) -> Result<()> {
+        let pids = self.processes(node)?;
         ensure!(
             pids.into_iter().filter(|pid| kill(*pid, signal).is_ok()).count() > 0,
             "{node} has no process"

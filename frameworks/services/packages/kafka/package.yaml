@@ -68,7 +68,7 @@ nodes:
     count: controllers
     parallel: true
     resources:
-      # Starting brokers use all their CPU time until a controller answers, so small brokers must not outweigh it.
+      # All starting brokers wait for a controller, so small brokers must not outweigh it.
       cpus: "{{ [parameters.cpus / 2, 0.12] | max }}"
       mem: "{{ parameters.controller_heap * 5 // 4 + 224 }}"
       volume: "{{ parameters.controller_disk }}"
