@@ -80,7 +80,7 @@ fn throughput(cluster: &ServiceCluster, rounds: usize, records: &str) -> Result<
         conditions,
         note: format!(
             "Kafka's ProducerPerformance writes {records} records of 1 kB to three new brokers, with three replicas and \
-            acks=all; baseline: the script's servers; median of {rounds} rounds"
+            acks=all, from other CPUs than the brokers'; baseline: the script's servers; median of {rounds} rounds"
         ),
     })
 }

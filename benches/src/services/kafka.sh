@@ -31,6 +31,7 @@ metadata.max.idle.interval.ms=5000
 log.cleaner.dedupe.buffer.size=$((${heap%m} * 65536))
 initial.broker.registration.timeout.ms=300000
 END
+  [[ $role != broker ]] || echo controller.quorum.election.timeout.ms=300000
 }
 
 serve() {
@@ -42,8 +43,22 @@ serve() {
   exec "${JAVA[@]}" "-Xmx$heap" kafka.Kafka "$port.properties"
 }
 
+# Gives one half of the CPUs to this script, and the other half to the brokers $1. On shared CPUs, the producer's speed
+# depends on whether it is in the brokers' cgroup.
+divide_cpus() {
+  local address cpus
+  read -ra cpus < <(python3 -c 'import os; print(*sorted(os.sched_getaffinity(0)))')
+  local IFS=, count=${#cpus[@]}
+  for address in $1; do
+    [[ $(ss --tcp --listening --processes src "$address") =~ pid=([0-9]+) ]]
+    taskset --all-tasks --pid --cpu-list "${cpus[*]:count / 2}" "${BASH_REMATCH[1]}"
+  done
+  taskset --pid --cpu-list "${cpus[*]:0:(count + 1) / 2}" $$
+}
+
 # Writes $1 records to the brokers $2, and prints the records per second.
 produce() {
+  divide_cpus "$2" >/dev/null
   printf '%s\n' acks=all batch.size=131072 security.protocol=SASL_PLAINTEXT sasl.mechanism=PLAIN \
     "sasl.jaas.config=$LOGIN" >producer.properties
   "${JAVA[@]}" -Xmx256m org.apache.kafka.tools.ProducerPerformance --bootstrap-server "$2" --topic records \
@@ -72,7 +87,7 @@ start() {
 
 start_and_produce() {
   start 3 256m >/dev/null
-  produce "$1" "127.0.0.1:$((CONTROLLER + 1))"
+  produce "$1" "$(seq --format 127.0.0.1:%g --separator , $((CONTROLLER + 1)) $((CONTROLLER + 3)))"
 }
 
 "$@"
