@@ -16,7 +16,7 @@
 //! The crate `cgroups-rs` is used for the settings that it handles correctly on both v1 and v2. This module implements
 //! the rest: weight conversion, the v2 tree on hybrid machines, swap, out-of-memory events, killing and waiting.
 //!
-//! Rules that hold everywhere in this module: limits are in place, and read back, before any process enters;
+//! Rules that hold everywhere in this module: limits are in place before any process enters;
 //! a group that was killed is never used again; nothing outside the agent's roots is touched.
 
 mod block_io;

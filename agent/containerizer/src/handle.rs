@@ -270,26 +270,16 @@ impl Containerizer {
                 return; // No container can have this invalid id.
             }
             mezzo_fault_points::hit!("agent.forget.exit_file");
-            for path in [shared.context_path(&id), shared.exit_path(&id), shared.pods.path(&id)] {
-                if let Err(e) = fs::remove_file(&path)
-                    && e.kind() != io::ErrorKind::NotFound
-                {
-                    tracing::warn!(
-                        path = %path.display(), error = %e,
-                        "could not remove a runtime file of a container"
-                    );
-                }
+            remove_runtime_file(&shared.context_path(&id));
+            // A pod has its own file instead of an exit file.
+            if !remove_runtime_file(&shared.exit_path(&id)) {
+                remove_runtime_file(&shared.pods.path(&id));
             }
             mezzo_fault_points::hit!("agent.forget.launcher");
-            if let Some(client) = shared.link.existing_client()
-                && let Err(e) = client.forget(id.as_str())
-            {
-                // This error is expected if the launcher was restarted after the container's launch, because the new
-                // launcher does not know the container.
-                tracing::debug!(
-                    container = %id, error = chain(&e).to_string(),
-                    "the launcher could not remove a destroyed container from its list"
-                );
+            // The reply may be queued behind many launches, and would occupy a thread meanwhile. A refusal is harmless:
+            // a restarted launcher does not know the container.
+            if let Some(client) = shared.link.existing_client() {
+                client.forget_without_waiting(id.as_str());
             }
         });
     }
@@ -492,6 +482,15 @@ impl Containerizer {
         while supervisors.try_join_next().is_some() {}
         supervisors.spawn(future);
     }
+}
+
+/// Removes a file of a destroyed container. Returns whether the file was removed.
+fn remove_runtime_file(path: &Path) -> bool {
+    let Err(error) = fs::remove_file(path) else { return true };
+    if error.kind() != io::ErrorKind::NotFound {
+        tracing::warn!(path = %path.display(), %error, "could not remove a runtime file of a container");
+    }
+    false
 }
 
 /// Periodically removes images that are too old, or take needed space. Polls, because the kernel has no event for disk usage.

@@ -32,6 +32,7 @@ mod secret_files;
 mod settings;
 mod start;
 mod user;
+mod user_cache;
 
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
@@ -53,6 +54,7 @@ use provision::ProvisionJob;
 pub use pull::describe_pull;
 pub(crate) use start::SentRequest;
 pub use user::{User, UserError};
+pub(crate) use user_cache::UserCache;
 
 /// Runs `future` until it ends or the launch is cancelled.
 async fn unless_cancelled<T>(
@@ -219,6 +221,7 @@ fn preparing<'a>(shared: &'a Shared, spec: &ContainerSpec) -> prepare::Services<
         provisioner,
         proc_mounts,
         fetcher,
+        users: &shared.users,
         events,
     }
 }

@@ -250,8 +250,13 @@ fn set_owner(file: impl AsFd, path: &Path, owner: Option<FileOwner>) -> Result<(
 /// Points `runs/latest` to the newest run atomically, so that the link is never missing.
 fn update_latest_link(runs: &Path, container: &str) -> Result<(), SandboxError> {
     let path = runs.join("latest");
-    let temporary = runs.join(format!(".latest.{container}"));
     let link_error = |source| SandboxError::Link { path: path.clone(), source };
+    // Most executors have only one run, and so no link to replace.
+    match symlink(container, &path) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+        result => return result.map_err(link_error),
+    }
+    let temporary = runs.join(format!(".latest.{container}"));
     symlink(container, &temporary).map_err(link_error)?;
     fs::rename(&temporary, &path).map_err(link_error)
 }

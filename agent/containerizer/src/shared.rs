@@ -29,6 +29,7 @@ use crate::gpus::Gpus;
 use crate::host::proc_mounts::ProcMounts;
 use crate::host::user_namespace::UserNamespaces;
 use crate::isolators::{ContainerDemand, IsolatorError, Isolators};
+use crate::launch::UserCache;
 use crate::launch_limits::LaunchLimits;
 use crate::launcher_link::LauncherLink;
 use crate::mailbox::Mailboxes;
@@ -79,6 +80,7 @@ pub(crate) struct Shared {
     pub(crate) disks: Arc<Disks>,
     pub(crate) fetcher: Fetcher,
     pub(crate) provisioner: Arc<Provisioner>,
+    pub(crate) users: UserCache,
     pub(crate) user_namespaces: Arc<UserNamespaces>,
     pub(crate) networks: ContainerNetworks,
     pub(crate) external_volumes: Arc<ExternalVolumes>,
@@ -172,6 +174,7 @@ impl Shared {
                 .with_cache(images.clone()),
             provisioner: Arc::new(Provisioner::new(&config.work_dir, images)),
             proc_mounts: ProcMounts::open().map_err(StartError::MountTable)?,
+            users: UserCache::default(),
             user_namespaces: Arc::default(),
             networks: ContainerNetworks::default(),
             external_volumes: ExternalVolumes::open(

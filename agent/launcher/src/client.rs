@@ -82,7 +82,7 @@ type Calls = Arc<Mutex<Option<HashMap<u64, PendingCall>>>>;
 
 /// A connection to the launcher. A dedicated thread reads replies and events.
 ///
-/// Any thread may make calls. Except for [`launch_then`](Self::launch_then), a call blocks until the launcher replies.
+/// Any thread may make calls. Unless its documentation says otherwise, a call blocks until the launcher replies.
 /// That takes well below a millisecond, plus a fork for a launch.
 pub struct LauncherClient {
     socket: Arc<OwnedFd>,
@@ -164,6 +164,12 @@ impl LauncherClient {
     /// Drops an ended container from the list.
     pub fn forget(&self, container: &str) -> Outcome<()> {
         self.call_and_wait(Call::Forget(container_call(container, 0)))
+    }
+
+    /// Works like [`forget`](Self::forget), but neither waits for the reply nor reports a failure.
+    pub fn forget_without_waiting(&self, container: &str) {
+        let call = Call::Forget(container_call(container, 0));
+        self.request(call, &[], PendingCall::Done(Box::new(drop)));
     }
 
     /// Sends a signal to the container's first process. That process forwards every signal except SIGKILL and SIGSTOP

@@ -28,11 +28,15 @@ pub fn write_context_file(path: &Path, spec: &ProcessSpec) -> io::Result<()> {
             bytes.len()
         )));
     }
-    if let Some(directory) = path.parent() {
-        DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
-    }
-    let mut file =
-        OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)?;
+    let create =
+        || OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path);
+    let mut file = match (create(), path.parent()) {
+        (Err(error), Some(directory)) if error.kind() == io::ErrorKind::NotFound => {
+            DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+            create()?
+        }
+        (file, _) => file?,
+    };
     file.write_all(&bytes)
 }
 

@@ -619,7 +619,10 @@ impl Server {
         // A failure to send an earlier packet of the same reply may have closed the connection.
         let Some(Source::Connection(connection)) = self.sources.get_mut(&token) else { return };
         let sent = connection.send(packet);
-        self.after_send(token, sent);
+        // If nothing is queued now, nothing was queued before, so epoll needs no change.
+        if sent.is_err() || connection.has_queued_packets() {
+            self.after_send(token, sent);
+        }
     }
 
     fn flush(&mut self, token: u64) {

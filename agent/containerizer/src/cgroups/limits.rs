@@ -1,5 +1,9 @@
-//! Writes container limits and verifies them by reading them back. The values match Mesos.
+//! Writes container limits. The values match Mesos.
+//!
+//! The hard memory limit is read back, because the kernel rounds and caps it silently. So is a changed CPU quota, which
+//! `cgroups-rs` sets in several steps. For the other values, a successful write is enough.
 
+use std::error::Error;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -72,7 +76,7 @@ pub fn weight_of_shares(shares: u64) -> u64 {
     1 + (shares - 2) * 9_999 / 262_142
 }
 
-/// Writes the CPU weight of `limits` to the cgroup `dir`, and verifies it by reading it back.
+/// Writes the CPU weight of `limits` to the cgroup `dir`.
 pub(super) fn set_cpu_share(
     dir: &Path,
     version: Version,
@@ -82,8 +86,7 @@ pub(super) fn set_cpu_share(
         Version::V1 => ("cpu.shares", limits.shares.min(262_144)),
         Version::V2 => ("cpu.weight", weight_of_shares(limits.shares)),
     };
-    files::write(&dir.join(file), &share.to_string())?;
-    check(&dir.join(file), share, |found| found == share)
+    files::write(&dir.join(file), &share.to_string())
 }
 
 /// Returns the path of the CPU quota file of the new cgroup `dir`, and the text to write to that file.
@@ -96,7 +99,7 @@ pub(super) fn cpu_quota(dir: &Path, version: Version, quota: CpuQuota) -> (PathB
     }
 }
 
-/// Writes CPU limits into the cgroup `dir`, and verifies them by reading them back.
+/// Writes CPU limits into the cgroup `dir`, and reads the quota back.
 pub(super) fn set_cpu(dir: &Path, version: Version, limits: &CpuLimits) -> Result<(), CgroupError> {
     set_cpu_share(dir, version, limits)?;
     let cpu = CpuController::new(dir.to_owned(), dir.to_owned(), version == Version::V2);
@@ -130,7 +133,7 @@ pub(super) fn set_cpu(dir: &Path, version: Version, limits: &CpuLimits) -> Resul
     }
 }
 
-/// Writes memory limits into the cgroup `dir` and reads them back.
+/// Writes memory limits into the cgroup `dir`, and reads the hard limit back.
 pub(super) fn set_memory(
     dir: &Path,
     version: Version,
@@ -152,14 +155,7 @@ pub(super) fn set_memory(
         Version::V1 => {
             // The kernel rejects a limit on memory plus swap that is below the memory limit. So write the combined
             // limit first when raising the limits, and last when lowering them.
-            let memsw_path = dir.join("memory.memsw.limit_in_bytes");
-            let set_memsw = || {
-                if !memsw_path.exists() {
-                    return Ok(()); // The kernel was built without swap accounting.
-                }
-                memory.set_memswap_limit(hard).map_err(|e| write_error(&memsw_path, hard, e))?;
-                check_bytes(&memsw_path, limits.hard_bytes)
-            };
+            let set_memsw = || limit_swap(&dir.join("memory.memsw.limit_in_bytes"), hard);
             let is_raising =
                 limits.hard_bytes.unwrap_or(u64::MAX) > files::read_number(&hard_path)?;
             if is_raising {
@@ -175,21 +171,20 @@ pub(super) fn set_memory(
             set_hard()?;
             // Cgroup v2 has no combined limit for memory plus swap. Disable swap, so that the container cannot exceed
             // its memory limit by swapping.
-            let swap = dir.join("memory.swap.max");
-            if limits.hard_bytes.is_some() && swap.exists() {
-                files::write(&swap, "0")?;
-                check(&swap, 0, |found| found == 0)?;
+            if limits.hard_bytes.is_some() {
+                limit_swap(&dir.join("memory.swap.max"), 0)?;
             }
         }
     }
-    let soft_path = dir.join(soft_file);
-    memory.set_soft_limit(soft).map_err(|e| write_error(&soft_path, soft, e))?;
-    // Newer kernels accept the v1 soft limit but ignore it, and still report "unlimited" (seen on Linux 7.3). Skip the
-    // verification then.
-    if version == Version::V1 && files::read_number(&soft_path)? >= UNLIMITED_THRESHOLD {
-        return Ok(());
+    memory.set_soft_limit(soft).map_err(|e| write_error(&dir.join(soft_file), soft, e))
+}
+
+/// Writes a limit on swap. The file is missing if the kernel has no swap accounting.
+fn limit_swap(path: &Path, bytes: i64) -> Result<(), CgroupError> {
+    match files::write_io(path, &bytes.to_string()) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result.map_err(|error| write_error(path, bytes, error)),
     }
-    check_bytes(&soft_path, Some(limits.soft_bytes))
 }
 
 /// Limits the buffers of TCP sockets, which v1 does not count as memory of the container. Near the limit connections
@@ -203,15 +198,11 @@ fn limit_tcp(dir: &Path, bytes: i64) -> Result<(), CgroupError> {
         // The container's TCP buffers already exceed the new limit. Keep the old limit, so that a running container
         // does not fail.
         Err(error) if error.kind() == io::ErrorKind::ResourceBusy => Ok(()),
-        result => result.map_err(|source| CgroupError::Write {
-            path,
-            value: bytes.to_string(),
-            source: source.into(),
-        }),
+        result => result.map_err(|error| write_error(&path, bytes, error)),
     }
 }
 
-/// Writes the limit on processes and threads into the cgroup `dir` and reads it back.
+/// Writes the limit on processes and threads into the cgroup `dir`.
 pub(super) fn set_pids(
     dir: &Path,
     version: Version,
@@ -221,9 +212,7 @@ pub(super) fn set_pids(
     let value = limit
         .map_or(MaxValue::Max, |limit| MaxValue::Value(i64::try_from(limit).unwrap_or(i64::MAX)));
     let pids = PidController::new(dir.to_owned(), dir.to_owned(), version == Version::V2);
-    pids.set_pid_max(value).map_err(|e| write_error(&path, value.to_string(), e))?;
-    let wanted = limit.unwrap_or(u64::MAX);
-    check(&path, wanted, |found| found == wanted)
+    pids.set_pid_max(value).map_err(|e| write_error(&path, value.to_string(), e))
 }
 
 /// Share of the machine's process limit, in eighths, that all containers together may use. The rest is left to the
@@ -243,7 +232,7 @@ fn to_signed_limit(bytes: Option<u64>) -> i64 {
 fn write_error(
     path: &Path,
     value: impl ToString,
-    cause: cgroups_rs::fs::error::Error,
+    cause: impl Error + Send + Sync + 'static,
 ) -> CgroupError {
     CgroupError::Write { path: path.to_owned(), value: value.to_string(), source: cause.into() }
 }
@@ -253,20 +242,17 @@ fn value_or_error<T: ToString, E: ToString>(found: Result<T, E>) -> String {
 }
 
 fn check_bytes(path: &Path, wanted: Option<u64>) -> Result<(), CgroupError> {
-    match wanted {
-        Some(bytes) => check(path, bytes, |found| found <= bytes && bytes - found < LARGEST_PAGE),
-        None => check(path, u64::MAX, |found| found >= UNLIMITED_THRESHOLD),
-    }
-}
-
-fn check(path: &Path, wanted: u64, is_applied: impl Fn(u64) -> bool) -> Result<(), CgroupError> {
     let found = files::read_number(path)?;
-    if is_applied(found) {
+    let is_applied = match wanted {
+        Some(bytes) => found <= bytes && bytes - found < LARGEST_PAGE,
+        None => found >= UNLIMITED_THRESHOLD,
+    };
+    if is_applied {
         return Ok(());
     }
     Err(CgroupError::NotApplied {
         path: path.to_owned(),
-        wanted: wanted.to_string(),
+        wanted: wanted.unwrap_or(u64::MAX).to_string(),
         found: found.to_string(),
     })
 }

@@ -9,6 +9,7 @@ use tokio::sync::Notify;
 use super::sample_isolator::PrivateTmp;
 use super::*;
 use crate::isolators::{BoxError, ContainerDemand, IsolationPlan, Isolator};
+use crate::test_process::TestProcess;
 
 /// A test isolator. Its `attach` hangs for container ids that start with "hangs", and fails for the id "fails". Its
 /// `recover` and `cleanup` fail as many times as `fail_next` specifies.
@@ -170,6 +171,22 @@ async fn command_does_not_start_if_the_agent_stops_during_attach() {
     assert_eq!(f.output("hangs", "stdout"), "");
     f.destroy("hangs").await;
     assert_eq!(faulty.cleanups.load(Ordering::SeqCst), 1);
+    f.finish().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn kills_process_outside_the_pid_namespace_before_cleanup() {
+    let (mut f, faulty) = Fixture::with_faulty().await;
+    f.run_to_end("c", "true").await;
+    let mut outsider = TestProcess::sleeping();
+    for cgroup in hierarchies().map(|dir| dir.join(&*f.root).join("c")) {
+        if cgroup.exists() {
+            fs::write(cgroup.join("cgroup.procs"), outsider.pid().to_string()).expect("move");
+        }
+    }
+    f.destroy("c").await;
+    assert_eq!(faulty.cleanups.load(Ordering::SeqCst), 1);
+    outsider.wait();
     f.finish().await;
 }
 

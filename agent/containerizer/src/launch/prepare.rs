@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::os::fd::OwnedFd;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 
 use mezzo_agent_container::{ContainerEvent, ContainerSpec, LaunchStage, SANDBOX_IN_IMAGE};
 use mezzo_agent_fetcher::Fetcher;
@@ -18,7 +19,9 @@ use super::inheritance::Inheritance;
 use super::mounts::Sources;
 use super::parent::Parent;
 use super::settings::{self, Policy};
-use super::{CommandLine, LaunchError, User, fetch, logs, network, rootfs, secret_files};
+use super::{
+    CommandLine, LaunchError, User, UserCache, fetch, logs, network, rootfs, secret_files,
+};
 use crate::disks::Disks;
 use crate::gpus::{DriverFiles, Gpus};
 use crate::host::proc_mounts::ProcMounts;
@@ -37,6 +40,7 @@ pub(super) struct Services<'a> {
     pub(super) provisioner: &'a Provisioner,
     pub(super) proc_mounts: &'a ProcMounts,
     pub(super) fetcher: &'a Fetcher,
+    pub(super) users: &'a UserCache,
     pub(super) events: mpsc::Sender<ContainerEvent>,
 }
 
@@ -94,7 +98,10 @@ pub(super) fn prepare(
         ),
         None => (
             CommandLine::from_command_info(spec.command()),
-            User::of_task(&spec.user, config.master_user),
+            services
+                .users
+                .find(&spec.user, Instant::now())
+                .and_then(|user| user.for_task(config.master_user)),
         ),
     };
     let user = match launch.inheritance() {

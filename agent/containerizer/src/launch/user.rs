@@ -63,12 +63,6 @@ pub enum UserError {
 }
 
 impl User {
-    /// Looks up a task's user. Rejects the non-root user that runs the master on this machine (`master_user`), because
-    /// a task of that user could take over the master, and through the master the agent.
-    pub fn of_task(name: &str, master_user: Option<u32>) -> Result<Self, UserError> {
-        Self::find(name)?.for_task(master_user)
-    }
-
     /// Resolves the user of a container with an image, using the image's `/etc/passwd` and `/etc/group`. The user is
     /// the one that the task names, else the image's default user, else the framework's user.
     pub(super) fn in_image(
@@ -110,7 +104,9 @@ impl User {
         matches!(self.uid, 0 | HOST_ID_OF_ROOT)
     }
 
-    fn for_task(self, master_user: Option<u32>) -> Result<Self, UserError> {
+    /// Checks that a task may run as this user. Rejects the non-root user that runs the master on this machine
+    /// (`master_user`), because a task of that user could take over the master, and through the master the agent.
+    pub(super) fn for_task(self, master_user: Option<u32>) -> Result<Self, UserError> {
         let user = self;
         if mezzo_agent_sys::is_rootless() {
             // The process may have another group than the user database says, and cannot change it.
@@ -175,12 +171,14 @@ mod tests {
 
     #[test]
     fn refuses_the_user_of_the_master() {
-        let nobody = User::find("nobody").expect("user 'nobody' should exist").uid;
-        assert!(User::of_task("nobody", Some(0)).is_ok());
-        let error =
-            User::of_task("nobody", Some(nobody)).expect_err("the master's user should be refused");
+        let nobody = User::find("nobody").expect("user 'nobody' should exist");
+        assert!(nobody.clone().for_task(Some(0)).is_ok());
+        let error = nobody
+            .clone()
+            .for_task(Some(nobody.uid))
+            .expect_err("the master's user should be refused");
         assert!(error.to_string().contains("'nobody' runs the master"), "{error}");
-        assert!(User::of_task("root", Some(0)).is_ok());
+        assert!(User::find("root").unwrap().for_task(Some(0)).is_ok());
     }
 
     /// The agent must refuse an alias of root, such as `toor`. The master does not know the users of the agent's

@@ -8,6 +8,7 @@ use std::sync::{Arc, Once};
 use mezzo_telemetry::chain;
 use mezzo_types::ContainerId;
 
+use super::State;
 use crate::cgroups::{CgroupError, ContainerCgroup};
 use crate::isolators::BoxError;
 use crate::shared::Shared;
@@ -15,8 +16,8 @@ use crate::{blocking, retry};
 
 /// Kills the remaining processes, lets the isolators clean up, and removes the cgroup and the container's eBPF
 /// accounting entries.
-pub(super) async fn destroy(shared: &Arc<Shared>, id: &ContainerId) {
-    let steps = remove(Arc::clone(shared), id.clone());
+pub(super) async fn destroy(shared: &Arc<Shared>, id: &ContainerId, state: State) {
+    let steps = remove(Arc::clone(shared), id.clone(), state);
     if let Err(error) = blocking::run_limited(steps, || shared.destroy_permits.acquire()).await {
         tracing::error!(
             %error,
@@ -42,14 +43,14 @@ pub(super) async fn kill_leftovers(cgroup: ContainerCgroup) {
     }
 }
 
-async fn remove(shared: Arc<Shared>, id: ContainerId) {
+async fn remove(shared: Arc<Shared>, id: ContainerId, state: State) {
     let error_counted = Once::new();
     let count_error = || {
         error_counted.call_once(|| {
             shared.destroy_errors.inc();
         })
     };
-    if let Err(error) = remove_cgroup(&shared, &id, &count_error).await {
+    if let Err(error) = remove_cgroup(&shared, &id, state, &count_error).await {
         count_error();
         tracing::error!(
             error = chain(&*error).to_string(),
@@ -66,6 +67,7 @@ async fn remove(shared: Arc<Shared>, id: ContainerId) {
 async fn remove_cgroup(
     shared: &Shared,
     id: &ContainerId,
+    state: State,
     count_error: &impl Fn(),
 ) -> Result<(), BoxError> {
     let container = shared.containers.get(id);
@@ -75,7 +77,14 @@ async fn remove_cgroup(
         return Ok(());
     };
     mezzo_fault_points::hit!("agent.destroy.killed");
-    retry(|| kill_until_empty(&cgroup, count_error)).await?;
+    // A pid namespace ends with its init, so no process of the task can be left in a v1 hierarchy. Subcontainers may
+    // still run, and `populated` finds those.
+    let has_pid_namespace = container.as_ref().is_some_and(|container| container.namespaces.pid);
+    let is_empty =
+        state == State::Ended && has_pid_namespace && matches!(cgroup.populated(), Ok(false));
+    if !is_empty {
+        retry(|| kill_until_empty(&cgroup, count_error)).await?;
+    }
     if let Some(container) = container {
         shared.isolators.cleanup(&container).await?;
     }

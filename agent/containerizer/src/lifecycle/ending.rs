@@ -126,7 +126,7 @@ impl ContainerTask {
         }
         self.shared.config.plugins.mark_ended(self.id.as_str());
         self.release_external_volumes().await;
-        destroy::destroy(&self.shared, &self.id).await;
+        destroy::destroy(&self.shared, &self.id, self.state).await;
         if let Err(error) = dropped::preserve(&self.shared.exit_path(&self.id), &self.sandbox).await
         {
             tracing::warn!(
