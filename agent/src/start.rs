@@ -15,6 +15,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use mezzo_access::{
     Caller, CertificateFault, DirectoryError, Identity, IdentityError, protected_directory,
     warn_unless_private,
@@ -204,15 +205,24 @@ impl From<LoopError> for AgentError {
 ///
 /// # Errors
 /// See [`AgentError`].
-pub async fn run(
+pub fn run(
+    flags: Flags,
+    heartbeat: Heartbeat,
+    ready: Box<dyn FnOnce(SocketAddr) + Send>,
+    shutdown: BoxFuture<'static, Shutdown>,
+) -> BoxFuture<'static, Result<(), AgentError>> {
+    // The boxes make rustc compile this daemon once, in its own crate (docs/decisions/0002-two-profiles.md).
+    Box::pin(start_and_serve(flags, heartbeat, ready, shutdown))
+}
+
+async fn start_and_serve(
     flags: Flags,
     heartbeat: Heartbeat,
     ready: impl FnOnce(SocketAddr),
-    shutdown: impl Future<Output = Shutdown> + Send + 'static,
+    mut shutdown: BoxFuture<'static, Shutdown>,
 ) -> Result<(), AgentError> {
     raise_open_files();
     let mut prepared = PreparedAgent::new(&flags).await?;
-    let mut shutdown = Box::pin(shutdown);
     let is_new = prepared.is_new() && !flags.is_resetting;
     // A new agent waits for its plugins without a time limit, so it must be able to stop meanwhile.
     tokio::select! {

@@ -26,6 +26,7 @@ pub(crate) mod secret;
 mod signals;
 mod variables;
 
+use std::net::SocketAddr;
 use std::os::unix::process::{CommandExt, parent_id};
 
 use nix::sys::prctl::set_pdeathsig;
@@ -36,6 +37,7 @@ pub(crate) use self::signals::Signals;
 use crate::arguments::Command;
 use crate::cluster::ClusterCommand;
 use crate::output::failure::Failure;
+use crate::output::print_text;
 
 /// The variable in which `mezzo cluster … --foreground` passes its pid to the daemons.
 pub(crate) const SUPERVISOR_VARIABLE: &str = "MEZZO_SUPERVISOR_PID";
@@ -53,6 +55,9 @@ pub(crate) fn prepare_process(command: &Command) -> Result<(), Failure> {
     mezzo_fault_points::arm().map_err(|error| Failure::of(&error))?;
     set_umask(command);
     lower_oom_score(command);
+    if is_daemon(command) {
+        mezzo_agent_sys::grow_descriptor_table();
+    }
     give_up_privileges(command)?;
     end_with_supervisor(command)
 }
@@ -68,6 +73,15 @@ fn end_with_supervisor(command: &Command) -> Result<(), Failure> {
         false => {
             Err(Failure::new("the `mezzo cluster` command that started this daemon has ended"))
         }
+    }
+}
+
+/// Prints that the daemon is ready, and releases the memory that only its start needed.
+fn announce(address: SocketAddr) {
+    // Ignore write errors: the parent process may have closed stdout.
+    let _ = print_text(&format!("ready {address}\n"));
+    if let Err(error) = mezzo_agent_sys::release_free_memory() {
+        tracing::warn!(%error, "could not make the allocator release free memory");
     }
 }
 

@@ -4,7 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use futures::future::OptionFuture;
+use futures::future::{BoxFuture, OptionFuture};
 use mezzo_access::{
     AclsFlag, Caller, DirectoryError, create_owner_writable, protected_directory,
     warn_unless_private,
@@ -134,11 +134,21 @@ pub enum MasterError {
 ///
 /// # Errors
 /// See [`MasterError`].
-pub async fn run(
+pub fn run(
+    flags: Flags,
+    heartbeat: Box<dyn Fn() -> Heartbeat + Send + Sync>,
+    ready: Box<dyn FnOnce(SocketAddr) + Send>,
+    shutdown: BoxFuture<'static, ()>,
+) -> BoxFuture<'static, Result<(), MasterError>> {
+    // The boxes make rustc compile this daemon once, in its own crate (docs/decisions/0002-two-profiles.md).
+    Box::pin(start_and_serve(flags, heartbeat, ready, shutdown))
+}
+
+async fn start_and_serve(
     flags: Flags,
     heartbeat: impl Fn() -> Heartbeat,
     ready: impl FnOnce(SocketAddr),
-    shutdown: impl Future<Output = ()>,
+    mut shutdown: BoxFuture<'static, ()>,
 ) -> Result<(), MasterError> {
     if !flags.ip.is_loopback()
         && !flags.insecure
@@ -161,7 +171,6 @@ pub async fn run(
     let acls = monitored_acls(flags.access.acls.as_ref(), &plugins);
     let policy_socket = flags.allocation.allocation_policy.as_ref();
     let policy_plugin = policy_socket.map(|socket| PolicyPlugin::new(socket, &plugins));
-    tokio::pin!(shutdown);
     if let Some(AclsFlag::Authorizer(socket)) = &flags.access.acls {
         // Wait for the authorizer's first ACLs before listening. Frameworks retry a failed connection, but would give
         // up if they were denied.

@@ -140,5 +140,5 @@ impl Reset {
 
 async fn drain(flags: Flags, max_grace: Duration) -> Result<(), Box<AgentError>> {
     let shutdown = ready(Shutdown::DrainAndLeave(max_grace));
-    Ok(Box::pin(run(flags, Heartbeat::default(), |_| {}, shutdown)).await?)
+    Ok(run(flags, Heartbeat::default(), Box::new(|_| {}), Box::pin(shutdown)).await?)
 }

@@ -50,7 +50,7 @@ pub fn execute(
 }
 
 /// Duplicates `descriptor` to the first free number that is at least `lowest`. The copy is close-on-exec.
-fn duplicate_above(descriptor: BorrowedFd<'_>, lowest: RawFd) -> io::Result<OwnedFd> {
+pub(crate) fn duplicate_above(descriptor: BorrowedFd<'_>, lowest: RawFd) -> io::Result<OwnedFd> {
     let number = fcntl(descriptor, FcntlArg::F_DUPFD_CLOEXEC(lowest))?;
     // SAFETY: fcntl has just created this descriptor, so it has no other owner.
     Ok(unsafe { std::os::fd::FromRawFd::from_raw_fd(number) })

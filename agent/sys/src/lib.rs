@@ -11,7 +11,7 @@
 //! - [`PidFd`], [`start_time`], [`boot_id`]: identifying a process even if its pid is reused;
 //! - [`monotonic`]: the clock that eBPF programs use for timestamps;
 //! - [`executable_memfd`], [`sealed_memfd`]: sealed in-memory files that hold a program or data;
-//! - [`limit_open_files`]: the open file limit of a child process;
+//! - [`limit_open_files`], [`grow_descriptor_table`]: room for open files;
 //! - [`send_packet`], [`receive_packet`]: packets with descriptors over a unix socket;
 //! - [`BpfMap`], [`bpf_link_cgroup`], [`bpf_pin`]: maps, links and pins of eBPF programs;
 //! - [`copy_mount`], [`attach_mount`], [`forbid`], [`allow_writing`]: descriptor-based mounts and mount attributes;
@@ -26,6 +26,7 @@
 //! - [`join_new_session_keyring`]: giving up inherited kernel keys;
 //! - [`with_file_access`]: files opened with the permissions of another user;
 //! - [`free_memory_last`]: making a dying process close its sockets before its memory is freed;
+//! - [`release_free_memory`]: returning the heap's free pages to the kernel;
 //! - [`start_writeback`], [`finish_writeback`]: writing a file's dirty pages to disk;
 //! - [`project_quota`], [`limit_project`], [`set_project_id`]: project quotas;
 //! - [`share_descriptors`]: comparing the descriptor tables of threads;
@@ -34,6 +35,7 @@
 //! Errors are `std::io::Error` with the call's errno; callers add the context. Linux 5.12 or later (mount_setattr) is
 //! required.
 
+mod allocator;
 mod bpf;
 mod capabilities;
 mod descriptor;
@@ -64,6 +66,7 @@ mod user_namespace;
 mod writeback;
 mod xattr;
 
+pub use allocator::release_free_memory;
 pub use bpf::{
     BpfLink, BpfMap, bpf_link_cgroup, bpf_link_info, bpf_link_tracepoint, bpf_link_update,
     bpf_open, bpf_pin, bpf_run_time_statistics,
@@ -89,7 +92,7 @@ pub use mounts::{
 };
 pub use net::{bring_loopback_up, disable_checksum_offload, tcp_socket_in_namespace};
 pub use nsenter::{fork_into_namespaces, proc_directory};
-pub use open_files::limit_open_files;
+pub use open_files::{grow_descriptor_table, limit_open_files};
 pub use packet::{MAX_DESCRIPTORS, Packet, receive_packet, send_packet};
 pub use pidfd::PidFd;
 pub use process::{boot_id, exit_at_once, is_rootless, monotonic, reap, start_time, threads};

@@ -7,8 +7,8 @@ use mezzo_agent::{Shutdown, ShutdownError, cancel_shutdown, prepare_shutdown};
 use mezzo_telemetry::{ServiceManager, init_logging};
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::repair;
 use super::signals::Signals;
+use super::{announce, repair};
 use crate::arguments::values::positive_duration;
 use crate::arguments::{Global, hidden_global_flags};
 use crate::output::failure::{Failure, note};
@@ -166,13 +166,12 @@ pub(crate) async fn run(global: &Global, flags: Flags) -> Result<(), Failure> {
         shutdown_notifier.stopping();
         request
     };
-    let ready = |address| {
+    let ready = move |address| {
         manager.ready(&format!("serving at {address}"));
-        // Ignore write errors: the parent process may have closed stdout.
-        let _ = print_text(&format!("ready {address}\n"));
+        announce(address);
     };
     let agent = mezzo_agent::Flags { identity: global.identity.clone(), ..flags.agent };
-    let running = mezzo_agent::run(agent, heartbeat, ready, shutdown);
+    let running = mezzo_agent::run(agent, heartbeat, Box::new(ready), Box::pin(shutdown));
     running.await.map_err(|error| match &error {
         mezzo_agent::AgentError::ReopenStore(_) => Failure::of(&error).with_restart(),
         _ => Failure::of(&error),

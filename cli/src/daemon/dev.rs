@@ -20,9 +20,8 @@ use tokio::task::JoinHandle;
 use uuid::Uuid;
 
 use crate::daemon::dev_ports::with_ports;
-use crate::daemon::{certs, rootless};
+use crate::daemon::{announce, certs, rootless};
 use crate::output::failure::{Failure, note, warn};
-use crate::output::print_text;
 use crate::platform::default_user;
 use crate::platform::interrupt::Interrupts;
 
@@ -173,7 +172,7 @@ pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
             // Ignore the error: dropping the sender is also a request to stop.
             let _: Result<(), _> = stop.await;
         };
-        mezzo_master::run(master_flags, Heartbeat::default, ready, stop)
+        mezzo_master::run(master_flags, Box::new(Heartbeat::default), ready, Box::pin(stop))
             .await
             .map_err(|error| Failure::of(&error))
     });
@@ -190,7 +189,10 @@ pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
         DevFlags { resources: Some(with_ports(flags.resources.as_deref(), daemon_ports)), ..flags };
     let mut scheduler = Daemon::start(|ready, stop| async move {
         let stop = async { stop.await.unwrap_or(()) };
-        server.run(Heartbeat::default(), ready, stop).await.map_err(|error| Failure::of(&error))
+        server
+            .run(Heartbeat::default(), ready, Box::pin(stop))
+            .await
+            .map_err(|error| Failure::of(&error))
     });
     let mut services = start_services(&flags, master_address, identities.services).await?;
 
@@ -200,7 +202,7 @@ pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
     };
     let mut agent = Daemon::start(|ready, stop| async move {
         let stop = async { stop.await.unwrap_or(Shutdown::Stop) };
-        mezzo_agent::run(agent_flags, Heartbeat::default(), ready, stop)
+        mezzo_agent::run(agent_flags, Heartbeat::default(), ready, Box::pin(stop))
             .await
             .map_err(|error| Failure::of(&error))
     });
@@ -222,7 +224,7 @@ pub(crate) async fn run(flags: DevFlags) -> Result<(), Failure> {
                     "every user of this machine can now run tasks as root; on a shared machine, add --tls, or run without root",
                 );
             }
-            print_text(&format!("ready {master_address}\n"))?;
+            announce(master_address);
         }
         Ok(None) => {}
         Err(failure) => {
@@ -444,7 +446,10 @@ async fn start_services(
     let server = mezzo_services::Server::bind(flags).await.map_err(|error| Failure::of(&error))?;
     Ok(Daemon::start(|ready, stop| async move {
         let stop = async { stop.await.unwrap_or(()) };
-        server.run(Heartbeat::default(), ready, stop).await.map_err(|error| Failure::of(&error))
+        server
+            .run(Heartbeat::default(), ready, Box::pin(stop))
+            .await
+            .map_err(|error| Failure::of(&error))
     }))
 }
 

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use mezzo_access::IdentityFlags;
 use mezzo_telemetry::{ServiceManager, init_logging};
 
-use super::repair;
 use super::signals::Signals;
 use super::variables::add_variable;
+use super::{announce, repair};
 use crate::arguments::{Global, hidden_global_flags};
 use crate::cluster::masters::MembershipCommand;
 use crate::output::failure::Failure;
@@ -204,12 +204,12 @@ async fn serve(flags: mezzo_master::Flags, log_level: Option<String>) -> Result<
         signals.stop_requested().await;
         shutdown_notifier.stopping();
     };
-    let ready = |address| {
+    let ready = move |address| {
         manager.ready(&format!("serving at {address}"));
-        // Ignore write errors: the parent process may have closed stdout.
-        let _ = print_text(&format!("ready {address}\n"));
+        announce(address);
     };
-    let running = mezzo_master::run(flags, || watchdog.heartbeat(), ready, shutdown);
+    let heartbeat = Box::new(move || watchdog.heartbeat());
+    let running = mezzo_master::run(flags, heartbeat, Box::new(ready), Box::pin(shutdown));
     running.await.map_err(|error| match &error {
         mezzo_master::MasterError::Restart(_) | mezzo_master::MasterError::StepDownTimeout => {
             Failure::of(&error).with_restart()

@@ -12,11 +12,11 @@ use mezzo_telemetry::{ServiceManager, init_logging};
 
 pub(crate) use self::health::becomes_current;
 use self::worker::MainProcess;
+use super::announce;
 use super::signals::Signals;
 use super::variables::add_variable_of;
 use crate::arguments::Global;
 use crate::output::failure::Failure;
-use crate::output::print_text;
 
 const AFTER_HELP: &str = "\
 The router gets its routes and certificates from the leading app scheduler, and stores them. It \
@@ -58,8 +58,7 @@ pub(crate) async fn run(global: &Global, mut flags: RouterFlags) -> Result<u8, F
 
     let address = server.admin_address();
     manager.ready(&format!("health and metrics at {address}"));
-    // Ignore write errors: the parent process may have closed stdout.
-    let _ = print_text(&format!("ready {address}\n"));
+    announce(address);
     let heartbeat = manager.heartbeat();
     let outcome = match main_process {
         Some(main_process) => {

@@ -6,11 +6,11 @@ use std::net::SocketAddr;
 use mezzo_scheduler_shell::PortChoice;
 use mezzo_telemetry::{ServiceManager, init_logging};
 
+use super::announce;
 use super::signals::Signals;
 use super::variables::add_variable_of;
 use crate::arguments::Global;
 use crate::output::failure::Failure;
-use crate::output::print_text;
 
 const AFTER_HELP: &str = "\
 The masters store all state, so any number of copies may run. One copy leads, and the other copies \
@@ -50,16 +50,16 @@ pub(crate) async fn run_apps(global: &Global, mut flags: AppFlags) -> Result<(),
     let (manager, signals) = prepare(global, &flags.logging, &mut flags.scheduler.shell)?;
     let server =
         mezzo_marathon::Server::bind(flags.scheduler, PortChoice::Exact).await.map_err(failure)?;
-    let shutdown = until_interrupted(&manager, signals, server.address());
-    server.run(manager.heartbeat(), announce, shutdown).await.map_err(failure)
+    let shutdown = until_interrupted(manager.clone(), signals, server.address());
+    server.run(manager.heartbeat(), Box::new(announce), Box::pin(shutdown)).await.map_err(failure)
 }
 
 /// Serves stateful services until interrupted.
 pub(crate) async fn run_services(global: &Global, mut flags: ServiceFlags) -> Result<(), Failure> {
     let (manager, signals) = prepare(global, &flags.logging, &mut flags.scheduler.shell)?;
     let server = mezzo_services::Server::bind(flags.scheduler).await.map_err(failure)?;
-    let shutdown = until_interrupted(&manager, signals, server.address());
-    server.run(manager.heartbeat(), announce, shutdown).await.map_err(failure)
+    let shutdown = until_interrupted(manager.clone(), signals, server.address());
+    server.run(manager.heartbeat(), Box::new(announce), Box::pin(shutdown)).await.map_err(failure)
 }
 
 fn prepare(
@@ -72,16 +72,11 @@ fn prepare(
     Ok((ServiceManager::from_environment().map_err(failure)?, Signals::listen()?))
 }
 
-async fn until_interrupted(manager: &ServiceManager, mut signals: Signals, address: SocketAddr) {
+async fn until_interrupted(manager: ServiceManager, mut signals: Signals, address: SocketAddr) {
     // Do not make systemd wait for the masters, which may start much later.
     manager.ready(&format!("serving at {address}"));
     signals.stop_requested().await;
     manager.stopping();
-}
-
-fn announce(address: SocketAddr) {
-    // Ignore write errors: the parent process may have closed stdout.
-    let _ = print_text(&format!("ready {address}\n"));
 }
 
 fn failure(error: impl Error) -> Failure {

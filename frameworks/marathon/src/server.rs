@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use mezzo_access::SchedulerKind;
 use mezzo_router_daemon::Daemon;
 use mezzo_scheduler_shell::{self as shell, PortChoice, Replica};
@@ -91,27 +92,31 @@ impl Server {
     ///
     /// # Errors
     /// See [`shell::Server::run`] and [`Daemon::run`].
-    pub async fn run(
+    pub fn run(
         self,
         heartbeat: Heartbeat,
-        ready: impl FnOnce(SocketAddr),
-        shutdown: impl Future<Output = ()>,
-    ) -> Result<(), MarathonError> {
+        ready: Box<dyn FnOnce(SocketAddr) + Send>,
+        shutdown: BoxFuture<'static, ()>,
+    ) -> BoxFuture<'static, Result<(), MarathonError>> {
         let Server { node, shell, router } = self;
         let apps = Apps { node: Arc::clone(&node), new_hosts: Default::default() };
         let scheduling = shell.run(apps, node, heartbeat, ready, shutdown);
-        let Some(router) = router else { return Ok(scheduling.await?) };
-        let (stop, stopped) = oneshot::channel::<()>();
-        // In a task of its own, the router follows and reports during long rounds of the scheduler.
-        let mut routing = tokio::spawn(router.run(async { stopped.await.unwrap_or(()) }, || {}));
-        let routed = tokio::select! {
-            routed = &mut routing => routed,
-            scheduled = scheduling => {
-                scheduled?;
-                drop(stop);
-                routing.await
-            }
-        };
-        Ok(routed.map_err(MarathonError::RouterCrashed)??)
+        // The boxes make rustc compile this daemon once, in its own crate (docs/decisions/0002-two-profiles.md).
+        Box::pin(async move {
+            let Some(router) = router else { return Ok(scheduling.await?) };
+            let (stop, stopped) = oneshot::channel::<()>();
+            // In a task of its own, the router follows and reports during long rounds of the scheduler.
+            let mut routing =
+                tokio::spawn(router.run(async { stopped.await.unwrap_or(()) }, || {}));
+            let routed = tokio::select! {
+                routed = &mut routing => routed,
+                scheduled = scheduling => {
+                    scheduled?;
+                    drop(stop);
+                    routing.await
+                }
+            };
+            Ok(routed.map_err(MarathonError::RouterCrashed)??)
+        })
     }
 }

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use mezzo_access::SchedulerKind;
 use mezzo_scheduler_shell::{self as shell, PortChoice, Replica, ShellError};
 use mezzo_telemetry::Heartbeat;
@@ -60,14 +61,14 @@ impl Server {
     }
 
     /// See [`shell::Server::run`].
-    pub async fn run(
+    pub fn run(
         self,
         heartbeat: Heartbeat,
-        ready: impl FnOnce(SocketAddr),
-        shutdown: impl Future<Output = ()>,
-    ) -> Result<(), ShellError> {
-        self.shell
-            .run(Services(Arc::clone(&self.daemon)), self.daemon, heartbeat, ready, shutdown)
-            .await
+        ready: Box<dyn FnOnce(SocketAddr) + Send>,
+        shutdown: BoxFuture<'static, ()>,
+    ) -> BoxFuture<'static, Result<(), ShellError>> {
+        let services = Services(Arc::clone(&self.daemon));
+        // The boxes make rustc compile this daemon once, in its own crate (docs/decisions/0002-two-profiles.md).
+        Box::pin(self.shell.run(services, self.daemon, heartbeat, ready, shutdown))
     }
 }
