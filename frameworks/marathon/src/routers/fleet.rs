@@ -31,6 +31,16 @@ impl Process {
     fn is_live(&self, now: Instant) -> bool {
         now < self.reported_at + SILENCE_MAX
     }
+
+    /// Returns whether `mezzo cluster add-router` has replaced this process with `successor`. The last report of an
+    /// embedded router can get lost, and apps do not scale down while a silent router is listed.
+    fn is_replaced_by(&self, now: Instant, successor: &RouterInfo) -> bool {
+        let router = &self.report.router;
+        router.embedded
+            && !successor.embedded
+            && router.name == successor.name
+            && !self.is_live(now)
+    }
 }
 
 /// The routers of one term.
@@ -74,7 +84,10 @@ impl Fleet {
             concurrency.insert(active.route, active.concurrency.clamp(0.0, CONCURRENCY_MAX));
         }
         self.processes.retain(|_, processes| {
-            processes.retain(|process| now < process.reported_at + LISTED_MAX);
+            processes.retain(|process| {
+                now < process.reported_at + LISTED_MAX
+                    && !process.is_replaced_by(now, &report.router)
+            });
             !processes.is_empty()
         });
         let processes = self.processes.entry(principal.map(str::to_owned)).or_default();
@@ -160,6 +173,23 @@ mod tests {
         for (has_routes, deadline) in [(true, Some(now + SILENCE_MAX)), (false, None)] {
             let fleet = Fleet::new(now, 7, has_routes);
             assert_eq!(fleet.blocked_until(now, fleet.checkpoint(), &[]), deadline);
+        }
+    }
+
+    #[test]
+    fn forgets_a_silent_embedded_router_once_its_machine_has_a_separate_router() {
+        let start = Instant::now();
+        let report = |process, name: &str, embedded| {
+            let router = RouterInfo { name: name.to_owned(), embedded, ..RouterInfo::default() };
+            Report { process, router, ..Report::default() }
+        };
+        let mut fleet = Fleet::default();
+        fleet.record(start, Some("marathon"), report(1, "a", true));
+        fleet.record(start, Some("marathon"), report(2, "b", true));
+        for (now, expected) in [(start, vec![3, 1, 2]), (start + SILENCE_MAX, vec![3, 2])] {
+            fleet.record(now, Some("router/a"), report(3, "a", false));
+            let listed = fleet.routers(now).into_iter().map(|(report, _)| report.process);
+            assert_eq!(Vec::from_iter(listed), expected);
         }
     }
 
