@@ -74,6 +74,12 @@ impl Framework for Apps {
     }
 
     async fn finish_round(&mut self, state: &mut State, term: &mut Term) -> Result<(), StateError> {
+        if !term.is_read_only()
+            && let Some(revive) = state.core.take_early_revive()
+            && let Some(event) = term.connection.request_offers(revive).await
+        {
+            state.handle(event);
+        }
         self.decide_labels(state, term).await;
         state.wake_apps();
         if let Some(usage) = state.usage_reader.take() {
@@ -138,6 +144,10 @@ impl Apps {
             Effect::Call(call) => self.push_call(state, call, term),
             Effect::Roles { roles, suppressed } => term.connection.push_roles(roles, suppressed),
             Effect::EndpointsChanged(id) => self.publish_endpoints(state, &id, term),
+            Effect::EndpointsEnded(id) => {
+                term.names.set_later(&id.discovery_name(), state.core.dns_records(&id));
+                state.send_endpoints(&id);
+            }
             Effect::TakeInventory => self.take_inventory(state, term).await,
             Effect::ReadRequests(id) => state.read_requests(id),
             Effect::ReadQuotas => match quotas::read(&term.master).await {

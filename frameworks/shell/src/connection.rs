@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use mezzo_sdk::state::Lease;
 use mezzo_sdk::v1::scheduler::Call;
-use mezzo_sdk::{Acknowledgement, CallError, Calls, ConnectError, Events, Scheduler, v1};
+use mezzo_sdk::{Acknowledgement, CallError, Calls, ConnectError, Event, Events, Scheduler, v1};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -28,6 +28,9 @@ const KILL_DELAY_MAX: Duration = Duration::from_secs(20);
 
 /// Pause before an update of the roles is repeated. The master does not report when its disk has space again.
 const ROLES_PAUSE: Duration = Duration::from_secs(2);
+
+/// Maximum time for which a round waits for offers: twice the masters' default `--allocation-interval`.
+const OFFERS_WAIT: Duration = Duration::from_millis(10);
 
 #[derive(Debug, PartialEq)]
 pub(crate) enum Outgoing {
@@ -100,6 +103,14 @@ impl Connection {
         self.outbox.push(Outgoing::Call(call));
     }
 
+    /// Sends `revive` at once, and waits briefly for the next event, which usually has the offers. A REVIVE confirms no
+    /// change, so it need not wait until the round is stored.
+    pub async fn request_offers(&mut self, revive: Call) -> Option<Event> {
+        self.send_outgoing(Outgoing::Call(revive)).await;
+        // The next call of `next` repeats an error.
+        tokio::time::timeout(OFFERS_WAIT, self.events.next()).await.ok()?.ok()
+    }
+
     /// Sends `kill` when `requests` have ended, or after 20 seconds.
     pub fn kill_after(&mut self, requests: BoxFuture<'static, ()>, kill: Call) {
         if self.filter.is_some() {
@@ -132,16 +143,20 @@ impl Connection {
             self.outbox.splice(..0, postponed.into_calls());
         }
         for outgoing in std::mem::take(&mut self.outbox) {
-            if let Some((_, postponed)) = &mut self.postponed
-                && let Outgoing::Call(call) = &outgoing
-            {
-                postponed.observe(call);
-            }
-            match outgoing {
-                Outgoing::Call(call) if call.demand.is_some() => self.send_demands(call).await,
-                Outgoing::Call(call) => self.send(call).await,
-                Outgoing::Roles { roles, suppressed } => self.set_roles(roles, &suppressed).await,
-            }
+            self.send_outgoing(outgoing).await;
+        }
+    }
+
+    async fn send_outgoing(&mut self, outgoing: Outgoing) {
+        if let Some((_, postponed)) = &mut self.postponed
+            && let Outgoing::Call(call) = &outgoing
+        {
+            postponed.observe(call);
+        }
+        match outgoing {
+            Outgoing::Call(call) if call.demand.is_some() => self.send_demands(call).await,
+            Outgoing::Call(call) => self.send(call).await,
+            Outgoing::Roles { roles, suppressed } => self.set_roles(roles, &suppressed).await,
         }
     }
 

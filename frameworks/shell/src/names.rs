@@ -9,7 +9,7 @@ use mezzo_telemetry::chain;
 use mezzo_types::dns_label;
 use tokio::time::Instant;
 
-use self::outbox::Outbox;
+use self::outbox::{Change, Outbox};
 use crate::Replica;
 
 /// Collects the changed DNS names of a round.
@@ -35,8 +35,14 @@ impl Names {
 
     /// Publishes the records under `name`, or removes the name.
     pub fn set(&mut self, name: &str, records: Option<Name>) {
-        let label = dns_label(name);
-        self.outbox.set(label.clone(), records.map(|records| Name { name: label, ..records }));
+        let (label, records) = change_of(name, records);
+        self.outbox.set(label, records);
+    }
+
+    /// Like [`set`](Self::set), for a change on which no call depends. It waits briefly for the name's next change.
+    pub fn set_later(&mut self, name: &str, records: Option<Name>) {
+        let (label, records) = change_of(name, records);
+        self.outbox.set_later(label, records, Instant::now());
     }
 
     /// Revokes the removal of the names that end with `.domain`.
@@ -74,6 +80,11 @@ impl Names {
             }
         }
     }
+}
+
+fn change_of(name: &str, records: Option<Name>) -> Change {
+    let label = dns_label(name);
+    (label.clone(), records.map(|records| Name { name: label, ..records }))
 }
 
 fn depends_on_content(error: &StateError) -> bool {

@@ -1,6 +1,7 @@
 //! Checks, secrets, volumes and DNS names of instances.
 
 use std::fs;
+use std::net::TcpListener;
 
 use mezzo_tests_harness::{Options, http_request};
 use serde_json::{Value, json};
@@ -210,4 +211,26 @@ fn resident_app_keeps_its_volume_until_it_is_wiped() {
     assert!(has_reservations());
     fixture.expect(200, "DELETE", "/v2/apps/db", &Value::Null);
     wait("the reservations to end", || (!has_reservations()).then_some(()));
+}
+
+/// Two entries precede the launch: the instance and its placement. Two entries follow: TASK_RUNNING and the DNS name.
+#[test]
+fn replacement_shares_log_entries_with_failed_task() {
+    let fixture = Fixture::start();
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    listener.set_nonblocking(true).unwrap();
+    let port = listener.local_addr().unwrap().port();
+    let command = format!("exec bash -c 'read < /dev/tcp/127.0.0.1/{port}'");
+    fixture.deploy(&with(sleeper("/web", 1), json!({ "cmd": command, "backoffSeconds": 0 })));
+    let entries = || fixture.cluster.master_metric("registrar/state_store_ms/count").unwrap();
+
+    // On a busy machine, an offer or a start can be too late to share an entry.
+    wait("a replacement with at most four log entries", || {
+        let (connection, _) = listener.accept().ok()?;
+        let old_tasks = fixture.task_ids("/web");
+        let before = entries();
+        drop(connection);
+        wait("the replacement", || fixture.task_ids("/web").difference(&old_tasks).next().cloned());
+        (entries() - before <= 4.0).then_some(())
+    });
 }

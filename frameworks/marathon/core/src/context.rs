@@ -61,6 +61,8 @@ pub(crate) struct Context {
     /// Instances to write at the end of the round, so that several changes are encoded once.
     pub changed_instances: BTreeSet<InstanceId>,
     pub changed_endpoints: BTreeSet<PathId>,
+    /// Apps with a task that has ended in the current round.
+    pub ended_endpoints: BTreeSet<PathId>,
     /// True if the shell must be asked for the master's list of tasks.
     pub needs_inventory: bool,
     /// True if the shell must be asked for the usage of quotas.
@@ -95,6 +97,7 @@ impl Context {
             reconciliation: Retries::new(RECONCILIATION_RETRIES),
             changed_instances: BTreeSet::new(),
             changed_endpoints: BTreeSet::new(),
+            ended_endpoints: BTreeSet::new(),
             needs_inventory: false,
             needs_quotas: false,
             launch_bytes: launch_budget(),
@@ -184,6 +187,14 @@ impl Context {
         self.effects.push_back(Effect::Call(call));
     }
 
+    /// Returns whether the current round accepts or declines an offer.
+    pub fn answers_offers(&self) -> bool {
+        self.effects.iter().any(|effect| match effect {
+            Effect::Call(call) => call.accept.is_some() || call.decline.is_some(),
+            _ => false,
+        })
+    }
+
     /// Queues an effect that the shell answers with an input.
     pub fn ask(&mut self, question: Effect) {
         self.effects.push_back(question);
@@ -220,7 +231,11 @@ impl Context {
             return Some(Effect::Persist(batch));
         }
         if let Some(app) = self.changed_endpoints.pop_first() {
+            self.ended_endpoints.remove(&app);
             return Some(Effect::EndpointsChanged(app));
+        }
+        if let Some(app) = self.ended_endpoints.pop_first() {
+            return Some(Effect::EndpointsEnded(app));
         }
         if self.subscribed && std::mem::take(&mut self.needs_inventory) {
             return Some(Effect::TakeInventory);

@@ -107,8 +107,11 @@ pub enum Effect {
     /// Sends UPDATE_FRAMEWORK.
     Roles { roles: Vec<String>, suppressed: Vec<String> },
     /// Updates DNS and the router: the app's definition or its [routed](crate::Instance::is_routed) instances changed, or an
-    /// instance changed its health or its suspicion, started on the cluster network, began to stop or ended.
+    /// instance changed its health or its suspicion, started on the cluster network, began to stop or was given up.
     EndpointsChanged(PathId),
+    /// Like `EndpointsChanged`, if the only change is that tasks have ended. The master drops ended tasks from DNS by itself,
+    /// so the update of DNS may wait.
+    EndpointsEnded(PathId),
     /// Asks the master for its state, which describes the tasks and volumes that the records lack. The scheduler asks again
     /// if no [`Input::Inventory`] follows.
     TakeInventory,

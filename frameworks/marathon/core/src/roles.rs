@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem::take;
 
 use mezzo_marathon_model::PathId;
+use mezzo_proto::v1::scheduler::Call;
 use mezzo_toolkit::StatedDemands;
 use mezzo_types::Now;
 
 use crate::{Effect, calls};
 
-/// Suppresses each role while nothing waits for its offers. A round sends at most one SUPPRESS and one REVIVE.
+/// Suppresses each role while nothing waits for its offers. A round ends with at most one SUPPRESS and one REVIVE.
 #[derive(Default)]
 pub(crate) struct Roles {
     /// Number of apps and releases that wait for offers, by role.
@@ -59,6 +60,14 @@ impl Roles {
 
     pub fn revive_all(&mut self) {
         self.changed.extend(self.waiting.keys().cloned());
+    }
+
+    /// Returns the pending REVIVE ahead of [`flush`](Self::flush), for the roles that the framework already has.
+    pub fn take_revive(&mut self) -> Option<Call> {
+        let is_due =
+            |role: &String| self.waiting.contains_key(role) && self.subscribed.contains(role);
+        let roles = Vec::from_iter(self.changed.extract_if(.., is_due));
+        if roles.is_empty() { None } else { Some(calls::revive(roles)) }
     }
 
     /// Forgets the roles that the master was told.

@@ -12,6 +12,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 const LARGE_NAME_ENTRIES: usize = 128;
 /// Minimum time between two changes of a large name, so that its traffic does not grow with the number of events.
 const LARGE_NAME_INTERVAL: Duration = Duration::from_millis(250);
+/// Delay of a change that is not urgent. It is long enough for the launch of a replacement.
+const DEFERRAL: Duration = Duration::from_millis(100);
 
 /// A DNS label with its new records, or with `None` to remove the name.
 pub(super) type Change = (String, Option<Name>);
@@ -23,6 +25,8 @@ pub(super) struct Outbox {
     pending: BTreeMap<String, Option<Name>>,
     /// The earliest next call for the labels that must wait.
     not_before: BTreeMap<String, Instant>,
+    /// The same time for the labels whose changes are not urgent. An urgent change ends this wait.
+    deferred: BTreeMap<String, Instant>,
 }
 
 impl Outbox {
@@ -37,6 +41,19 @@ impl Outbox {
     }
 
     pub(super) fn set(&mut self, label: String, records: Option<Name>) {
+        self.deferred.remove(&label);
+        self.replace(label, records);
+    }
+
+    /// Defers the change, unless an earlier change of the label is pending.
+    pub(super) fn set_later(&mut self, label: String, records: Option<Name>, now: Instant) {
+        if !self.pending.contains_key(&label) {
+            self.deferred.insert(label.clone(), now + DEFERRAL);
+        }
+        self.replace(label, records);
+    }
+
+    fn replace(&mut self, label: String, records: Option<Name>) {
         let is_current = match self.published.get(&label) {
             Some(published) => published.is_some() && *published == records,
             None => records.is_none(),
@@ -56,7 +73,8 @@ impl Outbox {
     /// Returns the changes to send now. Each counts as failed until it is [confirmed](Self::confirm).
     pub(super) fn start_due(&mut self, now: Instant) -> Vec<Change> {
         self.not_before.retain(|_, time| *time > now);
-        let due = self.pending.iter().filter(|(label, _)| !self.not_before.contains_key(*label));
+        self.deferred.retain(|_, time| *time > now);
+        let due = self.pending.iter().filter(|(label, _)| self.end_of_wait(label).is_none());
         let due = Vec::from_iter(due.map(|(label, name)| (label.clone(), name.clone())));
         for (label, _) in &due {
             self.not_before.insert(label.clone(), now + RETRY_DELAY);
@@ -78,7 +96,11 @@ impl Outbox {
 
     /// Returns the time at which the next postponed change is due.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.pending.keys().filter_map(|label| self.not_before.get(label).copied()).min()
+        self.pending.keys().filter_map(|label| self.end_of_wait(label)).min()
+    }
+
+    fn end_of_wait(&self, label: &str) -> Option<Instant> {
+        self.not_before.get(label).max(self.deferred.get(label)).copied()
     }
 }
 
@@ -113,6 +135,20 @@ mod tests {
         outbox.confirm("web", now);
         assert_eq!(outbox.deadline(), Some(now + RETRY_DELAY));
         assert_eq!(outbox.start_due(now + RETRY_DELAY), [("db".to_owned(), None)]);
+    }
+
+    #[test]
+    fn deferred_change_waits_but_never_delays_an_urgent_change() {
+        let now = Instant::now();
+        let mut outbox = Outbox::default();
+        outbox.set_later("db".to_owned(), Some(name(3)), now);
+        outbox.set_later("web".to_owned(), Some(name(0)), now);
+        assert!(outbox.start_due(now).is_empty());
+        outbox.set("db".to_owned(), Some(name(2)));
+        outbox.set_later("db".to_owned(), Some(name(1)), now);
+        assert_eq!(outbox.start_due(now), [("db".to_owned(), Some(name(1)))]);
+        assert_eq!(outbox.deadline(), Some(now + DEFERRAL));
+        assert_eq!(outbox.start_due(now + DEFERRAL), [("web".to_owned(), Some(name(0)))]);
     }
 
     #[test]

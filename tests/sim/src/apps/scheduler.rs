@@ -194,6 +194,9 @@ impl World {
     pub(super) fn with_app_scheduler(&mut self, action: impl FnOnce(&mut AppScheduler, Now)) {
         let Some(mut apps) = self.apps.take() else { return };
         action(&mut apps, now(self.now_ns));
+        if let Some(revive) = apps.core.take_early_revive() {
+            self.send_app_call(&mut apps, revive);
+        }
         while let Some(effect) = apps.core.poll_effect() {
             self.carry_out(&mut apps, effect);
         }
@@ -242,7 +245,10 @@ impl World {
             // The simulation of the core alone covers autoscaling.
             Effect::ReadRequests(_) | Effect::ReadUsage(_) => {}
             // The simulation has no router, no event stream and no restores from backups.
-            Effect::EndpointsChanged(_) | Effect::Event(_) | Effect::TakeInventory => {}
+            Effect::EndpointsChanged(_)
+            | Effect::EndpointsEnded(_)
+            | Effect::Event(_)
+            | Effect::TakeInventory => {}
         }
     }
 

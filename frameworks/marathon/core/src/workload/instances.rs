@@ -7,6 +7,7 @@ use std::time::Duration;
 use mezzo_marathon_model::UnreachableStrategy;
 use mezzo_proto::v1::task_status::Reason;
 use mezzo_proto::v1::{TaskState, TaskStatus};
+use mezzo_types::is_terminal;
 
 use super::slots::{SlotKey, Slots};
 use super::target::{Kind, Target};
@@ -110,7 +111,9 @@ impl Instances {
                 instance.task.live_containers().count(),
             )
         };
-        if endpoint(old) != endpoint(&new) {
+        if is_terminal(new.task.state) && !old.is_idle() {
+            cx.ended_endpoints.insert(id.app.clone());
+        } else if endpoint(old) != endpoint(&new) {
             cx.changed_endpoints.insert(id.app.clone());
         }
         let timed =

@@ -5,7 +5,7 @@ use mezzo_proto::v1::TaskState;
 use serde_json::json;
 
 use crate::cluster::REGION;
-use crate::world::{World, app, id};
+use crate::world::{World, app, id, resident};
 
 fn agents(world: &World, app: &str) -> Vec<usize> {
     world.tasks(app, |task| task.agent)
@@ -20,6 +20,21 @@ fn instances_spread_and_survive_failover() {
     world.run(60.0);
     assert_eq!((world.ids("/web"), world.written_bytes), before);
     assert_eq!(agents(&world, "/web"), [0, 1, 2]);
+}
+
+#[test]
+fn replacement_survives_crash_after_any_effect() {
+    for mut definition in [app("/web", 1, json!({})), resident("/web", 1)] {
+        definition["backoffSeconds"] = json!(0);
+        for effects in 0..12 {
+            let mut world = World::running(2, std::slice::from_ref(&definition));
+            world.crash_after = Some(effects);
+            world.cluster.report(&world.ids("/web")[0], TaskState::TaskFailed);
+            world.run(60.0);
+            assert_eq!(world.ids("/web").len(), 1, "after {effects} effects");
+            assert!(world.cluster.is_suppressed, "after {effects} effects");
+        }
+    }
 }
 
 #[test]

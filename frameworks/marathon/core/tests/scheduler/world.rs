@@ -299,10 +299,29 @@ impl World {
     }
 
     pub fn deliver(&mut self, input: Input) {
+        self.handle(input);
+        self.request_offers();
+        self.finish_round();
+    }
+
+    fn handle(&mut self, input: Input) {
         self.trace(&input);
         self.checker.input(&input);
         self.scheduler.handle(self.now(), input);
-        self.finish_round();
+    }
+
+    /// Sends an early REVIVE. Its offers join the round only if no other message is on its way.
+    fn request_offers(&mut self) {
+        let Some(revive) = self.scheduler.take_early_revive() else { return };
+        self.trace(&revive);
+        if !self.calls.is_empty() || !self.cluster.events.is_empty() {
+            return self.calls.push_back(revive);
+        }
+        self.cluster.call(revive);
+        self.cluster.allocate();
+        if let Some(offers) = self.cluster.events.pop_front() {
+            self.handle(offers);
+        }
     }
 
     fn finish_round(&mut self) {
@@ -332,7 +351,7 @@ impl World {
                 self.calls.push_back(call);
             }
             Effect::Roles { suppressed, .. } => self.cluster.is_suppressed = !suppressed.is_empty(),
-            Effect::EndpointsChanged(app) => {
+            Effect::EndpointsChanged(app) | Effect::EndpointsEnded(app) => {
                 let definition = self.scheduler.catalog().app(&app).map(Arc::as_ref);
                 self.checker.definition(app.as_str(), definition, true);
                 let routed = self.scheduler.instances(&app).filter(|instance| instance.is_routed());
