@@ -260,9 +260,14 @@ impl Master {
     ) -> Position {
         let Some(agent) = self.agents.get(id) else { return Position(0) };
         let drain = agent.drain;
-        let peer = agent.peer.filter(|_| self.stores_contacts());
+        let mut info = agent.info.clone();
+        let mut peer = agent.peer;
+        if !self.stores_contacts() {
+            info.machine_name = None;
+            peer = None;
+        }
         let record = AgentRecord {
-            info: Some(agent.info.clone()),
+            info: Some(info),
             state: state as i32,
             since_unix_ns: now.unix_ns,
             boot_id: agent.boot_id.clone(),

@@ -16,7 +16,7 @@ use mezzo_proto::v1::scheduler::event::Type::{self, AgentConditions, Offers, Res
 
 use super::agents::{RESOURCES, reported_task};
 use super::cluster::{Cluster, RunningTask, framework_info, running_task};
-use super::formats::raise_format;
+use super::formats::raise_format_to;
 use crate::{AgentContact, Input, LinkId, StreamId, Suspicion};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -156,9 +156,14 @@ fn task_stays_doubted_for_15_minutes_and_survives_the_return() {
 }
 
 #[test]
-fn new_leader_knows_source_address_and_blocked_port() {
+fn new_leader_knows_source_address_and_blocked_port_since_format_5() {
     let mut cluster = Cluster::new();
-    let info = v1::AgentInfo { hostname: "victim".to_owned(), ..v1::AgentInfo::default() };
+    raise_format_to(&mut cluster, 4);
+    let info = v1::AgentInfo {
+        hostname: "victim".to_owned(),
+        machine_name: Some("worker".to_owned()),
+        ..v1::AgentInfo::default()
+    };
     let register =
         Register { agent_info: Some(info), ip: "203.0.113.9".to_owned(), ..Register::default() };
     cluster.input(Input::AgentMessage {
@@ -168,9 +173,12 @@ fn new_leader_knows_source_address_and_blocked_port() {
         message: Box::new(AgentToMaster { message: Some(ToMaster::Register(Box::new(register))) }),
     });
     let agent = cluster.master.agent_on(LinkId(1)).expect("registered").clone();
-    assert_eq!(cluster.registry.agents[&agent].peer_ip, "");
-    raise_format(&mut cluster);
-    assert_eq!(cluster.registry.agents[&agent].peer_ip, "192.0.2.1");
+    for (format, expected) in [(4, ("", "")), (5, ("192.0.2.1", "worker"))] {
+        raise_format_to(&mut cluster, format);
+        let record = &cluster.registry.agents[&agent];
+        let info = record.info.as_ref().expect("a record should have the agent's info");
+        assert_eq!((record.peer_ip.as_str(), info.machine_name()), expected);
+    }
 
     cluster.input(Input::PortChecked { agent: agent.clone(), blocked: true });
     let address = Some(([192, 0, 2, 1], 5051).into());

@@ -122,6 +122,12 @@ fn rejects_unknown_commands_and_newer_formats() {
 
 /// Lets the cluster use all features of this release.
 pub(super) fn raise_format(cluster: &mut Cluster) {
-    run_command(cluster, add_master("m1:1", "new", NEWEST_FORMAT)).expect("the master should join");
-    assert_done(cluster, record_version(1, "new", NEWEST_FORMAT));
+    raise_format_to(cluster, NEWEST_FORMAT);
+}
+
+pub(super) fn raise_format_to(cluster: &mut Cluster, format: u32) {
+    if cluster.registry.masters.is_empty() {
+        run_command(cluster, add_master("m1:1", "new", format)).expect("the master should join");
+    }
+    assert_done(cluster, record_version(1, "new", format));
 }

@@ -11,8 +11,8 @@
 //! | 1 | everything that is not named below |
 //! | 2 | the format itself ([`PutFormat`]), [`Feature::MasterVersions`], [`Feature::Digests`] |
 //! | 3 | [`Feature::FrameworkState`], [`Feature::GracefulDrains`] |
-//! | 4 | [`Feature::Resize`], [`Feature::NestedQuotas`], [`Feature::AgentContacts`] |
-//! | 5 | [`Feature::ClusterNetwork`], and secrets ([`SECRETS_FORMAT`]) |
+//! | 4 | [`Feature::Resize`], [`Feature::NestedQuotas`] |
+//! | 5 | [`Feature::AgentContacts`], [`Feature::ClusterNetwork`], and secrets ([`SECRETS_FORMAT`]) |
 //! | 6 | the keys and tokens of routers ([`ROUTERS_FORMAT`]) |
 //!
 //! To add a command or field: extend this table, raise [`NEWEST_FORMAT`] (once per release), add a
@@ -58,7 +58,7 @@ pub(super) enum Feature {
     Resize,
     /// Sub-roles can have quotas, and a quota can be `preemptible`.
     NestedQuotas,
-    /// The registry stores each agent's source address, and whether probes reach the agent.
+    /// The registry stores each agent's source address and machine name, and whether probes reach the agent.
     AgentContacts,
     /// The registry stores the cluster network, and published names can have cluster names.
     ClusterNetwork,
@@ -69,8 +69,8 @@ impl Feature {
         match self {
             Self::MasterVersions | Self::Digests => 2,
             Self::FrameworkState | Self::GracefulDrains => 3,
-            Self::Resize | Self::NestedQuotas | Self::AgentContacts => 4,
-            Self::ClusterNetwork => 5,
+            Self::Resize | Self::NestedQuotas => 4,
+            Self::AgentContacts | Self::ClusterNetwork => 5,
         }
     }
 }
@@ -148,7 +148,7 @@ impl Master {
         self.supports(Feature::NestedQuotas)
     }
 
-    /// Returns whether the records of agents may have `peer_ip` and `port_blocked`.
+    /// Returns whether the records of agents may have `peer_ip`, `port_blocked` and `info.machine_name`.
     pub(crate) fn stores_contacts(&self) -> bool {
         self.supports(Feature::AgentContacts)
     }
