@@ -162,6 +162,9 @@ impl MastersApi for Api {
                         "cannot hand over the leadership: no other voting master is responding",
                     )
                 })?,
+            node_id if log.leader == Some(node_id) => {
+                return Ok(Response::new(HandOverResponse {}));
+            }
             node_id => node_id,
         };
         let audit = AuditGuard::new(&caller, format!("HAND_OVER to master {successor}"));

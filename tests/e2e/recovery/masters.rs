@@ -177,6 +177,8 @@ fn leader_hands_over_and_removed_master_exits() {
         })
         .expect("the wait should succeed");
     assert_eq!(stderr, format!("{} is now the leader\n", masters.address(next)));
+    let repeated = run_mezzo(&masters, &["master", "hand-over", "--to", masters.address(next)]);
+    assert_eq!(repeated, stderr, "a handover to the leader should change nothing");
     // This master is leader, so it must transfer leadership before it can be removed.
     let removed = masters.address(next).to_owned();
     run_mezzo(&masters, &["master", "leave", &removed]);

@@ -38,10 +38,8 @@ fn agents_schedulers_and_commands_follow_the_next_leader() -> Result<()> {
 
 fn hand_over(site: &Site, successor: Ipv4Addr) -> Result<()> {
     retry("the handover", || {
-        if site.laptop.leading_master()? != successor {
-            let address = site.machine(successor).master_address();
-            site.machine(site.masters[0]).run(&["master", "hand-over", "--to", &address])?;
-        }
+        let address = site.machine(successor).master_address();
+        site.machine(site.masters[0]).run(&["master", "hand-over", "--to", &address])?;
         ensure!(site.laptop.leading_master()? == successor, "another master leads");
         Ok(())
     })
