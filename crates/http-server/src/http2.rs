@@ -8,6 +8,7 @@
 //! | `requests` | running requests in the connection's task |
 //! | `stream_pacer` | the rate at which HTTP/2 streams are opened |
 //! | `unread_data` | data that no handler has read |
+//! | `wakeups` | the wake-ups that a connection causes itself |
 
 pub(crate) mod control_frames;
 pub(crate) mod frame_scanner;
@@ -15,3 +16,4 @@ pub(crate) mod request_frames;
 pub(crate) mod requests;
 pub(crate) mod stream_pacer;
 pub(crate) mod unread_data;
+mod wakeups;

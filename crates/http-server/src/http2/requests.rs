@@ -10,12 +10,14 @@ use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker};
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use hyper::rt::Executor;
 use parking_lot::Mutex;
+
+use crate::http2::wakeups::Wakeups;
 
 /// Maximum number of concurrent requests, such as health checks, on an unauthenticated connection.
 const UNAUTHENTICATED_REQUESTS: usize = 8;
@@ -94,22 +96,26 @@ pub(crate) async fn with_requests<F: Future + Unpin>(
 ) -> F::Output {
     let mut requests = Requests { queue, running: FuturesUnordered::new(), is_unauthenticated };
     let (mut serving, mut connection_output) = (Some(serving), None);
-    poll_fn(move |context| {
+    let wakeups = Arc::new(Wakeups::default());
+    let waker = Waker::from(Arc::clone(&wakeups));
+    poll_fn(move |task| {
+        let context = &mut Context::from_waker(&waker);
         let mut starts_left = STARTS_PER_POLL;
         // Poll the requests first, so that the connection sends their output in this poll.
+        wakeups.absorb(task.waker(), || requests.poll(context, &mut starts_left));
+        let was_unauthenticated = (requests.is_unauthenticated)();
+        if let Some(connection) = &mut serving
+            && let Poll::Ready(output) = Pin::new(connection).poll(context)
+        {
+            // Drop the connection now. After some I/O errors, its streams end only when it is dropped.
+            serving = None;
+            connection_output = Some(output);
+        }
         requests.poll(context, &mut starts_left);
-        if let Some(connection) = &mut serving {
-            let was_unauthenticated = (requests.is_unauthenticated)();
-            if let Poll::Ready(output) = Pin::new(connection).poll(context) {
-                // Drop the connection now. After some I/O errors, its streams end only when it is dropped.
-                (serving, connection_output) = (None, Some(output));
-            }
-            requests.poll(context, &mut starts_left);
-            if was_unauthenticated && !(requests.is_unauthenticated)() {
-                // The peer has just authenticated. Poll the connection again, because it may have paused reading while
-                // the peer was unauthenticated.
-                context.waker().wake_by_ref();
-            }
+        if was_unauthenticated && !(requests.is_unauthenticated)() {
+            // The peer has just authenticated. Poll the connection again, because it may have paused reading while the
+            // peer was unauthenticated.
+            context.waker().wake_by_ref();
         }
         let is_done = (requests.is_unauthenticated)() || requests.is_empty();
         match connection_output.take_if(|_| is_done) {
@@ -125,6 +131,7 @@ mod tests {
     use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
     use super::*;
+    use crate::http2::wakeups::PASSES_MAX;
 
     /// Returns a connection that opens `count` requests at once. Each increments `started` and never finishes.
     fn connection(
@@ -177,13 +184,40 @@ mod tests {
         });
     }
 
+    /// Returns the number of polls that the connection's task needs for a request that wakes itself `count` times.
+    async fn polls_for_wakeups(mut count: usize) -> usize {
+        let queue = RequestQueue::default();
+        queue.execute(poll_fn(move |context| {
+            if count == 0 {
+                return Poll::Ready(());
+            }
+            count -= 1;
+            context.waker().wake_by_ref();
+            Poll::Pending
+        }));
+        let mut serving = std::pin::pin!(with_requests(std::future::ready(()), queue, || false));
+        let mut polls = 0;
+        poll_fn(|context| {
+            polls += 1;
+            serving.as_mut().poll(context)
+        })
+        .await;
+        polls
+    }
+
+    #[tokio::test]
+    async fn only_a_busy_request_makes_the_connection_yield() {
+        assert_eq!(polls_for_wakeups(PASSES_MAX).await, 1);
+        assert_eq!(polls_for_wakeups(3 * PASSES_MAX).await, 3);
+    }
+
     /// Regression test: each connection that closed with queued requests leaked 3 MB.
     #[test]
     fn requests_that_wait_are_dropped_with_the_connection() {
         let tracker = Arc::new(());
         let (serving, queue) = connection(0, &Arc::default());
         let mut serving = Box::pin(with_requests(serving, queue.clone(), || true));
-        let mut context = Context::from_waker(std::task::Waker::noop());
+        let mut context = Context::from_waker(Waker::noop());
         for _ in 0..2 * UNAUTHENTICATED_REQUESTS {
             let held = (queue.clone(), Arc::clone(&tracker));
             queue.execute(async move {
@@ -224,7 +258,7 @@ mod tests {
             Poll::Ready(())
         });
         let served = std::pin::pin!(with_requests(serving, queue, || false));
-        assert!(served.poll(&mut Context::from_waker(std::task::Waker::noop())).is_ready());
+        assert!(served.poll(&mut Context::from_waker(Waker::noop())).is_ready());
     }
 
     #[test]
@@ -234,7 +268,7 @@ mod tests {
         let mut serving = std::pin::pin!(
             with_requests(serving, queue, || is_unauthenticated.load(Ordering::Relaxed))
         );
-        let mut context = Context::from_waker(std::task::Waker::noop());
+        let mut context = Context::from_waker(Waker::noop());
         let mut poll_many_times = || {
             for _ in 0..100 {
                 assert!(serving.as_mut().poll(&mut context).is_pending());

@@ -26,7 +26,8 @@ pub(crate) struct PartialBody {
     /// part, and `part_received` is the number of its bytes received so far.
     part_started_at: Instant,
     part_received: usize,
-    deadline: Pin<Box<Sleep>>,
+    /// The timer of the current part. It is created at the first wait, because most bodies arrive in one piece.
+    deadline: Option<Pin<Box<Sleep>>>,
 }
 
 /// Reason why reading a body was aborted.
@@ -41,16 +42,14 @@ pub(crate) enum AbortReason {
 impl PartialBody {
     /// Starts the timer for a body. Each [`PART`] bytes of the body must arrive within `timeout`.
     pub(crate) fn new(timeout: Duration, budget: Budget) -> PartialBody {
-        let part_started_at = Instant::now();
-        let deadline = Box::pin(sleep_until(part_started_at + timeout));
         PartialBody {
             budget,
             timeout,
             charge: Charge::default(),
             loan: None,
-            part_started_at,
+            part_started_at: Instant::now(),
             part_received: 0,
-            deadline,
+            deadline: None,
         }
     }
 
@@ -68,7 +67,9 @@ impl PartialBody {
             }
             _ => {}
         }
-        self.deadline.as_mut().poll(context).map(|()| AbortReason::Slow)
+        let due = self.part_started_at + self.timeout;
+        let deadline = self.deadline.get_or_insert_with(|| Box::pin(sleep_until(due)));
+        deadline.as_mut().poll(context).map(|()| AbortReason::Slow)
     }
 
     /// Records that `bytes` more bytes have arrived. While a body waits for data, other requests may reclaim its
@@ -80,7 +81,7 @@ impl PartialBody {
         self.part_received += bytes;
         if self.part_received >= PART {
             (self.part_received, self.part_started_at) = (0, Instant::now());
-            self.deadline.as_mut().reset(self.part_started_at + self.timeout);
+            self.deadline = None;
         }
         Ok(())
     }
