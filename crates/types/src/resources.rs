@@ -186,42 +186,41 @@ impl Resources {
 
     /// Subtracts `other`. Returns `None` unless this list contains all of `other`.
     pub fn checked_sub(&self, other: &Resources) -> Option<Resources> {
-        if self.is_same_list(other) {
-            return Some(Resources::new());
-        }
-        let mut remaining = self.clone();
-        let mut emptied = false;
-        for wanted in other.list() {
-            let index = remaining.index_containing(wanted)?;
-            emptied |= remaining.list_mut()[index].subtract(wanted);
-        }
-        if emptied {
-            remaining.list_mut().retain(|entry| !entry.is_empty());
-        }
-        Some(remaining)
+        self.contains(other).then(|| self.without(other))
     }
 
     /// Subtracts `other`, ignoring any part that this list does not contain.
     pub fn without(&self, other: &Resources) -> Resources {
         let mut remaining = self.clone();
+        remaining.subtract(other);
+        remaining
+    }
+
+    /// Like [`without`](Self::without), but changes this list instead of copying it.
+    pub fn subtract(&mut self, other: &Resources) {
+        if self.is_same_list(other) {
+            self.0 = None;
+            return;
+        }
         let mut emptied = false;
         for wanted in other.list() {
-            let Ok(index) = remaining.position(&wanted.resource) else { continue };
-            emptied |= remaining.list_mut()[index].subtract(wanted);
+            let Ok(index) = self.position(&wanted.resource) else { continue };
+            emptied |= self.list_mut()[index].subtract(wanted);
         }
         if emptied {
-            remaining.list_mut().retain(|entry| !entry.is_empty());
+            self.list_mut().retain(|entry| !entry.is_empty());
         }
-        remaining
     }
 
     /// Returns the resources for which `keep` returns true.
     pub fn filter(&self, mut keep: impl FnMut(&Resource) -> bool) -> Resources {
-        let mut kept = self.list().iter().filter(|entry| keep(&entry.resource)).peekable();
-        match kept.peek() {
-            Some(_) => Resources(Some(Arc::new(kept.cloned().collect()))),
-            None => Resources::new(),
-        }
+        let list = self.list();
+        let Some(first_dropped) = list.iter().position(|entry| !keep(&entry.resource)) else {
+            return self.clone();
+        };
+        let rest = list[first_dropped + 1..].iter().filter(|entry| keep(&entry.resource));
+        let kept = Vec::from_iter(list[..first_dropped].iter().chain(rest).cloned());
+        Resources((!kept.is_empty()).then(|| Arc::new(kept)))
     }
 
     /// Returns a copy with `change` applied to each resource. Resources that then differ only in amount are merged,

@@ -233,7 +233,7 @@ impl Standby {
         let master = &mut self.master;
         let Some(mut framework) = master.frameworks.remove(id) else { return };
         master.allocator.remove_framework(id);
-        for task in framework.take_tasks() {
+        for task in framework.take_tasks().into_sorted() {
             master.allocator.recover_awaited(&task.agent, &task.role, &task.resources);
             master.agents.remove_task(&task.agent, &(task.framework, task.id));
         }

@@ -18,7 +18,7 @@ use mezzo_proto::v1::TaskStatus;
 use mezzo_proto::v1::offer::operation::Type as OperationType;
 use mezzo_proto::v1::scheduler::Call;
 use mezzo_proto::v1::scheduler::call::Type as CallType;
-use mezzo_types::FrameworkId;
+use mezzo_types::{FrameworkId, IdMap};
 
 pub use framework::{CALL_TYPES, EVENT_TYPES, FrameworkCounts, OPERATION_TYPES};
 pub use operations::{OPERATION_STATES, OperationCounts};
@@ -156,7 +156,7 @@ pub struct Statistics {
     pub operations: Arc<OperationCounts>,
     /// Counters of frameworks that subscribed to this leader. The counters of a completed framework are kept while the
     /// API still lists that framework.
-    pub frameworks: Arc<BTreeMap<FrameworkId, Arc<FrameworkCounts>>>,
+    pub frameworks: Arc<IdMap<FrameworkId, Arc<FrameworkCounts>>>,
     /// Call counters of each principal that has a known framework.
     pub messages: Arc<BTreeMap<String, Arc<MessageCounts>>>,
     pub frameworks_connected: i64,
@@ -201,7 +201,7 @@ impl Statistics {
     /// Drops the counters of a completed framework that the API no longer lists.
     pub(crate) fn forget_framework(&mut self, id: &FrameworkId) {
         if self.frameworks.contains_key(id) {
-            Arc::make_mut(&mut self.frameworks).remove(id);
+            Arc::make_mut(&mut self.frameworks).swap_remove(id);
         }
     }
 

@@ -34,11 +34,8 @@ impl Sum {
     }
 
     pub(super) fn add(&mut self, resources: &Resources) {
-        for resource in resources.iter() {
-            if is_plain_scalar(resource) {
-                self.scalars.insert(resource.clone());
-                continue;
-            }
+        self.scalars += resources.filter(is_plain_scalar);
+        for resource in resources.iter().filter(|resource| !is_plain_scalar(resource)) {
             let key = resource.to_proto().encode_to_vec();
             self.others.entry(key).or_insert_with(|| (resource.clone(), 0)).1 += 1;
         }
@@ -47,8 +44,8 @@ impl Sum {
     /// Subtracts resources from the sum. Resources that the sum does not contain are ignored.
     pub(super) fn subtract(&mut self, resources: &Resources) {
         let scalars = resources.filter(is_plain_scalar);
-        if let Some(remaining) = self.scalars.checked_sub(&scalars) {
-            self.scalars = remaining;
+        if self.scalars.contains(&scalars) {
+            self.scalars.subtract(&scalars);
         }
         for resource in resources.iter().filter(|resource| !is_plain_scalar(resource)) {
             let key = resource.to_proto().encode_to_vec();

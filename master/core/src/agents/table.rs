@@ -38,7 +38,7 @@ use crate::invariants::Violation;
 pub(crate) struct Agents {
     /// Agents by id. They are boxed to save memory, because the hash table can have twice as many slots as entries.
     by_id: IdMap<AgentId, Box<Agent>>,
-    by_link: BTreeMap<LinkId, AgentId>,
+    by_link: IdMap<LinkId, AgentId>,
     /// The agent that registered last at each address.
     by_address: BTreeMap<SocketAddr, AgentId>,
     /// The connections of deactivated agents: those whose resources an operator has excluded from offers.
@@ -169,7 +169,7 @@ impl Agents {
         let agent = self.by_id.swap_remove(id)?;
         self.budgets.remove(&agent);
         if let Some(link) = agent.link {
-            self.by_link.remove(&link);
+            self.by_link.swap_remove(&link);
             self.deactivated_links.remove(&link);
         }
         if let Some(address) = agent.address()
@@ -193,7 +193,7 @@ impl Agents {
     pub(crate) fn disconnect(&mut self, now: Now, id: &AgentId) -> Option<LinkId> {
         let agent = self.by_id.get_mut(id)?;
         let link = agent.link.take()?;
-        self.by_link.remove(&link);
+        self.by_link.swap_remove(&link);
         self.deactivated_links.remove(&link);
         agent.since_unix_ns = now.unix_ns;
         self.budgets.remove(agent);

@@ -36,7 +36,7 @@ impl Master {
             }),
         }));
         let mut agents = BTreeSet::new();
-        for mut task in framework.take_tasks() {
+        for mut task in framework.take_tasks().into_sorted() {
             if task.holds_resources {
                 self.orphan_task(now, &task);
             }

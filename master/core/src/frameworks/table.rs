@@ -15,7 +15,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 
 use mezzo_proto::v1;
-use mezzo_types::{AgentId, FrameworkId, Now, Principal, TaskId};
+use mezzo_types::{AgentId, FrameworkId, IdMap, Now, Principal, TaskId};
 
 use self::bans::Bans;
 use self::budget::{FrameworkBudgets, share_key};
@@ -32,7 +32,7 @@ use crate::tasks::{ExecutorKey, Task, TaskMut};
 /// All known frameworks and their indexes.
 #[derive(Default)]
 pub(crate) struct Frameworks {
-    by_id: BTreeMap<FrameworkId, Framework>,
+    by_id: IdMap<FrameworkId, Framework>,
     by_stream: BTreeMap<StreamId, FrameworkId>,
     disconnected: DisconnectedFrameworks,
     budgets: FrameworkBudgets,
@@ -81,7 +81,7 @@ impl Frameworks {
 
     /// Removes a framework from the table and from all indexes, and bans its id.
     pub(crate) fn remove(&mut self, id: &FrameworkId) -> Option<Framework> {
-        let mut framework = self.by_id.remove(id)?;
+        let mut framework = self.by_id.swap_remove(id)?;
         if let Some(stream) = framework.stream.take() {
             self.by_stream.remove(&stream);
         }

@@ -1,6 +1,6 @@
 //! Outstanding offers, with the indexes over them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use mezzo_limits::Budget;
 use mezzo_master_allocator::{HeldOffer, OutstandingOffer};
@@ -67,17 +67,18 @@ impl Default for Offers {
 /// Offers of one agent, or to one framework. Only [`Offers`] changes this list.
 #[derive(Debug, Default)]
 pub(crate) struct OfferIds {
-    ids: BTreeSet<OfferId>,
+    /// The key is [`Offer::serial`], because each comparison of two ids would cost a cache miss.
+    ids: BTreeMap<u64, OfferId>,
     excess_bytes: usize,
 }
 
 impl OfferIds {
     pub(crate) fn iter(&self) -> impl Iterator<Item = &OfferId> {
-        self.ids.iter()
+        self.ids.values()
     }
 
-    fn forget(&mut self, id: &OfferId, offer: &Offer) {
-        self.ids.remove(id);
+    fn forget(&mut self, offer: &Offer) {
+        self.ids.remove(&offer.serial);
         self.excess_bytes -= offer.excess_bytes;
     }
 
@@ -169,7 +170,7 @@ impl Offers {
         offer: Offer,
     ) {
         for list in [agent.offers_mut(), framework.offers_mut()] {
-            list.ids.insert(id.clone());
+            list.ids.insert(offer.serial, id.clone());
             list.excess_bytes += offer.excess_bytes;
         }
         self.budgets.take(&offer.principal, offer.excess_bytes);
@@ -199,10 +200,10 @@ impl Offers {
             }
         }
         if let Some(framework) = frameworks.get_mut(&offer.framework) {
-            framework.offers_mut().forget(id, &offer);
+            framework.offers_mut().forget(&offer);
         }
         if let Some(agent) = agents.get_mut(&offer.agent) {
-            agent.offers_mut().forget(id, &offer);
+            agent.offers_mut().forget(&offer);
         }
         Some(offer)
     }

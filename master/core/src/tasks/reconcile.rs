@@ -32,7 +32,7 @@ impl Master {
             }
             return;
         }
-        let known_tasks: Vec<TaskId> = match self.frameworks.get(id) {
+        let known_tasks: BTreeSet<TaskId> = match self.frameworks.get(id) {
             Some(framework) => framework.tasks().iter().map(|task| task.id.clone()).collect(),
             None => return,
         };

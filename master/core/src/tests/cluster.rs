@@ -89,7 +89,8 @@ fn allocator() -> Box<HierarchicalAllocator> {
 /// state was loaded.
 fn state_dump(master: &Master) -> String {
     let mut dump = String::new();
-    for framework in master.frameworks.iter() {
+    let frameworks = master.frameworks.iter().map(|framework| (framework.id(), framework));
+    for framework in BTreeMap::from_iter(frameworks).into_values() {
         dump += &format!("{framework:?}\n");
     }
     let agents: BTreeMap<_, _> = master.agents.iter().map(|agent| (agent.id(), agent)).collect();
@@ -259,9 +260,10 @@ impl Cluster {
         }
         let in_registry: Vec<_> = self.registry.placements.keys().cloned().collect();
         let frameworks = self.master.frameworks.iter();
-        let in_master: Vec<_> = frameworks
+        let mut in_master: Vec<_> = frameworks
             .flat_map(|f| f.tasks().iter().map(|task| (f.id().clone(), task.id.clone())))
             .collect();
+        in_master.sort();
         assert_eq!(in_registry, in_master, "the ledger has the tasks that the master knows");
         let in_registry: Vec<_> =
             self.registry.operations.keys().map(|uuid| uuid.to_vec()).collect();

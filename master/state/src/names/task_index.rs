@@ -1,17 +1,17 @@
 //! One framework's tasks by DNS label. The index holds only facts that the core does not keep.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use mezzo_proto::v1;
 use mezzo_proto::v1::state::Port;
-use mezzo_types::{TaskId, dns_label};
+use mezzo_types::{IdMap, TaskId, dns_label};
 
 use super::PORTS_MAX;
 
 #[derive(Debug, Default)]
 pub(super) struct TaskIndex {
-    by_id: BTreeMap<TaskId, IndexedTask>,
+    by_id: IdMap<TaskId, IndexedTask>,
     by_label: BTreeSet<(Arc<str>, TaskId)>,
 }
 
@@ -39,7 +39,7 @@ impl TaskIndex {
     }
 
     pub(super) fn remove(&mut self, id: &TaskId) {
-        if let Some((id, task)) = self.by_id.remove_entry(id) {
+        if let Some((id, task)) = self.by_id.swap_remove_entry(id) {
             self.by_label.remove(&(task.label, id));
         }
     }

@@ -12,7 +12,7 @@ use mezzo_master_core::{FrameworkOwner, ViewChange};
 use mezzo_proto::storage::v1::state_record::Value;
 use mezzo_proto::storage::v1::{StateRecord, ZoneRecord};
 use mezzo_proto::v1;
-use mezzo_types::{FrameworkId, Principal, dns_label};
+use mezzo_types::{FrameworkId, IdMap, Principal, dns_label};
 
 use super::task_index::TaskIndex;
 use crate::keys;
@@ -27,7 +27,7 @@ const ANONYMOUS: &str = "";
 pub(crate) struct Zones {
     /// The owners of the bound zones.
     bound: BTreeMap<String, Principal>,
-    frameworks: BTreeMap<FrameworkId, Framework>,
+    frameworks: IdMap<FrameworkId, Framework>,
     /// The frameworks by zone and principal. No inner collection is empty.
     members: BTreeMap<String, BTreeMap<String, Siblings>>,
 }
@@ -98,7 +98,7 @@ impl Zones {
         match change {
             ViewChange::Framework { info, owner, .. } => self.put_framework(records, info, owner),
             ViewChange::FrameworkCompleted { id, .. } => {
-                if let Some(framework) = self.frameworks.remove(id) {
+                if let Some(framework) = self.frameworks.swap_remove(id) {
                     self.leave(records, id, &framework);
                 }
                 delete_where(records, &keys::name(id, ""), |_| true);
@@ -171,7 +171,7 @@ impl Zones {
         let Some(id) = info.id.as_ref().map(FrameworkId::from) else { return };
         let zone = dns_label(&info.name);
         let mut tasks = TaskIndex::default();
-        if let Some(old) = self.frameworks.remove(&id) {
+        if let Some(old) = self.frameworks.swap_remove(&id) {
             // A framework that proves its claim does not leave, because a rival would get the zone.
             if old.zone != zone || old.member_name() != member_name(owner) {
                 self.leave(records, &id, &old);
