@@ -26,7 +26,7 @@ use std::collections::{BTreeSet, HashMap, HashSet, VecDeque};
 use std::time::Duration;
 
 use mezzo_access::CurrentAcls;
-use mezzo_clock::Clock;
+use mezzo_clock::{Clock, Timer};
 use mezzo_master_core::{
     Answer, Effect, Input, LinkId, Master, Refusal, RequestId, Statistics, StreamId,
 };
@@ -38,14 +38,14 @@ use mezzo_proto::v1::scheduler::{Event, event};
 use mezzo_telemetry::Heartbeat;
 use mezzo_types::Position;
 use prost::Message as _;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 use crate::leader::audit::Audit;
 use crate::leader::confirmations::Confirmations;
 use crate::leader::detection::Detection;
 use crate::leader::framework_state::FrameworkState;
-use crate::leader::handle::{EXECUTOR_MESSAGE_QUEUE, Message};
+use crate::leader::handle::{EXECUTOR_MESSAGE_QUEUE, Message, Responder};
 use crate::leader::inbox::Inbox;
 use crate::leader::link_backlog::Unsent;
 use crate::leader::log_entries::{Entries, TooLarge};
@@ -161,7 +161,7 @@ pub(crate) struct Leader<L> {
     /// Bytes of events that were queued since the total size of all event queues was last checked.
     unmeasured_bytes: usize,
     links: HashMap<LinkId, queue::Sender<MasterToAgent>>,
-    requests: HashMap<RequestId, oneshot::Sender<Result<Answer, Refusal>>>,
+    requests: HashMap<RequestId, Box<dyn Responder>>,
     outbox: Outbox<Outgoing>,
     /// Framework streams and agent links whose first message (SUBSCRIBED or `Registered`) has been sent.
     first_message_sent: HashSet<Destination>,
@@ -264,16 +264,12 @@ impl<L: Log> Leader<L> {
         mut heartbeat: Heartbeat,
         mut stop: watch::Receiver<bool>,
     ) -> anyhow::Result<()> {
+        let mut detector_timer = Timer::default();
+        let mut core_timer = Timer::default();
+        let mut append_timer = Timer::default();
         loop {
-            let timeout = self.core.poll_timeout();
-            let sleep = tokio::time::sleep_until(self.clock.instant(timeout.unwrap_or(u64::MAX)));
-            let append_due = self.append_due;
-            let append_timer = async {
-                match append_due {
-                    Some(due) => tokio::time::sleep_until(due).await,
-                    None => std::future::pending().await,
-                }
-            };
+            let detector_due = self.detection.due_ns().map(|due| self.clock.instant(due));
+            let core_due = self.core.poll_timeout().map(|due| self.clock.instant(due));
             // The arms are polled in order of priority:
             // 1. The watchdog's heartbeat and the detector's timer, which are rarely due and so cannot starve the other arms.
             // 2. Notifications from the log, because a commit lets waiting messages be sent.
@@ -283,7 +279,7 @@ impl<L: Log> Leader<L> {
             tokio::select! {
                 biased;
                 () = heartbeat.due() => {}
-                () = self.detection.due(self.clock) => self.queue_detector_timeout(),
+                () = detector_timer.until(detector_due) => self.queue_detector_timeout(),
                 notification = notifications.recv() => {
                     let Some(notification) = notification else { return Ok(()) };
                     self.handle_notification(notification);
@@ -308,11 +304,11 @@ impl<L: Log> Leader<L> {
                         self.handle_message(message);
                     }
                 }
-                () = sleep, if timeout.is_some() => {
+                () = core_timer.until(core_due) => {
                     let now = self.clock.now();
                     self.core.handle_timeout(now);
                 }
-                () = append_timer, if self.may_append() => self.append()?,
+                () = append_timer.until(self.append_due), if self.may_append() => self.append()?,
                 changed = stop.changed() => {
                     if changed.is_err() || *stop.borrow() {
                         return Ok(());
@@ -630,8 +626,7 @@ impl<L: Log> Leader<L> {
             (Destination::Request(request), Outgoing::Answer(result)) => {
                 mezzo_fault_points::hit!("master.answer.sending");
                 if let Some(answer) = self.requests.remove(&request) {
-                    // The caller may have disconnected; the call was executed regardless.
-                    answer.send(result).ok();
+                    answer.respond(result);
                 }
             }
             (Destination::Request(request), _) => {

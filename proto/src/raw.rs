@@ -28,6 +28,7 @@ const TASK_GROUP_TASKS: u32 = 1;
 // Field numbers of `scheduler::ConnectRequest`.
 const CONNECT_REQUEST_SEQ: u32 = 1;
 const CONNECT_REQUEST_CALL: u32 = 2;
+const CONNECT_REQUEST_ERRORS_ONLY: u32 = 3;
 
 /// Returns the encoded TaskInfos of an encoded `scheduler::Call`, without copying. Their order
 /// matches the decoded call: `accept` before `commit`, then by operation, and
@@ -59,17 +60,27 @@ pub fn task_infos(call: &Bytes) -> Result<Vec<Bytes>, DecodeError> {
     Ok(found.into_iter().map(|part| call.slice_ref(part)).collect())
 }
 
-/// Returns the `seq` and the encoded `scheduler::Call` of an encoded `scheduler::ConnectRequest`.
+/// A `scheduler::ConnectRequest` whose call is still encoded.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct ConnectRequest {
+    pub seq: u64,
+    pub call: Bytes,
+    pub errors_only: bool,
+}
+
+/// Splits an encoded `scheduler::ConnectRequest` into its fields.
 /// Repeated occurrences of the call are concatenated. A missing call gives empty bytes.
 ///
 /// # Errors
 /// The bytes are not valid protobuf.
-pub fn connect_request(request: &Bytes) -> Result<(u64, Bytes), DecodeError> {
+pub fn connect_request(request: &Bytes) -> Result<ConnectRequest, DecodeError> {
     let mut seq = 0;
+    let mut errors_only = false;
     let mut call = Cow::Borrowed(&request[..0]);
     for field in Fields(request) {
         match field? {
             (CONNECT_REQUEST_SEQ, Wire::Varint(value)) => seq = value,
+            (CONNECT_REQUEST_ERRORS_ONLY, Wire::Varint(value)) => errors_only = value != 0,
             (CONNECT_REQUEST_CALL, Wire::Bytes(part)) if call.is_empty() => {
                 call = Cow::Borrowed(part)
             }
@@ -81,7 +92,7 @@ pub fn connect_request(request: &Bytes) -> Result<(u64, Bytes), DecodeError> {
         Cow::Borrowed(part) => request.slice_ref(part),
         Cow::Owned(parts) => Bytes::from(parts),
     };
-    Ok((seq, call))
+    Ok(ConnectRequest { seq, call, errors_only })
 }
 
 /// Returns the encoded bytes of every occurrence of the message field with this number.

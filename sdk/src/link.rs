@@ -31,6 +31,9 @@ const OUTGOING_QUEUE: usize = 64;
 /// Sequence number of the SUBSCRIBE call. Later calls get the following numbers.
 const FIRST_SEQUENCE: u64 = 1;
 
+/// Sequence number of all calls whose result the client does not need.
+pub(crate) const UNTRACKED_SEQUENCE: u64 = 0;
+
 /// A call with its sequence number. The server's response repeats the number.
 type NumberedCall<A> = (u64, <A as Api>::Call);
 

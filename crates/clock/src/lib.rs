@@ -1,8 +1,12 @@
-//! The clock from which a daemon reads the time for its core.
+//! The clock from which a daemon reads the time for its core, and a timer for its loops.
+
+mod timer;
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use mezzo_types::Now;
+
+pub use self::timer::Timer;
 
 /// Wall clock and monotonic clock.
 #[derive(Clone, Copy, Debug)]

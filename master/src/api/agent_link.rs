@@ -148,14 +148,14 @@ impl Outgoing {
 async fn read_messages(
     mut messages: Messages,
     sender: LinkSender,
-    monitor: SilenceMonitor,
+    mut monitor: SilenceMonitor,
     principal: Option<String>,
     authority: Option<Arc<Authority>>,
     reject: oneshot::Sender<Status>,
     span: Span,
 ) {
     if let Err(status) =
-        forward(&mut messages, &sender, &monitor, principal.as_deref(), authority).await
+        forward(&mut messages, &sender, &mut monitor, principal.as_deref(), authority).await
         && is_unreadable(&status)
     {
         let event = "could not read a message from an agent; closing the agent's connection";
@@ -168,7 +168,7 @@ async fn read_messages(
 async fn forward(
     messages: &mut Messages,
     sender: &LinkSender,
-    monitor: &SilenceMonitor,
+    monitor: &mut SilenceMonitor,
     principal: Option<&str>,
     authority: Option<Arc<Authority>>,
 ) -> Result<(), Status> {

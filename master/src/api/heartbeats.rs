@@ -3,16 +3,16 @@
 //!
 //! Other messages in both directions replace a heartbeat, so a busy cluster needs fewer heartbeats than an idle cluster.
 
-use std::future::pending;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use mezzo_clock::Timer;
 use mezzo_master_detector::{HEARTBEAT_GRACE, heartbeat_interval};
 use mezzo_proto::internal::v1::{Heartbeat, MasterToAgent, Registered, master_to_agent};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::Instant;
 
 use crate::leader::handle::LinkSender;
 
@@ -64,8 +64,9 @@ impl Pace {
             answers: Arc::clone(&answers),
             last_sent_ms: 0,
             due: None,
+            timer: Timer::default(),
         };
-        (timer, SilenceMonitor { pace: Arc::clone(self), phase, answers })
+        (timer, SilenceMonitor { pace: Arc::clone(self), phase, answers, timer: Timer::default() })
     }
 
     fn now_ms(&self) -> u64 {
@@ -92,6 +93,7 @@ pub(super) struct HeartbeatTimer {
     /// Time of the last other message to the agent, in milliseconds since [`Pace::start`].
     last_sent_ms: u64,
     due: Option<Instant>,
+    timer: Timer,
 }
 
 impl HeartbeatTimer {
@@ -110,8 +112,8 @@ impl HeartbeatTimer {
 
     /// Waits for the next heartbeat. Cancel-safe.
     pub(super) async fn next(&mut self) -> MasterToAgent {
-        while let Some(due) = self.due {
-            sleep_until(due).await;
+        loop {
+            self.timer.until(self.due).await;
             let postponed = self.due_after_exchange();
             if postponed > self.due {
                 self.due = postponed;
@@ -123,7 +125,6 @@ impl HeartbeatTimer {
                 return MasterToAgent { message };
             }
         }
-        pending().await
     }
 
     /// Returns the time by which either side needs a heartbeat, counted from the last message that it has received.
@@ -159,6 +160,7 @@ pub(super) struct SilenceMonitor {
     pace: Arc<Pace>,
     phase: watch::Sender<Phase>,
     answers: Arc<Answers>,
+    timer: Timer,
 }
 
 impl SilenceMonitor {
@@ -172,7 +174,7 @@ impl SilenceMonitor {
     /// Awaits the agent's next message, and tells the leader loop if it is late. Only the time in this call counts as
     /// silence, and not the time for which a busy master leaves the link unread.
     pub(super) async fn receive<T, E>(
-        &self,
+        &mut self,
         message: impl Future<Output = Result<Option<T>, E>>,
         sender: &LinkSender,
     ) -> Result<Option<T>, E> {
@@ -193,13 +195,14 @@ impl SilenceMonitor {
     }
 
     /// Waits for as long as the agent may be silent, and returns that time.
-    async fn overdue(&self) -> Duration {
+    async fn overdue(&mut self) -> Duration {
         let mut phases = self.phase.subscribe();
         loop {
             let phase = *phases.borrow_and_update();
             if let Phase::Running(interval) = phase {
-                sleep(interval + HEARTBEAT_GRACE).await;
-                return interval + HEARTBEAT_GRACE;
+                let silence = interval + HEARTBEAT_GRACE;
+                self.timer.until(Some(Instant::now() + silence)).await;
+                return silence;
             }
             // The channel cannot close, because `self` is a sender.
             phases.changed().await.ok();
@@ -209,7 +212,7 @@ impl SilenceMonitor {
 
 #[cfg(test)]
 mod tests {
-    use tokio::time::timeout;
+    use tokio::time::{sleep, timeout};
 
     use super::*;
     use crate::leader::detection::Observation::{self, Answered, Overdue};
@@ -219,7 +222,7 @@ mod tests {
 
     /// Returns the reports about a link on which `message`, or else the end of the stream, arrives after `delay`.
     async fn reports(
-        monitor: &SilenceMonitor,
+        monitor: &mut SilenceMonitor,
         delay: Duration,
         message: Option<()>,
     ) -> Vec<Observation> {
@@ -241,24 +244,24 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn older_agent_gets_no_heartbeats_and_is_never_overdue() {
-        let (mut timer, monitor) = Pace::new().link();
+        let (mut timer, mut monitor) = Pace::new().link();
         let mut registered = Registered::default();
         timer.start(&mut registered);
         assert_eq!(registered.heartbeat_interval_ms, 0);
         timeout(MINUTE, timer.next()).await.unwrap_err();
-        assert!(reports(&monitor, MINUTE, Some(())).await.is_empty());
+        assert!(reports(&mut monitor, MINUTE, Some(())).await.is_empty());
     }
 
     #[tokio::test(start_paused = true)]
     async fn heartbeats_pause_until_the_link_is_read_again() {
-        let (mut timer, monitor) = Pace::new().link();
+        let (mut timer, mut monitor) = Pace::new().link();
         monitor.agree();
         timer.start(&mut Registered::default());
         for _ in 0..UNANSWERED_MAX {
             timer.next().await;
         }
         timeout(MINUTE, timer.next()).await.unwrap_err();
-        reports(&monitor, Duration::ZERO, Some(())).await;
+        reports(&mut monitor, Duration::ZERO, Some(())).await;
         timeout(MINUTE, timer.next()).await.unwrap();
     }
 
@@ -267,7 +270,7 @@ mod tests {
         for (sends, receives, due_ms) in [(true, false, 500), (false, true, 500), (true, true, 800)]
         {
             let start = Instant::now();
-            let (mut timer, monitor) = Pace::new().link();
+            let (mut timer, mut monitor) = Pace::new().link();
             monitor.agree();
             timer.start(&mut Registered::default());
             sleep(Duration::from_millis(300)).await;
@@ -275,7 +278,7 @@ mod tests {
                 timer.message_sent();
             }
             if receives {
-                reports(&monitor, Duration::ZERO, Some(())).await;
+                reports(&mut monitor, Duration::ZERO, Some(())).await;
             }
             timer.next().await;
             assert_eq!(start.elapsed(), Duration::from_millis(due_ms));
@@ -284,24 +287,24 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn waiting_for_the_master_is_no_silence() {
-        let (mut timer, monitor) = Pace::new().link();
+        let (mut timer, mut monitor) = Pace::new().link();
         monitor.agree();
-        assert!(reports(&monitor, MINUTE, Some(())).await.is_empty());
+        assert!(reports(&mut monitor, MINUTE, Some(())).await.is_empty());
         timer.start(&mut Registered::default());
         sleep(MINUTE).await;
-        assert!(reports(&monitor, HEARTBEAT_GRACE, Some(())).await.is_empty());
+        assert!(reports(&mut monitor, HEARTBEAT_GRACE, Some(())).await.is_empty());
     }
 
     #[tokio::test(start_paused = true)]
     async fn late_message_is_an_answer_but_end_of_stream_is_not() {
-        let (mut timer, monitor) = Pace::new().link();
+        let (mut timer, mut monitor) = Pace::new().link();
         monitor.agree();
         let register = async {
             sleep(HEARTBEAT_GRACE).await;
             timer.start(&mut Registered::default());
         };
-        let (late, ()) = tokio::join!(reports(&monitor, MINUTE, Some(())), register);
+        let (late, ()) = tokio::join!(reports(&mut monitor, MINUTE, Some(())), register);
         assert!(matches!(late[..], [Overdue { .. }, Answered { .. }]));
-        assert!(matches!(reports(&monitor, MINUTE, None).await[..], [Overdue { .. }]));
+        assert!(matches!(reports(&mut monitor, MINUTE, None).await[..], [Overdue { .. }]));
     }
 }

@@ -20,7 +20,7 @@ use tonic::{Code, Request, Response, Status, Streaming};
 use super::refusal::to_grpc;
 use super::scheduler_http::decode_protobuf;
 use super::{Context, MAX_MESSAGE_BYTES, may_subscribe, parse_message};
-use crate::leader::handle::{Handle, LeaderGone, PendingRequest, Subscription};
+use crate::leader::handle::{LeaderGone, Responder, Subscription};
 
 /// Maximum number of a client's calls that are in progress or have an unread result. At the limit, the master stops
 /// reading calls from that client.
@@ -69,7 +69,7 @@ impl Api {
         let shortage = may_subscribe(&self.context.store, &call);
         shortage.map_err(|shortage| Status::unavailable(shortage.to_string()))?;
         let handle = self.context.handle.charged(charge);
-        let subscription = handle.subscribe(call, principal).await.map_err(unavailable)?;
+        let subscription = handle.subscribe(*call, principal).await.map_err(unavailable)?;
         let stream = subscription.stream;
         let (results, receiver) = mpsc::channel(CALLS_MAX);
         let subscribed = CallResult { seq, code: 200, message: String::new() };
@@ -107,6 +107,7 @@ impl Results {
 }
 
 /// Room for one result in the queue to the client.
+#[derive(Debug)]
 struct ResultSlot {
     permit: mpsc::OwnedPermit<QueuedResult>,
     errors: QueuedErrors,
@@ -120,23 +121,21 @@ impl ResultSlot {
 }
 
 /// A call that is queued for the leader loop.
+#[derive(Debug)]
 struct PendingCall {
     seq: u64,
-    request: PendingRequest,
-    /// Keeps the call's memory reserved in the global request budget (through the `Handle`) and in the client's own
-    /// limit, [`CALLS_KIB`] (through the permit).
-    reservations: (Handle, OwnedSemaphorePermit),
+    errors_only: bool,
+    /// Keeps the call's memory reserved in the global request budget and in the client's own limit, [`CALLS_KIB`].
+    _reservations: (Arc<Charge>, OwnedSemaphorePermit),
     slot: ResultSlot,
 }
 
-impl PendingCall {
-    /// Waits for the result and queues it, unless the leader loop has ended. Frees the call's memory even if the client
-    /// does not read the result.
-    async fn finish(self) {
-        let PendingCall { seq, request, reservations, slot } = self;
-        let Ok(result) = request.answer().await else { return };
-        drop(reservations);
-        slot.send(to_result(seq, result));
+impl Responder for PendingCall {
+    /// Queues the result. Frees the call's memory even if the client does not read the result.
+    fn respond(self: Box<Self>, result: Result<Answer, Refusal>) {
+        if result.is_err() || !self.errors_only {
+            self.slot.send(to_result(self.seq, result));
+        }
     }
 }
 
@@ -168,9 +167,6 @@ async fn read_calls(
     results: Results,
 ) {
     let memory_limit = Arc::new(Semaphore::new(CALLS_KIB as usize));
-    // Send results as they complete, so that a rate-limited call does not delay other results.
-    let (pending, queued) = mpsc::channel::<PendingCall>(CALLS_MAX);
-    tokio::spawn(ReceiverStream::new(queued).for_each_concurrent(CALLS_MAX, PendingCall::finish));
     loop {
         // Release the memory budget of the previous call before reserving a slot for the next result. Reserving blocks
         // while the client has too many unread results, so the client could otherwise hold that memory indefinitely.
@@ -190,32 +186,32 @@ async fn read_calls(
             // Acquiring cannot fail in practice, because the semaphore is never closed.
             let permit = Arc::clone(&memory_limit).acquire_many_owned(measured.kib()).await;
             let permit = permit.map_err(|error| Status::internal(error.to_string()))?;
-            let (bytes, budget) = (measured.bytes.clone(), api.context.budget.clone());
+            let (bytes, budget) = (measured.request.call.clone(), api.context.budget.clone());
             let decode = move |_: Bytes| measured.decode(&budget);
             Ok((parse_message(bytes, Charge::default(), decode).await?, permit))
         };
-        let (DecodedCall { seq, call, task_infos, charge }, permit) = match received.await {
-            Ok(received) => received,
-            // Only this call is invalid. The stream's message boundaries are intact, so report the error and keep
-            // reading.
-            Err(status) => {
-                slot.send(decode_failure(&request, &status));
-                continue;
-            }
-        };
+        let (DecodedCall { seq, errors_only, call, task_infos, charge }, permit) =
+            match received.await {
+                Ok(received) => received,
+                // Only this call is invalid. The stream's message boundaries are intact, so report the error and keep
+                // reading.
+                Err(status) => {
+                    slot.send(decode_failure(&request, &status));
+                    continue;
+                }
+            };
         if let Err(refusal) = mezzo_master_core::validation::scheduler_call(&call) {
             slot.send(to_result(seq, Err(refusal)));
             continue;
         }
-        let handle = api.context.handle.charged(charge);
-        let queued_request = handle.begin_call(Some(stream), call, task_infos).await;
-        let Ok(queued_request) = queued_request else { return };
-        let reservations = (handle, permit);
-        if pending
-            .send(PendingCall { seq, request: queued_request, reservations, slot })
-            .await
-            .is_err()
-        {
+        let charge = Arc::new(charge);
+        let pending = Box::new(PendingCall {
+            seq,
+            errors_only,
+            _reservations: (Arc::clone(&charge), permit),
+            slot,
+        });
+        if api.context.handle.begin_call(stream, call, task_infos, charge, pending).await.is_err() {
             return;
         }
     }
@@ -224,7 +220,8 @@ async fn read_calls(
 /// A decoded call, with the original bytes of its tasks.
 struct DecodedCall {
     seq: u64,
-    call: Call,
+    errors_only: bool,
+    call: Box<Call>,
     task_infos: Vec<Bytes>,
     /// Holds the call's share of the request memory budget until the call has been processed.
     charge: Charge,
@@ -232,8 +229,7 @@ struct DecodedCall {
 
 /// A call whose size is known but that is not decoded yet.
 struct MeasuredCall {
-    seq: u64,
-    bytes: Bytes,
+    request: raw::ConnectRequest,
     /// Memory that the call will take once it is decoded, in bytes.
     size: usize,
 }
@@ -241,9 +237,9 @@ struct MeasuredCall {
 /// Computes the memory that a call will take once it is decoded. Applies the same checks and error messages as the HTTP
 /// API.
 fn measure(request: &Bytes) -> Result<MeasuredCall, Status> {
-    let (seq, bytes) = raw::connect_request(request).map_err(parse_error)?;
-    let size = decoded_size::<Call>(&bytes).map_err(parse_error)?;
-    Ok(MeasuredCall { seq, bytes, size })
+    let request = raw::connect_request(request).map_err(parse_error)?;
+    let size = decoded_size::<Call>(&request.call).map_err(parse_error)?;
+    Ok(MeasuredCall { request, size })
 }
 
 impl MeasuredCall {
@@ -252,10 +248,10 @@ impl MeasuredCall {
     }
 
     fn decode(self, budget: &Budget) -> Result<DecodedCall, Status> {
-        let MeasuredCall { seq, bytes, size } = self;
-        let charge = budget.charge(size)?;
-        let (call, task_infos) = decode_protobuf(&bytes).map_err(parse_error)?;
-        Ok(DecodedCall { seq, call, task_infos, charge })
+        let raw::ConnectRequest { seq, call, errors_only } = self.request;
+        let charge = budget.charge(self.size)?;
+        let (call, task_infos) = decode_protobuf(&call).map_err(parse_error)?;
+        Ok(DecodedCall { seq, errors_only, call: Box::new(call), task_infos, charge })
     }
 }
 
@@ -265,7 +261,7 @@ fn parse_error(error: DecodeError) -> Status {
 
 /// Builds the result for a call that could not be decoded, with the status code of the HTTP API.
 fn decode_failure(request: &Bytes, status: &Status) -> CallResult {
-    let seq = raw::connect_request(request).map_or(0, |(seq, _)| seq);
+    let seq = raw::connect_request(request).map_or(0, |request| request.seq);
     let code = match status.code() {
         Code::InvalidArgument => 400,
         _ => 503,
@@ -293,6 +289,26 @@ pub(crate) fn unavailable(gone: LeaderGone) -> Status {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn errors_only_omits_only_successful_results() {
+        let (queue, mut unread) = mpsc::channel(1);
+        let errors = QueuedErrors::from_extensions(&http::Extensions::new());
+        let results = Results { queue, errors };
+        let memory_limit = Arc::new(Semaphore::new(1));
+        for (errors_only, result, code) in [
+            (true, Ok(Answer::Accepted), None),
+            (true, Err(Refusal::missing("task_id")), Some(400)),
+            (false, Ok(Answer::Accepted), Some(202)),
+        ] {
+            let permit = Arc::clone(&memory_limit).try_acquire_owned().unwrap();
+            let slot = results.reserve().await.unwrap();
+            let call =
+                PendingCall { seq: 2, errors_only, _reservations: (Arc::default(), permit), slot };
+            Box::new(call).respond(result);
+            assert_eq!(unread.try_recv().ok().map(|(result, _)| result.code), code);
+        }
+    }
 
     #[test]
     fn truncates_message_of_result() {

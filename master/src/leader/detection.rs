@@ -3,10 +3,9 @@
 //! All inputs of the detector, even its timeouts, queue up behind the agents' messages. So the detector cannot accuse an
 //! agent whose message is only waiting for the loop.
 
-use std::future::{pending, ready};
+use std::future::ready;
 use std::time::Duration;
 
-use mezzo_clock::Clock;
 use mezzo_master_core::{Input, LinkId, Master, Suspicion, ViewChange};
 use mezzo_master_detector::{Detector, Effect, Probe, Verdict};
 use mezzo_types::{AgentId, Now};
@@ -45,12 +44,9 @@ impl Detection {
         Self { detector: Detector::new(now, recovered), is_timeout_queued: false }
     }
 
-    /// Waits until [`Leader::queue_detector_timeout`] has to be called. Cancel-safe.
-    pub(super) async fn due(&self, clock: Clock) {
-        match self.detector.poll_timeout().filter(|_| !self.is_timeout_queued) {
-            Some(due) => tokio::time::sleep_until(clock.instant(due)).await,
-            None => pending().await,
-        }
+    /// Returns the monotonic time at which [`Leader::queue_detector_timeout`] has to be called.
+    pub(super) fn due_ns(&self) -> Option<u64> {
+        if self.is_timeout_queued { None } else { self.detector.poll_timeout() }
     }
 }
 

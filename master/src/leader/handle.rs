@@ -1,5 +1,6 @@
 //! The handle through which connections talk to the leader loop. It hides the channels and is cheap to clone.
 
+use std::fmt::Debug;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -62,7 +63,7 @@ pub(crate) enum Message {
     },
     Request {
         request: RequestId,
-        answer: oneshot::Sender<Result<Answer, Refusal>>,
+        answer: Box<dyn Responder>,
         input: Input,
         charge: Option<Arc<Charge>>,
     },
@@ -85,13 +86,16 @@ pub(crate) enum Message {
 #[error("this master is no longer the leader; try again")]
 pub struct LeaderGone;
 
-/// A queued request whose response can be awaited.
-#[derive(Debug)]
-pub(crate) struct PendingRequest(oneshot::Receiver<Result<Answer, Refusal>>);
+/// The recipient of a request's result. It is dropped without a result if the leader loop ends.
+pub(crate) trait Responder: Debug + Send + Sync {
+    /// Delivers the result. Runs in the leader loop, so it must not block.
+    fn respond(self: Box<Self>, result: Result<Answer, Refusal>);
+}
 
-impl PendingRequest {
-    pub(crate) async fn answer(self) -> Result<Result<Answer, Refusal>, LeaderGone> {
-        self.0.await.map_err(|_| LeaderGone)
+impl Responder for oneshot::Sender<Result<Answer, Refusal>> {
+    fn respond(self: Box<Self>, result: Result<Answer, Refusal>) {
+        // The caller may have disconnected.
+        self.send(result).ok();
     }
 }
 
@@ -212,18 +216,23 @@ impl Handle {
         call: Call,
         task_infos: Vec<Bytes>,
     ) -> Result<Result<Answer, Refusal>, LeaderGone> {
-        self.begin_call(stream, call, task_infos).await?.answer().await
+        self.request(|request| Input::Call { request, stream, call: Box::new(call), task_infos })
+            .await
     }
 
     /// Queues a call without waiting for its result, so that a client can have several calls in progress.
     pub(crate) async fn begin_call(
         &self,
-        stream: Option<StreamId>,
-        call: Call,
+        stream: StreamId,
+        call: Box<Call>,
         task_infos: Vec<Bytes>,
-    ) -> Result<PendingRequest, LeaderGone> {
-        self.begin(|request| Input::Call { request, stream, call: Box::new(call), task_infos })
-            .await
+        charge: Arc<Charge>,
+        answer: Box<dyn Responder>,
+    ) -> Result<(), LeaderGone> {
+        let request = RequestId(self.next_id());
+        let input = Input::Call { request, stream: Some(stream), call, task_infos };
+        let message = Message::Request { request, answer, input, charge: Some(charge) };
+        self.calls.send(message).await.map_err(|_| LeaderGone)
     }
 
     /// Kills a task for an operator.
@@ -346,19 +355,16 @@ impl Handle {
         &self,
         input: impl FnOnce(RequestId) -> Input,
     ) -> Result<Result<Answer, Refusal>, LeaderGone> {
-        self.begin(input).await?.answer().await
-    }
-
-    async fn begin(
-        &self,
-        input: impl FnOnce(RequestId) -> Input,
-    ) -> Result<PendingRequest, LeaderGone> {
         let request = RequestId(self.next_id());
-        let (answer, receiver) = oneshot::channel();
+        let input = input(request);
         let charge = self.charge.clone();
-        let message = Message::Request { request, answer, input: input(request), charge };
-        self.calls.send(message).await.map_err(|_| LeaderGone)?;
-        Ok(PendingRequest(receiver))
+        self.ask(|answer: oneshot::Sender<Result<Answer, Refusal>>| Message::Request {
+            request,
+            answer: Box::new(answer),
+            input,
+            charge,
+        })
+        .await
     }
 
     /// Opens a link for an agent. `principal` is the agent's authenticated principal, if any. Messages for the agent
@@ -476,6 +482,7 @@ impl Drop for LinkSender {
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt;
     use mezzo_http_server::Budget;
 
     use super::*;
@@ -485,7 +492,7 @@ mod tests {
         let ((handle, mut inbox), budget) = (Handle::new(), Budget::new(1 << 20));
         let charged = || handle.charged(budget.charge(400_000).expect("room"));
         let _subscription = charged().subscribe(Call::default(), None).await.expect("queued");
-        drop(charged().begin_call(None, Call::default(), Vec::new()).await.expect("queued"));
+        assert!(charged().call(None, Call::default(), Vec::new()).now_or_never().is_none());
         budget.charge(400_000).expect_err("both calls are waiting");
         while inbox.try_recv().is_some() {}
         budget.charge(1 << 20).expect("the open subscription holds no memory");

@@ -257,15 +257,14 @@ fn bytes_of(message: &Message) -> usize {
 fn refuse(message: Message) {
     if let Message::Request { answer, .. } = message {
         let reason = "too many calls of this principal are waiting; try again";
-        // The caller may have disconnected.
-        answer.send(Err(Refusal::unavailable(reason))).ok();
+        answer.respond(Err(Refusal::unavailable(reason)));
     }
 }
 
 #[cfg(test)]
 mod tests {
     use mezzo_http_server::{Budget, FREE_BYTES};
-    use mezzo_master_core::RequestId;
+    use mezzo_master_core::{Answer, RequestId};
     use mezzo_proto::v1;
     use mezzo_types::FrameworkId;
     use tokio::sync::oneshot;
@@ -282,10 +281,10 @@ mod tests {
             let (request, principal) = (RequestId(1), Some(principal.to_owned()));
             let framework = FrameworkId::from(&v1::FrameworkId { value: "f".to_owned() });
             let input = Input::Teardown { request, principal, framework };
-            let (answer, mut answered) = oneshot::channel();
+            let (answer, mut answered) = oneshot::channel::<Result<Answer, Refusal>>();
             inbox.enqueue(Message::Request {
                 request,
-                answer,
+                answer: Box::new(answer),
                 input,
                 charge: Some(Arc::clone(&charge)),
             });

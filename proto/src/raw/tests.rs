@@ -2,7 +2,7 @@ use bytes::{Bytes, BytesMut};
 use prost::Message;
 use prost::encoding::{WireType, encode_key, encode_varint};
 
-use super::{connect_request, task_infos};
+use super::{ConnectRequest, connect_request, task_infos};
 use crate::v1::TaskInfo;
 
 fn field(number: u32, payload: &[u8]) -> Vec<u8> {
@@ -59,13 +59,13 @@ fn skips_groups_and_fixed_size_fields() {
 #[test]
 fn extracts_call_bytes_from_request() {
     let call = field(99, b"new");
-    let request = Bytes::from([vec![0x08, 7], field(2, &call)].concat());
-    let (seq, found) = connect_request(&request).unwrap();
-    assert_eq!((seq, &*found), (7, &*call));
+    let request = Bytes::from([vec![0x08, 7, 0x18, 1], field(2, &call)].concat());
+    let ConnectRequest { seq, call: found, errors_only } = connect_request(&request).unwrap();
+    assert_eq!((seq, &*found, errors_only), (7, &*call, true));
     assert!(request.as_ptr_range().contains(&found.as_ptr()), "copied");
     let parts = Bytes::from([field(2, &call), field(2, b"\x10\x01")].concat());
-    assert_eq!(connect_request(&parts).unwrap(), (0, [&*call, b"\x10\x01"].concat().into()));
-    assert_eq!(connect_request(&Bytes::new()).unwrap(), (0, Bytes::new()));
+    assert_eq!(connect_request(&parts).unwrap().call, [&*call, b"\x10\x01"].concat());
+    assert_eq!(connect_request(&Bytes::new()).unwrap(), ConnectRequest::default());
     assert!(connect_request(&Bytes::from_static(b"\x12\x05a")).is_err());
 }
 
@@ -75,5 +75,5 @@ fn extracts_call_bytes_from_request() {
 fn joins_many_parts_of_call_in_linear_time() {
     let first = vec![7; 32 << 20];
     let request = Bytes::from([field(2, &first), field(2, b"x").repeat(500_000)].concat());
-    assert_eq!(connect_request(&request).unwrap().1.len(), first.len() + 500_000);
+    assert_eq!(connect_request(&request).unwrap().call.len(), first.len() + 500_000);
 }

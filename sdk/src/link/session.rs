@@ -6,11 +6,14 @@ use mezzo_types::MesosPhrase;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 
-use super::{Api, FIRST_SEQUENCE, Link, LinkError, Liveness, NumberedCall, Outcome, ServerMessage};
+use super::{
+    Api, FIRST_SEQUENCE, Link, LinkError, Liveness, NumberedCall, Outcome, ServerMessage,
+    UNTRACKED_SEQUENCE,
+};
 use crate::error::CallError;
 use crate::heartbeat::Watchdog;
 
-/// Maximum number of unanswered calls. Further calls wait in the command queue.
+/// Maximum number of calls whose results are awaited. Further calls wait in the command queue.
 const MAX_PENDING: usize = 4096;
 
 /// A call on its way from the application to the server.
@@ -138,8 +141,13 @@ impl<A: Api> Session<A> {
         call: A::Call,
         reply: Option<oneshot::Sender<Result<(), CallError>>>,
     ) {
-        self.sequence += 1;
         let context = A::call_context(&call);
+        // `Calls::queue` drops the receiver of the reply, because its caller needs no result.
+        if context.is_none() && reply.as_ref().is_some_and(oneshot::Sender::is_closed) {
+            self.next_to_send = Some((UNTRACKED_SEQUENCE, call));
+            return;
+        }
+        self.sequence += 1;
         self.pending.insert(self.sequence, PendingCall { name, context, reply });
         self.next_to_send = Some((self.sequence, call));
     }

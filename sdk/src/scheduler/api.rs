@@ -39,7 +39,8 @@ impl link::Api for Api {
     type CallContext = TrackedCall;
 
     fn request(sequence: u64, call: Call) -> ConnectRequest {
-        ConnectRequest { seq: sequence, call: Some(call) }
+        let errors_only = sequence == link::UNTRACKED_SEQUENCE;
+        ConnectRequest { seq: sequence, call: Some(call), errors_only }
     }
 
     fn from_response(response: ConnectResponse) -> Option<ServerMessage<Self>> {

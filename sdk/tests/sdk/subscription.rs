@@ -175,6 +175,21 @@ async fn acknowledges_update_when_next_event_is_requested() {
 }
 
 #[tokio::test]
+async fn asks_only_for_results_that_the_application_or_the_sdk_needs() {
+    let mut master = FakeMaster::start().await;
+    let builder = scheduler(&master.address, Transport::Grpc);
+    let (calls, _events, mut session) = subscribe(&mut master, builder).await;
+    let of_type =
+        |kind: call::Type| v1::scheduler::Call { r#type: Some(kind as i32), ..Default::default() };
+    calls.queue(of_type(call::Type::Acknowledge)).await;
+    assert!(!session.next_call_needs_result().await);
+    let _response = calls.pipeline(of_type(call::Type::Acknowledge)).await;
+    assert!(session.next_call_needs_result().await);
+    calls.queue(of_type(call::Type::Suppress)).await;
+    assert!(session.next_call_needs_result().await);
+}
+
+#[tokio::test]
 async fn manual_acknowledgement_is_left_to_the_application() {
     for transport in TRANSPORTS {
         let mut master = FakeMaster::start().await;

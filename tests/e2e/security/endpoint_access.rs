@@ -409,7 +409,7 @@ fn master_table(fixture: &Fixture) -> Vec<String> {
         |service: &str, message: &[u8]| grpc_row(service, ResponseKind::Grpc, message);
     let subscribe =
         mezzo_proto::json::from_slice(subscribe.as_bytes()).expect("the call should be valid JSON");
-    let connect = v1::scheduler::ConnectRequest { seq: 0, call: Some(subscribe) };
+    let connect = v1::scheduler::ConnectRequest { call: Some(subscribe), ..Default::default() };
     let flags =
         v1::master::Call { r#type: Some(Type::GetFlags as i32), ..v1::master::Call::default() };
     let task_id = Some(v1::TaskId { value: fixture.task.clone() });

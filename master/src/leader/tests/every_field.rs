@@ -24,6 +24,7 @@ use mezzo_types::AgentId;
 use prost::encoding::{WireType, decode_varint, encode_key, encode_varint};
 use prost_types::field_descriptor_proto::Type;
 use prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorSet};
+use tokio::sync::oneshot;
 
 use super::*;
 use crate::api;
@@ -318,10 +319,10 @@ impl World {
     /// Makes a request, which must be answered. Returns the error, if the request was rejected.
     fn request(&mut self, input: impl FnOnce(RequestId) -> Input) -> Option<Refusal> {
         let request = RequestId(77);
-        let (answer, answered) = oneshot::channel();
+        let (answer, answered) = oneshot::channel::<Result<Answer, Refusal>>();
         self.handle_message(Message::Request {
             request,
-            answer,
+            answer: Box::new(answer),
             input: input(request),
             charge: None,
         });

@@ -232,6 +232,12 @@ impl Session {
         }
     }
 
+    /// Waits for the next call over gRPC, and returns whether the framework asks for its result.
+    pub async fn next_call_needs_result(&mut self) -> bool {
+        let Calls::Grpc(calls) = &mut self.calls else { panic!("HTTP answers every call") };
+        !calls.message().await.expect("an open stream").expect("a call").errors_only
+    }
+
     /// Waits for the next call, checks that it has this type, and answers it with 202.
     pub async fn expect(&mut self, kind: call::Type) -> Call {
         let (seq, call) = self.next_call().await;
